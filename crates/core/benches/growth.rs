@@ -25,7 +25,7 @@ const SIZES: [u64; 2] = [100_000, 1_000_000];
 const SAMPLES: u64 = 21;
 
 fn main() -> Result<()> {
-    // `cargo test --all-targets` also runs this binary, so return at once.
+    // `cargo test --all-targets` also runs this binary, without `--bench`. Measure nothing then.
     if std::env::args().next_back().as_deref() != Some("--bench") {
         println!("run by cargo bench");
         return Ok(());

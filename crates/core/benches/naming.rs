@@ -24,7 +24,7 @@ const ORPHAN_POLICY: OrphanPolicy = OrphanPolicy {
 };
 
 fn main() -> Result<()> {
-    // `cargo test --all-targets` also runs this binary, so return at once.
+    // `cargo test --all-targets` also runs this binary, without `--bench`. Measure nothing then.
     if !std::env::args().any(|argument| argument == "--bench") {
         println!("run by cargo bench");
         return Ok(());
@@ -102,7 +102,7 @@ fn measure(count: u32) -> Result<()> {
     let print = |label: &str, (elapsed, longest): (Duration, Duration)| {
         println!("  {label:<32} {elapsed:>10.1?}, a registration waits {longest:>10.1?} at most");
     };
-    // With no other work, the wait is only scheduler noise.
+    // Baseline: without a sweep, a registration is delayed only by the OS scheduler.
     print(
         "nothing (baseline)",
         time_with_registrations(&survivor, || std::thread::sleep(Duration::from_millis(200)))?,

@@ -24,7 +24,7 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 const CONFIGS: u64 = 100_000;
 const CONTENT_BYTES: usize = 100;
-/// Entries applied under one lock.
+/// Number of log entries applied per acquisition of the store's write lock.
 const ENTRIES_PER_LOCK: u64 = 64;
 
 fn main() -> Result<()> {
@@ -32,7 +32,7 @@ fn main() -> Result<()> {
     let args: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match args.as_slice() {
         ["load", dir] => load(Path::new(dir)),
-        // `cargo test --all-targets` also runs this binary, without `--bench`.
+        // Measure only with `--bench`, because `cargo test --all-targets` also runs this binary.
         [.., "--bench"] => measure(),
         _ => {
             println!("run by cargo bench");

@@ -24,9 +24,9 @@ use tokio::time::Instant;
 const OLD: Md5 = Md5([1; 16]);
 const NEW: Md5 = Md5([2; 16]);
 const SIZES: [usize; 3] = [10, 100_000, 1_000_000];
-/// Notifications measured at each size.
+/// Number of notifications measured for each listener count in `SIZES`.
 const ROUNDS: usize = 4_000;
-/// Larger than the CPU caches.
+/// Size of the buffer that is rewritten to evict the CPU caches before a cold measurement.
 const FLUSH_BYTES: usize = 96 << 20;
 
 fn main() {
@@ -37,7 +37,7 @@ fn main() {
             let [keys, polls, keys_per_poll] = numbers[..] else { return };
             println!("{}", measure_bytes(keys, polls, keys_per_poll));
         }
-        // `cargo test --all-targets` also runs this binary, without `--bench`.
+        // Measure only with `--bench`, because `cargo test --all-targets` also runs this binary.
         Some("--bench") => {
             print_bytes();
             print_with_tasks();
@@ -94,7 +94,7 @@ impl Node {
     }
 }
 
-// Memory
+// Memory measurements
 
 fn resident_bytes() -> usize {
     let text = std::fs::read_to_string("/proc/self/statm").expect("Linux");
@@ -102,8 +102,8 @@ fn resident_bytes() -> usize {
     pages * 4096
 }
 
-/// Returns the RSS growth for `polls` long polls with `each` of `keys` keys. If `polls` is 0,
-/// registers listeners directly in the index.
+/// Returns the RSS growth caused by `polls` long polls, each on `each` keys out of a pool of
+/// `keys`. If `polls` is 0, registers one listener per key directly in the watch index.
 fn measure_bytes(keys: usize, polls: usize, each: usize) -> usize {
     let keys: Vec<GroupKey> = (0..keys).map(key).collect();
     let node = Node::new();
@@ -154,7 +154,7 @@ fn print_bytes() {
     println!("further key, worst: {worst:.1} B (to reach: at most 64)");
 }
 
-// Latency
+// Latency measurements
 
 /// A node with single-key long polls, and the latencies measured on it.
 struct Scenario<W> {
@@ -172,8 +172,8 @@ impl<W> Scenario<W> {
         Self { node, keys: (0..count).map(key).collect(), waits, times: Vec::new() }
     }
 
-    /// Returns the next key and its waiter, in an order that defeats prefetching. Reads the key
-    /// first, as a writer would have.
+    /// Returns the next key and its waiter, in an order that defeats CPU prefetching. Reads the
+    /// key's bytes first, so that they are in the CPU cache as they are after a real publish.
     fn next(&mut self, round: usize) -> Option<(&Arc<Node>, &GroupKey, &mut W)> {
         let number = round * 7_368_787 % self.keys.len();
         let key = self.keys.get(number)?;
@@ -182,8 +182,8 @@ impl<W> Scenario<W> {
     }
 }
 
-/// Prints the median latency of each size. Sizes are measured in rotation, so that background load
-/// affects all of them equally.
+/// Prints the median latency for each listener count, and its ratio to that of the first count. The
+/// callers measure the counts in rotation, so that background load affects all equally.
 fn print_ratios<W>(label: &str, scenarios: &mut [Scenario<W>]) {
     let times: Vec<(usize, Duration)> = scenarios
         .iter_mut()
@@ -233,7 +233,7 @@ fn print_single_thread() {
 fn spawn_poll(runtime: &Runtime, node: &Arc<Node>, polled: PolledKey, done: &Sender<Duration>) {
     let (node, done) = (Arc::clone(node), done.clone());
     runtime.spawn(async move {
-        // Opening fails only at the end of a measurement.
+        // The poll is rejected only after the measurement has ended and closed the service.
         let Ok(poll) = node.polls.open(vec![polled], ClientLabels::default()) else { return };
         let end = poll.wait(Instant::now() + Duration::from_secs(100_000)).await;
         if let PollResult::Changed { change, .. } = end {

@@ -14,7 +14,8 @@ pub use crate::proto::RecordError;
 use crate::proto::{self, encode_exact};
 use crate::time::{LogTime, MonotonicTime, Timestamp};
 
-/// Encodes a command without the proposal header. A follower forwards this form to the leader.
+/// Encodes a command without a proposal ID or timestamp. A follower forwards this form to the
+/// leader.
 #[must_use]
 pub fn encode_command(command: &Command) -> Bytes {
     use crate::proto::proposal::Command as Wire;
@@ -59,8 +60,8 @@ pub fn encode_command(command: &Command) -> Bytes {
     encode_exact(&proto::Proposal { command: Some(body), ..proto::Proposal::default() })
 }
 
-/// Prepends the proposal header to an encoded command. Returns the log entry's payload in one
-/// exactly sized allocation.
+/// Prepends the proposal ID and timestamp to an encoded command. Returns the log entry's payload in
+/// one exactly sized allocation.
 #[must_use]
 pub fn encode_proposal(id: ProposalId, time: Timestamp, command: &[u8]) -> Bytes {
     let ProposalId { origin, nonce, sequence, floor } = id;

@@ -13,7 +13,7 @@ use crate::time::Timestamp;
 
 /// Minimum feature level at which a publish can keep the stored content type.
 pub const KEEP_TYPE_LEVEL: u32 = 7;
-/// Minimum feature level at which a write can have a note.
+/// Minimum feature level at which a write can have a note, the author's reason for the change.
 pub const NOTE_LEVEL: u32 = 8;
 
 /// A replicated write.
@@ -23,39 +23,39 @@ pub enum Command {
     Publish(Publish),
     /// Removes a config.
     Remove(Remove),
-    /// Raises the cluster's feature level. Requires level 2.
+    /// Raises the cluster's feature level. Requires feature level 2.
     RaiseLevel {
         /// The new level. A value below the current level has no effect.
         level: u32,
     },
     /// Bootstraps a new cluster: sets its first feature level and records that no auth mode has
-    /// been chosen. In a cluster that already has a level, or was in use without one, only raises
-    /// the level. Requires level 7.
+    /// been chosen. If the cluster already has a feature level, or was in use without one, only
+    /// raises the level. Requires feature level 7.
     Bootstrap {
         /// The initial feature level.
         level: u32,
     },
-    /// Records node IDs that must never rejoin. Requires level 2.
+    /// Records node IDs that must never rejoin. Requires feature level 2.
     RetireNodes {
         /// The retired node IDs.
         nodes: Vec<u64>,
     },
-    /// Changes nothing, but makes each replica record its state at this revision for comparison.
-    /// Requires level 2.
+    /// Changes no data, but makes each replica record its state hash at this revision, so that
+    /// replicas can be compared. Requires feature level 2.
     Checkpoint,
-    /// Publishes a gray release. Requires level 3.
+    /// Publishes a gray release. Requires feature level 3.
     PublishGray(PublishGray),
-    /// Removes a gray release. Requires level 3.
+    /// Removes a gray release. Requires feature level 3.
     RemoveGray(RemoveGray),
-    /// Creates or updates a namespace. Requires level 3.
+    /// Creates or updates a namespace. Requires feature level 3.
     SetNamespace(SetNamespace),
-    /// Removes a namespace. Requires level 3.
+    /// Removes a namespace. Requires feature level 3.
     RemoveNamespace(RemoveNamespace),
-    /// Removes old history entries. Requires level 3.
+    /// Removes old history entries. Requires feature level 3.
     TrimHistory(TrimHistory),
-    /// Publishes and removes several configs atomically. Requires level 3.
+    /// Publishes and removes several configs atomically. Requires feature level 3.
     Changes(Vec<ChangeItem>),
-    /// Checks and writes several KV entries in one transaction. Requires level 4.
+    /// Checks and writes several KV entries in one transaction. Requires feature level 4.
     KvTransaction(Vec<KvOp>),
 }
 
@@ -103,7 +103,7 @@ impl Command {
 /// The payload of one log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proposal {
-    /// The ID used for deduplication.
+    /// The ID by which apply recognizes a retried proposal.
     pub id: ProposalId,
     /// The leader's timestamp.
     pub time: Timestamp,
@@ -116,6 +116,7 @@ pub struct Proposal {
 pub struct ChangeEvent {
     /// The changed config.
     pub key: GroupKey,
-    /// The MD5 of the formal content after the change, or `None` if the config does not exist.
+    /// The MD5 of the formal (non-gray) content after the change, or `None` if the config does not
+    /// exist.
     pub md5: Option<Md5>,
 }

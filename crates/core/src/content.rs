@@ -13,8 +13,8 @@ pub const MAX_CONTENT_UNITS: usize = 10 * 1024 * 1024;
 pub struct Md5(pub [u8; 16]);
 
 impl Md5 {
-    /// Computes the digest of `bytes`. Runs at about 650 MB/s, so never hash config content in
-    /// apply.
+    /// Computes the digest of `bytes`. At about 650 MB/s, hashing large config content would stall
+    /// the state machine, so hash it before proposing.
     #[must_use]
     pub fn compute(bytes: &[u8]) -> Self {
         Self(Hasher::digest(bytes).into())
@@ -23,7 +23,7 @@ impl Md5 {
     /// Parses 32 lowercase hexadecimal digits, as clients send them.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        // `decode_mut` panics if the lengths do not match.
+        // Check the length first, because `decode_mut` panics unless the input fits the output.
         let text: &[u8; 32] = text.as_bytes().try_into().ok()?;
         let mut digest = [0; 16];
         HEXLOWER.decode_mut(text, &mut digest).ok()?;
@@ -51,26 +51,27 @@ impl fmt::Debug for Md5 {
     }
 }
 
-/// The declared type of a config's content. The numbers match `record.proto`.
+/// The format that a publisher declares for a config's content. The discriminants are stored in the
+/// `content_type` fields of `record.proto`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[repr(u8)]
 pub enum ContentType {
-    /// `text`. A publish with an unknown or blank type also gets this type.
+    /// Plain text. A publish with an unknown or blank type also gets this type.
     #[default]
     Text = 0,
-    /// `properties`
+    /// Java properties.
     Properties = 1,
-    /// `xml`
+    /// An XML document.
     Xml = 2,
-    /// `json`
+    /// A JSON document.
     Json = 3,
-    /// `html`
+    /// An HTML document.
     Html = 4,
-    /// `yaml`
+    /// A YAML document.
     Yaml = 5,
-    /// `toml`
+    /// A TOML document.
     Toml = 6,
-    /// `unset`
+    /// The type that Nacos names `unset`. It is distinct from the default, plain text.
     Unset = 7,
 }
 
@@ -113,7 +114,7 @@ impl ContentType {
         }
     }
 
-    /// Returns the number stored in records.
+    /// Returns the number that represents this type in log entries and stored rows.
     #[must_use]
     pub const fn code(self) -> u8 {
         self as u8

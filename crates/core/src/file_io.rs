@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-/// Delay between attempts.
+/// Delay between attempts to open a file while file descriptors are exhausted.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// With `RETRY_DELAY`, this retries for ten minutes.
+/// Maximum number of retries to open a file. At `RETRY_DELAY` each, they take ten minutes.
 const MAX_ATTEMPTS: u32 = 6000;
 
 /// The directory that some file systems create in their root.
@@ -38,7 +38,7 @@ pub fn is_empty_dir(dir: &Path) -> io::Result<bool> {
 /// Returns whether `error` means that the process or the system has too many open files.
 #[must_use]
 pub fn is_fd_exhausted(error: &io::Error) -> bool {
-    // The values are the same on Linux, macOS and the BSDs.
+    // These `errno` values are the same on Linux, macOS and the BSDs.
     const ENFILE: i32 = 23;
     const EMFILE: i32 = 24;
     matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
@@ -88,7 +88,7 @@ pub fn read_into(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usiz
         match file.read_at(rest, offset + read as u64) {
             Ok(0) => break,
             Ok(more) => read += more,
-            // Retry, as `read_exact` does.
+            // A signal interrupted the read. Retry it, as `read_exact` does.
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }

@@ -10,13 +10,13 @@ use std::sync::Arc;
 /// The namespace used when a request leaves it blank.
 pub const PUBLIC_NAMESPACE: &str = "public";
 
-/// Separates the parts of a [`GroupKey`]. No part may contain it.
+/// Separates the namespace, group and data ID in a [`GroupKey`]. None of them may contain it.
 const SEPARATOR: char = '\u{2}';
 
 /// A part of a config key, used to report validation errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyPart {
-    /// The namespace (`tenant`, `namespaceId`).
+    /// The namespace ID, which Nacos requests call `tenant` or `namespaceId`.
     Namespace,
     /// The group.
     Group,
@@ -37,16 +37,17 @@ impl std::fmt::Display for KeyPart {
 /// A validation error in one part of a config key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidKey {
-    /// The part is empty or contains only whitespace.
+    /// The namespace ID, group or data ID is empty or contains only whitespace.
     #[error("{0} must not be blank")]
     Blank(KeyPart),
-    /// The part contains a character other than letters, digits and `_-.:`.
+    /// The namespace ID, group or data ID contains a character other than letters, digits and
+    /// `_-.:`.
     #[error("{0} contains an illegal character: use only letters, digits, _ - . and :")]
     Character(KeyPart),
-    /// The part exceeds its length limit.
+    /// The namespace ID, group or data ID exceeds its length limit.
     #[error("{part} is longer than {limit} characters")]
     TooLong {
-        /// The invalid part.
+        /// The part of the key that is too long.
         part: KeyPart,
         /// The limit, in characters.
         limit: usize,
@@ -54,7 +55,7 @@ pub enum InvalidKey {
 }
 
 impl InvalidKey {
-    /// Returns the invalid part.
+    /// Returns which part of the key is invalid: the namespace ID, group or data ID.
     #[must_use]
     pub const fn part(&self) -> KeyPart {
         match self {
@@ -63,7 +64,7 @@ impl InvalidKey {
     }
 }
 
-/// Validates `text` as the given part of a key.
+/// Validates `text` as a namespace ID, group or data ID of at most `limit` characters.
 fn check_part(part: KeyPart, text: &str, limit: usize) -> Result<(), InvalidKey> {
     let is_plain =
         |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.' | b':');
@@ -164,13 +165,14 @@ impl NamespaceId {
 pub struct GroupKey(Arc<str>);
 
 impl GroupKey {
-    /// Joins the three parts.
+    /// Joins a namespace ID, group and data ID into a key.
     #[must_use]
     pub fn new(namespace: &NamespaceId, group: &Group, data_id: &DataId) -> Self {
         Self::join([namespace.as_str(), group.as_str(), data_id.as_str()])
     }
 
-    /// Validates and joins the three parts. A blank namespace means the public namespace.
+    /// Validates a namespace ID, group and data ID, and joins them into a key. A blank namespace
+    /// means the public namespace.
     ///
     /// # Errors
     /// Returns [`InvalidKey`] for the first invalid part, in the order namespace, data ID, group.
@@ -207,7 +209,7 @@ impl GroupKey {
     /// Returns a range bound that sorts just after all keys of `namespace`.
     #[must_use]
     pub fn namespace_end(namespace: &NamespaceId) -> Self {
-        // U+0003 follows the separator and cannot occur in a key.
+        // U+0003 sorts directly after the separator, U+0002, and cannot occur in a key.
         Self(Arc::from(format!("{namespace}\u{3}")))
     }
 

@@ -1,4 +1,4 @@
-//! Long polling.
+//! Long polls: requests that wait until one of their configs changes or a deadline passes.
 //!
 //! Use these steps in order, so that no change is missed (see [`crate::watch`]):
 //!
@@ -35,13 +35,14 @@ use crate::watch::{
     ClientMd5, ListenerId, Notification, WaiterId, Waiters, WatchIndex, WatchedVersion, yield_now,
 };
 
-/// Deadline resolution. A deadline never fires early, and fires at most this late.
+/// The unit (tick) in which poll deadlines are counted. A deadline never fires early, and fires at
+/// most one tick late.
 const TICK: Duration = Duration::from_millis(100);
 
 const SHARD_BITS: u32 = 4;
 const SHARDS: u32 = 1 << SHARD_BITS;
-/// Bits of a poll's index within its shard. The highest bit of a waiter ID is reserved for
-/// subscribers.
+/// Width in bits of a poll's slot index within its shard. A waiter ID holds this index, the shard
+/// number, and a top bit that is reserved for gRPC subscribers.
 const SLOT_BITS: u32 = 31 - SHARD_BITS;
 
 /// Maximum polls expired per lock acquisition.
@@ -54,7 +55,7 @@ pub struct PolledKey {
     pub key: GroupKey,
     /// The MD5 that the client sent.
     pub md5: ClientMd5,
-    /// An opaque value that is returned when this key changes.
+    /// A label chosen by the caller, which the poll's result returns if this key changes.
     pub tag: u8,
 }
 
@@ -108,7 +109,7 @@ pub enum PollResult {
 pub struct PollService {
     index: Arc<WatchIndex>,
     capacity: PollLimits,
-    /// The time of tick 0.
+    /// The instant from which deadline ticks are counted.
     start: Instant,
     shards: [Mutex<Slots>; SHARDS as usize],
     next_shard: AtomicU32,
@@ -161,7 +162,8 @@ impl PollService {
         let shard = self.next_shard.fetch_add(1, Ordering::Relaxed) % SHARDS;
         let slot = {
             let mut slots = self.shard(shard).lock();
-            // Read the flag under the lock: `close` sets it before it locks this shard.
+            // Read `closed` under the shard lock. `close` sets the flag before it locks this shard,
+            // so a new poll is either rejected here or completed by `close`.
             if self.closed.load(Ordering::SeqCst) {
                 Err(PollRejected::Closed)
             } else {
@@ -172,7 +174,7 @@ impl PollService {
             self.open_polls.fetch_sub(1, Ordering::Relaxed);
             self.key_count.fetch_sub(keys.len(), Ordering::Relaxed);
         })?;
-        // From here on, dropping the poll undoes everything.
+        // From here on, dropping the poll releases its slot, listeners and reserved capacity.
         let mut poll = LongPoll {
             service: Arc::clone(self),
             number: (shard << SLOT_BITS) | slot,
@@ -189,7 +191,8 @@ impl PollService {
     pub async fn run_deadlines(&self) {
         let mut wakers = Vec::new();
         while !self.closed.load(Ordering::SeqCst) {
-            // While this is NEVER, every new deadline signals `earlier_deadline`, so none is missed.
+            // While `sleeping_until` is `NEVER`, every new deadline signals `earlier_deadline`, so
+            // none is missed during the search.
             self.sleeping_until.store(NEVER, Ordering::SeqCst);
             let first = self.shards.iter().filter_map(|slots| slots.lock().first_tick()).min();
             let Some(first) = first else {
@@ -308,7 +311,7 @@ pub struct LongPoll {
     number: u32,
     key_count: usize,
     listeners: Listeners,
-    /// Needed only for the comparison, and freed when the wait begins.
+    /// The polled keys. Only the comparison with the store needs them, so `wait` frees them.
     keys: Vec<PolledKey>,
 }
 
@@ -347,8 +350,8 @@ impl LongPoll {
         &self.keys
     }
 
-    /// Compares the client's MD5s with `lookup`. Returns the indexes into [`LongPoll::keys`] of those
-    /// that differ.
+    /// Compares the client's MD5s with the current ones, which `lookup` returns. Returns the
+    /// indexes into [`LongPoll::keys`] of those that differ.
     pub fn changed(&self, lookup: impl Fn(&GroupKey) -> Option<Md5>) -> Vec<usize> {
         let differs = |polled: &PolledKey| !polled.md5.matches(lookup(&polled.key));
         let numbered = self.keys.iter().enumerate();

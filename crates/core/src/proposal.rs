@@ -9,11 +9,11 @@ use crate::time::Revision;
 /// The author of a write, and the author's note. All fields may be empty.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WriteSource {
-    /// `src_user`, or the authenticated identity.
+    /// The author's name: Nacos's `src_user` request parameter, or the authenticated identity.
     pub user: String,
     /// The client's IP address, as seen by the API layer.
     pub ip: String,
-    /// The reason for the write. Only its history entry stores the note. Requires level 8.
+    /// The author's reason for the write, stored only in the history. Requires feature level 8.
     pub note: String,
 }
 
@@ -44,9 +44,9 @@ pub enum Presence {
     /// The config may or may not exist.
     #[default]
     Any,
-    /// The config must not exist. Requires level 3.
+    /// The config must not exist. Requires feature level 3.
     MustNotExist,
-    /// The config must exist. Requires level 3.
+    /// The config must exist. Requires feature level 3.
     MustExist,
 }
 
@@ -60,7 +60,8 @@ impl Presence {
     }
 }
 
-/// The reason for a write, recorded in the history. Causes other than the default require level 3.
+/// The kind of action that led to a write, recorded in the history. Causes other than the default
+/// require feature level 3.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Cause {
     /// An ordinary publish or removal.
@@ -103,12 +104,12 @@ impl Cause {
 pub struct ProposalId {
     /// The ID of the node that received the request.
     pub origin: u64,
-    /// The origin's incarnation, which increases with each start.
+    /// The proposing node's incarnation: a counter that increases with each start.
     pub nonce: u64,
     /// The sequence number within the incarnation, starting at 1. 0 disables deduplication.
     pub sequence: u64,
-    /// The lowest sequence number still in flight at the origin. Cached replies below it are
-    /// dropped.
+    /// The lowest sequence number that the proposing node still has in flight. Apply drops that
+    /// node's cached replies below it.
     pub floor: u64,
 }
 
@@ -121,7 +122,7 @@ pub enum Outcome {
     Done,
     /// A compare-and-set failed: the stored MD5 or revision differs.
     CasMismatch,
-    /// The proposal is older than its origin's deduplication window, and was not applied.
+    /// The proposal was not applied, because it is too old to be checked for being a duplicate.
     Superseded,
     /// The item to remove or update does not exist.
     Absent,
@@ -129,14 +130,15 @@ pub enum Outcome {
     Exists,
     /// The config already has the maximum number of gray releases.
     TooManyGrayReleases,
-    /// The namespace contains configs, or the limit on namespaces or KV entries is reached.
+    /// The namespace to remove contains configs, or a creation would exceed the limit on namespaces
+    /// or KV entries.
     InUse,
 }
 
 /// The reply that apply returns to the proposer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Reply {
-    /// The revision of the applied entry. For a duplicate, the revision of the original.
+    /// The revision of the applied log entry. For a retried proposal, that of the first attempt.
     pub revision: Revision,
     /// For a publish or removal, the config's version, or 0 if it does not exist. For a history
     /// trim, the number of entries removed. For a rejected multi-config change or KV transaction,

@@ -39,7 +39,7 @@ pub struct Store {
 pub enum ResolvedConfig {
     /// The formal content, for clients that match no gray release.
     Formal(ConfigEntry),
-    /// A gray release, with the type of the formal content if that exists.
+    /// A gray release, with the content type of the formal config if that exists.
     Gray(Arc<GrayRelease>, Option<ContentType>),
 }
 
@@ -89,7 +89,8 @@ impl ResolvedConfig {
         }
     }
 
-    /// Returns the `encryptedDataKey`, or an empty string if there is none.
+    /// Returns the encrypted key of client-encrypted content (Nacos's `encryptedDataKey`), or an
+    /// empty string if there is none.
     #[must_use]
     pub fn encrypted_data_key(&self) -> String {
         match self {
@@ -142,7 +143,7 @@ impl Store {
         Self { state: RwLock::new(state), auth_generation: AtomicU64::new(0) }
     }
 
-    /// Returns a config's formal version and this node's applied revision.
+    /// Returns a config's formal (non-gray) entry, if any, and this node's applied revision.
     #[must_use]
     pub fn config(&self, key: &GroupKey) -> (Option<ConfigEntry>, Revision) {
         let state = self.state.read();
@@ -255,13 +256,14 @@ impl Store {
         self.state.read().clone()
     }
 
-    /// Calls `with_state` with the state under the read lock. This blocks apply, so `with_state` must be quick.
+    /// Calls `with_state` with the state under the read lock. This blocks apply, so `with_state`
+    /// must be quick.
     pub fn with_state<T>(&self, with_state: impl FnOnce(&State) -> T) -> T {
         with_state(&self.state.read())
     }
 
-    /// Copies a proposal's large contents in advance, to shorten the time that apply holds the
-    /// lock.
+    /// Builds the config entries for a proposal's large contents in advance, so that apply does not
+    /// copy them while it holds the write lock.
     #[must_use]
     pub fn prepare(&self, proposal: Proposal) -> PreparedProposal {
         let prepare = |publish: &Publish| {
@@ -283,7 +285,7 @@ impl Store {
     }
 
     /// Returns whether [`Command::TrimHistory`] would remove anything. The first call with a new
-    /// version limit scans all configs. Later calls examine only the entries to trim.
+    /// `trim.versions` scans all configs. Later calls examine only the entries to trim.
     #[must_use]
     pub fn would_trim(&self, trim: TrimHistory) -> bool {
         if let Some(result) = self.with_state(|state| state.would_trim(trim)) {
@@ -317,7 +319,7 @@ pub struct Apply<'a> {
     /// The IDs of the proposing nodes (origins) whose cached replies changed.
     touched: BTreeSet<u64>,
     auth_generation: &'a AtomicU64,
-    /// The feature level that the auth change counter already reflects.
+    /// The feature level last seen by this guard. A change of level increments `auth_generation`.
     level: u32,
 }
 
@@ -360,7 +362,8 @@ impl Apply<'_> {
         }
     }
 
-    /// Returns the row changes for the cached replies that changed under this guard.
+    /// Returns one row change for each proposing node (origin) whose cached replies changed under
+    /// this guard.
     pub fn origin_changes(&mut self) -> Vec<RowChange> {
         let touched = std::mem::take(&mut self.touched);
         touched.into_iter().filter_map(|id| self.state.origin_change(id)).collect()
@@ -382,13 +385,13 @@ impl Apply<'_> {
         self.state.set_membership(membership);
     }
 
-    /// Returns the current header.
+    /// Returns the state header: the applied log position, clocks and cluster metadata.
     #[must_use]
     pub fn header(&self) -> &StateHeader {
         self.state.header()
     }
 
-    /// Encodes the header for a disk batch.
+    /// Encodes the state header, which the on-disk store writes with each batch.
     #[must_use]
     pub fn header_record(&self) -> Bytes {
         self.state.header_record()

@@ -1,4 +1,5 @@
-//! Subscribers: connections that keep listening until they close, unlike one-shot long polls.
+//! Config subscribers: gRPC connections that keep listening until they close, unlike one-shot long
+//! polls.
 //!
 //! A subscriber gets a waiter ID here and registers it in the
 //! [`WatchIndex`](crate::watch::WatchIndex). The dispatcher finds the subscriber by that ID. The
@@ -17,11 +18,11 @@ use crate::watch::{ClientMd5, Notification, WaiterId, Waiters, WatchedVersion};
 
 const SUBSCRIBER_BIT: u32 = 1 << 31;
 
-/// A receiver of change notifications for as long as it is registered.
+/// A connection that receives config change notifications for as long as it is registered.
 pub trait Subscriber: Send + Sync {
     /// Reports that the content for this client differs from the client's MD5. `tag` is the value
-    /// given at registration. Called under a shard lock, so it must not access the index, and must
-    /// return its waker rather than wake it.
+    /// given at registration. Called under a shard lock of the watch index, so it must not access
+    /// the index, and must return its waker rather than wake it.
     fn changed(&self, change: &Arc<Notification>, tag: u8) -> Option<Waker>;
 
     /// Returns whether the client has acknowledged all notifications for `key`. Called under a
@@ -62,13 +63,14 @@ impl Subscribers {
                 number
             }
         };
-        // With the subscriber bit set, the largest number would be the reserved `u32::MAX`.
+        // Reject the number that would give `u32::MAX`, which is not a valid waiter ID.
         let id = WaiterId::new(number | SUBSCRIBER_BIT).filter(|_| number < SUBSCRIBER_BIT - 1)?;
         *table.slots.get_mut(number as usize)? = Some(subscriber);
         Some(id)
     }
 
-    /// Unregisters a subscriber. Remove its listeners from the index first.
+    /// Unregisters a subscriber. Remove its listeners from the watch index first, because its ID is
+    /// reused.
     pub fn unregister(&self, id: WaiterId) {
         let number = id.number() & !SUBSCRIBER_BIT;
         let mut table = self.table.write();

@@ -36,7 +36,7 @@ impl fmt::Debug for WallClock {
 /// Minimum feature level at which monotonic cluster time is separate from wall-clock time. Below
 /// it, both are the latest wall-clock time of any entry.
 pub const LEVEL: u32 = 6;
-/// Tolerated clock skew, in milliseconds.
+/// The largest difference between two wall clocks that is treated as normal skew, in milliseconds.
 pub const MAX_SKEW_MS: u64 = 5000;
 
 /// Unix time in milliseconds by the leader's wall clock. Used for display and for retention periods
@@ -45,8 +45,9 @@ pub const MAX_SKEW_MS: u64 = 5000;
 pub struct LogTime(pub u64);
 
 impl LogTime {
-    /// Returns the state's time after an entry with time `next`. A small backward step is ignored
-    /// as skew between leaders. A larger one is accepted as a clock correction.
+    /// Returns the state's wall-clock time after it applies a log entry dated `next`. A small
+    /// backward step is ignored as skew between leaders. A larger one is accepted as a clock
+    /// correction.
     pub(crate) const fn advance(self, next: Self) -> Self {
         // The old and the new leader's clocks may each be off by `MAX_SKEW_MS`, in opposite
         // directions.
@@ -65,7 +66,7 @@ pub struct MonotonicTime(pub u64);
 pub struct Timestamp {
     /// The wall-clock time, for display.
     pub wall: LogTime,
-    /// The monotonic cluster time, for expiry. Ignored below [`LEVEL`].
+    /// The monotonic cluster time, for expiry. Ignored below feature level [`LEVEL`].
     pub monotonic: MonotonicTime,
 }
 
@@ -77,7 +78,7 @@ impl Timestamp {
     }
 }
 
-/// The cluster-wide position of a change: the index of its log entry, counted from 1. Revision 0
+/// The cluster-wide position of a change: the index of its Raft log entry plus 1. Revision 0
 /// precedes all changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize)]
 pub struct Revision(pub u64);

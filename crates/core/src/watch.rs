@@ -4,16 +4,16 @@
 //! or a gRPC connection) can listen to any number of keys, at O(1) time and at most 64 bytes each.
 //! A change costs O(listeners of that key). A key's entry is removed with its last listener.
 //!
-//! [`NotifyQueue`] decouples apply from the waiters. Apply only marks watched keys as dirty, and
-//! one dispatcher task compares and wakes concurrently.
+//! [`NotifyQueue`] decouples apply from the waiters. Apply only marks watched keys as dirty. A
+//! separate dispatcher task compares the listeners' MD5s and wakes the waiters.
 //!
 //! No change is missed, because both sides keep an order. A waiter *registers, then compares* its
 //! MD5s with the store. Apply *makes the new state readable, then queues* the key. So either the
 //! comparison sees the new state or the dispatcher finds the listener.
 //!
-//! After a notification, a listener's MD5 is unknown until the client sends it again
-//! ([`WatchIndex::update_md5`]). Clients do not always report what they read, and the config could
-//! revert to the old MD5 in the meantime.
+//! After a notification, a listener's MD5 counts as unknown until the client sends it again
+//! ([`WatchIndex::update_md5`]), so every further change notifies it. Clients do not always report
+//! what they read, and the config could revert to the old MD5 in the meantime.
 //!
 //! Lock order: a shard lock is always taken before a waiter's lock (see [`Waiters`]). It is never
 //! held during a store lookup or while a waker runs.
@@ -42,7 +42,7 @@ use crate::key::GroupKey;
 /// Number of index shards. Many small shards keep each rehash short.
 const SHARDS: usize = 256;
 
-/// Capacity that a reusable buffer retains after use.
+/// Capacity, in keys, to which the dispatcher shrinks its buffer of dirty keys after use.
 const RETAINED_CAPACITY: usize = 1024;
 
 /// The values that a waiter registered for one key.
@@ -61,15 +61,15 @@ pub enum ClientMd5 {
     Empty,
     /// A valid digest.
     Digest(Md5),
-    /// A value that matches nothing: either not a lowercase digest, or unknown after a
-    /// notification.
+    /// An MD5 that equals no server MD5: the client sent something other than a lowercase digest,
+    /// or was notified of a change and has not sent a new MD5.
     Other,
     /// The server responded that the client's MD5 is outdated, and the client has not sent a new
     /// one.
     Outdated,
     /// The client was notified of a change and then read this version, or found no config, but has
-    /// not sent a new MD5. It matches nothing, because the read may not have updated the client's
-    /// listener.
+    /// not sent a new MD5. Any further change still notifies it, because the read may not have
+    /// updated the client's listener.
     Fetched(Option<Md5>),
 }
 
@@ -113,8 +113,8 @@ impl ClientMd5 {
     }
 }
 
-/// The ID of a waiter in the index. Only the [`Waiters`] implementation interprets the number. One
-/// bit distinguishes long polls from subscribers.
+/// The ID of a waiter: a long poll or a gRPC connection that listens to configs. The index treats
+/// the number as opaque. The [`Waiters`] implementation uses one bit to tell the two kinds apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WaiterId(NonZeroU32);
 
@@ -140,7 +140,7 @@ pub struct ListenerId(u32);
 /// A sharded map from group key to listeners.
 #[derive(Debug)]
 pub struct WatchIndex {
-    /// Randomly seeded, because clients choose the keys.
+    /// Randomly seeded, so that clients cannot choose keys whose hashes collide.
     hasher: KeyHasher,
     shards: Box<[Mutex<Shard>]>,
 }
@@ -170,8 +170,9 @@ impl WatchIndex {
     }
 
     /// Registers a waiter for a key, with the client's MD5 and a tag that is returned on wakeup.
-    /// Compare with the store after this call, not before. Returns `None` if the key's shard is
-    /// full (16 million listeners or one million keys in one of 256 shards).
+    /// Compare the MD5 with the store after this call, not before, or a change could be missed.
+    /// Returns `None` if the key's shard is full (16 million listeners or one million keys in one
+    /// of 256 shards).
     pub fn listen(
         &self,
         key: GroupKey,
@@ -191,14 +192,15 @@ impl WatchIndex {
         Some(ListenerId((number << LISTENER_BITS) | id))
     }
 
-    /// Updates a listener's MD5 and tag. Compare with the store after this call.
+    /// Updates a listener's MD5 and tag. Compare the MD5 with the store after this call, so that no
+    /// change is missed.
     pub fn update_md5(&self, id: &ListenerId, md5: ClientMd5, tag: u8) {
         let mut shard = self.shard(id.0 >> LISTENER_BITS).lock();
         shard.update_md5(id.0 & ((1 << LISTENER_BITS) - 1), md5, tag);
     }
 
-    /// Records the version that a listener's client has read, unless the client has sent its MD5
-    /// since it was last notified of a change.
+    /// Records the MD5 of the content that a listener's client has just read. Does nothing if the
+    /// MD5 that the client last sent is still on record, as it is until the next notification.
     pub fn record_fetch(&self, id: &ListenerId, md5: Option<Md5>) {
         let mut shard = self.shard(id.0 >> LISTENER_BITS).lock();
         shard.record_fetch(id.0 & ((1 << LISTENER_BITS) - 1), md5);
@@ -236,19 +238,20 @@ impl WatchIndex {
         self.shards.iter().for_each(|shard| shard.lock().all_listeners(visit));
     }
 
-    /// Returns the number of dirty keys. Locks every shard.
+    /// Returns the number of watched keys with an undispatched change. Locks every shard.
     fn dirty(&self) -> usize {
         self.shards.iter().map(|shard| shard.lock().dirty()).sum()
     }
 
-    /// Marks a watched key as dirty. Returns its shard number if it was not already dirty.
+    /// Marks a watched key as changed and awaiting dispatch (dirty). Returns its shard number if it
+    /// was not already dirty.
     fn mark_dirty(&self, key: &GroupKey, at: Instant) -> Option<u32> {
         let (hash, number) = self.locate(key);
         self.shard(number).lock().mark_dirty(hash, key, at).then_some(number)
     }
 
-    /// Points the shard's fan-out cursor at the key's first listener. Only one fan-out may run at a
-    /// time.
+    /// Starts a fan-out, the pass that notifies one key's listeners, and returns the key's shard
+    /// number. Only one fan-out may run at a time, because a shard has a single cursor.
     fn start_fan_out(&self, key: &GroupKey) -> u32 {
         let (hash, number) = self.locate(key);
         self.shard(number).lock().start_fan_out(hash, key);

@@ -15,7 +15,8 @@ pub(crate) fn key(number: u64) -> Result<GroupKey, Box<dyn Error>> {
     Ok(GroupKey::from_record(&format!("public\u{2}G\u{2}application-{number:08}"))?)
 }
 
-/// Returns the proposal for log index `index`, with unique content.
+/// Returns the proposal for log index `index`: a publish of config `number` with `bytes` bytes of
+/// unique content.
 pub(crate) fn publish(index: u64, number: u64, bytes: usize) -> Result<Proposal, Box<dyn Error>> {
     let mut content = format!("{index:020} ").into_bytes();
     content.resize(bytes, b'x');

@@ -1,8 +1,8 @@
 //! Incremental deletion of large files. A disk may block while it discards (trims) freed blocks, so
 //! freeing gigabytes at once would stall Raft log syncs for seconds.
 //!
-//! [`discard`] renames a file, which deletes it logically. [`delete_discarded`] then truncates it in steps,
-//! either right away or after the next start.
+//! [`discard`] renames a file, which deletes it logically. [`delete_discarded`] then truncates it
+//! in steps, either right away or after the next start.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 /// Extension of discarded files, which are named `NAME.NUMBER.removed`.
 const SUFFIX: &str = "removed";
-/// Bytes freed per step.
+/// Bytes cut from the end of a large file in each truncation step.
 pub const TRUNCATE_STEP_BYTES: u64 = 16 << 20;
 
 /// Returns whether `path` names a discarded file or directory.
@@ -51,7 +51,8 @@ fn numbered(path: &Path, number: u32) -> PathBuf {
 /// Returns `NotFound` if the file is being deleted, or any other I/O error.
 pub fn open(path: &Path) -> io::Result<File> {
     let file = File::open(path)?;
-    // Other errors mean that the file system does not support locks. See `lock_and_truncate`.
+    // A file that is being truncated is locked exclusively, which gives `WouldBlock`. Ignore other
+    // lock errors: on a file system without locks, `lock_and_truncate` does not truncate.
     let is_being_deleted = matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
     if is_being_deleted || file.metadata()?.nlink() == 0 {
         return Err(io::ErrorKind::NotFound.into());
@@ -112,7 +113,7 @@ fn remove(path: &Path, throttle: &mut dyn FnMut() -> io::Result<()>) -> io::Resu
         }
         return Ok(is_empty);
     }
-    // A file with another hard link is still in use, and unlinking it frees nothing.
+    // Truncate only a file without other hard links, because they share its data.
     let is_large =
         metadata.is_file() && metadata.nlink() == 1 && metadata.len() > TRUNCATE_STEP_BYTES;
     // Hold the lock until the file is unlinked, so that no reader opens the truncated file.
@@ -129,8 +130,8 @@ fn remove(path: &Path, throttle: &mut dyn FnMut() -> io::Result<()>) -> io::Resu
     Ok(true)
 }
 
-/// Locks a file and truncates it down to its first part. Returns the locked file, or `None` if it
-/// is being read.
+/// Locks a file and truncates it to at most `TRUNCATE_STEP_BYTES`. Returns the locked file, or
+/// `None` if it is being read.
 fn lock_and_truncate(
     path: &Path,
     bytes: u64,
@@ -148,8 +149,8 @@ fn lock_and_truncate(
     Ok(Some(file))
 }
 
-/// Truncates a file that has no readers down to its first part, in steps. The remainder is freed
-/// with the file's last name and handle. Blocks.
+/// Truncates a file of `bytes` bytes in steps, until at most `TRUNCATE_STEP_BYTES` remain. The file
+/// must have no readers. The rest is freed once the file is unlinked and closed. Blocks.
 ///
 /// # Errors
 /// Returns any error from `throttle`.
@@ -162,7 +163,8 @@ pub fn truncate_in_steps(
         // Truncate at a block boundary. Otherwise some file systems allocate a new block, and the
         // disk may be full.
         bytes = (bytes.div_ceil(TRUNCATE_STEP_BYTES) - 1) * TRUNCATE_STEP_BYTES;
-        // Freed blocks are discarded at the next journal commit, so force a commit after each step.
+        // The file system discards freed blocks at its next journal commit, so force one with a
+        // sync after each step.
         if file.set_len(bytes).and_then(|()| file.sync_all()).is_err() {
             return Ok(());
         }
@@ -211,7 +213,7 @@ pub(crate) mod tests {
             if freed == 4 { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
         });
         assert_eq!(stopped.unwrap_err().kind(), io::ErrorKind::Interrupted);
-        // Resume, as after a restart.
+        // Resume the interrupted deletion, as a node does after a restart.
         let mut count = || {
             freed += 1;
             Ok(())

@@ -11,12 +11,12 @@ use std::task::{Context, Waker};
 use crate::model::gray::ClientLabels;
 use crate::watch::{NIL, Notification, Slab, slot_bytes};
 
-/// Means no deadline. The last usable tick is `NEVER - 1`.
+/// The tick value of a poll without a deadline. The last usable tick is `NEVER - 1`.
 pub(super) const NEVER: u32 = u32::MAX;
 
 const _: () = assert!(slot_bytes::<PollSlot>() <= 64);
 
-/// The state of a poll. The first result written wins.
+/// Whether a poll is still waiting, or how it ended. Once set, a result is never overwritten.
 #[derive(Debug)]
 pub(super) enum SlotState {
     Waiting,
@@ -30,7 +30,7 @@ pub(super) struct PollSlot {
     waker: Option<Waker>,
     outcome: SlotState,
     tick: u32,
-    /// Links in the tick's list.
+    /// The neighbors in the linked list of polls whose deadline is the same tick.
     prev: u32,
     next: u32,
     labels: ClientLabels,
@@ -40,12 +40,12 @@ pub(super) struct PollSlot {
 #[derive(Debug)]
 pub(super) struct Slots {
     slots: Slab<PollSlot>,
-    /// The list head for each tick in use.
+    /// Maps each deadline tick to the first slot in its linked list of polls.
     ticks: BTreeMap<u32, u32>,
 }
 
 impl Slots {
-    /// Creates an empty shard whose IDs stay below `limit`.
+    /// Creates an empty shard whose slot IDs stay below `limit`.
     pub(super) const fn new(limit: u32) -> Self {
         Self { slots: Slab::new(limit), ticks: BTreeMap::new() }
     }
@@ -98,8 +98,8 @@ impl Slots {
         }
     }
 
-    /// Completes a poll if it is still waiting, and returns whether it was. The caller must wake
-    /// `wakers` after unlocking.
+    /// Completes a poll with `outcome`. Returns false if it had already completed. The caller must
+    /// wake `wakers` after unlocking the shard.
     pub(super) fn complete(
         &mut self,
         id: u32,
@@ -127,7 +127,8 @@ impl Slots {
     ) -> (Option<SlotState>, Option<Waker>) {
         let Some(slot) = self.slots.get_mut(id) else { return (Some(SlotState::Closed), None) };
         if !matches!(slot.outcome, SlotState::Waiting) {
-            // The result consumes the poll, so the placeholder left here is never used.
+            // Move the result out. A completed poll is not polled again, so nothing reads the
+            // `Closed` that is left in its place.
             return (Some(std::mem::replace(&mut slot.outcome, SlotState::Closed)), None);
         }
         if slot.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {

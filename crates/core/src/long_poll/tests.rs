@@ -1,4 +1,4 @@
-//! Tests of long polls: completion and cleanup. The index itself is tested in `watch/tests.rs`.
+//! Tests of long polls: completion and cleanup. The watch index is tested in `watch/tests.rs`.
 //!
 //! In tests that start paused, `sleep` only advances the simulated clock.
 
@@ -141,7 +141,7 @@ async fn deadlines_are_never_early_and_at_most_a_tick_late() {
     let mut tasks = JoinSet::new();
     node.drive(&mut tasks);
     let mut waits = JoinSet::new();
-    // Shuffle the timeouts so that later polls can have earlier deadlines. Include polls without
+    // Shuffle the timeouts so that later polls can have earlier deadlines. Every other poll has no
     // keys.
     for number in 0_u64..500 {
         let timeout = Duration::from_millis((number * 7_919) % 40_000);
@@ -214,7 +214,7 @@ async fn drop_frees_poll_at_any_stage() {
         }
         let armed: usize = node.polls.shards.iter().map(|slots| slots.lock().count().1).sum();
         assert_eq!(armed, 40);
-        // Drop from the middle of the list first.
+        // Drop the polls out of order, to unlink entries from the middle of the deadline lists.
         while !waits.is_empty() {
             drop(waits.swap_remove(waits.len() / 2));
         }

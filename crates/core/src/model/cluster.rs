@@ -1,8 +1,8 @@
 //! Replicated cluster metadata: the feature level and the retired node IDs. It is stored in the
-//! header, so it is available before any row is read.
+//! state header, so it is available before any row is read.
 
-/// Maximum number of retired IDs; the oldest are evicted. IDs are random 64-bit numbers, so one can
-/// reappear only if an old data directory is reused.
+/// Maximum number of retired node IDs; the oldest are evicted. Node IDs are random 64-bit numbers,
+/// so an evicted one can reappear only if its old data directory is reused.
 const MAX_RETIRED: usize = 4096;
 
 /// The cluster's feature level and retired nodes.
@@ -30,8 +30,8 @@ impl ClusterMetadata {
         self.retired.drain(..excess);
     }
 
-    /// Appends the input for the state hash. Appends nothing for the default value, to match the
-    /// hash of release 0.1.
+    /// Appends this metadata to the bytes from which the state hash is computed. Appends nothing
+    /// for the default value, so that the hash matches that of Quorate 0.1.
     pub(crate) fn hash_into(&self, buffer: &mut Vec<u8>) {
         if *self == Self::default() {
             return;

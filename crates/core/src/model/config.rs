@@ -14,8 +14,8 @@ use crate::time::{LogTime, Revision};
 
 pub use self::command::{ChangeItem, ConfigMetadata, Publish, Remove};
 
-/// Content of at least this size is copied before the store is locked. For smaller content, the
-/// extra lookup costs more than the copy.
+/// Content of at least this many bytes is prepared: copied into its config entry before the store
+/// is locked. For smaller content, the extra lookup costs more than the copy.
 const MIN_PREPARED_BYTES: usize = 4096;
 
 /// Config entries prepared before the store is locked: one per large publish in a command, in
@@ -24,8 +24,8 @@ pub(crate) type PreparedConfigs = std::vec::IntoIter<ConfigEntry>;
 
 /// A stored config. Immutable: a change replaces it. Clones share the allocation.
 ///
-/// The single allocation holds the fixed fields, the content, and then an encoded [`StoredMetadata`],
-/// which long polls and plain reads do not need to decode.
+/// The single allocation holds the fixed-size fields, the content, and then an encoded
+/// [`StoredMetadata`], which long polls and plain reads do not need to decode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigEntry(ThinArc<FixedFields, u8>);
 
@@ -33,7 +33,8 @@ pub struct ConfigEntry(ThinArc<FixedFields, u8>);
 struct FixedFields {
     content_bytes: u32,
     content_type: ContentType,
-    /// Whether the metadata has an `encryptedDataKey`, which every read must return.
+    /// Whether the metadata has an `encryptedDataKey`. Every read returns that key, and this flag
+    /// avoids decoding the metadata when there is none.
     has_data_key: bool,
     md5: Md5,
     version: u64,
@@ -45,19 +46,19 @@ struct FixedFields {
 /// The decoded metadata of a stored config.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StoredMetadata {
-    /// `appName`
+    /// The name of the application that the config belongs to (Nacos's `appName`).
     pub app: String,
-    /// `config_tags`, comma-separated.
+    /// The config's tags, comma-separated (Nacos's `config_tags`).
     pub tags: String,
-    /// `desc`
+    /// The config's description (Nacos's `desc`).
     pub description: String,
-    /// `use`
+    /// Free text on what the config is used for (Nacos's `use`).
     pub used_for: String,
-    /// `effect`
+    /// Free text on the config's effect (Nacos's `effect`). Stored but not interpreted.
     pub effect: String,
-    /// `schema`
+    /// A schema for the content (Nacos's `schema`). Stored but not enforced.
     pub schema: String,
-    /// `encryptedDataKey`
+    /// The encrypted key of client-encrypted content (Nacos's `encryptedDataKey`), or empty.
     pub encrypted_data_key: String,
     /// The author of the last write.
     pub source: WriteSource,
@@ -146,8 +147,8 @@ impl ConfigEntry {
     /// Decodes the metadata.
     #[must_use]
     pub fn detail(&self) -> StoredMetadata {
-        // Decoding cannot fail: the bytes were encoded by `next` or validated when the row was
-        // read.
+        // The default is never used: the bytes were encoded by `ConfigEntry::new`, so they always
+        // decode.
         let proto::ConfigDetail {
             app,
             tags,
@@ -171,7 +172,8 @@ impl ConfigEntry {
         }
     }
 
-    /// Returns the `encryptedDataKey`, or an empty string if there is none.
+    /// Returns the encrypted key of client-encrypted content (Nacos's `encryptedDataKey`), or an
+    /// empty string if there is none.
     #[must_use]
     pub fn encrypted_data_key(&self) -> String {
         if self.fixed().has_data_key { self.detail().encrypted_data_key } else { String::new() }
@@ -287,7 +289,8 @@ impl ConfigEntry {
         Ok(Self::new(fixed, &entry.content, &detail))
     }
 
-    /// Returns the entry's contribution to the state hash. The MD5 stands in for the content.
+    /// Returns the entry's contribution to the state hash. It hashes the content's MD5 instead of
+    /// the content.
     pub(crate) fn digest(&self, key: &GroupKey) -> u128 {
         let (_, detail) = self.parts();
         let fixed = self.fixed();
@@ -306,7 +309,7 @@ impl ConfigEntry {
     }
 }
 
-/// Returns the content length. Record size limits keep it far below 4 GiB.
+/// Returns the content length as a `u32`. Size limits keep content far below 4 GiB.
 fn content_bytes(content: &[u8]) -> u32 {
     u32::try_from(content.len()).unwrap_or(u32::MAX)
 }
@@ -328,7 +331,8 @@ pub(crate) fn check_preconditions(
     }
 }
 
-/// Returns whether a publish is large enough to be prepared outside the lock.
+/// Returns whether a publish is large enough for its config entry to be built before the store is
+/// locked.
 pub(crate) fn should_prepare(publish: &Publish) -> bool {
     publish.content.len() >= MIN_PREPARED_BYTES
 }
@@ -339,8 +343,8 @@ pub(crate) fn prepare(before: Option<&ConfigEntry>, publish: &Publish) -> Config
     ConfigEntry::next(before, publish, None, Revision::default(), LogTime::default())
 }
 
-/// Applies a publish to `before`. Returns the reply and the new entry, or no entry if a
-/// precondition fails.
+/// Applies a publish to `before`, the stored config if any. Returns the new entry, or `None` if a
+/// precondition fails, and the reply.
 pub(crate) fn publish(
     before: Option<&ConfigEntry>,
     publish: &Publish,

@@ -9,12 +9,15 @@ use crate::proposal::{Outcome, ProposalId, Reply};
 use crate::proto::{self, RecordError, encode_exact};
 use crate::time::Revision;
 
-/// Maximum cached replies per origin. A node has fewer proposals than this in flight.
+/// Maximum number of cached replies per proposing node. A node limits its proposals in flight to
+/// the same number.
 pub const MAX_REPLIES: usize = 4096;
-/// Maximum number of origins. The least recently active origin is evicted.
+/// Maximum number of proposing nodes (origins) with cached replies. The least recently active one
+/// is evicted.
 pub const MAX_ORIGINS: usize = 64;
 
-/// The deduplication window of one origin: replies to the proposals that it may still retry.
+/// The deduplication window of one proposing node (origin): the replies to the proposals that it
+/// may still retry.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DedupWindow {
     nonce: u64,
@@ -30,7 +33,7 @@ pub(crate) enum DedupResult {
     Apply,
     /// The proposal is a duplicate: return this cached reply.
     Duplicate(Reply),
-    /// The proposal is older than the origin's window: reject it.
+    /// The proposal is too old to tell whether it is a duplicate: reject it.
     Superseded,
 }
 
@@ -57,8 +60,9 @@ impl DedupWindow {
             .map_or(DedupResult::Apply, |reply| DedupResult::Duplicate(*reply))
     }
 
-    /// Caches a reply. Beyond [`MAX_REPLIES`], evicts the oldest replies and raises the window's
-    /// floor, so that a retry of their proposals is rejected rather than applied again.
+    /// Caches a reply. Beyond [`MAX_REPLIES`], evicts the oldest replies and raises `floor`, the
+    /// lowest accepted sequence number, so that a retry of their proposals is rejected rather than
+    /// applied again.
     pub(crate) fn cache_reply(&mut self, sequence: u64, reply: Reply) {
         self.replies.insert(sequence, reply);
         while self.replies.len() > MAX_REPLIES {
@@ -73,7 +77,7 @@ impl DedupWindow {
         if nonce == self.nonce { self.replies.get(&sequence).copied() } else { None }
     }
 
-    /// Returns the revision of the origin's latest proposal.
+    /// Returns the revision of the proposing node's latest proposal.
     pub(crate) const fn last_revision(&self) -> Revision {
         self.last_revision
     }
@@ -91,7 +95,7 @@ impl DedupWindow {
     }
 }
 
-/// Returns the reply to a superseded proposal.
+/// Returns the reply that rejects a proposal older than its deduplication window.
 pub(crate) const fn superseded(revision: Revision) -> Reply {
     Reply { revision, version: 0, outcome: Outcome::Superseded }
 }

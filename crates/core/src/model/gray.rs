@@ -18,9 +18,10 @@ use crate::time::{LogTime, Revision};
 
 pub use self::command::{PublishGray, RemoveGray};
 
-/// Maximum number of gray releases per config (`nacos.config.gray.version.max.count`).
+/// Maximum number of gray releases per config (Nacos's `nacos.config.gray.version.max.count`).
 pub const MAX_GRAY_RELEASES: usize = 10;
-/// Minimum feature level at which removing a config withdraws its gray releases.
+/// Minimum feature level at which removing a config withdraws its gray releases: they stay listed,
+/// but no client receives them.
 pub(crate) const WITHDRAW_LEVEL: u32 = 5;
 /// Name of the gray release that selects clients by IP address.
 pub const BETA: &str = "beta";
@@ -33,7 +34,8 @@ pub const TAG_PREFIX: &str = "tag_";
 pub struct ClientLabels(Box<str>);
 
 impl ClientLabels {
-    /// Creates labels from an IP address and the `Vipserver-Tag` value, which may be blank.
+    /// Creates labels from a client's IP address and its `Vipserver-Tag` header, which may be
+    /// blank.
     #[must_use]
     pub fn new(ip: &str, tag: &str) -> Self {
         let (ip, tag) = (before_nul(ip), before_nul(tag).trim());
@@ -103,7 +105,7 @@ impl GrayRule {
         }
     }
 
-    /// Returns the address list or the tag.
+    /// Returns the rule's operand: the comma-separated IP addresses, or the tag.
     #[must_use]
     pub fn expression(&self) -> &str {
         match self {
@@ -124,7 +126,7 @@ impl GrayRule {
     #[must_use]
     pub fn matches(&self, labels: &ClientLabels) -> bool {
         match self {
-            // A trailing comma must not match a client that has no address.
+            // Strip trailing commas, or the empty item would match a client without an address.
             Self::Beta(ips) => ips.trim_end_matches(',').split(',').any(|ip| ip == labels.ip()),
             Self::Tag(tag) => labels.tag() == Some(tag),
         }
@@ -134,7 +136,7 @@ impl GrayRule {
 /// One gray release. Immutable: a change replaces it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GrayRelease {
-    /// `beta` or `tag_…`. Unique within the config.
+    /// The release's name, unique within the config: `beta`, or `tag_` followed by the tag.
     pub name: Box<str>,
     /// The rule that selects clients.
     pub rule: GrayRule,
@@ -152,14 +154,14 @@ pub struct GrayRelease {
     pub modify_revision: Revision,
     /// The time of the last write, by the leader's clock.
     pub modified: LogTime,
-    /// `appName`
+    /// The name of the application that the config belongs to (Nacos's `appName`).
     pub app: Box<str>,
-    /// `encryptedDataKey`
+    /// The encrypted key of client-encrypted content (Nacos's `encryptedDataKey`), or empty.
     pub encrypted_data_key: Box<str>,
     /// The author of the last write.
     pub source: WriteSource,
-    /// The ID of the history entry for the config removal that withdrew this release. No client
-    /// receives the release until it is published again or the removal is rolled back.
+    /// Set if removing the config withdrew this release: the ID of that removal's history entry. No
+    /// client receives the release until it is published again or the removal is rolled back.
     pub withdrawn_by: Option<u64>,
 }
 
@@ -238,7 +240,8 @@ impl GrayRelease {
         })
     }
 
-    /// Returns the release's contribution to the state hash. The MD5 stands in for the content.
+    /// Returns the release's contribution to the state hash. It hashes the content's MD5 instead of
+    /// the content.
     pub(crate) fn digest(&self, key: &GroupKey) -> u128 {
         let mut without_content = self.to_wire();
         without_content.content = Bytes::new();
@@ -256,7 +259,8 @@ fn rule_from_wire(kind: u32, expression: Box<str>) -> Result<GrayRule, RecordErr
     }
 }
 
-/// The gray releases of one config, in matching order. Never empty. Clones share the releases.
+/// The gray releases of one config, in the order in which they are matched against a client. Never
+/// empty. Clones share the releases.
 #[derive(Debug, Clone)]
 pub struct GrayReleases(Arc<[Arc<GrayRelease>]>);
 
@@ -277,7 +281,7 @@ impl PartialEq for GrayReleases {
 impl Eq for GrayReleases {}
 
 impl GrayReleases {
-    /// Sorts `releases` into matching order. Returns `None` if the list is empty.
+    /// Sorts `releases` by descending priority, then by name. Returns `None` if there are none.
     pub(crate) fn from_unsorted(mut releases: Vec<Arc<GrayRelease>>) -> Option<Self> {
         releases.sort_by(|one, other| {
             other.priority.cmp(&one.priority).then_with(|| one.name.cmp(&other.name))
@@ -285,7 +289,7 @@ impl GrayReleases {
         (!releases.is_empty()).then(|| Self(releases.into()))
     }
 
-    /// Iterates over the releases in matching order.
+    /// Iterates over the releases by descending priority, then by name.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<GrayRelease>> {
         self.0.iter()
     }
@@ -308,8 +312,8 @@ impl GrayReleases {
         self.0.iter().find(|gray| gray.is_active() && gray.rule.matches(labels))
     }
 
-    /// Returns a copy in which releases whose `withdrawn_by` equals `before` have it set to
-    /// `after`. This withdraws or restores them.
+    /// Returns a copy in which each release with `withdrawn_by == before` has `withdrawn_by` set to
+    /// `after`. An `after` of `Some` withdraws those releases, and `None` restores them.
     pub(crate) fn replace_withdrawn_by(&self, before: Option<u64>, after: Option<u64>) -> Self {
         let replace_withdrawn_by = |gray: &Arc<GrayRelease>| {
             if gray.withdrawn_by != before {

@@ -21,28 +21,29 @@ use crate::time::{LogTime, Revision};
 
 /// Maximum history entries per config, including those of its gray releases. The oldest is evicted.
 pub const MAX_VERSIONS: usize = 100;
-/// Maximum total size of the history, counting each entry's payload plus [`OVERHEAD_BYTES`]. The
-/// oldest entries are evicted. Apply does not count the metadata of gray releases, because it must
-/// evict the same entries as earlier releases. The leader proposes a [`TrimHistory`] when that
-/// metadata takes the history over the limit.
+/// Maximum total size of the history, counting each entry's payload plus [`OVERHEAD_BYTES`]. Apply
+/// evicts the oldest entries beyond it, but does not count the metadata of gray releases, because
+/// it must evict the same entries as earlier versions of Quorate. The leader proposes a
+/// [`TrimHistory`] when that metadata takes the history over the limit.
 pub const MAX_BYTES: u64 = 1024 * 1024 * 1024;
-/// Size charged per entry in addition to its payload. It exceeds the real disk overhead because
-/// each entry also uses about 200 bytes of memory; this value caps the history at about 500,000
-/// entries.
+/// Bytes that each history entry counts against `MAX_BYTES` in addition to its payload. The value
+/// exceeds the real disk overhead, in order to cap the history at about 500,000 entries: each also
+/// uses about 200 bytes of memory.
 pub const OVERHEAD_BYTES: u64 = 2048;
 /// Minimum feature level at which history is recorded.
 pub const LEVEL: u32 = 3;
-/// Maximum length of a note, in characters. At most 1 KiB, which [`OVERHEAD_BYTES`] covers.
+/// Maximum length of a write's note, in characters. That is at most 1 KiB, so [`OVERHEAD_BYTES`]
+/// accounts for the note's size.
 pub const MAX_NOTE_CHARS: usize = 256;
 
 /// The type of write that a history entry records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
-    /// `I`: a creation. The entry stores the new content.
+    /// A creation (Nacos's `opType` `I`). The entry stores the new content.
     Insert,
-    /// `U`: an update. The entry stores the previous content.
+    /// An update (Nacos's `opType` `U`). The entry stores the previous content.
     Update,
-    /// `D`: a removal. The entry stores the deleted content.
+    /// A removal (Nacos's `opType` `D`). The entry stores the deleted content.
     Delete,
 }
 
@@ -126,13 +127,14 @@ pub struct HistoryRecord {
     pub payload: HistoryPayload,
     /// The author's user name, IP address and note.
     pub source: WriteSource,
-    /// The reason for the write.
+    /// Whether the write was a plain publish or removal, an import, a clone or a rollback.
     pub cause: Cause,
     /// The revision of the command. All entries of an atomic change share it.
     pub revision: Revision,
     /// The time of the write, by the leader's clock.
     pub time: LogTime,
-    /// The number of entries that the command wrote, or 0 if unknown.
+    /// The number of history entries that the same command wrote, including this one, or 0 if
+    /// unknown.
     pub parts: u32,
 }
 
@@ -168,8 +170,8 @@ impl HistoryRecord {
         }
     }
 
-    /// Returns the size of a gray release's variable fields, which [`Self::bytes`] leaves out. An
-    /// address list can be far larger than the content.
+    /// Returns the size of a gray release's rule, application name and encrypted data key, which
+    /// [`Self::bytes`] leaves out. A rule's IP address list can be far larger than the content.
     pub(crate) fn gray_metadata_bytes(&self) -> usize {
         match &self.payload {
             HistoryPayload::Formal(_) => 0,
@@ -204,7 +206,8 @@ impl HistoryRecord {
         for number in [*id, cause_of, revision.0, time.0, written.0, version] {
             buffer.extend_from_slice(&number.to_be_bytes());
         }
-        // An empty note adds nothing, so entries below level 8 keep their digest.
+        // An empty note adds no bytes, so entries from before feature level 8, which introduced
+        // notes, keep their digest.
         buffer.extend_from_slice(source.note.as_bytes());
         u128::from_be_bytes(Md5::compute(&buffer).0)
     }

@@ -15,12 +15,12 @@ use crate::time::{MonotonicTime, Revision};
 pub const LEVEL: u32 = 4;
 /// Minimum feature level for the auth and audit tables.
 pub const AUTH_LEVEL: u32 = 7;
-/// Separates the parts of an entry's name.
+/// Separates the components of a KV entry's name, such as a service key and an instance address.
 pub const SEPARATOR: char = '\u{2}';
 /// Maximum number of KV entries across all tables.
 pub const MAX_KV_ENTRIES: usize = 2_000_000;
 
-/// A KV table. The discriminants are stored in records.
+/// A table of the KV store. The discriminants are stored in log entries and rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Table {
     /// Metadata of services and their clusters.
@@ -29,7 +29,7 @@ pub enum Table {
     Instance = 2,
     /// Instance metadata overrides set by operators, independent of who registered the instance.
     Overlay = 3,
-    /// Naming switches.
+    /// Naming switches: the service discovery options that operators change at runtime.
     Switches = 4,
     /// Distributed locks.
     Lock = 5,
@@ -93,7 +93,8 @@ impl Table {
 pub struct KvKey {
     /// The table that contains the entry.
     pub table: Table,
-    /// The name within the table. Its parts are separated by 0x02, most significant first.
+    /// The entry's name within the table. Components are separated by 0x02, broadest first, so that
+    /// related entries share a prefix.
     pub name: Arc<str>,
 }
 
@@ -104,8 +105,8 @@ impl KvKey {
         Self { table, name: name.into() }
     }
 
-    /// Returns the service that the entry belongs to. Names in the naming tables start with the
-    /// service key.
+    /// Returns the service that the entry belongs to, or `None` outside the service, instance and
+    /// override tables. Names in those tables start with the service key.
     #[must_use]
     pub fn service(&self) -> Option<ServiceKey> {
         match self.table {
@@ -130,7 +131,8 @@ impl KvKey {
         if self.table != Table::Overlay {
             return None;
         }
-        // Split from the right, because only the address can contain colons.
+        // The name ends in `ip:port:cluster`. Split from the right, because an IPv6 address
+        // contains colons.
         let (_, address) = self.name.rsplit_once(SEPARATOR)?;
         let (address, _cluster) = address.rsplit_once(':')?;
         let (ip, port) = address.rsplit_once(':')?;
@@ -169,7 +171,7 @@ impl KvEntry {
 /// A precondition on a KV entry. If it fails, the entire transaction is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Precondition {
-    /// Always holds.
+    /// No precondition: the entry may or may not exist.
     Any,
     /// The entry does not exist or has expired.
     Absent,

@@ -18,9 +18,9 @@ pub const MAX_NAMESPACES: usize = 10_000;
 pub struct Namespace {
     /// The namespace ID.
     pub id: NamespaceId,
-    /// `namespaceShowName`
+    /// The display name (Nacos's `namespaceShowName`).
     pub name: Box<str>,
-    /// `namespaceDesc`
+    /// The description (Nacos's `namespaceDesc`).
     pub description: Box<str>,
     /// The revision that created the namespace.
     pub create_revision: Revision,
@@ -59,12 +59,12 @@ impl Namespace {
 pub struct SetNamespace {
     /// The namespace ID.
     pub id: NamespaceId,
-    /// `namespaceShowName`
+    /// The display name (Nacos's `namespaceShowName`).
     pub name: String,
-    /// `namespaceDesc`
+    /// The description (Nacos's `namespaceDesc`).
     pub description: String,
-    /// If true, creates the namespace and fails if it exists. If false, updates it and changes
-    /// nothing if it is missing.
+    /// Whether to create the namespace rather than update it. Creating an existing namespace or
+    /// updating a missing one changes nothing.
     pub is_new: bool,
 }
 

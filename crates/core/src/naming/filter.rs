@@ -7,7 +7,8 @@ use super::instance::Instance;
 /// The filter of an instance query.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct InstanceFilter {
-    /// Comma-separated cluster names, not trimmed. Blank selects all clusters.
+    /// The comma-separated names of the clusters to select. Spaces around a name are not trimmed. A
+    /// blank string selects all clusters.
     pub clusters: Box<str>,
     /// Whether to return only healthy instances.
     pub healthy_only: bool,
@@ -18,8 +19,8 @@ pub struct InstanceFilter {
 pub struct FilteredInstances<'a> {
     /// The enabled instances of the requested clusters, in input order.
     pub instances: Vec<Cow<'a, Instance>>,
-    /// Whether the protect threshold was reached. All instances are then reported as healthy, so
-    /// that the few healthy ones are not overloaded.
+    /// Whether the share of healthy instances is at or below the service's protect threshold. All
+    /// instances are then reported as healthy, so that the few healthy ones are not overloaded.
     pub is_protected: bool,
 }
 

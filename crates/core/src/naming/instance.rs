@@ -7,10 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use super::key::{DEFAULT_CLUSTER, ServiceKey};
 
-/// Default heartbeat timeout before an instance is marked unhealthy
-/// (`preserved.heart.beat.timeout`).
+/// Default time without a heartbeat before an instance is marked unhealthy. The instance metadata
+/// key `preserved.heart.beat.timeout` overrides it.
 const HEARTBEAT_TIMEOUT_MS: u64 = 15_000;
-/// Default heartbeat timeout before an instance is removed (`preserved.ip.delete.timeout`).
+/// Default time without a heartbeat before an instance is removed. The instance metadata key
+/// `preserved.ip.delete.timeout` overrides it.
 const DELETE_TIMEOUT_MS: u64 = 30_000;
 
 /// String key-value pairs, in insertion order.
@@ -79,13 +80,13 @@ impl Metadata {
     pub fn millis(&self, name: &str) -> Option<u64> {
         let text = self.get(name)?;
         let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        // Clients parse these values as signed 64-bit integers.
+        // Accept only values that fit an `i64`, the type that clients parse them as.
         let number: Option<i64> = text.parse().ok().filter(|_| is_number);
         number.and_then(|number| u64::try_from(number).ok())
     }
 }
 
-/// For a duplicate key, the last value wins.
+/// Collects key-value pairs. For a duplicate key, the last value wins.
 impl<'a> FromIterator<(&'a str, &'a str)> for Metadata {
     fn from_iter<I: IntoIterator<Item = (&'a str, &'a str)>>(pairs: I) -> Self {
         let mut unique: Vec<(&str, &str)> = Vec::new();
@@ -101,15 +102,16 @@ impl<'a> FromIterator<(&'a str, &'a str)> for Metadata {
     }
 }
 
-/// The form of `instanceId` in responses.
+/// How an instance's ID (Nacos's `instanceId`) is formed in responses.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum InstanceId {
     /// The instance has no ID.
     #[default]
     Absent,
-    /// `ip#port#cluster#group@@service`
+    /// The generated ID `ip#port#cluster#group@@service`.
     Simple,
-    /// `ip#port#null#group@@service`, for an instance registered without a cluster.
+    /// The generated ID `ip#port#null#group@@service`, for an instance registered without a
+    /// cluster.
     NoCluster,
     /// An ID supplied by the client.
     Given(Box<str>),
@@ -118,7 +120,8 @@ pub enum InstanceId {
 /// A service instance.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Instance {
-    /// The host, usually an IP address. Only the API layer validates it.
+    /// The host, usually an IP address. This crate does not validate it; the server's API layer
+    /// does.
     pub ip: Box<str>,
     /// The port, from 0 to 65535.
     pub port: u16,
@@ -197,7 +200,7 @@ impl Instance {
         InstanceAddress { ip: self.ip.clone(), port: self.port, cluster: self.cluster().into() }
     }
 
-    /// Returns the `instanceId`, if any.
+    /// Returns the ID that responses report as `instanceId`, or `None` if the instance has none.
     #[must_use]
     pub fn instance_id(&self, service: &ServiceKey) -> Option<String> {
         let Self { ip, port, .. } = self;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// Separates the parts of a [`ServiceKey`]. No part may contain it.
+/// Separates the namespace, group and name in a [`ServiceKey`]. None of them may contain it.
 const SEPARATOR: char = '\u{2}';
 /// The cluster of instances that are registered without one.
 pub const DEFAULT_CLUSTER: &str = "DEFAULT";
@@ -16,7 +16,7 @@ pub const DEFAULT_CLUSTER: &str = "DEFAULT";
 #[serde(try_from = "String", into = "String")]
 pub struct ServiceKey(Arc<str>);
 
-/// A part of a service key is blank or contains a control character.
+/// The error for a namespace, group or service name that is blank or contains a control character.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the namespace, group and service name must not be blank or contain control characters")]
 pub struct InvalidService;
@@ -27,7 +27,8 @@ fn is_valid_part(text: &str) -> bool {
 }
 
 impl ServiceKey {
-    /// Validates and joins the three parts. The API layer applies stricter parameter checks.
+    /// Validates a namespace, group and service name, and joins them into a key. The API layer
+    /// applies stricter parameter checks.
     ///
     /// # Errors
     /// Returns [`InvalidService`] if a part is blank or contains a control character.
@@ -49,7 +50,7 @@ impl ServiceKey {
         if is_key { Ok(Self(text.into())) } else { Err(InvalidService) }
     }
 
-    /// Returns the stored form: the three parts joined by separators.
+    /// Returns the stored form: namespace, group and service name, joined by separators.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -98,7 +99,7 @@ impl From<ServiceKey> for String {
     }
 }
 
-/// `namespace@@group@@name`
+/// Formats the key as `namespace@@group@@name`.
 impl fmt::Display for ServiceKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@@{}@@{}", self.namespace(), self.group(), self.name())
@@ -111,11 +112,12 @@ impl fmt::Debug for ServiceKey {
     }
 }
 
-/// The ID of a publishing client: the connection ID for gRPC, or the instance's `ip:port#true` for
-/// HTTP.
+/// The ID of a client that registers instances: the connection ID for gRPC, or for HTTP, the
+/// instance's `ip:port` followed by the literal `#true`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientId {
-    /// The hash of `text`. It comes first so that most comparisons do not read the string.
+    /// The hash of `text`. The derived comparisons check fields in order, so most never read the
+    /// string.
     hash: u64,
     text: Arc<str>,
 }
@@ -127,7 +129,8 @@ impl ClientId {
         Self { hash: hasher.finish(), text }
     }
 
-    /// Returns the client ID of an HTTP instance, which sends heartbeats.
+    /// Returns the client ID of an instance that is registered over HTTP and kept alive by
+    /// heartbeats.
     #[must_use]
     pub fn for_address(ip: &str, port: u16) -> Self {
         Self::new(format!("{ip}:{port}#true").into())

@@ -1,10 +1,10 @@
 //! The registry of ephemeral instances on all nodes.
 //!
-//! A record is owned by the node that received the registration. Each node has one record set that
-//! only it modifies, and receives the other nodes' sets as deltas ([`node_records`]). The view of a service
-//! merges all sets ([`view`]). The newest registration at each address wins, so the result is the
-//! same however often a client moved between nodes. [`liveness`] handles heartbeats and expiry, and
-//! [`orphans`] handles the records of unreachable nodes.
+//! A record, one client's instances of one service, is owned by the node that received it. Each
+//! node modifies only its own record set, and receives the other nodes' sets as deltas
+//! ([`node_records`]). The view of a service merges all sets ([`view`]). The newest registration at
+//! each address wins, however often a client moved between nodes. [`liveness`] handles heartbeats
+//! and expiry, and [`orphans`] handles the records of unreachable nodes.
 
 mod codec;
 pub mod liveness;
@@ -70,37 +70,37 @@ struct Registration {
 #[derive(Debug)]
 struct RecordState {
     record: Arc<Registration>,
-    /// The time of the last heartbeat or of the deregistration. Used only for this node's own
-    /// records.
+    /// The time of the last heartbeat or, for a tombstone, of the deregistration. Used only for the
+    /// records that this node owns.
     last_heartbeat: Instant,
 }
 
-/// This node's records for one service.
+/// The records of one service that this node knows, from the record sets of all nodes.
 #[derive(Debug, Default)]
 struct ServiceRecords {
     /// The records, by client and record set.
     records: BTreeMap<(ClientId, SetId), RecordState>,
-    /// The sequence number of the last change, unique on this node.
+    /// The value of this node's change counter at the service's last change.
     changed: u64,
     /// The lower bound for `lastRefTime`, the timestamp by which clients order instance lists. It
     /// exceeds every value that was returned before the last change.
     refreshed_ms: u64,
-    /// Whether the service was deleted. Its tombstones are then ignored until a new instance
-    /// registers.
+    /// Whether the service was deleted. Its remaining tombstones then no longer make it visible. A
+    /// new registration clears the flag.
     is_removed: bool,
 }
 
 impl ServiceRecords {
-    /// Returns whether the service was deleted and has no instances. The deregistration of its last
-    /// instance can arrive after the deletion.
+    /// Returns whether the service was deleted and has no instances. Both are checked, because the
+    /// deregistration of its last instance can arrive after the deletion.
     fn is_deleted(&self) -> bool {
         let live = |existing: &RecordState| matches!(existing.record.data, RecordData::Live(_));
         self.is_removed && !self.records.values().any(live)
     }
 
     fn mark_changed(&mut self, number: u64, now_ms: u64) {
-        // Clients ignore a list whose `lastRefTime` is not higher than that of their current list.
-        // That list may date from this same millisecond, so add 1.
+        // Clients ignore an instance list whose `lastRefTime` is not higher than that of the list
+        // that they have. That list may date from this same millisecond, so add 1.
         (self.changed, self.refreshed_ms) = (number, now_ms.max(self.refreshed_ms) + 1);
     }
 }
@@ -110,18 +110,21 @@ struct RegistryState {
     local_set: SetId,
     services: HashMap<ServiceKey, ServiceRecords>,
     sets: BTreeMap<SetId, NodeRecords>,
-    /// The next heartbeat check of each of this node's records, as (time, version).
+    /// The next expiry check of each record that this node owns, as (due time, record version).
     expiry_checks: BinaryHeap<Reverse<(Instant, u64)>>,
-    /// Heartbeats received here for other nodes' clients, as record versions to forward.
+    /// Heartbeats to forward to other nodes: the versions of the records that received one, by
+    /// record set.
     pending_heartbeats: BTreeMap<SetId, BTreeSet<u64>>,
     /// The cleanup progress of each orphaned set, whose owner is unreachable or has restarted.
     /// Cleared whenever the sync state of any set changes.
     sweeps: BTreeMap<SetId, SweepProgress>,
     wall_ms: WallClock,
-    /// The latest write time seen from any node, in microseconds.
+    /// The hybrid logical clock: the highest timestamp issued here or seen in a delta, in
+    /// microseconds.
     clock_us: u64,
     changes: u64,
-    /// The sequence number of the last change to any service that now has no records.
+    /// The change number reported for services without records: that of the last change to any of
+    /// them.
     last_absent_change: u64,
     /// The services that changed since the last call to [`Registry::changed`].
     dirty: ChangedServices,
@@ -153,7 +156,7 @@ pub struct ChangedServices {
 #[derive(Debug)]
 pub struct Registry {
     state: RwLock<RegistryState>,
-    /// Signaled when there are changed services to collect.
+    /// Signaled when `dirty` has changed services for `Registry::changed` to return.
     changed_notify: Notify,
     /// Signaled when this node's own record set, which holds the registrations that it received,
     /// changes.
@@ -161,7 +164,7 @@ pub struct Registry {
     expires: AtomicBool,
 }
 
-/// A version of a record set.
+/// A position in the changes of one node's record set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordVersion {
     /// The record set.
@@ -171,8 +174,8 @@ pub struct RecordVersion {
 }
 
 impl RegistryState {
-    /// Returns the Unix time in microseconds by the most advanced clock seen. Deltas propagate it
-    /// between nodes.
+    /// Returns the Unix time in microseconds: the later of this node's wall clock and the highest
+    /// timestamp seen, including those in other nodes' deltas.
     fn now_us(&self) -> u64 {
         self.wall_ms.read().saturating_mul(1000).max(self.clock_us)
     }
@@ -273,7 +276,7 @@ impl RegistryState {
         local_record
     }
 
-    /// Removes a record from the local copy of a set.
+    /// Removes the record with this version from this node's copy of record set `id`.
     fn drop_version(&mut self, id: SetId, version: u64) {
         let Some(record) = self.sets.get_mut(&id).and_then(|set| set.remove(version)) else {
             return;
@@ -290,7 +293,7 @@ impl RegistryState {
         }
     }
 
-    /// Returns a client's newest record for a service, from any set.
+    /// Returns a client's newest record for a service, and the record set that holds it.
     fn newest(&self, service: &ServiceKey, client: &ClientId) -> Option<(SetId, &Registration)> {
         let records = &self.services.get(service)?.records;
         let client_records = records.range((client.clone(), SetId::FIRST)..);
@@ -391,10 +394,10 @@ impl Registry {
         })
     }
 
-    /// Deregisters a client's instances. If the client has no live record here, the tombstone is
-    /// written for `address`, the instance address in the request. This removes a registration that
-    /// a failed node left behind, or that this node has not received from an unreachable one.
-    /// Returns `None` if there was nothing to remove.
+    /// Deregisters a client's instances by writing a tombstone. If this node knows no live record
+    /// of the client, the tombstone covers `address`, the instance address in the request. That
+    /// removes a registration that a failed node left behind, or that this node has not received
+    /// from an unreachable one. Returns `None` if there was nothing to remove.
     pub fn deregister(
         &self,
         service: &ServiceKey,
@@ -422,8 +425,8 @@ impl Registry {
         })
     }
 
-    /// Returns the set that holds a client's newest live record. The client's requests should go to
-    /// that set's node.
+    /// Returns the record set that holds a client's newest record, unless that is a tombstone. The
+    /// client's requests should go to the node that owns the set.
     #[must_use]
     pub fn owner_set(&self, service: &ServiceKey, client: &ClientId) -> Option<SetId> {
         self.read()

@@ -2,8 +2,9 @@
 //! after apply, and it is read only at startup.
 //!
 //! The source of truth is the latest snapshot plus the Raft log. Apply waits for this store only
-//! when its queue is full, and never for a rebuild. A directory that fails to open or does not
-//! match its header is moved aside and rebuilt. A full disk suspends only this store.
+//! when its queue is full, and never for a rebuild. A directory that fails to open, or whose rows
+//! do not match the stored state header, is moved aside and rebuilt. A full disk suspends only this
+//! store.
 
 pub(super) mod directory;
 pub(super) mod history;
@@ -48,14 +49,16 @@ pub struct DiskOptions {
     pub queue_batches: usize,
     /// Maximum size of the queued rows, in bytes.
     pub queue_bytes: u64,
-    /// Time that the writer waits for more batches to merge.
+    /// Time that the writer thread waits for more batches, so that it can merge them into one
+    /// write.
     pub linger: Duration,
-    /// Pending bytes that trigger a write without further waiting.
+    /// Once the unwritten batches reach this many bytes, they are written without further waiting.
     pub merge_bytes: u64,
-    /// Pending keys that trigger a write without further waiting. sled holds a copy of each key's
-    /// tree node until the batch ends.
+    /// Once the merged batches change this many keys, they are written at once. This bounds memory:
+    /// sled holds a copy of each key's tree node until the write ends.
     pub merge_keys: usize,
-    /// Size at which a history file is rotated. Files are compacted and deleted whole.
+    /// Size at which a history file is closed and the next one is started. Compaction works on
+    /// whole files.
     pub history_file_bytes: u64,
 }
 
@@ -77,25 +80,27 @@ impl Default for DiskOptions {
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "created once, at startup")]
 pub enum LoadResult {
-    /// A valid state. Its header gives the last applied log position.
+    /// The loaded state, which passed verification. Its state header gives the last applied log
+    /// position.
     Valid(State),
     /// The directory is missing or empty.
     Empty,
     /// The directory is corrupt or unsupported, and must be moved aside and rebuilt.
     Unusable {
-        /// The reason, for the log.
+        /// A description of the problem, for logging.
         reason: String,
-        /// Whether disk space or file descriptors were exhausted. The directory may then be intact.
+        /// Whether loading failed for lack of disk space or file descriptors. The directory may
+        /// then be intact.
         is_resource_exhausted: bool,
     },
 }
 
-/// The changes made by one group of applied entries.
+/// The row changes made by one group of applied log entries, to be written atomically.
 #[derive(Debug, Clone)]
 pub struct Batch {
     /// The changes, in apply order.
     pub changes: Vec<RowChange>,
-    /// The [`State::header_record`] after the last change.
+    /// The state header after the last change, as encoded by [`State::header_record`].
     pub header: Bytes,
 }
 
@@ -169,8 +174,8 @@ impl DiskStore {
         directory::prepare_dir(parent)
     }
 
-    /// Records `owner` as the store's owner, and discards the store if it belonged to another node.
-    /// This can happen when a disk is reused. Blocks.
+    /// Records that the store belongs to node `owner`. Discards the store if it belonged to another
+    /// node, which can happen when a disk is reused. Blocks.
     ///
     /// # Errors
     /// Returns any I/O error.
@@ -184,8 +189,8 @@ impl DiskStore {
         directory::store_dir(parent)
     }
 
-    /// Moves `parent` to `target`. If it is a symlink or a mount point, discards its contents
-    /// instead, since they can be rebuilt. Blocks.
+    /// Moves the store's parent directory to `target`. If `parent` is a symlink or a mount point,
+    /// discards its contents instead, since they can be rebuilt. Blocks.
     ///
     /// # Errors
     /// Returns any I/O error.
@@ -193,7 +198,7 @@ impl DiskStore {
         directory::move_away(parent, target)
     }
 
-    /// Loads the directory into memory and closes it. Blocks.
+    /// Loads the state from the store's directory into memory, and closes sled again. Blocks.
     #[must_use]
     pub fn load(dir: &Path, options: &DiskOptions) -> LoadResult {
         let loaded = sled_tree::catch_sled_panic(|| {
@@ -229,8 +234,8 @@ impl DiskStore {
     /// Starts the writer thread, which opens or creates the directory. If that fails, the store
     /// starts suspended.
     ///
-    /// `loaded` is the state from [`DiskStore::load`]. If nothing was loaded but the caller's state is
-    /// not empty, call [`DiskStore::rebuild`] before submitting the first batch.
+    /// `loaded` is the state from [`DiskStore::load`]. If nothing was loaded but the caller's state
+    /// is not empty, call [`DiskStore::rebuild`] before submitting the first batch.
     ///
     /// # Errors
     /// Returns an error if the thread cannot be spawned.
@@ -285,8 +290,9 @@ impl DiskStore {
     /// Queues a rebuild of the directory from `store`. Use it after installing a snapshot, after
     /// moving an unusable directory aside, and to resume from a suspension.
     ///
-    /// [`DiskStore::sync`] waits for the result. During the rebuild, [`DiskStore::submit`] does not block,
-    /// because the changes are read from `store`. [`DiskStore::close`] aborts the rebuild.
+    /// [`DiskStore::sync`] waits for the result. During the rebuild, [`DiskStore::submit`] drops
+    /// batches instead of blocking, because the changes are read from `store`. [`DiskStore::close`]
+    /// aborts the rebuild.
     pub async fn rebuild(&self, store: &Arc<Store>) {
         if let Some(permit) = self.shared.queue.reserve(Backlog::default()).await {
             self.shared.queue.push(Message::Rebuild(Arc::clone(store), permit));
@@ -327,7 +333,7 @@ impl DiskStore {
         let (reply, response) = oneshot::channel();
         self.shared.queue.push(Message::Close(reply));
         self.shared.queue.close();
-        // An error means that the thread has already exited.
+        // Ignore an error, which means that the writer thread has already exited.
         drop(response.await);
         self.join();
     }
@@ -363,14 +369,14 @@ impl std::fmt::Debug for DiskStore {
 fn change_bytes(change: &RowChange) -> u64 {
     /// Per-row overhead of keys, maps and allocations.
     const OVERHEAD: usize = 128;
-    /// Size of one cached reply in an origin's map.
+    /// Estimated memory per cached reply in a deduplication window, in bytes.
     const REPLY: usize = 48;
     let bytes = match change {
         RowChange::Config(key, entry) => {
             key.as_str().len() + entry.as_ref().map_or(0, |entry| entry.content_bytes())
         }
-        // Count the whole map of cached replies. Apply copies the map on write, so each queued
-        // change holds a separate copy.
+        // Count all cached replies of the proposing node. Apply copies their map on write, so each
+        // queued change holds a separate copy.
         RowChange::Origin(_, value) => value.as_ref().map_or(0, |value| value.len() * REPLY),
         RowChange::Gray(key, _, value) => {
             key.as_str().len() + value.as_ref().map_or(0, |value| value.content.len())

@@ -49,20 +49,20 @@ pub struct HistoryEntry {
     pub operation: Operation,
     /// The name of the gray release, or `None` for formal content.
     pub gray_name: Option<Box<str>>,
-    /// The revision of the command.
+    /// The revision of the command that created this entry.
     pub revision: Revision,
     /// The time of the write, by the leader's clock.
     pub time: LogTime,
-    /// The payload size, which is far below 4 GiB.
+    /// The size of the recorded content and metadata in bytes. Size limits keep it far below 4 GiB.
     bytes: u32,
     /// Size of a gray release's address list and other metadata, in addition to `bytes`.
     gray_metadata_bytes: u32,
-    /// Stored as bytes to avoid the alignment of `u128`.
+    /// The entry's contribution to the state hash. An array avoids the padding that a `u128` needs.
     digest: [u8; 16],
     payload: Mutex<PayloadLocation>,
 }
 
-/// The location of the complete entry.
+/// Where the complete history entry, including its payload, is stored.
 #[derive(Debug, Clone)]
 enum PayloadLocation {
     Memory(Arc<HistoryRecord>),
@@ -151,7 +151,7 @@ impl HistoryEntry {
 
     /// Records the payload's location on disk, and releases the in-memory copy.
     pub(super) fn set_location(&self, location: RecordLocation) {
-        // Free the payload after the lock is released.
+        // Dropping the old value releases the in-memory payload.
         drop(std::mem::replace(&mut *self.payload.lock(), PayloadLocation::File(location)));
     }
 
@@ -173,7 +173,8 @@ impl HistoryEntry {
         self.bytes as usize + self.gray_metadata_bytes as usize
     }
 
-    /// Returns the bytes that the record counts against [`history::MAX_BYTES`].
+    /// Returns the bytes that this entry counts against [`history::MAX_BYTES`]: its size plus a
+    /// fixed overhead.
     #[must_use]
     pub fn weight(&self) -> u64 {
         self.apply_weight() + u64::from(self.gray_metadata_bytes)

@@ -27,10 +27,10 @@ use crate::proto::{self, encode_exact};
 use crate::store::{HistoryEntry, HistoryReadError};
 use crate::time::{self, LogTime, MonotonicTime, Revision, Timestamp};
 
-/// From this revision on, a cluster that has configs is considered to be in use.
+/// From this revision on, a cluster with configs but no feature level counts as in use, not as new.
 const NEW_CLUSTER_MAX_REVISION: Revision = Revision(100);
 
-/// The metadata of the replicated state.
+/// The state header: the applied log position, the clocks and the cluster metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StateHeader {
     /// The term and index of the last applied log entry.
@@ -52,7 +52,7 @@ pub struct StateHeader {
 pub enum RowChange {
     /// A config was written, or removed if `None`.
     Config(GroupKey, Option<ConfigEntry>),
-    /// An origin's cached replies changed, or were evicted if `None`.
+    /// A proposing node's cached replies changed, or were evicted if `None`.
     Origin(u64, Option<Arc<DedupWindow>>),
     /// The named gray release was written, or removed if `None`.
     Gray(GroupKey, Box<str>, Option<Arc<GrayRelease>>),
@@ -96,7 +96,7 @@ pub struct State {
 #[derive(Debug, Clone, Default)]
 pub struct KvSnapshot(OrdMap<KvKey, Arc<KvEntry>>);
 
-/// Count and sum of digests.
+/// The number of items in a set, and the wrapping sum of their digests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct DigestSum {
     count: u64,
@@ -122,18 +122,18 @@ impl State {
         &self.header
     }
 
-    /// Returns whether the cluster is still new at revision `at`.
+    /// Returns whether the cluster is newly created, rather than upgraded, at revision `at`.
     ///
-    /// A missing feature level is not enough, because clusters of release 0.1 have none. A high
-    /// revision does not prove use either, because a new cluster can elect many leaders while it
-    /// waits for its last member.
+    /// A new cluster has no feature level, but neither has one of release 0.1. So it must also have
+    /// a low revision or no configs. The revision alone is not enough, because a new cluster can
+    /// elect many leaders while it waits for its last member.
     #[must_use]
     pub fn is_new_cluster(&self, at: Revision) -> bool {
         self.header.cluster.feature_level == 0
             && (at < NEW_CLUSTER_MAX_REVISION || self.configs.is_empty())
     }
 
-    /// Returns a config's formal version.
+    /// Returns a config's formal (non-gray) entry.
     #[must_use]
     pub fn config(&self, key: &GroupKey) -> Option<&ConfigEntry> {
         self.configs.get(key)
@@ -192,7 +192,7 @@ impl State {
     /// Returns the gray releases of a config.
     #[must_use]
     pub fn gray_releases(&self, key: &GroupKey) -> Option<&GrayReleases> {
-        // Most clusters have no gray releases.
+        // Skip the lookup in the common case of a cluster without gray releases.
         if self.grays.is_empty() { None } else { self.grays.get(key) }
     }
 
@@ -226,7 +226,7 @@ impl State {
     /// none.
     #[must_use]
     pub fn has_non_auth_kv_entries(&self) -> bool {
-        // The auth and audit tables sort last.
+        // Checking the first key is enough, because the auth and audit tables sort last.
         let first = self.kv_entries.keys().next();
         first.is_some_and(|key| !key.table.is_auth() && key.table != Table::Audit)
     }
@@ -304,8 +304,7 @@ impl State {
         self.history_index.excess(max_bytes, max_records)
     }
 
-    /// Returns the cached reply to a proposal that was applied and is still in its origin's
-    /// deduplication window.
+    /// Returns the reply to an applied proposal, if it is still cached for deduplication.
     #[must_use]
     pub fn cached_reply(&self, origin: u64, nonce: u64, sequence: u64) -> Option<Reply> {
         self.origins.get(&origin)?.cached_reply(nonce, sequence)
@@ -325,7 +324,7 @@ impl State {
         if self.has_monotonic_time() {
             buffer.extend_from_slice(&self.header.monotonic.0.to_be_bytes());
         }
-        // Add nothing below level 3, to match the hash of older releases.
+        // These values are zero below feature level 3. Omit them then, as older releases do.
         if self.history_index.last_id() > 0 || self.extra != DigestSum::default() {
             buffer.extend_from_slice(&self.history_index.last_id().to_be_bytes());
             buffer.extend_from_slice(&self.extra.count.to_be_bytes());
@@ -359,7 +358,7 @@ impl State {
         self.apply_prepared(revision, proposal, PreparedConfigs::default())
     }
 
-    /// Applies one proposal, using the config entries prepared for it ([`super::PreparedProposal`]).
+    /// Applies one proposal, using the config entries built for it ([`super::PreparedProposal`]).
     pub(super) fn apply_prepared(
         &mut self,
         revision: Revision,
@@ -405,8 +404,8 @@ impl State {
         }
     }
 
-    /// Dry-runs a command at the next revision. Returns the result and the resulting state. O(log
-    /// n).
+    /// Applies a command to a copy of the state, at the next revision. Returns the result and the
+    /// copy. O(log n).
     #[must_use]
     pub fn dry_run(&self, command: &Command) -> (Applied, Self) {
         let mut after = self.clone();
@@ -428,7 +427,7 @@ impl State {
         }
     }
 
-    /// Returns the change to a proposing node's cached replies. Call it once per group of
+    /// Returns the row change for a proposing node's cached replies. Call it only once per group of
     /// proposals: the change shares the reply map, which the node's next proposal must then copy.
     pub(super) fn origin_change(&self, id: u64) -> Option<RowChange> {
         self.origins.get(&id).map(|origin| RowChange::Origin(id, Some(Arc::clone(origin))))
@@ -450,7 +449,8 @@ impl State {
         self
     }
 
-    /// Encodes the header.
+    /// Encodes the state header, with the counts and hashes that verify the rows when they are
+    /// loaded.
     #[must_use]
     pub fn header_record(&self) -> Bytes {
         let StateHeader { applied, revision, time, monotonic, membership, cluster } = &self.header;

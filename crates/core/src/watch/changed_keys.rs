@@ -42,7 +42,8 @@ impl<K> Default for KeyFeed<K> {
 }
 
 impl<K: Ord + Clone> KeyFeed<K> {
-    /// Starts recording keys. Read the state after this call, not before.
+    /// Starts recording changed keys. Read the state after this call, not before, so that no change
+    /// is missed.
     pub fn enable(&self) {
         if !self.is_enabled.swap(true, Ordering::SeqCst) {
             *self.changed.lock() = Some(BTreeSet::new());
@@ -55,7 +56,8 @@ impl<K: Ord + Clone> KeyFeed<K> {
         *self.changed.lock() = Some(BTreeSet::new());
     }
 
-    /// Records a changed key. Its new state must already be readable.
+    /// Records a changed key. Call it only after the change is visible in the store or registry,
+    /// because the consumer then reads the new state there.
     pub fn record(&self, key: &K) {
         if !self.is_enabled.load(Ordering::SeqCst) {
             return;

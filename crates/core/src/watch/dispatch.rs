@@ -46,8 +46,8 @@ impl Notification {
         !md5.matches(self.versions.md5_for(labels))
     }
 
-    /// Returns a response body, rendered once and shared. The caller assigns a format to each
-    /// `slot` from 0 to 3. Higher slots are not cached.
+    /// Returns a response body, which `make` renders once for all waiters. `slot` identifies the
+    /// response format: the caller assigns one to each of 0 to 3. Higher slots are not cached.
     pub fn rendered(&self, slot: usize, make: impl FnOnce(&GroupKey) -> Bytes) -> Bytes {
         match self.rendered.get(slot) {
             Some(cached) => cached.get_or_init(|| make(&self.key)).clone(),
@@ -87,7 +87,7 @@ pub struct NotifyQueue {
     /// Admits one dispatcher at a time, because each shard has a single cursor that tracks the next
     /// listener to notify.
     dispatch_lock: Mutex<()>,
-    /// The number of dispatch rounds started. `last_completed_round` holds the last completed round.
+    /// The number of dispatch rounds started. A round is one pass over all shards with dirty keys.
     rounds_started: AtomicU64,
     last_completed_round: watch::Sender<u64>,
     dispatched: AtomicU64,
@@ -128,13 +128,15 @@ impl NotifyQueue {
         }
     }
 
-    /// Queues every watched key for which `differs` returns true, after the state was replaced.
-    /// Up-to-date waiters are not woken, so `|_| true` is also correct.
+    /// Queues every watched key for which `differs` returns true. Call it after the state was
+    /// replaced. Up-to-date waiters are never woken, so `differs` may also return true for
+    /// unchanged keys.
     pub fn queue_watched(&self, at: Instant, differs: impl Fn(&GroupKey) -> bool) {
         self.feed.record_all();
         let mut keys = Vec::new();
         for shard in &self.index.shards {
-            // A waiter that registers during this scan compares with the new state itself.
+            // The scan may miss a waiter that registers meanwhile. That is safe, because the waiter
+            // then compares its MD5 with the new state itself.
             let steps = shard.lock().key_steps();
             for step in 0..steps {
                 shard.lock().keys(step, &mut keys);
@@ -182,7 +184,8 @@ impl NotifyQueue {
                     keys.shrink_to(RETAINED_CAPACITY);
                 }
             }
-            // Use `max`, because `close` may already have set the value to `u64::MAX`.
+            // Use `max`, so as not to overwrite the `u64::MAX` by which `close` releases all
+            // `flush` callers.
             self.last_completed_round.send_modify(|last_completed_round| {
                 *last_completed_round = round.max(*last_completed_round)
             });
@@ -194,7 +197,7 @@ impl NotifyQueue {
         // Any dispatch round that starts after this point sees every key that is dirty now.
         let round = self.rounds_started.load(Ordering::SeqCst) + 1;
         self.wakeup.notify_one();
-        // Cannot fail, because `self` holds the sender.
+        // Ignore the result: `wait_for` fails only if the sender is dropped, and `self` holds it.
         drop(
             self.last_completed_round
                 .subscribe()
@@ -241,7 +244,8 @@ impl NotifyQueue {
         let mut change: Option<Arc<Notification>> = None;
         let shard = self.index.start_fan_out(key);
         loop {
-            // Look up again on each step, because the store can change while this task yields.
+            // Look up the config again for each batch of listeners, because the store can change
+            // while this task yields.
             let versions = lookup(key);
             if change.as_ref().is_some_and(|change| change.versions != versions) {
                 change = None;

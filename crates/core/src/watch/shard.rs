@@ -15,13 +15,14 @@ use crate::content::Md5;
 use crate::key::GroupKey;
 use crate::model::gray::PublishedVersions;
 
-/// Bits of an entry ID. The highest ID means "none".
+/// Width in bits of the ID of a watched key's entry. The highest value is reserved for `NO_ENTRY`.
 const ENTRY_BITS: u32 = 20;
 const NO_ENTRY: u32 = (1 << ENTRY_BITS) - 1;
-/// Bits of a listener ID within its shard. The remaining high byte is the shard number.
+/// Width in bits of a listener's index within its shard. The high byte of a `ListenerId` is the
+/// shard number.
 pub(super) const LISTENER_BITS: u32 = 24;
 const MIN_BUCKETS: usize = 8;
-/// Capacity that the dirty map retains after a dispatch.
+/// Capacity to which a shard's map of changed keys shrinks after they are dispatched.
 const RETAINED_DIRTY_CAPACITY: usize = 32;
 
 /// A `BuildHasher` that clones an initial hasher state.
@@ -29,12 +30,12 @@ const RETAINED_DIRTY_CAPACITY: usize = 32;
 pub(super) struct KeyHasher(DefaultHasher);
 
 impl KeyHasher {
-    /// Uses a random seed.
+    /// Creates a hasher with a random seed.
     pub(super) fn seeded() -> Self {
         Self(RandomState::new().build_hasher())
     }
 
-    /// Uses a fixed seed.
+    /// Creates a hasher with a fixed seed.
     pub(super) fn unseeded() -> Self {
         Self(DefaultHasher::new())
     }
@@ -54,7 +55,8 @@ const _: () = assert!(slot_bytes::<WatchedKey>() == 24 && slot_bytes::<Listener>
 #[derive(Debug)]
 struct WatchedKey {
     key: GroupKey,
-    /// The first listener. Never [`NIL`], because an entry is removed with its last listener.
+    /// The first listener of this key. Never [`NIL`], because the key is removed with its last
+    /// listener.
     head: u32,
     /// High 12 bits: part of the key's hash, which avoids most string comparisons in a chain. Low
     /// 20 bits: the next entry in the bucket.
@@ -79,7 +81,8 @@ struct Listener {
     /// Links in the key's listener list, [`NIL`] at the ends.
     prev: u32,
     next: u32,
-    /// Entry ID (20 bits), tag (8 bits) and [`ClientMd5`] variant (3 bits).
+    /// From the low bits up: the ID of the watched key's entry (20 bits), the waiter's tag (8 bits)
+    /// and the [`ClientMd5`] variant (3 bits).
     packed: u32,
 }
 
@@ -133,12 +136,13 @@ impl Listener {
 /// The watched keys and listeners of one shard.
 #[derive(Debug)]
 pub(super) struct Shard {
-    /// The first entry of each chain. The length is a power of two, or 0 before the first key.
+    /// The ID of the first entry in each hash bucket. The length is a power of two, or 0 before the
+    /// first key.
     buckets: Vec<u32>,
     entries: Slab<WatchedKey>,
     listeners: Slab<Listener>,
-    /// Entries with undispatched changes, each with the time of the first such change. Removing an
-    /// entry also removes its mark.
+    /// The IDs of the watched keys with undispatched changes, each with the time of the first such
+    /// change. A key that loses its last listener is removed here too.
     dirty: HashMap<u32, Instant, BuildHasherDefault<DefaultHasher>>,
     /// The next listener to visit in the current fan-out, the pass that notifies one key's
     /// listeners. It advances if that listener is removed.
@@ -204,7 +208,7 @@ impl Shard {
         }
     }
 
-    /// See [`super::WatchIndex::record_fetch`].
+    /// Records the MD5 that a listener's client has read. See [`super::WatchIndex::record_fetch`].
     pub(super) fn record_fetch(&mut self, id: u32, md5: Option<Md5>) {
         if let Some(listener) = self.listeners.get_mut(id)
             && !matches!(listener.md5(), ClientMd5::Empty | ClientMd5::Digest(_))
@@ -249,16 +253,16 @@ impl Shard {
         self.dirty.shrink_to(RETAINED_DIRTY_CAPACITY);
     }
 
-    /// Puts the cursor on the first listener of a key.
+    /// Points the cursor at a key's first listener, where `fan_out` starts notifying.
     pub(super) fn start_fan_out(&mut self, hash: u64, key: &GroupKey) {
         let entry = self.find(hash, key).and_then(|entry| self.entries.get(entry));
         self.cursor = entry.map_or(NIL, |entry| entry.head);
     }
 
     /// Advances the cursor over up to `limit` listeners. Calls `wake` for each listener whose MD5
-    /// differs from the server's current MD5, `server`, or for every listener if the config has
-    /// gray releases. A woken listener's MD5 becomes unknown until the client sends it again.
-    /// Returns true if listeners remain.
+    /// differs from the formal MD5 in `server`, or for every listener if the config has gray
+    /// releases. A woken listener's MD5 becomes unknown until the client sends it again. Returns
+    /// true if listeners remain.
     pub(super) fn fan_out(
         &mut self,
         server: &PublishedVersions,
@@ -313,12 +317,13 @@ impl Shard {
         self.cursor != NIL
     }
 
-    /// Returns the number of steps that [`Shard::keys`] needs to cover all keys.
+    /// Returns the number of [`Shard::keys`] calls, one per slab chunk, that cover all watched
+    /// keys.
     pub(super) const fn key_steps(&self) -> usize {
         self.entries.chunks()
     }
 
-    /// Appends the watched keys of one step (one slab chunk) to `into`.
+    /// Appends the watched keys in slab chunk number `step` to `into`.
     pub(super) fn keys(&self, step: usize, into: &mut Vec<GroupKey>) {
         into.extend(self.entries.chunk(step).map(|(_, entry)| entry.key.clone()));
     }
@@ -400,7 +405,7 @@ impl Shard {
     }
 }
 
-/// Returns the low 12 bits of a hash, which an entry stores.
+/// Returns the low 12 bits of a key's hash. Its entry stores them to avoid most string comparisons.
 const fn hash_tag(hash: u64) -> u32 {
     (hash & 0xfff) as u32
 }

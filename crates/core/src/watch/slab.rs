@@ -8,12 +8,12 @@
 pub(crate) const CHUNK_LEN: usize = 128;
 const CHUNK_BITS: u32 = CHUNK_LEN.trailing_zeros();
 
-/// An ID that no value has.
+/// A reserved ID that marks the end of a linked list or the absence of a value.
 pub(crate) const NIL: u32 = u32::MAX;
 
 #[derive(Debug)]
 enum Slot<T> {
-    /// The next vacant slot of the same chunk, or [`NIL`].
+    /// A free slot. It holds the ID of the next free slot in the same chunk, or [`NIL`].
     Vacant(u32),
     Used(T),
 }
@@ -21,7 +21,7 @@ enum Slot<T> {
 #[derive(Debug)]
 struct Chunk<T> {
     slots: Vec<Slot<T>>,
-    /// The slab ID of the first vacant slot.
+    /// The ID of the first slot in this chunk's free list, or `NIL`.
     vacant: u32,
     used: u32,
 }
@@ -30,7 +30,8 @@ struct Chunk<T> {
 #[derive(Debug)]
 pub(crate) struct Slab<T> {
     chunks: Vec<Chunk<T>>,
-    /// Every chunk that has free slots, listed once. The last one is filled next.
+    /// The indexes of the chunks that have free slots, each listed once. The last one is filled
+    /// next.
     open: Vec<u32>,
     len: usize,
     limit: u32,

@@ -213,7 +213,8 @@ fn queue_watched_queues_only_changed_keys() {
 
 #[test]
 fn fan_out_sees_change_between_batches() {
-    // During the fan-out, the store changes to the MD5 of the waiters that are visited last.
+    // While the dispatcher notifies this key's listeners, the stored MD5 changes to the one that
+    // the listeners visited last already have. They must not be notified.
     let (index, queue) = index_and_queue();
     for number in 0..2_000 {
         let client_md5 = ClientMd5::Digest(md5(if number < 1_000 { "last" } else { "first" }));
@@ -226,8 +227,8 @@ fn fan_out_sees_change_between_batches() {
         *lookups += 1;
         Some(md5(if *lookups <= 4 { "new" } else { "last" }))
     });
-    // Listeners are visited newest first. Four steps compare "first" with "new". All remaining
-    // listeners are compared with "last".
+    // Listeners are visited newest first, so all 1000 that have "first" come first and are
+    // notified. By the time the 1000 that have "last" are visited, the store has "last" too.
     assert_eq!(notified.len(), 1_000);
     assert!((1_000..2_000).all(|number| notified.contains(&(number, 0))));
 }
@@ -249,8 +250,8 @@ fn fan_out_tolerates_added_and_removed_listeners() {
         notified.push(waiter.number());
         false
     }));
-    // The cursor is at 6. Remove it and its successor, then add a listener that may reuse their
-    // slots.
+    // The cursor is at listener 6. Remove it, the next one (5) and a visited one (9). Then add a
+    // listener, which may reuse a freed slot.
     shard.unlisten(&hasher, ids[6]);
     shard.unlisten(&hasher, ids[5]);
     shard.unlisten(&hasher, ids[9]);
@@ -283,8 +284,8 @@ fn notified_listener_has_unknown_md5_until_updated() {
     assert_eq!(dispatch(&mut shard, "old", true), []);
     assert_eq!(dispatch(&mut shard, "new", false), [(7, old)]);
     assert_eq!(dispatch(&mut shard, "new", true), [(7, old)]);
-    // The config reverts to the client's old MD5, but the client may have read the version in
-    // between.
+    // The config reverts to the client's old MD5. The client is still notified, because it may have
+    // read the version in between.
     assert_eq!(dispatch(&mut shard, "old", true), [(7, ClientMd5::Other)]);
     shard.update_md5(id, old, 8);
     assert_eq!(dispatch(&mut shard, "old", true), []);
@@ -325,7 +326,8 @@ fn client_md5_for(number: u8) -> ClientMd5 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
-    /// Compares with a plain list of (key, MD5, waiter) and a set of changed keys.
+    /// Compares the index and queue with a model: a list of (key, MD5, waiter) and a set of changed
+    /// keys.
     #[test]
     fn index_and_queue_match_list_model(steps in prop::collection::vec(step(12), 1..300)) {
         let (index, queue) = index_and_queue();
@@ -389,7 +391,8 @@ proptest! {
         let mut shard = Shard::new();
         let hasher = KeyHasher::seeded();
         let mut model: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
-        // Mostly add in the first half, and mostly remove in the second.
+        // Mostly add listeners in the first half of the steps, and mostly remove them in the
+        // second.
         let half = steps.len() / 2;
         for (at, (dice, k)) in steps.into_iter().enumerate() {
             let filling = dice % 10 < if at < half { 8 } else { 2 };

@@ -18,9 +18,9 @@ async fn wait_sees_change_made_right_after_comparison() {
     assert!(matches!(end, PollResult::Changed { .. }), "{end:?}");
 }
 
-/// Pollers follow a key through its versions. Each version is published as soon as all pollers have
-/// started with the previous one, so it races with their registration and comparison. A poll that
-/// misses the change times out.
+/// Pollers follow a key through its versions. The next version is published as soon as all pollers
+/// have begun to poll with the current one, so the publish races with their registration and
+/// comparison. A poll that misses the change times out, which fails the test.
 #[test]
 fn poll_misses_no_change_when_racing_with_publish() {
     const LAST: u64 = 700;
@@ -130,8 +130,8 @@ fn racing_completions_respond_once_and_leak_nothing() {
             sleep(Duration::from_millis(4)).await;
         }
         let changed: u64 = polls.join_all().await.into_iter().sum();
-        // A woken poll may be canceled before it reads the result, but no poll sees a change
-        // without a wakeup.
+        // Wakeups can outnumber the changes seen, because a woken poll may be canceled before it
+        // reads its result. The reverse is impossible.
         assert!(changed > 0 && changed <= node.queue.woken(), "{changed}");
         node.polls.close();
         node.queue.close();

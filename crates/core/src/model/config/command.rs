@@ -12,22 +12,24 @@ use crate::proto::{self, RecordError, md5_from_wire};
 /// The config metadata in a publish command.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ConfigMetadata {
-    /// `appName`. `None` keeps the stored value.
+    /// The name of the config's application (Nacos's `appName`). `None` keeps the stored value.
     pub app: Option<String>,
-    /// `config_tags`. `None` keeps the stored tags, and an empty string removes them.
+    /// The comma-separated tags (Nacos's `config_tags`). `None` keeps the stored tags, and an empty
+    /// string removes them.
     pub tags: Option<String>,
-    /// `desc`. An empty string clears the stored value, here and in the next three fields.
+    /// The config's description (Nacos's `desc`). An empty string clears the stored value.
     pub description: String,
-    /// `use`
+    /// Free text on what the config is used for (Nacos's `use`). An empty string clears it.
     pub used_for: String,
-    /// `effect`
+    /// Free text on the config's effect (Nacos's `effect`). An empty string clears it.
     pub effect: String,
-    /// `schema`
+    /// A schema for the content (Nacos's `schema`), which is not enforced. An empty string clears
+    /// it.
     pub schema: String,
-    /// `encryptedDataKey`, empty when the content is not encrypted.
+    /// The encrypted key of client-encrypted content (Nacos's `encryptedDataKey`), or empty.
     pub encrypted_data_key: String,
     /// Whether an existing config keeps its content type, because the request specified none.
-    /// Requires level 7.
+    /// Requires feature level 7.
     pub keeps_type: bool,
 }
 
@@ -40,17 +42,18 @@ pub struct Publish {
     pub content: Bytes,
     /// The MD5 of `content`, computed before proposing.
     pub md5: Md5,
-    /// The content type. An existing config ignores it if [`ConfigMetadata::keeps_type`] is set.
+    /// The content type. If [`ConfigMetadata::keeps_type`] is set, it applies only to a new config.
     pub content_type: ContentType,
     /// The config metadata.
     pub metadata: ConfigMetadata,
     /// The author of the write.
     pub source: WriteSource,
-    /// The compare-and-set MD5. Checked only if the config exists.
+    /// For a compare-and-set, the MD5 that the stored content must have. Ignored if the config does
+    /// not exist.
     pub expected: Option<ExpectedMd5>,
     /// Whether the config must or must not exist.
     pub presence: Presence,
-    /// The reason recorded in the history.
+    /// The kind of write that the history records: a plain publish, import, clone or rollback.
     pub cause: Cause,
 }
 
@@ -128,11 +131,12 @@ pub struct Remove {
     pub key: GroupKey,
     /// The author of the write.
     pub source: WriteSource,
-    /// The compare-and-set MD5. Checked only if the config exists. Requires level 3.
+    /// For a compare-and-set, the MD5 that the stored content must have. Ignored if the config does
+    /// not exist. Requires feature level 3.
     pub expected: Option<ExpectedMd5>,
     /// Whether the config must exist.
     pub presence: Presence,
-    /// The reason recorded in the history.
+    /// The kind of write that the history records, such as a plain removal or a rollback.
     pub cause: Cause,
 }
 

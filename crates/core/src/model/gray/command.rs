@@ -19,13 +19,14 @@ pub struct PublishGray {
     pub content: Bytes,
     /// The MD5 of `content`.
     pub md5: Md5,
-    /// `appName`. `None` keeps the stored value.
+    /// The name of the config's application (Nacos's `appName`). `None` keeps the stored value.
     pub app: Option<String>,
-    /// `encryptedDataKey`
+    /// The encrypted key of client-encrypted content (Nacos's `encryptedDataKey`), or empty.
     pub encrypted_data_key: String,
     /// The author of the write.
     pub source: WriteSource,
-    /// The compare-and-set MD5. Checked only if the gray release exists.
+    /// For a compare-and-set, the MD5 that the stored gray release must have. Ignored if the
+    /// release does not exist.
     pub expected: Option<ExpectedMd5>,
 }
 
@@ -74,7 +75,7 @@ impl PublishGray {
 pub struct RemoveGray {
     /// The config's key.
     pub key: GroupKey,
-    /// The release's name: `beta` or `tag_…`.
+    /// The gray release's name: `beta`, or `tag_` followed by the tag.
     pub name: String,
     /// The author of the write.
     pub source: WriteSource,

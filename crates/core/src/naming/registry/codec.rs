@@ -10,7 +10,7 @@ use crate::naming::instance::{Instance, InstanceAddress, InstanceId, Metadata};
 use crate::naming::key::{ClientId, ServiceKey};
 use crate::proto::RecordError;
 
-/// The generated messages.
+/// The types generated from `proto/instances.proto`.
 #[expect(unreachable_pub, reason = "generated")]
 mod generated {
     include!(concat!(env!("OUT_DIR"), "/quorate.instances.rs"));
@@ -165,7 +165,8 @@ mod tests {
     use crate::naming::Registry;
     use crate::time::WallClock;
 
-    /// Otherwise a starting node would forever request a delta that exceeds the peer message limit.
+    /// A delta over the peer message limit could never be sent, and a starting node would request
+    /// it forever.
     #[test]
     fn deltas_stay_small_with_large_instance_metadata() {
         let registry = Registry::new(1, 1, WallClock::new(|| 0));

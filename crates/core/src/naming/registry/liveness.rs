@@ -13,22 +13,22 @@ use super::{RecordData, Registration, Registry, RegistryState};
 use crate::naming::instance::{Instance, InstanceAddress, Metadata};
 use crate::naming::key::{ClientId, ServiceKey};
 
-/// Tombstone retention: twice the default delete timeout, by which time no replica of an older
-/// registration remains.
+/// Time after which a tombstone is purged. It is twice the default delete timeout, so that no
+/// replica of an older registration remains by then.
 const TOMBSTONE_RETENTION: Duration = Duration::from_secs(60);
 /// The metadata key for an instance's heartbeat interval.
 const HEARTBEAT_INTERVAL_KEY: &str = "preserved.heart.beat.interval";
 /// Once the node that owns a client's registration has been unreachable this long, the node that
 /// receives the client's next heartbeat becomes the new owner.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(10);
-/// Delay before heartbeats are checked again while expiry is disabled.
+/// Time by which a due expiry check is postponed while instance expiry is disabled.
 const RECHECK_DELAY: Duration = Duration::from_secs(5);
 
 /// The result of a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HeartbeatResult {
-    /// The heartbeat was recorded or queued for the owner. Contains the instance's heartbeat
-    /// interval in milliseconds, if set.
+    /// The heartbeat was recorded, or queued for the node that owns the registration. Contains the
+    /// instance's heartbeat interval in milliseconds, if set.
     Accepted(Option<u64>),
     /// The instance is not registered.
     Unknown,
@@ -116,7 +116,8 @@ impl RegistryState {
         instances.iter().map(|it| HeartbeatTimeouts::new(it, &self.metadata(service, it))).collect()
     }
 
-    /// Returns one of this node's records and the time of its last heartbeat.
+    /// Returns the record with this version that this node owns, and the time of its last
+    /// heartbeat.
     fn own_record(&mut self, version: u64) -> Option<(Arc<Registration>, &mut Instant)> {
         let record = Arc::clone(self.sets.get(&self.local_set)?.get(version)?);
         let records = &mut self.services.get_mut(&record.service)?.records;
@@ -124,7 +125,7 @@ impl RegistryState {
         Some((record, &mut state.last_heartbeat))
     }
 
-    /// Records a heartbeat for one of this node's records.
+    /// Records a heartbeat for a record that this node owns, and marks its instances as healthy.
     pub(super) fn record_heartbeat(&mut self, version: u64, now: Instant) {
         let Some((record, last_heartbeat)) = self.own_record(version) else { return };
         *last_heartbeat = now;
@@ -137,7 +138,8 @@ impl RegistryState {
         self.write_own(service, client, RecordData::Live(revived), *timestamp, now);
     }
 
-    /// Checks one of this node's records for a missed heartbeat.
+    /// Marks as unhealthy or removes the instances of a record that this node owns, if their
+    /// heartbeats timed out. Otherwise, schedules the next check.
     fn check_expiry(&mut self, version: u64, now: Instant) {
         let Some((record, last_heartbeat)) = self.own_record(version) else { return };
         let (last_heartbeat, Registration { service, client, timestamp, data: published, .. }) =
@@ -153,8 +155,8 @@ impl RegistryState {
             return;
         };
         if self.newest(service, client).is_some_and(|(set, _)| set != self.local_set) {
-            // The client moved to another node. Write a tombstone without addresses, so that it
-            // deregisters nothing.
+            // The client moved to another node. End this node's record with a tombstone that lists
+            // no addresses, so that the newer registration is unaffected.
             self.write_own(service, client, RecordData::Tombstone(Box::default()), 0, now);
             return;
         }
@@ -243,8 +245,8 @@ impl Registry {
         Some(state.last_heartbeat)
     }
 
-    /// Reschedules a heartbeat instance's expiry check after its metadata override changed, since
-    /// its timeouts may now be shorter.
+    /// Reschedules the expiry check of an instance registered over HTTP. Call it after the
+    /// instance's metadata override changed, since its timeouts may now be shorter.
     pub fn reschedule_expiry(&self, service: &ServiceKey, ip: &str, port: u16) {
         let client = ClientId::for_address(ip, port);
         self.write(|contents| {
@@ -266,7 +268,7 @@ impl Registry {
         });
     }
 
-    /// Returns and clears the heartbeats queued for another node's records.
+    /// Returns and clears the heartbeats queued for the node that owns `set`, as record versions.
     pub fn take_pending_heartbeats(&self, set: SetId) -> Vec<u64> {
         if !self.read().pending_heartbeats.contains_key(&set) {
             return Vec::new();
@@ -342,7 +344,8 @@ impl RegistryState {
         matches!(sync_state, Some(SyncState::Orphaned(since)) if now >= since + time)
     }
 
-    /// Takes ownership of an unreachable node's client that sent a heartbeat to this node.
+    /// Copies a client's registration into this node's own record set, with a newer timestamp. Used
+    /// when the client sends a heartbeat here and its previous owner is unreachable.
     fn take_over(&mut self, service: &ServiceKey, client: &ClientId, now: Instant) {
         let Some((_, record)) = self.newest(service, client) else { return };
         let RecordData::Live(instances) = &record.data else { return };

@@ -12,14 +12,15 @@ use tokio::time::{Instant, timeout};
 
 use super::{RecordData, RecordVersion, Registration, Registry, RegistryState};
 
-/// Maximum records per delta, about 500 KB.
+/// Maximum number of records per delta. That many typical records take about 500 KB.
 const MAX_DELTA_RECORDS: usize = 2000;
-/// Instance count at which a delta ends. One record can have many instances.
+/// A delta takes no more records once it has this many instances. One record can have many.
 const MAX_DELTA_INSTANCES: usize = 2000;
-/// String bytes at which a delta ends. Peer messages are limited to 64 MiB.
+/// A delta takes no more records once its addresses and metadata reach this many bytes. This keeps
+/// it below the 64 MiB limit on peer messages.
 const MAX_DELTA_STRING_BYTES: usize = 4 << 20;
 
-/// The ID of a record set. Each incarnation of a node has its own set.
+/// The ID of a record set: the registrations received by one process (incarnation) of a node.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -35,7 +36,7 @@ impl SetId {
     pub(super) const FIRST: Self = Self { node: 0, epoch: 0 };
 }
 
-/// The sync state of a record set.
+/// Whether a record set is this node's own, replicated from a reachable node, or orphaned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SyncState {
     /// This node owns the set.
@@ -57,15 +58,15 @@ pub(super) struct NodeRecords {
     digest: u64,
     /// Tombstones up to this version have been purged.
     purged: u64,
-    /// Whether this replica lacks records that the owner may still have.
+    /// Whether this copy may differ from the owner's set, so that the next sync must be a full one.
     is_partial: bool,
-    /// Whether the replica was complete after the last delta.
+    /// Whether this copy's digest matched the owner's at the end of the last sync.
     is_complete: bool,
-    /// The versions received so far during a full sync.
+    /// The record versions received so far in a full sync. Other records are dropped when it ends.
     fetched: Option<BTreeSet<u64>>,
 }
 
-/// Returns a version's contribution to the digest.
+/// Returns a record version's contribution to its set's digest, which is the sum of these values.
 const fn version_digest(version: u64) -> u64 {
     let mixed = (version ^ (version >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -144,7 +145,7 @@ impl NodeRecords {
         Some(record)
     }
 
-    /// Marks the replica as incomplete, which forces a full sync.
+    /// Marks this copy of the set as incomplete, so that the next sync fetches all records.
     pub(super) const fn mark_incomplete(&mut self) {
         self.is_partial = true;
     }
@@ -186,8 +187,8 @@ impl RegistryState {
     fn delta(&self, id: SetId, since: u64) -> Option<Delta> {
         let set = self.sets.get(&id)?;
         // A `since` beyond the set's version is invalid, so start a full sync. A very old `since`
-        // needs no check here: the replica may keep records whose tombstones were purged, but the
-        // digest detects that.
+        // is allowed. The requesting node may then keep records whose tombstones were already
+        // purged, but it detects that by the digest and requests a full sync.
         let since = if since > set.version { 0 } else { since };
         let (mut records, mut instances, mut bytes) = (Vec::new(), 0, 0);
         let mut is_last = true;
@@ -238,7 +239,8 @@ impl RegistryState {
         self.orphan_sets(&orphaned, now);
     }
 
-    /// Marks a new or previously orphaned set as live.
+    /// Marks a new or orphaned record set as live, and orphans the sets of its node's earlier
+    /// incarnations.
     fn mark_live(&mut self, id: SetId, now: Instant) {
         self.orphan_older_epochs(id, now);
         let set = self.sets.entry(id).or_insert_with(|| NodeRecords::new(SyncState::Live));
@@ -258,7 +260,7 @@ impl RegistryState {
             set.fetched = Some(BTreeSet::new());
             set.is_partial = false;
         } else if since > set.version || upto < set.version {
-            // The delta is out of order: either it is stale or an earlier one is missing.
+            // Ignore a delta that is out of order: either it is stale or an earlier one is missing.
             return false;
         }
         for record in records {
@@ -336,19 +338,21 @@ impl Registry {
         let mut notified = std::pin::pin!(notified);
         notified.as_mut().enable();
         if is_current() {
-            // An empty delta tells the peer that this node is alive.
+            // After a timeout, return an empty delta, which shows the requesting node that this
+            // node is alive.
             drop(timeout(max_wait, notified).await);
         }
         self.read().delta(me, since)
     }
 
-    /// Returns the delta after version `since` for any known set.
+    /// Returns the changes to record set `set` after version `since`, or `None` if the set is
+    /// unknown.
     #[must_use]
     pub fn delta_since(&self, set: SetId, since: u64) -> Option<Delta> {
         self.read().delta(set, since)
     }
 
-    /// Returns all known sets as deltas, including this node's own.
+    /// Returns the full contents of all known record sets, including this node's own, as deltas.
     #[must_use]
     pub fn parts(&self) -> Vec<Delta> {
         let ids: Vec<_> = self.read().sets.keys().copied().collect();
@@ -363,8 +367,8 @@ impl Registry {
         parts
     }
 
-    /// Applies a delta. Returns true if the replica is now complete. [`Registry::synced_version`] returns
-    /// the start of the next delta.
+    /// Applies a delta from the node that owns the set. Returns true if this node's copy is now
+    /// complete. [`Registry::synced_version`] returns the start of the next delta.
     pub fn apply_delta(&self, delta: Delta, now: Instant) -> bool {
         self.write(|contents| {
             contents.mark_live(delta.set, now);
@@ -372,7 +376,8 @@ impl Registry {
         })
     }
 
-    /// Applies a delta of an orphaned set, unless the local replica is live or at least as new.
+    /// Applies a delta and marks its record set as orphaned. Does nothing if this node's copy of
+    /// the set is live or at least as new.
     pub fn restore_orphaned(&self, delta: Delta, orphaned_since: Instant) {
         self.write(|contents| {
             let id = delta.set;
@@ -413,7 +418,7 @@ impl Registry {
         others.into_iter().for_each(|node| self.mark_unreachable(node, now));
     }
 
-    /// Returns whether `node` is this node or has a live set.
+    /// Returns whether `node` is this node or has a record set that is not orphaned.
     #[must_use]
     pub fn is_reachable(&self, node: u64) -> bool {
         let contents = self.read();

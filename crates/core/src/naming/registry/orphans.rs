@@ -30,17 +30,17 @@ pub struct OrphanPolicy {
     pub max_retention: Duration,
 }
 
-/// The instances that a service still has in an orphaned set.
+/// The result of sweeping one service: what remains of its instances in an orphaned record set.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 struct OrphanCounts {
     /// The number of instances retained by mass-removal protection.
     retained: usize,
-    /// The earliest delete timeout among the heartbeat clients, measured from when the set was
-    /// orphaned.
+    /// The shortest delete timeout among the remaining HTTP clients. The service is swept again
+    /// once the set has been orphaned for that long.
     due: Option<Duration>,
 }
 
-/// The progress of the sweep over one orphaned set.
+/// The progress of the sweep that removes the expired instances of one orphaned record set.
 #[derive(Debug, Default)]
 pub(super) struct SweepProgress {
     /// Every service with a record up to this version has been swept.
@@ -76,7 +76,8 @@ impl SweepProgress {
         self.remaining.insert(service, remaining);
     }
 
-    /// Returns a service that must be swept again.
+    /// Returns a service to sweep again: one that changed, one whose delete timeout has passed or,
+    /// if `is_expired`, any that remains.
     fn next(&self, orphaned_for: Duration, is_expired: bool) -> Option<ServiceKey> {
         let due =
             self.due.first().filter(|(due, _)| *due < orphaned_for).map(|(_, service)| service);
@@ -91,8 +92,8 @@ impl RegistryState {
         matches!(sync_state, Some(SyncState::Orphaned(_)))
     }
 
-    /// Sets the sync state of a set. This can change the winning record at any address, so all
-    /// sweeps restart.
+    /// Changes the sync state of a record set. This can change which registration wins at any
+    /// instance address, so all orphan sweeps restart.
     pub(super) fn set_sync_state(&mut self, id: SetId, sync_state: SyncState) {
         if let Some(set) = self.sets.get_mut(&id)
             && set.sync_state != sync_state
@@ -104,7 +105,7 @@ impl RegistryState {
 
     /// Sweeps one batch of an orphaned set. Returns true if work remains.
     fn sweep_batch(&mut self, id: SetId, orphaned_for: Duration, policy: &OrphanPolicy) -> bool {
-        // The owner may have become reachable between two batches.
+        // Stop if the set's owner became reachable again between two batches.
         if !self.is_orphaned(id) {
             return false;
         }
@@ -160,9 +161,9 @@ impl RegistryState {
         let is_expired = orphaned_for >= policy.max_retention;
         let mut remaining = OrphanCounts::default();
         for record in heartbeat_records {
-            // A heartbeat client can reach any node, so its silence is not explained by the loss of
-            // its owner. Its instances expire by their own delete timeout, without the grace period
-            // or mass-removal protection.
+            // An HTTP client can send heartbeats to any node, so the loss of its owner node does
+            // not explain missing ones. Its instances expire by their own delete timeout, without
+            // mass-removal protection.
             let timeout = self.max_delete_timeout(&record);
             if is_expired || orphaned_for > timeout {
                 self.drop_orphan(id, record.version);
@@ -189,7 +190,8 @@ impl RegistryState {
         timeouts.iter().map(HeartbeatTimeouts::delete_timeout).max().unwrap_or_default()
     }
 
-    /// Drops one batch of a set that has only tombstones left. Returns true if work remains.
+    /// Drops one batch of records from a record set that has only tombstones left, or the set
+    /// itself once it is empty. Returns true if work remains.
     fn drop_set_batch(&mut self, id: SetId) -> bool {
         let rest = self.sets.get(&id).into_iter().flat_map(|set| set.all());
         let rest: Vec<u64> = rest.take(SWEEP_BATCH_RECORDS).map(|record| record.version).collect();
@@ -204,7 +206,7 @@ impl RegistryState {
 }
 
 impl Registry {
-    /// Marks a node as unreachable, which orphans its live sets.
+    /// Marks a node as unreachable: its record sets become orphaned and are later swept.
     pub fn mark_unreachable(&self, node: u64, now: Instant) {
         self.write(|contents| {
             let live = |(id, set): (&SetId, &NodeRecords)| {

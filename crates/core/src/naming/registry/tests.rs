@@ -53,7 +53,7 @@ impl TestCluster {
         }
     }
 
-    /// Registers a heartbeat instance.
+    /// Registers an instance as an HTTP client does, so that it needs heartbeats.
     fn register(&self, node: usize, name: &str, port: u16) {
         let client = ClientId::for_address("1.1.1.1", port);
         self.nodes[node].register(&service(name), &client, [instance(port)].into(), self.now);
@@ -163,7 +163,7 @@ async fn service_is_deleted_when_deletion_precedes_last_deregistration() {
     assert_eq!(cluster.nodes[1].services(None), [service("s")]);
 }
 
-/// Two sync requests to one node can be in flight at once.
+/// Deltas can overlap or arrive late, because two sync requests to one node can be in flight.
 #[tokio::test]
 async fn overlapping_delta_is_applied_and_stale_delta_is_ignored() {
     let cluster = TestCluster::new(2);
@@ -199,7 +199,8 @@ async fn instance_stays_deregistered_after_takeover() {
         "queued for the unreachable owner"
     );
     cluster.now += Duration::from_secs(10);
-    // Both nodes receive the heartbeats before they sync with each other.
+    // Both surviving nodes take over the clients, because each receives the heartbeats before it
+    // syncs with the other.
     for (node, port) in [(1, 80), (1, 81), (2, 80), (2, 81)] {
         assert_eq!(cluster.heartbeat(node, "s", port), HeartbeatResult::Accepted(None));
     }
@@ -213,12 +214,12 @@ async fn instance_stays_deregistered_after_takeover() {
     cluster.deregister(1, "s", 80);
     cluster.pull(2, 1);
     assert_eq!(cluster.visible_ports(2, "s"), [81]);
-    // The first node was partitioned, not stopped.
+    // The original owner was only partitioned, and now syncs again with its old records.
     cluster.pull_all();
     for node in 0..3 {
         assert_eq!(cluster.visible_ports(node, "s"), [81], "at {node}");
     }
-    // The other nodes' records expire because they receive no heartbeats.
+    // Heartbeats reach only the client's newest record, so its duplicates on other nodes expire.
     for _ in 0..4 {
         cluster.advance(5);
         assert_eq!(cluster.heartbeat(0, "s", 81), HeartbeatResult::Accepted(None));
@@ -237,7 +238,7 @@ async fn instance_stays_visible_after_takeover_when_only_old_owner_is_reachable(
     cluster.nodes[1].mark_unreachable(1, cluster.now);
     cluster.now += Duration::from_secs(10);
     assert_eq!(cluster.heartbeat(1, "s", 80), HeartbeatResult::Accepted(None));
-    // The first node learns of the takeover, but the third syncs only from the first.
+    // The old owner (0) learns of the takeover, but node 2 syncs only from the old owner.
     cluster.pull(0, 1);
     cluster.pull(2, 0);
     assert_eq!(cluster.visible_ports(2, "s"), [80]);
@@ -368,7 +369,7 @@ async fn restarted_node_recovers_instances_from_peer() {
     cluster.nodes[0] = registry(1, 2);
     cluster.nodes[1].observe_peer_set(cluster.nodes[0].local_set(), cluster.now);
     assert_eq!(cluster.visible_ports(1, "s"), [80], "the instance must survive the restart");
-    // The restarted node recovers its previous set from its peer.
+    // The restarted node recovers the records of its previous incarnation from the other node.
     for (set, silent) in cluster.nodes[1].peer_sets() {
         if let Some(since) = silent {
             cluster.nodes[0].restore_orphaned(cluster.nodes[1].delta_since(set, 0).unwrap(), since);
@@ -429,7 +430,8 @@ async fn large_set_syncs_in_several_deltas_after_purge() {
     assert_eq!(cluster.visible_ports(1, "s").len(), 4498);
 }
 
-/// Retention depends on the service's current instances, not on the result of an earlier sweep.
+/// Whether orphans are retained depends on the service's current instances, not on the result of an
+/// earlier sweep.
 #[tokio::test]
 async fn retained_orphans_are_swept_again_when_service_changes() {
     let cluster = TestCluster::new(3);
@@ -448,13 +450,15 @@ async fn retained_orphans_are_swept_again_when_service_changes() {
     };
     assert_eq!(sweep(29), 0);
     assert_eq!((sweep(30), sweep(31)), (3000, 3000));
-    // With as many live instances as orphans, at most half would be lost.
+    // Give service `s7` as many live instances as orphans. Removing the orphans then loses only
+    // half of its instances, which mass-removal protection allows.
     for port in 4001..=4010 {
         publish(1, "s7", port);
     }
     assert_eq!(sweep(32), 2990);
     assert_eq!(cluster.visible_ports(1, "s7"), (4001..=4010).collect::<Vec<_>>());
-    // The failure of another node changes the ratio.
+    // Do the same for `s8` from a third node. When that node fails too, its instances are the only
+    // ones left in `s8` and are retained.
     for port in 5001..=5010 {
         publish(2, "s8", port);
     }

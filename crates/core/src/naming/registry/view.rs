@@ -12,7 +12,8 @@ use crate::naming::key::{ClientId, ServiceKey};
 pub struct ServiceView {
     /// The sequence number of the service's last change on this node.
     pub changed: u64,
-    /// `lastRefTime`: the current Unix time in milliseconds, adjusted to increase with each change.
+    /// The timestamp by which clients order instance lists (Nacos's `lastRefTime`): the current
+    /// Unix time in milliseconds, adjusted to increase with each change.
     pub refreshed_ms: u64,
     /// Whether the service has any record, including tombstones, and was not deleted.
     pub is_known: bool,
@@ -99,7 +100,8 @@ impl RegistryState {
         addresses
     }
 
-    /// Returns how many of a service's instances come from set `id`, and the total number.
+    /// Returns how many of a service's instances come from record set `id`, and how many instances
+    /// the service has in total.
     pub(super) fn instances_from_set(&self, service: &ServiceKey, id: SetId) -> (usize, usize) {
         let addresses = self.addresses(service);
         (addresses.values().filter(|(_, _, set, _)| *set == id).count(), addresses.len())
@@ -229,7 +231,7 @@ impl Registry {
         published
     }
 
-    /// Returns the clients that publish a service, with their instances.
+    /// Returns the clients that have registered instances of a service, with those instances.
     #[must_use]
     pub fn publishers(&self, service: &ServiceKey) -> Vec<(ClientId, Box<[Instance]>)> {
         let contents = self.read();

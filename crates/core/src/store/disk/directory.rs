@@ -12,10 +12,11 @@ use crate::file_io::{LOST_AND_FOUND, retry_on_fd_exhaustion};
 
 /// Number of corrupt directories kept for diagnosis.
 const MAX_QUARANTINED: usize = 2;
-/// Number of incomplete open attempts after which the directory is considered unusable.
+/// The directory is considered unusable after this many attempts to open it that never returned.
 const MAX_OPEN_ATTEMPTS: usize = 3;
 
-/// Bytes freed per step, so that other disk I/O is not stalled.
+/// Bytes cut from a deleted file per truncation step. Freeing more at once could stall other disk
+/// I/O.
 pub(super) const TRUNCATE_STEP_BYTES: u64 = 32 * 1024 * 1024;
 
 /// Returns the sibling path formed by appending `suffix` to `dir`.
@@ -29,11 +30,12 @@ pub(super) fn sibling(dir: &Path, suffix: &str) -> PathBuf {
 const STORE_DIR: &str = "store";
 /// Staging directory for migrating the files that earlier releases wrote directly into the parent.
 const MIGRATION_DIR: &str = "store.moving";
-/// Name of sled's log file. Its presence identifies a store.
+/// Name of sled's main data file, its log. A directory that has this file contains a store.
 const SLED_LOG: &str = "db";
 
-/// Returns the store's directory. The parent may be a mount point or a symlink, so the store uses a
-/// subdirectory that can be renamed within it.
+/// Returns the store's directory: a subdirectory of `root`, which can be renamed even if `root` is
+/// a mount point or a symlink. Returns `root` itself while it still has the layout of an earlier
+/// release.
 pub(super) fn store_dir(root: &Path) -> PathBuf {
     let (store, log) = (root.join(STORE_DIR), root.join(SLED_LOG));
     if log.exists() { root.to_path_buf() } else { store }
@@ -69,8 +71,9 @@ pub(super) fn prepare_dir(root: &Path) -> io::Result<PathBuf> {
     Ok(store)
 }
 
-/// Records the store's owner. Discards a store that has another owner, because it could be mistaken
-/// for this node's state. Earlier releases record no owner.
+/// Records which node the store belongs to. Discards another node's store, because it could be
+/// mistaken for this node's state. Keeps a store without a recorded owner, as earlier releases
+/// wrote it.
 pub(super) fn claim_ownership(dir: &Path, owner: &str) -> io::Result<()> {
     let owner_file = sibling(dir, ".owner");
     let recorded_owner = match fs::read_to_string(&owner_file) {
@@ -130,7 +133,7 @@ pub(super) fn swap_in(dir: &Path) -> io::Result<()> {
     remove(&retired(dir))
 }
 
-/// Completes a swap that a crash interrupted, and discards any unfinished rebuild.
+/// Completes a `swap_in` that a crash interrupted, and discards any unfinished rebuild.
 pub(super) fn finish_swap(dir: &Path) -> io::Result<()> {
     let retired = retired(dir);
     // A crash occurred between the two renames of the swap. The old directory is moved away only
@@ -161,9 +164,9 @@ pub(super) fn remove(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes a directory, truncating sled's log by [`TRUNCATE_STEP_BYTES`] at a time with a pause, because a
-/// disk may block while it discards freed blocks. History files may still have readers, so they are
-/// only unlinked.
+/// Removes a directory. Truncates sled's log first, by [`TRUNCATE_STEP_BYTES`] at a time with a
+/// pause, because a disk may block while it discards freed blocks. History files may still have
+/// readers, so they are only unlinked.
 pub(super) fn remove_slowly(dir: &Path, pause: Duration) -> io::Result<()> {
     if let Ok(log) = File::options().write(true).open(dir.join("db")) {
         let mut remaining = log.metadata()?.len();
@@ -239,7 +242,7 @@ pub(super) fn sync_tree(dir: &Path) -> io::Result<()> {
         } else {
             match retry_on_fd_exhaustion(|| File::open(&path)) {
                 Ok(file) => file.sync_all()?,
-                // sled can delete its old snapshots at any time.
+                // Skip a file that has vanished: sled can delete its old snapshots at any time.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }
@@ -266,8 +269,9 @@ fn open_attempts_file(dir: &Path) -> PathBuf {
     sibling(dir, ".opening")
 }
 
-/// Records the start of an open attempt. Returns false if too many earlier attempts never finished.
-/// A corrupt directory can make sled exhaust memory or loop forever, and neither can be caught.
+/// Counts an attempt to open the store in a marker file. Returns false if too many earlier attempts
+/// never finished, in which case the store must not be opened: a corrupt directory can make sled
+/// exhaust memory or loop forever, and neither can be caught.
 pub(super) fn record_open_attempt(dir: &Path) -> io::Result<bool> {
     let file = open_attempts_file(dir);
     let attempts = match fs::read(&file) {
@@ -282,7 +286,7 @@ pub(super) fn record_open_attempt(dir: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Records that the open attempt finished, successfully or not.
+/// Resets the count of open attempts after one has finished, successfully or not.
 pub(super) fn clear_open_attempts(dir: &Path) -> io::Result<()> {
     remove_file(&open_attempts_file(dir))
 }
@@ -297,7 +301,7 @@ mod tests {
         let temp_dir = tempfile::tempdir().unwrap();
         let root = temp_dir.path().join("sled");
         assert_eq!(store_dir(&root), prepare_dir(&root).unwrap());
-        // Simulate a crash during the migration, before the log was moved.
+        // Simulate a crash during the migration, before sled's log file was moved.
         for name in ["store.moving", "lost+found", "blobs"] {
             fs::create_dir(root.join(name)).unwrap();
         }

@@ -49,7 +49,7 @@ fn gray(number: u32, content: Bytes) -> Command {
     })
 }
 
-/// Returns one of the less common commands, on a small set of keys.
+/// Returns a KV, namespace, gray removal or history trim command, chosen by `number`.
 fn rare_command(number: u8, content: Bytes) -> Command {
     let kv_key = KvKey::new(Table::Lock, if number % 16 < 8 { "a" } else { "b" });
     let write = |mutation| {
@@ -101,7 +101,7 @@ pub(in crate::store) fn command() -> impl Strategy<Value = Command> {
         5 => (0..8_u32, any::<u64>(), length)
             .prop_map(|(number, seed, length)| publish(number, noise(seed, length))),
         2 => (0..8_u32).prop_map(remove),
-        // Level 3 enables the history.
+        // Feature level 3 enables the config history.
         1 => Just(Command::RaiseLevel { level: 3 }),
         1 => (0..3_u32, any::<u64>(), 0..9_000_usize)
             .prop_map(|(number, seed, length)| gray(number, noise(seed, length))),

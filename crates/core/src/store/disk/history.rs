@@ -1,13 +1,13 @@
-//! Append-only files that store history payloads, outside sled and outside memory.
+//! Append-only files that store the payloads of config history entries, outside sled and memory.
 //!
-//! A history entry is written once and removed once. sled would copy it repeatedly with its
-//! neighbors, at twice the cost of writing the config itself.
+//! A history entry is written once and removed once. sled would rewrite it repeatedly with the
+//! other entries of its tree node, at twice the cost of writing the config itself.
 //!
 //! A file contains the magic string `quohist1`, then records ([`FileRecord`]). Each record carries
-//! a log index no higher than that of its batch, and is written before that batch and its header go
-//! to sled. On open, records with an index above the one in sled's header are truncated, because
-//! the Raft log replays them. The header's checksum over all entries detects records lost in a
-//! power failure.
+//! a Raft log index no higher than that of its batch, and is written before that batch and its
+//! state header go to sled. On open, records with an index above the one in sled's state header are
+//! truncated, because the Raft log replays them. The state header's checksum over all entries
+//! detects records lost in a power failure.
 //!
 //! When more than half of the data is garbage, the oldest file is compacted: its live records are
 //! appended to the newest file, and then it is deleted. Always choosing the oldest file ensures
@@ -45,12 +45,12 @@ pub(super) struct HistoryFiles {
     /// All files except the newest, with their sizes, oldest first.
     older: VecDeque<(Arc<HistoryFile>, u64)>,
     newest: HistoryAppender,
-    /// The live entries, by ID.
+    /// The history entries that have not been removed, by ID.
     live: BTreeMap<u64, LiveEntry>,
     live_bytes: u64,
     /// During compaction, the IDs that may still need to be copied out of the oldest file.
     to_copy: Option<std::vec::IntoIter<u64>>,
-    /// Unlinked files that are still open, with their remaining sizes.
+    /// Deleted files that are still open, with the bytes that each still occupies on disk.
     unlinked: Vec<(Arc<HistoryFile>, u64)>,
 }
 
@@ -146,7 +146,8 @@ impl HistoryFiles {
         directory::remove_file(&dir.join(LEGACY_TEMP_FILE))?;
         let (mut live, mut live_bytes) = (BTreeMap::new(), 0);
         let mut existing: BTreeMap<u32, Arc<HistoryFile>> = BTreeMap::new();
-        // Loading already validated everything up to the last live record.
+        // `validated` becomes the (file number, offset) at which the last live record ends. Loading
+        // already checked everything before it, so only the rest is read again.
         let mut validated = (0, 0);
         for entry in records {
             let location = entry.location().ok_or(StorageError::Malformed(
@@ -180,7 +181,7 @@ impl HistoryFiles {
             return Err(StorageError::Malformed("history: a file is missing"));
         }
         let newest = match older.pop_back() {
-            // The file has no valid magic number.
+            // The newest file lacks the magic number, so create it again.
             Some((file, 0)) => HistoryAppender::create(&file_path(dir, file.number), file.number)?,
             Some((file, end)) => {
                 file.file.set_len(end)?;
@@ -197,7 +198,8 @@ impl HistoryFiles {
         self
     }
 
-    /// Buffers an entry at a log index. Its payload stays in memory until [`Self::commit`].
+    /// Buffers a history entry, marked with Raft log index `index`. Its payload stays in memory
+    /// until [`Self::commit`].
     pub(super) fn put(
         &mut self,
         entry: &Arc<HistoryEntry>,
@@ -211,9 +213,10 @@ impl HistoryFiles {
         Ok(())
     }
 
-    /// Buffers a tombstone for an entry at a log index.
+    /// Buffers a tombstone for history entry `id`, marked with Raft log index `index`.
     pub(super) fn remove(&mut self, id: u64, index: u64) -> Result<(), StorageError> {
-        // An entry that was added and removed between two writes needs no tombstone.
+        // An entry that never reached these files needs no tombstone. That happens if it was added
+        // and removed within one merged batch.
         if let Some(removed) = self.live.remove(&id) {
             self.live_bytes -= u64::from(removed.bytes);
             self.newest.put_tombstone(id, index)?;
@@ -221,8 +224,8 @@ impl HistoryFiles {
         Ok(())
     }
 
-    /// Buffers an entry from another directory, and commits if the buffer is full. Returns whether
-    /// it committed.
+    /// Buffers a history entry for a rebuild, which copies it from memory or from the old
+    /// directory. Commits if the buffer is full, and returns whether it did.
     pub(super) fn stage(
         &mut self,
         entry: &Arc<HistoryEntry>,
@@ -298,9 +301,9 @@ impl HistoryFiles {
         2 * (self.live_bytes + self.file_bytes)
     }
 
-    /// Copies about `max_bytes` bytes of live records out of the oldest file. Returns true when
-    /// none remain. Call [`Self::drop_oldest`] only after the copies are durable, and so is a sled
-    /// header with a log index at least as high as theirs.
+    /// Copies about `max_bytes` bytes of live records from the oldest file to the newest. Returns
+    /// true when none remain. Before calling [`Self::drop_oldest`], sync the copies and a state
+    /// header in sled whose log index is at least as high as theirs.
     pub(super) fn compact_oldest(&mut self, max_bytes: u64) -> Result<bool, StorageError> {
         if self.older.is_empty() {
             self.rotate()?;
@@ -353,10 +356,11 @@ impl HistoryFiles {
         !self.unlinked.is_empty()
     }
 
-    /// Frees part of an unlinked file. Returns false if no such file is free of readers.
+    /// Frees up to one truncation step of a deleted file. Returns false if there is no deleted file
+    /// without readers.
     pub(super) fn reclaim_step(&mut self) -> Result<bool, StorageError> {
-        // Free only a file that nothing else refers to. A snapshot of the state may still read the
-        // others.
+        // Skip files that have other references, because an in-memory snapshot of the state may
+        // still read from them.
         let unreferenced = self.unlinked.iter().position(|(file, _)| Arc::strong_count(file) == 1);
         let Some(at) = unreferenced else { return Ok(false) };
         let (file, bytes) = self.unlinked.swap_remove(at);

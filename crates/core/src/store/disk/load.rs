@@ -17,9 +17,9 @@ use super::sled_tree::{decode_applied_index, open_db, read_header};
 use super::{DiskOptions, StorageError, history};
 use crate::store::{State, StateBuilder};
 
-/// Minimum and maximum size of a slice, in bytes.
+/// Minimum and maximum number of bytes copied out of sled each time that it is opened (one slice).
 const SLICE_BYTES: (u64, u64) = (8 * 1024 * 1024, 64 * 1024 * 1024);
-/// Target number of slices for a large directory.
+/// Number of slices in which a directory is read, unless `SLICE_BYTES` limits their size.
 const SLICES: u64 = 16;
 
 /// Loads the state from a directory.
@@ -69,8 +69,8 @@ pub(super) fn read_sliced(
     Ok(builder.finish(&header)?)
 }
 
-/// Joins the chunks that follow an entry. Allocates for the data actually read, not for the
-/// unverified `length`.
+/// Reassembles a large row from the chunks that follow sled key `entry`. Allocates for the data
+/// actually read, not for the unverified `length`.
 fn join_chunks(
     scan: &mut Scan<'_>,
     entry: &[u8],
@@ -94,7 +94,7 @@ fn join_chunks(
 /// A key and its value.
 type Pair<'a> = (&'a [u8], &'a [u8]);
 
-/// A range of consecutive entries in one buffer.
+/// A range of consecutive sled entries, copied into one buffer.
 #[derive(Default)]
 struct Slice {
     bytes: Vec<u8>,
@@ -115,7 +115,7 @@ impl Slice {
     }
 }
 
-/// A cursor over all entries in key order.
+/// A cursor over all sled entries in key order. It reopens sled for each slice.
 struct Scan<'a> {
     dir: &'a Path,
     options: &'a DiskOptions,
@@ -137,7 +137,8 @@ impl Scan<'_> {
     fn read_slice(&mut self) -> Result<(), StorageError> {
         let last =
             self.current.entries.len().checked_sub(1).and_then(|last| self.current.get(last));
-        // The empty key sorts first, and no entry uses it.
+        // Resume after the last key read. The first slice starts after the empty key, which sorts
+        // first and is unused.
         let last = last.map(|(key, _)| key.to_vec()).unwrap_or_default();
         self.current = Slice::default();
         self.next = 0;

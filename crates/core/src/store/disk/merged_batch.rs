@@ -8,7 +8,7 @@ use super::queue::QueuePermit;
 use super::{Batch, change_bytes, rows};
 use crate::store::RowChange;
 
-/// Merged batches: the last change to each key, and the last header.
+/// Several batches merged into one: the last change to each sled key, and the last state header.
 #[derive(Default)]
 pub(super) struct MergedBatch {
     pub(super) changes: BTreeMap<Vec<u8>, RowChange>,

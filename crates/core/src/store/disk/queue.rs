@@ -1,5 +1,5 @@
-//! The queue of the disk writer thread, bounded by count and bytes. The producer waits for
-//! capacity, and the consumer lingers to merge batches.
+//! The queue of the disk writer thread, bounded by count and bytes. Apply waits for capacity, and
+//! the writer waits briefly for more batches so that it can merge them.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,7 +20,8 @@ pub(super) enum Message {
 }
 
 impl Message {
-    /// Returns whether a caller may be waiting for this message.
+    /// Returns whether a caller may be waiting for this message, so that the writer must not delay
+    /// it.
     const fn is_urgent(&self) -> bool {
         !matches!(self, Self::Batch(..))
     }
@@ -79,7 +80,7 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn new(options: DiskOptions) -> Self {
-        // Each permit is one byte, and permits are counted in a u32.
+        // The byte budget has one semaphore permit per byte, and permits are acquired as a `u32`.
         let max_bytes = u32::try_from(options.queue_bytes).unwrap_or(u32::MAX);
         Self {
             queued: Mutex::default(),
@@ -134,12 +135,12 @@ impl Queue {
         queued.urgent
             || queued.closed
             || queued.bytes >= self.options.merge_bytes
-            // Write at half capacity, so that the other half can fill during the write.
+            // Write once the queue is half full, so that apply can fill the other half meanwhile.
             || queued.messages.len() >= self.options.queue_batches.div_ceil(2)
     }
 
-    /// Waits for messages, then lingers for more. Returns an empty list if none arrives within
-    /// `idle_timeout`, and `None` if the queue is closed and empty.
+    /// Waits for a message, then up to `linger` for more, and returns them all. Returns no messages
+    /// if none arrives within `idle_timeout`, and `None` if the queue is closed and empty.
     pub(super) fn take(&self, idle_timeout: Option<Duration>) -> Option<VecDeque<Message>> {
         let queued = self.lock();
         let is_empty = |queued: &mut Queued| queued.messages.is_empty() && !queued.closed;
@@ -162,7 +163,8 @@ impl Queue {
         (!messages.is_empty()).then_some(messages)
     }
 
-    /// Drops queued and future batches, so that the producer never waits for them.
+    /// Drops the queued batches, and all new ones until `accept_batches`, so that apply never waits
+    /// for capacity.
     pub(super) fn drop_batches(&self) {
         let mut queued = self.lock();
         queued.drops_batches = true;

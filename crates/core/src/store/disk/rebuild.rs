@@ -15,7 +15,8 @@ use crate::store::{State, Store};
 /// log syncs.
 const BYTES_PER_PAUSE: usize = 1024 * 1024;
 const PAUSE: Duration = Duration::from_millis(20);
-/// Maximum number of catch-up rounds. The loop ends earlier when few changes remain.
+/// Maximum number of passes that write the changes applied during the previous pass. The rebuild
+/// ends earlier when few changes remain.
 const MAX_CATCH_UP_ROUNDS: usize = 10;
 
 /// A rebuild in progress.
@@ -23,7 +24,7 @@ struct Rebuild<'a> {
     store: &'a Store,
     shared: &'a WriterShared,
     tree: SledTree,
-    /// The ID of the first history entry added since the rebuild started that is not yet written.
+    /// The ID of the next history entry to write among those added during the rebuild.
     next_record: u64,
 }
 

@@ -1,13 +1,14 @@
 //! The key and value layout of the sled tree.
 //!
-//! `f` holds the format version and `h` the header. Each row has one entry: `c` + group key, `o` +
-//! origin ID, `g` + group key + 0x02 + gray release name, `n` + namespace ID, or `v` + table + KV
-//! name. Zero bytes in strings are escaped ([`text_key`]). History is stored in separate files.
+//! Key `f` holds the format version, and key `h` the state header. Each row has one sled entry,
+//! keyed by `c` + group key, `o` + proposing node ID, `g` + group key + 0x02 + gray release name,
+//! `n` + namespace ID, or `v` + table + KV name. Zero bytes in strings are escaped ([`text_key`]).
+//! History is stored in separate files.
 //!
 //! An entry's value is `tag | crc32c | row`. For a row larger than [`CHUNK_BYTES`], it is `tag |
-//! crc32c | length | chunks`, and the chunks are stored under the following keys. The checksum
-//! covers the key and the row. The header holds the count and sum of all checksums, which detects a
-//! missing or stale row of any type.
+//! crc32c | length | chunks`, and the chunks are stored under the keys that sort next. The checksum
+//! covers the key and the row. Entry `h` also holds the count and sum of all checksums, which
+//! detects a missing or stale row of any type.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -19,27 +20,28 @@ use crate::model::{config, dedup, gray, namespace};
 use crate::proto::{self, RecordError};
 use crate::store::RowChange;
 
-/// The version of this layout.
+/// The version of the sled tree's key and value layout.
 pub(super) const FORMAT: u32 = 1;
-/// Key of the layout version.
+/// The sled key under which the layout version is stored.
 pub(super) const FORMAT_KEY: &[u8] = b"f";
-/// Key of the header, which every batch writes.
+/// The sled key under which every batch writes the state header and the row totals.
 pub(super) const HEADER_KEY: &[u8] = b"h";
-/// Maximum size of a sled value; larger rows are split into chunks. sled moves a tree node over 128
-/// KiB into a separate file that it never syncs, so nodes must stay smaller. It splits a node that
-/// has more than 16 entries, and 17 values of this size, with their keys, stay below 128 KiB.
+/// Maximum bytes of a row per sled value; larger rows are split into chunks. sled moves a tree node
+/// over 128 KiB into a separate file that it never syncs, so nodes must stay smaller. A node has at
+/// most 17 entries before it is split, and 17 values of this size, with their keys, fit.
 pub(super) const CHUNK_BYTES: usize = 6 * 1024;
-/// [`CHUNK_BYTES`] in the type of stored lengths.
+/// [`CHUNK_BYTES`] as a `u32`, the type in which row lengths are stored.
 const CHUNK_BYTES_U32: u32 = 6 * 1024;
 
 const INLINE: u8 = 0;
 const CHUNKED: u8 = 1;
 
-/// Replaces a zero byte in the text of a key. UTF-8 never contains it, so keys stay distinct.
+/// The byte that replaces 0x00 in the text of a sled key. UTF-8 never contains 0xff, so keys stay
+/// distinct.
 const ESCAPED_ZERO: u8 = 0xff;
 
-/// Joins the parts of a key that contains text. Zero bytes are escaped, because [`chunk_key`] uses
-/// one as its separator.
+/// Concatenates `parts` into a sled key. Zero bytes are escaped, because [`chunk_key`] uses one as
+/// its separator.
 fn text_key(parts: &[&[u8]]) -> Vec<u8> {
     let mut key = parts.concat();
     key.iter_mut().filter(|byte| **byte == 0).for_each(|byte| *byte = ESCAPED_ZERO);
@@ -56,7 +58,7 @@ pub(super) fn config_key(key: &GroupKey) -> Vec<u8> {
     text_key(&[b"c", key.as_str().as_bytes()])
 }
 
-/// Returns the sled key of an origin's deduplication window.
+/// Returns the sled key of a proposing node's cached replies.
 pub(super) fn origin_key(id: u64) -> Vec<u8> {
     [b"o".as_slice(), &id.to_be_bytes()].concat()
 }
@@ -66,7 +68,8 @@ fn gray_key(key: &GroupKey, name: &str) -> Vec<u8> {
     text_key(&[b"g", key.as_str().as_bytes(), b"\x02", name.as_bytes()])
 }
 
-/// Returns the key of a history entry, used only to merge pending changes.
+/// Returns the key that identifies a history entry within a merged batch. It is never written to
+/// sled.
 fn history_key(id: u64) -> Vec<u8> {
     [b"i".as_slice(), &id.to_be_bytes()].concat()
 }
@@ -81,8 +84,9 @@ fn kv_key(key: &KvKey) -> Vec<u8> {
     text_key(&[b"v", &[key.table as u8], key.name.as_bytes()])
 }
 
-/// Returns the sled key of a chunk. It sorts between its entry and the next one, because
-/// [`text_key`] leaves no zero byte in a key and numeric keys have a fixed length.
+/// Returns the sled key of chunk `index` of the row at key `entry`. It sorts between `entry` and
+/// the next row's key, because [`text_key`] leaves no zero byte in a key and numeric keys have a
+/// fixed length.
 pub(super) fn chunk_key(entry: &[u8], index: u32) -> Vec<u8> {
     [entry, &[0], &index.to_be_bytes()].concat()
 }
@@ -113,7 +117,7 @@ pub(super) fn encode_change(change: &RowChange) -> (Vec<u8>, Option<Bytes>) {
     (key_for_change(change), row)
 }
 
-/// The count and combined checksum of all entries.
+/// The number of rows in the sled tree and the sum of their checksums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Totals {
     rows: u64,
@@ -141,7 +145,7 @@ fn checksum_term(entry: &[u8], crc: u32) -> u64 {
     mixed ^ (mixed >> 33)
 }
 
-/// The decoded header entry.
+/// The decoded value of `HEADER_KEY`: the row totals and the encoded state header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct HeaderRow {
     pub(super) totals: Totals,
@@ -174,7 +178,7 @@ fn take_u64(bytes: &[u8]) -> Option<(u64, &[u8])> {
     bytes.split_first_chunk().map(|(first, rest)| (u64::from_be_bytes(*first), rest))
 }
 
-/// The decoded value of an entry.
+/// The decoded sled value of a row: its checksum, and the row or a description of its chunks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct EntryValue<'a> {
     pub(super) crc: u32,
@@ -183,9 +187,9 @@ pub(super) struct EntryValue<'a> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Body<'a> {
-    /// The row is stored inline.
+    /// The row itself, which fits in one sled value.
     Inline(&'a [u8]),
-    /// The row's length, and the number of chunk keys that follow.
+    /// The length of a large row, and the number of chunks stored under the keys that follow.
     Chunked { length: u32, chunks: u32 },
 }
 
@@ -226,7 +230,8 @@ pub(super) fn entry_crc(entry: &[u8], row: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(entry), row)
 }
 
-/// Adds a write or deletion to `batch`. `old` is the entry's current value in the tree.
+/// Adds to `batch` a write of `row` at sled key `entry`, or a deletion if `row` is `None`, and
+/// updates `totals`. `old` is the key's current value in the tree.
 pub(super) fn put(
     batch: &mut sled::Batch,
     totals: &mut Totals,

@@ -17,11 +17,12 @@ use crate::{failpoint, proto};
 
 /// Interval of sled's background flush.
 const FLUSH_EVERY_MS: u64 = 500;
-/// After a handle is dropped, sled's I/O threads can hold the file lock briefly, and release it
-/// without notice. Opening retries for two seconds in total.
+/// Maximum attempts to open sled while its file is locked, two seconds in total. After a handle is
+/// dropped, sled's I/O threads can hold the lock briefly, and release it without notice.
 const MAX_LOCK_ATTEMPTS: u32 = 100;
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(20);
-/// History bytes above the compaction threshold at which compaction becomes urgent.
+/// Compaction is overdue once the history files exceed their compaction threshold by this many
+/// bytes.
 const OVERDUE_BYTES: u64 = 256 * 1024 * 1024;
 
 /// Runs code that calls sled, and converts a panic into an error. sled panics on many unexpected
@@ -29,7 +30,8 @@ const OVERDUE_BYTES: u64 = 256 * 1024 * 1024;
 pub(super) fn catch_sled_panic<T>(
     run: impl FnOnce() -> Result<T, StorageError>,
 ) -> Result<T, StorageError> {
-    // Unwinding is safe here, because sled is closed after every error.
+    // `AssertUnwindSafe` is justified because sled is closed after every error, so no code uses
+    // state that a panic left inconsistent.
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|cause| {
         let text = cause
             .downcast_ref::<String>()
@@ -57,9 +59,9 @@ pub(super) struct SledTree {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CompactionNeed {
     NotNeeded,
-    /// The history files use more space than they should.
+    /// The history files exceed their compaction threshold, or deleted files still occupy space.
     Due,
-    /// The history files use far too much space.
+    /// The history files exceed their compaction threshold by more than `OVERDUE_BYTES`.
     Overdue,
 }
 
@@ -95,7 +97,7 @@ impl SledTree {
         self.applied
     }
 
-    /// Writes the merged changes and the header that covers them, in one batch.
+    /// Writes the merged changes and the resulting state header in one atomic sled batch.
     pub(super) fn write(&mut self, pending: &MergedBatch) -> Result<(), StorageError> {
         let mut batch = sled::Batch::default();
         let mut totals = self.totals;
@@ -109,14 +111,14 @@ impl SledTree {
                 }
                 continue;
             }
-            // The insert reads the same node, so fetching the old value costs no extra I/O.
+            // The write loads the same tree node, so reading the old value costs no extra I/O.
             let old = self.db.get(entry)?;
             let (_, row) = rows::encode_change(change);
             rows::put(&mut batch, &mut totals, entry, row.as_deref(), old.as_deref())?;
         }
         batch.insert(FORMAT_KEY, &FORMAT.to_be_bytes());
         batch.insert(HEADER_KEY, HeaderRow::encode(totals, pending.header()));
-        // Write the history records before the header that covers them.
+        // Write the history records first, because the state header in the sled batch counts them.
         let before = self.history_files.bytes();
         self.history_files.commit()?;
         self.history_growth += self.history_files.bytes() - before;
@@ -125,7 +127,8 @@ impl SledTree {
         Ok(())
     }
 
-    /// Adds a new row without updating the header. Only for a directory that is not yet in use.
+    /// Adds a new row to `batch` without updating the state header. Use it only while filling a new
+    /// directory.
     pub(super) fn stage(
         &mut self,
         batch: &mut sled::Batch,
@@ -148,7 +151,8 @@ impl SledTree {
         Ok(self.db.apply_batch(batch)?)
     }
 
-    /// Makes the history files match `state`. The caller must then write a header that covers them.
+    /// Makes the history files match `state`. The caller must then write that state's header to
+    /// sled.
     pub(super) fn reconcile_history(&mut self, state: &State) -> Result<(), StorageError> {
         self.history_files.reconcile(state.all_history(), state.applied_index())
     }
@@ -178,8 +182,8 @@ impl SledTree {
             && self.history_files.bytes() > self.history_files.compaction_threshold()
             && self.history_files.compact_oldest(max_bytes)?
         {
-            // Make sled's latest header durable before deleting the file. After a crash, an older
-            // header would expect history entries that only the deleted file held.
+            // Make sled's latest state header durable before deleting the file. After a crash, an
+            // older one would expect history entries that only the deleted file held.
             self.db.flush()?;
             self.log.sync_data()?;
             self.history_files.sync()?;
@@ -193,7 +197,7 @@ impl SledTree {
     pub(super) fn sync(&self, dir: &Path) -> Result<(), StorageError> {
         self.db.flush()?;
         self.log.sync_data()?;
-        // Also sync the other files and the directory entries.
+        // Also sync the history files, sled's other files and the directory entries.
         Ok(directory::sync_tree(dir)?)
     }
 }
@@ -221,8 +225,8 @@ fn open_log(dir: &Path) -> Result<File, StorageError> {
     Ok(File::options().read(true).write(true).open(dir.join("db"))?)
 }
 
-/// Reads the header, which every directory has after its first batch. A missing header means that
-/// sled lost its data and created an empty database.
+/// Checks the layout version, and reads the state header and row totals. Every batch writes them,
+/// so their absence is an error: sled lost its data and created an empty database.
 pub(super) fn read_header(db: &sled::Db) -> Result<HeaderRow, StorageError> {
     let format = db
         .get(FORMAT_KEY)?

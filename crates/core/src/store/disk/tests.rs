@@ -1,5 +1,6 @@
-//! Tests of the on-disk store: round trips, disk failures and invalid directories. See [`corruption`]
-//! for crashes and corruption, [`history`] for history, and [`compaction`] for history compaction.
+//! Tests of the on-disk store: round trips, disk failures and invalid directories. See
+//! [`corruption`] for crashes and corruption, [`history`] for history, and [`compaction`] for
+//! history compaction.
 
 mod compaction;
 mod corruption;
@@ -41,7 +42,7 @@ fn copy(from: &Path, to: &Path) {
         if entry.path().is_dir() {
             copy(&entry.path(), &target);
         } else {
-            // A running sled may have just deleted the file.
+            // Ignore errors, because a running sled may have just deleted the file.
             drop(fs::copy(entry.path(), target));
         }
     }
@@ -108,7 +109,7 @@ proptest! {
         let dir = temp_dir.path().join("sled");
         let mut tree = SledTree::create(&dir, &options()).unwrap();
         let (mut source, mut before) = (BatchSource::default(), State::default());
-        // Write in many batches at first, and finally in one.
+        // Write the first two diffs in several sled batches each, and the last diff in one.
         for (commands, batch_bytes) in [(first, 1000), (second, 10_000), (third, u64::MAX)] {
             for command in commands {
                 source.step(command);
@@ -141,7 +142,8 @@ async fn large_rows_are_chunked_and_chunks_are_deleted_with_them() {
     let source = write_commands(&dir, commands.clone()).await;
     assert_same(&load(&dir), &source.state());
     let (keys, blobs) = sled_stats(&dir);
-    // Eight configs with one entry and 114 chunks each, three origins, the header and the format.
+    // Expect one key plus 114 chunk keys for each of the eight configs, three deduplication
+    // windows, the state header and the format version.
     assert_eq!((keys, blobs), (8 * 115 + 3 + 2, 0));
 
     let temp_dir = tempfile::tempdir().unwrap();
@@ -158,7 +160,8 @@ fn scan_resumes_at_slice_boundary() {
     let temp_dir = tempfile::tempdir().unwrap();
     let dir = temp_dir.path().join("sled");
     let source = run(async { write_commands(&dir, (0..60).map(nth_command).collect()).await });
-    // Slices end after every key, within a chunked row, and between rows.
+    // These sizes make the scan reopen sled after every key, within a chunked row, and between
+    // rows.
     for slice in [1, 5_000, 6_144, 40_000] {
         assert_same(&load::read_sliced(&dir, &options(), slice).unwrap(), &source.state());
     }
@@ -178,7 +181,7 @@ fn nth_command(index: u64) -> Command {
 async fn store_is_suspended_after_error_until_rebuilt() {
     let temp_dir = tempfile::tempdir().unwrap();
     let dir = temp_dir.path().join("sled");
-    // A directory in place of sled's log makes the open fail.
+    // A directory in place of sled's log file makes opening the store fail.
     fs::create_dir_all(dir.join("db")).unwrap();
     let disk = DiskStore::open(&dir, &options(), &State::default()).unwrap();
     let mut source = BatchSource::default();
@@ -404,7 +407,7 @@ fn load_rejects_newer_format() {
 
 #[test]
 fn load_detects_rows_that_do_not_match_header() {
-    // Edit entries without updating the header. sled itself sees no corruption.
+    // Edit sled entries without updating the stored row totals. sled itself sees no corruption.
     type Edit = fn(&sled::Db);
     let edits: [Edit; 5] = [
         |db| drop(db.remove([b"o".as_slice(), &1_u64.to_be_bytes()].concat()).unwrap()),

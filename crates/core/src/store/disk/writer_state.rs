@@ -18,10 +18,10 @@ pub(super) struct WriterShared {
     /// This node's position among the voters, and the number of voters. The voters take turns
     /// compacting their history files, and these values determine when it is this node's turn.
     pub(super) compaction_turn: Mutex<(u64, u64)>,
-    /// Makes the next writes fail.
+    /// Makes sled writes fail with a disk full error while it is set.
     #[cfg(test)]
     pub(super) inject_disk_full: AtomicBool,
-    /// Blocks a rebuild in progress.
+    /// Makes a rebuild block at its next pause while it is set.
     #[cfg(test)]
     pub(super) rebuild_paused: AtomicBool,
 }
@@ -52,7 +52,8 @@ impl WriterShared {
         *self.compaction_turn.lock() = (position, members.max(1));
     }
 
-    /// Blocks while `rebuild_paused` is set. Polls, because closing the queue wakes only its consumer.
+    /// Blocks until `rebuild_paused` is cleared or the queue is closed. Polls, because neither
+    /// event wakes this wait.
     #[cfg(test)]
     pub(super) fn wait_while_paused(&self) {
         while self.rebuild_paused.load(Ordering::Acquire) && !self.queue.is_closed() {

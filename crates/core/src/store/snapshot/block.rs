@@ -38,8 +38,8 @@ pub(super) fn encode(
 }
 
 impl BlockHeader {
-    /// Decodes the checksum and flags that follow a length. Checks `length` against `limit` before
-    /// anything is allocated.
+    /// Decodes a block header from its `length` and `rest`, which holds the checksum and flags.
+    /// Rejects a length above `limit`, so that a corrupt one cannot cause a huge allocation.
     pub(super) fn decode(
         length: u32,
         rest: [u8; 5],

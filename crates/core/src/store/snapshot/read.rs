@@ -18,10 +18,11 @@ use crate::file_io::retry_on_fd_exhaustion;
 use crate::proto::RecordError;
 use crate::store::StateBuilder;
 
-/// Maximum size of the header block. The membership takes a few kilobytes.
+/// Maximum size of the block that holds the snapshot's header. Its largest field, the membership,
+/// normally takes a few kilobytes.
 const MAX_HEADER_BYTES: usize = 16 * 1024 * 1024;
-/// Maximum size of a row block. Releases up to 0.2 let a row's length prefix (at most four bytes)
-/// extend past the end of a block.
+/// Maximum accepted size of a block of rows. Releases up to 0.2 could exceed `BLOCK_BYTES` by three
+/// bytes, because they never split a row's length prefix of up to four bytes.
 const MAX_BLOCK_BYTES: usize = BLOCK_BYTES + 3;
 
 /// Reads and verifies a snapshot file. Blocks. Uses memory for the state, one block and one row.
@@ -50,8 +51,8 @@ pub fn read(path: &Path) -> Result<(State, SnapshotFileInfo), SnapshotFileError>
     Ok((state, info))
 }
 
-/// Verifies a file like [`read`], but does not decode the rows. Calls `throttle` with the byte count
-/// after each MiB; an error from `throttle` aborts the read.
+/// Verifies a file like [`read`], but does not decode the rows. Calls `throttle` with the byte
+/// count after each MiB; an error from `throttle` aborts the read.
 ///
 /// # Errors
 /// Returns [`SnapshotFileError`] if the file is unreadable, corrupt or from a newer release.

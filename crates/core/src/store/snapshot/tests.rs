@@ -105,7 +105,8 @@ fn read_reports_newer_format_version() {
 
 #[test]
 fn read_rejects_blocks_from_another_file() {
-    // The lengths match and every block is valid, so only the file hash can detect the mix.
+    // Splice two files whose blocks have equal lengths. Every block stays valid, so only the
+    // whole-file MD5 can detect the mix.
     let state = |seed: u64| {
         state_after((0..4).map(|n| publish(n, noise(seed + u64::from(n), 900_000))).collect())
     };
@@ -135,7 +136,8 @@ fn write_splits_rows_across_blocks_and_throttles() {
     })
     .unwrap();
     assert_same(&read(&path).unwrap().0, &state);
-    // The noise is stored raw and the rest is compressed. `pace` is called about once per MiB.
+    // The random content is stored raw and the repeated bytes are compressed. The throttle callback
+    // runs about once per MiB.
     assert!((13_300_000..13_500_000).contains(&info.bytes), "{}", info.bytes);
     assert!(throttle_calls.len() >= 12, "{throttle_calls:?}");
     assert!(
@@ -196,10 +198,10 @@ fn longest_block(file: &[u8]) -> usize {
     longest
 }
 
-/// Earlier releases reject larger blocks.
+/// No block may exceed `BLOCK_BYTES`, because earlier releases reject larger ones.
 #[test]
 fn blocks_stay_within_limit_at_any_row_offset() {
-    // Rows with length prefixes of two, three and four bytes.
+    // These sizes give the second row a length prefix of two, three and four bytes.
     for content_bytes in [200, 20_000, 2 << 20] {
         for gap in 0..6 {
             let state = state_with_row_at_block_end(gap, content_bytes);

@@ -20,15 +20,15 @@ use crate::store::disk::directory;
 
 /// The fastest zstd level, because the writer may share two cores with the entire server.
 const ZSTD_LEVEL: i32 = 1;
-/// Bytes written between syncs.
+/// Bytes written to the snapshot file between fsyncs.
 const SYNC_BYTES: usize = 1024 * 1024;
 
 /// Creates or replaces the snapshot file at `path` and syncs it. Blocks. The caller then calls
 /// [`finish_rename`].
 ///
 /// After each MiB, syncs the file and calls `throttle` with the bytes written since its last call.
-/// `throttle` may sleep, so that Raft log syncs do not queue behind this file. An error from `throttle`
-/// aborts the write.
+/// `throttle` may sleep, so that Raft log syncs do not queue behind this file. An error from
+/// `throttle` aborts the write.
 ///
 /// # Errors
 /// Returns [`SnapshotFileError::Io`] and discards the partial file.
@@ -148,7 +148,7 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
         self.flush()
     }
 
-    /// Writes the encoded bytes, and syncs and calls `throttle` when due.
+    /// Writes the encoded bytes. After every `SYNC_BYTES`, syncs the file and calls `throttle`.
     fn flush(&mut self) -> io::Result<()> {
         self.file.write_all(&self.out)?;
         self.hash.update(&self.out);

@@ -158,8 +158,8 @@ impl State {
         let context = WriteContext { source: &remove.source, cause: remove.cause, revision, parts };
         let payload = HistoryPayload::Formal(entry);
         self.record_history(remove.key.clone(), Operation::Delete, payload, context, &mut applied);
-        // Withdraw the gray releases: they stay listed, but no client receives them. Rolling back a
-        // creation leaves them active.
+        // Withdraw the config's gray releases: they stay listed, but no client receives them. A
+        // removal that rolls back the config's creation leaves them active.
         if !matches!(remove.cause, Cause::Rollback { .. }) {
             self.update_withdrawal(
                 &remove.key,
@@ -171,8 +171,8 @@ impl State {
         applied
     }
 
-    /// Changes `withdrawn_by` from `before` to `after` in a config's gray releases. Returns whether
-    /// any release changed.
+    /// Withdraws or restores a config's gray releases, by changing `withdrawn_by` to `after` in
+    /// those where it equals `before`. Returns whether any release changed.
     fn update_withdrawal(
         &mut self,
         key: &GroupKey,
@@ -203,7 +203,7 @@ impl State {
         }
     }
 
-    /// Adds a history entry and evicts those over the limits. Does nothing below level 3.
+    /// Adds a history entry and evicts those over the limits. Does nothing below feature level 3.
     fn record_history(
         &mut self,
         key: GroupKey,
@@ -300,7 +300,7 @@ impl State {
         applied
     }
 
-    /// Returns the stored config's key if it exists, so that the string is shared.
+    /// Returns a key equal to `key`. If the config exists, it shares the stored key's allocation.
     fn shared_key(&self, key: &GroupKey) -> GroupKey {
         self.configs
             .get_key_value(key)
@@ -417,7 +417,7 @@ impl State {
                 return Applied { reply, ..Applied::default() };
             }
         }
-        // Removing a missing config creates no history entry.
+        // Count the history entries that the command writes. Removing a missing config writes none.
         let writes_history = |item: &&ChangeItem| match item {
             ChangeItem::Publish(_) => true,
             ChangeItem::Remove(remove) => self.configs.contains_key(&remove.key),

@@ -112,7 +112,8 @@ impl StateBuilder {
         Ok(())
     }
 
-    /// Sets the header, verifies its counts and hashes, and returns the state.
+    /// Decodes the state header, checks the added rows against its counts and hashes, and returns
+    /// the state.
     ///
     /// # Errors
     /// Returns [`RecordError::Field`] if the rows do not match the header.

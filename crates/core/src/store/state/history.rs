@@ -18,30 +18,31 @@ pub(super) struct HistoryIndex {
     by_key: OrdMap<GroupKey, Arc<VecDeque<u64>>>,
     over_limit: OverLimitKeys,
     last_id: u64,
-    /// The total weight of all entries.
+    /// The size of all entries as counted against the history limit: the sum of
+    /// `HistoryEntry::weight`.
     bytes: u64,
     /// Sum of [`HistoryEntry::apply_weight`] over all records.
     apply_bytes: u64,
 }
 
-/// The configs that exceed a version limit, so that trimming needs no full scan. This is derived
-/// data and not part of the state hash.
+/// The configs that have more than `versions` history entries, tracked so that trimming needs no
+/// full scan. This is derived data and not part of the state hash.
 #[derive(Debug, Clone, Default)]
 struct OverLimitKeys {
-    /// The tracked limit, or `None` if tracking has not started.
+    /// The maximum number of entries per config, or `None` if tracking has not started.
     versions: Option<usize>,
     keys: OrdSet<GroupKey>,
 }
 
 impl OverLimitKeys {
-    /// Updates the set after a config gained a history entry.
+    /// Updates the set after a config gained a history entry and now has `records` of them.
     fn on_added(&mut self, key: &GroupKey, records: usize) {
         if records.checked_sub(1).is_some_and(|before| self.versions == Some(before)) {
             self.keys.insert(key.clone());
         }
     }
 
-    /// Updates the set after a config lost a history entry.
+    /// Updates the set after a config lost a history entry and now has `records` of them.
     fn on_removed(&mut self, key: &GroupKey, records: usize) {
         if self.versions == Some(records) {
             self.keys.remove(key);
@@ -120,7 +121,7 @@ impl HistoryIndex {
         self.by_key.get(key).into_iter().flat_map(|ids| ids.iter().copied())
     }
 
-    /// Returns the total weight of all entries.
+    /// Returns the size of all entries as counted against the history limit.
     pub(super) const fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -136,8 +137,9 @@ impl HistoryIndex {
         self.by_id.insert(record.id, record);
     }
 
-    /// Evicts and returns the oldest entry if `key` exceeds its version limit or the history
-    /// exceeds `max_bytes`. Call it repeatedly after adding an entry for `key`.
+    /// Evicts and returns one entry: the oldest of `key` if that config has too many, or else the
+    /// oldest overall if the history exceeds `max_bytes`. Call it repeatedly after adding an entry
+    /// for `key`.
     pub(super) fn evict_one(
         &mut self,
         key: &GroupKey,
@@ -146,18 +148,19 @@ impl HistoryIndex {
         let key_ids = self.by_key.get(key).filter(|ids| ids.len() > MAX_VERSIONS);
         let oldest = key_ids.and_then(|ids| ids.front().copied());
         let oldest = oldest.or_else(|| {
-            // The newest entry stays, however large it is.
+            // Never evict the only remaining entry, however large it is.
             let is_over_limit = self.apply_bytes > max_bytes && self.by_id.len() > 1;
             self.by_id.keys().next().copied().filter(|_| is_over_limit)
         });
         self.remove(oldest?)
     }
 
-    /// See [`super::State::history_excess`].
+    /// Returns the command that trims the history to `max_bytes`, or `None` if it already fits. See
+    /// [`super::State::history_excess`].
     pub(super) fn excess(&self, max_bytes: u64, max_records: u32) -> Option<TrimHistory> {
         let mut bytes = self.bytes;
         let mut trim = TrimHistory { before: LogTime(0), versions: 0, limit: 0 };
-        // The newest record stays, however large it is.
+        // Never trim the newest entry, however large it is.
         for record in self.all().take(self.len().saturating_sub(1)) {
             if bytes <= max_bytes || trim.limit == max_records {
                 break;

@@ -92,7 +92,8 @@ fn monotonic_time_follows_wall_clock_below_its_level() {
     assert!(fixture.try_lock(BASE_TIME, 7));
     assert!(!fixture.try_lock(BASE_TIME - HOUR, 8));
     assert_eq!(fixture.state.header().monotonic, MonotonicTime(BASE_TIME));
-    // The header must match that of releases without monotonic cluster time.
+    // Below its feature level, monotonic time must not be encoded, so that the state header matches
+    // that of older releases.
     let header: crate::proto::StoreHeader =
         prost::Message::decode(fixture.state.header_record()).unwrap();
     assert_eq!((header.time_ms, header.steady_ms), (BASE_TIME, 0));

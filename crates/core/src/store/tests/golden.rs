@@ -23,7 +23,7 @@ use crate::store::disk::history::FileRecord;
 use crate::store::{State, StateBuilder};
 use crate::time::{LogTime, MonotonicTime, Revision, Timestamp};
 
-/// One record of each type, as a name and hexadecimal bytes.
+/// The expected encoding of each record type. Each line has a name and hexadecimal bytes.
 const RECORDS: &str = include_str!("../../../../../tests/fixtures/records/store.txt");
 /// The state hash after the commands of each feature level.
 const HASHES: [&str; 7] = [
@@ -35,7 +35,7 @@ const HASHES: [&str; 7] = [
     "f9021fb9215670a328a867fcd1f2c4aa",
     "bda26896887a4db397755b3eaf93cc4e",
 ];
-/// The state hash of a new cluster that starts at level 7.
+/// The state hash of a new cluster that starts at feature level 7.
 const NEW_HASH: &str = "cc0c86d1709aea9625f50b77f926d06d";
 
 fn key(number: u64) -> GroupKey {
@@ -113,8 +113,8 @@ fn put(table: Table, name: &str, expected: Precondition, ttl_ms: Option<u64>) ->
     }
 }
 
-/// Returns the commands introduced at a feature level, including cases of rejection, retained
-/// metadata and expiry.
+/// Returns the commands that exercise one feature level. Some are rejected, keep stored metadata or
+/// expire.
 fn commands(level: u32) -> Vec<Command> {
     let publish = |number, content| Command::Publish(sample_publish(number, content));
     match level {
@@ -196,7 +196,7 @@ fn commands(level: u32) -> Vec<Command> {
     }
 }
 
-/// A state that applies proposals from two alternating origins.
+/// A state that applies proposals from two proposing nodes in turn.
 #[derive(Default)]
 struct GoldenFixture {
     state: State,
@@ -268,7 +268,8 @@ fn state_hash_matches_golden_at_each_feature_level() {
     assert_eq!(hex(&new.state.hash()), NEW_HASH);
 }
 
-/// A xorshift generator, whose sequence must never change.
+/// A xorshift random number generator. The golden hash depends on its sequence, so it must never
+/// change.
 struct Random(u64);
 
 impl Random {
@@ -310,7 +311,8 @@ fn any_command(random: &mut Random, number: u64) -> Command {
             cause: Cause::Rollback { history_id: random.below(number) },
             ..Remove::new(key(key_number), writer(key_number))
         }),
-        // Pause trimming at times, so that configs reach the version limit.
+        // Publish instead of trimming for half of every 4000 steps, so that configs reach
+        // `MAX_VERSIONS` history entries.
         _ if number % 4000 < 2000 => Command::Publish(publish()),
         _ => Command::TrimHistory(TrimHistory {
             before: LogTime(if key_number < 4 { 3 * number - random.below(900) } else { 0 }),
@@ -327,7 +329,7 @@ fn long_command_sequence_matches_golden_replies_and_state() {
     let (mut transcript, mut longest) = (Vec::new(), 0);
     for number in 1..=6000 {
         let command = match number {
-            // Most of the run is at level 5.
+            // Raise the feature level early, so that most commands run at level 5.
             200 => Command::RaiseLevel { level: 2 },
             300 => Command::RaiseLevel { level: 3 },
             900 => Command::RaiseLevel { level: 4 },
@@ -359,7 +361,7 @@ fn proposals() -> impl Iterator<Item = Proposal> {
     all.map(move |command| Proposal { id, time, command })
 }
 
-/// Returns the level 7 proposals, which carry both timestamps.
+/// Returns the proposals of feature level 7, which carry both wall-clock and monotonic time.
 fn later_proposals() -> impl Iterator<Item = Proposal> {
     let id = ProposalId { origin: 1, nonce: 1, sequence: 1, floor: 1 };
     let time = Timestamp { wall: LogTime(1_700_000_000_000), monotonic: MonotonicTime(300) };

@@ -1,5 +1,5 @@
-//! Tests of the level 3 features: history, gray releases, namespaces and atomic multi-config
-//! changes.
+//! Tests of the commands of feature level 3: history, gray releases, namespaces and atomic
+//! multi-config changes.
 
 use super::*;
 use crate::command::{PublishGray, RemoveGray, RemoveNamespace, SetNamespace};
@@ -204,8 +204,8 @@ fn history_size_counts_gray_address_lists() {
     assert_eq!(fixture.state.history_excess(0, 3).map(|trim| trim.limit), Some(3));
     assert_eq!(fixture.state.history_excess(0, 1000).map(|trim| trim.limit), Some(9));
     let trim = fixture.state.history_excess(4 * each, 1000).unwrap();
-    // Apply the trim command twice. The second time, the records that it was computed for are
-    // already gone.
+    // Apply the trim command twice. The second time, its target entries are already gone, and it
+    // must not remove newer ones instead.
     for _ in 0..2 {
         fixture.apply(Command::TrimHistory(trim));
         let ids: Vec<_> = fixture.state.all_history().map(|record| record.id).collect();
@@ -213,7 +213,8 @@ fn history_size_counts_gray_address_lists() {
     }
 }
 
-/// Released versions do not count address lists in apply, and replicas must stay identical.
+/// Apply must not count the IP address lists of gray releases when it evicts history. Earlier
+/// versions of Quorate do not, and all replicas must evict the same entries.
 #[test]
 fn apply_evicts_no_history_for_gray_address_lists() {
     use crate::model::history::{MAX_BYTES, OVERHEAD_BYTES};
@@ -266,7 +267,7 @@ fn config_removal_withdraws_gray_releases() {
             .map(|md5| md5.0)
     };
     let digest = |text: &[u8]| Some(Md5::compute(text).0);
-    // Below level 5 nothing is withdrawn, for compatibility with older members.
+    // Below feature level 5, the gray release stays active, as it does on older members.
     for (level, want) in [(3, digest(b"beta")), (5, None)] {
         fixture.apply(Command::RaiseLevel { level });
         fixture.apply(publish(1, "formal", None));

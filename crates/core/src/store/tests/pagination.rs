@@ -26,7 +26,7 @@ fn configs_between_returns_keys_within_bounds() {
         ("", "", "a", "a/G/x"),
         ("", "b/G/y", "b", "b/G/x"),
         ("b/G/x", "", "b", "b/G/y b/H/a"),
-        // Neither bound exists as a key.
+        // Neither bound is the key of a stored config.
         ("b/G/xx", "b/G/z", "b", "b/G/y"),
         ("a/G/x", "", "b", "b/G/x b/G/y b/H/a"),
         ("b/G/x", "", "a", ""),

@@ -1,4 +1,4 @@
-//! Tests of contents that are copied before the store is locked.
+//! Tests of prepared proposals, whose large contents are copied before the store is locked.
 
 use super::*;
 
@@ -11,7 +11,8 @@ fn large_publish(number: u8, byte: &str, app: Option<&str>) -> Publish {
     Publish { metadata, ..publish }
 }
 
-/// Two stores that receive the same commands, one prepared in advance and one not.
+/// Two stores that receive the same commands. One prepares them before locking, and the other does
+/// not.
 #[derive(Default)]
 struct StorePair {
     prepared: Store,
@@ -48,7 +49,8 @@ fn prepared_apply_matches_plain_apply() {
         one(1, "a", Some("app")),
         publish(2, "b", None),
     ]);
-    // The second prepared entry does not see the metadata that the first one writes.
+    // All four commands are prepared before any is applied, so the second is built with a stale
+    // application name.
     stores.apply(vec![one(1, "c", Some("other")), one(1, "d", None), remove(1), one(1, "e", None)]);
     let rejected =
         Publish { expected: Some(ExpectedMd5::NeverEqual), ..large_publish(1, "f", None) };

@@ -10,18 +10,20 @@ use super::record::{FileRecord, HistoryFile, MAGIC, MAGIC_BYTES, RecordLocation}
 use crate::file_io::retry_on_fd_exhaustion;
 use crate::store::HistoryEntry;
 
-/// Buffer size that triggers a write during bulk loading.
+/// Buffer size at which records are written out during a rebuild or while a snapshot is loaded.
 const BUFFER_BYTES: usize = 1024 * 1024;
-/// Bytes written between syncs. Syncing more at once would stall the Raft log's syncs.
+/// Bytes written between fsyncs of a history file. Syncing more at once would stall the Raft log's
+/// fsyncs.
 const SYNC_BYTES: u64 = 4 * 1024 * 1024;
 
-/// The append side of a history file.
+/// A buffered writer that appends records to one history file.
 #[derive(Debug)]
 pub(in crate::store) struct HistoryAppender {
     pub(super) file: Arc<HistoryFile>,
     /// The offset of the next write.
     pub(super) end: u64,
-    /// Encoded records to write at `end`. `pending` lists their entries and future locations.
+    /// Encoded records to write at offset `end`. `pending` lists their history entries, each with
+    /// the location that it will have.
     buffer: Vec<u8>,
     pending: Vec<(Arc<HistoryEntry>, RecordLocation)>,
     /// Bytes written since the last sync, or `None` for a temporary file, which is never synced.
@@ -41,8 +43,8 @@ impl HistoryAppender {
         Ok(Self::resume(Arc::new(HistoryFile { number, file }), MAGIC_BYTES))
     }
 
-    /// Creates an unlinked temporary file next to `near`, which keeps the payloads of a loaded
-    /// snapshot out of memory. It is freed when no entry refers to it.
+    /// Creates an unlinked temporary file in the directory of `near`. It holds the history payloads
+    /// of a loaded snapshot, to keep them out of memory, and is freed when no entry refers to it.
     pub(in crate::store) fn temporary(near: &Path) -> Result<Self, StorageError> {
         let path = directory::sibling(near, ".history");
         let appender = Self::begin(File::options().create_new(true), &path, 0)?;
@@ -56,8 +58,8 @@ impl HistoryAppender {
         Self { file, end, buffer, pending, unsynced: Some(0) }
     }
 
-    /// Buffers an entry at a log index and returns its record length. The payload stays in memory
-    /// until [`Self::commit`].
+    /// Buffers a history entry, marked with Raft log index `index`, and returns its record's
+    /// length. The payload stays in memory until [`Self::commit`].
     pub(super) fn put(
         &mut self,
         entry: &Arc<HistoryEntry>,
@@ -73,7 +75,7 @@ impl HistoryAppender {
         Ok(bytes)
     }
 
-    /// Buffers a tombstone for an entry at a log index.
+    /// Buffers a tombstone for history entry `id`, marked with Raft log index `index`.
     pub(super) fn put_tombstone(&mut self, id: u64, index: u64) -> Result<(), StorageError> {
         self.buffer.extend_from_slice(&FileRecord { id, index, row: Default::default() }.encode()?);
         Ok(())

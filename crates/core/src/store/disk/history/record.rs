@@ -13,7 +13,7 @@ use super::super::StorageError;
 pub(super) const MAGIC: &[u8; 8] = b"quohist1";
 pub(super) const MAGIC_BYTES: u64 = 8;
 
-/// Header size: CRC32C, row length, log index and entry ID.
+/// Size of a record's header: CRC32C, row length, Raft log index and history entry ID.
 const HEADER_BYTES: usize = 4 + 4 + 8 + 8;
 /// Maximum row size: enough for the largest content and its metadata.
 const MAX_ROW_BYTES: u32 = 64 * 1024 * 1024;
@@ -51,12 +51,13 @@ impl RecordLocation {
 /// A decoded record of a history file.
 pub(in crate::store) struct FileRecord {
     pub(in crate::store) id: u64,
-    /// The index of a log entry at which the state already contains this history entry.
+    /// A Raft log index at which this record's change was already applied. Loading stops at the
+    /// first record whose index is above sled's applied index.
     pub(in crate::store) index: u64,
     pub(in crate::store) row: Bytes,
 }
 
-/// The header that precedes a row.
+/// The fixed-size fields at the start of each record in a history file.
 struct HistoryRecordHeader {
     crc: u32,
     length: u32,
@@ -114,7 +115,8 @@ impl Read for OffsetReader {
     }
 }
 
-/// Reads a file's records up to a log index, a torn record or the end of the file.
+/// Reads a history file's records in order. Stops at the first record above log index `applied`, at
+/// a torn record, or at the end of the file.
 pub(super) struct RecordReader {
     pub(super) file: Arc<HistoryFile>,
     source: BufReader<OffsetReader>,
@@ -132,7 +134,8 @@ impl RecordReader {
     ) -> Result<Self, StorageError> {
         let mut magic = [0; MAGIC.len()];
         let has_magic = is_complete(file.file.read_exact_at(&mut magic, 0))? && magic == *MAGIC;
-        // Without the magic number, nothing is read and the entire file is truncated.
+        // Offset 0 marks a file without the magic number: it yields no records and needs
+        // truncation.
         let offset = if has_magic { offset.max(MAGIC_BYTES) } else { 0 };
         let reader = OffsetReader { file: Arc::clone(&file), offset };
         let source = BufReader::with_capacity(1024 * 1024, reader);
@@ -168,7 +171,8 @@ impl RecordReader {
     }
 }
 
-/// Converts the result of `read_exact` to false at an unexpected end of file.
+/// Maps the result of `read_exact` to whether the buffer was filled. An early end of file gives
+/// false rather than an error.
 fn is_complete(read: io::Result<()>) -> io::Result<bool> {
     match read {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),

@@ -76,7 +76,7 @@ fn open_deletes_files_after_truncation_point() {
     let temp_dir = tempfile::tempdir().unwrap();
     let dir = temp_dir.path();
     let records = records(&[b"a", b"b", b"c", b"d"]);
-    // Each record fills a file.
+    // With a file size limit of 10 bytes, each record gets its own file.
     let mut history_files = HistoryFiles::create(dir, 10).unwrap();
     for (index, entry) in (5..).zip(&records) {
         history_files.put(entry, index).unwrap();
@@ -115,7 +115,7 @@ fn compaction_deletes_oldest_files_and_keeps_live_entries() {
     for (index, entry) in (1..).zip(&records) {
         history_files.put(entry, index).unwrap();
         assert!(entry.location().is_none());
-        // The first entry is the only one in its file that stays live.
+        // Keep the newest ten entries and entry 1, which compaction must copy out of its old file.
         if index > 11 {
             history_files.remove(index - 10, index).unwrap();
         }
@@ -133,8 +133,8 @@ fn compaction_deletes_oldest_files_and_keeps_live_entries() {
     }
     let want = |id: u64| &contents[usize::try_from(id).unwrap() - 1];
     assert!(loaded.values().all(|entry| content(entry) == *want(entry.id)));
-    // These entries are the last references to the unlinked files. Dropping them lets the space be
-    // freed.
+    // `records` holds the last references to the deleted files, so their space can be freed only
+    // after it is dropped.
     let unlinked = history_files.unlinked.len();
     assert!(unlinked > 5 && !history_files.reclaim_step().unwrap());
     drop(records);
@@ -151,7 +151,8 @@ enum Step {
     /// Copies this many bytes out of the oldest file, and deletes the file if no live record
     /// remains.
     Compact(u64),
-    /// Simulates a crash, after which sled recovers to any header at or after the last synced one.
+    /// Simulates a crash, after which sled recovers to any state header at or after the last synced
+    /// one.
     Crash(prop::sample::Index),
 }
 
@@ -172,8 +173,8 @@ proptest! {
         let dir = temp_dir.path();
         let records = records(&vec![&b"0123456789"[..]; 150]);
         let mut history_files = HistoryFiles::create(dir, 400).unwrap();
-        // The live IDs after each log index. `durable` is the earliest index that sled can recover
-        // to.
+        // `states[i]` lists the live entry IDs after log index `i`. `durable` is the earliest index
+        // that sled can recover to.
         let mut states: Vec<Vec<u64>> = vec![Vec::new()];
         let (mut durable, mut next) = (0, 0);
         for step in steps {
@@ -203,7 +204,8 @@ proptest! {
                     history_files = reopened(dir, 400, at as u64);
                     let loaded = history_files.live.keys().copied().collect::<Vec<_>>();
                     prop_assert_eq!(&loaded, states.last().unwrap());
-                    // The Raft log replays the truncated entries.
+                    // Continue with the first entry that the crash lost, as a replay of the Raft
+                    // log does.
                     next = states.iter().flatten().max().map_or(0, |id| usize::try_from(*id).unwrap());
                     continue;
                 }

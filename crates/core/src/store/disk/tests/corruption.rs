@@ -166,7 +166,8 @@ fn run_corruption_rounds(rounds: std::ops::Range<u64>) {
         let mut source = BatchSource::default();
         for index in 0..900 {
             disk.submit(source.step(nth_command(index))).await;
-            // Sync regularly, so that sled's log contains many versions.
+            // Sync regularly, so that batches are not merged and sled's log holds many versions of
+            // a row.
             if index % 30 == 29 {
                 disk.sync().await.unwrap();
             }

@@ -108,7 +108,8 @@ async fn corrupt_history_entry_is_reported_and_others_stay_readable() {
     disk.rebuild(&source.store).await;
     disk.sync().await.unwrap();
     check(&state);
-    // The next start recovers from the snapshot and the Raft log instead.
+    // Loading must report the store as unusable, so that the next start recovers from the snapshot
+    // and the Raft log.
     disk.close().await;
     assert!(matches!(DiskStore::load(&dir, &options()), LoadResult::Unusable { .. }));
 }

@@ -1,4 +1,4 @@
-//! Keys that contain zero bytes must not be confused with the chunks of a large row.
+//! Tests that keys with zero bytes are not confused with the chunk keys of a large row.
 
 use super::*;
 use crate::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
@@ -10,7 +10,8 @@ fn put(name: &str, bytes: usize) -> Command {
     Command::KvTransaction(vec![KvOp { key, precondition: Precondition::Any, mutation }])
 }
 
-/// Unescaped, the second key equals the first chunk's key and the third sorts between two chunks.
+/// Returns writes of one chunked row and two small ones. Without escaping, the second key would
+/// equal the key of the first row's first chunk, and the third would sort between two chunks.
 fn colliding_writes() -> Vec<Command> {
     vec![put("a", 3 * rows::CHUNK_BYTES), put("a\0\0\0\0\0", 10), put("a\0\0\0\0\0:80", 10)]
 }

@@ -53,8 +53,8 @@ impl State {
     fn written_before(&self, date: LogTime, limit: usize) -> Vec<u64> {
         let (mut old, mut confirmed) = (Vec::new(), 0);
         for record in self.history_index.all().take(MAX_TRIMMED as usize) {
-            // A timestamp in the future comes from a wrong clock. Such an entry expires together
-            // with the entry that follows it.
+            // An entry dated in the future was written under a wrong clock, so its age is unknown.
+            // Remove it only if a later entry is old enough.
             let is_future = record.time > self.header.time;
             if confirmed >= limit || (record.time >= date && !is_future) {
                 break;

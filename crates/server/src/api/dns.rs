@@ -24,7 +24,7 @@ use tokio_util::task::TaskTracker;
 use self::names::{NameResolver, StaleIndex};
 use super::state::App;
 
-/// Maximum size of a query, which holds little more than a short name.
+/// Maximum size of a received DNS query, in bytes. A query holds little more than one name.
 const MAX_QUERY_BYTES: usize = 4096;
 /// Maximum number of concurrent TCP connections.
 const MAX_CONNECTIONS: usize = 256;
@@ -35,7 +35,6 @@ const MAX_REBUILDS: usize = 3;
 /// Timeout for a TCP client to send a query or accept a response.
 const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The state shared by all queries.
 struct DnsServer {
     app: App,
     names: NameResolver,
@@ -91,7 +90,8 @@ pub(crate) async fn serve(
 async fn serve_udp(socket: &UdpSocket, server: &DnsServer) {
     let mut query = [0; MAX_QUERY_BYTES];
     loop {
-        // An error caused by a client's closed port must not stop the loop.
+        // Ignore receive errors. A client that has closed its port can cause one, and the loop must
+        // keep running.
         let Ok((length, from)) = socket.recv_from(&mut query).await else { continue };
         let query = query.get(..length).unwrap_or_default();
         if let Some(response) = server.handle(query, answer::Transport::Udp, from.ip()).await

@@ -1,8 +1,9 @@
 //! The gRPC server for Nacos 2.0 and later clients. It accepts connections, assigns each an ID, and
 //! routes the two RPC methods to [`unary`] and [`stream`].
 //!
-//! Client state belongs to the TCP connection: all its streams share the first setup, and the state
-//! is removed when the connection closes. [`driver`] drives one connection over [`http2`].
+//! Client state belongs to the TCP connection: the first `ConnectionSetupRequest` applies to all
+//! its streams, and the state is removed when it closes. [`driver`] drives one connection over
+//! [`http2`].
 
 mod client_admin;
 mod config;
@@ -49,12 +50,13 @@ use crate::platform::tls::{AcceptedStream, Protocol};
 
 /// Interval of the maintenance pass over all connections.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
-/// Delay between two repeated notifications to a client, so that it can act on the first.
+/// Minimum delay between two notifications that are sent again to the same client, so that the
+/// client can act on the first before the second arrives.
 const RENOTIFY_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for a new connection to send its setup request.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
-/// Near the connection limit, the time after which a connection without any authorized request is
-/// closed.
+/// Age at which a connection that has made no authorized request is closed. It applies only while
+/// the node is near its connection limit.
 const UNAUTHORIZED_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for receiving a complete message, and for a client to make progress reading a response.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -66,9 +68,9 @@ pub(crate) struct Server(Arc<GrpcState>);
 /// The limits on gRPC connections.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ConnectionLimits {
-    /// The limit for the node.
+    /// Maximum number of gRPC connections on this node.
     pub(crate) connections: usize,
-    /// The limit per client IP, as reported in the setup request.
+    /// Maximum number of connections that report the same client IP in their setup request.
     pub(crate) per_ip: usize,
 }
 
@@ -76,8 +78,8 @@ pub(crate) struct ConnectionLimits {
 pub(crate) struct GrpcState {
     app: App,
     connections: Mutex<HashMap<u64, Arc<Connection>>>,
-    /// Set under the `connections` lock at shutdown, so that connections added later are closed
-    /// too.
+    /// Whether the server is shutting down. It is set while `connections` is locked, so that a
+    /// connection added afterward sees it and is closed too.
     is_stopping: AtomicBool,
     /// Number of registered connections per reported client IP.
     by_ip: Mutex<HashMap<String, usize>>,
@@ -108,10 +110,12 @@ impl GrpcState {
         self.push_ids.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Registers a connection, or returns false if it is rejected. A second setup has no effect.
+    /// Applies a client's setup request, subject to the connection limits. Returns false if the
+    /// connection is rejected. A repeated setup request has no effect.
     fn admit(&self, connection: &Arc<Connection>, setup: Setup) -> bool {
         let ip = setup.client_ip.clone();
-        // Count before checking, so that two concurrent setups cannot both take the last slot.
+        // Increment the IP's count before checking the limit, so that two concurrent setups cannot
+        // both take the last slot.
         let count = {
             let mut by_ip = self.by_ip.lock();
             let count = by_ip.entry(ip.clone()).or_default();
@@ -129,7 +133,8 @@ impl GrpcState {
             );
             self.app.metrics.grpc_rejected.inc();
         }
-        // Only the first setup stays counted, until the connection closes.
+        // Undo the increment for a repeated or rejected setup. A first setup keeps its slot until
+        // the connection closes.
         if set_up != SetupResult::First {
             self.release_ip_slot(&ip);
         }
@@ -211,10 +216,10 @@ pub(crate) async fn serve(listener: TcpListener, server: Server, stop: Cancellat
             server.app.metrics.grpc_rejected.inc();
             continue;
         };
-        // Gray release rules use IPv4 addresses, so unmap those from a dual-stack socket.
+        // Convert an IPv4-mapped IPv6 address to plain IPv4, the form that gray release rules use.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let connection = Connection::new(server.app.node.clone(), peer, local_port);
-        // Register here, so that the next limit check counts this connection.
+        // Register the connection before spawning its task, so that the next limit check counts it.
         let guard = ConnectionGuard::new(server.clone(), Arc::new(connection), permit);
         tasks.spawn(run_connection(guard, stream, stop.clone()));
     }
@@ -227,7 +232,7 @@ pub(crate) async fn serve(listener: TcpListener, server: Server, stop: Cancellat
 
 /// Runs one connection, from the TLS handshake until it closes.
 async fn run_connection(guard: ConnectionGuard, stream: TcpStream, stop: CancellationToken) {
-    // Otherwise Nagle's algorithm delays pushes until earlier packets are acknowledged.
+    // Disable Nagle's algorithm, which would delay pushes until earlier packets are acknowledged.
     drop(stream.set_nodelay(true));
     let Some(tls) = &guard.server.app.http.tls else { return serve_stream(guard, stream).await };
     let metrics = &guard.server.app.metrics;
@@ -256,7 +261,7 @@ struct ConnectionGuard {
     server: Server,
     connection: Arc<Connection>,
     number: u64,
-    /// Released when the connection closes.
+    /// The connection's slot in the node's connection limit, released on drop.
     _permit: ConnectionPermit,
 }
 
@@ -318,7 +323,8 @@ async fn run_maintenance(server: Server, stop: CancellationToken) {
     }
 }
 
-/// Checks one connection, and returns its number of pending notifications.
+/// Applies the timeouts and permission changes to one connection, which may close it. Returns its
+/// number of pending notifications.
 fn check_connection(server: &Server, connection: &Connection, now: Instant) -> usize {
     let active = connection.last_active();
     if connection.is_stalled_for(MESSAGE_TIMEOUT) {

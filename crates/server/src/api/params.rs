@@ -36,13 +36,15 @@ pub(crate) enum ParamError {
     InvalidTag(String),
     #[error("too long tag, over {MAX_TAG_UNITS}")]
     TagTooLong,
-    /// Another error, followed by the valid characters if it is about an illegal one.
+    /// Wraps another error. If that is about an illegal character, the message also lists the valid
+    /// ones.
     #[error("{}", with_valid_characters(.0.to_string()))]
     Explained(Box<Self>),
 }
 
 impl ParamError {
-    /// Adds the valid characters, for responses whose text is not fixed by Nacos.
+    /// Makes the error message list the valid characters. Use it only where the text need not match
+    /// Nacos's.
     pub(crate) fn explained(self) -> Self {
         Self::Explained(Box::new(self))
     }
@@ -51,7 +53,8 @@ impl ParamError {
 /// Maximum length of a gray release's tag, in UTF-16 units.
 const MAX_TAG_UNITS: usize = 16;
 
-/// A parameter check: the name in error texts, the limit in UTF-16 units, and the valid characters.
+/// The validation rule of one parameter: its name in error texts, its maximum length in UTF-16
+/// units, and its valid characters.
 pub(crate) struct ParamRule {
     name: &'static str,
     limit: usize,
@@ -79,7 +82,8 @@ pub(crate) const GROUP: ParamRule =
 pub(crate) const IP: ParamRule = ParamRule {
     name: "ip",
     limit: 128,
-    // The address is part of a storage key, in which control characters are separators.
+    // Reject control characters, because the address becomes part of a storage key that uses them
+    // as separators.
     allows: |c| !c.is_whitespace() && !c.is_control() && !('\u{4e00}'..='\u{9fa5}').contains(&c),
     allowed: "all characters except whitespace, control characters and Chinese characters",
 };
@@ -91,7 +95,8 @@ const PLAIN: &str = "letters, digits, _ - . and :";
 pub(crate) fn allowed(message: &str) -> Option<&'static str> {
     let all =
         [&NAMESPACE, &NAMESPACE_NAME, &DATA_ID, &GROUP, &IP, &naming::SERVICE, &naming::CLUSTER];
-    // Nacos uses this text for the ID of a new namespace.
+    // Nacos has a different text for illegal characters in the ID of a new namespace, so match that
+    // too.
     let is_namespace_id =
         message.starts_with("namespaceId [") && message.ends_with("mismatch the pattern");
     all.into_iter()
@@ -112,7 +117,8 @@ pub(crate) fn with_valid_characters(message: String) -> String {
     }
 }
 
-/// The `param_check` setting. It is global because it never changes after startup.
+/// Whether data IDs and groups must be ASCII, from the `param_check` setting. It is global because
+/// it never changes after startup.
 static ASCII_NAMES_ONLY: AtomicBool = AtomicBool::new(true);
 
 /// Sets whether data IDs and groups are restricted to ASCII. Call it before handling any request.
@@ -125,7 +131,7 @@ fn is_plain(c: char) -> bool {
 }
 
 impl ParamRule {
-    /// Checks a value. Blank values pass.
+    /// Checks a value's length and characters. Blank values pass.
     pub(crate) fn check(&self, value: &str) -> Result<(), ParamError> {
         if value.trim().is_empty() {
             return Ok(());
@@ -134,7 +140,8 @@ impl ParamRule {
         if is_longer(value, *limit) {
             return Err(ParamError::TooLong { name, limit: *limit });
         }
-        // Clients use these names as directory names in their local cache.
+        // Reject `.` and `..`, because clients use these values as directory names in their local
+        // cache.
         let is_dot_segment = matches!(value, "." | "..");
         if !is_dot_segment && value.chars().all(allows) { Ok(()) } else { Err(self.illegal()) }
     }
@@ -150,14 +157,15 @@ pub(crate) fn is_longer(text: &str, limit: usize) -> bool {
     text.len() > limit && text.encode_utf16().nth(limit).is_some()
 }
 
-/// Runs the parameter check on the parts of a key.
+/// Checks the length and characters of a config's namespace, data ID and group.
 pub(crate) fn check_key_parts(tenant: &str, data_id: &str, group: &str) -> Result<(), ParamError> {
     NAMESPACE.check(tenant)?;
     DATA_ID.check(data_id)?;
     GROUP.check(group)
 }
 
-/// Validates the parts of a key, starting with the namespace.
+/// Validates a config's namespace, data ID and group, starting with the namespace, and builds the
+/// key.
 pub(crate) fn key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, ParamError> {
     GroupKey::parse(tenant, group, data_id.trim()).map_err(|reason| match reason.part() {
         KeyPart::Namespace if tenant.trim().chars().all(is_key_character) => {
@@ -169,7 +177,7 @@ pub(crate) fn key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, 
     })
 }
 
-/// Runs both stages for a key that appears in a request body.
+/// Runs `check_key_parts` and then `key`, for a config key that appears in a request body.
 pub(crate) fn checked_key(
     tenant: &str,
     data_id: &str,

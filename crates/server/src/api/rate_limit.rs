@@ -15,8 +15,9 @@ use crate::platform::fd_limit::network;
 pub(crate) const RATE_LIMITED: &str =
     "rate limit exceeded: too many requests per second, try again later";
 
-/// Maximum number of callers tracked in one second. Further callers are not limited, but a node
-/// serves fewer requests per second than this number.
+/// Maximum number of distinct callers that are counted in a one-second window. Further callers are
+/// not limited. A node serves fewer requests per second than this, so it is not reached in
+/// practice.
 const MAX_CALLERS: usize = 100_000;
 const SECOND: Duration = Duration::from_secs(1);
 

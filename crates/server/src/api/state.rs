@@ -28,7 +28,7 @@ use crate::telemetry::metrics::Metrics;
 
 /// Maximum number of concurrent searches, as in Nacos (`nacos.config.search.max_capacity`).
 const MAX_SEARCHES: usize = 4;
-/// Maximum time that a scan waits for a permit.
+/// Maximum time that a scan waits to start while the limit on concurrent scans is reached.
 const SCAN_PERMIT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The reason a scan did not complete.
@@ -40,7 +40,7 @@ pub(crate) enum ScanError {
     Internal,
 }
 
-/// Settings of the client-facing listeners.
+/// Settings of the ports that clients connect to.
 #[derive(Debug, Clone)]
 pub(crate) struct HttpSettings {
     /// Path prefix of the Nacos routes, without a trailing slash.
@@ -55,7 +55,8 @@ pub(crate) struct HttpSettings {
 /// Limits and timeouts for client requests.
 #[derive(Debug, Clone)]
 pub(crate) struct Limits {
-    /// The connection limit, shared by all listeners. Clients beyond it get an error.
+    /// The connection limit, shared by the HTTP, gRPC and DNS ports. Clients beyond it get an
+    /// error.
     pub(crate) connection_limiter: ConnectionLimiter,
     /// Timeout for request headers, and for an idle connection between requests.
     pub(crate) header_timeout: Duration,
@@ -71,11 +72,11 @@ pub(crate) struct Limits {
     pub(crate) requests_per_address: Option<usize>,
     /// Maximum characters of instance metadata. `None` uses the protocol's default.
     pub(crate) metadata: Option<usize>,
-    /// Maximum number of distinct keys in one poll.
+    /// Maximum number of distinct configs that one long poll may listen to.
     pub(crate) keys_per_poll: usize,
     /// Timeout for a write to commit, and for a read to reach the requested revision.
     pub(crate) deadline: Duration,
-    /// Minimum time that a long poll is held, unless a switch overrides it.
+    /// Minimum time that a long poll waits for a change, unless a runtime switch overrides it.
     pub(crate) poll_hold_min: Duration,
     /// History retention in days.
     pub(crate) history_days: u64,
@@ -99,11 +100,13 @@ pub(crate) struct AppState {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) registry: Arc<Registry>,
     pub(crate) bodies: Budget,
-    /// Memory for uploaded archives, separate so that imports cannot starve other requests.
+    /// The memory budget for uploaded archives, separate so that imports cannot starve other
+    /// requests.
     pub(crate) imports: Budget,
-    /// Memory for bodies that must be read before the caller can be authenticated.
+    /// The memory budget for bodies that must be read before the caller can be authenticated.
     pub(crate) unauthenticated_bodies: Budget,
-    /// Memory for large unsent responses, separate so that slow readers cannot starve requests.
+    /// The memory budget for large unsent responses, separate so that slow readers cannot starve
+    /// requests.
     pub(crate) responses: Budget,
     /// Per-user and per-address rate limits.
     pub(crate) rate_limiter: RateLimiters,
@@ -119,9 +122,9 @@ pub(crate) struct AppState {
     /// Limits concurrent scans of all services. It is separate from `searches`, so that config
     /// searches cannot block the service lists that clients depend on.
     pub(crate) service_lists: Arc<Semaphore>,
-    /// Tracks reads of the configs whose publishers are waiting for listeners.
+    /// Records which clients have read a config, while a publish of it waits for its listeners.
     pub(crate) read_tracker: ReadTracker,
-    /// The last hour's traffic.
+    /// This node's traffic over the last hour, as a time series.
     pub(crate) traffic: Arc<TrafficSeries>,
     /// Writes that continue after their client disconnects.
     pub(crate) detached_writes: TaskTracker,
@@ -141,7 +144,8 @@ pub(crate) struct AppParts {
     pub(crate) limits: Limits,
     pub(crate) http: HttpSettings,
     pub(crate) metrics: Arc<Metrics>,
-    /// Backs `/metrics`, and already contains `metrics`.
+    /// The metrics registry that `/metrics` renders. The `metrics` field is already registered in
+    /// it.
     pub(crate) registry: Arc<Registry>,
     pub(crate) auth: auth::AuthSettings,
     pub(crate) audit: Arc<AuditLog>,

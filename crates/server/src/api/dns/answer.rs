@@ -91,7 +91,8 @@ fn resolve_into(
         return Ok(ResponseCode::Refused);
     }
     let resolution = names.resolve(app, caller, &query.name)?;
-    // `authorize` also records the denial.
+    // Call `authorize` even for a name that is already known to be denied, because the call records
+    // the denial.
     let is_refused = match &resolution {
         Resolution::OutsideZone => true,
         Resolution::Service(service) => caller.authorize::<Read, _>(service.clone()).is_err(),
@@ -149,7 +150,8 @@ fn add_instance_records(
     let listing = InstanceFilter::default().apply(&service.instances, service.threshold());
     let given = listing.instances.iter().map(AsRef::as_ref);
     let mut usable: Vec<&Instance> = given.filter(|it| it.healthy && it.weight > 0.0).collect();
-    // Rotate the list, because many clients use the first record.
+    // Rotate the instances by the query ID to spread the load, because many clients use only the
+    // first record.
     let offset = usize::from(response.metadata.id).checked_rem(usable.len());
     usable.rotate_left(offset.unwrap_or_default());
     if query.query_type == RecordType::SRV {
@@ -164,8 +166,8 @@ fn add_instance_records(
     service.exists
 }
 
-/// Returns the address as record data if it has the requested type. `ANY` matches both types (RFC
-/// 8482).
+/// Returns the address as A or AAAA record data, or `None` if the query asks for another record
+/// type. A query of type `ANY` matches both.
 fn address(ip: IpAddr, record_type: RecordType) -> Option<RData> {
     let is_any = record_type == RecordType::ANY;
     match ip {
@@ -204,8 +206,8 @@ fn srv_weight(weight: f64, largest: f64) -> u16 {
     weight
 }
 
-/// Returns the SOA record of a name's zone. There are no zone transfers, so the serial and refresh
-/// timers are unused.
+/// Returns the SOA record of a name's zone. Its serial number and refresh timers are arbitrary,
+/// because this server does not support zone transfers.
 fn soa(queried: &Name) -> Option<Record> {
     let name = |text| Name::from_ascii(text).ok();
     let zone = queried.trim_to(1).to_lowercase();

@@ -40,7 +40,7 @@ const ZONE: &[u8] = b"quorate";
 const NACOS_ZONE: &[u8] = b"nacos";
 /// The group for names that have none.
 const DEFAULT_GROUP: &[u8] = b"DEFAULT_GROUP";
-/// The label below which instance addresses are named.
+/// The label that marks a name as an instance address, as in `10-0-0-1.ip.quorate.`.
 const ADDRESSES: &[u8] = b"ip";
 
 /// The result of resolving a name.
@@ -48,9 +48,9 @@ const ADDRESSES: &[u8] = b"ip";
 pub(super) enum Resolution {
     /// The name is outside the served zones.
     OutsideZone,
-    /// The zone apex.
+    /// The name is the zone apex: `quorate.` or `nacos.`.
     Zone,
-    /// The address of an instance.
+    /// The name encodes this IP address, as in `10-0-0-1.ip.quorate.`.
     Address(IpAddr),
     Service(ServiceKey),
     /// An empty non-terminal: the name has no records, but names below it exist.
@@ -72,7 +72,7 @@ pub(super) struct QueriedName {
 }
 
 impl QueriedName {
-    /// Parses the result of [`joined`].
+    /// Splits `text`, the result of [`joined`], into namespace, group and service.
     fn new(text: &str) -> Self {
         let mut parts = text.splitn(3, SEPARATOR);
         let mut next = || parts.next().unwrap_or("*").to_owned();
@@ -101,7 +101,7 @@ struct NameIndex {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct StaleIndex;
 
-/// The cached name index.
+/// Resolves DNS names to services through a cached name index.
 #[derive(Debug)]
 pub(super) struct NameResolver {
     index: Arc<Mutex<NameIndex>>,
@@ -119,11 +119,12 @@ impl NameResolver {
         let index = Arc::clone(&self.index);
         let seen = index.lock().built_at;
         let rebuild = move |app: &App, cancellation: &Cancellation| {
-            // Another query may have rebuilt the index in the meantime.
+            // Skip the rebuild if another query has completed one while this query waited.
             if index.lock().built_at != seen {
                 return;
             }
-            // Read the version first, so that a concurrent change invalidates this index.
+            // Read the permissions version before the services, so that a concurrent permission
+            // change invalidates this index.
             let permissions_version = app.auth.permissions_version();
             let caller = app.auth.dns_caller(Ipv4Addr::UNSPECIFIED.into());
             let services = cancellation.until_canceled(services::all_unchecked(&app.node, None));
@@ -131,14 +132,14 @@ impl NameResolver {
             if cancellation.is_active() {
                 let rebuilt =
                     NameIndex { names, built_at: Some(Instant::now()), permissions_version };
-                // The old index is dropped after the lock is released.
+                // Bind the old index to a variable, so that it is freed after the lock is released.
                 let _before = std::mem::replace(&mut *index.lock(), rebuilt);
             }
         };
         app.scan_blocking(&self.rebuild_permit, rebuild).await
     }
 
-    /// Resolves a name.
+    /// Resolves a queried DNS name, or returns `StaleIndex` if the index must be rebuilt first.
     pub(super) fn resolve(
         &self,
         app: &App,
@@ -189,7 +190,8 @@ impl NameResolver {
         })
     }
 
-    /// Resolves labels that end with a namespace.
+    /// Resolves labels of the form `<service>.<group>.<namespace>`. The leading labels may be
+    /// missing.
     fn find_service(
         &self,
         app: &App,
@@ -270,14 +272,14 @@ fn build_index(
         for (end, _) in text.match_indices(SEPARATOR) {
             names.entry(text.get(..end).unwrap_or_default().to_owned()).or_default();
         }
-        // If two services differ only in case, the first one wins.
+        // If two services differ only in letter case, keep the one that was indexed first.
         names.entry(text).or_default().get_or_insert(service);
     }
     names
 }
 
-/// Returns the DNS name of an address. It always has four or eight numbers, so that it is a valid
-/// host name everywhere.
+/// Returns the DNS name that encodes an IP address. All four (IPv4) or eight (IPv6) numbers are
+/// written out, so that the name is a valid host name.
 pub(super) fn address_name(ip: IpAddr) -> String {
     let parts: Vec<String> = match ip {
         IpAddr::V4(ip) => ip.octets().iter().map(ToString::to_string).collect(),

@@ -15,9 +15,9 @@ use super::Server;
 use super::connection::Connection;
 use super::payload::{JsonObject, push};
 
-/// Timeout for a client's response.
+/// Timeout for a client to respond to a metrics query.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum number of clients queried per address.
+/// Maximum number of clients at one IP address that a metrics query is sent to.
 const MAX_QUERIED_CLIENTS: usize = 100;
 
 impl Server {

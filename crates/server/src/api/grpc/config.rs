@@ -31,9 +31,11 @@ const NOT_MODIFIED: u64 = 304;
 const INVALID: u64 = 400;
 const FAILED: u64 = 500;
 
-/// Clients that expect `tag` to be a boolean, and fail to parse a response that has the tag's name.
+/// SDKs that expect the `tag` field of a query response to be a boolean and cannot parse a string.
+/// Responses to them omit the field.
 const TAG_IS_FLAG: [&str; 2] = ["Nacos-Go-Client", "Nacos-Python-Client"];
-/// Clients that send the type `text` when the application sets none.
+/// SDKs that send the config type `text` when the application sets none. From them, `text` is
+/// treated as "no type given".
 const ALWAYS_TEXT: [&str; 1] = ["Nacos-Java-Client"];
 /// Clients that fail when they read a config that does not exist, and then skip the rest of the
 /// list of changed configs. For these clients, missing configs are listed last.
@@ -43,7 +45,7 @@ const STOPS_AT_ABSENT: [&str; 1] = ["Nacos-Hyperf-Client"];
 struct SentKey {
     data_id: String,
     group: String,
-    /// Kept unchanged, because clients identify their keys by this exact value.
+    /// The namespace exactly as sent. Responses echo it, because clients identify their keys by it.
     tenant: Option<String>,
 }
 
@@ -56,7 +58,7 @@ impl SentKey {
         })
     }
 
-    /// Runs the parameter check and returns the key.
+    /// Validates the namespace, data ID and group, and returns the config key.
     fn key(&self) -> Result<GroupKey, GrpcError> {
         let tenant = self.tenant.as_deref().unwrap_or_default();
         params::check_key_parts(tenant, &self.data_id, &self.group)
@@ -170,7 +172,7 @@ impl ConfigQuery {
     }
 }
 
-/// `ConfigPublishRequest`
+/// Handles `ConfigPublishRequest`: publishes a config or a gray release.
 pub(super) async fn publish(
     context: RequestContext<'_>,
     fields: JsonFields,
@@ -203,8 +205,8 @@ fn read_publish(
     cas: Option<String>,
     addition: Option<JsonFields>,
 ) -> Result<Result<PublishRequest, GrpcError>, JsonError> {
-    // As in Nacos, a request without `additionMap` resets the config's metadata, including its type
-    // (the quirk "no additions").
+    // As in Nacos, a request without `additionMap` resets the config's metadata, including its
+    // type. See "No additions" in docs/contributing/protocol-quirks.md.
     let can_keep = addition.is_some();
     let addition = addition.unwrap_or_default();
     let text = |name: &str| addition.text(name);
@@ -258,7 +260,7 @@ fn write_source(
     WriteSource { user: caller.author_name(user), ip, note: config::read_note(note) }
 }
 
-/// `ConfigRemoveRequest`
+/// Handles `ConfigRemoveRequest`: deletes a config.
 pub(super) async fn remove(
     context: RequestContext<'_>,
     fields: &JsonFields,
@@ -279,7 +281,7 @@ pub(super) async fn remove(
             config::stop_gray(node, key, config::gray_names_for(tag), write_source, deadline).await
         }
     };
-    // Nacos sets no error code when a remove fails.
+    // Clear the error code, because Nacos sets none when a removal fails.
     Ok(empty_output(
         outcome.map(drop).map_err(|failure| GrpcError { error: 0, ..to_grpc_error(&failure) }),
     ))
@@ -324,7 +326,8 @@ fn parse_client_md5(md5: &str) -> ClientMd5 {
     if client_md5 == ClientMd5::Digest(Md5::compute(b"")) { ClientMd5::Empty } else { client_md5 }
 }
 
-/// `ConfigBatchListenRequest`
+/// Handles `ConfigBatchListenRequest`: adds or removes config listeners. When adding, the response
+/// lists the configs whose MD5 differs from the client's.
 pub(super) fn listen(
     request_context: RequestContext<'_>,
     fields: &JsonFields,
@@ -334,7 +337,8 @@ pub(super) fn listen(
     let mut listeners = Vec::new();
     for context in fields.objects("configListenContexts")? {
         let sent_key = SentKey::read(&context)?;
-        // A missing MD5 differs from an empty one: it matches no state of the config.
+        // An empty MD5 means "no config". A missing MD5 matches nothing, so the config is reported
+        // as changed.
         let md5 = context.text("md5")?.map_or(ClientMd5::Other, |md5| parse_client_md5(&md5));
         match sent_key.key() {
             Ok(key) => listeners.push((sent_key, key, md5)),
@@ -362,7 +366,8 @@ pub(super) fn listen(
             let message = "too many listened configs on this connection or node";
             return Ok(empty_output(Err(GrpcError::new(503, message))));
         }
-        // Compare after registering the listener, so that no change is missed.
+        // Compare the client's MD5 with the config's only after registering the listener, so that
+        // no change is missed.
         let key = Allowed::unchecked(key);
         let current_md5 = config::md5_for(&server.app.node, &key, connection.labels());
         if !md5.matches(current_md5) {

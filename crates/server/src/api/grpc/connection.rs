@@ -29,11 +29,12 @@ use super::outbox::Outbox;
 use crate::auth::{LastCaller, RequestOrigin};
 use crate::platform::clock;
 
-/// Maximum number of keys that one connection may listen to. Clients spread more than 3000 over
-/// several connections.
+/// Maximum number of configs that one connection may listen to. SDKs stay below it, because they
+/// open another connection for every 3000 configs.
 pub(super) const MAX_WATCHES: usize = 10_000;
 
-/// Clients that sometimes drop change notifications.
+/// SDKs that sometimes acknowledge a change notification but discard it. They are notified again if
+/// they do not act on it.
 const DROPS_NOTIFICATIONS: [&str; 6] = [
     "Nacos-Go-Client",
     "Nacos-Python-Client",
@@ -42,7 +43,7 @@ const DROPS_NOTIFICATIONS: [&str; 6] = [
     "Nacos-Java-Client:v2.0.1",
     "Nacos-Java-Client:v2.0.2",
 ];
-/// Clients that stop receiving while three notifications are pending.
+/// SDKs that stop receiving while three notifications are pending. They get one at a time.
 const ONE_PUSH_AT_A_TIME: [&str; 1] = ["Nacos-Hyperf-Client"];
 /// Maximum time that a request waits for its connection's setup message.
 const SETUP_WAIT: Duration = Duration::from_millis(300);
@@ -54,7 +55,8 @@ pub(super) struct Setup {
     /// it is also stored in the config history as the author's address.
     pub(super) client_ip: String,
     pub(super) version: String,
-    /// The version followed by the application name, if the client sent one.
+    /// The SDK version followed by the application name. `None` if the client sent no application
+    /// name.
     pub(super) version_and_app: Option<Box<str>>,
     /// The client's namespace, which may be empty.
     pub(super) namespace: String,
@@ -83,13 +85,13 @@ pub(super) enum SetupResult {
 /// A client connection.
 #[derive(Debug)]
 pub(super) struct Connection {
-    /// `<epoch ms>_<ip>_<port>`
+    /// The connection ID, of the form `<creation time in Unix ms>_<client IP>_<client port>`.
     pub(super) id: String,
-    /// The connection ID as the owner of registered instances.
+    /// The ID under which the instance registry stores this connection's instances.
     pub(super) client: ClientId,
     pub(super) peer: SocketAddr,
     pub(super) local_port: u16,
-    /// Unix time in milliseconds.
+    /// The time at which the connection was accepted, in Unix milliseconds.
     pub(super) created_ms: u64,
     node: Node,
     setup: OnceLock<Setup>,
@@ -97,7 +99,6 @@ pub(super) struct Connection {
     waiter: OnceLock<WaiterId>,
     /// Signaled when the setup completes.
     registered: Notify,
-    /// The authentication state.
     auth: Mutex<ConnectionAuth>,
     pub(super) last_caller: LastCaller,
     /// The config listeners. `None` after the connection has closed, so that an in-flight request
@@ -125,7 +126,7 @@ pub(super) struct Connection {
     /// Whether the server closed the connection to make the client reconnect and authenticate. If
     /// so, the client's instances stay registered for a grace period.
     is_reconnect_forced: AtomicBool,
-    /// Whether a health check arrived before the setup.
+    /// Whether a `HealthCheckRequest` arrived before the client's setup request.
     had_early_health_check: AtomicBool,
     /// Whether the client has made an authorized request. Requests that need no permission, such as
     /// health checks, do not count.
@@ -211,13 +212,14 @@ impl Connection {
         self.streams.load(Ordering::SeqCst) > 0 && timeout(SETUP_WAIT, registered).await.is_ok()
     }
 
-    /// Returns the client's setup, or `None` if it has not been registered yet.
+    /// Returns the data of the client's setup request, or `None` until that request has been
+    /// accepted.
     pub(super) fn setup(&self) -> Option<&Setup> {
         self.waiter.get().and_then(|_| self.setup.get())
     }
 
-    /// Records a health check that arrived before the setup. Returns whether there was an earlier
-    /// one.
+    /// Records a `HealthCheckRequest` that arrived before the setup request. Returns true if this
+    /// has happened before on this connection.
     pub(super) fn record_early_health_check(&self) -> bool {
         self.had_early_health_check.swap(true, Ordering::Relaxed)
     }
@@ -281,7 +283,8 @@ impl Connection {
         }
     }
 
-    /// Returns whether an incomplete message or a stalled response has exceeded `limit`.
+    /// Returns whether a message has been incomplete, or a response stalled, for longer than
+    /// `limit`.
     pub(super) fn is_stalled_for(&self, limit: Duration) -> bool {
         let now = self.opened_at.elapsed();
         [&self.incomplete_since_ms, &self.stalled_since_ms].into_iter().any(|since| {
@@ -388,7 +391,8 @@ impl Connection {
         self.services.lock().as_mut().map(work)
     }
 
-    /// Takes the registrations and subscriptions, and prevents new ones.
+    /// Removes and returns the connection's service registrations and subscriptions. None can be
+    /// added afterward.
     pub(super) fn end_services(&self) -> Option<ConnectionServices> {
         self.services.lock().take()
     }

@@ -12,7 +12,7 @@ pub(super) struct ConnectionServices {
     pub(super) published: HashSet<ServiceKey>,
     /// The subscribed services, each with its cluster filter.
     pub(super) subscribed: HashMap<ServiceKey, InstanceFilter>,
-    /// Recent subscriptions that still need their first push, and when they were made.
+    /// The new subscriptions whose instance list has not been pushed yet, each with its start time.
     pub(super) fresh: Vec<(Instant, ServiceKey)>,
 }
 

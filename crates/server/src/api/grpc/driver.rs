@@ -25,17 +25,18 @@ use super::stream::PushStream;
 use super::{Server, unary};
 use crate::platform::memory_budget::{Budget, BudgetPermit};
 
-/// Size of one socket read. A maximum-size frame nearly fits.
+/// Size of the buffer for one socket read, in bytes. It almost holds an HTTP/2 frame of maximum
+/// size.
 const READ_BYTES: usize = 16 * 1024;
 /// Number of read and write rounds before the task yields.
 const ROUNDS_PER_POLL: usize = 8;
-/// Maximum number of push streams per connection. One is active, and another takes over when it
-/// ends.
+/// Maximum number of bidirectional streams per connection. Only one receives pushes at a time;
+/// another takes over when it ends.
 const MAX_PUSH_STREAMS: usize = 16;
 /// Maximum number of concurrently handled requests per connection. Further requests wait.
 const MAX_IN_FLIGHT: usize = 128;
-/// Maximum unsent response bytes before new requests wait. It exceeds the largest response, so a
-/// single response never blocks others.
+/// Number of unsent response bytes at which a connection stops starting new requests. It exceeds
+/// the largest response, so a single response never blocks others.
 const MAX_UNSENT: usize = 16 * 1024 * 1024;
 /// Grace period for in-flight requests when a connection closes, the same as for HTTP.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(6);
@@ -49,7 +50,7 @@ pub(super) struct ConnectionDriver<S> {
     server: Server,
     connection: Arc<Connection>,
     http2: Http2,
-    /// The received part of an incomplete frame.
+    /// The bytes received so far of an incomplete HTTP/2 frame.
     input: BytesMut,
     calls: Vec<Call>,
     /// Complete requests that wait because too many bytes are unsent or too many requests are in
@@ -58,7 +59,7 @@ pub(super) struct ConnectionDriver<S> {
     /// Requests that could not complete immediately. A canceled request runs to completion and
     /// counts against the limit until then.
     in_flight: FuturesUnordered<PendingResponse>,
-    /// Unsent response bytes at the last check.
+    /// The number of unsent response bytes at the last `report_progress` call, to detect progress.
     unsent: usize,
 }
 
@@ -66,7 +67,7 @@ pub(super) struct ConnectionDriver<S> {
 struct Call {
     stream: u32,
     reader: MessageReader,
-    /// Since when a message has been incomplete.
+    /// The time at which the partly received message began, or `None` if there is no such message.
     incomplete_since: Option<Instant>,
     kind: CallKind,
 }
@@ -164,7 +165,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionDriver<S> {
             };
             self.handle_requests(context);
             let (http2, calls) = (&mut self.http2, self.calls.len());
-            // Flush first, because a stream with an unsent message takes no new push.
+            // Move pending messages to the output buffer first, because a stream with an unsent
+            // message accepts no new push.
             http2.advance();
             self.calls.retain_mut(|call| call.send_pushes(http2, context));
             http2.advance();
@@ -267,7 +269,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionDriver<S> {
         };
         let reader = MessageReader::new(&headers.encoding)?;
         if matches!(kind, CallKind::Push(_)) {
-            // Clients wait for the response headers before they send anything.
+            // Send the response headers now, because clients wait for them before using this
+            // stream.
             self.http2.send_headers(stream);
         }
         self.calls.push(Call { stream, reader, incomplete_since: None, kind });
@@ -325,8 +328,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionDriver<S> {
     fn start_request(&mut self, queued: ReceivedRequest, context: &mut Context<'_>) {
         let ReceivedRequest { stream, payload, permit } = queued;
         let (server, connection) = (self.server.clone(), Arc::clone(&self.connection));
-        // A panic fails only this request. The connection has other requests and owns the client's
-        // instances.
+        // Catch a panic, so that it fails only this request. Losing the connection would also fail
+        // the other requests and deregister the client's instances.
         let panics = self.server.app.metrics.panics.clone();
         let mut response = Box::pin(async move {
             let response = unary::handle_unary(&server, &connection, *payload);
@@ -335,7 +338,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionDriver<S> {
                 GrpcError::new(500, "internal error while handling the request").error_response()
             })
         });
-        // Most responses are ready immediately.
+        // Poll once before queueing the future, because most responses are ready immediately.
         match response.as_mut().poll(context) {
             Poll::Ready(message) => self.http2.respond(stream, message),
             Poll::Pending => {

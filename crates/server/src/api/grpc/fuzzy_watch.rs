@@ -1,5 +1,6 @@
-//! Fuzzy watch of configs and services. Each written key is matched against this node's few watched
-//! patterns. The pending notifications of each watcher are kept with its connection
+//! Fuzzy watch: notifies clients when configs or services that match a pattern are added or
+//! deleted. Each written key is matched against all patterns watched on this node. A watcher's
+//! pending notifications are kept with its connection
 //! ([`FuzzySync`](super::outbox::fuzzy_sync::FuzzySync)).
 
 use std::cell::LazyCell;
@@ -25,15 +26,17 @@ use crate::domain::config::{self, search};
 use crate::domain::naming::services;
 use crate::domain::naming::state::Naming;
 
-/// Maximum number of patterns per node and module (`nacos.config.fuzzy.watch.max.pattern.count`).
+/// Maximum number of watched patterns on this node, counted separately for configs and services.
+/// Nacos's setting is `nacos.config.fuzzy.watch.max.pattern.count`.
 const MAX_PATTERNS: usize = 20;
-/// Maximum length of a pattern in bytes, enough for two names and a namespace.
+/// Maximum length of a pattern in bytes, enough for a namespace, a group and a data ID or service
+/// name.
 const MAX_PATTERN_BYTES: usize = 1024;
-/// Maximum number of keys that a client may report as known.
+/// Maximum number of keys that a watch request may list as already known (`receivedGroupKeys`).
 const MAX_KNOWN: usize = 10_000;
 
-/// A glob for one part of a key. As in Nacos, `*` is supported only at the start and the end; any
-/// other pattern is `None` and matches nothing.
+/// A glob for the group or the name in a watch pattern. As in Nacos, `*` is supported only at the
+/// start and the end; any other glob is stored as `None` and matches nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct PartMatcher(Option<Box<str>>);
 
@@ -93,7 +96,8 @@ impl WatchPattern {
     }
 }
 
-/// The feed of written keys of one module. It is enabled only while a pattern is watched.
+/// The stream of written config keys or service keys, depending on `module`. It is enabled only
+/// while a pattern is watched.
 struct Feed<'a> {
     node: &'a Node,
     naming: &'a Naming,
@@ -164,7 +168,7 @@ impl FuzzyPatterns {
         true
     }
 
-    /// Removes a watcher from one pattern, or from all.
+    /// Stops a connection's fuzzy watch of one pattern, or of all patterns if none is given.
     pub(super) fn unregister(
         &self,
         server: &Server,
@@ -247,7 +251,8 @@ pub(super) async fn feed(server: Server, module: Module) {
     loop {
         let topics = feed.next().await;
         for (watched, pattern) in server.patterns.queue_changes(module, topics.as_ref()) {
-            // Keys written during the comparison arrive through the feed afterward.
+            // No write is missed during this comparison: its key arrives through the feed
+            // afterward.
             let server = server.clone();
             let compared = tokio::task::spawn_blocking(move || {
                 server.patterns.compare(&server.app.node, &watched, &pattern);
@@ -259,7 +264,8 @@ pub(super) async fn feed(server: Server, module: Module) {
     }
 }
 
-/// `ConfigFuzzyWatchRequest` and `NamingFuzzyWatchRequest`
+/// Handles `ConfigFuzzyWatchRequest` and `NamingFuzzyWatchRequest`: starts or cancels a fuzzy
+/// watch.
 pub(super) async fn watch(
     context: RequestContext<'_>,
     module: Module,
@@ -271,7 +277,7 @@ pub(super) async fn watch(
     let is_first = fields.flag("initializing", false)?;
     let known = fields.list("receivedGroupKeys")?;
     let watched = (module, text);
-    // The Java SDK writes "any service of a group" as `.*`.
+    // The Java SDK writes "any service of a group" as `.*`, so treat that as `*`.
     let any_service = watched.1.strip_suffix(">>.*").filter(|_| module == Module::Naming);
     let pattern = match any_service {
         Some(group) => WatchPattern::parse(&format!("{group}>>*")),
@@ -336,10 +342,10 @@ async fn start_watch(
         return Err(GrpcError::new(50310, "fuzzy watch pattern over limit"));
     }
     if connection.is_closing() {
-        // The connection's cleanup may have run before the registration above.
+        // The connection's cleanup may have run before the registration above, so undo it here.
         server.patterns.unregister(server, connection, None);
     }
-    // This scans all names of a namespace, so run it on a blocking thread.
+    // `matching_keys` scans a whole namespace, so run it on a blocking thread.
     let caller = connection.caller();
     let compared =
         tokio::task::spawn_blocking(move || pattern.matching_keys(&node, module, &caller)).await;

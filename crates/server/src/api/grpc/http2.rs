@@ -4,7 +4,7 @@
 //! A protocol violation closes the connection, even where the RFC allows a stream error, since
 //! keeping the connection has no benefit. The memory and work that a client can cause are bounded.
 
-// The paths are explicit because tests/fuzz includes this file.
+// The modules below have `#[path]` attributes because tests/fuzz also compiles this file.
 #[path = "http2/frame.rs"]
 mod frame;
 #[path = "http2/hpack.rs"]
@@ -30,7 +30,8 @@ use super::status::Status;
 /// Maximum number of concurrent streams. It is high because the C# SDK, when it reaches the limit,
 /// opens a second connection and never sends a setup request on it.
 pub(super) const MAX_STREAMS: u16 = 1024;
-/// The receive windows of a stream and of the connection.
+/// The flow control window for receiving on one stream, in bytes. The next constant is the window
+/// of the whole connection.
 const STREAM_WINDOW: u32 = 256 * 1024;
 const CONNECTION_WINDOW: u32 = 1024 * 1024;
 /// The initial flow control window that the RFC defines for streams and connections.
@@ -38,18 +39,19 @@ const INITIAL_WINDOW: u32 = 65_535;
 /// The initial size of the HPACK dynamic table, in bytes.
 const INITIAL_TABLE_BYTES: u32 = 4096;
 const MAX_WINDOW: i64 = (1 << 31) - 1;
-/// Maximum size of the output buffer. Beyond it, no frames are written and no requests are read.
+/// Size of the output buffer, in bytes, at which the connection stops writing frames and reading
+/// requests.
 const MAX_OUT: usize = 64 * 1024;
-/// Maximum size of a request's headers, both compressed and decoded.
+/// Maximum size of a request's header block in bytes, checked before and after HPACK decoding.
 const MAX_HEADER_BYTES: usize = 16 * 1024;
-/// Maximum number of frames that a client may send without any request or response data making
-/// progress.
+/// Maximum number of frames that a client may send while no request or response data moves. Beyond
+/// it, the connection is closed with `ENHANCE_YOUR_CALM`.
 const MAX_IDLE_FRAMES: u32 = 4096;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// `:status` 200, `content-type` application/grpc.
+/// The HPACK-encoded response headers `:status: 200` and `content-type: application/grpc`.
 const RESPONSE_HEADERS: &[u8] = b"\x88\x0f\x10\x10application/grpc";
-/// `grpc-status` 0.
+/// The HPACK-encoded trailer of a successful call, `grpc-status: 0`.
 const OK_TRAILERS: &[u8] = b"\x00\x0bgrpc-status\x010";
 
 /// An event caused by the client's frames.
@@ -70,8 +72,7 @@ pub(super) struct RequestHeaders {
     /// The `grpc-encoding` header: the compression of messages.
     pub(super) encoding: String,
     pub(super) content_type: String,
-    /// Whether there is an `Origin` header, which means that a browser sent the request (RFC 6454
-    /// §7).
+    /// Whether the request has an `Origin` header, which means that a browser sent it.
     pub(super) has_origin: bool,
 }
 
@@ -79,16 +80,16 @@ pub(super) struct RequestHeaders {
 #[derive(Debug)]
 struct Stream {
     id: u32,
-    /// The send window, in bytes.
+    /// The number of bytes that flow control still allows the server to send on this stream.
     send_window: i64,
-    /// Bytes received since the last window update.
+    /// Bytes received on this stream since the server last sent a `WINDOW_UPDATE` for it.
     received: u32,
     /// The client has finished sending.
     is_half_closed: bool,
     has_sent_headers: bool,
     /// The unsent part of the current message.
     message: Message,
-    /// The status to send after that message.
+    /// The gRPC status that ends the stream once `message` has been sent. `None` keeps it open.
     end: Option<Result<(), Status>>,
     has_ended: bool,
 }
@@ -114,7 +115,7 @@ pub(super) struct Http2 {
     /// each stream starts.
     send_window: i64,
     initial_send_window: i64,
-    /// Bytes received since the last window update.
+    /// Bytes received on all streams since the last connection-level `WINDOW_UPDATE`.
     received: u32,
     idle_frames: u32,
     /// The client reduced its HPACK table size, which the next header block must acknowledge.
@@ -226,7 +227,7 @@ impl Http2 {
             let received = std::mem::take(&mut self.received);
             self.send_window_update(0, received);
         }
-        // The stream may have ended before the client learned of it.
+        // Ignore data for a stream that the server has ended. The client may not know that yet.
         if self.stream(frame.stream).is_none() {
             return Ok(None);
         }
@@ -272,7 +273,8 @@ impl Http2 {
         self.open(frame.stream, headers, size, end_stream)
     }
 
-    /// Decodes a header block. Also returns the total size of its fields.
+    /// Decodes an HPACK header block. Also returns its decoded size: the length of each name and
+    /// value, plus 32 bytes per field.
     fn decode_headers(&mut self, block: &[u8]) -> Result<(RequestHeaders, usize), ErrorCode> {
         let (mut headers, mut size) = (RequestHeaders::default(), 0);
         let read = self.decoder.read(block, |name, value| {
@@ -315,7 +317,8 @@ impl Http2 {
         }
         self.last = id;
         if self.streams.len() >= usize::from(MAX_STREAMS) || size > MAX_HEADER_BYTES {
-            // The client may retry a refused stream.
+            // Reset only this stream and keep the connection. After `REFUSED_STREAM`, the client
+            // may retry.
             self.reset(
                 id,
                 if size > MAX_HEADER_BYTES {
@@ -349,7 +352,8 @@ impl Http2 {
             if name == 1 {
                 self.is_table_reduced |= u32::from_be_bytes(value) < INITIAL_TABLE_BYTES;
             }
-            // SETTINGS_INITIAL_WINDOW_SIZE. The other settings concern unused features.
+            // Setting 4 is `SETTINGS_INITIAL_WINDOW_SIZE`. The remaining settings concern features
+            // that this server does not use.
             if name == 4 {
                 let send_window = i64::from(u32::from_be_bytes(value));
                 if send_window > MAX_WINDOW {
@@ -378,7 +382,6 @@ impl Http2 {
         self.stream(frame.stream).map_or(Ok(()), |stream| add(&mut stream.send_window, increment))
     }
 
-    /// Sends a WINDOW_UPDATE.
     fn send_window_update(&mut self, stream: u32, bytes: u32) {
         frame::write(&mut self.out, kind::WINDOW_UPDATE, 0, stream, &bytes.to_be_bytes());
     }

@@ -1,4 +1,4 @@
-//! Locks for the Java SDK's `LockService`.
+//! Handles the lock requests of the Java SDK's `LockService`.
 //!
 //! The original `NACOS_LOCK` type has no owner and no renewal, and any client that knows the name
 //! can release it. The other types belong to their owner, and waiting clients are notified when the
@@ -22,15 +22,15 @@ use crate::domain::error::OperationError;
 use crate::domain::lock::owned::{self, LockKind, OwnedLock};
 use crate::domain::lock::{self, LockName, MAX_TTL, Owner};
 
-/// The lock type without an owner.
+/// The name of Nacos's original lock type, whose requests carry no owner ID.
 const PLAIN: &str = "NACOS_LOCK";
-/// The TTL of a lock whose client leaves the choice to the server
-/// (`nacos.lock.default_expire_time`).
+/// The TTL of a lock whose request has a negative TTL. Nacos's setting is
+/// `nacos.lock.default_expire_time`.
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
 /// Maximum time that a client stays in the wait queue without a new request.
 const MAX_WAIT: Duration = Duration::from_mins(10);
 
-/// The result of a lock operation, with details for locks that have an owner.
+/// The result of a lock operation. `extra` is set only for the lock types that take an owner ID.
 struct LockOutcome {
     result: bool,
     extra: Option<LockDetail>,
@@ -42,7 +42,8 @@ impl LockOutcome {
     }
 }
 
-/// The owner's reentrant count, the position in the wait queue, or the reason for a failure.
+/// The `lockResult` field of a response: how many times the owner holds the lock, the client's
+/// position in the wait queue, or the reason for a failure.
 #[derive(Clone, Copy)]
 enum LockDetail {
     Count(u32),
@@ -64,7 +65,7 @@ impl LockDetail {
     }
 }
 
-/// `LockOperationRequest`
+/// Handles `LockOperationRequest`: acquires, releases or renews a lock, or cancels a wait for one.
 pub(super) async fn operate(
     context: RequestContext<'_>,
     fields: &JsonFields,
@@ -102,7 +103,7 @@ pub(super) async fn operate(
                     lock::force_release(&server.app.node, &name, server.app.deadline()).await;
                 freed.map(LockOutcome::plain).map_err(|failure| failed("unLock error.", &failure))
             }
-            // This lock type has no owner and no wait queue.
+            // `NACOS_LOCK` supports neither renewal nor waiting, so these operations return false.
             "RENEW" | "CANCEL_WAIT" => Ok(LockOutcome::plain(false)),
             _ => Err(lock_error("There is no Handler of such operations!")),
         }
@@ -136,13 +137,14 @@ async fn acquire(
 
 /// Parses a lock's TTL. A negative value selects the default.
 fn parse_ttl(ttl: Option<String>) -> Result<Duration, GrpcError> {
-    // Nacos also fails on a missing value. SDKs always send one.
+    // Reject a missing TTL, as Nacos does. SDKs always send one.
     let ttl = ttl.and_then(|text| text.parse::<i64>().ok());
     let ttl = ttl.ok_or_else(|| lock_error("expiredTime is missing or not an integer"))?;
     Ok(u64::try_from(ttl).map_or(DEFAULT_TTL, Duration::from_millis).min(MAX_TTL))
 }
 
-/// A request for a lock that has an owner.
+/// A request for a reentrant or non-reentrant lock. Unlike `NACOS_LOCK`, these types take an owner
+/// ID.
 struct OwnedLockRequest<'a> {
     server: &'a Server,
     connection: &'a Arc<Connection>,

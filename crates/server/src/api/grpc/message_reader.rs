@@ -13,9 +13,10 @@ use crate::platform::memory_budget::{Budget, BudgetPermit};
 
 /// Maximum message size, as in Nacos. A config of 10 MiB does not quite fit.
 const MAX_MESSAGE: usize = 10 * 1024 * 1024;
-/// The payload headers that carry credentials.
+/// The keys in a payload's `metadata.headers` map that carry credentials.
 pub(super) const CREDENTIALS: [&str; 4] = ["Authorization", "accessToken", "username", "password"];
-/// Size up to which a message is accepted even if the budget is exhausted.
+/// Size in bytes up to which a message is accepted even if the memory budget for requests is
+/// exhausted.
 const SMALL: usize = 1024;
 
 /// The receive buffer of one stream.
@@ -48,7 +49,8 @@ impl MessageReader {
     /// # Errors
     /// Fails if the memory budget for requests is exhausted.
     pub(super) fn push(&mut self, bytes: &[u8], budget: &Budget) -> Result<(), Status> {
-        // Health checks must get through even when other requests fill the budget.
+        // Accept a small message without budget, so that health checks get through under memory
+        // pressure.
         let is_small = self.bytes.len() + bytes.len() <= SMALL;
         if !bytes.is_empty() && !budget.try_reserve(&mut self.permit, bytes.len()) && !is_small {
             return Err(overloaded());
@@ -96,7 +98,8 @@ impl MessageReader {
         let malformed =
             |error| Status::new(GrpcCode::Internal, format!("malformed payload: {error}"));
         let mut payload = Payload::decode(message).map_err(malformed)?;
-        // Drop the other headers, which are unused and take many times their wire size as a map.
+        // Keep only the credential headers. The others are unused, and in a map they take many
+        // times their wire size.
         if let Some(metadata) = &mut payload.metadata {
             metadata.headers.retain(|name, _| CREDENTIALS.contains(&name.as_str()));
         }

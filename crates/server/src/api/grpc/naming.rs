@@ -48,7 +48,7 @@ impl<'a> SentService<'a> {
         })
     }
 
-    /// Runs the parameter check and returns the service key.
+    /// Validates the namespace, group and service name, and returns the service key.
     fn key(&self) -> Result<ServiceKey, GrpcError> {
         let Self { namespace, group, service } = self;
         check::names(namespace, group, service).map_err(invalid)?;
@@ -87,7 +87,8 @@ fn output(
     HandlerOutput { body: if outcome.is_ok() { more(object) } else { object }, outcome }
 }
 
-/// Parses an instance and runs the parameter check on it.
+/// Parses and validates an instance. The outer error is malformed JSON; the inner one is an invalid
+/// value.
 fn instance(
     server: &Server,
     fields: &JsonFields,
@@ -137,7 +138,7 @@ const REGISTER: &str = "registerInstance";
 const DEREGISTER: &str = "deregisterInstance";
 const REGISTER_MANY: &str = "batchRegisterInstance";
 
-/// `InstanceRequest`
+/// Handles `InstanceRequest`: registers or deregisters one instance.
 pub(super) async fn handle_instance(
     context: RequestContext<'_>,
     fields: &JsonFields,
@@ -211,7 +212,7 @@ async fn publish(
     Ok(())
 }
 
-/// `BatchInstanceRequest`
+/// Handles `BatchInstanceRequest`: replaces all of the connection's instances of one service.
 pub(super) async fn handle_batch(
     context: RequestContext<'_>,
     fields: &JsonFields,
@@ -238,7 +239,7 @@ pub(super) async fn handle_batch(
     Ok(output(result.await, |object| object.text("type", &kind)))
 }
 
-/// `PersistentInstanceRequest`
+/// Handles `PersistentInstanceRequest`: registers or deregisters a persistent instance.
 pub(super) async fn persistent(context: RequestContext<'_>, fields: &JsonFields) -> HandlerResult {
     let RequestContext { server, caller, .. } = context;
     let (sent_service, kind) =
@@ -271,7 +272,7 @@ pub(super) async fn persistent(context: RequestContext<'_>, fields: &JsonFields)
 /// pushed.
 pub(super) async fn subscribe(context: RequestContext<'_>, fields: &JsonFields) -> HandlerResult {
     let RequestContext { server, connection, caller } = context;
-    // The C# SDK sends batch registrations with this request type.
+    // The C# SDK sends batch registrations as a `SubscribeServiceRequest`, so pass those on.
     if fields.borrowed("type")?.as_deref() == Some(REGISTER_MANY) {
         return handle_batch(context, fields).await;
     }
@@ -311,7 +312,7 @@ pub(super) async fn subscribe(context: RequestContext<'_>, fields: &JsonFields) 
             Some(false) => {
                 Err(GrpcError::new(503, "too many subscriptions on this connection or node"))
             }
-            // Read the list after subscribing, so that no change is missed.
+            // Read the instance list after subscribing, so that no change is missed.
             Some(true) => Ok(naming.info(&key, ListFormat::Grpc, &filter)),
         }
     };
@@ -335,7 +336,7 @@ fn subscriber(connection: &Connection, clusters: &str) -> Subscriber {
     }
 }
 
-/// `ServiceQueryRequest`
+/// Handles `ServiceQueryRequest`: returns a service's instances without subscribing.
 pub(super) async fn query(context: RequestContext<'_>, fields: &JsonFields) -> HandlerResult {
     let RequestContext { server, caller, .. } = context;
     let sent_service = SentService::read(fields)?;
@@ -354,7 +355,7 @@ pub(super) async fn query(context: RequestContext<'_>, fields: &JsonFields) -> H
     })
 }
 
-/// `ServiceListRequest`
+/// Handles `ServiceListRequest`: returns one page of the service names in a group.
 pub(super) async fn list(context: RequestContext<'_>, fields: &JsonFields) -> HandlerResult {
     let RequestContext { server, caller, .. } = context;
     let SentService { namespace, group, .. } = SentService::read(fields)?;

@@ -15,7 +15,8 @@ use crate::auth::{Allowed, Caller, Read, Write};
 use crate::domain::naming::instances;
 use crate::domain::naming::subscribe::ServiceListener;
 
-/// Grace period for a client to register again after it was forced to reconnect and authenticate.
+/// Time for which a client's instances stay registered after the server has forced it to reconnect
+/// and authenticate.
 const RECONNECT_GRACE: Duration = Duration::from_secs(15);
 /// Delay before a new subscriber gets the instance list as a push, in addition to the response.
 const FIRST_PUSH_DELAY: Duration = Duration::from_millis(200);

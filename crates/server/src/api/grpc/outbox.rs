@@ -36,20 +36,20 @@ const DETECTION_TIMEOUT: Duration = Duration::from_secs(5);
 const IDLE: Duration = Duration::from_secs(20);
 /// Delay of the first retry. Each further retry waits this much longer.
 const RETRY_STEP: Duration = Duration::from_secs(2);
-/// Time for a client to act on a notification. It doubles with each repetition.
+/// Time for a client to fetch a notified config before it is notified again. It doubles each time.
 const ACT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of notifications of one change to a client that acknowledges but does not act.
 const MAX_RENOTIFICATIONS: u32 = 3;
 /// Maximum number of unacknowledged notifications of a key before the connection is closed.
 const MAX_ATTEMPTS: u32 = 50;
-/// Maximum number of queued control pushes. A client that reads none of them is disconnected.
+/// Maximum number of queued control pushes (see `Outbox::control`). Further ones are rejected.
 const MAX_CONTROL: usize = 16;
 /// Maximum number of requests to the client that await a response.
 const MAX_CLIENT_REQUESTS: usize = 16;
 
-/// The client omitted the namespace to mean `public`, so notifications must omit it too.
+/// Listener tag: the client omitted the namespace, so its notifications must omit it too.
 pub(super) const TENANT_ABSENT: u8 = 0;
-/// The client sent a namespace.
+/// Listener tag: the client sent a namespace, so its notifications include it.
 pub(super) const TENANT_NAMED: u8 = 1;
 
 #[derive(Debug)]
@@ -74,11 +74,11 @@ enum PushStage {
         again: bool,
         acted: bool,
     },
-    /// Not acknowledged, and waiting for a retry.
+    /// The acknowledgment timed out or was negative. The notification is sent again at `until`.
     Waiting {
         until: Instant,
     },
-    /// Acknowledged. The notification is repeated unless the client acts first.
+    /// Acknowledged. It is repeated at `until` unless the client reads or listens again first.
     Acknowledged {
         until: Instant,
     },
@@ -92,7 +92,7 @@ pub(super) trait PushSource {
     fn info(&self, service: &ServiceKey) -> Option<Bytes>;
 }
 
-/// A fuzzy watch pattern, as the client sent it.
+/// Identifies a fuzzy watch by its module (config or naming) and the pattern text.
 pub(super) type PatternKey = (Module, Arc<str>);
 
 /// The subject of an in-flight push.
@@ -131,12 +131,12 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    /// Queues a notification for a changed config. Returns the waker to call.
+    /// Queues a notification for a changed config. The caller must wake the returned waker.
     pub(super) fn changed(&mut self, key: &GroupKey, tag: u8) -> Option<Waker> {
         self.enqueue(Topic::Config(key.clone()), tag)
     }
 
-    /// Queues a notification for a changed service. Returns the waker to call.
+    /// Queues a notification for a changed service. The caller must wake the returned waker.
     pub(super) fn service_changed(&mut self, service: &ServiceKey) -> Option<Waker> {
         self.enqueue(Topic::Service(service.clone()), TENANT_NAMED)
     }
@@ -257,12 +257,13 @@ impl Outbox {
         else {
             return false;
         };
-        // The requester may have timed out.
+        // Ignore a send error, which means that the requester has timed out.
         drop(self.client_requests.swap_remove(at).1.send(body.clone()));
         true
     }
 
-    /// Queues a control push. Returns false if the queue is full.
+    /// Queues a push that is sent ahead of change notifications. Returns false if the queue is
+    /// full.
     pub(super) fn control(&mut self, message: Message) -> bool {
         if self.control.len() >= MAX_CONTROL {
             return false;
@@ -274,7 +275,7 @@ impl Outbox {
 
     /// Registers `waker` to be called when there is something to send.
     pub(super) fn wait(&mut self, waker: &Waker) {
-        // An empty B-tree may still hold a node for eleven entries, so free it.
+        // Replace empty maps to free memory: an emptied `BTreeMap` may keep a node allocated.
         if self.notifications.is_empty() {
             self.notifications = BTreeMap::new();
         }
@@ -406,7 +407,7 @@ impl Outbox {
             match pending.stage {
                 PushStage::Sent { id, at, again, .. } if now >= at + ACK_TIMEOUT => {
                     timed_out += 1;
-                    // A late acknowledgment is useless if the key has changed since.
+                    // Accept a late acknowledgment only if the key has not changed again.
                     if again {
                         self.sent.remove(&id);
                     } else {
@@ -469,8 +470,7 @@ impl Outbox {
     }
 
     /// Repeats one notification that the client has not acted on, or returns false if there is
-    /// none. Sends only one at a time, because these clients drop notifications while they act on
-    /// another.
+    /// none. Sends only one, because some SDKs drop a notification while they act on another.
     pub(super) fn renotify(&mut self, now: Instant) -> bool {
         let is_due = |pending: &PendingPush| matches!(pending.stage, PushStage::Acknowledged { until } if now >= until);
         let Some((topic, pending)) =

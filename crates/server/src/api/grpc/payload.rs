@@ -14,8 +14,8 @@ pub(crate) mod generated {
 
 pub(crate) use self::generated::{Metadata, Payload};
 
-/// The tag bytes of the fields in `proto/nacos.proto`: the field number and the length-delimited
-/// wire type.
+/// The protobuf tag byte of each field in `proto/nacos.proto`: the field number shifted left by
+/// three bits, plus wire type 2 (length-delimited).
 mod field {
     pub(super) const METADATA: u8 = 2 << 3 | 2;
     pub(super) const TYPE: u8 = 3 << 3 | 2;
@@ -40,8 +40,8 @@ pub(crate) fn push(kind: &str, server_ip: &str, json: JsonObject) -> Message {
     message(kind, server_ip, json)
 }
 
-/// Encodes an uncompressed, length-prefixed payload in one pass. Every notified client gets its own
-/// message, except for a large part that all of them share.
+/// Encodes an uncompressed, length-prefixed payload in one pass. A large value that was added with
+/// `JsonObject::shared` is referenced instead of copied, so all notified clients share it.
 fn message(kind: &str, client_ip: &str, json: JsonObject) -> Message {
     let field_len = |length| 1 + length_delimiter_len(length) + length;
     let string_len = |text: &str| if text.is_empty() { 0 } else { field_len(text.len()) };
@@ -52,7 +52,7 @@ fn message(kind: &str, client_ip: &str, json: JsonObject) -> Message {
     let length = field_len(metadata) + field_len(body);
     let mut out = BytesMut::with_capacity(5 + length - shared.len());
     out.put_u8(0);
-    // Payloads are far smaller than 4 GiB, because several copies must fit in memory.
+    // The length always fits in 32 bits, because payloads are far smaller than 4 GiB.
     out.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
     begin(&mut out, field::METADATA, metadata);
     for (field, text) in [(field::TYPE, kind), (field::CLIENT_IP, client_ip)] {
@@ -164,7 +164,7 @@ impl JsonObject {
         self
     }
 
-    /// Returns the size in bytes, excluding the shared value.
+    /// Returns the size of the JSON in bytes, excluding a value that is shared with other messages.
     pub(crate) const fn own_bytes(&self) -> usize {
         self.text.len()
     }

@@ -27,7 +27,8 @@ pub(super) struct PushStream {
     server: Server,
     connection: Arc<Connection>,
     number: u32,
-    /// Pushes for this stream only, which bypass the connection's outbox.
+    /// Pushes that must go out on this particular stream, such as the setup acknowledgment. They
+    /// bypass the connection's outbox.
     own: VecDeque<Message>,
     has_ended: bool,
 }
@@ -39,13 +40,13 @@ impl PushStream {
         Self { server, connection, number, own: VecDeque::new(), has_ended }
     }
 
-    /// Ends the stream, because the client ended its half or the connection is closing.
+    /// Ends the stream. Call it when the client has finished sending or the connection is closing.
     pub(super) const fn end(&mut self) {
         self.has_ended = true;
     }
 
-    /// Returns the final status. The Python SDK switches servers only if the stream ends with an
-    /// error.
+    /// Returns the gRPC status that ends the stream. A Python SDK whose connection is closing gets
+    /// an error, because it switches servers only after one.
     pub(super) fn final_status(&self) -> Result<(), Status> {
         if self.connection.is_closing() && self.connection.is_client(&["Nacos-Python-Client"]) {
             return Err(Status::new(GrpcCode::Unavailable, "the server is closing the connection"));
@@ -99,15 +100,16 @@ impl PushStream {
 
     fn set_up(&mut self, SetupRequest { setup, negotiates }: SetupRequest) {
         if !self.server.app.node.has_started() || !self.server.admit(&self.connection, setup) {
-            // Like Nacos, close without a message. The client then tries another server.
+            // Reject the setup as Nacos does, by closing without a message. The client then tries
+            // another server.
             self.has_ended = true;
             self.connection.close();
             return;
         }
-        // Queue at most one acknowledgment for a client that is not reading.
+        // Queue at most one `SetupAckRequest`, so that repeated setups cannot grow the queue.
         if negotiates && self.own.is_empty() {
-            // An absent key is not the same as `false`: Java 3.2 then sends the request, receives an
-            // error and marks the whole connection unhealthy.
+            // List unsupported abilities as `false`. If a key is absent, the Java SDK 3.2 sends
+            // such requests anyway, receives an error and marks the whole connection unhealthy.
             let abilities = br#"{"supportPersistentInstanceByGrpc":true,"fuzzyWatch":true,"lock":true,"mcp":false,"agent":false}"#;
             let object = JsonObject::request(None).raw("abilityTable", abilities);
             let object = object.text("module", "internal");
@@ -133,14 +135,14 @@ impl PushStream {
 /// Maximum size of a setup request in bytes. Its data is kept for the life of the connection.
 const MAX_SETUP: usize = 16 * 1024;
 
-/// A `ConnectionSetupRequest`.
+/// A parsed `ConnectionSetupRequest`, the first message of a client on its bidirectional stream.
 struct SetupRequest {
     setup: Setup,
-    /// Whether the client negotiates abilities.
+    /// Whether the client sent an `abilityTable`, and so expects the server's in a
+    /// `SetupAckRequest`.
     negotiates: bool,
 }
 
-/// Parses a setup request.
 fn read_setup(body: &Bytes, client_ip: String) -> Result<SetupRequest, JsonError> {
     if body.len() + client_ip.len() > MAX_SETUP {
         return Err(JsonError::Malformed);

@@ -1,5 +1,5 @@
-//! Unary requests, with checks in Nacos's order. A failure is a normal response, because Nacos
-//! never uses gRPC status codes for them.
+//! Authenticates, authorizes and dispatches unary gRPC requests, with the checks in Nacos's order.
+//! As in Nacos, a failure is a normal response with an error code, not a gRPC status.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
 const THROTTLE: Duration = Duration::from_secs(1);
 const OVER_THRESHOLD: u64 = 503;
 
-/// The supported request types. Add the types of new modules here.
+/// The supported unary request types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RequestKind {
     Health,
@@ -102,7 +102,7 @@ impl RequestKind {
     }
 }
 
-/// Request types that Nacos members send to each other on a separate port.
+/// Request types that Nacos servers send to each other on a separate port. They are rejected here.
 const CLUSTER_INTERNAL: [&str; 5] = [
     "ServerLoaderInfoRequest",
     "ServerReloadRequest",
@@ -164,7 +164,7 @@ pub(super) async fn handle_unary(
         let message = format!(" invoke {name} from sdk is forbidden");
         return GrpcError::new(502, message).error_response();
     }
-    // This error makes clients try another node until this one has started.
+    // Error code 300 makes clients try another node until this one has started.
     if !server.app.node.has_started() || server.app.auth.auth_state() == AuthState::Pending {
         let message = "Server is starting,please try later.";
         return GrpcError::new(300, message).error_response();
@@ -253,7 +253,8 @@ async fn serialize_response(
     mut permit: BudgetPermit,
 ) -> Message {
     match read {
-        // Where Nacos throws an exception, it sends a generic `ErrorResponse`.
+        // A result code other than 500 marks a case in which Nacos throws an exception. Nacos sends
+        // those as a generic `ErrorResponse`.
         Ok(HandlerOutput { outcome: Err(rejection), .. }) if rejection.result != 500 => {
             rejection.error_response()
         }

@@ -38,8 +38,8 @@ pub(super) fn is_audited(route_spec: &RouteSpec) -> bool {
     }
 }
 
-/// Returns whether the route changes members, namespaces, switches or capacities. That state is
-/// replicated, and so is its audit record.
+/// Returns whether the route changes cluster members, namespaces, switches or capacities. That
+/// state is replicated through Raft, and so is the audit record of the change.
 pub(super) const fn is_replicated(route: HandlerId) -> bool {
     matches!(
         route,

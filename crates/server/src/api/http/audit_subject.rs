@@ -1,4 +1,4 @@
-//! The resource of an administrative request, which the handler passes to the audit log.
+//! Describes the resource that an administrative request acts on, for the request's audit record.
 
 use hyper::http::request::Parts;
 use serde_json::Value;
@@ -83,7 +83,8 @@ impl AuditSubject {
     }
 }
 
-/// Returns the resource that a JSON body names. Clients send `null` or `{}` to routes without parameters.
+/// Describes a JSON body for the audit log, with secrets masked. Returns `None` for `null` and
+/// `{}`, which clients send to routes without parameters.
 fn describe_body(bytes: &[u8]) -> Option<String> {
     redacted_json(bytes).filter(|json| !matches!(json.trim(), "null" | "{}"))
 }
@@ -119,8 +120,8 @@ fn redact(value: &mut Value, is_secret: bool) -> bool {
     is_changed
 }
 
-/// Marks a response as failed for the audit log. Older API versions report some errors with HTTP
-/// 200.
+/// A response extension that makes the audit log record a failure. It is needed because older API
+/// versions report some errors with HTTP 200.
 #[derive(Clone, Copy)]
 pub(super) struct FailedMarker;
 

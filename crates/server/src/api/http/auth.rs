@@ -90,7 +90,8 @@ where
     if auth_state == AuthState::Off {
         return serve(app, peer, Caller::unrestricted(), route_spec, request);
     }
-    // Clients discard their cached data on 403, so return 503 until the node knows the permissions.
+    // Return 503 rather than 403 until the node knows the permissions, because clients discard
+    // their cached data on 403.
     if auth_state == AuthState::Pending && route_spec.route.serves_data() {
         return dispatch::respond_now(app, route_spec, unavailable(STARTING));
     }
@@ -120,8 +121,8 @@ where
                 match Box::pin(authenticate_slow(&app, peer, required, request)).await {
                     Ok((caller, request, permit)) => {
                         let future = authorize_and_serve(&app, peer, caller, route_spec, request);
-                        // From here on, the body is charged to the budget of authenticated
-                        // requests.
+                        // Release the reservation in the budget for unauthenticated bodies. From
+                        // here on, the body is charged to the normal request budget.
                         drop(permit);
                         future.response().await
                     }
@@ -307,8 +308,8 @@ where
     })
 }
 
-/// Renders a denial. A starting node returns 503 instead, because it may not have applied a recent
-/// grant yet.
+/// Returns the 403 response for a denied request. A starting node returns 503 instead, because it
+/// may not have applied a recently granted permission yet.
 fn denial_response(app: &App, denied: &Denied, path: &str) -> Response {
     if app.node.has_started() {
         denial::page(denied, path)
@@ -319,7 +320,7 @@ fn denial_response(app: &App, denied: &Denied, path: &str) -> Response {
     }
 }
 
-/// Replaces a handler's denial placeholder with the final error page.
+/// If the handler denied the request, replaces its empty 403 response with the full error page.
 #[inline]
 fn render_denial(app: &App, response: &mut Response, path: &str) {
     if let Some(denied) = response.extensions_mut().remove::<Denied>() {

@@ -24,7 +24,7 @@ const MAX_BODY_TIME: Duration = Duration::from_mins(10);
 #[derive(Debug, Default)]
 pub(crate) struct BufferedBody {
     pub(crate) bytes: Bytes,
-    /// Released when the body is dropped.
+    /// The reservation for `bytes` in the memory budget, released on drop.
     permit: BudgetPermit,
 }
 
@@ -64,8 +64,8 @@ where
     BodyReader::new(app, &app.imports).read(body, path).await
 }
 
-/// Reads the body of a request that has no credentials in its headers or query. These have a
-/// separate budget.
+/// Reads the body of a request that has no credentials in its headers or query. Such bodies are
+/// charged to a separate memory budget.
 ///
 /// # Errors
 /// See [`read`].
@@ -83,7 +83,7 @@ where
 struct BodyReader<'a> {
     budget: &'a Budget,
     max_bytes: usize,
-    /// Maximum time between two frames.
+    /// Maximum time to wait for the next chunk of the body.
     idle_timeout: Duration,
 }
 
@@ -115,7 +115,7 @@ impl<'a> BodyReader<'a> {
                 return Err(Box::new(failed(&OperationError::BodiesInFlight)));
             }
             if length == data.len() {
-                // Most bodies are a single frame, which needs no copy.
+                // This is the first chunk. Most bodies have only one, so keep it without copying.
                 buffered.bytes = data;
                 continue;
             }

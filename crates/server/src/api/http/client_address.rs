@@ -26,8 +26,9 @@ pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'
     headers.get(name).and_then(|value| value.to_str().ok())
 }
 
-/// Returns the address that Nacos would use: the first entry of `X-Forwarded-For`, else `X-Real-IP`, else the peer.
-/// The client controls it unless `trusted_proxies` is set.
+/// Returns the client address as Nacos determines it: the first entry of `X-Forwarded-For`, else
+/// `X-Real-IP`, else `peer`, the socket's remote address. The client can forge it unless
+/// `trusted_proxies` is set.
 pub(crate) fn ip(headers: &HeaderMap, peer: IpAddr) -> Cow<'_, str> {
     let first = |name| {
         let value = header(headers, name)?;
@@ -39,7 +40,8 @@ pub(crate) fn ip(headers: &HeaderMap, peer: IpAddr) -> Cow<'_, str> {
         .map_or_else(|| Cow::Owned(hex_and_address::address(peer)), Cow::Borrowed)
 }
 
-/// Returns the address for audit records and limits, which the client cannot choose.
+/// Returns the client address for audit records and rate limits. The client cannot forge it: it is
+/// the socket's remote address, or the one that a trusted proxy reported.
 pub(crate) fn verified_address(app: &App, headers: &HeaderMap, peer: IpAddr) -> IpAddr {
     if app.http.trusted_proxies.is_empty() {
         return peer;
@@ -186,7 +188,8 @@ mod tests {
     fn cross_site_requests_are_detected() {
         let (here, there) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([10, 0, 0, 1]));
         let (evil, own) = ("http://evil.example", "http://q.example:8848");
-        // Expected results: for a browser on this host, and for one on another host.
+        // Each expected pair is the result for a browser on this host, then for one on another
+        // host.
         for (sent, expected) in [
             (&[("host", "q.example:8848")][..], (false, false)),
             (&[("host", "localhost:8848"), ("origin", evil)], (true, true)),
@@ -198,7 +201,7 @@ mod tests {
             (&[("host", "evil.example"), ("origin", evil)], (true, false)),
             (&[("host", "evil.example"), ("sec-fetch-site", "same-origin")], (true, false)),
             (&[("host", "q.example:8848"), ("origin", own)], (true, false)),
-            // A proxy may send any `Host`.
+            // A request through a proxy is not subject to the DNS rebinding check of `Host`.
             (
                 &[("x-real-ip", "8.8.8.8"), ("origin", own), ("sec-fetch-site", "same-origin")],
                 (false, false),
@@ -207,7 +210,7 @@ mod tests {
                 &[("host", "q.example"), ("origin", own), ("sec-fetch-site", "same-site")],
                 (true, true),
             ),
-            // An image or a link.
+            // Loading an image or following a link sends `Sec-Fetch-Site` but no `Origin`.
             (&[("host", "q.example"), ("sec-fetch-site", "same-site")], (true, true)),
             (&[("host", "localhost:8848"), ("sec-fetch-site", "same-site")], (false, false)),
             (&[("host", "q.example"), ("sec-fetch-site", "none")], (true, false)),

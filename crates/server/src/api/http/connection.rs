@@ -33,19 +33,22 @@ use crate::telemetry::metrics::Metrics;
 /// Grace period for in-flight requests at shutdown. Waiting long polls end immediately.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(6);
 
-/// Size of the read buffer, which limits the request headers and the read-ahead of a body.
+/// Maximum size of hyper's read buffer in bytes. It limits the size of a request's headers, and how
+/// much of a body is read ahead.
 const MAX_HEADER_BYTES: usize = 128 << 10;
 
-/// Timeout for the client to read sent data. A large response stays in memory until then.
+/// Timeout for the client to accept sent data (`TCP_USER_TIMEOUT`). It bounds how long a stalled
+/// client keeps a large response in memory.
 const SEND_TIMEOUT_MS: u32 = 60_000;
 
-/// Header timeout of an overflow connection, which is accepted after the client limit is reached.
+/// Timeout for the request headers on an overflow connection, which is one that was accepted after
+/// the client connection limit was reached.
 const OVERFLOW_HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Idle timeout of a connection that was accepted near the connection limit.
 const NEAR_LIMIT_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The response when both the client limit and the overflow limit are reached.
+/// The response to a new connection when all client and overflow connection slots are in use.
 const TOO_MANY_CONNECTIONS: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain;charset=UTF-8\r\n\
     Retry-After: 1\r\nConnection: close\r\nContent-Length: 29\r\n\r\ncaused: too many connections;";
@@ -82,7 +85,7 @@ struct Builders {
 impl Builders {
     fn new(app: &App) -> Self {
         let mut overflow = builder(OVERFLOW_HEADER_TIMEOUT);
-        // Close after one response to free the slot.
+        // Close an overflow connection after one response, to free its slot.
         overflow.keep_alive(false);
         let idle_timeout = app.limits.header_timeout;
         Self {
@@ -99,8 +102,8 @@ fn builder(header_timeout: Duration) -> http1::Builder {
     http.timer(TokioTimer::new()).header_read_timeout(header_timeout);
     // Old clients look up header names in Nacos's capitalization, especially `Config-Type`.
     http.title_case_headers(true);
-    // Limits the header memory of a connection. One SDK sends config content in the request line,
-    // which may be 64 KiB long.
+    // Limit the memory for a request's line and headers. The limit is high because one SDK sends up
+    // to 64 KiB of config content in the request line.
     http.max_buf_size(MAX_HEADER_BYTES);
     http
 }
@@ -152,7 +155,8 @@ async fn accept_all(
                 let (tls, connections, stop) = (Arc::clone(tls), connections.clone(), stop.clone());
                 let receive = async move {
                     let received = tls.accept(stream, peer.ip(), Protocol::Http, &open.metrics);
-                    // Spawn a new task, so that the memory of the handshake is released.
+                    // Serve the connection in a new task, so that this task's memory for the TLS
+                    // handshake is freed.
                     match stop.run_until_cancelled(received).await {
                         Some(Ok(AcceptedStream::Plain(stream))) => {
                             connections.spawn(run(http, stream, handler, stop, open));
@@ -161,8 +165,8 @@ async fn accept_all(
                             connections.spawn(run(http, stream, handler, stop, open));
                         }
                         Some(Ok(AcceptedStream::PlaintextRejected(stream))) => {
-                            // Closing with unread data resets the connection and would discard the
-                            // response.
+                            // Read the pending request first. Closing with unread data resets the
+                            // connection, which would discard the response.
                             drop(stream.try_read(&mut [0; 4096]));
                             write_now(&stream, HTTPS_REQUIRED);
                         }
@@ -214,10 +218,11 @@ async fn run<S: AsyncRead + AsyncWrite + Unpin>(
     }
 }
 
-/// A guard that counts an open connection, and counts a panic that ends it.
+/// A guard that counts a connection in the open connections metric. If a panic ends the connection,
+/// it counts that too.
 struct OpenConnection {
     metrics: Arc<Metrics>,
-    /// Released when the connection closes.
+    /// The connection's slot in the node's connection limit, released on drop.
     _permit: ConnectionPermit,
 }
 

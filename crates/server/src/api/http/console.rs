@@ -24,11 +24,11 @@ pub(super) const PATH: &str = "/console";
 const WELCOME: &str =
     "Quorate, a Nacos-compatible server. The console is at /console/ on this port.";
 
-/// A path segment that changes with the content of the files, so browsers can cache them
+/// A hash of the console's files. It is a segment of their URLs, so browsers can cache them
 /// indefinitely.
 const ASSET_HASH: &str = env!("CONSOLE_HASH");
 
-/// The ETag of the page.
+/// The ETag of the console's HTML page.
 const PAGE_ETAG: &str = concat!("W/\"", env!("CONSOLE_HASH"), "\"");
 
 /// Maximum number of `../` segments in the page's asset URLs, so that a long request path cannot
@@ -47,8 +47,8 @@ struct Asset {
     kind: &'static str,
     /// The gzip-compressed content.
     gzipped: &'static [u8],
-    /// Decompressed on first use and then shared, so unauthenticated requests cannot increase
-    /// memory use.
+    /// The uncompressed content. It is created on first use and then shared, so unauthenticated
+    /// requests cannot increase memory use.
     plain: OnceLock<Bytes>,
 }
 
@@ -85,8 +85,8 @@ static FILES: [Asset; 5] = [
     file!("LICENSES.txt", "text/plain;charset=UTF-8"),
 ];
 
-/// Handles a `GET` at or below [`PATH`]. Any path that is not a static file returns the page, which
-/// does its own routing.
+/// Handles a `GET` at or below [`PATH`]. Any path that is not a static file returns the console's
+/// HTML page, whose script does the routing.
 pub(super) fn handle(headers: &HeaderMap, path: &str) -> Response {
     let Some(asset_path) = path.strip_prefix("/console/-/") else { return page(headers, path) };
     let name = asset_path.strip_prefix(ASSET_HASH).and_then(|rest| rest.strip_prefix('/'));
@@ -160,7 +160,7 @@ fn accepts_gzip(headers: &HeaderMap) -> bool {
     })
 }
 
-/// Returns whether a request is a browser's navigation.
+/// Returns whether the request accepts HTML, as a browser does when it opens a page.
 pub(super) fn is_browser(headers: &HeaderMap) -> bool {
     header(headers, &ACCEPT).is_some_and(|kinds| kinds.contains("text/html"))
 }
@@ -173,7 +173,7 @@ pub(super) fn welcome(headers: &HeaderMap, context: &str, path: &str) -> Respons
     let mut response =
         respond(if is_browser { StatusCode::FOUND } else { StatusCode::OK }, &TEXT, WELCOME);
     if is_browser {
-        // The location is relative, because a proxy may have removed a prefix.
+        // Use a relative `Location`, because a proxy may have removed a path prefix.
         let is_in_directory = path.ends_with('/') || path.ends_with("/index.html");
         let directory = context.rfind('/').and_then(|at| context.get(at..));
         let directory = directory.filter(|_| !is_in_directory).unwrap_or_default();

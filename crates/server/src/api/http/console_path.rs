@@ -24,7 +24,8 @@ fn is_prefix(prefix: &str) -> bool {
     })
 }
 
-/// Returns the part of a page's or file's path from `/console` on.
+/// If `path` addresses a console page or file below an allowed prefix, returns it without that
+/// prefix, starting at `/console`.
 pub(super) fn page_path(path: &str) -> Option<&str> {
     path.match_indices("/console").find_map(|(at, name)| {
         let (prefix, page) = path.split_at_checked(at)?;
@@ -33,7 +34,8 @@ pub(super) fn page_path(path: &str) -> Option<&str> {
     })
 }
 
-/// Returns the route table's path for an API request from the console, if the request has to be rewritten.
+/// Converts the path of an API request from the console to the form that the route table uses.
+/// Returns `None` if it is not a v3 or native API path below an allowed prefix.
 pub(super) fn api_path(context: &str, path: &str) -> Option<String> {
     let is_api = |rest: &&str| rest.starts_with(NATIVE_API) || rest.starts_with(V3_API);
     let route = match path.strip_prefix(context).filter(is_api) {

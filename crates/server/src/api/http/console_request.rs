@@ -16,14 +16,15 @@ const MAX_PREFIX_BYTES: usize = 512;
 /// The content of the `Quorate-Console` header.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ConsoleRequest {
-    /// The part of the path before `/console/`, as the browser sees it.
+    /// The part of the page's URL path before `/console/`, as the browser sees it.
     pub(super) prefix: String,
     /// The user whom the page shows as logged in. Empty if there is none.
     pub(super) user: String,
 }
 
 impl ConsoleRequest {
-    /// Returns `None` if the header is missing or malformed, or if the request comes from another origin.
+    /// Parses the `Quorate-Console` header. Returns `None` if it is missing or malformed, or if the
+    /// request comes from another origin.
     #[inline]
     pub(super) fn read(headers: &HeaderMap) -> Option<Self> {
         let params = FormParams::parse(header(headers, &CONSOLE)?, Form::None).ok()?;
@@ -40,12 +41,14 @@ fn is_valid_prefix(prefix: &str) -> bool {
         && prefix.bytes().all(|byte| byte.is_ascii_graphic() && !b";?#\\".contains(&byte))
 }
 
-/// Returns whether the browser reports no other origin. Another port of the same host is another origin.
+/// Returns false if `Sec-Fetch-Site` or `Origin` shows that a page of another origin sent the
+/// request. Another port of the same host is another origin.
 fn is_same_origin(headers: &HeaderMap) -> bool {
     if let Some(site) = headers.get(&FETCH_SITE) {
         return site == "same-origin";
     }
-    // Browsers omit `Sec-Fetch-Site` over plain HTTP, except on localhost.
+    // Browsers omit `Sec-Fetch-Site` over plain HTTP, except on localhost, so fall back to
+    // comparing `Origin` with `Host`.
     let host = header(headers, &HOST).unwrap_or_default();
     headers.get_all(ORIGIN).iter().all(|origin| {
         let authority = origin.to_str().ok().and_then(|origin| origin.split_once("://"));

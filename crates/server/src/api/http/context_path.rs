@@ -1,5 +1,6 @@
-//! The context path, which is the prefix of all Nacos routes. Clients must be configured with the
-//! same value.
+//! Rewrites request paths from the configured context path to `/nacos`, which the route table uses.
+//! The context path is the prefix of all Nacos routes, and clients must be configured with the same
+//! value.
 
 use std::borrow::Cow;
 
@@ -16,8 +17,8 @@ use super::{console, console_path, forwarded};
 /// Maps a path below `context` to the same path below [`DEFAULT_CONTEXT_PATH`]. Returns `None` if the path stays
 /// unchanged.
 fn canonical_path(context: &str, path: &str) -> Option<String> {
-    // Quorate's own routes ignore the context path. So does the address-server list, whose path
-    // several SDKs hard-code.
+    // Quorate's own routes ignore the context path. So does `/nacos/serverlist`, which several SDKs
+    // hard-code.
     let own = ["/quorate", "/metrics", console::PATH, "/nacos/serverlist"];
     if own.iter().any(|own| path.strip_prefix(own).is_some_and(is_rest)) {
         return None;
@@ -80,7 +81,8 @@ pub(super) fn restore_path(response: Response, inner: &str, requested: &str) -> 
     if response.extensions().get::<ErrorPageMark>().is_none() {
         return response;
     }
-    // Use the JSON-escaped form, without the leading slash that some messages omit.
+    // Match the paths as they appear in the error page: JSON-escaped, and without the leading
+    // slash, which some messages omit.
     let written = |path: &str| {
         let text = serde_json::to_string(path.trim_start_matches('/')).unwrap_or_default();
         text.trim_matches('"').to_owned()

@@ -61,7 +61,8 @@ fn extract<'a>(
 #[inline]
 pub(super) fn from_session(app: &App, headers: &HeaderMap) -> Option<Credentials<'static>> {
     let console = ConsoleRequest::read(headers).filter(|console| !console.user.is_empty())?;
-    // Tabs share the cookie, so it may belong to a user who has logged in since this tab was loaded.
+    // Browser tabs share the cookie, so another user may have logged in since this tab was loaded.
+    // Accept the session only if it belongs to the user that the tab shows.
     let session = SessionCookie::new(app, &console, headers).session();
     let session = session.filter(|session| session.user == console.user);
     // If there is no matching session, use an empty token, which is invalid. Without any token, the

@@ -14,7 +14,8 @@ static DENIED: HeaderName = HeaderName::from_static("quorate-denied");
 /// Proxies commonly limit all response headers to 4 KiB.
 const MAX_REASON_BYTES: usize = 1024;
 
-/// Explains the denial of a request that is allowed only from the node's own host.
+/// Adds the `quorate-denied` header and the error code to the denial of a request that is allowed
+/// only from the node's own host.
 pub(super) fn with_reason(response: Response, reason: &str) -> Response {
     with_denied_header(response, reason).with_code(ApiErrorCode::LocalOnly)
 }

@@ -20,7 +20,7 @@ use super::{client_address, console, console_path, context_path, health};
 use crate::api::state::App;
 use crate::auth::LastCaller;
 
-/// Handles one request from `peer`.
+/// Handles one HTTP request. `peer` is the remote address of its connection.
 pub(super) fn handle<B>(
     app: &App,
     peer: IpAddr,
@@ -84,7 +84,8 @@ fn reject_early<B>(
     if spec.route.serves_data() && !app.node.may_serve() {
         return Some(health::cluster_conflict());
     }
-    // A node without state rejects only reads. A write can proceed, because it waits for a leader.
+    // A node that has not received the cluster's state yet rejects only reads. A write can proceed,
+    // because it waits for a leader.
     if spec.route.serves_data() && !spec.required_access.is_write() && !app.node.has_state() {
         return Some(unavailable(STARTING));
     }

@@ -17,7 +17,7 @@ static DETAILS: HeaderName = HeaderName::from_static("quorate-error-details");
 /// response headers to 4 KiB.
 const MAX_DETAIL_BYTES: usize = 600;
 
-/// Defines the codes with their names.
+/// Defines `ApiErrorCode` from pairs of a variant and the name that is sent in the header.
 macro_rules! error_codes {
     ($($code:ident = $name:literal,)*) => {
         /// The kind of an error.
@@ -68,7 +68,7 @@ error_codes! {
 }
 
 impl ApiErrorCode {
-    /// Returns the code of an error that has no more specific one.
+    /// Returns the default error code for an HTTP status, or `None` if the status is not an error.
     const fn for_status(status: StatusCode) -> Option<Self> {
         Some(match status.as_u16() {
             ..400 => return None,
@@ -122,7 +122,7 @@ impl ApiErrorCode {
     }
 }
 
-/// Returns the line and column in a parser's message.
+/// Extracts the line and column numbers from a syntax error message.
 fn position(message: &str) -> Option<[&str; 2]> {
     let (_, rest) = message.rsplit_once(" at line ")?;
     let (line, rest) = rest.split_once(" column ")?;
@@ -132,7 +132,7 @@ fn position(message: &str) -> Option<[&str; 2]> {
 
 /// Adds the error headers to a response.
 pub(crate) trait WithErrorCode: Sized {
-    /// Sets the code, and removes the details of a previous one.
+    /// Sets the error code header, and removes the detail headers of any previous code.
     fn with_code(self, code: ApiErrorCode) -> Self;
 
     /// Adds a named detail of the error, such as the kind of resource that was not found.

@@ -1,7 +1,8 @@
 //! Requests that passed through a reverse proxy: how to recognize them, and which client address to trust.
 //!
-//! A proxy passes on every header that it does not set itself. Only one header is therefore read, and only from
-//! its right end, where the trusted proxies appended their entries.
+//! A proxy passes on every header that it does not set itself, so a client can forge those. The
+//! client address is therefore read from one configured header only, starting at its right end,
+//! where the trusted proxies appended their entries.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Once;
@@ -26,12 +27,14 @@ pub(super) fn is_forwarded(headers: &HeaderMap) -> bool {
     })
 }
 
-/// Marks a request as coming through a proxy that added no header, so that it is not local.
+/// Adds a `Via` header, so that a request known to have passed through a proxy is not treated as
+/// local.
 pub(super) fn mark_forwarded(headers: &mut HeaderMap) {
     headers.append(VIA, HeaderValue::from_static("1.0 unknown"));
 }
 
-/// Prepares the forwarding headers of a request. Runs before anything else reads them.
+/// Marks HTTP/1.0 requests as forwarded and, if `trusted_proxies` is set, replaces the forwarding
+/// headers with the verified client address. Must run before anything else reads those headers.
 pub(super) fn normalize<B>(request: &mut Request<B>, peer: IpAddr, settings: &HttpSettings) {
     // Treat HTTP/1.0 as a sign of a proxy. With only `proxy_pass` configured, nginx adds no header
     // and rewrites `Host`, so the HTTP version is all that distinguishes its requests from a local
@@ -57,7 +60,8 @@ fn resolve(headers: &mut HeaderMap, peer: IpAddr, proxies: &[IpNet], source: Pro
     let is_trusted = |ip: IpAddr| proxies.iter().any(|it| it.contains(&ip.to_canonical()));
     let mut client = peer;
     if is_trusted(peer) {
-        // Entries to the left of a malformed one cannot be attributed to a trusted proxy.
+        // Stop at the first malformed entry: those to its left cannot be attributed to a trusted
+        // proxy.
         for hop in hops(headers, source).map_while(|hop| hop) {
             client = hop;
             if !is_trusted(client) {

@@ -19,15 +19,15 @@ use crate::codec::form::FormParams;
 pub(crate) enum ProbeFormat {
     /// Plain text, with status 500 on failure.
     Text,
-    /// The v2 envelope, always with status 200.
+    /// A JSON object with `code`, `message` and `data` (the v2 envelope), always with status 200.
     Result,
-    /// The v2 envelope, with status 500 on failure.
+    /// The same JSON object as `Result`, but with status 500 on failure.
     Console,
     /// The format of Spring Boot Actuator.
     Spring,
 }
 
-/// Readiness responses have one such header for each active alarm.
+/// The header that reports an alarm. A readiness response has one for each active alarm.
 static ALARM_HEADER: HeaderName = HeaderName::from_static("quorate-problem");
 
 /// Handles a readiness probe. A node is ready when it is serving, knows the access control mode,
@@ -72,7 +72,7 @@ fn not_ready(problems: &[Alarm], form: ProbeFormat) -> Response {
     json(status, &PLAIN_JSON, &body)
 }
 
-/// The v2 envelope with an additional `problems` field.
+/// The body of a failed readiness probe: the v2 envelope, plus the active alarms in `problems`.
 #[derive(Serialize)]
 struct NotReady {
     code: u32,
@@ -102,7 +102,7 @@ pub(crate) fn liveness(form: ProbeFormat) -> Response {
 /// The languages that the Nacos console supports.
 const LANGUAGES: [&str; 2] = ["zh-CN", "en-US"];
 
-/// Returns the console announcement, which is always empty.
+/// Handles Nacos's route for the announcement that its console shows. Quorate never has one.
 pub(crate) fn announcement(query: &str, is_v1: bool) -> Response {
     let params = FormParams::parse(query, crate::codec::form::Form::None);
     let language = params.as_ref().ok().and_then(|params| params.first("language").ok().flatten());

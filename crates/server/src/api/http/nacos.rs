@@ -5,7 +5,7 @@
 //! - [`login`], [`users`]: logins, users, roles and permissions.
 //! - [`cluster_nodes`], [`legacy_raft`], [`raft_ops`]: cluster status and Raft operations.
 //! - [`prometheus_sd`]: service discovery for Prometheus.
-//! - [`param_check`], [`envelope`]: the generic parameter check and the response formats.
+//! - [`param_check`], [`envelope`]: parameter validation and the response formats.
 
 pub(super) mod admin;
 pub(super) mod cluster_nodes;

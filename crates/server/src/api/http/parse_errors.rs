@@ -8,7 +8,8 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The start of each bare rejection, and the response to send instead.
+/// Pairs of the status line prefix of a bodyless hyper rejection, and the full response to send
+/// instead.
 const REPLACEMENTS: [(&[u8], &[u8]); 3] = [
     (
         b"HTTP/1.1 400 ",
@@ -31,7 +32,7 @@ const REPLACEMENTS: [(&[u8], &[u8]); 3] = [
     ),
 ];
 
-/// Maximum size of a response whose header and body are joined into one write.
+/// Maximum size in bytes of a response whose HTTP headers and body are joined into one write.
 const SMALL_BYTES: usize = 1024;
 
 /// Returns the replacement if `written` is one of hyper's bare rejections.
@@ -106,7 +107,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ErrorBodyStream<S> {
         written: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut filled = written.iter().filter(|part| !part.is_empty());
-        // hyper passes the body as a separate slice.
+        // hyper passes a response's headers and its body as separate slices.
         match (filled.next(), filled.next(), filled.next()) {
             (Some(head), None, _) => self.poll_write(context, head),
             (Some(head), Some(body), None) if head.len() + body.len() <= SMALL_BYTES => {

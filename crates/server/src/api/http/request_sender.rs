@@ -8,7 +8,8 @@ use crate::auth::Caller;
 #[derive(Debug, Clone)]
 pub(super) struct Client {
     pub(super) peer: IpAddr,
-    /// The peer, or the client address that a trusted proxy reported.
+    /// The client's verified address: `peer` (the socket's remote address), or the address that a
+    /// trusted proxy reported.
     pub(super) address: IpAddr,
     pub(super) caller: Caller,
     /// Whether the request is administrative and is recorded in the audit log.

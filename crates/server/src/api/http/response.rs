@@ -1,7 +1,7 @@
 //! Response builders: bodies, common headers and Nacos's error formats.
 //!
 //! Known differences from Nacos: the status line has the standard reason phrase instead of none,
-//! header names are lowercase, and a body always has a `Content-Length`.
+//! and a body always has a `Content-Length`.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
@@ -40,9 +40,9 @@ pub(crate) static PLAIN_JSON: HeaderValue = HeaderValue::from_static("applicatio
 pub(crate) static TEXT: HeaderValue = HeaderValue::from_static("text/plain;charset=UTF-8");
 
 static REVISION: HeaderName = HeaderName::from_static("quorate-revision");
-/// Lists the allowed characters when a parameter contains an illegal one.
+/// The response header that lists the allowed characters when a parameter contains an illegal one.
 static ALLOWED: HeaderName = HeaderName::from_static("quorate-allowed");
-/// Gives the reason for a failure when the body has no field for it.
+/// The response header that gives the reason for a failure when the body has no field for it.
 static REASON: HeaderName = HeaderName::from_static("quorate-reason");
 static NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
 static EPOCH: HeaderValue = HeaderValue::from_static("Thu, 01 Jan 1970 00:00:00 GMT");
@@ -52,7 +52,7 @@ static NO_STORE: HeaderValue = HeaderValue::from_static("no-cache,no-store");
 static CLOSE: HeaderValue = HeaderValue::from_static("close");
 static ONE_SECOND: HeaderValue = HeaderValue::from_static("1");
 
-/// Builds a response with the common headers.
+/// Builds a response with a content type and the headers that every response has.
 pub(crate) fn respond(
     status: StatusCode,
     content_type: &HeaderValue,
@@ -112,7 +112,8 @@ pub(crate) fn default_to_no_store(headers: &mut HeaderMap) {
 }
 
 impl From<Denied> for EarlyResponse {
-    /// Returns a placeholder. The auth middleware, which knows the path, renders the error page.
+    /// Returns an empty 403 response that carries the denial. The auth middleware, which knows the
+    /// request path, replaces it with the error page.
     fn from(denied: Denied) -> Self {
         let mut response = respond(StatusCode::FORBIDDEN, &TEXT, "");
         response.extensions_mut().insert(denied);
@@ -177,7 +178,7 @@ pub(super) fn set_allowed_header(headers: &mut HeaderMap, message: &str) {
     }
 }
 
-/// Adds the `quorate-reason` header, which explains a `false` response.
+/// Adds the `quorate-reason` header, which explains why a response's body is `false`.
 pub(super) fn set_reason_header(headers: &mut HeaderMap, reason: &str) {
     headers.insert(&REASON, value(reason.to_owned()));
     set_allowed_header(headers, reason);
@@ -217,8 +218,8 @@ pub(crate) fn missing(parameter: &str, path: &str) -> EarlyResponse {
     Box::new(error_page(StatusCode::BAD_REQUEST, &message, path))
 }
 
-/// Renders a failed operation for v1: as a message, or as `false` for failures detected after the
-/// parameters were accepted.
+/// Renders a failed operation in the v1 format: `caused: …;` if the failure has a message for
+/// clients, and otherwise the body `false`.
 pub(crate) fn failed(failure: &OperationError) -> Response {
     let status = failure.status();
     let response = match failure.client_message() {

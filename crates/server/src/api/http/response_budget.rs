@@ -10,8 +10,8 @@ use crate::api::state::App;
 use crate::domain::error::OperationError;
 use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
 
-/// Waits for budget and then builds a response that contains `bytes` of config content. A large
-/// response is built off the request threads.
+/// Reserves `bytes`, the size of the config content, in the response memory budget, waiting if
+/// necessary. Then builds the response with `write`, on a blocking thread if it is large.
 ///
 /// # Errors
 /// [`OperationError::ResponsesInFlight`] if no budget became available before the deadline.

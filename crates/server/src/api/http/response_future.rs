@@ -38,8 +38,8 @@ impl ResponseFuture {
         }
     }
 
-    /// Like [`Self::map`], for a change that needs the application state and the request path.
-    /// Nearly all responses are ready, and are changed in place.
+    /// Like [`Self::map`], for a transformation that needs the application state and the request
+    /// path. A response that is already ready, as nearly all are, is changed in place.
     #[inline]
     pub(super) fn map_in_place(
         &mut self,
@@ -51,7 +51,8 @@ impl ResponseFuture {
             ResponseState::Ready(None) => {}
             ResponseState::Ready(Some(response)) => change(app, response, uri.path()),
             ResponseState::Pending(_) => {
-                // Cloning the URI would keep the whole read buffer alive while a long poll waits.
+                // Copy only the path. Cloning the URI would keep the whole read buffer alive while
+                // a long poll waits.
                 let (app, path) = (app.clone(), uri.path().to_owned());
                 if let ResponseState::Pending(future) =
                     mem::replace(&mut self.0, ResponseState::Ready(None))

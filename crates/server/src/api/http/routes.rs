@@ -28,7 +28,7 @@ fn routes() -> impl Iterator<Item = &'static RouteSpec> {
     [client_and_cluster::TABLE, configs::TABLE, naming::TABLE].into_iter().flatten()
 }
 
-/// The rows of one path.
+/// The route table's rows that share one path.
 #[derive(Debug, Default)]
 struct PathRoutes {
     /// The rows that need no selector (a parameter such as `show=all`), one per method.
@@ -51,7 +51,8 @@ static PATHS: LazyLock<HashMap<String, PathRoutes>> = LazyLock::new(|| {
     paths
 });
 
-/// The rows whose paths have placeholders. Each such path has one method.
+/// The routes whose paths have placeholders such as `{name}`. Each such path supports only one
+/// method.
 static PARAMETERIZED: LazyLock<Vec<&RouteSpec>> =
     LazyLock::new(|| routes().filter(|route_spec| route_spec.path.contains('{')).collect());
 
@@ -114,8 +115,8 @@ impl PathRoutes {
     }
 }
 
-/// Returns whether a query may contain a selector. Most requests have none, and this check costs
-/// them a single scan.
+/// Returns whether a query string may contain a parameter that selects another route, such as
+/// `show=all`. It scans the query once, which spares most requests a full parse.
 fn may_select(query: &str) -> bool {
     query.as_bytes().split(|byte| *byte == b'&').any(|part| {
         part.starts_with(b"search=")

@@ -35,8 +35,8 @@ fn part_name(name: &str, index: usize) -> String {
     if index == 0 { name.to_owned() } else { format!("{name}-{index}") }
 }
 
-/// Splits an encrypted session into cookie values. The first value starts with the number of parts.
-/// Returns `None` if it needs more than [`MAX_PARTS`].
+/// Splits an encrypted session into cookie values. The first value starts with the number of
+/// cookies and a dot. Returns `None` if more than [`MAX_PARTS`] cookies are needed.
 fn split(sealed: &str) -> Option<Vec<String>> {
     let chunks = sealed.as_bytes().chunks(PART_BYTES);
     let mut parts: Vec<String> = chunks.map(|it| String::from_utf8_lossy(it).into()).collect();
@@ -45,7 +45,7 @@ fn split(sealed: &str) -> Option<Vec<String>> {
     (count <= MAX_PARTS).then_some(parts)
 }
 
-/// Reverses [`split`].
+/// Reassembles the encrypted session from the cookies that [`split`] produced.
 fn join(cookies: &[Cookie<'_>], name: &str) -> Option<String> {
     let part = |index| {
         let name = part_name(name, index);
@@ -73,9 +73,11 @@ impl<'a> SessionCookie<'a> {
         Self { app, request, name, path }
     }
 
-    /// Returns the parts of this cookie that the request has.
+    /// Returns the request's cookies that belong to this session cookie. A long session has
+    /// several.
     fn received(&self) -> Vec<Cookie<'static>> {
-        // Another application on this host may have set a cookie that is not ASCII.
+        // Decode lossily, because another application on this host may have set a cookie that is
+        // not ASCII.
         let lines = self.request.get_all(COOKIE).iter();
         let lines = lines.map(|line| String::from_utf8_lossy(line.as_bytes()).into_owned());
         let cookies = lines.flat_map(Cookie::split_parse).flatten();
@@ -94,7 +96,7 @@ impl<'a> SessionCookie<'a> {
         values.find_map(|sealed| self.app.auth.open_console_session(&sealed))
     }
 
-    /// Adds the headers that store a session. Returns `None` if the value is too large.
+    /// Adds the `Set-Cookie` headers for an encrypted session. Returns `None` if it is too large.
     pub(super) fn set(&self, sealed: &str, response: &mut HeaderMap) -> Option<()> {
         // The page's origin shows whether the browser uses TLS, also if a proxy terminates it.
         let is_secure = header(self.request, &ORIGIN).is_some_and(|it| it.starts_with("https://"));

@@ -15,13 +15,14 @@ use crate::domain::access::import::AccessImport;
 pub(crate) enum AccessChange {
     Mode {
         mode: AuthMode,
-        /// Enforce even if some clients would be denied.
+        /// Switch to enforce mode even if some current clients would then be denied.
         #[serde(default)]
         anyway: bool,
     },
     AddUser {
         name: String,
-        /// If `None`, an API token is generated and serves as the password.
+        /// The new user's password. If `None`, an API token is generated and serves as the
+        /// password.
         password: Option<String>,
         #[serde(default)]
         is_admin: bool,
@@ -71,7 +72,7 @@ pub(crate) enum AccessChange {
         url: String,
         #[serde(default)]
         audience: String,
-        /// Pairs of claim name and pattern.
+        /// The JWT claims that a token must have, as pairs of claim name and value pattern.
         claims: Vec<(String, String)>,
         roles: BTreeSet<String>,
         // Older releases reject the remaining fields, so they are sent only when used.
@@ -79,7 +80,7 @@ pub(crate) enum AccessChange {
         is_for_login: bool,
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         scopes: BTreeSet<String>,
-        /// Pairs of parameter name and value.
+        /// Additional parameters of the OIDC authorization request, as pairs of name and value.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         auth_params: Vec<(String, String)>,
     },
@@ -93,7 +94,8 @@ pub(crate) enum AccessChange {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct AccessChangeResult {
-    /// False if the item to remove did not exist. The oldest releases omit it.
+    /// False if the change was a removal and its item did not exist. The oldest releases omit this
+    /// field.
     pub(crate) done: Option<bool>,
     /// The API token that the change generated.
     pub(crate) secret: Option<String>,
@@ -138,7 +140,7 @@ pub(crate) struct RoleSummary {
 pub(crate) struct PermissionSummary {
     pub(crate) resource: String,
     pub(crate) action: String,
-    /// False if the resource is invalid, so that the permission grants nothing.
+    /// Whether `resource` is a valid pattern. If not, the permission grants nothing.
     pub(crate) is_understood: bool,
 }
 
@@ -146,9 +148,9 @@ pub(crate) struct PermissionSummary {
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct TokenSummary {
     pub(crate) id: String,
-    /// The token's user.
+    /// The name of the user that the token belongs to.
     pub(crate) name: String,
-    /// `None` grants all of the user's permissions.
+    /// The roles that the token is limited to. `None` grants all of the user's permissions.
     pub(crate) roles: Option<BTreeSet<String>>,
     pub(crate) is_password: bool,
     /// The expiry time, in Unix seconds.
@@ -184,11 +186,11 @@ pub(crate) struct DenialList {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct CallerInfo {
-    /// Empty for an anonymous caller, and while access control is off.
+    /// The caller's user name. Empty for an anonymous caller, and while access control is off.
     pub(crate) user: String,
     pub(crate) is_admin: bool,
     pub(crate) mode: String,
-    /// The permitted actions in each cluster area.
+    /// The permitted actions on each `cluster/AREA` resource, by area name.
     pub(crate) areas: Map<String, Value>,
     /// The actions permitted on at least one resource of each visible namespace.
     pub(crate) namespaces: Map<String, Value>,

@@ -58,9 +58,9 @@ pub(crate) enum MembersChange {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Join {
-    /// Peer address of a member of that cluster.
+    /// The Raft peer address of a member of the cluster to join.
     pub(crate) address: String,
-    /// Whether this node may set its existing data aside.
+    /// Whether this node may join even though it has data of its own, which is then set aside.
     #[serde(default)]
     pub(crate) give_up_data: bool,
 }
@@ -102,7 +102,7 @@ pub(crate) struct ClusterStatus {
     pub(crate) revision: u64,
     pub(crate) configs: usize,
     pub(crate) members: Vec<MemberBody>,
-    /// Peer address of this node.
+    /// The address at which other nodes reach this node for Raft.
     pub(crate) peer: String,
     pub(crate) release: String,
     pub(crate) waits_for: Vec<String>,
@@ -119,7 +119,7 @@ pub(crate) struct MemberBody {
     pub(crate) role: String,
     pub(crate) is_voter: bool,
     pub(crate) is_reachable: bool,
-    /// Measured by the node that responds.
+    /// The round-trip time from the responding node to this member, in milliseconds.
     pub(crate) round_trip_ms: Option<f64>,
     pub(crate) matching_index: Option<u64>,
     pub(crate) waits: Option<String>,

@@ -43,7 +43,7 @@ pub(crate) struct ConfigSummary {
     pub(crate) md5: String,
     pub(crate) bytes: usize,
     pub(crate) revision: u64,
-    /// The config's ID in the Nacos API.
+    /// The config's numeric ID in the Nacos API, as a decimal string.
     pub(crate) number: String,
     /// The time of the last change, in Unix milliseconds.
     pub(crate) time: u64,
@@ -75,7 +75,7 @@ pub(crate) struct HistoryRow {
     pub(crate) name: ConfigName,
     pub(crate) id: u64,
     pub(crate) operation: HistoryOperation,
-    /// Set if the change was to a gray release.
+    /// The name of the gray release that was changed. `None` for a change to the config itself.
     pub(crate) gray_name: Option<String>,
     /// The MD5 of the stored version.
     pub(crate) md5: Option<String>,
@@ -88,7 +88,7 @@ pub(crate) struct HistoryRow {
     pub(crate) address: Option<String>,
     pub(crate) cause: Option<String>,
     pub(crate) rollback_of: Option<u64>,
-    /// Empty if the change has no note. Older servers omit it.
+    /// The author's note on the change, or empty if there is none. Older servers omit this field.
     pub(crate) note: Option<String>,
 }
 
@@ -115,7 +115,7 @@ pub(crate) struct SearchMatch {
     #[serde(flatten)]
     pub(crate) name: ConfigName,
     pub(crate) r#type: String,
-    /// `None` if the data ID matched.
+    /// The number of the matching line in the content. `None` if the match is in the data ID.
     pub(crate) line: Option<usize>,
     pub(crate) column: usize,
     pub(crate) before: String,
@@ -134,7 +134,7 @@ pub(crate) struct ConfigClients {
     pub(crate) current: usize,
     /// Number of nodes that did not respond.
     pub(crate) silent_nodes: usize,
-    /// Whether the list was truncated.
+    /// Whether `clients` was truncated at the limit.
     pub(crate) is_cut: bool,
     pub(crate) clients: Vec<ConfigClient>,
 }
@@ -166,7 +166,7 @@ pub(crate) struct GrayPage<R = GrayRow> {
 pub(crate) struct GrayRow {
     #[serde(flatten)]
     pub(crate) config: ConfigName,
-    /// `beta` or `tag_…`.
+    /// The gray release's name: `beta` for an address rule, or `tag_<tag>` for a tag rule.
     pub(crate) name: String,
     pub(crate) addresses: Option<Vec<String>>,
     pub(crate) tag: Option<String>,
@@ -194,7 +194,7 @@ pub(crate) struct GrayWithContent {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct SyntaxCheck {
-    /// The first syntax error.
+    /// The first syntax error, or `None` if the content is well-formed.
     pub(crate) mistake: Option<SyntaxProblem>,
 }
 
@@ -210,7 +210,8 @@ pub(crate) struct SyntaxProblem {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct ChangesResult {
-    /// `None` only in the CLI's output, if there was nothing to change.
+    /// The revision at which the changes were applied. `None` only in the CLI's output, if there
+    /// was nothing to change.
     pub(crate) revision: Option<u64>,
     pub(crate) changes: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -224,8 +225,8 @@ pub(crate) struct EventList {
     pub(crate) next: String,
     pub(crate) configs: Vec<ConfigEvent>,
     pub(crate) services: Vec<ServiceName>,
-    /// The lists that the client must reload completely, because the server cannot report their
-    /// changes individually.
+    /// The names of the resource lists that the client must reload completely, because the server
+    /// cannot report their changes individually.
     pub(crate) again: Vec<String>,
 }
 

@@ -46,9 +46,9 @@ pub(crate) struct ServiceRow {
     pub(crate) healthy: usize,
     pub(crate) enabled: usize,
     pub(crate) disabled: usize,
-    /// The instances that receive traffic.
+    /// The number of instances that receive traffic.
     pub(crate) available: usize,
-    /// Older servers omit this field and the previous two.
+    /// The service's overall health. Older servers omit this field, `disabled` and `available`.
     pub(crate) status: Option<ServiceStatus>,
     pub(crate) is_ephemeral: bool,
     pub(crate) is_protected: bool,
@@ -62,7 +62,7 @@ pub(crate) struct InstanceList<R = InstanceRow> {
     pub(crate) total: usize,
     pub(crate) instances: Vec<R>,
     pub(crate) next: Option<String>,
-    /// The counts of the whole service, regardless of the filter.
+    /// The instance counts of the whole service, regardless of the request's filter.
     pub(crate) service: Option<ServiceRow>,
 }
 

@@ -17,17 +17,19 @@ pub(super) const CLUSTER: ParamRule = ParamRule {
     allows: |c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'),
     allowed: "letters, digits, _ and -",
 };
-/// An instance ID from a client. It contains an address, a cluster name and a service name.
+/// The rule for an instance ID that a client sends. The limit is high because an ID contains an
+/// address, a cluster name and a service name.
 const INSTANCE_ID: ParamRule =
     ParamRule { name: "instanceId", limit: 2048, allows: |_| true, allowed: "all" };
-/// A list of cluster names. Nacos has no limit for the whole list.
+/// The rule for a comma-separated list of cluster names. Nacos does not limit the list's total
+/// length.
 const CLUSTERS: ParamRule =
     ParamRule { name: "clusters", limit: 4096, allows: |_| true, allowed: "all" };
 /// Default limit for instance metadata over HTTP, in UTF-16 units of all keys and values. Nacos has
 /// the same limit.
 pub(crate) const METADATA_OVER_HTTP: usize = 1024;
-/// Default limit over gRPC. It is higher because Dubbo providers register several thousand
-/// characters.
+/// Default limit for instance metadata over gRPC, in UTF-16 units. It is higher than over HTTP
+/// because Dubbo providers register several thousand characters.
 pub(crate) const METADATA_OVER_GRPC: usize = 16 * 1024;
 
 /// Checks the namespace, group and name of a service. Blank values pass.

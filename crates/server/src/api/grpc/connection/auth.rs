@@ -10,7 +10,8 @@ use super::Connection;
 use crate::auth::{Auth, Caller, Read};
 use crate::platform::clock;
 
-/// Maximum number of revoked resources remembered per connection.
+/// Maximum number of revoked resources that are recorded per connection. If the user regains access
+/// to a recorded one, the client is forced to reconnect.
 const MAX_REVOKED: usize = 100;
 /// Time that a connected client has to obtain a real token after access control changes from off to
 /// observe mode. It is longer than the lifetime of the placeholder token that the client got while
@@ -41,7 +42,8 @@ impl RevokedResource {
 pub(super) struct ConnectionAuth {
     /// The last authenticated caller.
     caller: Caller,
-    /// The permissions version at which the caller was last authorized. `None` forces a new check.
+    /// The value of `Auth::permissions_version` when the caller was last authorized. `None` forces
+    /// a new check.
     permissions_version: Option<u64>,
     /// Expiry of the credential, as Unix time in seconds. `None` until the first check.
     expires_at: Option<u64>,
@@ -73,7 +75,7 @@ impl Connection {
         self.auth.lock().caller.clone()
     }
 
-    /// Records a resource that was removed from the connection.
+    /// Records a listener, subscription or registration that was removed for lack of permission.
     pub(in crate::api::grpc) fn record_revoked(&self, revoked: RevokedResource) {
         let mut auth = self.auth.lock();
         if auth.revoked.len() < MAX_REVOKED {

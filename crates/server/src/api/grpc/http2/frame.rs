@@ -31,11 +31,11 @@ pub(super) mod flag {
 /// The error code with which a connection or stream ends (RFC 9113 §7).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ErrorCode {
-    /// `NO_ERROR`.
+    /// `NO_ERROR`: a normal close, such as a graceful shutdown.
     NoError = 0,
     /// `PROTOCOL_ERROR`: the client violated the protocol.
     Protocol = 1,
-    /// `FLOW_CONTROL_ERROR`: the client exceeded a window.
+    /// `FLOW_CONTROL_ERROR`: the client exceeded a flow control window.
     FlowControl = 3,
     /// `FRAME_SIZE_ERROR`: a frame is too large or has the wrong size for its type.
     FrameSize = 6,
@@ -71,7 +71,7 @@ impl<'a> Frame<'a> {
         }
         let Some((payload, rest)) = rest.split_at_checked(length) else { return Ok(None) };
         *input = rest;
-        // The highest bit is reserved and ignored.
+        // Clear the highest bit of the stream ID, which is reserved.
         let stream = u32::from_be_bytes([a, b, c, d]) & !(1 << 31);
         Ok(Some(Self { kind, flags, stream, payload }))
     }
@@ -90,7 +90,7 @@ impl<'a> Frame<'a> {
         rest.get(..length).ok_or(ErrorCode::Protocol)
     }
 
-    /// Returns the payload of a fixed-size frame type.
+    /// Returns the payload, or a `FrameSize` error unless it has exactly `N` bytes.
     pub(super) fn exactly<const N: usize>(&self) -> Result<[u8; N], ErrorCode> {
         self.payload.try_into().map_err(|_| ErrorCode::FrameSize)
     }

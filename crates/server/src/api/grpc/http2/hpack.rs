@@ -8,7 +8,8 @@ use super::huffman;
 
 /// Maximum size of a connection's dynamic table, which is the RFC's default.
 const TABLE_BYTES: usize = 4096;
-/// The overhead that the RFC adds to the size of each table entry.
+/// The number of bytes that HPACK adds to an entry's name and value when it computes the table
+/// size.
 const ENTRY_BYTES: usize = 32;
 
 /// A header block cannot be decoded. Later blocks of the connection cannot be decoded either.
@@ -18,7 +19,7 @@ pub(super) struct MalformedHeaders;
 /// An entry of the dynamic table.
 #[derive(Debug)]
 struct IndexedField {
-    /// The name followed by the value.
+    /// The header field's name, immediately followed by its value. `name_bytes` is the boundary.
     text: Box<[u8]>,
     name_bytes: usize,
 }
@@ -150,7 +151,7 @@ fn integer(block: &mut &[u8], prefix: u32) -> Result<usize, MalformedHeaders> {
     if value < mask {
         return Ok(value);
     }
-    // No valid value here needs more than three continuation bytes.
+    // Read at most three continuation bytes. No valid index or length here needs more.
     for shift in [0, 7, 14] {
         let byte = usize::from(next(block)?);
         value += (byte & 0x7f) << shift;
@@ -257,7 +258,8 @@ mod tests {
 
     #[test]
     fn decoder_matches_rfc_examples() {
-        // RFC 7541, C.4: with the dynamic table and Huffman coding.
+        // The example requests of RFC 7541, appendix C.4, which use the dynamic table and Huffman
+        // coding.
         let mut decoder = Decoder::new();
         for (block, fields, size) in [
             (
@@ -279,7 +281,8 @@ mod tests {
             assert_eq!(read(&mut decoder, block).as_deref(), Ok(fields));
             assert_eq!(decoder.size, size, "{fields}");
         }
-        // C.2.2 and C.2.3: without indexing.
+        // The examples of RFC 7541, appendixes C.2.2 and C.2.3: fields that are not added to the
+        // table.
         let mut decoder = Decoder::new();
         assert_eq!(
             read(&mut decoder, "040c 2f73 616d 706c 652f 7061 7468").unwrap(),
@@ -298,7 +301,7 @@ mod tests {
         let insert = "4001 6101 62";
         assert_eq!(read(&mut decoder, &format!("{insert}{insert}be")).unwrap(), "a=b a=b a=b ");
         assert_eq!(decoder.size, 68);
-        // 34 bytes hold one entry but not two.
+        // `3f03` shrinks the dynamic table to 34 bytes, which hold one entry but not two.
         assert_eq!(read(&mut decoder, "3f03 be"), Ok("a=b ".to_owned()));
         assert_eq!(read(&mut decoder, "bf"), Err(MalformedHeaders), "the entry was evicted");
         assert_eq!(read(&mut decoder, "3fe1 1f"), Ok(String::new()), "4096");

@@ -7,7 +7,8 @@ const COUNTS: [u32; 31] = [
     29, 0, 4,
 ];
 
-/// The symbols in code order. The last code, EOS, is omitted because it must not be sent.
+/// The byte values, sorted by their Huffman code. The last symbol, EOS (end of string), is omitted
+/// because it must not be sent.
 const SYMBOLS: [u8; 256] = [
     48, 49, 50, 97, 99, 101, 105, 111, 115, 116, 32, 37, 45, 46, 47, 51, 52, 53, 54, 55, 56, 57,
     61, 65, 95, 98, 100, 102, 103, 104, 108, 109, 110, 112, 114, 117, 58, 66, 67, 68, 69, 70, 71,
@@ -24,9 +25,10 @@ const SYMBOLS: [u8; 256] = [
     29, 30, 31, 127, 220, 249, 10, 13, 22,
 ];
 
-/// Decodes a string. Returns `None` if it contains EOS or has invalid padding.
+/// Decodes a Huffman-coded string. Returns `None` if it contains the end-of-string symbol or has
+/// invalid padding.
 pub(super) fn decode(coded: &[u8]) -> Option<Vec<u8>> {
-    // The shortest codes have five bits.
+    // Reserve for the longest possible result: each symbol takes at least five bits.
     let mut text = Vec::with_capacity(coded.len() * 8 / 5);
     let mut position = CodePosition::START;
     for byte in coded {
@@ -50,9 +52,9 @@ struct CodePosition {
     length: usize,
     /// The bits of the code read so far.
     code: u32,
-    /// The first code of this length, if there is one.
+    /// The numerically lowest Huffman code that has `length` bits, if there is one.
     first: u32,
-    /// The number of symbols with shorter codes.
+    /// The number of symbols whose codes have fewer than `length` bits.
     shorter: u32,
 }
 
@@ -82,7 +84,7 @@ mod tests {
 
     #[test]
     fn decode_matches_rfc_examples() {
-        // RFC 7541, C.4 and C.6.
+        // Huffman-coded strings from the examples in RFC 7541, appendixes C.4 and C.6.
         for (coded, text) in [
             (
                 &[0xf1, 0xe3, 0xc2, 0xe5, 0xf2, 0x3a, 0x6b, 0xa0, 0xab, 0x90, 0xf4, 0xff][..],
@@ -98,7 +100,8 @@ mod tests {
 
     #[test]
     fn decode_rejects_invalid_padding_and_eos() {
-        // Padding of zeros, a whole byte of padding, and EOS.
+        // Three invalid inputs: padding of zeros, a whole byte of padding, and the end-of-string
+        // symbol.
         for invalid in [&[0x18][..], &[0x64, 0x02, 0xff], &[0xff, 0xff, 0xff, 0xff]] {
             assert_eq!(decode(invalid), None, "{invalid:x?}");
         }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 #[derive(Debug, Default)]
 pub(crate) struct Message {
     next: Bytes,
-    /// The remaining pieces in reverse order. None is empty.
+    /// The pieces that follow `next`, in reverse order. No piece is empty.
     rest: Vec<Bytes>,
 }
 

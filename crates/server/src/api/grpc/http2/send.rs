@@ -8,7 +8,7 @@ use super::{Http2, MAX_OUT, Message, OK_TRAILERS, RESPONSE_HEADERS, Status, Stre
 /// Minimum payload size of a sent frame that counts as progress. Progress resets the count of
 /// client frames that `MAX_IDLE_FRAMES` limits.
 const MIN_PROGRESS_BYTES: usize = 256;
-/// The highest stream ID, which covers any stream that a client may have opened.
+/// The highest possible stream ID. A GOAWAY with this ID rejects none of the client's streams.
 const MAX_STREAM_ID: u32 = (1 << 31) - 1;
 
 impl Http2 {
@@ -46,7 +46,7 @@ impl Http2 {
     pub(crate) fn send(&mut self, id: u32, message: Message) {
         if let Some(stream) = self.streams.iter_mut().find(|stream| stream.id == id) {
             self.idle_frames = 0;
-            // Include space for the headers and trailers.
+            // The extra 128 bytes are for the response headers and trailers.
             self.out.reserve(message.len().min(MAX_OUT) + 128);
             stream.send_headers(&mut self.is_table_reduced, &mut self.out);
             stream.message = message;
@@ -87,7 +87,7 @@ impl Http2 {
             }
             self.streams.retain(|stream| !stream.has_ended);
         }
-        // Rotate, so that other streams go first next time.
+        // Rotate the streams, so that a different one sends first in the next call.
         if is_moving && !self.streams.is_empty() {
             self.streams.rotate_left(1);
         }
@@ -98,7 +98,8 @@ impl Http2 {
         self.go_away(MAX_STREAM_ID, ErrorCode::NoError);
     }
 
-    /// Sends the final GOAWAY. Streams after the last received one were not processed.
+    /// Sends the final GOAWAY. It tells the client that no stream after the last received one was
+    /// processed.
     pub(crate) fn finish_shutdown(&mut self, reason: ErrorCode) {
         self.go_away(self.last, reason);
     }

@@ -7,7 +7,7 @@ use super::super::status::GrpcCode;
 use super::frame::{MAX_PAYLOAD, kind};
 use super::*;
 
-/// `:method` POST, `:scheme` http, `:path` /p.
+/// The HPACK-encoded request headers `:method: POST`, `:scheme: http` and `:path: /p`.
 const REQUEST_HEADERS: &[u8] = b"\x83\x86\x04\x02/p";
 
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
@@ -108,7 +108,7 @@ fn error_status_sends_headers_and_resets_stream() {
 #[test]
 fn response_respects_flow_control() {
     let mut http2 = connected();
-    // A stream window of 100 bytes. The connection window keeps its initial size.
+    // Set the initial stream window to 100 bytes. The connection window keeps its size.
     let settings = frame(kind::SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 100]);
     feed(&mut http2, &[settings, request(1), request(3)].concat()).unwrap();
     http2.respond(1, vec![0; 300].into());
@@ -123,7 +123,8 @@ fn response_respects_flow_control() {
     assert_eq!(data(written(&mut http2)), []);
     feed(&mut http2, &window_update(1, 50)).unwrap();
     assert_eq!(data(written(&mut http2)), [(1, 50)]);
-    // A stream's window may become negative.
+    // Lowering the initial window makes stream 1's window negative, so adding 90 bytes releases no
+    // data.
     feed(&mut http2, &frame(kind::SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 10])).unwrap();
     feed(&mut http2, &window_update(1, 90)).unwrap();
     assert_eq!(data(written(&mut http2)), []);
@@ -219,7 +220,7 @@ fn frame_flood_closes_connection() {
         let times = (0..=MAX_IDLE_FRAMES).take_while(|_| feed(&mut http2, &flood).is_ok()).count();
         assert!(times < MAX_IDLE_FRAMES as usize, "{what}: {times}");
     }
-    // A large header block that continues in another frame.
+    // A header block that exceeds the size limit only with its CONTINUATION frame is rejected.
     let mut http2 = connected();
     feed(&mut http2, &frame(kind::HEADERS, 0, 1, &[0x86; MAX_PAYLOAD])).unwrap();
     let more = frame(kind::CONTINUATION, 0, 1, &[0x86; 300]);
@@ -235,7 +236,7 @@ fn rapid_reset_closes_connection() {
         requests += 1;
     }
     assert!(requests <= MAX_IDLE_FRAMES / 2, "{requests}");
-    // A client that waits for its responses is never stopped.
+    // A client that waits for each response never reaches the limit on idle frames.
     let mut http2 = connected();
     for number in 0..3 * MAX_IDLE_FRAMES {
         let stream = 2 * number + 1;

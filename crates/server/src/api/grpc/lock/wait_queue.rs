@@ -15,12 +15,13 @@ use super::super::connection::Connection;
 use super::super::payload::{JsonObject, push};
 use crate::domain::lock::owned::is_free;
 
-/// Polling interval for awaited locks. Polling is needed because expiry produces no event.
+/// Interval at which the locks that have waiters are checked. Polling is needed because the expiry
+/// of a lock produces no event.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time after which a notified client that has not retried is notified again, together with the
 /// next waiter. Clients drop notifications that arrive before the response to their request.
 const RENOTIFY_AFTER: Duration = Duration::from_millis(500);
-/// Maximum number of waiters. Further clients have to poll.
+/// Maximum number of waiters on this node, across all locks. Further clients have to poll.
 const MAX_WAITERS: usize = 10_000;
 
 /// A client that waits for a lock.
@@ -129,7 +130,7 @@ pub(in crate::api::grpc) async fn notify_waiters(server: Server) {
                 .text("owner", &owner)
                 .text("notificationType", "AVAILABLE")
                 .text("module", "lock");
-            // If the push queue is full, a later pass notifies the client.
+            // Ignore a full push queue: a later pass notifies the client again.
             connection.outbox.lock().control(push("LockNotificationRequest", server.ip(), object));
         }
         sleep(POLL_INTERVAL).await;

@@ -13,10 +13,11 @@ use super::topic::{Module, Topic};
 use super::{ACK_TIMEOUT, MAX_ATTEMPTS, RETRY_STEP};
 use crate::api::grpc::payload::JsonObject;
 
-/// Maximum number of matching keys per pattern
-/// (`nacos.config.fuzzy.watch.max.pattern.match.config.count`).
+/// Maximum number of keys that are reported to a client for one pattern. Nacos's setting is
+/// `nacos.config.fuzzy.watch.max.pattern.match.config.count`.
 pub(crate) const MAX_MATCHES: usize = 500;
-/// Maximum number of queued written keys. Beyond it, the pattern gets a full comparison.
+/// Maximum number of written keys queued for one watch. Beyond it, all keys that match the pattern
+/// are compared with the client's keys instead.
 const MAX_WRITTEN: usize = 4 * MAX_MATCHES;
 
 /// A key, and whether it was deleted.
@@ -48,7 +49,8 @@ enum SyncStage {
     },
 }
 
-/// The sync state of one fuzzy watch.
+/// The state of one fuzzy watch: the keys that the client knows, and the pushes that it still
+/// needs.
 #[derive(Debug)]
 pub(crate) struct FuzzySync {
     module: Module,
@@ -80,7 +82,8 @@ impl FuzzySync {
 
     /// Queues the difference between the client's keys and `matches` as batches.
     pub(crate) fn compare(&mut self, matches: &BTreeSet<Topic>, exists: impl Fn(&Topic) -> bool) {
-        // At the limit, `matches` may be incomplete, so check whether a missing key still exists.
+        // If `matches` was cut off at `MAX_MATCHES`, a key missing from it may still exist. Check
+        // that before reporting the key as deleted.
         let are_all = matches.len() < MAX_MATCHES;
         let deleted = self.known.difference(matches).filter(|key| are_all || !exists(key));
         let deleted: Vec<KeyChange> = deleted.map(|key| (key.clone(), true)).collect();
@@ -215,7 +218,7 @@ impl FuzzySync {
     }
 }
 
-/// Applies notifications to a set of known keys.
+/// Adds the reported keys to `known`, and removes those reported as deleted.
 fn apply_changes(known: &mut BTreeSet<Topic>, reported: &[KeyChange]) {
     for (key, is_deleted) in reported {
         if *is_deleted {
@@ -406,7 +409,7 @@ mod tests {
             notice.push(text);
         }
         let count = |what: &str| notice.iter().filter(|text| text.contains(what)).count();
-        // The second batch, thirty deletions and one addition.
+        // The 32 pushes are the second batch of the initial sync, 30 deletions and one addition.
         assert_eq!((notice.len(), count("DELETE_CONFIG"), count("CONFIG_CHANGED")), (32, 30, 1));
         assert_eq!(sync.known, existing);
     }
@@ -421,12 +424,13 @@ mod tests {
         assert!(sync.written(&key(0)) && sync.written(&key(MAX_MATCHES)));
         assert!(next_push(&mut sync, &fewer).unwrap().contains("DELETE_CONFIG"));
         assert!(next_push(&mut sync, &fewer).unwrap().contains("CONFIG_CHANGED"));
-        // A client that reconnects with a different subset does not exceed the limit either.
+        // A client that reconnects with a different subset of the keys also gets at most
+        // `MAX_MATCHES`.
         let mut sync = FuzzySync::new(Module::Config, keys(1..MAX_MATCHES), false);
         sync.compare(&keys(100..MAX_MATCHES + 100), |_| true);
         assert_eq!(next_push(&mut sync, &all).unwrap().matches("ADD_CONFIG").count(), 1);
         assert_eq!(next_push(&mut sync, &all), None);
-        // Deleted keys make space for new ones.
+        // At the match limit, each deleted key makes room for a new one.
         let mut sync = FuzzySync::new(Module::Config, keys(0..MAX_MATCHES), false);
         let existing = keys(10..MAX_MATCHES + 10);
         sync.compare(&existing, |key| existing.contains(key));

@@ -79,7 +79,7 @@ fn client_that_acknowledges_without_acting_is_renotified() {
     assert_eq!(sent(&mut outbox, &mut now, 2), 2, "a new change resets the count");
     outbox.acted(&key("a"));
     assert_eq!(sent(&mut outbox, &mut now, 30), 0);
-    // The client may act before its acknowledgment arrives.
+    // The client may read the config before its acknowledgment reaches the server.
     outbox.changed(&key("a"), TENANT_ABSENT);
     assert!(outbox.next(now, "", &StubSource, || 7).is_some());
     outbox.acted(&key("a"));

@@ -1,5 +1,5 @@
-//! The subject of a notification, either a config or a service, and its name in each module of the
-//! protocol.
+//! The subject of a notification (a config or a service), and the differences between the config
+//! and naming variants of the fuzzy watch protocol.
 
 use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
@@ -13,7 +13,7 @@ pub(crate) enum Topic {
     Service(ServiceKey),
 }
 
-/// The protocol module that a pattern belongs to.
+/// Whether a fuzzy watch pattern matches configs or services. Nacos calls this the module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Module {
     Config,
@@ -30,7 +30,7 @@ impl Resource for Topic {
 }
 
 impl Topic {
-    /// Returns the namespace, group and name.
+    /// Returns the namespace, the group, and the data ID or service name.
     pub(crate) fn parts(&self) -> [&str; 3] {
         match self {
             Self::Config(key) => [key.namespace(), key.group(), key.data_id()],

@@ -80,8 +80,8 @@ where
     }
 }
 
-/// Returns a denial, before the body is read, if an operator-only route is called by a non-local,
-/// unauthorized client.
+/// Returns a 403 response if the route is for operators and the request is neither local nor
+/// authorized by a permission. Runs before the body is read.
 fn operator_denial(client: &Client, route: ConfigRoute, parts: &Parts) -> Option<Response> {
     // With DNS rebinding, a page can make a local browser send any `GET`, so check the `Host` too.
     let has_safe_host =
@@ -95,7 +95,8 @@ fn operator_denial(client: &Client, route: ConfigRoute, parts: &Parts) -> Option
     })
 }
 
-/// Handles a request whose body has already been read to select the route.
+/// Handles a request whose form body has already been read, because a parameter in it selected the
+/// route.
 pub(crate) async fn handle_form(
     app: App,
     client: Client,
@@ -132,8 +133,8 @@ async fn handle_buffered(
         Err(error) => error.render(version),
     };
     AuditSubject::attach(subject, &mut response);
-    // Skip the staleness header for `Get`. Applications call that route often, and computing the
-    // cluster status would slow it down.
+    // Omit the `quorate-stale` header for `Get`. Applications call that route often, and computing
+    // the cluster status would slow it down.
     if !writes && operation != ConfigOperation::Get {
         mark_if_stale(&app.node, response.headers_mut());
     }
@@ -143,7 +144,8 @@ async fn handle_buffered(
 
 impl AdminRequest {
     async fn run(self) -> Result<Response, ApiError> {
-        // Publish supports dry runs. Import checks the option itself when it reads its file.
+        // Reject `dry-run` on writes that do not support it. Publish supports it, and import checks
+        // the option itself when it reads its file.
         let can_be_dry =
             matches!(self.operation, ConfigOperation::Publish | ConfigOperation::Import);
         if self.writes && !can_be_dry && self.is_dry_run()? {
@@ -206,7 +208,8 @@ impl AdminRequest {
         barrier.map_err(|error| OperationError::Read(error).into())
     }
 
-    /// Waits until this node's state meets the request's consistency options.
+    /// Waits until this node's state satisfies the request's `consistency` and `min-revision`
+    /// parameters.
     async fn await_consistency(&self) -> Result<(), ApiError> {
         let freshness = {
             let params = self.params()?;
@@ -229,7 +232,8 @@ impl AdminRequest {
         Ok(FormParams::parse(query, form).map_err(malformed)?)
     }
 
-    /// Returns the parameters after running the parameter check.
+    /// Returns the request's parameters, after checking the length and characters of the names in
+    /// them.
     fn checked_params(&self) -> Result<FormParams<'_>, ApiError> {
         let params = self.params()?;
         match self.version {
@@ -253,7 +257,7 @@ impl AdminRequest {
         boolean::parse(text.trim()).ok_or_else(invalid)
     }
 
-    /// Returns a required parameter.
+    /// Returns a required parameter, or Nacos's error for this API version if it is missing.
     fn required(&self, params: &FormParams<'_>, name: &'static str) -> Result<String, ApiError> {
         if self.version == ApiVersion::V1 {
             let value = params.first(name).map_err(malformed)?;
@@ -263,8 +267,8 @@ impl AdminRequest {
         if self.version == ApiVersion::V2
             && matches!(self.operation, ConfigOperation::Get | ConfigOperation::Remove)
         {
-            // Nacos does not bind these routes to a form object, so a blank value counts as
-            // present.
+            // On these two routes, Nacos accepts a blank value and has a different error text for a
+            // missing one.
             let value = params.first(name).map_err(malformed)?;
             let text = format!(
                 "Required request parameter '{name}' for method parameter type String is not present"
@@ -297,7 +301,7 @@ impl AdminRequest {
         };
         let mut namespace = params.first(self.version.namespace()).map_err(malformed)?;
         if self.operation == ConfigOperation::Get {
-            // This route also accepts the v1 parameter name.
+            // This route also accepts `tenant`, the v1 name of the namespace parameter.
             namespace = namespace.or(params.first("tenant").map_err(malformed)?);
         }
         let namespace = namespace.unwrap_or_default();

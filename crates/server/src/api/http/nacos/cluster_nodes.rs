@@ -21,31 +21,31 @@ pub(in crate::api::http) const NACOS_VERSION: &str = "3.1.0";
 /// The cluster member routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MembersRoute {
-    /// `GET /nacos/serverlist`
+    /// `GET /nacos/serverlist`: the members' addresses, for SDKs that use an address server.
     ServerList,
-    /// `GET /nacos/v1/core/cluster/self`
+    /// `GET /nacos/v1/core/cluster/self`: describes this node.
     SelfV1,
-    /// `GET /nacos/v1/core/cluster/nodes`
+    /// `GET /nacos/v1/core/cluster/nodes`: lists the members.
     ListV1,
-    /// `GET /nacos/v1/core/cluster/simple/nodes`
+    /// `GET /nacos/v1/core/cluster/simple/nodes`: the addresses of the members that are up.
     Reachable,
-    /// `GET /nacos/v1/core/cluster/health`
+    /// `GET /nacos/v1/core/cluster/health`: always reports `UP`.
     HealthV1,
     /// `GET /nacos/v2/core/cluster/node/self` and its v3 equivalent
     SelfV2,
     /// `GET /nacos/v2/core/cluster/node/list` and its v3 equivalent
     List,
-    /// `GET /nacos/v3/console/core/cluster/nodes`
+    /// `GET /nacos/v3/console/core/cluster/nodes`: the members whose address starts with `keyword`.
     ListByKeyword,
-    /// `GET /nacos/v2/core/cluster/node/self/health`
+    /// `GET /nacos/v2/core/cluster/node/self/health`: always reports `UP`.
     Health,
-    /// `POST /nacos/v1/core/cluster/report`, used between Nacos members before 3.0
+    /// `POST /nacos/v1/core/cluster/report`, used between Nacos servers before 3.0. Returns 410.
     Report,
-    /// `GET /nacos/v1/cs/communication/…`, used between Nacos members before 3.0
+    /// `GET /nacos/v1/cs/communication/…`, used between Nacos servers before 3.0. Returns 410.
     Internal,
-    /// A membership change through the v1 API.
+    /// A membership change through the v1 API, which is always rejected.
     ChangeV1,
-    /// A membership change through the v2 or v3 API.
+    /// A membership change through the v2 or v3 API, which is always rejected.
     Change,
 }
 
@@ -99,10 +99,12 @@ pub(in crate::api::http) fn handle(
 /// stay on the list: SDKs fail over by themselves, and a partitioned node would otherwise direct
 /// every client to itself.
 fn server_list(status: &Status) -> Response {
-    // A node that replaces a lost disk has the same address as the member that it replaces.
+    // Remove duplicates: a node that has lost its disk rejoins as a new member with the same
+    // address.
     let addresses: BTreeSet<&str> = status.members.iter().map(|it| &*it.member.http).collect();
     if addresses.is_empty() {
-        // An SDK keeps its previous list after an error, but would adopt an empty one.
+        // Return an error rather than an empty list. An SDK keeps its previous list after an error,
+        // but would adopt an empty one.
         let message = "this node has not joined a cluster yet\n";
         return respond(StatusCode::SERVICE_UNAVAILABLE, &TEXT, message);
     }
@@ -128,7 +130,7 @@ fn v2_response(data: impl Serialize) -> Response {
     json(StatusCode::OK, &PLAIN_JSON, &Envelope { code: 0, message: "success", data })
 }
 
-/// Describes this node, even if it is not a member.
+/// Describes this node in Nacos's member format, even if it has not joined a cluster.
 fn local_member(status: &Status) -> NacosMember {
     let local = list(status).into_iter().find(|member| member.address == status.local_member.http);
     local.unwrap_or_else(|| {

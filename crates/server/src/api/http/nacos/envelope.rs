@@ -39,13 +39,13 @@ impl<T> PageBody<T> {
 /// The Nacos API version of a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ApiVersion {
-    /// `/v1`
+    /// The routes below `/v1`.
     V1,
-    /// `/v2`
+    /// The routes below `/v2`.
     V2,
-    /// `/v3/admin`
+    /// The v3 admin routes, below `/v3/admin`.
     Admin,
-    /// `/v3/console`
+    /// The v3 console routes, below `/v3/console`.
     Console,
 }
 
@@ -84,7 +84,8 @@ impl ResultCode {
     pub(crate) const NAMESPACE_EXISTS: Self = Self(22002, "namespace already exist");
     pub(crate) const SERVER: Self = Self(30000, "server error");
 
-    /// Adds the error code that corresponds to this result code, if the status does not imply it.
+    /// Adds Quorate's error code header for this Nacos result code, if the HTTP status does not
+    /// imply it.
     fn classify(self, response: Response) -> Response {
         let is_naming = |code: NamingCode| self.0 == code.code_and_message().0;
         let (code, kind) = match self {

@@ -20,7 +20,8 @@ use crate::domain::config;
 
 static FORM: HeaderValue = HeaderValue::from_static("application/json; charset=UTF-8");
 static NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
-/// Nacos sends this misnamed header and does not compress the body either.
+/// The header `Content-Encode: gzip`, which Nacos sends under this wrong name without compressing
+/// the body. Quorate does the same.
 static CONTENT_ENCODE: HeaderName = HeaderName::from_static("content-encode");
 static GZIP: HeaderValue = HeaderValue::from_static("gzip");
 
@@ -74,8 +75,8 @@ pub(in crate::api::http) fn address(status: &Status, id: Option<u64>) -> Option<
     status.members.iter().find(|it| Some(it.id) == id).map(|it| it.member.peer.clone())
 }
 
-/// Describes every member. This node's entry is exact; the other entries are inferred from its
-/// state.
+/// Describes every cluster member. Only this node's Raft state is known exactly; that of the other
+/// members is inferred from it.
 fn peers(status: &Status) -> Vec<Peer> {
     let peer = |id, ip: &str| Peer {
         ip: ip.to_owned(),
@@ -125,7 +126,7 @@ fn respond(body: &impl Serialize) -> Response {
     response
 }
 
-/// `GET /state`
+/// Handles `GET /v1/ns/raft/state`: reports this node's Raft state and the cluster members.
 pub(crate) fn state(app: &App) -> Response {
     let status = app.node.status();
     let mut response = respond(&describe(&status));
@@ -133,7 +134,7 @@ pub(crate) fn state(app: &App) -> Response {
     response
 }
 
-/// `GET /peer`: describes this node.
+/// Handles `GET /v1/ns/raft/peer`: describes this node.
 pub(crate) fn peer(app: &App) -> Response {
     let status = app.node.status();
     respond(&peers(&status).into_iter().find(|peer| peer.ip == status.local_member.peer))
@@ -141,7 +142,7 @@ pub(crate) fn peer(app: &App) -> Response {
 
 #[derive(Serialize)]
 struct Leader {
-    /// A JSON document encoded as a string.
+    /// The leader's description, as a JSON document inside a string.
     leader: String,
 }
 
@@ -151,12 +152,13 @@ fn leader_text(status: &Status) -> String {
     serde_json::to_string(&leader).unwrap_or_default()
 }
 
-/// `GET /leader`
+/// Handles `GET /v1/ns/raft/leader`: describes the current leader.
 pub(crate) fn leader(app: &App) -> Response {
     respond(&Leader { leader: leader_text(&app.node.status()) })
 }
 
-/// A config in the datum format. `timestamp` is its version, starting at 1.
+/// A config as `/v1/ns/raft/datum` returns it. Despite its name, `timestamp` is the config's
+/// version number, starting at 1.
 #[derive(Debug, Serialize)]
 struct Datum {
     key: String,
@@ -212,8 +214,8 @@ fn keys(query: &str, path: &str) -> Result<Vec<Option<GroupKey>>, EarlyResponse>
     Ok(keys)
 }
 
-/// Parses a group key. Keys contain no spaces, so a space is a `+` that was not encoded in the
-/// query.
+/// Parses a config key of the form `dataId+group+namespace`. Keys contain no spaces, so a space is
+/// read as a `+` that the client did not percent-encode.
 fn group_key(text: &str) -> Option<GroupKey> {
     text.replace(' ', "+").parse().ok()
 }

@@ -36,7 +36,8 @@ const PLACEHOLDER_TTL: u64 = 600;
 /// passed. This limit bounds how long such a client is locked out after its token is revoked. It
 /// applies to all Java clients, because the login request does not reveal the client's version.
 const MAX_JAVA_TTL: u64 = 600;
-/// Recorded in place of a user name that does not exist. No real name contains a space.
+/// The name that the audit log shows for a login with a nonexistent user name. It cannot collide
+/// with a real name, because those contain no spaces.
 const UNKNOWN_USER: &str = "(unknown user)";
 
 #[derive(Serialize)]
@@ -143,7 +144,7 @@ pub(in crate::api::http) async fn verify(
 
 /// Returns the response to wrong credentials.
 pub(in crate::api::http) fn rejection(app: &App) -> Response {
-    // The node may not have replicated the users yet.
+    // Return 503 while the node is starting, because it may not have replicated the users yet.
     if !app.node.has_started() || app.auth.auth_state() == AuthState::Pending {
         return unavailable(STARTING);
     }
@@ -153,13 +154,15 @@ pub(in crate::api::http) fn rejection(app: &App) -> Response {
 
 /// Returns the `tokenTtl` for a login response: see [`MAX_JAVA_TTL`].
 fn reported_ttl(headers: &HeaderMap, ttl: u64) -> u64 {
-    // nacos-client sets no agent on its login request, so the JDK's default is sent.
+    // nacos-client sets no `User-Agent` on its login request, so also match the JDK's default,
+    // `Java/…`.
     let agent = client_address::header(headers, &USER_AGENT).unwrap_or_default();
     let is_java = agent.starts_with("Java/") || agent.starts_with("Nacos-Java-Client");
     if is_java { ttl.min(MAX_JAVA_TTL) } else { ttl }
 }
 
-/// Records a login attempt in the audit log. `name` must not be unverified client input.
+/// Records a login attempt in the audit log. Do not pass unverified client input as `name`, because
+/// it may be a password.
 pub(in crate::api::http) fn audit_login(
     app: &App,
     peer: IpAddr,

@@ -111,8 +111,8 @@ impl NamingRequest {
         response
     }
 
-    /// Returns an error that applies before any parameter is read: a server status override, or a
-    /// non-local operator request.
+    /// Returns the error response if a naming switch blocks the request, or if a route for
+    /// operators is called from another host without permission. Runs before any parameter is read.
     fn early_rejection(&self) -> Option<Response> {
         if let Some(early_rejection) = ops::blocked_by_switch(self) {
             return Some(early_rejection);
@@ -192,7 +192,8 @@ impl NamingRequest {
         error_page(StatusCode::NOT_IMPLEMENTED, &message, path)
     }
 
-    /// Returns the parameters after running the parameter check.
+    /// Returns the request's parameters, after checking the length and characters of the names in
+    /// them.
     fn parameters(&self) -> Result<NamingParams<'_>, ApiError> {
         let query = self.parts.uri.query().unwrap_or_default();
         let form = body::form(&self.parts.headers, &self.body.bytes);
@@ -230,12 +231,13 @@ impl NamingRequest {
         }
     }
 
-    /// Returns the `ok` response.
+    /// Returns the success response of a write: `ok`, as plain text in v1 and in the JSON envelope
+    /// otherwise.
     fn done(&self) -> Response {
         if self.is_v1() { respond(StatusCode::OK, &TEXT, "ok") } else { success("ok") }
     }
 
-    /// Returns a value, without an envelope in v1.
+    /// Returns `data` as JSON: bare in v1, and in the response envelope otherwise.
     fn value(&self, data: impl Serialize) -> Response {
         if self.is_v1() { bare(data) } else { success(data) }
     }

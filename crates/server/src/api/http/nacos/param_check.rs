@@ -1,4 +1,5 @@
-//! Applies the rules of [`crate::api::params`] and renders failures in the v1 format.
+//! Validates config parameters with the rules of [`crate::api::params`], and renders failures in
+//! the v1 format.
 //!
 //! Nacos validates in two steps. The parameter check runs before every handler and responds with
 //! plain text and no-cache headers. Operation validation responds with `caused: …;`.
@@ -12,12 +13,12 @@ use crate::api::http::response::{EarlyResponse, check_failed, invalid, malformed
 use crate::api::params::{self, DATA_ID, GROUP, IP, NAMESPACE, ParamError, ParamRule};
 use crate::codec::form::FormParams;
 
-/// Runs the parameter check for a request about one config.
+/// Checks the length and characters of the parameters that identify one config.
 pub(crate) fn parameters(params: &FormParams<'_>) -> Result<(), EarlyResponse> {
     SOURCES.into_iter().try_for_each(|source| check_rule(params, source))
 }
 
-/// Runs the parameter check, with no `Content-Type` on the error. Nacos sets one only in v1.
+/// Like `parameters`, but the error response has no `Content-Type`. Nacos sets one only in v1.
 pub(crate) fn parameters_untyped(params: &FormParams<'_>) -> Result<(), EarlyResponse> {
     parameters(params).map_err(untyped)
 }
@@ -27,7 +28,8 @@ fn untyped(mut rejection: EarlyResponse) -> EarlyResponse {
     rejection
 }
 
-/// Runs the parameter check for administrative routes. The error also lists the allowed characters.
+/// Like `parameters`, for the v3 admin and console routes. The error also lists the allowed
+/// characters.
 pub(crate) fn parameters_explained(params: &FormParams<'_>) -> Result<(), EarlyResponse> {
     SOURCES.into_iter().try_for_each(|(rule, names)| {
         let value = params.first_non_blank(names).map_err(malformed)?;
@@ -35,8 +37,7 @@ pub(crate) fn parameters_explained(params: &FormParams<'_>) -> Result<(), EarlyR
     })
 }
 
-/// Runs the parameter check on the namespace only, for a request that may select configs by
-/// pattern.
+/// Checks only the namespace parameter, for a request whose data ID or group may be a pattern.
 pub(crate) fn namespace(params: &FormParams<'_>) -> Result<(), EarlyResponse> {
     let [source, ..] = SOURCES;
     check_rule(params, source)
@@ -47,7 +48,8 @@ fn check_rule(params: &FormParams<'_>, (rule, names): ParameterRule) -> Result<(
     rule.check(&value).map_err(|reason| check_failed(&reason.to_string()))
 }
 
-/// A rule and its parameter names. The rule applies to the first of them that is not blank.
+/// A validation rule and the alternative names of its parameter. The first name that has a
+/// non-blank value is checked.
 type ParameterRule = (&'static ParamRule, &'static [&'static str]);
 
 const SOURCES: [ParameterRule; 4] = [
@@ -57,13 +59,13 @@ const SOURCES: [ParameterRule; 4] = [
     (&IP, &["ip"]),
 ];
 
-/// Runs the parameter check on one line of a long poll.
+/// Checks the length and characters of the names in one `Listening-Configs` line of a long poll.
 pub(crate) fn listen_line(data_id: &str, group: &str, tenant: &str) -> Result<(), EarlyResponse> {
     params::check_key_parts(tenant, data_id, group)
         .map_err(|reason| check_failed(&reason.to_string()))
 }
 
-/// Validates the three parts of a key, starting with the namespace.
+/// Validates a namespace, data ID and group, in that order, and builds the config key.
 pub(crate) fn key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, EarlyResponse> {
     params::key(tenant, data_id, group).map_err(|reason| invalid(&reason.to_string()))
 }

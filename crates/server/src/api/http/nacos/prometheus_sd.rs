@@ -13,7 +13,7 @@ use crate::auth::Caller;
 use crate::codec::form::decode;
 use crate::domain::naming::services;
 
-/// A filter of namespace and service name, in any group. `None` matches all.
+/// The namespace and the service name to list, across all groups. `None` matches any value.
 type TargetFilter<'a> = (Option<&'a str>, Option<&'a str>);
 
 /// Parses the filter from the path. Returns `None` if the path belongs to another route.
@@ -64,11 +64,11 @@ fn group(service: &ServiceKey, instance: &Instance) -> TargetGroup {
 pub(in crate::api::http) async fn handle(app: App, caller: Caller, path: String) -> Response {
     app.naming.wait_for_sync(app.deadline()).await;
     if !app.naming.is_synced() {
-        // Prometheus keeps its targets after an error, but drops those missing from an incomplete
-        // list.
+        // Return an error rather than an incomplete list. Prometheus keeps its targets after an
+        // error, but drops those that a list omits.
         return unavailable(STARTING);
     }
-    // In a path, `+` is a literal plus sign.
+    // Escape `+` before decoding, because in a path it is a literal plus sign and not a space.
     let decoded = |part: &str| match decode(part.replace('+', "%2B").as_bytes()) {
         Ok(text) => text.into_owned(),
         Err(_) => part.to_owned(),

@@ -148,7 +148,7 @@ async fn execute(app: &App, body: &[u8]) -> Result<(), RaftCommandError> {
                 change(app, MembershipChange::Remove { ids }).await
             }
         }
-        // `restRaftCluster` is Nacos's spelling.
+        // `restRaftCluster` (not `reset…`) is how Nacos spells this command.
         "restRaftCluster" | "changePeers" => change_to(app, &value).await,
         "resetPeers" => Err(RaftCommandError::ResetPeers),
         _ => Err(RaftCommandError::UnknownCommand(command)),
@@ -169,8 +169,8 @@ async fn change(app: &App, change: MembershipChange) -> Result<(), RaftCommandEr
     Ok(())
 }
 
-/// Changes the membership to the given addresses. Adds the missing nodes first, then removes the
-/// others.
+/// Changes the membership to the given peer addresses. Adds the missing nodes first, then removes
+/// the members that are not listed.
 async fn change_to(app: &App, value: &str) -> Result<(), RaftCommandError> {
     let addresses: BTreeSet<_> = list(value).collect();
     if addresses.is_empty() {

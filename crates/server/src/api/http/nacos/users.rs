@@ -134,7 +134,7 @@ async fn run(
             action: required("action")?,
         })
     };
-    // v1 uses the list path to check whether a permission exists, too.
+    // In v1, a list request with `resource` but without `search` asks whether a permission exists.
     let is_existence_check = operation == UsersOperation::Permissions
         && version == ApiVersion::V1
         && optional("search")?.is_empty()
@@ -234,7 +234,8 @@ async fn create_first_admin(
     })
 }
 
-/// Lists the matching rows. Name searches return all matches; the other lists are paged.
+/// Lists the matching users, roles or permissions. A name search returns all matches; the other
+/// operations return one page.
 fn listed(
     node: &quorate_raft::node::Node,
     version: ApiVersion,
@@ -283,7 +284,7 @@ fn listed(
         | UsersOperation::Revoke
         | UsersOperation::HasPermission => {
             let users = all.users.iter().map(|(user, _)| user).filter(|user| fits(&name, user));
-            // Nacos returns the password hashes here.
+            // Mask the password field, in which Nacos returns the password hash.
             users.map(|user| json!({"username": user, "password": "******"})).collect()
         }
     };

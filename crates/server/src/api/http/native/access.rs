@@ -37,11 +37,11 @@ use crate::platform::clock;
 /// The access control routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AccessRoute {
-    /// `GET /quorate/v1/access`
+    /// `GET /quorate/v1/access`: lists the users, roles, tokens and OIDC providers.
     List,
-    /// `GET /quorate/v1/access/refusals`
+    /// `GET /quorate/v1/access/refusals`: lists the requests that were denied or would be.
     Denials,
-    /// `POST /quorate/v1/access`
+    /// `POST /quorate/v1/access`: applies one access control change.
     Change,
 }
 
@@ -49,7 +49,7 @@ pub(crate) enum AccessRoute {
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of denials listed in an error message.
 const MAX_LISTED_DENIALS: usize = 20;
-/// The query string with which a list request also returns the time of each token's last use.
+/// The query string that makes `GET /quorate/v1/access` also return when each token was last used.
 const WITH_USES: &str = "uses=true";
 const NO_SECRET: &str = "cannot enforce access control without a cluster secret, because nodes would reject each \
      other's tokens; set cluster_secret_file on every node first";
@@ -294,8 +294,8 @@ async fn grant(
     permission: &Permission,
 ) -> Result<Vec<String>, AccessChangeError> {
     let resource = &permission.resource;
-    // Let a lock resource that can match no lock pass here, because `roles::grant` rejects it with
-    // a more specific message.
+    // A lock resource that can match no lock is also invalid, but is left to `roles::grant`, which
+    // has a more specific message.
     if !is_valid_resource(resource) && !is_unmatchable_lock(resource) {
         return Err(AccessChangeError::Invalid(format!(
             "invalid resource {resource}: expected NAMESPACE:GROUP:TYPE/NAME, where TYPE is \

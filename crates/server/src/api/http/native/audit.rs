@@ -22,9 +22,10 @@ use crate::settings::duration;
 /// The audit log routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AuditRoute {
-    /// `GET /quorate/v1/audit?since=24h&user=…&refused=true`
+    /// `GET /quorate/v1/audit`: lists the records that match filters such as `since=24h` and
+    /// `user`.
     List,
-    /// `GET /quorate/v1/audit/check`
+    /// `GET /quorate/v1/audit/check`: verifies the audit log's hash chain.
     Check,
 }
 

@@ -36,11 +36,11 @@ use crate::domain::error::OperationError;
 /// The routes of this module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ChangesRoute {
-    /// `POST /quorate/v1/changes`
+    /// `POST /quorate/v1/changes`: publishes and deletes several configs atomically.
     Apply,
     /// `POST /quorate/v1/changes/rollback`
     Rollback,
-    /// `GET /quorate/v1/openapi.json`
+    /// `GET /quorate/v1/openapi.json`: returns the OpenAPI description of Quorate's own API.
     OpenApi,
 }
 
@@ -124,7 +124,8 @@ struct RollbackRequest {
 
 /// A validation error found before the change is proposed.
 struct InvalidChange {
-    /// Position of the invalid change, starting at 1. 0 refers to the whole request.
+    /// Position of the invalid entry in the request's `changes` array, starting at 1. 0 refers to
+    /// the whole request.
     part: usize,
     text: String,
 }
@@ -280,7 +281,8 @@ fn expected(md5: Option<String>) -> Result<Option<ExpectedMd5>, ChangeFieldError
     Ok(Some(ExpectedMd5::Digest(md5)))
 }
 
-/// Returns the existence precondition. An expected MD5 implies that the config must exist.
+/// Returns whether a change requires its config to exist or not to exist. An expected MD5 implies
+/// that it must exist.
 const fn presence(only: Existence, expected: Option<ExpectedMd5>) -> Presence {
     match (only, expected) {
         (Existence::New, _) => Presence::MustNotExist,

@@ -38,25 +38,26 @@ use crate::codec::hex_and_address::hex;
 /// The cluster administration routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ClusterRoute {
-    /// `GET /quorate/v1/cluster`
+    /// `GET /quorate/v1/cluster`: reports this node's Raft state and the members.
     Status,
-    /// `POST /quorate/v1/cluster/change`
+    /// `POST /quorate/v1/cluster/change`: adds, removes or replaces members, or transfers
+    /// leadership.
     Change,
-    /// `POST /quorate/v1/cluster/snapshot`
+    /// `POST /quorate/v1/cluster/snapshot`: takes a Raft snapshot on this node.
     Snapshot,
-    /// `POST /quorate/v1/cluster/check`
+    /// `POST /quorate/v1/cluster/check`: compares the state of the replicas.
     Check,
-    /// `POST /quorate/v1/cluster/join`
+    /// `POST /quorate/v1/cluster/join`: makes this node join another cluster.
     Join,
-    /// `POST /quorate/v1/cluster/keep`
+    /// `POST /quorate/v1/cluster/keep`: resolves a cluster ID conflict by keeping this node's data.
     Keep,
-    /// `POST /quorate/v1/backup`
+    /// `POST /quorate/v1/backup`: creates a backup.
     BeginBackup,
-    /// `GET /quorate/v1/backup?name=…&offset=…&length=…`
+    /// `GET /quorate/v1/backup?name=…&offset=…&length=…`: downloads a byte range of a backup.
     BackupPart,
-    /// `POST /nacos/v1/core/ops/raft` and `…/v2/…`
+    /// `POST /nacos/v1/core/ops/raft` and its v2 equivalent: runs one of Nacos's Raft commands.
     Ops,
-    /// `POST /nacos/v3/admin/core/ops/raft`
+    /// `POST /nacos/v3/admin/core/ops/raft`: like `Ops`, with the v3 response format.
     OpsV3,
 }
 
@@ -198,7 +199,8 @@ async fn change_membership(app: &App, change: MembersChange) -> Response {
 }
 
 impl ClusterStatus {
-    /// Removes the alarms and wait reasons, which only operators may see.
+    /// Removes the alarms and the explanations of what each node is waiting for, which only
+    /// operators may see.
     fn redacted(mut self) -> Self {
         self.problems.clear();
         self.waits_for.clear();

@@ -56,7 +56,7 @@ struct ReleaseRequest {
 
 /// An error of a lock request.
 enum LockApiError {
-    /// The status and JSON body of the response.
+    /// A complete error response: its HTTP status and JSON body.
     Response(StatusCode, Value),
     Denied(Denied),
     Failed(OperationError),

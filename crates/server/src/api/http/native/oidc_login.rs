@@ -29,11 +29,11 @@ use crate::domain::access::oidc_refresh;
 /// The OIDC login routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OidcRoute {
-    /// `GET /quorate/v1/login`
+    /// `GET /quorate/v1/login`: lists the OIDC providers that users can log in with.
     Issuers,
-    /// `POST /quorate/v1/login/begin`
+    /// `POST /quorate/v1/login/begin`: starts a login with one provider.
     Begin,
-    /// `POST /quorate/v1/login/end`
+    /// `POST /quorate/v1/login/end`: completes a login with the provider's authorization response.
     End,
 }
 
@@ -91,15 +91,16 @@ async fn end(
 ) -> Result<Response, EarlyResponse> {
     let OidcRequest::<AuthorizationResponse> { base_url, console, body: authorization } =
         read(peer, parts, bytes)?;
-    // The node has not replicated the providers and roles yet.
+    // Return 503 while the node is starting, because it may not have replicated the providers and
+    // roles yet.
     if !app.node.has_started() || app.auth.auth_state() == AuthState::Pending {
         return Err(Box::new(unavailable(STARTING)));
     }
     let from = client_address::verified_address(app, &parts.headers, peer);
     let login_result = match app.auth.complete_login(&authorization, &base_url, from).await {
         Ok(login_result) => {
-            // Storing the login needs no actor for the audit log, because the login gets its own
-            // audit record.
+            // Pass an empty actor: storing the login is not audited, because `audit_login` records
+            // the login itself.
             let no_actor = Actor::default();
             let login =
                 oidc_refresh::store_login(app.access_transaction(&no_actor), &login_result).await;
@@ -149,7 +150,8 @@ pub(crate) fn redirect_callback(app: &App, path: &str, query: &str) -> Option<Re
 struct OidcRequest<T> {
     /// The page's origin and path prefix, which precede `/console/login` in the redirect URI.
     base_url: String,
-    /// `None` for the console of an older release, which expects a token instead of a cookie.
+    /// The `Quorate-Console` header. `None` for the console of an older release, which expects a
+    /// token instead of a cookie.
     console: Option<ConsoleRequest>,
     body: T,
 }

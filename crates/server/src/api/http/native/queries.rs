@@ -43,45 +43,45 @@ use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
 /// The routes of this module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ViewRoute {
-    /// `GET /quorate/v1/configs`
+    /// `GET /quorate/v1/configs`: lists configs.
     Configs,
-    /// `GET /quorate/v1/configs/clients`
+    /// `GET /quorate/v1/configs/clients`: lists the clients that listen to one config.
     Clients,
-    /// `POST /quorate/v1/configs/check`
+    /// `POST /quorate/v1/configs/check`: checks the syntax of unpublished content.
     Draft,
-    /// `GET /quorate/v1/counts`
+    /// `GET /quorate/v1/counts`: counts the resources that the caller can read.
     Counts,
-    /// `GET /quorate/v1/history`
+    /// `GET /quorate/v1/history`: lists config changes.
     History,
-    /// `GET /quorate/v1/me`
+    /// `GET /quorate/v1/me`: returns the caller's identity and permissions.
     Me,
-    /// `GET /quorate/v1/search`
+    /// `GET /quorate/v1/search`: searches data IDs and config content.
     Search,
-    /// `GET /quorate/v1/services`
+    /// `GET /quorate/v1/services`: lists services.
     Services,
-    /// `GET /quorate/v1/services/instances`
+    /// `GET /quorate/v1/services/instances`: lists the instances of a service.
     Instances,
-    /// `POST /quorate/v1/services/instances`
+    /// `POST /quorate/v1/services/instances`: updates instances of a service.
     ChangeInstances,
-    /// `GET /quorate/v1/services/subscribers`
+    /// `GET /quorate/v1/services/subscribers`: lists the subscribers of a service.
     Subscribers,
-    /// `GET /quorate/v1/gray`
+    /// `GET /quorate/v1/gray`: lists gray releases.
     GrayList,
-    /// `GET /quorate/v1/gray/release`
+    /// `GET /quorate/v1/gray/release`: returns one gray release with its content.
     GrayContent,
-    /// `GET /quorate/v1/listeners`
+    /// `GET /quorate/v1/listeners`: lists the config listeners at one client address.
     Listeners,
-    /// `GET /quorate/v1/locks`
+    /// `GET /quorate/v1/locks`: lists the locks that are held.
     Locks,
-    /// `GET /quorate/v1/status`
+    /// `GET /quorate/v1/status`: reports the quorum and the alarms.
     Status,
-    /// `GET /quorate/v1/cluster/replication`
+    /// `GET /quorate/v1/cluster/replication`: reports each member's replication lag.
     Replication,
-    /// `GET /quorate/v1/series`
+    /// `GET /quorate/v1/series`: returns this node's recent traffic as a time series.
     Series,
 }
 
-/// Handles a request to one of these routes.
+/// Handles a request to any `ViewRoute`.
 pub(crate) async fn handle<B>(
     app: App,
     client: Client,
@@ -182,7 +182,8 @@ async fn scan<T: Send + 'static>(
 /// The query parameters of a request.
 struct ViewParameters<'a>(FormParams<'a>);
 
-/// Separates the parts of a cursor. No part of a key can contain this character.
+/// Separates the namespace, group and data ID in a pagination cursor. None of them can contain this
+/// character.
 const SEPARATOR: char = '~';
 
 impl<'a> ViewParameters<'a> {
@@ -218,7 +219,7 @@ impl<'a> ViewParameters<'a> {
         number.ok_or_else(|| bad_request(&format!("{name} must be between 1 and {max}")))
     }
 
-    /// Parses `skip`, which defaults to 0.
+    /// Parses the `skip` parameter, the number of rows to skip. It defaults to 0.
     fn skip(&self) -> Result<usize, EarlyResponse> {
         let Some(text) = self.text("skip")? else { return Ok(0) };
         text.trim().parse().map_err(|_| bad_request("skip must be a non-negative integer"))
@@ -232,7 +233,8 @@ impl<'a> ViewParameters<'a> {
         }
     }
 
-    /// Parses one of the given values. The first is the default.
+    /// Parses the parameter `name`, which must be one of `choices`. The first choice is the
+    /// default.
     fn choice<T: Copy, const N: usize>(
         &self,
         name: &str,
@@ -302,7 +304,7 @@ fn invalid_cursor() -> EarlyResponse {
     bad_request("invalid after parameter: use the value of next from a previous response")
 }
 
-/// Encodes a key as a cursor for `next`.
+/// Encodes a config key as the pagination cursor that a response returns in `next`.
 fn encode_cursor(key: &GroupKey) -> String {
     [key.namespace(), key.group(), key.data_id()].join(&SEPARATOR.to_string())
 }

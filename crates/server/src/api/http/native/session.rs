@@ -26,11 +26,11 @@ use crate::domain::access::logout;
 /// The session routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SessionRoute {
-    /// `GET /quorate/v1/session`
+    /// `GET /quorate/v1/session`: returns the logged-in user, if any.
     Show,
-    /// `POST /quorate/v1/session`
+    /// `POST /quorate/v1/session`: logs in with a password and sets the session cookie.
     LogIn,
-    /// `DELETE /quorate/v1/session`
+    /// `DELETE /quorate/v1/session`: logs out and deletes the session cookie.
     LogOut,
 }
 
@@ -43,9 +43,10 @@ struct PasswordLogin {
 
 #[derive(Serialize)]
 struct SessionBody<'a> {
-    /// `None` if the request has no valid session.
+    /// The logged-in user, or `None` if the request has no valid session.
     user: Option<&'a str>,
-    /// Lets the console detect that two paths lead to the same cluster.
+    /// A hash that identifies the cluster. It lets the console detect that two URL paths lead to
+    /// the same cluster.
     cluster: String,
 }
 
@@ -77,7 +78,7 @@ where
     }
 }
 
-/// Returns the console's header, or an error if the request does not come from the console.
+/// Parses the `Quorate-Console` header. Fails if the request does not come from the console.
 pub(in crate::api::http) fn require_console(
     parts: &Parts,
 ) -> Result<ConsoleRequest, EarlyResponse> {
@@ -102,7 +103,8 @@ fn session_response(app: &App, user: Option<&str>) -> Response {
 fn show(app: &App, console: &ConsoleRequest, parts: &Parts) -> Response {
     let session = SessionCookie::new(app, console, &parts.headers).session();
     let session = session.filter(|session| app.auth.is_console_session_valid(session));
-    // The node may not have replicated the user yet.
+    // Return 503 instead of "logged out", because a starting node may not have replicated the user
+    // yet.
     if session.is_none() && !app.node.has_state() {
         return unavailable(STARTING);
     }
@@ -118,7 +120,7 @@ async fn log_in(
 ) -> Result<Response, EarlyResponse> {
     let invalid =
         |text: &str| Box::new(error_page(StatusCode::BAD_REQUEST, text, parts.uri.path()));
-    // The origin determines whether the cookie is `Secure`.
+    // Require `Origin`, because its scheme determines whether the cookie is marked `Secure`.
     if !parts.headers.contains_key(ORIGIN) {
         return Err(invalid("missing Origin header: log in from the console in a browser"));
     }

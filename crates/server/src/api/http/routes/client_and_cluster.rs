@@ -1,5 +1,4 @@
-//! The remaining routes: config clients, authentication, the cluster, health probes and Quorate's
-//! own API.
+//! The routes for config clients, authentication, the cluster, health probes and Quorate's own API.
 
 use super::handler_id::HandlerId;
 use super::handler_id::HandlerId::*;

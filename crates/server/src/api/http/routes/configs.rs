@@ -1,4 +1,5 @@
-//! The admin and console routes for configs and namespaces. Their metric label is `Other`.
+//! The admin and console routes for configs and namespaces. Request metrics count them as operation
+//! `Other`.
 
 use super::handler_id::HandlerId;
 use super::route::{

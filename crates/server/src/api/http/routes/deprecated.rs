@@ -9,9 +9,9 @@ use crate::api::state::{App, Limits};
 /// A setting that can disable v1 and v2 routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Compatibility {
-    /// Controls the console routes.
+    /// `compatibility_console`, which enables the v1 and v2 console routes.
     Console,
-    /// Controls the admin routes.
+    /// `compatibility_admin`, which enables the v1 and v2 admin routes.
     Admin,
 }
 

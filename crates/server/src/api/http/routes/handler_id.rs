@@ -19,25 +19,25 @@ use crate::api::http::native::session::SessionRoute;
 /// The handler of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HandlerId {
-    /// `GET /nacos/v1/cs/configs`
+    /// `GET /nacos/v1/cs/configs`: reads a config.
     Get,
-    /// `POST /nacos/v1/cs/configs`
+    /// `POST /nacos/v1/cs/configs`: publishes a config.
     Publish,
-    /// `DELETE /nacos/v1/cs/configs`
+    /// `DELETE /nacos/v1/cs/configs`: deletes a config.
     Remove,
-    /// `POST /nacos/v1/cs/configs/listener`
+    /// `POST /nacos/v1/cs/configs/listener`: polls for config changes.
     Listen,
     /// Config and namespace administration.
     ConfigAdmin(ConfigRoute),
-    /// `GET /nacos/v3/client/cs/config`
+    /// `GET /nacos/v3/client/cs/config`: reads a config.
     GetV3,
     /// Service discovery.
     Naming(NamingRoute),
     /// Atomic changes to several configs.
     Changes(ChangesRoute),
-    /// Locks with an owner.
+    /// Quorate's HTTP routes that acquire, renew and release locks.
     Locks(LockRoute),
-    /// `GET /nacos/prometheus` and its subpaths
+    /// `GET /nacos/prometheus` and its subpaths: lists instances as Prometheus targets.
     Targets,
     /// `GET /nacos/v1/console/health/readiness` and its aliases
     Readiness(ProbeFormat),
@@ -48,7 +48,7 @@ pub(crate) enum HandlerId {
     ServerState(bool),
     /// `GET /nacos/`, where Nacos had its console. Scripts use it as a liveness check.
     Welcome,
-    /// `GET /console/` and its subpaths
+    /// `GET /console/` and its subpaths: the web console's page and files.
     Console,
     /// `GET /v3/console/server/announcement` and `/guide`: messages for console users.
     Announcement { is_v1: bool },
@@ -56,7 +56,7 @@ pub(crate) enum HandlerId {
     Login,
     /// OIDC login.
     Oidc(OidcRoute),
-    /// The console's session.
+    /// The console's routes to log in, read its session and log out.
     Session(SessionRoute),
     /// Nacos's user, role and permission routes.
     Users(UsersRoute),
@@ -66,19 +66,19 @@ pub(crate) enum HandlerId {
     Audit(AuditRoute),
     /// Quorate's JSON routes for the console and scripts.
     View(ViewRoute),
-    /// `GET /quorate/v1/events`
+    /// `GET /quorate/v1/events`: a long poll for config and service changes.
     Events,
     /// Nacos's cluster member routes.
     Members(MembersRoute),
-    /// `GET …/v1/ns/raft/state`
+    /// `GET …/v1/ns/raft/state`: this node's Raft state, in the format of Nacos 1.x.
     RaftState,
-    /// `GET …/v1/ns/raft/leader`
+    /// `GET …/v1/ns/raft/leader`: the Raft leader, in the format of Nacos 1.x.
     RaftLeader,
-    /// `GET …/v1/ns/raft/peer`
+    /// `GET …/v1/ns/raft/peer`: this node as a Raft member, in the format of Nacos 1.x.
     RaftPeer,
-    /// `GET …/v1/ns/raft/datum`
+    /// `GET …/v1/ns/raft/datum`: several configs by key, in the format of Nacos 1.x.
     RaftDatum,
-    /// `GET /metrics`
+    /// `GET /metrics`: the node's metrics, for Prometheus.
     Metrics,
     /// Cluster administration.
     Cluster(ClusterRoute),

@@ -1,4 +1,4 @@
-//! The routes for services and instances. Their metric label is `Naming`.
+//! The routes for services and instances. Request metrics count them as operation `Naming`.
 
 use super::handler_id::HandlerId;
 use super::route::{

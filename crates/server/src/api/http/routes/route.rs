@@ -13,14 +13,14 @@ use crate::telemetry::metrics::Operation;
 pub(in crate::api::http) struct RouteSpec {
     pub(super) method: Method,
     pub(super) place: PathRoot,
-    /// `{name}` matches one segment, and `{*name}` the rest of the path.
+    /// The path pattern. `{name}` matches one segment, and `{*name}` the rest of the path.
     pub(super) path: &'static str,
     /// A parameter name and value, such as `show=all`. A request that has them matches this row
     /// instead of the row with the same method and path but no selector. The first matching row
     /// wins.
     pub(super) selector: Option<(&'static str, &'static str)>,
     pub(super) generation: ApiFamily,
-    /// The handler.
+    /// The handler that serves this route.
     pub(in crate::api::http) route: HandlerId,
     /// The permission that is checked before any parameter is read.
     pub(in crate::api::http) required_access: RequiredAccess,
@@ -43,8 +43,8 @@ impl RouteSpec {
 pub(super) enum PathRoot {
     /// Below the context path.
     Context,
-    /// Both below the context path and at the root. Nacos serves its console on a separate port,
-    /// and probes should not need the context path.
+    /// Both below the context path and at the root, for Nacos's console routes (which Nacos serves
+    /// at the root of a separate port) and for health probes.
     Both,
     /// At the root only, for Quorate's own routes.
     Root,
@@ -56,7 +56,7 @@ pub(super) enum ApiFamily {
     V1,
     V2,
     V3Client,
-    /// Includes the v3 user routes, which use the same format.
+    /// The v3 admin API, including the v3 user routes, which use the same response format.
     V3Admin,
     V3Console,
     /// Nacos routes without a version in the path.
@@ -95,12 +95,14 @@ pub(super) const fn write(area: Area) -> RequiredAccess {
     RequiredAccess::Area(area, Action::Write)
 }
 
-/// Ties a route to `compatibility_console`. `replacement` is the recommended replacement, or empty.
+/// Marks a route as one that the `compatibility_console` setting can disable. `replacement` is the
+/// route to use instead, or empty.
 pub(super) const fn console(replacement: &'static str) -> Deprecation {
     (Compatibility::Console, replacement)
 }
 
-/// Ties a route to `compatibility_admin`. `replacement` is the recommended replacement, or empty.
+/// Marks a route as one that the `compatibility_admin` setting can disable. `replacement` is the
+/// route to use instead, or empty.
 pub(super) const fn admin(replacement: &'static str) -> Deprecation {
     (Compatibility::Admin, replacement)
 }

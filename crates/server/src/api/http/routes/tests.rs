@@ -200,7 +200,8 @@ fn methods_lists_allowed_methods() {
     }
 }
 
-/// No row is shadowed by another, and [`may_select`] accepts every selector.
+/// Lookup finds every row of the route table: no row hides another, and [`may_select`] accepts
+/// every selector parameter.
 #[test]
 fn every_route_is_reachable() {
     for route_spec in routes() {

@@ -10,8 +10,8 @@ use super::scan::scan;
 use crate::api::http::response::{Response, malformed};
 use crate::domain::config::capacity::{self, CapacityChange, CapacityOwner};
 
-/// Returns the owner of the requested capacity, its response field name, and its name. As in Nacos,
-/// the namespace takes precedence over the group.
+/// Returns the namespace or group whose capacity is requested, the response field that names it,
+/// and its name as sent. As in Nacos, the namespace takes precedence over the group.
 fn owner(request: &AdminRequest) -> Result<(CapacityOwner, &'static str, String), ApiError> {
     let params = request.checked_params()?;
     if let Some(name) = request.non_blank(&params, request.version.namespace())? {
@@ -52,7 +52,7 @@ pub(super) async fn get(request: &AdminRequest) -> Result<Response, ApiError> {
         CapacityOwner::Group(_) => PUBLIC_NAMESPACE,
     };
     request.client.caller.authorize_namespace(namespace)?;
-    // Counting the usage requires a scan.
+    // Counting the usage scans the configs, so run it on a blocking thread.
     let caller = request.client.caller.clone();
     let counted = scan(&request.app, move |app, _| {
         Ok(capacity::limits_and_usage(&app.node, &owner, &caller))

@@ -59,7 +59,8 @@ impl CopyOutcome {
         }
     }
 
-    /// Returns this outcome as an error with a reason. Nothing has been changed.
+    /// Converts this outcome to an error response that includes `reason` and reports zero copied
+    /// configs.
     pub(super) fn reject_with_reason(self, version: ApiVersion, reason: &str) -> ApiError {
         let (ResultCode(code, text), (v1_code, own)) = (self.v3, self.v1);
         let data = json!({"succCount": 0});
@@ -74,7 +75,7 @@ impl CopyOutcome {
         ApiError::Rendered(Box::new(self.classify(response)))
     }
 
-    /// Returns this outcome as an error. Nothing has been changed.
+    /// Converts this outcome to an error response that reports zero copied configs.
     pub(super) fn reject(self, version: ApiVersion) -> ApiError {
         let response = self.respond(version, json!({"succCount": 0}));
         ApiError::Rendered(Box::new(self.classify(response)))
@@ -189,7 +190,8 @@ struct CloneItem {
     group: Option<String>,
 }
 
-/// A config ID as a number or a string. IDs have more digits than a JavaScript number can hold.
+/// A config ID in JSON. A string is accepted too, because IDs have more digits than a JavaScript
+/// number can hold.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum ConfigId {
@@ -229,8 +231,8 @@ fn read_clone(
         ApiVersion::Console => "targetNamespaceId",
         ApiVersion::V2 | ApiVersion::Admin => "namespaceId",
     };
-    // Require the parameter: its name differs between API versions, and a wrong name must not clone
-    // into `public`.
+    // Require the target namespace parameter. Its name differs between API versions, and using the
+    // wrong name must not silently clone into `public`.
     request.require_present(&params, name)?;
     let items: Vec<CloneItem> = serde_json::from_slice(&request.body.bytes).map_err(|error| {
         ApiError::missing(format!(

@@ -256,7 +256,8 @@ struct Search {
 
 fn read_search(request: &AdminRequest) -> Result<Search, ApiError> {
     let params = request.params()?;
-    // This route ignores the `search` mode and the content filter, unlike `searchDetail`.
+    // Unlike `searchDetail`, the v3 console's `list` route ignores the `search` parameter and the
+    // content filter.
     let is_plain = request.parts.uri.path().ends_with("/v3/console/cs/config/list");
     let is_accurate = !is_plain && params.is("search", "accurate");
     let params = if is_accurate { request.checked_params()? } else { params };

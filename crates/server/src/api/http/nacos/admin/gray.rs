@@ -15,8 +15,8 @@ pub(super) async fn beta(request: &AdminRequest) -> Result<Response, ApiError> {
     let key: Allowed<Read, _> = request.authorized_key(&request.checked_params()?)?;
     let (node, version) = (&request.app.node, request.version);
     let releases = config::published_versions(node, &key).releases;
-    // A gray release that ended when its config was deleted is kept for rollback, but is not
-    // served.
+    // Show only an active beta release. One that ended when its config was deleted is still stored,
+    // for rollback.
     let gray =
         releases.and_then(|releases| releases.get(BETA).filter(|gray| gray.is_active()).cloned());
     if gray.is_none() && !matches!(version, ApiVersion::V1 | ApiVersion::Console) {

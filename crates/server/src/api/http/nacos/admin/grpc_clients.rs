@@ -17,7 +17,7 @@ use crate::domain::peer_query::{Load, PeerQuery, query_all};
 /// Timeout for a client metrics query: one second for the clients, plus the round trip between
 /// nodes.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for other nodes to report their load.
+/// Timeout for other nodes to report their connection counts and system load.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(1);
 
 async fn query_nodes<T: DeserializeOwned>(
@@ -86,7 +86,8 @@ pub(super) async fn cluster(request: &AdminRequest) -> Result<Response, ApiError
     Ok(if is_old { bare(response) } else { success(response) })
 }
 
-/// Returns `number * 1.1`, formatted like a Java float.
+/// Formats the `threshold` field of a load report: `number * 1.1` with one decimal, as Java prints
+/// it.
 fn format_threshold(number: usize) -> String {
     let tenths = number * 11;
     format!("{}.{}", tenths / 10, tenths % 10)

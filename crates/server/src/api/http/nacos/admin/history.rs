@@ -21,7 +21,7 @@ use crate::domain::error::OperationError;
 /// Maximum number of history entries per page.
 const MAX_PAGE_SIZE: usize = 500;
 
-/// Runs a handler that reads history from disk on a blocking thread.
+/// Runs `handler` on a blocking thread, because it reads history entries from disk.
 pub(super) async fn read(
     request: AdminRequest,
     handler: fn(&AdminRequest) -> Result<Response, ApiError>,

@@ -35,15 +35,17 @@ use crate::platform::memory_budget::BudgetPermit;
 
 /// Maximum number of configurations in one export.
 const MAX_EXPORTED: usize = 20_000;
-/// Maximum number of invalid entries that an error response lists.
+/// Maximum number of invalid archive entries that the error response of an import lists.
 const MAX_LISTED: usize = 100;
-/// Allowance for the multipart form around an uploaded archive, in bytes.
+/// Bytes added to an archive's size for the multipart form around it, when checking that an export
+/// could be uploaded again.
 const FORM_OVERHEAD: usize = 4096;
 
 /// Responds with an archive of the configurations that `ids` or the filter selects.
 pub(super) async fn export(request: AdminRequest) -> Result<Response, ApiError> {
     let selection = read_selection(&request)?;
-    // Nacos cannot import an archive that has tags, so the v3 API includes them only on request.
+    // Nacos cannot import an archive that has config tags, so v3 includes them only with
+    // `withTags=true`.
     let with_tags = request.version == ApiVersion::V1 || request.params()?.is("withTags", "true");
     let is_v1_format = request.operation == ConfigOperation::Export;
     let format = if is_v1_format { Format::Old } else { Format::New { with_tags } };
@@ -81,7 +83,8 @@ pub(super) async fn export(request: AdminRequest) -> Result<Response, ApiError> 
         if !found.is_empty() {
             check_importable(app, &zip_bytes)?;
         }
-        // Only the archive stays in memory until the response is sent.
+        // Shrink the memory reservation to the archive, which is all that stays until the response
+        // is sent.
         permit.shrink_to(zip_bytes.len());
         Ok((zip_bytes, permit))
     });
@@ -132,7 +135,8 @@ fn not_importable(reason: impl Display) -> ApiError {
     ))
 }
 
-/// The configurations to export. IDs override every filter except, in the v3 API, the namespace.
+/// The configurations to export. If the request lists IDs, its other filters are ignored, except
+/// that v3 still applies the namespace.
 enum ExportSelection {
     Ids(BTreeSet<u64>, Option<NamespaceId>),
     Matching(ConfigFilter),
@@ -268,7 +272,8 @@ fn publish_requests(
         let key = key.map_err(ArchiveItemError::from).and_then(|key| {
             params::content(&String::from_utf8_lossy(&content))?;
             check_fields(&describe, writer)?;
-            // Names that differ only in surrounding whitespace have the same key.
+            // Check for duplicates by key, because names that differ only in surrounding whitespace
+            // have the same key.
             if !keys.insert(key.clone()) {
                 return Err(ArchiveItemError::Duplicate);
             }
@@ -333,7 +338,7 @@ mod tests {
     fn export_stops_when_client_disconnects() {
         let mut cancel_guard = Some(CancelGuard::default());
         let cancellation = cancel_guard.as_ref().unwrap().cancellation();
-        // Only the disconnect ends this iterator.
+        // The iterator is infinite, so the test ends only if cancellation stops it.
         let items = (0..).map(|at| {
             drop(cancel_guard.take_if(|_| at == 3));
             ArchiveItem { group: "G".to_owned(), data_id: at.to_string(), ..ArchiveItem::default() }

@@ -10,7 +10,8 @@ use crate::codec::form::FormParams;
 use crate::domain::config::listeners::{self, ClientHashes};
 use quorate_core::key::{GroupKey, PUBLIC_NAMESPACE};
 
-/// Renders listeners in the format of the API version. The misspelled field name is Nacos's.
+/// Renders listeners in the format of the API version. Nacos misspells `lisentersGroupkeyStatus`,
+/// so this does too.
 fn respond(version: ApiVersion, query_type: &str, md5s: &ClientHashes) -> Response {
     match version {
         ApiVersion::V1 | ApiVersion::V2 => {

@@ -14,7 +14,7 @@ use crate::codec::form::FormParams;
 use crate::domain::error::OperationError;
 use crate::domain::namespace::{self, ListedNamespace};
 
-/// Maximum length of a namespace ID in characters, as in Nacos's controller.
+/// Maximum length of a namespace ID in characters, as in Nacos's namespace API.
 const MAX_ID_CHARS: usize = 128;
 
 /// Lists the namespaces. Counting their configs requires a scan of all configs.
@@ -31,7 +31,7 @@ pub(super) async fn list(request: &AdminRequest) -> Result<Response, ApiError> {
     Ok(if request.version == ApiVersion::V1 { rest(200, None, all) } else { success(all) })
 }
 
-/// Returns the parameters. The v3 admin routes skip the parameter check.
+/// Returns the request's parameters. They are validated except on the v3 admin routes.
 fn checked(request: &AdminRequest) -> Result<FormParams<'_>, ApiError> {
     if request.version == ApiVersion::Admin { request.params() } else { request.checked_params() }
 }
@@ -52,8 +52,8 @@ pub(super) async fn get(request: &AdminRequest) -> Result<Response, ApiError> {
     Ok(if request.version == ApiVersion::V1 { bare(row) } else { success(row) })
 }
 
-/// Returns the requested namespace ID, or `None` for the v1 list and existence requests that share
-/// the path.
+/// Returns the requested namespace ID. Returns `None` if a v1 request on the same path instead
+/// lists all namespaces or checks whether one exists.
 fn requested_id(request: &AdminRequest) -> Result<Option<String>, ApiError> {
     let params = checked(request)?;
     let is_v1 = request.version == ApiVersion::V1;
@@ -62,7 +62,7 @@ fn requested_id(request: &AdminRequest) -> Result<Option<String>, ApiError> {
     }
     Ok(Some(match request.non_blank(&params, "namespaceId")? {
         Some(id) => id.trim().to_owned(),
-        // Blank means `public`.
+        // A blank `namespaceId` means `public`. In v1, so does a missing one.
         None if request.version == ApiVersion::V1
             || params.first("namespaceId").map_err(malformed)?.is_some() =>
         {
@@ -189,21 +189,21 @@ fn read_new(request: &AdminRequest) -> Result<NamespaceForm, ApiError> {
         ApiVersion::V2 | ApiVersion::Admin => "namespaceId",
     };
     if request.version == ApiVersion::V1 {
-        // An ID sent under the v2 parameter name would be ignored in favor of a random one, so
-        // require the v1 name.
+        // v1 reads the ID from `customNamespaceId`. Reject a request that sends only `namespaceId`,
+        // which would be ignored in favor of a random ID.
         if request.non_blank(&params, "namespaceId")?.is_some() {
             request.require_present(&params, name)?;
         }
         request.require_present(&params, "namespaceName")?;
     }
     let id = request.non_blank(&params, name)?;
-    // The other API versions generate an ID if none is sent.
+    // v2 and v3 admin require an ID. v1 and v3 console generate one if none is sent.
     let is_required = matches!(request.version, ApiVersion::V2 | ApiVersion::Admin);
     if is_required && id.is_none() && params.first(name).map_err(malformed)?.is_none() {
         return Err(missing(name));
     }
-    // A longer ID could be created, but the parameter check would reject every request that uses
-    // it.
+    // Apply the general namespace rule, whose length limit is lower. Otherwise a namespace could be
+    // created that every later request would be rejected for naming.
     if let Some(Err(reason)) = id.as_deref().filter(|_| !is_admin).map(|id| NAMESPACE.check(id)) {
         let (is_v1, reason) = (request.version == ApiVersion::V1, reason.to_string());
         return Err(if is_v1 { illegal(reason) } else { check_failed(&reason).into() });

@@ -38,15 +38,15 @@ pub(crate) enum ConfigOperation {
     SetCapacity,
     LocalCache,
     SetLog,
-    /// Sets a log level through the core module's route.
+    /// Sets a log level through `…/core/ops/log`. `SetLog` is the equivalent below `…/cs/ops`.
     SetCoreLog,
-    /// Lists the ID generators.
+    /// Lists Nacos's ID generators, of which Quorate has none.
     Ids,
     Derby,
     Health,
     Import,
     Export,
-    /// Exports configs with all their metadata.
+    /// Exports configs in Nacos's newer archive format, which includes their metadata.
     ExportV2,
     /// Lists the listeners of a config.
     ListenersOfKey,
@@ -58,18 +58,19 @@ pub(crate) enum ConfigOperation {
     LocalClientMetrics,
     /// Lists this node's gRPC connections.
     Loader,
-    /// Reports the number of connections of each node.
+    /// Reports the number of gRPC connections on each node.
     LoaderCluster,
-    /// Redirects clients until this node has only the given number left.
+    /// Tells gRPC clients to reconnect elsewhere until this node has only the given number left.
     Reload,
-    /// Redirects one client.
+    /// Tells one gRPC client to reconnect to another node.
     ReloadClient,
-    /// Redirects clients away from nodes that have more than the average.
+    /// Rebalances gRPC clients away from nodes that have more connections than the average.
     ReloadSmart,
 }
 
 impl ConfigOperation {
-    /// Returns whether the operation changes the server's own behavior.
+    /// Returns whether the operation changes how the server runs, rather than a config or
+    /// namespace.
     const fn affects_server(self) -> bool {
         matches!(
             self,

@@ -39,8 +39,8 @@ pub(super) fn set_log(request: &AdminRequest) -> Result<Response, ApiError> {
     })
 }
 
-/// Returns an empty list of ID generators. A config's ID is derived from its key, and a history
-/// entry's from its revision.
+/// Returns an empty list of ID generators. Quorate needs none: it derives a config's ID from its
+/// key, and a history entry's ID from its revision.
 pub(super) fn ids(request: &AdminRequest) -> Response {
     match request.version {
         ApiVersion::V1 => rest(200, None, json!({})),
@@ -62,7 +62,7 @@ pub(super) fn local_cache(request: &AdminRequest) -> Response {
     success("Local cache updated from store successfully!")
 }
 
-/// Reports that the storage is not Derby.
+/// Handles Nacos's routes for its embedded Derby database, by reporting that Derby is not in use.
 pub(super) fn derby(request: &AdminRequest) -> Result<Response, ApiError> {
     let is_query = request.parts.method == Method::GET;
     if is_query {

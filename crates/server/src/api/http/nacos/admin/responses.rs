@@ -19,7 +19,7 @@ fn text(content: &[u8]) -> String {
     String::from_utf8_lossy(content).into_owned()
 }
 
-/// Renders a config for a v1 list.
+/// Renders a config for a v1 list. `encryptedDataKey` is null unless `with_key` is set.
 pub(super) fn listed_v1(key: &GroupKey, entry: &ConfigEntry, with_key: bool) -> Value {
     let detail = entry.detail();
     json!({
@@ -65,7 +65,7 @@ pub(super) fn metadata(entry: &ConfigEntry, with_type: bool) -> Value {
     Value::Object(row)
 }
 
-/// The description of content in a v3 row.
+/// The MD5 and config type that a v3 row reports.
 #[derive(Default)]
 struct ContentSummary<'a> {
     md5: Option<String>,
@@ -94,7 +94,7 @@ fn basic(
     })
 }
 
-/// Returns the MD5 and type of the formal content.
+/// Returns the MD5 and type of the config's formal content, as opposed to a gray release.
 fn md5_and_type(entry: &ConfigEntry) -> ContentSummary<'static> {
     ContentSummary { md5: Some(entry.md5().to_string()), kind: Some(entry.content_type().as_str()) }
 }
@@ -140,7 +140,8 @@ pub(super) fn detail_v3(key: &GroupKey, entry: &ConfigEntry) -> Value {
         "configTags": null_if_empty(&detail.tags),
         }),
     );
-    // Nacos omits these fields. A publish without them clears them, so editors need their values.
+    // Add the metadata fields `use`, `effect` and `schema`, which Nacos omits here. A publish
+    // without them clears them, so an editor needs their current values.
     let rest = [("use", &detail.used_for), ("effect", &detail.effect), ("schema", &detail.schema)];
     let rest = rest.into_iter().filter(|(_, value)| !value.is_empty());
     with(row, rest.map(|(name, value)| (name, value.as_str())).collect::<Value>())
@@ -227,8 +228,8 @@ pub(super) fn gray_v3(key: &GroupKey, gray: &GrayRelease, kind: Option<&str>) ->
     )
 }
 
-/// Renders `extInfo`: the fields of a history entry that have no column in Nacos's table, and the
-/// cause of the change.
+/// Renders the `extInfo` field of a history entry: a JSON string with the config's metadata or gray
+/// rule and, if `record` is given, the cause and revision of the change.
 fn ext_info(payload: &HistoryPayload, record: Option<&HistoryRecord>) -> String {
     let mut row = Map::new();
     let mut put = |name: &str, value: &str| {

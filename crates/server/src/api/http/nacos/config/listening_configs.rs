@@ -2,38 +2,39 @@
 //! keys.
 //!
 //! This module handles syntax only; `v1/listen.rs` interprets the fields. It depends only on
-//! `pairs`, so that the fuzz targets can include it.
+//! `codec::form`, so that the fuzz targets can include it.
 
 use std::borrow::Cow;
 
 use crate::codec::form::{decode, encode};
 
-/// The field separator.
+/// Separates the fields (data ID, group, MD5, namespace) of a `Listening-Configs` line.
 const FIELD_SEPARATOR: char = '\u{2}';
-/// The line terminator.
+/// Ends each line of `Listening-Configs`.
 const LINE_TERMINATOR: char = '\u{1}';
 
-/// One line of `Listening-Configs`.
+/// One line of `Listening-Configs`: a config that the client listens to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ListenLine<'a> {
-    /// The first field.
+    /// The config's data ID, from the first field.
     pub(crate) data_id: &'a str,
-    /// The second field.
+    /// The config's group, from the second field.
     pub(crate) group: &'a str,
     /// The third field: the MD5 of the client's content, empty if it has none.
     pub(crate) md5: &'a str,
-    /// The fourth field, empty if missing.
+    /// The config's namespace, from the fourth field. Empty if the line has none.
     pub(crate) tenant: &'a str,
 }
 
-/// A line as the parameter check reads it. Only the first two fields are required.
+/// A `Listening-Configs` line as it is read for validation, where only the data ID and group are
+/// required.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CheckedLine<'a> {
-    /// The first field.
+    /// The config's data ID, from the first field.
     pub(crate) data_id: &'a str,
-    /// The second field.
+    /// The config's group, from the second field.
     pub(crate) group: &'a str,
-    /// The fourth field, if there are exactly four.
+    /// The config's namespace, from the fourth field. `None` unless there are exactly four fields.
     pub(crate) tenant: Option<&'a str>,
 }
 
@@ -41,7 +42,8 @@ pub(crate) struct CheckedLine<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct InvalidListeningConfigs;
 
-/// Decodes the parameter a second time, after form decoding. Clients encode it once or twice.
+/// Percent-decodes `Listening-Configs` again after form decoding, because some clients encode it
+/// twice.
 ///
 /// # Errors
 /// [`InvalidListeningConfigs`] if it is not valid percent-encoded UTF-8.
@@ -49,8 +51,9 @@ pub(crate) fn decode_again(parameter: &str) -> Result<Cow<'_, str>, InvalidListe
     decode(parameter.as_bytes()).map_err(|_| InvalidListeningConfigs)
 }
 
-/// Splits lines like Nacos's parameter check, which ignores trailing empty parts and includes an
-/// unterminated line. Returns an iterator, because a large value may have millions of lines.
+/// Splits `Listening-Configs` into lines for validation. Like Nacos, it ignores trailing empty
+/// lines and fields, and includes an unterminated line. Returns an iterator, because a large value
+/// may have millions of lines.
 pub(crate) fn checked_lines(
     text: &str,
 ) -> impl Iterator<Item = Result<CheckedLine<'_>, InvalidListeningConfigs>> {
@@ -71,7 +74,8 @@ fn checked_line(text: &str) -> Result<CheckedLine<'_>, InvalidListeningConfigs> 
     Ok(CheckedLine { data_id, group, tenant })
 }
 
-/// Splits lines like Nacos's controller, which ignores any text after the last terminator.
+/// Splits `Listening-Configs` into the lines to listen to. Like Nacos, it ignores any text after
+/// the last line terminator.
 pub(crate) fn lines(
     text: &str,
 ) -> impl Iterator<Item = Result<ListenLine<'_>, InvalidListeningConfigs>> {
@@ -104,8 +108,8 @@ pub(crate) fn write_changed(data_id: &str, group: &str, tenant: Option<&str>, in
     into.push_str("%01");
 }
 
-/// Entry point of the `probe` fuzz target. Checks that decoding terminates on any input and that
-/// accepted lines round-trip.
+/// Entry point of the `listening_configs` fuzz target. Checks that decoding terminates on any input
+/// and that accepted lines round-trip.
 #[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
 pub(crate) fn fuzz_listening_configs(bytes: &[u8]) {
     let Ok(parameter) = std::str::from_utf8(bytes) else { return };

@@ -23,8 +23,8 @@ static UNREACHABLE_NODES: HeaderName = HeaderName::from_static("quorate-nodes-si
 /// Default and maximum time that a publish waits for listeners, in milliseconds.
 pub(crate) const WAIT_MS: (u64, u64) = (5000, 60_000);
 
-/// Error for `dry-run=true` on other writes. Ignoring the option would make a change that the
-/// caller did not want.
+/// Error message for `dry-run=true` on a write that does not support it. Ignoring the option would
+/// make a change that the caller did not want.
 pub(crate) const NO_DRY_RUN: &str =
     "dry-run is supported only for publishing a single config; nothing was changed";
 
@@ -66,9 +66,11 @@ pub(crate) fn is_dry_run(params: &FormParams<'_>) -> Result<bool, FormError> {
 /// The options of a publish request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct PublishOptions {
-    /// `wait-for-listeners=all|N%`, `wait-timeout-ms`
+    /// The share of listeners that must receive the change before the response, and the timeout.
+    /// Set by the request parameters `wait-for-listeners` and `wait-timeout-ms`.
     pub(crate) wait: Option<Wait>,
-    /// `dry-run=true`
+    /// Whether to check the publish without storing it. Set by the request parameter
+    /// `dry-run=true`.
     pub(crate) is_dry_run: bool,
 }
 
@@ -121,8 +123,8 @@ impl PublishOptions {
 
 /// Returns the gray release rule of a publish, if any, and its expected MD5.
 ///
-/// A header that is not valid UTF-8 is decoded lossily instead of ignored, because the client meant
-/// to restrict the publish.
+/// A `betaIps` or `casMd5` header that is not valid UTF-8 is decoded lossily instead of ignored,
+/// because the client meant to restrict the publish.
 pub(crate) fn conditions(
     headers: &HeaderMap,
     tag: Option<&str>,

@@ -1,5 +1,5 @@
 //! The v1 config API, `/nacos/v1/cs/configs`: request parsing and response rendering. The logic
-//! shared with other API versions is in `operations`.
+//! shared with other API versions is in `domain::config`.
 
 pub(crate) mod listen;
 mod publish;
@@ -70,7 +70,8 @@ struct NamedKey<'a> {
 struct Get<'a> {
     named: NamedKey<'a>,
     freshness: Consistency,
-    /// An explicitly requested tag. Such a request never falls back to the formal content.
+    /// The `tag` parameter, which selects a gray release. With it, the request never falls back to
+    /// the formal (non-gray) content.
     tag: Option<Cow<'a, str>>,
 }
 
@@ -132,7 +133,8 @@ fn failure_response(app: &App, failure: &OperationError) -> Response {
     response
 }
 
-/// Returns `true`, with the revision of the write.
+/// Builds the response to a successful write: the body `true`, and the write's revision in a
+/// header.
 fn done(revision: Revision) -> Response {
     let mut response = respond(StatusCode::OK, &JSON, "true");
     set_revision(response.headers_mut(), revision);
@@ -280,7 +282,8 @@ fn read_remove<'a>(
     let group = required(&params, "group", path)?;
     let tenant = optional(&params, "tenant")?.unwrap_or_default();
     let key = param_check::key(&tenant, &data_id, &group)?;
-    // Either the tag of a gray release (`blue`) or its full name (`tag_blue`).
+    // The `tag` parameter is either the tag of a gray release (`blue`) or its full name
+    // (`tag_blue`).
     let gray_name = param_check::gray_name(optional(&params, "tag")?)?.map(Cow::into_owned);
     let write_source = write_source(&params, headers, client)?;
     Ok((NamedKey { key, tenant }, gray_name, write_source))

@@ -89,7 +89,7 @@ async fn read(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     let data_id = required("dataId")?;
     let namespace = params.first("namespaceId").map_err(malformed)?.unwrap_or_default();
     let key = client.caller.authorize(param_check::key(&namespace, &data_id, &group)?)?;
-    // v3 has no tag label, so tag releases never match.
+    // Pass an empty tag, because this route does not support gray releases by tag.
     let labels = LazyCell::new(|| client_address::labels(&parts.headers, client.peer, Some("")));
     let (resolved, revision) = config::get(&app.node, &key, || &labels, false);
     app.read_tracker.record_read(&key, || labels.ip(), revision);

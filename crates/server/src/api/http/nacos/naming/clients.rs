@@ -1,5 +1,5 @@
-//! Handlers that list publishers and subscribers, by client and by service. Publishers come from
-//! all nodes; subscribers only from this node.
+//! Handlers that list publishers (clients that have registered instances) and subscribers, by
+//! client and by service. Publishers come from all nodes; subscribers only from this node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -85,7 +85,8 @@ pub(super) async fn update(request: &NamingRequest) -> Result<Response, ApiError
     Ok(request.done())
 }
 
-/// Updates the fields of the override that were sent, and keeps the rest.
+/// Updates the attributes that an operator has set on an instance (its override). Attributes that
+/// the request omits are kept.
 pub(super) async fn patch(request: &NamingRequest) -> Result<Response, ApiError> {
     let (key, (ip, port, cluster), weight, enabled, metadata) = {
         let parameters = request.parameters()?;
@@ -128,7 +129,8 @@ pub(super) fn beat(request: &NamingRequest) -> Result<Response, ApiError> {
     let switches = request.app.naming.switches();
     let (ip, port) = match &info {
         Some(BeatInfo { ip: Some(ip), port, .. }) => (Cow::Borrowed(ip.as_str()), *port),
-        // Require `ip`, or the instance would be registered without an address.
+        // The `beat` JSON has no IP, so require the `ip` parameter. Otherwise the instance would be
+        // registered without an address.
         Some(BeatInfo { port, .. }) => {
             let sent = parameters.text("port")?.map(|sent| check::port(&sent));
             let port = sent.transpose()?.unwrap_or(*port);
@@ -192,8 +194,8 @@ pub(super) async fn edit_metadata(request: &NamingRequest) -> Result<Response, A
         MetadataEdit::Remove
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
-    // As in Nacos, the first override of an instance through v1 also sets the instance's weight to
-    // 1 and enables it (the quirk "metadata resets").
+    // As in Nacos, the first override of an instance through v1 also sets its weight to 1 and
+    // enables it. See "Metadata resets" in docs/contributing/protocol-quirks.md.
     let default_override: fn(&Instance) -> InstanceOverride = if request.is_v1() {
         |_| InstanceOverride::default()
     } else {

@@ -7,12 +7,13 @@ use super::super::envelope::ApiVersion;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NamingOperation {
     Register,
-    /// The v3 client route, which is a heartbeat if `heartBeat=true`.
+    /// The v3 client route for instances: a heartbeat if the request has `heartBeat=true`, and
+    /// otherwise a registration.
     RegisterOrBeat,
     Deregister,
-    /// Replaces the whole override of an instance.
+    /// Replaces all attributes that an operator has set on an instance (its override).
     Update,
-    /// Updates part of an instance's override.
+    /// Updates only the given attributes of an instance's override.
     Patch,
     /// Lists the instances of a service as clients see them.
     List,
@@ -57,7 +58,8 @@ pub(crate) enum NamingOperation {
     Responsible,
     SetLog,
     Members,
-    /// Like `Members`, with a different response field.
+    /// Lists the cluster members like `Members`, but in the response field `status` instead of
+    /// `servers`.
     MemberStatus,
     Clients,
     Client,
@@ -91,17 +93,19 @@ impl NamingOperation {
         ) || matches!(self, Self::Register | Self::Deregister) && version.is_v3()
     }
 
-    /// Returns whether the operation changes the server's own behavior.
+    /// Returns whether the operation changes how the server runs, rather than a service or
+    /// instance.
     const fn affects_server(self) -> bool {
         matches!(self, Self::SetSwitch | Self::SetLog)
     }
 
-    /// Returns whether the parameters may name several clusters.
+    /// Returns whether the operation accepts a comma-separated list of a service's cluster names.
     pub(super) const fn accepts_cluster_list(self) -> bool {
         matches!(self, Self::List | Self::Hosts)
     }
 
-    /// Returns whether v1 reports a missing parameter with Spring's message.
+    /// Returns whether Nacos lets Spring bind this operation's v1 parameters, so that a missing one
+    /// gets Spring's error message.
     pub(super) const fn uses_spring_binding(self) -> bool {
         matches!(
             self,

@@ -53,7 +53,7 @@ pub(super) async fn set_health(request: &NamingRequest) -> Result<Response, ApiE
     Ok(request.done())
 }
 
-/// Lists the health checker types and their fields.
+/// Lists the health checker types, each with its settings and their default values.
 pub(super) fn checkers(request: &NamingRequest) -> Response {
     request.value(json!({
         "TCP": {},
@@ -84,8 +84,8 @@ pub(super) fn switches(request: &NamingRequest) -> Response {
     request.value(&*request.app.naming.switches())
 }
 
-/// Sets a switch, on this node only if `debug=true`. v2 and v3 report an invalid value as a server
-/// error.
+/// Sets a naming switch (a runtime setting) for the cluster, or only for this node if the request
+/// has `debug=true`. v2 and v3 report an invalid value as a server error.
 pub(super) async fn set_switch(request: &NamingRequest) -> Result<Response, ApiError> {
     let (entry, value, is_local_only) = {
         let parameters = request.parameters()?;
@@ -177,7 +177,7 @@ pub(super) fn set_log(request: &NamingRequest) -> Result<Response, ApiError> {
     Ok(request.done())
 }
 
-/// Lists the members in the format of Nacos 1.x.
+/// Lists the cluster members in the format of Nacos 1.x, in the response field `name`.
 pub(super) fn members(request: &NamingRequest, name: &str) -> Response {
     bare(json!({name: cluster_nodes::list(&request.app.node.status())}))
 }
@@ -210,7 +210,7 @@ pub(super) fn blocked_by_switch(request: &NamingRequest) -> Option<Response> {
         "WRITE_ONLY" => is_read,
         "READ_ONLY" => !is_read,
         "DOWN" | "STARTING" | "PAUSED" => true,
-        // `UP`, or an unknown status.
+        // The status `UP`, or an unknown one, blocks no request.
         _ => false,
     };
     let text = format!("server is {status}now, please try again later!");

@@ -81,7 +81,7 @@ pub(super) fn parse_addresses(text: &str) -> Result<Vec<InstanceAddress>, Naming
         return Ok(Vec::new());
     }
     let invalid = || NamingValueError::Instances(text.to_owned());
-    // The parser requires an object at the top level.
+    // Wrap the array in an object, because `JsonFields::parse` requires one at the top level.
     let json = Bytes::from(format!("{{\"instances\":{text}}}"));
     let fields = JsonFields::parse(&json).map_err(|_| invalid())?;
     let address = |fields: JsonFields| {
@@ -101,7 +101,7 @@ pub(super) fn metadata(text: &str) -> Result<Metadata, NamingValueError> {
     if text.trim().is_empty() {
         return Ok(Metadata::default());
     }
-    // Some clients send `null` for empty metadata.
+    // Parse into `Option`, because some clients send `null` for empty metadata.
     if let (Ok(map), Ok(raw)) =
         (serde_json::from_str::<Option<_>>(text), serde_json::from_str::<Option<_>>(text))
         && let Some(metadata) =
@@ -109,7 +109,7 @@ pub(super) fn metadata(text: &str) -> Result<Metadata, NamingValueError> {
     {
         return Ok(metadata);
     }
-    // Like Java's `split`, ignore trailing empty parts.
+    // Ignore trailing commas, as Java's `String.split` does in Nacos.
     let parts = text.trim_end_matches(',').split(',');
     let params: Option<Vec<_>> = parts.map(pair).collect();
     let params = params.ok_or_else(|| NamingValueError::Metadata(text.to_owned()))?;

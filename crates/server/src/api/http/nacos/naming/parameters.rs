@@ -30,7 +30,7 @@ fn not_a_number(text: &str) -> ApiError {
 }
 
 impl<'a> NamingParams<'a> {
-    /// Runs the parameter check. Blank values pass.
+    /// Validates the names and addresses in a request's parameters. Blank values pass.
     pub(super) fn checked(
         request: &'a NamingRequest,
         params: FormParams<'a>,
@@ -45,7 +45,8 @@ impl<'a> NamingParams<'a> {
         };
         let (clusters, mut ip) = (any(&["clusters"])?, any(&["ip"])?);
         if request.route.operation == NamingOperation::Deregister {
-            // Earlier releases stored addresses with control characters, which must stay removable.
+            // Ignore control characters in this check. Earlier releases stored addresses that
+            // contain them, and those instances must stay removable.
             ip = ip.replace(char::is_control, "").into();
         }
         // Skip the check of the cluster name in two cases. On list routes, `clusterName` may name
@@ -116,13 +117,15 @@ impl<'a> NamingParams<'a> {
             .ok_or_else(|| ApiError::invalid(format!("Invalid boolean value [{text}]")))
     }
 
-    /// Parses a boolean, using the lenient v1 parser for instance flags.
+    /// Parses the first of `names` that is present as a boolean. v1 accepts `true`, `t`, `yes`, `y`
+    /// and `on` as true.
     pub(super) fn flag(&self, names: &[&str], default: bool) -> Result<bool, ApiError> {
         let text = self.any_text(names)?;
         text.map_or(Ok(default), |text| self.parse_bool(&text, param_values::parse_v1_flag))
     }
 
-    /// Parses a boolean that v1 treats as true only for `true`.
+    /// Parses a boolean parameter. In v1, every value other than `true` (in any letter case) is
+    /// false.
     pub(super) fn strict_flag(&self, name: &str, default: bool) -> Result<bool, ApiError> {
         Ok(self.optional_flag(name)?.unwrap_or(default))
     }
@@ -194,8 +197,8 @@ impl<'a> NamingParams<'a> {
             .map_err(|_| ApiError::invalid("Param 'serviceName' is illegal, serviceName is blank"))
     }
 
-    /// Returns the error for an invalid service name. In v1, Nacos detects this in a servlet
-    /// filter, before the route.
+    /// Returns the error for an invalid service name. v1 gets an error page, because Nacos rejects
+    /// the name in a servlet filter before the handler runs.
     fn invalid_service_name(&self, reason: &str) -> ApiError {
         if !self.request.is_v1() {
             return ApiError::invalid(reason);

@@ -33,8 +33,8 @@ pub(super) fn list(request: &NamingRequest) -> Result<Response, ApiError> {
     let healthy_only = parameters.strict_flag("healthyOnly", false)?;
     let naming = &request.app.naming;
     if request.route.operation == NamingOperation::Hosts {
-        // Without the parameter, only the default cluster is listed. A blank value lists all
-        // clusters.
+        // Without a `clusterName` parameter, only the default cluster's instances are listed. A
+        // blank value lists those of all clusters.
         let is_named = parameters.is_sent("clusterName");
         let unnamed = if is_named { "" } else { DEFAULT_CLUSTER };
         let clusters = clusters.as_deref().unwrap_or(unnamed).into();
@@ -131,13 +131,14 @@ pub(super) fn detail(request: &NamingRequest) -> Result<Response, ApiError> {
     })))
 }
 
-/// Lists the address and health of every instance, including those that clients do not receive.
+/// Lists the address and health of every instance of a service, including those that are hidden
+/// from clients.
 pub(super) fn statuses(request: &NamingRequest) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
     let named = if request.is_v1() {
         parameters.required("key", "String")?
     } else {
-        // v2 takes the key from the last path segment.
+        // v2 takes the service's name from the last path segment instead of the `key` parameter.
         let path = request.parts.uri.path();
         let last = path.rsplit_once('/').map_or("", |(_, last)| last);
         decode(last.as_bytes()).map_err(malformed)?

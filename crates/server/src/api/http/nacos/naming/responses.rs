@@ -17,7 +17,7 @@ use crate::domain::naming::subscribe::Subscriber;
 pub(super) struct NamingPage {
     total_count: usize,
     page_number: usize,
-    /// As in Nacos, this is one too high when the last page is full.
+    /// The number of pages. As in Nacos, it is one too high when the last page is full.
     pages_available: usize,
     page_items: Vec<Value>,
 }
@@ -56,13 +56,14 @@ pub(super) fn address(subscriber: &Subscriber) -> String {
     if *port == 0 { ip.clone() } else { format!("{ip}:{port}") }
 }
 
-/// Widens a ratio through its shortest decimal form. A plain cast to `f64` would add digits.
+/// Converts an `f32` to `f64` through its shortest decimal form. A plain cast would add digits,
+/// such as 0.30000001 for 0.3.
 fn widen_ratio(number: f32) -> f64 {
     number.to_string().parse().unwrap_or_default()
 }
 
-/// Returns the labels that a consumer and provider must share, from terms such as `CONSUMER.label.X
-/// = …`.
+/// Returns the label names that a consumer and a provider must agree on, from a selector expression
+/// with terms such as `CONSUMER.label.X = …`.
 fn labels(expression: &str) -> impl Iterator<Item = &str> {
     let terms = expression.split('&').filter_map(|term| term.split_once('='));
     terms.filter_map(|(consumer, _)| consumer.trim().strip_prefix("CONSUMER.label."))
@@ -79,7 +80,7 @@ fn selector(selector: &Selector) -> Value {
     }
 }
 
-/// Renders instances in the format that all responses share.
+/// Renders instances as the JSON objects that Nacos calls hosts.
 pub(super) fn hosts<'a>(
     service: &Service,
     instances: impl IntoIterator<Item = &'a Instance>,
@@ -89,7 +90,7 @@ pub(super) fn hosts<'a>(
     instances.into_iter().map(host).collect()
 }
 
-/// A service's settings, or their defaults.
+/// A service's settings in the form that responses show, with defaults for a service that has none.
 struct ServiceFields {
     threshold: f64,
     selector: Value,

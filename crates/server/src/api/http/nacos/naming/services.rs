@@ -46,7 +46,7 @@ fn parse_settings(
     parameters: &NamingParams<'_>,
 ) -> Result<ServiceOptions, ApiError> {
     let text = parameters.text("selector")?.unwrap_or_default();
-    // v1 decodes the selector a second time.
+    // v1 percent-decodes the `selector` parameter a second time, after form decoding.
     let text = if request.is_v1() { decode(text.as_bytes()).unwrap_or_default() } else { text };
     let selector = if text.is_empty() {
         Selector::None
@@ -205,7 +205,7 @@ pub(super) fn all_names(
             count += 1;
         }
     }
-    // Nacos got this field name by accident, and clients now depend on it.
+    // The odd field name `META-INF/services` comes from Nacos, and clients depend on it.
     Ok(bare(json!({"META-INF/services": names, "count": count})))
 }
 

@@ -49,7 +49,7 @@ fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, EarlyResponse>
     let sort = parameters.choice("sort", choices)?;
     let orders = [("asc", false), ("desc", true)];
     let is_descending = match sort {
-        // The default is newest first.
+        // When sorting by time, the default order is descending (newest first).
         Sort::Time => parameters.choice("order", [("desc", true), ("asc", false)])?,
         Sort::Name | Sort::DataId | Sort::User => parameters.choice("order", orders)?,
     };
@@ -67,8 +67,8 @@ fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, EarlyResponse>
     })
 }
 
-/// Encodes a cursor for `next`. The sort value comes last, because an author's name may contain the
-/// separator.
+/// Encodes the pagination cursor that a response returns in `next`. The sort value comes last,
+/// because an author's name may contain the separator.
 fn encode_list_cursor(cursor: &CatalogCursor) -> String {
     let key = encode_cursor(&cursor.key);
     match &cursor.value {

@@ -1,5 +1,5 @@
-//! The event long poll. A waiting request keeps only its caller and cursor in memory, and counts as
-//! a long poll without keys.
+//! Handles `GET /quorate/v1/events`, a long poll for changes. A waiting request keeps only its
+//! caller and cursor in memory, and counts against the limit on long polls.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -75,7 +75,8 @@ async fn wait(
     let mut end = pin!(poll.wait(deadline));
     let feed = &app.naming.events;
     let mut newest = feed.subscribe();
-    // Limits the response rate for clients that poll again immediately.
+    // Wait before the first check, to limit the response rate of clients that poll again
+    // immediately.
     sleep(POLL_INTERVAL).await;
     loop {
         newest.mark_unchanged();
@@ -97,7 +98,7 @@ async fn wait(
     }
 }
 
-/// Encodes a cursor for `next`.
+/// Encodes the position in the event feed, which a response returns in `next`.
 fn encode_cursor(cursor: &EventCursor) -> String {
     let EventCursor {
         cluster,
@@ -114,7 +115,8 @@ fn decode_cursor(text: &str) -> Option<EventCursor> {
     let parts: Vec<u64> = parts.collect::<Option<_>>()?;
     let (revision, number, node, epoch, cluster) = match parts[..] {
         [revision, number, node, epoch, cluster] => (revision, number, node, epoch, cluster),
-        // Cursors from older releases have no cluster ID, so the client has to reload everything.
+        // A cursor from an older release has no cluster ID. Use 0, which makes the client reload
+        // everything.
         [revision, number, node, epoch] => (revision, number, node, epoch, 0),
         _ => return None,
     };

@@ -27,7 +27,8 @@ struct LockRow {
     kind: &'static str,
     owner: String,
     holds: u32,
-    /// The token that releases a simple lock, for a caller who may release it.
+    /// The token that releases a lock of kind `simple`. `None` for other kinds, and if the caller
+    /// may not write the lock.
     token: Option<u64>,
     remaining_ms: u64,
     may_write: bool,

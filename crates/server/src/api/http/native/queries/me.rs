@@ -1,4 +1,5 @@
-//! The caller's identity and permissions, and counts of the resources that the caller can read.
+//! Reports the caller's identity and permissions, and counts the resources that the caller can
+//! read.
 
 use hyper::http::request::Parts;
 use quorate_core::key::PUBLIC_NAMESPACE;
@@ -13,7 +14,7 @@ use crate::auth::{Action, Area, AuthState, Caller, Resource, ResourceKind};
 use crate::domain::namespace;
 use crate::domain::resource_counts::{self, Counts, NamespaceCounts};
 
-/// Returns the permitted actions as permission letters.
+/// Returns the permitted actions as a string with one letter for each, such as `rw`.
 fn action_letters(is_allowed: impl Fn(Action) -> bool) -> String {
     let all = [Action::Read, Action::Write, Action::Administer];
     all.into_iter().filter(|action| is_allowed(*action)).map(Action::letter).collect()

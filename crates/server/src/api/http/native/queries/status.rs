@@ -1,4 +1,4 @@
-//! The quorum and alarms, the replication lag, and this node's traffic.
+//! Reports the cluster's quorum and alarms, the members' replication lag, and this node's traffic.
 
 use hyper::http::request::Parts;
 use serde::Serialize;
@@ -12,8 +12,8 @@ use crate::domain::cluster_health::{self, AlarmDetail, MemberLag};
 use crate::domain::traffic_history::{self, TrafficPoint};
 
 pub(super) fn handle(app: &App, client: &Client, parts: &Parts) -> Value {
-    // The rule is that of `/quorate/v1/cluster`: while access control is not enforced, anyone may
-    // see the members, but only a local caller sees the alarm texts.
+    // As on `/quorate/v1/cluster`: while access control is not enforced, anyone may see the
+    // members' addresses, but only a local caller sees the alarm texts.
     let detail = if !client.caller.can_in_area(Area::Members, Action::Read) {
         AlarmDetail::Codes
     } else if client.caller.is_enforced() || client_address::is_local(&parts.headers, client.peer) {

@@ -1,4 +1,4 @@
-//! Long and short polls: `POST /nacos/v1/cs/configs/listener`.
+//! Handles long and short polls for config changes: `POST /nacos/v1/cs/configs/listener`.
 //!
 //! A waiting poll keeps nothing of its request, because header values are slices of the
 //! connection's 8 KiB read buffer and would keep it allocated. The parsing state is boxed
@@ -40,15 +40,17 @@ static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-version");
 static PROBE: HeaderName = HeaderName::from_static("probe-modify-response");
 static PROBE_NEW: HeaderName = HeaderName::from_static("probe-modify-response-new");
 
-/// [`PolledKey::tag`] of a line without a namespace. The response omits the namespace too.
+/// The [`PolledKey::tag`] of a key that the client sent without a namespace. The response omits the
+/// namespace too.
 const UNNAMED: u8 = 0;
-/// [`PolledKey::tag`] of a line with a namespace.
+/// The [`PolledKey::tag`] of a key that the client sent with a namespace.
 const NAMED: u8 = 1;
 
 /// Maximum wait of a long poll, regardless of the client's timeout.
 const MAX_HOLD: Duration = Duration::from_hours(1);
 
-/// From this client version on, a short poll returns no changed keys.
+/// A short poll returns no changed keys if its `Client-Version` header is at least this version.
+/// 204 stands for 2.0.4.
 const NO_KEYS_SINCE_VERSION: u64 = 204;
 
 /// A parsed poll request.
@@ -60,9 +62,9 @@ struct PollForm {
     invalid_keys: String,
     /// Number of distinct keys, including invalid ones.
     count: usize,
-    /// Length of the decoded list in UTF-16 code units.
+    /// Length of the decoded `Listening-Configs` parameter, in UTF-16 code units.
     length: usize,
-    /// The raw timeout header, or `None` for a short poll.
+    /// The unparsed `Long-Pulling-Timeout` header, or `None` for a short poll.
     timeout: Option<String>,
     no_hang_up: bool,
     /// The parsed `Client-Version` header, used for short polls.
@@ -163,8 +165,8 @@ fn invalid_listening_configs() -> EarlyResponse {
     invalid("invalid probeModify")
 }
 
-/// Runs the parameter check. As in Nacos, it parses all lines before validating any, and reports a
-/// syntax error as an error page.
+/// Validates the names in each line of `Listening-Configs`. As in Nacos, it parses all lines before
+/// validating any, and reports a syntax error as an error page.
 fn check_lines(text: &str, path: &str) -> Result<(), EarlyResponse> {
     if listening_configs::checked_lines(text).any(|line| line.is_err()) {
         let status = StatusCode::INTERNAL_SERVER_ERROR;
@@ -176,7 +178,8 @@ fn check_lines(text: &str, path: &str) -> Result<(), EarlyResponse> {
     Ok(())
 }
 
-/// Parses at most `limit` keys. If a key appears more than once, its last line wins.
+/// Parses `Listening-Configs` into the valid keys, the response lines for invalid keys, and the
+/// number of keys. Fails beyond `limit` keys. If a key is repeated, its last line wins.
 fn keys(text: &str, limit: usize) -> Result<(Vec<PolledKey>, String, usize), EarlyResponse> {
     let mut keys: Vec<PolledKey> = Vec::new();
     let mut indexes: HashMap<GroupKey, usize> = HashMap::new();
@@ -220,13 +223,13 @@ fn version(text: &str) -> u64 {
     parts.fold(0, |sum, part| sum.saturating_mul(10).saturating_add(part))
 }
 
-/// The pending client log line of a poll.
+/// The data for a poll's line in the client log, kept until the poll ends.
 struct PollLogLine {
     line: PollLine,
     start: Instant,
 }
 
-/// Compares the keys, and either responds or registers the poll to wait.
+/// Compares the client's MD5s with the store, and either responds or registers the poll to wait.
 fn decide(
     app: &App,
     caller: &Caller,
@@ -255,7 +258,7 @@ fn decide(
     let instant = |changed: &[PolledKey], invalid_keys: String| {
         app.metrics.record_poll(PollOutcome::Instant);
         if let Some(log_line) = &log_line {
-            // Invalid keys count as changed too, and each has one line terminator.
+            // Invalid keys count as changed too. Count them by their encoded line terminators.
             let invalid_keys = invalid_keys.matches("%01").count();
             log_line.line.instant(log_line.start.elapsed(), changed.len() + invalid_keys);
         }
@@ -320,7 +323,8 @@ fn hold_fixed(
     }
 }
 
-/// The state to compare when a fixed polling interval ends.
+/// The keys of a poll in fixed-interval mode. They are compared with the store only when the
+/// interval ends.
 struct FixedPoll {
     keys: Allowed<Read, Vec<PolledKey>>,
     invalid_keys: String,
@@ -340,7 +344,8 @@ impl HeldPoll {
     async fn wait(self, app: &App) -> Response {
         let Self { poll, deadline, fixed, log_line, caller } = self;
         match poll.wait(deadline).await {
-            // The caller has lost read permission. The next poll returns the denial.
+            // The caller has lost read permission, so do not reveal the key. Its next poll is
+            // denied.
             PollResult::Changed { change, .. }
                 if !app.auth.can_still_read(&caller, &change.key) =>
             {
@@ -433,8 +438,8 @@ fn unchanged(app: &App) -> Response {
     response
 }
 
-/// Responds to a short poll. Old clients get the changed keys in headers, and newer clients get
-/// nothing.
+/// Responds to a short poll. Clients before 2.0.4 get the changed keys in response headers, and
+/// newer clients get no keys.
 fn short(app: &App, changed: &[&PolledKey], invalid_keys: String, version: u64) -> Response {
     let mut response = poll_response(app, Bytes::new());
     if version < NO_KEYS_SINCE_VERSION {
@@ -449,8 +454,8 @@ fn short(app: &App, changed: &[&PolledKey], invalid_keys: String, version: u64) 
     response
 }
 
-/// Rejects a poll at the limit. Like Nacos's connection control, it responds after a delay so that
-/// the client does not retry immediately.
+/// Rejects a poll because too many are waiting. Like Nacos, it responds after 1 to 3 seconds, so
+/// that the client does not retry immediately.
 async fn deny(app: App) -> Response {
     let random = RandomState::new().build_hasher().finish() % 2000;
     sleep(Duration::from_millis(1000 + random)).await;

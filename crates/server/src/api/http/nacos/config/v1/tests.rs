@@ -201,7 +201,7 @@ mod publishing {
             panic!("valid")
         };
         assert_eq!((request.content_type, request.expected), (ContentType::Text, None));
-        // An unknown type is treated as missing.
+        // An unknown config type is treated as missing, so the config keeps its current type.
         assert_eq!(
             request.metadata,
             ConfigMetadata { keeps_type: true, ..ConfigMetadata::default() }

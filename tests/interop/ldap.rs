@@ -82,6 +82,7 @@ async fn wait_for_close(mut client: GrpcClient, deadline: Duration) {
     .await;
 }
 
+/// Checks 36 and 37 in tests/cluster/README.md.
 #[tokio::test]
 async fn login_checks_password_and_applies_role_mappings() {
     let slapd = Slapd::start(&ada_and_bob()).await;

@@ -189,6 +189,7 @@ fn enforcing_options(home: &Path) -> Options {
 
 /// Runs each client against one node that enforces authorization, with an API token as its
 /// password.
+/// Check 55 in tests/cluster/README.md.
 async fn check_with_authorization(suite: Suite) {
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let options = enforcing_options(home.path());
@@ -332,6 +333,7 @@ const TOKEN_TTL: &str = "100s";
 
 /// Clients reuse their login token until it expires, and some do not log in again after a denial.
 /// Rotating the signing key must not interrupt them.
+/// Check 41 in tests/cluster/README.md.
 #[tokio::test]
 #[ignore = "long: runs for two token lifetimes"]
 async fn clients_keep_working_after_signing_key_rotation() {

@@ -44,6 +44,7 @@ fn authorization_bypasses_are_all_listed() {
 /// A new route does not compile until it declares its required access. The route table
 /// macros make that argument mandatory. For gRPC, the match must be exhaustive, and clippy (with
 /// warnings denied in CI) rejects wildcard arms.
+/// Check 60 in tests/cluster/README.md.
 #[test]
 fn every_route_declares_required_access() {
     let manifest: toml::Table =

@@ -64,6 +64,7 @@ async fn audit_lists_actions_from_all_nodes() {
     auth_cluster.assert_denied("dev", "GET", "/quorate/v1/audit", "authorization failed").await;
 }
 
+/// Check 59 in tests/cluster/README.md.
 #[tokio::test]
 async fn audit_verify_detects_modified_or_deleted_line() {
     let auth_cluster = AuthCluster::start(1).await;

@@ -120,6 +120,7 @@ pub(crate) fn config_path(namespace: &str, data_id: &str) -> String {
 }
 
 /// Covers the HTTP APIs. A separate test in this file covers gRPC.
+/// Checks 5, 12, 14 and 15 in tests/cluster/README.md.
 #[tokio::test]
 async fn authorization_applies_in_every_api_version() {
     let auth_cluster = AuthCluster::start(1).await;
@@ -161,6 +162,7 @@ async fn authorization_applies_in_every_api_version() {
     auth_cluster.assert_denied("dev", "GET", &config_path("dev", "a"), "token expired!").await;
 }
 
+/// Checks 3, 4, 8, 10 and 22 in tests/cluster/README.md.
 #[tokio::test]
 async fn forged_headers_and_tokens_grant_nothing() {
     let auth_cluster = AuthCluster::start(1).await;
@@ -202,6 +204,7 @@ async fn forged_headers_and_tokens_grant_nothing() {
     }
 }
 
+/// Checks 13, 23 and 51 in tests/cluster/README.md.
 #[tokio::test]
 async fn lists_show_only_readable_resources() {
     let auth_cluster = AuthCluster::start(1).await;
@@ -239,6 +242,7 @@ async fn lists_show_only_readable_resources() {
     assert_eq!(auth_cluster.request_as("nacos", "GET", &config_path("dev", "c")).await.0, 404);
 }
 
+/// Checks 39 and 40 in tests/cluster/README.md.
 #[tokio::test]
 async fn tokens_are_revoked_on_all_nodes_with_password_or_user() {
     let auth_cluster = AuthCluster::start(3).await;
@@ -287,6 +291,7 @@ async fn tokens_are_revoked_on_all_nodes_with_password_or_user() {
 }
 
 /// Uses the test client. `tests/interop` checks the same with real Nacos SDKs.
+/// Check 55 in tests/cluster/README.md.
 #[tokio::test]
 async fn api_token_works_as_password() {
     let auth_cluster = AuthCluster::start(1).await;
@@ -366,6 +371,7 @@ async fn credentials_are_accepted_in_form_body() {
     assert_eq!(post(login).await.text(), "true");
 }
 
+/// Checks 15, 53 and 54 in tests/cluster/README.md.
 #[tokio::test]
 async fn grpc_enforces_permissions_and_revocations() {
     let auth_cluster = AuthCluster::start(1).await;
@@ -424,6 +430,7 @@ async fn grpc_enforces_permissions_and_revocations() {
     within("the end of the connection", READY_TIMEOUT, closed).await;
 }
 
+/// Checks 46, 47 and 52 in tests/cluster/README.md.
 #[tokio::test]
 async fn observe_mode_records_denials_before_enforcement() {
     let cluster = Cluster::start_with(1, &Options::default().with("--auth", "observe")).await;
@@ -466,6 +473,7 @@ async fn observe_mode_records_denials_before_enforcement() {
     assert_eq!(client.call("POST", &path).await.unwrap().status, 200);
 }
 
+/// Check 48 in tests/cluster/README.md.
 #[tokio::test]
 async fn first_administrator_requires_local_operator_key() {
     let cluster = Cluster::start_standalone(&Options::default().with("--auth", "enforce")).await;
@@ -487,6 +495,7 @@ async fn first_administrator_requires_local_operator_key() {
 
 /// A node on a non-loopback address serves no client until a user exists, so it creates the first
 /// administrator from a password file.
+/// Check 49 in tests/cluster/README.md.
 #[tokio::test]
 async fn first_administrator_is_created_from_password_file() {
     let home = tempfile::tempdir().unwrap();

@@ -30,6 +30,7 @@ async fn password_checks(auth_cluster: &AuthCluster) -> f64 {
     auth_cluster.cluster.client(0).metric("quorate_password_checks_total").await.unwrap()
 }
 
+/// Check 42 in tests/cluster/README.md.
 async fn check_login_responses_match_nacos(auth_cluster: &AuthCluster) {
     let client = auth_cluster.cluster.client(0);
     let path = "/nacos/v3/auth/user/login?username=nacos";
@@ -42,6 +43,7 @@ async fn check_login_responses_match_nacos(auth_cluster: &AuthCluster) {
     assert_eq!((wrong.status, wrong.text()), (403, text));
 }
 
+/// Check 44 in tests/cluster/README.md.
 async fn check_repeated_failures_skip_verification(auth_cluster: &AuthCluster) {
     let client = auth_cluster.cluster.client(0);
     for guess in 0..10 {
@@ -55,6 +57,7 @@ async fn check_repeated_failures_skip_verification(auth_cluster: &AuthCluster) {
     assert_eq!(log_in(&elsewhere, "one", PASSWORD).await.status, 200);
 }
 
+/// Check 34 in tests/cluster/README.md.
 async fn check_unauthenticated_uploads_share_budget(auth_cluster: &AuthCluster) {
     // The maximum size of a request body. The memory budget for bodies in flight fits one such body
     // and part of another.
@@ -98,6 +101,7 @@ async fn check_unauthenticated_uploads_share_budget(auth_cluster: &AuthCluster) 
 
 /// Many clients keep retrying with the same outdated password. The node must not hash it for each
 /// attempt.
+/// Check 43 in tests/cluster/README.md.
 #[tokio::test]
 #[ignore = "long: ten thousand logins"]
 async fn wrong_password_is_verified_once_a_minute() {
@@ -138,6 +142,7 @@ async fn guess(client: &Client, number: u32) -> TcpStream {
 
 /// A 403 response would make clients discard their cached data, so an overloaded node must return
 /// 503.
+/// Check 45 in tests/cluster/README.md.
 #[tokio::test]
 async fn login_returns_503_when_queue_is_full() {
     // This test opens more than 1,000 connections, so raise the soft limit on open files, which is

@@ -221,6 +221,7 @@ pub(crate) fn with_claim(claims: &Value, name: &str, value: impl Into<Value>) ->
     claims
 }
 
+/// Check 35 in tests/cluster/README.md.
 #[tokio::test]
 async fn oidc_token_is_accepted_only_when_valid() {
     let (first, second) = (Signer::rsa("first"), Signer::ec("second"));

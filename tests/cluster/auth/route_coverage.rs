@@ -40,6 +40,7 @@ async fn every_route_authorizes_its_caller() {
     check_server_state_is_minimal_for_non_admins(&auth_cluster).await;
 }
 
+/// Checks 1, 11, 26 and 12 in tests/cluster/README.md.
 async fn check_anonymous_caller_reaches_only_open_routes(auth_cluster: &AuthCluster) {
     let (mut open, mut closed) = (0, 0);
     for (method, path, required_access) in routes() {
@@ -74,6 +75,7 @@ const DEV_RESOURCE_QUERY: &str = "tenant=dev&namespaceId=dev&namespace=dev&custo
     &metadata=%7B%7D&checkPort=80&useInstancePort4Check=true&healthChecker=%7B%22type%22%3A%22TCP%22%7D\
     &key=dev%23%23g%40%40hidden&keys=marked%2Bg%2Bdev&search=blur&pageNo=1&pageSize=9";
 
+/// Check 2 in tests/cluster/README.md.
 async fn check_routes_hide_other_tenants(auth_cluster: &AuthCluster) {
     let publish = format!("{}&content=whispered", config_path("dev", "marked"));
     let instance = "/nacos/v1/ns/instance?serviceName=g%40%40hidden&namespaceId=dev";
@@ -109,6 +111,7 @@ async fn check_routes_hide_other_tenants(auth_cluster: &AuthCluster) {
     assert_ne!(seen("dev", "dev").await, seen("dev", "none").await);
 }
 
+/// Check 6 in tests/cluster/README.md.
 async fn check_paths_are_not_normalized(auth_cluster: &AuthCluster) {
     for (path, status) in [
         ("/nacos//v1/cs/configs", 404),
@@ -135,6 +138,7 @@ async fn check_paths_are_not_normalized(auth_cluster: &AuthCluster) {
 
 /// Checks that a gRPC path without a leading slash is rejected. gRPC libraries always add the
 /// slash, so this writes the HTTP/2 frames (RFC 9113) and HPACK headers (RFC 7541) by hand.
+/// Check 7 in tests/cluster/README.md.
 async fn check_grpc_path_requires_leading_slash(to: SocketAddr) {
     let mut request_head = Vec::new();
     for (name, value) in [
@@ -174,6 +178,7 @@ async fn check_grpc_path_requires_leading_slash(to: SocketAddr) {
     assert!(response.windows(status.len()).any(|part| part == status), "{response:?}");
 }
 
+/// Check 18 in tests/cluster/README.md.
 async fn check_responses_are_never_html(auth_cluster: &AuthCluster) {
     let page = format!("{}&type=html&content=%3Cb%3E", config_path("dev", "page"));
     assert_eq!(auth_cluster.request_as("dev", "POST", &page).await.1, "true");
@@ -198,6 +203,7 @@ async fn check_responses_are_never_html(auth_cluster: &AuthCluster) {
     }
 }
 
+/// Check 17 in tests/cluster/README.md.
 async fn check_server_state_is_minimal_for_non_admins(auth_cluster: &AuthCluster) {
     let path = "/nacos/v3/console/server/state";
     let server_state = async |user| {

@@ -112,6 +112,7 @@ fn read_files(directory: &Path, into: &mut Vec<(String, String)>) {
     }
 }
 
+/// Checks 30, 33, 38 and 45 in tests/cluster/README.md.
 #[tokio::test]
 async fn secrets_never_leak() {
     let (captured, mut tasks) = (CapturedTraffic::default(), JoinSet::new());

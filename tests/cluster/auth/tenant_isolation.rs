@@ -37,6 +37,7 @@ async fn post(auth_cluster: &AuthCluster, user: &str, path: &str, body: &str) ->
     (response.status, response.text().to_owned())
 }
 
+/// Check 19 in tests/cluster/README.md.
 async fn check_write_uses_authorized_namespace(auth_cluster: &AuthCluster) {
     let path = "/nacos/v1/cs/configs?dataId=twice&group=g&tenant=";
     for (query, form, is_allowed) in [
@@ -54,6 +55,7 @@ async fn check_write_uses_authorized_namespace(auth_cluster: &AuthCluster) {
     }
 }
 
+/// Check 20 in tests/cluster/README.md.
 async fn check_history_id_is_scoped_to_key(auth_cluster: &AuthCluster) {
     let path = "/nacos/v1/cs/history?search=accurate&dataId=app.yml&group=orders&tenant=prod";
     let (_, text) =
@@ -77,6 +79,7 @@ async fn check_history_id_is_scoped_to_key(auth_cluster: &AuthCluster) {
     }
 }
 
+/// Check 21 in tests/cluster/README.md.
 async fn check_long_poll_reports_only_readable_keys(auth_cluster: &AuthCluster) {
     let line = |data_id: &str, group: &str, tenant: &str| {
         format!("{data_id}%02{group}%02{}%02{tenant}%01", "0".repeat(32))
@@ -94,6 +97,7 @@ async fn check_long_poll_reports_only_readable_keys(auth_cluster: &AuthCluster) 
 
 /// Checks that a rollback without write permission gets 403, whether or not the config has changed
 /// since that revision. A different error would reveal the change.
+/// Check 24 in tests/cluster/README.md.
 async fn check_rollback_requires_write_permission(auth_cluster: &AuthCluster) {
     let write = async |content: &str| {
         let path = format!("{}&content={content}", config_path("prod", "undo"));
@@ -114,6 +118,7 @@ async fn check_rollback_requires_write_permission(auth_cluster: &AuthCluster) {
     );
 }
 
+/// Check 25 in tests/cluster/README.md.
 async fn check_fuzzy_watch_reports_only_readable_keys(auth_cluster: &AuthCluster) {
     let mut client = GrpcClient::set_up(auth_cluster.cluster.nodes()[0].grpc()).await.unwrap();
     // The client claims to know an existing key that it may not read. The key must not be reported
@@ -138,6 +143,7 @@ async fn check_fuzzy_watch_reports_only_readable_keys(auth_cluster: &AuthCluster
     assert_eq!(change["groupKey"], "app.yml+orders+prod", "{change}");
 }
 
+/// Checks 16 and 58 in tests/cluster/README.md.
 async fn check_discovery_requires_read_permission(auth_cluster: &AuthCluster) {
     let instance = "/nacos/v1/ns/instance?serviceName=orders%40%40cart&namespaceId=prod";
     let instance = format!("{instance}&ip=10.0.0.9&port=80&ephemeral=false");
@@ -193,6 +199,7 @@ impl RedirectingInstance {
         redirecting
     }
 
+    /// Check 31 in tests/cluster/README.md.
     async fn assert_redirect_not_followed(self) {
         let location = self.redirect_target.local_addr().unwrap();
         let response = format!(
@@ -245,6 +252,7 @@ async fn assert_not_health_checked(auth_cluster: &AuthCluster, mock: Silent) {
     assert_no_connection(&mock);
 }
 
+/// Check 32 in tests/cluster/README.md.
 #[tokio::test]
 async fn health_check_skips_loopback_on_public_node() {
     let home = tempfile::tempdir().unwrap();
@@ -263,6 +271,7 @@ async fn health_check_skips_loopback_on_public_node() {
         .await;
 }
 
+/// Check 32 in tests/cluster/README.md.
 #[tokio::test]
 async fn health_check_skips_address_outside_allowlist() {
     let options = Options::default().with("--probe-networks", "127.0.0.2/32");

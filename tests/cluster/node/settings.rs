@@ -74,6 +74,7 @@ async fn startup_rejects_unusable_settings() {
     .await;
     // A token key from the Nacos documentation is rejected, because anyone could use it to forge a
     // token for any user.
+    // Check 9 in tests/cluster/README.md.
     let home = tempfile::tempdir().unwrap();
     let key = home.path().join("key");
     for (text, reason) in [

@@ -115,6 +115,7 @@ fn with_certificate() -> Options {
         .with("--tls-key-file", text(&fixture("server.key")))
 }
 
+/// Check 57 in tests/cluster/README.md.
 #[tokio::test]
 async fn port_accepts_plaintext_and_tls() {
     let cluster = Cluster::start_standalone(&with_certificate()).await;
@@ -160,6 +161,7 @@ async fn idle_tls_listener_uses_little_memory() {
     assert!(bytes_per_listener <= MAX_BYTES, "{bytes_per_listener} bytes");
 }
 
+/// Check 57 in tests/cluster/README.md.
 #[tokio::test]
 async fn required_tls_allows_plaintext_only_from_localhost() {
     let cluster = Cluster::start_standalone(&with_certificate().with("--tls", "required")).await;
@@ -177,6 +179,7 @@ async fn required_tls_allows_plaintext_only_from_localhost() {
     assert!(cluster.client(0).is_ready().await);
 }
 
+/// Check 27 in tests/cluster/README.md.
 #[tokio::test]
 async fn client_certificate_admits_but_does_not_authenticate() {
     let options = with_certificate()
@@ -206,6 +209,7 @@ async fn client_certificate_admits_but_does_not_authenticate() {
     }
 }
 
+/// Check 56 in tests/cluster/README.md.
 #[tokio::test]
 async fn certificate_is_reloaded_unless_invalid() {
     let home = tempfile::tempdir().unwrap();
@@ -234,6 +238,7 @@ async fn certificate_is_reloaded_unless_invalid() {
 }
 
 /// Opens more idle connections than the limit on concurrent handshakes.
+/// Check 28 in tests/cluster/README.md.
 #[tokio::test]
 async fn idle_connections_time_out_without_blocking_others() {
     let cluster = Cluster::start_standalone(&with_certificate()).await;

@@ -84,6 +84,7 @@ async fn secret_mismatch_is_logged_once_on_both_nodes() {
 
 /// A process that listens on a node's address learns neither the secret nor any data. The
 /// secret leak tests cover traffic between real nodes.
+/// Check 30 in tests/cluster/README.md.
 #[tokio::test]
 async fn peer_connection_starts_with_tls_handshake() {
     let home = tempfile::tempdir().unwrap();
@@ -103,6 +104,7 @@ async fn peer_connection_starts_with_tls_handshake() {
 
 /// Peer connections in plaintext or with a client certificate are closed and counted.
 /// `node_with_wrong_secret_is_rejected` covers a wrong secret.
+/// Check 29 in tests/cluster/README.md.
 #[tokio::test]
 async fn peer_port_rejects_connection_without_secret() {
     let home = tempfile::tempdir().unwrap();

@@ -164,6 +164,7 @@ async fn data_directories_from_earlier_releases_load() {
             if number == 0 && level < 7 {
                 // Clients without credentials keep working until an operator changes the
                 // mode.
+                // Check 50 in tests/cluster/README.md.
                 assert_anonymous_access(&cluster).await;
                 assert_eq!(cluster.client(0).metric("quorate_auth_enabled").await.unwrap(), 0.0);
             }
@@ -227,6 +228,7 @@ async fn assert_anonymous_access(cluster: &Cluster) {
 const PUBLISH_WITH_NOTE: &str = "/nacos/v1/cs/configs?group=kinds&dataId=noted&content=x&note=n";
 
 /// Replaces an earlier release with this one, a node at a time, while clients keep writing.
+/// Check 50 in tests/cluster/README.md.
 #[tokio::test]
 async fn rolling_upgrade_works_under_load() {
     let Some(old) = old_binary() else { return };

@@ -29,14 +29,14 @@ export const ACCESS = {
   disableUserAction: ["Disable user", "禁用用户"],
   disableUserTitle: ["Disable user {name}?", "禁用用户 {name}？"],
   disableUserDetail: [
-    "The user is logged out. Applications that use its password or API tokens are denied until you enable it again.",
+    "The user is logged out. Applications that use their password or API tokens are denied until you enable the user again.",
     "该用户将被登出。重新启用前，使用其密码或 API 令牌的应用都会被拒绝。",
   ],
   userDisabledNotice: ["Disabled user {name}.", "已禁用用户 {name}。"],
   deleteUser: ["Delete user", "删除用户"],
   deleteUserTitle: ["Delete user {name}?", "删除用户 {name}？"],
   deleteUserDetail: [
-    "The user is logged out and its API tokens are revoked. This cannot be undone.",
+    "The user is logged out and their API tokens are revoked. This cannot be undone.",
     "该用户将被登出，其 API 令牌将被吊销，且无法撤销。",
   ],
   userDeleted: ["Deleted user {name}.", "已删除用户 {name}。"],

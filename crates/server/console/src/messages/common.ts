@@ -85,7 +85,7 @@ export const COMMON = {
   actions: ["Actions", "操作"],
   address: ["Address", "地址"],
   application: ["Application", "应用"],
-  noResponse: ["The server is unreachable.", "服务器没有响应。"],
+  noResponse: ["The server is unreachable.", "无法连接服务器。"],
   forbidden: ["Permission denied.", "权限不足。"],
   forbiddenAdmin: ["Permission denied: administrator access is required.", "权限不足：需要管理员权限。"],
   lacks: [
@@ -94,11 +94,11 @@ export const COMMON = {
   ],
   noPermissions: [
     "Permission denied: your account has no permissions. Ask an administrator to assign a role.",
-    "当前用户尚无任何权限：请联系管理员分配角色。",
+    "权限不足：当前用户尚无任何权限，请联系管理员分配角色。",
   ],
   localhostOnly: [
     "Access control is not enforced, so this operation is allowed only from the node's own host. To allow it remotely, run: quorate auth enforce",
-    "此集群无需登录，因此该操作只能在节点本机上进行。若要从其他机器操作，请启用权限控制：quorate auth enforce。",
+    "此集群未启用鉴权，因此该操作只能在节点本机上进行。若要从其他机器操作，请运行：quorate auth enforce",
   ],
   newerConsole: [
     "The console has been updated. Reload the page; your drafts are kept.",

@@ -28,7 +28,7 @@ export const CONFIGS = {
     "Permission denied: write access to every selected configuration is required.",
     "权限不足：需要所有已选配置的写权限。",
   ],
-  needsQuorum: ["Unavailable until the cluster regains quorum.", "多数节点恢复前无法操作。"],
+  needsQuorum: ["Unavailable until the cluster regains quorum.", "集群恢复多数派之前无法操作。"],
   possiblyStaleBadge: ["Possibly stale", "可能不是最新数据"],
   possiblyStale: ["Possibly stale.", "可能不是最新数据。"],
   possiblyStaleText: [
@@ -144,7 +144,7 @@ export const CONFIGS = {
   listenersPrompt: ["Enter a client's IP address", "请输入客户端 IP"],
   listenersPromptText: [
     "To find the listeners of one configuration instead, open its Listeners tab.",
-    "如需按配置查询，请打开该配置的“监听查询”标签页。",
+    "如需按配置查询，请打开该配置的“监听查询”页签。",
   ],
   addressIncomplete: ["{address} is not a complete IP address.", "{address} 不是完整的 IP 地址。"],
   noListeners: ["No listeners", "没有监听者"],

@@ -106,7 +106,7 @@ export const OVERVIEW = {
   ],
   conceptGroup: ["Organizes the configurations and services of a namespace.", "对命名空间内的配置和服务进行归类。"],
   conceptDataId: ["The name of a configuration within its group.", "配置在分组内的名称。"],
-  conceptGray: ["Deliver a new version to selected clients before all others.", "先将新版本发布给指定的客户端。"],
+  conceptGray: ["Delivers a new version to selected clients before all others.", "先将新版本发布给指定的客户端。"],
   conceptQuorum: [
     "A majority of the voting nodes. Every write needs one.",
     "超过半数的投票节点。每次写入都需要多数派确认。",

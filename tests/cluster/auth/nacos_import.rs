@@ -283,9 +283,8 @@ async fn import_rejects_invalid_hashes_and_names() {
         |name: &str, hash: &str| json!({"import": {"users": [{"name": name, "hash": hash}]}});
     let post = async |who: &str, body: &Value| {
         let path = format!("/quorate/v1/access?accessToken={}", guarded.token(who));
-        let handle_request =
-            guarded.cluster.client(0).post_json(&path, &body.to_string()).await.unwrap();
-        (handle_request.status, handle_request.text().to_owned())
+        let response = guarded.cluster.client(0).post_json(&path, &body.to_string()).await.unwrap();
+        (response.status, response.text().to_owned())
     };
     assert_eq!(
         post("dev", &user("eve", DEFAULT_HASH)).await.0,
@@ -340,8 +339,8 @@ async fn nacos_tokens_are_valid_for_existing_users() {
     let guarded = AuthCluster::start_with(1, options).await;
     let read = async |token: &str, path: &str| {
         let header = ("Authorization", &*format!("Bearer {token}"));
-        let handle_request = guarded.cluster.client(0).get_with(path, &[header]).await.unwrap();
-        (handle_request.status, handle_request.text().to_owned())
+        let response = guarded.cluster.client(0).get_with(path, &[header]).await.unwrap();
+        (response.status, response.text().to_owned())
     };
     let (path, end) = (config_path("dev", "a"), 4_102_444_800_u64);
     let token = sign_token(key.as_bytes(), &json!({"sub": "dev", "exp": end}));

@@ -136,11 +136,11 @@ impl VisitedOrders {
         let others = self.orders.entry((known, *register)).or_default();
         let is_subset =
             |part: &OperationSet| part.iter().zip(linearized).all(|(part, all)| part & !all == 0);
-        let record_if_minimal = !others.iter().any(|other| other != linearized && is_subset(other));
-        if record_if_minimal {
+        let is_minimal = !others.iter().any(|other| other != linearized && is_subset(other));
+        if is_minimal {
             others.push(linearized.clone());
         }
-        record_if_minimal
+        is_minimal
     }
 }
 

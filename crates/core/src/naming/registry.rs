@@ -139,7 +139,7 @@ struct OverrideLookup(Box<MetadataOverrideFn>);
 
 impl fmt::Debug for OverrideLookup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Said")
+        f.write_str("OverrideLookup")
     }
 }
 

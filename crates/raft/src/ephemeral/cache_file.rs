@@ -72,7 +72,7 @@ impl InstanceSync {
         let path = self.directory.join(FILE_NAME);
         let read =
             self.tasks.host().run_blocking(move || decode_cache(&std::fs::read(path).ok()?)).await;
-        let Ok(Some((written_ms, decode_cache))) = read else {
+        let Ok(Some((written_ms, sets))) = read else {
             tracing::debug!("no cached ephemeral instances to load");
             return;
         };
@@ -82,7 +82,7 @@ impl InstanceSync {
         }
         let (now, registry) = (Instant::now(), &self.registry);
         let age = max_age.map_or(Duration::ZERO, |_| age);
-        for (orphaned_for, delta) in decode_cache {
+        for (orphaned_for, delta) in sets {
             // The subtraction fails if the result predates the monotonic clock's origin. Using
             // `now` instead retains the instances longer, which is the safe direction.
             let since = now.checked_sub(age + orphaned_for).unwrap_or(now);
@@ -108,9 +108,9 @@ fn encode_cache(registry: &Registry, now_ms: u64) -> Vec<u8> {
         body.extend_from_slice(&(delta.len() as u64).to_le_bytes());
         body.extend_from_slice(&delta);
     }
-    let mut encode_cache = format!("{HEADER_PREFIX} {}\n", Md5::compute(&body)).into_bytes();
-    encode_cache.append(&mut body);
-    encode_cache
+    let mut file_bytes = format!("{HEADER_PREFIX} {}\n", Md5::compute(&body)).into_bytes();
+    file_bytes.append(&mut body);
+    file_bytes
 }
 
 /// Parses the cache file into its write time and its deltas, each with the time for which its owner
@@ -123,16 +123,16 @@ fn decode_cache(text: &[u8]) -> Option<(u64, Vec<(Duration, Delta)>)> {
         return None;
     }
     let (written_ms, mut body) = body.split_first_chunk()?;
-    let mut decode_cache = Vec::new();
+    let mut sets = Vec::new();
     while let Some((orphaned_for, rest)) = body.split_first_chunk() {
         let orphaned_for = Duration::from_millis(u64::from_le_bytes(*orphaned_for));
         let (length, rest) = rest.split_first_chunk()?;
         let length = usize::try_from(u64::from_le_bytes(*length)).ok()?;
         let (delta, rest) = rest.split_at_checked(length)?;
-        decode_cache.push((orphaned_for, Delta::decode(delta).ok()?));
+        sets.push((orphaned_for, Delta::decode(delta).ok()?));
         body = rest;
     }
-    Some((u64::from_le_bytes(*written_ms), decode_cache))
+    Some((u64::from_le_bytes(*written_ms), sets))
 }
 
 #[cfg(test)]

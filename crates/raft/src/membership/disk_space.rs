@@ -47,8 +47,8 @@ impl PeerDiskSpace {
     /// of them ran out of file descriptors, and otherwise `DiskSpace`.
     pub(crate) fn exhausted_resource(&self) -> ExhaustedResource {
         let low = self.low.lock();
-        let mut mark_exhausted = low.values().filter(|(space, _)| *space == SpaceLevel::Exhausted);
-        if mark_exhausted.all(|(_, exhausted_resource)| {
+        let mut exhausted = low.values().filter(|(space, _)| *space == SpaceLevel::Exhausted);
+        if exhausted.all(|(_, exhausted_resource)| {
             *exhausted_resource == ExhaustedResource::FileDescriptors
         }) {
             ExhaustedResource::FileDescriptors

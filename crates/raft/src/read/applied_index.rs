@@ -52,7 +52,7 @@ impl AppliedIndex {
 
     /// Resolves once `revision` is applied.
     pub(crate) async fn wait_for(&self, revision: Revision) {
-        let (sender, wait_for) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let key = {
             let mut waiters = self.waiters.lock();
             if waiters.applied >= revision {
@@ -64,7 +64,7 @@ impl AppliedIndex {
             key
         };
         let guard = WaiterGuard(self, key);
-        drop(wait_for.await);
+        drop(receiver.await);
         drop(guard);
     }
 }

@@ -81,7 +81,7 @@ pub(crate) fn check(state: &State) -> ChainCheck {
     for (key, entry) in state.kv_entries_with_prefix(Table::Audit, RECORDS) {
         let line = String::from_utf8_lossy(&entry.value);
         match chain::verify_line(before.as_ref(), &line) {
-            Ok((_, read_head)) => (before, records) = (Some(read_head), records + 1),
+            Ok((_, chain_head)) => (before, records) = (Some(chain_head), records + 1),
             Err(reason) => {
                 let number = key.name.trim_start_matches(RECORDS).trim_start_matches('0');
                 return ChainCheck {

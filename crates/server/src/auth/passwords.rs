@@ -175,7 +175,7 @@ impl Passwords {
         if let Some(cached_result) = cached_result() {
             return Ok(cached_result);
         }
-        let acquire_permit = self.acquire_permit().await?;
+        let permit = self.acquire_permit().await?;
         // Requests ahead in the queue may have cached this result or reached the failure limit.
         if let Some(cached_result) = cached_result() {
             return Ok(cached_result);
@@ -183,7 +183,7 @@ impl Passwords {
         self.checks.inc();
         let (text, hashed) = (password.to_owned(), hash.to_owned());
         let is_valid =
-            compute(acquire_permit, move || bcrypt::verify(text, &hashed).unwrap_or(false)).await?;
+            compute(permit, move || bcrypt::verify(text, &hashed).unwrap_or(false)).await?;
         let until = Instant::now() + if is_valid { SUCCESS_TTL } else { FAILURE_TTL };
         let mut cached = self.cached.lock();
         if cached.len() >= MAX_CACHED {

@@ -15,7 +15,7 @@ use crate::api::grpc::Server;
 use crate::domain::access::audit;
 use crate::domain::cluster_health;
 use crate::domain::config::{listener_clients, listeners};
-use crate::domain::naming::unhealthy;
+use crate::domain::naming::unhealthy_cause;
 use crate::domain::peer_query::{Load, PeerQuery};
 use crate::platform::cpu_stats;
 
@@ -79,9 +79,9 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
             });
             serde_json::to_vec(&found.await?)
         }
-        PeerQuery::UnhealthyCauses { service, instances } => {
-            serde_json::to_vec(&unhealthy::local_causes(&server.app().naming, &service, &instances))
-        }
+        PeerQuery::UnhealthyCauses { service, instances } => serde_json::to_vec(
+            &unhealthy_cause::local_causes(&server.app().naming, &service, &instances),
+        ),
         PeerQuery::Progress => serde_json::to_vec(&cluster_health::local_progress(node)),
         PeerQuery::ClientMetrics { ip, key } => {
             serde_json::to_vec(&server.client_metrics(&ip, key.as_deref()).await)

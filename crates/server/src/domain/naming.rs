@@ -3,7 +3,7 @@
 //!
 //! - [`instances`], [`services`], [`batch_update`], [`health_update`], [`switches`]: the operations.
 //! - [`search`], [`publishers`], [`service_info`], [`instance_list`]: queries and cached instance lists.
-//! - [`unhealthy`]: the reason that an instance is unhealthy.
+//! - [`unhealthy_cause`]: the reason that an instance is unhealthy.
 //! - [`records`]: the replicated records.
 //! - [`subscribe`]: the subscribers of each service.
 //! - [`state`]: the state of the background tasks, which are [`notify`], [`udp_push`],
@@ -25,7 +25,7 @@ pub(crate) mod state;
 pub(crate) mod subscribe;
 pub(crate) mod switches;
 pub(crate) mod udp_push;
-pub(crate) mod unhealthy;
+pub(crate) mod unhealthy_cause;
 
 use hyper::StatusCode;
 use quorate_core::command::{Command, Reply};

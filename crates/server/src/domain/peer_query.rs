@@ -56,7 +56,7 @@ pub(crate) enum PeerQuery {
     },
     /// Returns the node's subscribers of a service.
     Subscribers(ServiceKey),
-    /// Returns the [`crate::domain::naming::unhealthy::UnhealthyCause`] of each instance, or null if
+    /// Returns the [`crate::domain::naming::unhealthy_cause::UnhealthyCause`] of each instance, or null if
     /// the node neither checks nor owns it.
     UnhealthyCauses { service: ServiceKey, instances: Vec<InstanceAddress> },
     /// Returns the node's commit and applied indexes, as

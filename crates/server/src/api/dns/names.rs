@@ -229,7 +229,7 @@ impl NameResolver {
         let index = self.index.lock();
         let fresh = if index.names.contains_key(text) { MAX_INDEX_AGE } else { MISS_REBUILD_AFTER };
         if index.permissions_version != permissions_version
-            || index.built_at.is_none_or(|build_index| build_index.elapsed() > fresh)
+            || index.built_at.is_none_or(|built_at| built_at.elapsed() > fresh)
         {
             return Err(StaleIndex);
         }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::domain::naming::search::ServiceStatus;
-use crate::domain::naming::unhealthy::UnhealthyCause;
+use crate::domain::naming::unhealthy_cause::UnhealthyCause;
 
 /// The fields that identify a service.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

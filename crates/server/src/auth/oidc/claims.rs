@@ -269,7 +269,7 @@ impl IssuerClaims {
         let lists = self.0.as_object().into_iter().flatten();
         let lists = lists.filter_map(|(claim, texts)| Some((&**claim, texts.as_array()?)));
         lists.flat_map(|(claim, texts)| {
-            texts.iter().filter_map(move |string_claim| Some((claim, string_claim.as_str()?)))
+            texts.iter().filter_map(move |element| Some((claim, element.as_str()?)))
         })
     }
 
@@ -282,7 +282,7 @@ impl IssuerClaims {
     /// Returns whether `current` still has every claim value that was matched at login.
     pub(super) fn has_values_in(&self, current: &Self) -> bool {
         self.matched_values()
-            .all(|(claim, string_claim)| claim_matches(&current.0, claim, |it| it == string_claim))
+            .all(|(claim, element)| claim_matches(&current.0, claim, |it| it == element))
     }
 }
 

@@ -192,9 +192,9 @@ mod tests {
             ("a.example", None),
             ("", None),
         ] {
-            let parse_json = ProviderUrl::parse(url).ok();
-            let parse_json = parse_json.as_ref().map(|it| (it.is_secure(), it.0.as_str()));
-            assert_eq!(parse_json, expected, "{url}");
+            let parsed = ProviderUrl::parse(url).ok();
+            let parsed = parsed.as_ref().map(|it| (it.is_secure(), it.0.as_str()));
+            assert_eq!(parsed, expected, "{url}");
         }
     }
 

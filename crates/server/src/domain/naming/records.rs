@@ -172,11 +172,11 @@ pub(crate) struct Versioned<T> {
     pub(crate) revision: Revision,
 }
 
-fn read<T: DeserializeOwned>(kv_key: &KvEntry) -> Option<Versioned<T>> {
-    match serde_json::from_slice(&kv_key.value) {
-        Ok(value) => Some(Versioned { value, revision: kv_key.modify_revision }),
+fn read<T: DeserializeOwned>(entry: &KvEntry) -> Option<Versioned<T>> {
+    match serde_json::from_slice(&entry.value) {
+        Ok(value) => Some(Versioned { value, revision: entry.modify_revision }),
         Err(error) => {
-            tracing::error!(%error, revision = %kv_key.modify_revision, "malformed naming record; ignoring it");
+            tracing::error!(%error, revision = %entry.modify_revision, "malformed naming record; ignoring it");
             None
         }
     }
@@ -200,12 +200,12 @@ pub(crate) fn override_key(service: &ServiceKey, ip: &str, port: u16, cluster: &
 
 /// Returns a service's stored settings.
 pub(crate) fn settings(state: &State, service: &ServiceKey) -> Option<Versioned<ServiceSettings>> {
-    state.kv_entry(&service_key(service)).and_then(|kv_key| read(kv_key))
+    state.kv_entry(&service_key(service)).and_then(|entry| read(entry))
 }
 
 /// Returns an instance's override.
 pub(crate) fn instance_override(state: &State, key: &KvKey) -> Option<Versioned<InstanceOverride>> {
-    state.kv_entry(key).and_then(|kv_key| read(kv_key))
+    state.kv_entry(key).and_then(|entry| read(entry))
 }
 
 /// Returns the metadata that determines when an instance expires: the service's [`CLIENT_BEAT`]
@@ -238,7 +238,7 @@ pub(crate) fn effective_metadata(
 
 /// Returns a persistent instance.
 pub(crate) fn instance(state: &State, key: &KvKey) -> Option<Versioned<Instance>> {
-    state.kv_entry(key).and_then(|kv_key| read(kv_key))
+    state.kv_entry(key).and_then(|entry| read(entry))
 }
 
 /// Returns the persistent instances of a service.
@@ -246,7 +246,7 @@ pub(crate) fn instances(state: &State, service: &ServiceKey) -> Vec<Versioned<In
     let prefix = format!("{}{SEPARATOR}", service.as_str());
     state
         .kv_entries_with_prefix(Table::Instance, &prefix)
-        .filter_map(|(_, kv_key)| read(kv_key))
+        .filter_map(|(_, entry)| read(entry))
         .collect()
 }
 

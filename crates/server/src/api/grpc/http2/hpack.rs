@@ -165,12 +165,12 @@ fn integer(block: &mut &[u8], prefix: u32) -> Result<usize, MalformedHeaders> {
 fn read_string<'a>(block: &mut &'a [u8]) -> Result<Cow<'a, [u8]>, MalformedHeaders> {
     let is_coded = block.first().is_some_and(|first| first & 0x80 != 0);
     let length = integer(block, 7)?;
-    let (read_string, rest) = block.split_at_checked(length).ok_or(MalformedHeaders)?;
+    let (literal, rest) = block.split_at_checked(length).ok_or(MalformedHeaders)?;
     *block = rest;
     if is_coded {
-        huffman::decode(read_string).map(Cow::Owned).ok_or(MalformedHeaders)
+        huffman::decode(literal).map(Cow::Owned).ok_or(MalformedHeaders)
     } else {
-        Ok(read_string.into())
+        Ok(literal.into())
     }
 }
 
@@ -248,12 +248,12 @@ mod tests {
         let bytes = digits
             .chunks(2)
             .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap());
-        let mut read_string = String::new();
+        let mut decoded = String::new();
         decoder.read(&bytes.collect::<Vec<u8>>(), |name, value| {
             let text_of = |bytes| std::str::from_utf8(bytes).unwrap();
-            read_string += &format!("{}={} ", text_of(name), text_of(value));
+            decoded += &format!("{}={} ", text_of(name), text_of(value));
         })?;
-        Ok(read_string)
+        Ok(decoded)
     }
 
     #[test]

@@ -110,11 +110,11 @@ fn name_and_paths(generation: ApiFamily) -> (&'static str, &'static [&'static st
 #[test]
 fn list_of_routes_is_current() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/routes.md");
-    let render_routes = render_routes();
+    let rendered = render_routes();
     if std::env::var_os("QUORATE_WRITE_ROUTES").is_some() {
-        std::fs::write(path, &render_routes).unwrap();
+        std::fs::write(path, &rendered).unwrap();
     }
-    let is_same = std::fs::read_to_string(path).is_ok_and(|written| written == render_routes);
+    let is_same = std::fs::read_to_string(path).is_ok_and(|written| written == rendered);
     assert!(
         is_same,
         "docs/routes.md is outdated; run QUORATE_WRITE_ROUTES=1 cargo test -p quorate-server \

@@ -227,10 +227,9 @@ mod tests {
     #[test]
     fn addresses_accept_ports_as_strings() {
         let read = |text| {
-            parse_addresses(text).map(|parse_addresses| {
-                let shown = parse_addresses
-                    .iter()
-                    .map(|it| format!("{}:{}:{}", it.ip, it.port, it.cluster));
+            parse_addresses(text).map(|addresses| {
+                let shown =
+                    addresses.iter().map(|it| format!("{}:{}:{}", it.ip, it.port, it.cluster));
                 shown.collect::<Vec<_>>().join(" ")
             })
         };

@@ -25,7 +25,7 @@ use crate::domain::naming::search::{
     self, InstanceSearch, MetadataFilter, ServiceFilter, ServiceStatus, ServiceSummary,
 };
 use crate::domain::naming::subscribe::{self, Subscriber};
-use crate::domain::naming::unhealthy;
+use crate::domain::naming::unhealthy_cause;
 
 /// Timeout for other nodes to report their subscribers.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -141,7 +141,7 @@ pub(super) async fn instances(
             format!("service {name:?} not found in namespace {namespace:?}, group {group:?}");
         error_response(StatusCode::NOT_FOUND, &text)
     })?;
-    let causes = unhealthy::causes(&app.node, &service, &items).await;
+    let causes = unhealthy_cause::causes(&app.node, &service, &items).await;
     let rows = items.iter().zip(causes).map(|(it, unhealthy)| InstanceRow {
         ip: it.ip.to_string(),
         port: it.port,

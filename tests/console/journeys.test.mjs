@@ -28,7 +28,7 @@ test("publishing a change takes four clicks and reports delivery to clients", as
   const { page, close } = await open(world.browser, server.address);
   await page.goto("/console/configs");
   await logIn(page, NAME, "wrong");
-  await page.getByText("User or password is wrong.").waitFor();
+  await page.getByText("Incorrect username or password.").waitFor();
   await logIn(page, NAME, PASSWORD);
   await page.getByRole("searchbox", { name: "Data ID" }).fill("order");
   await page.getByText("1 configuration").waitFor();
@@ -111,7 +111,7 @@ test("selected configs can be cloned, deleted and restored with undo", async () 
   for (const id of ["many-a", "many-b"]) await page.getByRole("checkbox", { name: id }).check();
   await page.getByRole("button", { name: "Clone to…" }).click();
   await page.getByRole("combobox", { name: "Target" }).selectOption("copies");
-  await page.getByRole("row", { name: "many-a" }).getByText("new").waitFor();
+  await page.getByRole("row", { name: "many-a" }).getByText("Only in source").waitFor();
   await page.getByRole("row", { name: "many-b" }).getByRole("button").click();
   const difference = page.getByRole("dialog", { name: "many-b" });
   await difference.getByText("older").waitFor();

@@ -230,6 +230,8 @@ test("a different user inherits neither drafts nor pending requests", async () =
   assert.equal((await world.live("owned.txt")).content, "old");
   await write(page, editor(page, "owned.txt"), "of the next");
   await publish.waitFor();
+  // The session ends while the draft is still stored in the tab.
+  await page.context().clearCookies();
   await page.reload();
   await logIn(page, NAME, PASSWORD);
   await editor(page, "owned.txt").getByText("old", { exact: true }).waitFor();

@@ -50,7 +50,7 @@ test("weight and metadata can be set on several instances at once", async () => 
   await register("cart");
   const { page, close } = await world.enter("/console/service?group=DEFAULT_GROUP&name=cart");
   await page.getByRole("checkbox", { name: "Select all" }).check();
-  await page.getByRole("button", { name: "Edit" }).first().click();
+  await page.getByText("2 selected").locator("..").getByRole("button", { name: "Edit" }).click();
   const dialog = page.getByRole("dialog");
   await dialog.getByLabel("Weight").fill("7");
   await dialog.getByLabel("Value 1").fill("b");

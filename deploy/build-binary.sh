@@ -18,6 +18,8 @@ build() {
   shift
   if [ -n "$repository" ]; then
     binary=$directory/installed/bin/quorate
+    # Cargo assumes that files in its Git cache never change, and would reuse an earlier commit's build.
+    rm -rf "$directory"/.fingerprint/quorate-* "$target"/release/.fingerprint/quorate-*
     cargo install --git "$repository" quorate-server --locked --target-dir "$target" --root "$directory/installed" "$@"
   else
     cargo build --release --locked -p quorate-server --bin quorate "$@"

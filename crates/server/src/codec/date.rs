@@ -1,7 +1,5 @@
 //! Formats Unix times in milliseconds as UTC dates.
 
-use std::io::Write as _;
-
 use chrono::{DateTime, Datelike, Month, SecondsFormat, Timelike, Utc};
 
 /// The last millisecond of the year 9999. Later times are clamped to it, because all formats have a
@@ -17,19 +15,33 @@ fn narrow(field: u32) -> u8 {
     u8::try_from(field).unwrap_or_default()
 }
 
-/// Formats a time for `Last-Modified`: `Tue, 14 Nov 2023 22:13:20 GMT`. It avoids chrono's
-/// formatter, which allocates, because every config read formats a date.
+/// Returns the last two decimal digits of a number.
+fn two_digits(number: u32) -> [u8; 2] {
+    [b'0' + narrow(number / 10 % 10), b'0' + narrow(number % 10)]
+}
+
+/// Formats a time for `Last-Modified`: `Tue, 14 Nov 2023 22:13:20 GMT`. Every config read calls
+/// this, so it avoids `write!` and chrono's formatter, which cost several times as much.
 pub(crate) fn rfc1123(unix_ms: u64) -> [u8; 29] {
+    const WEEKDAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
     let time = utc(unix_ms).naive_utc();
-    let (weekday, day, year) = (time.weekday(), time.day(), time.year());
+    let weekday = WEEKDAYS.get(time.weekday().num_days_from_monday() as usize).unwrap_or(&"");
     let month = Month::try_from(narrow(time.month())).map_or("", |month| month.name());
-    let (hour, minute, second) = (time.hour(), time.minute(), time.second());
-    let mut text = [0; 29];
-    // Every field has a fixed width, so the text always fits.
-    drop(write!(
-        text.as_mut_slice(),
-        "{weekday}, {day:02} {month:.3} {year} {hour:02}:{minute:02}:{second:02} GMT"
-    ));
+    let year = time.year().unsigned_abs();
+    let mut text = *b"WWW, DD MMM YYYY hh:mm:ss GMT";
+    let mut put = |offset: usize, field: &[u8]| {
+        if let Some(target) = text.get_mut(offset..offset + field.len()) {
+            target.copy_from_slice(field);
+        }
+    };
+    put(0, weekday.as_bytes());
+    put(5, &two_digits(time.day()));
+    put(8, month.as_bytes().get(..3).unwrap_or_default());
+    put(12, &two_digits(year / 100));
+    put(14, &two_digits(year));
+    put(17, &two_digits(time.hour()));
+    put(20, &two_digits(time.minute()));
+    put(23, &two_digits(time.second()));
     text
 }
 

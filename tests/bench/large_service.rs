@@ -149,6 +149,13 @@ impl Deployment {
             subscribers: Vec::new(),
             list_bytes: 0,
         };
+        // A node rejects gRPC clients until it has caught up with the leader.
+        let profile = clients::profile(HEAD_BYTES);
+        for &node in &deployment.nodes {
+            wait::until("a node that accepts gRPC clients", Duration::from_secs(30), || {
+                Ok(deployment.runtime.block_on(Session::connect(node, "naming", &profile)).ok())
+            })?;
+        }
         for _ in 0..sizes.instances {
             deployment.add_instance()?;
         }

@@ -257,6 +257,8 @@ async fn configurations(nodes: Vec<String>) -> Result<usize, CaseError> {
     let servers = nodes.join(",");
     let (client, other) =
         (connect(&servers, "").await?, connect(nodes.last().ok_or("no nodes")?, "").await?);
+    // Unbounded because the SDK's callback cannot wait and must not drop a notification. The
+    // test's own few writes limit the length.
     let (sender, received) = mpsc::unbounded_channel();
     let mut fixture = Fixture { nodes, servers, client, other, received };
     let mut failed = 0;

@@ -99,6 +99,8 @@ struct RecordingListener {
 
 impl RecordingListener {
     async fn subscribe(client: &NamingService, service: &str) -> Result<Self, super::CaseError> {
+        // Unbounded because the SDK's callback cannot wait and must not drop a notification. The
+        // test's own few writes limit the length.
         let (sender, lists) = mpsc::unbounded_channel();
         let received = Self { sender: Arc::new(Forwarder(sender)), lists: Mutex::new(lists) };
         let (group, sender) = (Some(GROUP.into()), Arc::clone(&received.sender));

@@ -129,7 +129,7 @@ impl Cluster {
         }
     }
 
-    /// Writes a file beside the data directories and returns its path.
+    /// Writes a file next to the data directories and returns its path.
     pub(crate) fn write_file(&self, name: &str, content: &str) -> anyhow::Result<String> {
         let path = self.directory.path().join(name);
         std::fs::write(&path, content)?;

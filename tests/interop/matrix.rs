@@ -11,7 +11,7 @@ struct Table {
     title: &'static str,
     /// Each case's name as clients print it, and its column header.
     cases: &'static [(&'static str, &'static str)],
-    /// How many of the last entries in `cases` kill a node, and so require a multi-node cluster.
+    /// The number of final entries in `cases` that kill a node, and so require a multi-node cluster.
     with_kill: usize,
     clients: usize,
     rows: Mutex<BTreeMap<String, Row>>,

@@ -209,7 +209,7 @@ async fn crash(world: &Arc<World>, index: usize, random: &mut Random) {
     world.restart(index).await;
 }
 
-/// How long `kill_during_rename` waits for the node to have an unsynced rename.
+/// The time that `kill_during_rename` waits for the node to have an unsynced rename.
 const RENAME_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Kills a node during an unsynced rename, restarts it, then cuts its power. The restarted process
@@ -247,7 +247,7 @@ fn leader(world: &World) -> Option<(usize, Status)> {
     leaders(world).next()
 }
 
-/// How long `voter_crash` waits for a node to cast a vote.
+/// The time that `voter_crash` waits for a node to cast a vote.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Kills the leader, then cuts the power of the first node that votes. The vote must be durable.

@@ -114,7 +114,7 @@ impl ClientMd5 {
 }
 
 /// The ID of a waiter: a long poll or a gRPC connection that listens to configs. The index treats
-/// the number as opaque. The [`Waiters`] implementation uses one bit to tell the two kinds apart.
+/// the number as opaque. The [`Waiters`] implementation uses one bit to distinguish the two kinds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WaiterId(NonZeroU32);
 

@@ -1,5 +1,5 @@
 //! Errors of writes, reads and peer queries. Each variant of [`ProposeError`] and [`ReadError`]
-//! tells the caller whether to retry.
+//! indicates whether the caller should retry.
 
 use std::time::Duration;
 

@@ -65,7 +65,7 @@ upgrade:
   automatic: true
   # Time limit for replacing all pods. Give Helm's --timeout at least one minute per replica.
   timeoutSeconds: 1800
-  # How long all pods must be ready before the next one is replaced. It must cover the time for
+  # Seconds for which all pods must be ready before the next one is replaced. It must cover the time for
   # which DNS records are cached, so that peers find a new pod.
   minReadySeconds: 30
   # Annotations of the hook Jobs' pods, for example to disable a service mesh's sidecar.

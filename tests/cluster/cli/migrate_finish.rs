@@ -18,7 +18,7 @@ async fn finish_finds_last_listener_on_slow_server() {
     let answers_at = tokio::time::Instant::now() + Duration::from_secs(22);
     migration.from = start_mock_server(move |method, path| async move {
         if path.contains("/listener?") {
-            // Delay the listener queries, because a real Nacos server takes minutes to answer them
+            // Delay the listener queries, because a real Nacos server takes minutes to respond to them
             // for thousands of configs.
             tokio::time::sleep_until(answers_at).await;
             if path.contains("dataId=last") {

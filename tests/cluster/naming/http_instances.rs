@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::config::long_poll::NOTIFY_TIMEOUT;
 use crate::harness::{Cluster, GrpcClient, Options, READY_TIMEOUT, wait_until};
 
-/// How long a node waits for an unresponsive peer before it continues without it. A request that
+/// The time that a node waits for an unresponsive peer before it continues without it. A request that
 /// completes in less time has therefore reached all nodes.
 const PEER_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -15,7 +15,7 @@ use crate::harness::{
 const NOTIFY: &str = "NotifySubscriberRequest";
 /// Long enough for the instances of a failed node to expire.
 const EXPIRY_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a test pauses a node. It is longer than a client waits for a response before it gives
+/// The time for which a test pauses a node. It is longer than a client waits for a response before it gives
 /// up on that node.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(6);
 const NONE: [u64; 0] = [];

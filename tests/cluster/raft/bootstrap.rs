@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, Role, assert_holds, wait_until};
 
-/// How long a test watches for an unwanted bootstrap. It is long enough for one to happen.
+/// The time for which a test watches for an unwanted bootstrap. It is long enough for one to happen.
 const OBSERVATION_PERIOD: Duration = Duration::from_secs(3);
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use crate::harness::{
     cluster_command, cluster_status, quorate, wait_until,
 };
 
-/// How long a test checks that something does not happen. It is longer than a node waits for its
+/// The time for which a test checks that something does not happen. It is longer than a node waits for its
 /// peers before it serves alone.
 const OBSERVATION_PERIOD: Duration = Duration::from_secs(5);
 

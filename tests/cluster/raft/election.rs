@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, RaftState, Role, signal, wait_until};
 
-/// How long a test pauses the nodes. It is longer than both the maximum election timeout and the
+/// The time for which a test pauses the nodes. It is longer than both the maximum election timeout and the
 /// leader lease.
 const PAUSE_DURATION: Duration = Duration::from_millis(700);
 

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use crate::harness::{Client, Cluster, READY_TIMEOUT, cluster_command, signal, timed, wait_until};
 
 const TTL: Duration = Duration::from_secs(8);
-/// How long the nodes are down. It is longer than the lock's `TTL`, so a clock that counted the
+/// The downtime of the nodes. It is longer than the lock's `TTL`, so a clock that counted the
 /// outage would expire the lock at once.
 const OUTAGE: Duration = Duration::from_secs(9);
 /// Maximum delay of a lock's expiry, not counting scheduling delays.

@@ -346,7 +346,7 @@ async fn leader_logs_quorum_loss_last() {
     assert_quorum_loss_is_logged(cluster, leader).await;
 }
 
-/// openraft does not tell a follower that there is no leader, so the follower must detect the
+/// openraft does not notify a follower that there is no leader, so the follower must detect the
 /// quorum loss itself.
 #[tokio::test]
 async fn follower_logs_quorum_loss_last() {

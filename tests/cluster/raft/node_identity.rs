@@ -9,7 +9,7 @@ use crate::harness::{
     free_addresses, quorate, wait_until,
 };
 
-/// How long a test watches for the unwanted replacement of a member. It is long enough for one to
+/// The time for which a test watches for the unwanted replacement of a member. It is long enough for one to
 /// happen.
 const OBSERVATION_PERIOD: Duration = Duration::from_secs(4);
 

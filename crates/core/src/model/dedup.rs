@@ -33,7 +33,7 @@ pub(crate) enum DedupResult {
     Apply,
     /// The proposal is a duplicate: return this cached reply.
     Duplicate(Reply),
-    /// The proposal is too old to tell whether it is a duplicate: reject it.
+    /// The proposal is too old for duplicate detection: reject it.
     Superseded,
 }
 

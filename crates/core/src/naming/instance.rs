@@ -102,7 +102,7 @@ impl<'a> FromIterator<(&'a str, &'a str)> for Metadata {
     }
 }
 
-/// How an instance's ID (Nacos's `instanceId`) is formed in responses.
+/// The format of an instance's ID (Nacos's `instanceId`) in responses.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum InstanceId {
     /// The instance has no ID.

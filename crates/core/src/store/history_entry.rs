@@ -62,7 +62,7 @@ pub struct HistoryEntry {
     payload: Mutex<PayloadLocation>,
 }
 
-/// Where the complete history entry, including its payload, is stored.
+/// The location of the complete history entry, including its payload.
 #[derive(Debug, Clone)]
 enum PayloadLocation {
     Memory(Arc<HistoryRecord>),

@@ -83,7 +83,7 @@ enum SyncRequest {
     /// Like `Changes`, but returns immediately even without changes.
     Now { known: RecordVersion },
     /// Requests the receiver's copies of orphaned sets, whose owner is unreachable or has
-    /// restarted, as [`OrphanedSets`]. `own` is the sender's current set. It tells the receiver
+    /// restarted, as [`OrphanedSets`]. `own` is the sender's current set. It informs the receiver
     /// that the sender's earlier sets are orphaned, even if the receiver did not notice the
     /// restart.
     #[serde(rename = "Silent")]
@@ -399,7 +399,7 @@ impl InstanceSync {
 
     /// Fetches the orphaned record sets that a peer has copies of, such as this node's set from
     /// before its restart. Returns the ID of the peer's current set, or `None` if the peer has not
-    /// finished its initial sync and must be asked again.
+    /// finished its initial sync and must be queried again.
     async fn fetch_orphaned_sets(&self, id: NodeId) -> Result<Option<SetId>, InstanceSyncError> {
         let request = SyncRequest::Orphans { own: self.registry.local_set() };
         let orphaned = self.send_request(id, &request).await?;

@@ -85,7 +85,7 @@ impl Preallocator {
         Ok(Self { state, thread })
     }
 
-    /// Asks the thread to preallocate the segment with this sequence number.
+    /// Requests preallocation of the segment with this sequence number.
     pub(super) fn request(&self, sequence: u64) {
         self.state.work.lock().requested = Some(sequence);
         self.state.changed.notify_all();
@@ -97,7 +97,7 @@ impl Preallocator {
         self.state.changed.notify_all();
     }
 
-    /// Waits for the preallocated file that `request` asked for. On a full disk, keeps waiting only
+    /// Waits for the preallocated file from the last `request` call. On a full disk, keeps waiting only
     /// while `should_continue` returns true.
     ///
     /// # Errors

@@ -118,7 +118,7 @@ impl SegmentHeader {
     }
 
     /// Decodes a segment header. Later format versions must keep this layout, so that this release
-    /// can tell a newer segment from a corrupt one.
+    /// can distinguish a newer segment from a corrupt one.
     fn parse(bytes: &[u8; HEADER_BYTES], path: &Path) -> Result<Self, LogError> {
         let corrupt = |offset, reason| LogError::corrupt(path, offset, reason);
         let (checked, mut crc) = bytes.split_at(CHECKED_BYTES);

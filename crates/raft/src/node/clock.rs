@@ -67,7 +67,7 @@ impl ClusterClock {
         }
     }
 
-    /// Updates the clocks after entries were applied. `stamped` is the last of those entries that
+    /// Updates the clocks after entries were applied. `stamped` is the last applied entry that
     /// has a timestamp.
     pub(crate) fn on_applied(&self, state: &StateHeader, stamped: Option<StampedEntry>) {
         if self.monotonic.lock().applied(state, stamped) {

@@ -199,7 +199,7 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Tells the on-disk store this node's position among the voters. The voters take turns
+    /// Passes to the on-disk store this node's position among the voters. The voters take turns
     /// compacting their history files, so that the extra disk I/O slows only one of them at a time.
     /// A learner may compact at any time, because no write waits for it.
     fn assign_compaction_turn(&self) {

@@ -86,7 +86,7 @@ impl LeaderCheck {
         Self { peers, tasks, read_seq, in_flight, acks }
     }
 
-    /// Asks the other voters for their terms. Once they form a majority together with this node,
+    /// Queries the other voters for their terms. Once they form a majority together with this node,
     /// returns the highest term that they reported, which the caller compares with this node's
     /// term. Returns `None` if no majority responds.
     pub(crate) async fn confirm_term(self: &Arc<Self>) -> Option<u64> {

@@ -44,7 +44,7 @@ struct Attempts {
     last_error: Option<AttemptError>,
 }
 
-/// The proposer of this node's writes, and of those that followers forward to it.
+/// Proposes this node's writes and the writes that followers forward to it.
 pub(crate) struct Proposer {
     id: NodeId,
     log: LogHandle,

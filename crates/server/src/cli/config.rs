@@ -71,7 +71,7 @@ pub(crate) enum ConfigTask {
     Watch { name: String },
 }
 
-/// What `config diff` compares a configuration with.
+/// The version that `config diff` compares a configuration against.
 #[derive(Debug, Clone)]
 pub(crate) enum DiffTarget {
     Config(String),

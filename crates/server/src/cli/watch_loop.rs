@@ -19,7 +19,7 @@ impl CommandContext {
     /// Prints the result of `render` now and after each relevant event, until the process is
     /// interrupted or stdout is closed.
     ///
-    /// `kind` names the watched list, such as `services`. If the server cannot tell which entries
+    /// `kind` names the watched list, such as `services`. If the server cannot report which entries
     /// of that list changed, it puts `kind` in the event's `again` field. Such an event also counts
     /// as relevant.
     pub(super) async fn watch(

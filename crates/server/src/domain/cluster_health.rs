@@ -106,7 +106,7 @@ pub(crate) struct ClusterHealth {
     alarms: Vec<CodedAlarm>,
 }
 
-/// How much of each alarm a caller may see.
+/// The level of alarm detail that a caller may see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AlarmDetail {
     Codes,

@@ -38,7 +38,7 @@ const MAX_HISTORY_SCAN: usize = 1000;
 /// monotonic cluster time. A cursor from another node is moved back by this much, so that it misses
 /// no event.
 const SKEW: u64 = 5_000_000;
-/// Maximum age of a client's cursor, in microseconds. A client with an older one is told to reload
+/// Maximum age of a client's cursor, in microseconds. A client with an older one must reload
 /// the whole config list.
 const MAX_CURSOR_AGE_US: u64 = 300_000_000;
 

@@ -28,7 +28,7 @@ pub(crate) const MAX_TTL: Duration = Duration::from_mins(30);
 const MAX_BYTES: usize = 512;
 /// Interval between scans for expired locks.
 const SWEEP_INTERVAL: Duration = Duration::from_mins(1);
-/// How long an expired lock's KV entry is kept before it is removed. Until then, `force_release`
+/// The time for which an expired lock's KV entry is retained before removal. Until then, `force_release`
 /// reports success for it.
 const EXPIRED_RETENTION: Duration = Duration::from_mins(10);
 /// Maximum number of locks removed by one command.
@@ -177,7 +177,7 @@ pub(crate) async fn force_release(
         Err(failure) => return Err(failure),
     }
     // The lock is free or expired. This node has applied the rejected delete, so its state is
-    // recent enough to tell which.
+    // recent enough to decide.
     let key = name.kv_key();
     let state = node.store().snapshot();
     let is_left =

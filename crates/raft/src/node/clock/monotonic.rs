@@ -95,7 +95,7 @@ impl MonotonicClock {
         MonotonicTime(self.read().monotonic_us / 1000)
     }
 
-    /// Updates the clock after entries were applied. `stamped` is the last of those entries that
+    /// Updates the clock after entries were applied. `stamped` is the last applied entry that
     /// has a timestamp. Returns whether the clock was set back.
     pub(super) fn applied(&mut self, state: &StateHeader, stamped: Option<StampedEntry>) -> bool {
         let current = match self.timeline {

@@ -124,7 +124,7 @@ impl Partial {
         // disk.
         let stats = rustix::fs::fstatvfs(&self.file).ok().filter(|stats| stats.f_blocks > 0);
         let Some(stats) = stats else { return Ok(()) };
-        // Count the file system's reserved blocks as free if the file belongs to root, who may use
+        // Count the file system's reserved blocks as free if the owner is root, which may use
         // them.
         let blocks = if self.file.metadata()?.uid() == 0 { stats.f_bfree } else { stats.f_bavail };
         let free = blocks.saturating_mul(stats.f_frsize);

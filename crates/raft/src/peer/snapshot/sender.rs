@@ -135,7 +135,7 @@ impl<'a> SnapshotSender<'a> {
     }
 
     /// Returns the next message, and the length and checksum that the receiver should report after
-    /// it. While `peer_prefix` is unconfirmed, the message only asks what the receiver has.
+    /// it. While `peer_prefix` is unconfirmed, the message only queries the receiver's offset.
     /// Otherwise it carries the next chunk, which is empty at the end of the file.
     async fn next(&self) -> io::Result<(generated::SnapshotPut, Prefix)> {
         let header = Some(self.header.clone());

@@ -155,7 +155,7 @@ impl Peer {
         self.carried.swap(0, Ordering::Relaxed)
     }
 
-    /// Deletes the discarded files, and returns the names of those left in the snapshot directory.
+    /// Deletes the discarded files, and returns the names of the files left in the snapshot directory.
     fn files(&self) -> Vec<String> {
         slow_delete::delete_discarded(self.temp_dir.path(), &mut || Ok(())).unwrap();
         let entries = std::fs::read_dir(self.temp_dir.path()).unwrap();

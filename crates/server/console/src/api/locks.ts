@@ -11,7 +11,7 @@ export interface Lock {
   kind: "simple" | "reentrant" | "nonReentrant";
   /** Absent for locks that the Java SDK acquired without an owner. */
   owner: string | null;
-  /** How often the owner has acquired a reentrant lock. */
+  /** The number of times that the owner has acquired a reentrant lock. */
   holds: number;
   /** The fencing token. `null` unless the lock is `simple` and the caller can release it. */
   token: number | null;

@@ -10,7 +10,7 @@ import { getSession, requestData, requestJson, SESSION_PATH, type SessionInfo } 
 
 const PROBE_TIMEOUT_MS = 2000;
 
-/** Tells the other tabs that the session has changed. Without it they find out with their next request. */
+/** Notifies the other tabs of a session change, which they would otherwise detect on their next request. */
 const tabs = new BroadcastChannel(`quorate.session${PREFIX}`);
 // oxlint-disable-next-line require-post-message-target-origin -- a BroadcastChannel has no target origin
 const notifyTabs = (): void => tabs.postMessage(null);
@@ -40,7 +40,7 @@ async function isServedAtRoot(cluster: string): Promise<boolean> {
   }
 }
 
-/** Asks the server whether login is required and who is logged in, and sets `stage`. */
+/** Fetches the auth mode and the current user, and sets `stage`. */
 export async function loadAuthState(): Promise<void> {
   const [state, session] = await Promise.all([requestJson("GET", "/v3/console/server/state"), getSession()]);
   // Prefer `/console/`, because OIDC providers know its redirect URI and it has its own cookie.

@@ -21,7 +21,7 @@ function axisMaximum(peak: number): number {
 
 interface ChartProps {
   label: string;
-  /** What the series covers, such as "This node". */
+  /** The scope of the series, such as "This node". */
   scope: string;
   points: readonly ChartPoint[];
 }

@@ -3,7 +3,7 @@
 import { detectLineEndings } from "../line_endings.ts";
 import { findEdits, type LineEdit, settingName } from "./line_edits.ts";
 
-/** How a conflict is resolved. */
+/** The resolution of a conflict. */
 export type Choice = "mine" | "theirs" | "both";
 
 /** Lines that both sides changed differently. */

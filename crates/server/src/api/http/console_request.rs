@@ -18,7 +18,7 @@ const MAX_PREFIX_BYTES: usize = 512;
 pub(super) struct ConsoleRequest {
     /// The part of the page's URL path before `/console/`, as the browser sees it.
     pub(super) prefix: String,
-    /// The user whom the page shows as logged in. Empty if there is none.
+    /// The logged-in user that the page displays. Empty if there is none.
     pub(super) user: String,
 }
 

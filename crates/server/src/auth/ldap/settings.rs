@@ -16,7 +16,7 @@ pub(crate) struct LdapSettings {
     /// An `ldaps://` URL, or an `ldap://` URL, which uses StartTLS unless the host is loopback.
     pub(crate) url: String,
     pub(crate) is_loopback: bool,
-    /// How long a successful login is cached, and how often the users who hold tokens are
+    /// The cache time of a successful login, and the interval at which token holders are
     /// rechecked.
     pub(crate) revalidation_interval: Duration,
     /// The search base for users.

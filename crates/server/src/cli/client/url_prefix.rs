@@ -2,7 +2,7 @@
 //!
 //! The path can be a reverse proxy's mount point (the prefix under which the proxy serves the
 //! node), a Nacos context path such as `/nacos`, or one followed by the other. Quorate's own API is
-//! outside the context path, so the two must be told apart. This module does so with probe
+//! outside the context path, so the two must be distinguished. This module does so with probe
 //! requests, which carry no credentials.
 
 use std::time::Duration;

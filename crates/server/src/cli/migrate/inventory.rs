@@ -19,7 +19,7 @@ use crate::cli::nacos_client::{
 };
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 
-/// The message that tells the user which data cannot be found through the Nacos API.
+/// The warning about data that cannot be found through the Nacos API.
 pub(super) const API_LIMITS: &str = "Nacos has no API that lists gray releases without a base configuration, or \
     tag releases that are no longer in its history; to include them, run this command with --tables on a \
     database dump";

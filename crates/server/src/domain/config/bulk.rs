@@ -18,7 +18,7 @@ use crate::domain::propose::propose;
 /// Maximum content bytes in a batch. A larger item gets a batch of its own.
 const MAX_BATCH_BYTES: usize = 8 * 1024 * 1024;
 
-/// What a bulk import or clone does when a config already exists.
+/// The conflict policy of a bulk import or clone, applied when a config already exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConflictPolicy {
     /// Stop at the first existing config: report it as failed, and skip all later ones.

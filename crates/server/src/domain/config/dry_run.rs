@@ -17,7 +17,7 @@ use crate::domain::{config, propose};
 #[serde(rename_all = "camelCase")]
 pub(crate) struct DryRunReport {
     dry_run: bool,
-    /// What the publish would do: `create`, `update`, `unchanged`, or `refuse` if it would be
+    /// The predicted outcome: `create`, `update`, `unchanged`, or `refuse` if it would be
     /// rejected.
     outcome: &'static str,
     /// The reason the publish would be rejected.

@@ -23,7 +23,7 @@ use crate::domain::peer_query::{PeerQuery, query_all, query_all_counting_failure
 /// Timeout for the other cluster nodes to list their listeners.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A node counts as unreachable only if it failed to answer a query that had at least this much
+/// A node counts as unreachable only if it failed to respond to a query that had at least this much
 /// time. The last query before a deadline can have less.
 const MIN_RESPONSE_TIME: Duration = Duration::from_millis(100);
 /// Timeout for the other nodes to count their listeners. It is short because a publish waits for
@@ -276,7 +276,7 @@ pub(crate) struct AwaitedListeners {
     percent: ListenerPercent,
 }
 
-/// The number of listeners that have received a change, out of those that existed before it.
+/// Delivery progress of a change, counting only listeners that existed before the change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct DeliveryReport {

@@ -14,7 +14,7 @@ use super::instances;
 use super::state::Naming;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
-/// How long an instance can be absent before its override is removed.
+/// The grace period after which the override of an absent instance is removed.
 const GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// The time since which each override has had no instance, by KV key and modification revision.

@@ -145,7 +145,7 @@ pub(crate) async fn remove(
     let cells = std::iter::once(records::service_key(key)).chain(overrides);
     let delete = |key| KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete };
     write_kv(node, key, cells.map(delete).collect(), deadline).await?;
-    // Each node keeps an empty service listed for a minute, so tell them all to drop it now. A node
+    // Each node keeps an empty service listed for a minute, so notify all nodes to drop it now. A node
     // that misses this message lists the service until the minute is over.
     let peer_deadline = deadline.min(Instant::now() + NOTIFY_TIMEOUT);
     query_all::<()>(node, PeerQuery::RemoveService(ServiceKey::clone(key)), Some(peer_deadline))

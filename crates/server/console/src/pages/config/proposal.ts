@@ -1,4 +1,4 @@
-// What the review dialog publishes, and how.
+// The content and options that the review dialog publishes.
 
 import { signal } from "@preact/signals";
 

@@ -98,7 +98,7 @@ impl Http2 {
         self.go_away(MAX_STREAM_ID, ErrorCode::NoError);
     }
 
-    /// Sends the final GOAWAY. It tells the client that no stream after the last received one was
+    /// Sends the final GOAWAY. It informs the client that no stream after the last received one was
     /// processed.
     pub(crate) fn finish_shutdown(&mut self, reason: ErrorCode) {
         self.go_away(self.last, reason);

@@ -134,7 +134,7 @@ async fn run(
             action: required("action")?,
         })
     };
-    // In v1, a list request with `resource` but without `search` asks whether a permission exists.
+    // In v1, a list request with `resource` but without `search` checks whether a permission exists.
     let is_existence_check = operation == UsersOperation::Permissions
         && version == ApiVersion::V1
         && optional("search")?.is_empty()

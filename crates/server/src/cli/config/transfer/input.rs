@@ -137,7 +137,7 @@ async fn name_problem(ctx: &CommandContext, name: &ResourceName) -> Result<Optio
     if passes_strict_check(name) {
         return Ok(None);
     }
-    // Which names are valid depends on the server's settings, so ask the server with a read, which
+    // Which names are valid depends on the server's settings, so query the server with a read, which
     // checks the name in the same way as a write.
     let [namespace, group, data_id] = [namespace, group, data_id].map(|part| encoded(part));
     let path =

@@ -73,7 +73,7 @@ impl Copier<'_> {
         let rejections = if self.is_dry_run {
             self.dry_run(&planned).await?
         } else {
-            // Save the writes as pending before sending them, so that `follow` can tell them from a
+            // Save the writes as pending before sending them, so that `follow` can distinguish them from a
             // user's changes if the copy is interrupted.
             for it in &planned {
                 let value = Some(it.source.fingerprint());

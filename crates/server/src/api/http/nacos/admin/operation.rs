@@ -60,9 +60,9 @@ pub(crate) enum ConfigOperation {
     Loader,
     /// Reports the number of gRPC connections on each node.
     LoaderCluster,
-    /// Tells gRPC clients to reconnect elsewhere until this node has only the given number left.
+    /// Redirects gRPC clients to other nodes until the given number of connections remains.
     Reload,
-    /// Tells one gRPC client to reconnect to another node.
+    /// Redirects one gRPC client to another node.
     ReloadClient,
     /// Rebalances gRPC clients away from nodes that have more connections than the average.
     ReloadSmart,

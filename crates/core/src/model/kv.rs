@@ -15,6 +15,8 @@ use crate::time::{MonotonicTime, Revision};
 pub const LEVEL: u32 = 4;
 /// Minimum feature level for the auth and audit tables.
 pub const AUTH_LEVEL: u32 = 7;
+/// Minimum feature level for the rollout, integration, event and operations tables.
+pub const OPERATIONS_LEVEL: u32 = 9;
 /// Separates the components of a KV entry's name, such as a service key and an instance address.
 pub const SEPARATOR: char = '\u{2}';
 /// Maximum number of KV entries across all tables.
@@ -43,6 +45,16 @@ pub enum Table {
     Token = 9,
     /// Auth-related records that grant no permissions: the audit trail and OIDC refresh tokens.
     Audit = 10,
+    /// Rollout records.
+    Rollout = 11,
+    /// The contents that unfinished rollouts will publish, and the baselines of their gates.
+    RolloutContent = 12,
+    /// Outbound integrations: endpoints and webhooks.
+    Integration = 13,
+    /// The ring of recent rollout and policy events.
+    Event = 14,
+    /// Cluster operations: the backup status, the active encryption key ID and the history floor.
+    Operations = 15,
 }
 
 /// Name of the [`Table::Access`] entry that stores the auth mode.
@@ -63,6 +75,11 @@ impl Table {
             8 => Self::Role,
             9 => Self::Token,
             10 => Self::Audit,
+            11 => Self::Rollout,
+            12 => Self::RolloutContent,
+            13 => Self::Integration,
+            14 => Self::Event,
+            15 => Self::Operations,
             _ => return Err(RecordError::UnknownKind),
         })
     }
@@ -70,7 +87,15 @@ impl Table {
     /// Returns the minimum feature level for writes to this table.
     #[must_use]
     pub const fn level(self) -> u32 {
-        if self.is_auth() || matches!(self, Self::Audit) { AUTH_LEVEL } else { LEVEL }
+        match self {
+            Self::Service | Self::Instance | Self::Overlay | Self::Switches | Self::Lock => LEVEL,
+            Self::Access | Self::User | Self::Role | Self::Token | Self::Audit => AUTH_LEVEL,
+            Self::Rollout
+            | Self::RolloutContent
+            | Self::Integration
+            | Self::Event
+            | Self::Operations => OPERATIONS_LEVEL,
+        }
     }
 
     /// Returns whether this table affects authentication or authorization.
@@ -83,7 +108,12 @@ impl Table {
             | Self::Overlay
             | Self::Switches
             | Self::Lock
-            | Self::Audit => false,
+            | Self::Audit
+            | Self::Rollout
+            | Self::RolloutContent
+            | Self::Integration
+            | Self::Event
+            | Self::Operations => false,
         }
     }
 }
@@ -121,7 +151,12 @@ impl KvKey {
             | Table::User
             | Table::Role
             | Table::Token
-            | Table::Audit => None,
+            | Table::Audit
+            | Table::Rollout
+            | Table::RolloutContent
+            | Table::Integration
+            | Table::Event
+            | Table::Operations => None,
         }
     }
 

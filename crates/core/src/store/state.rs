@@ -222,13 +222,13 @@ impl State {
         self.namespaces.values()
     }
 
-    /// Returns whether any KV entry exists outside the auth and audit tables. Most clusters have
-    /// none.
+    /// Returns whether any KV entry exists in the naming, switches or lock tables. Most clusters
+    /// have none.
     #[must_use]
     pub fn has_non_auth_kv_entries(&self) -> bool {
-        // Checking the first key is enough, because the auth and audit tables sort last.
+        // Checking the first key is enough, because these tables sort first.
         let first = self.kv_entries.keys().next();
-        first.is_some_and(|key| !key.table.is_auth() && key.table != Table::Audit)
+        first.is_some_and(|key| key.table < Table::Access)
     }
 
     /// Returns a KV entry, unless it has expired.

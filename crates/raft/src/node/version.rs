@@ -10,7 +10,8 @@
 /// - 6: monotonic cluster time stored separately from the date
 /// - 7: access control
 /// - 8: notes on config changes
-pub const FEATURE_LEVEL: u32 = 8;
+/// - 9: transactions, rollouts, policies, label rules, events and cluster operations
+pub const FEATURE_LEVEL: u32 = 9;
 
 /// The version that this node reports to peers and operators.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");

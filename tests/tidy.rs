@@ -116,6 +116,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "rustix",
             "rustls",
             "rustls-native-certs",
+            "rusty-s3",
             "sd-notify",
             "serde",
             "serde-saphyr",

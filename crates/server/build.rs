@@ -3,14 +3,11 @@
 
 use std::error::Error;
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-
-const CONSOLE: [&str; 6] =
-    ["index.html", "app.js", "app.css", "editor.js", "icon.svg", "LICENSES.txt"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=../../proto");
@@ -23,17 +20,26 @@ fn main() -> Result<(), Box<dyn Error>> {
     pack_console()
 }
 
-/// Packs each console file separately, and records the URL prefix from which the page loads them.
+/// Packs each console file separately, lists the scripts in `console_scripts.rs`, and records the
+/// URL prefix from which the page loads them.
 fn pack_console() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=console/dist");
-    let (built, packed) =
-        (Path::new("console/dist"), Path::new(&env::var("OUT_DIR")?).join("console"));
+    let out = PathBuf::from(env::var("OUT_DIR")?);
+    let (built, packed) = (Path::new("console/dist"), out.join("console"));
     fs::create_dir_all(&packed)?;
-    for name in CONSOLE {
+    let mut scripts = Vec::new();
+    for entry in fs::read_dir(built)? {
+        let name = entry?.file_name();
+        if Path::new(&name).extension().is_some_and(|it| it == "js") {
+            scripts.push(format!("file!({:?}, SCRIPT)", name.to_string_lossy()));
+        }
         let mut file = GzEncoder::new(Vec::new(), Compression::best());
-        file.write_all(&fs::read(built.join(name))?)?;
+        file.write_all(&fs::read(built.join(&name))?)?;
         fs::write(packed.join(name), file.finish()?)?;
     }
+    scripts.sort();
+    let list = format!("static SCRIPTS: [Asset; {}] = [{}];", scripts.len(), scripts.join(", "));
+    fs::write(out.join("console_scripts.rs"), list)?;
     let page = fs::read_to_string(built.join("index.html"))?;
     let hash = page.split("/console/-/").nth(1).and_then(|rest| rest.split('/').next());
     println!(

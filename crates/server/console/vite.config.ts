@@ -5,11 +5,26 @@ import { createHash } from "node:crypto";
 import { defineConfig, type Plugin } from "vite";
 
 import { collectLicenses } from "./licenses.ts";
+import { CHINESE } from "./src/messages/chinese.ts";
+import { ENGLISH } from "./src/messages/english.ts";
 
 const SERVER = process.env.QUORATE_SERVER ?? "http://127.0.0.1:8848";
 
 /** Placeholder URL prefix, replaced once the content hash is known. */
 const PLACEHOLDER_BASE = "/console/-/HASH/";
+
+/** Replaces each language's module with its value, so that a browser fetches only the language that it shows. */
+function languages(): Plugin {
+  return {
+    name: "languages",
+    apply: "build",
+    load(id) {
+      if (id.endsWith("/src/messages/english.ts")) return `export const ENGLISH = ${JSON.stringify(ENGLISH)};`;
+      if (id.endsWith("/src/messages/chinese.ts")) return `export const CHINESE = ${JSON.stringify(CHINESE)};`;
+      return null;
+    },
+  };
+}
 
 /** Emits LICENSES.txt and inserts the content hash into asset URLs. */
 function page(): Plugin {
@@ -40,7 +55,7 @@ export default defineConfig(({ command }) => ({
   // Scripts and styles do not know the console's path prefix.
   experimental: { renderBuiltUrl: (_file, { hostType }) => (hostType === "html" ? undefined : { relative: true }) },
   publicDir: false,
-  plugins: [page()],
+  plugins: [languages(), page()],
   build: {
     target: "es2022",
     cssTarget: ["chrome123", "firefox120", "safari17.5"],

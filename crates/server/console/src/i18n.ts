@@ -1,64 +1,39 @@
 // Translation and locale-aware formatting. The text is in `messages/`.
-// A missing translation is a type error. `{name}` is a placeholder.
 
 import { computed, signal } from "@preact/signals";
 
-import { ACCESS } from "./messages/access.ts";
-import { CLUSTER } from "./messages/cluster.ts";
-import { COMMON } from "./messages/common.ts";
-import { CONFIGS } from "./messages/configs.ts";
-import { DIAGNOSTICS } from "./messages/diagnostics.ts";
-import { ERRORS } from "./messages/errors.ts";
-import { LOGIN } from "./messages/login.ts";
-import { OPERATIONS } from "./messages/operations.ts";
-import { OVERVIEW } from "./messages/overview.ts";
-import { PUBLISHING } from "./messages/publishing.ts";
-import { SERVICES } from "./messages/services.ts";
+import type { MessageKey, Translations } from "./messages/catalog.ts";
+import { ENGLISH } from "./messages/english.ts";
 import { savePreference, loadPreference } from "./preferences.ts";
 
-const MESSAGES = {
-  ...ACCESS,
-  ...CLUSTER,
-  ...COMMON,
-  ...CONFIGS,
-  ...DIAGNOSTICS,
-  ...ERRORS,
-  ...LOGIN,
-  ...OPERATIONS,
-  ...OVERVIEW,
-  ...PUBLISHING,
-  ...SERVICES,
-} as const satisfies Record<string, readonly [en: string, zh: string]>;
-
-export type MessageKey = keyof typeof MESSAGES;
-
-/** The placeholder names in a message. */
-type Placeholders<T extends string> = T extends `${string}{${infer Name}}${infer Rest}`
-  ? Name | Placeholders<Rest>
-  : never;
-type IfSame<A, B, T> = [A] extends [B] ? ([B] extends [A] ? T : never) : never;
-
-/** Resolves to `never` unless both translations have the same placeholders. */
-type Complete<T extends readonly [string, string]> = IfSame<
-  Placeholders<T[0]>,
-  Placeholders<T[1]>,
-  readonly [string, string]
->;
-const CHECKED_MESSAGES: { [W in MessageKey]: Complete<(typeof MESSAGES)[W]> } = MESSAGES;
-
+export type { MessageKey };
 export type Language = "en" | "zh";
 
-const preferred: Language = navigator.language.startsWith("zh") ? "zh" : "en";
-export const language = signal<Language>(loadPreference("language", ["en", "zh"]) ?? preferred);
+export const language = signal<Language>("en");
+let messages: Translations = ENGLISH;
 
-export function setLanguage(other: Language): void {
+async function applyLanguage(other: Language): Promise<void> {
+  messages = other === "zh" ? (await import("./messages/chinese.ts")).CHINESE : ENGLISH;
   language.value = other;
+}
+
+/** Applies the saved language, or else the browser's. The console stays in English if the text cannot be fetched. */
+export function loadLanguage(): Promise<void> {
+  const preferred = navigator.language.startsWith("zh") ? "zh" : "en";
+  return applyLanguage(loadPreference("language", ["en", "zh"]) ?? preferred).catch(() => undefined);
+}
+
+/** Saves and applies a language. Fails if its text cannot be fetched. */
+export async function setLanguage(other: Language): Promise<void> {
   savePreference("language", other);
+  await applyLanguage(other).catch((cause: unknown) => {
+    throw new Error(t("languageNotLoaded"), { cause });
+  });
 }
 
 /** Returns a message in the current language, with its placeholders filled in. */
 export function t(key: MessageKey, values: Record<string, string | number> = {}): string {
-  const text = CHECKED_MESSAGES[key][language.value === "zh" ? 1 : 0];
+  const text = (language.value === "en" ? ENGLISH : messages)[key];
   return text.replace(/\{(\w+)\}/g, (placeholder, name: string) => {
     const value = values[name];
     return typeof value === "number" ? formatNumber(value) : (value ?? placeholder);

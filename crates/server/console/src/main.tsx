@@ -3,6 +3,7 @@
 import { render } from "preact";
 
 import { App } from "./app.tsx";
+import { loadLanguage } from "./i18n.ts";
 import { handleLinkClick } from "./router.ts";
 import "./styles/base.css";
 import "./styles/controls.css";
@@ -22,4 +23,4 @@ icon?.setAttribute("href", icon.href);
 
 document.addEventListener("click", handleLinkClick);
 const root = document.getElementById("app");
-if (root !== null) render(<App />, root);
+if (root !== null) void loadLanguage().then(() => render(<App />, root));

@@ -2,29 +2,35 @@
 
 import type { JSX } from "preact";
 
+import { lazy } from "./components/lazy.tsx";
 import { Page } from "./components/page.tsx";
 import { EmptyState } from "./components/states.tsx";
 import { t } from "./i18n.ts";
-import { AccessPage } from "./pages/access/access.tsx";
 import { ChangesPage } from "./pages/config/changes.tsx";
 import { ClusterPage } from "./pages/cluster/cluster.tsx";
 import { ComparePage } from "./pages/config/compare.tsx";
 import { ConfigPage } from "./pages/config/detail.tsx";
 import { ConfigsPage } from "./pages/config/list.tsx";
-import { NamespacesPage } from "./pages/cluster/namespaces.tsx";
 import { CreateConfigPage } from "./pages/config/create.tsx";
 import { SearchPage } from "./pages/search.tsx";
-import { ServicePage } from "./pages/naming/detail.tsx";
-import { ServicesPage } from "./pages/naming/list.tsx";
-import { TokensPage } from "./pages/access/tokens.tsx";
 import { GrayReleasesPage } from "./pages/config/gray_releases.tsx";
 import { ListenersPage } from "./pages/config/listeners.tsx";
-import { AuditPage } from "./pages/operations/audit.tsx";
-import { BackupPage } from "./pages/operations/backup.tsx";
-import { LocksPage } from "./pages/operations/locks.tsx";
 import { HelpPage } from "./pages/overview/help.tsx";
 import { OverviewPage } from "./pages/overview/overview.tsx";
 import { href, namespace, page, queryParam } from "./router.ts";
+
+// The pages that an operator needs during an outage, such as Overview and Cluster, stay in the main script.
+const administration = () => import("./pages/administration.ts");
+const discovery = () => import("./pages/discovery.ts");
+
+const AccessPage = lazy(async () => (await administration()).AccessPage);
+const AuditPage = lazy(async () => (await administration()).AuditPage);
+const BackupPage = lazy(async () => (await administration()).BackupPage);
+const LocksPage = lazy(async () => (await administration()).LocksPage);
+const NamespacesPage = lazy(async () => (await administration()).NamespacesPage);
+const TokensPage = lazy(async () => (await administration()).TokensPage);
+const ServicePage = lazy(async () => (await discovery()).ServicePage);
+const ServicesPage = lazy(async () => (await discovery()).ServicesPage);
 
 export function CurrentPage(): JSX.Element {
   const key = { namespace: namespace.value, group: queryParam("group"), id: queryParam("id") };

@@ -9,6 +9,7 @@ import { language, t } from "../i18n.ts";
 import type { SyntaxProblem } from "../api/configs.ts";
 import { explainSyntaxError } from "../api/diagnostics.ts";
 import { Alert } from "./alert.tsx";
+import { ReloadPrompt } from "./lazy.tsx";
 
 type Editor = typeof import("../editor/editor.ts");
 
@@ -32,17 +33,6 @@ function useEditor(open: (editor: Editor, host: HTMLElement) => EditorHandle, de
     };
   }, [...deps, language.value]);
   return { host, current, isMissing };
-}
-
-function ReloadPrompt(): JSX.Element {
-  return (
-    <div class="empty-state" role="alert">
-      <p>{t("newerConsole")}</p>
-      <button type="button" class="button" onClick={() => location.reload()}>
-        {t("reload")}
-      </button>
-    </div>
-  );
 }
 
 /** Waits briefly, because the editor can report the last keystrokes late. */

@@ -106,6 +106,10 @@ export const COMMON = {
   ],
   pageNotFound: ["Page not found", "页面不存在"],
   language: ["中文", "EN"],
+  languageNotLoaded: [
+    "Could not load the Chinese text. Reload the page. 无法加载中文界面，请重新加载页面。",
+    "无法加载中文界面，请重新加载页面。",
+  ],
   toDark: ["Dark mode", "深色模式"],
   toLight: ["Light mode", "浅色模式"],
   menu: ["Menu", "菜单"],

@@ -65,7 +65,7 @@ impl Asset {
 }
 
 macro_rules! file {
-    ($name:literal, $kind:literal) => {
+    ($name:literal, $kind:expr) => {
         Asset {
             name: $name,
             kind: $kind,
@@ -77,10 +77,13 @@ macro_rules! file {
 
 static PAGE: Asset = file!("index.html", "text/html;charset=UTF-8");
 
-static FILES: [Asset; 5] = [
-    file!("app.js", "text/javascript;charset=UTF-8"),
+const SCRIPT: &str = "text/javascript;charset=UTF-8";
+
+// Defines `SCRIPTS`: `app.js` and the scripts that it loads on first use.
+include!(concat!(env!("OUT_DIR"), "/console_scripts.rs"));
+
+static FILES: [Asset; 3] = [
     file!("app.css", "text/css;charset=UTF-8"),
-    file!("editor.js", "text/javascript;charset=UTF-8"),
     file!("icon.svg", "image/svg+xml"),
     file!("LICENSES.txt", "text/plain;charset=UTF-8"),
 ];
@@ -90,7 +93,7 @@ static FILES: [Asset; 5] = [
 pub(super) fn handle(headers: &HeaderMap, path: &str) -> Response {
     let Some(asset_path) = path.strip_prefix("/console/-/") else { return page(headers, path) };
     let name = asset_path.strip_prefix(ASSET_HASH).and_then(|rest| rest.strip_prefix('/'));
-    match name.and_then(|name| FILES.iter().find(|file| file.name == name)) {
+    match name.and_then(|name| SCRIPTS.iter().chain(&FILES).find(|file| file.name == name)) {
         Some(file) => {
             let mut response = respond_with_asset(headers, file);
             let lasting = HeaderValue::from_static("public, max-age=31536000, immutable");
@@ -230,6 +233,21 @@ mod tests {
             assert!(!one.is_empty(), "{path}");
             assert_eq!(one.as_ptr(), other.as_ptr(), "{path}");
         }
+    }
+
+    #[test]
+    fn imported_scripts_are_served() {
+        let mut imports = 0;
+        for script in &SCRIPTS {
+            let source = String::from_utf8_lossy(&script.plain()).replace('`', "\"");
+            let paths = source.split("\"./").skip(1).filter_map(|rest| rest.split_once('"'));
+            for (stem, _) in paths.filter_map(|(path, _)| path.split_once(".js")) {
+                let path = format!("/console/-/{ASSET_HASH}/{stem}.js");
+                assert_eq!(get(&path, &[]).status(), 200, "{path} from {}", script.name);
+                imports += 1;
+            }
+        }
+        assert!(imports > 0);
     }
 
     #[test]

@@ -21,7 +21,7 @@ export function DisplaySettings(): JSX.Element {
   const other = language.value === "zh" ? "en" : "zh";
   return (
     <>
-      <button type="button" class="quiet" lang={other} onClick={() => setLanguage(other)}>
+      <button type="button" class="quiet" lang={other} onClick={() => void setLanguage(other).catch(showError)}>
         {t("language")}
       </button>
       <button type="button" class="quiet square" aria-label={t(isDark() ? "toLight" : "toDark")} onClick={switchTheme}>

@@ -1,0 +1,5 @@
+// The Chinese text. The build replaces this module with its value, which leaves out the other language.
+
+import { translations } from "./catalog.ts";
+
+export const CHINESE = translations(1);

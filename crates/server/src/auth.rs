@@ -37,6 +37,7 @@ pub(crate) mod policy;
 mod reauthorize;
 pub(crate) mod records;
 pub(crate) mod request_signing;
+pub(crate) mod reviewer;
 mod session;
 mod session_lookup;
 mod session_store;
@@ -51,7 +52,9 @@ use parking_lot::RwLock;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
-pub(crate) use self::authorized::{ActionMarker, Allowed, Read, Resource, Write};
+pub(crate) use self::authorized::{
+    ActionMarker, Administer, Allowed, Read, Resource, Review, Write,
+};
 use self::cache::SessionCache;
 pub(crate) use self::caller::{Caller, Denied, MAX_AUTHOR_UNITS, RequestOrigin, RequiredAccess};
 pub(crate) use self::connection_cache::LastCaller;

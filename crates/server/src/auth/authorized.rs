@@ -20,6 +20,14 @@ pub(crate) struct Read;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Write;
 
+/// Marker type for the administer action.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Administer;
+
+/// Marker type for the review action.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Review;
+
 /// A marker type for an [`Action`].
 pub(crate) trait ActionMarker {
     const ACTION: Action;
@@ -31,6 +39,14 @@ impl ActionMarker for Read {
 
 impl ActionMarker for Write {
     const ACTION: Action = Action::Write;
+}
+
+impl ActionMarker for Administer {
+    const ACTION: Action = Action::Administer;
+}
+
+impl ActionMarker for Review {
+    const ACTION: Action = Action::Review;
 }
 
 /// A key, such as that of a config or service, on which an action can be authorized.

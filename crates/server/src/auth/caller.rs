@@ -61,7 +61,7 @@ impl RequiredAccess {
         match self {
             Self::Public | Self::List => false,
             Self::Authenticated(action) | Self::Keys(action) | Self::Area(_, action) => {
-                !matches!(action, Action::Read)
+                !matches!(action, Action::Read | Action::MaskedRead)
             }
         }
     }

@@ -129,8 +129,7 @@ impl Denials {
         for record in found.into_iter().filter(|record| record.time_ms < self.started_ms) {
             let AuditEvent { actor, action, resource, .. } = record.event;
             // Skip failed logins, which the audit log also contains.
-            let actions = [Action::Read, Action::Write, Action::Administer];
-            let action = actions.into_iter().find(|it| it.as_str() == action);
+            let action = Action::ALL.into_iter().find(|it| it.as_str() == action);
             let (Some(action), Ok(address)) = (action, actor.address.parse()) else { continue };
             let key = DenialKey {
                 user: actor.user.into(),

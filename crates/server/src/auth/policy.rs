@@ -18,15 +18,24 @@ pub(crate) enum Action {
     Write,
     /// Manage a namespace, for example by publishing its validation rules for configs.
     Administer,
+    /// Approve or reject another user's change.
+    Review,
+    /// Read a config with its secrets masked.
+    MaskedRead,
 }
 
 impl Action {
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Read, Self::Write, Self::Administer, Self::Review, Self::MaskedRead];
+
     /// Returns the action's letter in a permission.
     pub(crate) const fn letter(self) -> char {
         match self {
             Self::Read => 'r',
             Self::Write => 'w',
             Self::Administer => 'a',
+            Self::Review => 'v',
+            Self::MaskedRead => 'm',
         }
     }
 
@@ -35,6 +44,8 @@ impl Action {
             Self::Read => "read",
             Self::Write => "write",
             Self::Administer => "administer",
+            Self::Review => "review",
+            Self::MaskedRead => "masked read",
         }
     }
 }
@@ -45,8 +56,7 @@ struct Actions(u8);
 
 impl Actions {
     fn parse(text: &str) -> Self {
-        let all = [Action::Read, Action::Write, Action::Administer];
-        let named = all.into_iter().filter(|action| text.contains(action.letter()));
+        let named = Action::ALL.into_iter().filter(|action| text.contains(action.letter()));
         Self(named.fold(0, |bits, action| bits | Self::bit(action)))
     }
 
@@ -81,8 +91,8 @@ impl ResourceKind {
     }
 }
 
-/// The group of the configs that hold a namespace's validation rules. Writing to it requires
-/// [`Action::Administer`].
+/// The group of the configs that hold a namespace's validation rules and policy. Writing to it
+/// requires [`Action::Administer`].
 pub(crate) const RULES_GROUP: &str = "QUORATE";
 /// Data ID of the state of `quorate migrate follow`, in [`RULES_GROUP`] of the public namespace.
 /// That state names configs of every namespace, so even reading it requires [`Action::Administer`].
@@ -125,6 +135,8 @@ pub(crate) enum Area {
     Audit,
     Backup,
     Clients,
+    /// Outbound endpoints and webhooks.
+    Integrations,
     Members,
     Metrics,
     Namespaces,
@@ -133,11 +145,12 @@ pub(crate) enum Area {
 }
 
 impl Area {
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 10] = [
         Self::Access,
         Self::Audit,
         Self::Backup,
         Self::Clients,
+        Self::Integrations,
         Self::Members,
         Self::Metrics,
         Self::Namespaces,
@@ -152,6 +165,7 @@ impl Area {
             Self::Audit => "audit",
             Self::Backup => "backup",
             Self::Clients => "clients",
+            Self::Integrations => "integrations",
             Self::Members => "members",
             Self::Metrics => "metrics",
             Self::Namespaces => "namespaces",
@@ -168,6 +182,7 @@ impl Area {
             "cluster/audit" => &[Self::Audit],
             "cluster/backup" => &[Self::Backup],
             "cluster/clients" => &[Self::Clients],
+            "cluster/integrations" => &[Self::Integrations],
             "cluster/members" => &[Self::Members],
             "cluster/metrics" => &[Self::Metrics],
             "cluster/namespaces" => &[Self::Namespaces],

@@ -86,8 +86,8 @@ pub(crate) struct User {
     pub(crate) is_disabled: bool,
 }
 
-/// The action letters: read, write and administer.
-pub(crate) const ACTIONS: &str = "rwa";
+/// The action letters: read, write, administer, review and masked read.
+pub(crate) const ACTIONS: &str = "rwavm";
 
 /// A grant of actions on a resource pattern.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -97,6 +97,22 @@ pub(crate) struct Permission {
 }
 
 impl Permission {
+    /// Returns whether the action is a non-empty list of action letters.
+    pub(crate) fn has_valid_action(&self) -> bool {
+        !self.action.is_empty() && self.action.chars().all(|letter| ACTIONS.contains(letter))
+    }
+
+    /// Returns whether the permission grants an action that applies only to configs.
+    pub(crate) fn has_config_action(&self) -> bool {
+        self.action.contains(['v', 'm'])
+    }
+
+    /// Returns the feature level at which every member understands this permission.
+    pub(crate) fn level(&self) -> u32 {
+        let is_new = self.has_config_action() || self.resource.trim() == "cluster/integrations";
+        if is_new { kv::OPERATIONS_LEVEL } else { kv::AUTH_LEVEL }
+    }
+
     /// Returns whether both permissions share an action on the same resource. Surrounding
     /// whitespace is ignored, and an empty namespace equals `public`.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {

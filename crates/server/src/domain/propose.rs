@@ -87,7 +87,18 @@ pub(crate) async fn check_level(
     command: &Command,
     deadline: Instant,
 ) -> Result<(), OperationError> {
-    let required = command.level();
+    require_level(node, command.level(), deadline).await
+}
+
+/// Waits until the cluster has a feature level.
+///
+/// # Errors
+/// [`OperationError::FeatureLevel`] if a member runs a Quorate version that is too old.
+pub(crate) async fn require_level(
+    node: &Node,
+    required: u32,
+    deadline: Instant,
+) -> Result<(), OperationError> {
     if node.wait_for_level(required, deadline).await {
         return Ok(());
     }

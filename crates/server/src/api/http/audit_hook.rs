@@ -26,12 +26,12 @@ use crate::domain::access::audit;
 pub(super) fn is_audited(route_spec: &RouteSpec) -> bool {
     match route_spec.required_access {
         RequiredAccess::Area(area, action) => area != Area::Access && action != Action::Read,
-        RequiredAccess::Keys(Action::Administer) => true,
+        RequiredAccess::Keys(Action::Administer | Action::Review) => true,
         RequiredAccess::Keys(Action::Write) => {
             route_spec.route == HandlerId::View(ViewRoute::ChangeInstances)
                 || matches!(route_spec.route, HandlerId::Naming(it) if it.operation.is_operator_action(it.version))
         }
-        RequiredAccess::Keys(Action::Read)
+        RequiredAccess::Keys(Action::Read | Action::MaskedRead)
         | RequiredAccess::Public
         | RequiredAccess::Authenticated(_)
         | RequiredAccess::List => false,

@@ -152,7 +152,7 @@ impl IssuerClaims {
         }
     }
 
-    pub(super) fn subject(&self) -> &str {
+    pub(in crate::auth) fn subject(&self) -> &str {
         self.string_claim("sub")
     }
 }
@@ -251,7 +251,7 @@ impl IssuerClaims {
     }
 
     /// Returns a string claim, or an empty string.
-    pub(super) fn string_claim(&self, claim: &str) -> &str {
+    pub(in crate::auth) fn string_claim(&self, claim: &str) -> &str {
         self.0.get(claim).and_then(Value::as_str).unwrap_or_default()
     }
 

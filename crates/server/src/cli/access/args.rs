@@ -14,7 +14,8 @@ use crate::settings::duration;
 
 const RESOURCE_HELP: &str = "NAMESPACE:GROUP:TYPE/NAME, where TYPE is config, naming or lock and * is \
     a wildcard; or cluster/AREA";
-const ACTIONS_HELP: &str = "Any of r (read), w (write) and a (administer), such as rw";
+const ACTIONS_HELP: &str =
+    "Any of r (read), w (write), a (administer), v (review) and m (masked read), such as rw";
 
 const fn list(kind: AccessListing) -> AccessAction {
     AccessAction::Show { kind, only: None }

@@ -109,6 +109,10 @@ pub(crate) async fn import(
     }
     let ids = users.iter().map(|_| random_id()).collect::<Result<Vec<_>, _>>()?;
     let permissions = roles.iter().flat_map(|role| &role.permissions);
+    let valid = permissions.clone().filter(|it| it.has_valid_action());
+    if let Some(level) = valid.map(Permission::level).max() {
+        transaction.check_level(level).await?;
+    }
     let unsupported = permissions.map(|it| &it.resource).filter(|it| !is_valid_resource(it));
     let (unsupported, state): (Vec<_>, _) =
         (unsupported.cloned().collect(), transaction.node.store().snapshot());
@@ -169,8 +173,8 @@ fn plan_role(
     let mut role = Role::default();
     for permission in permissions {
         let Permission { resource, action } = permission;
-        let is_action = !action.is_empty() && action.chars().all(|it| "rwa".contains(it));
-        let fits = is_action && (1..=MAX_RESOURCE_BYTES).contains(&resource.len());
+        let fits =
+            permission.has_valid_action() && (1..=MAX_RESOURCE_BYTES).contains(&resource.len());
         if !fits || !is_valid_resource(resource) {
             let note = matched.get(resource).map_or("", String::as_str);
             let line = format!("{title}: {resource} {action}: grants nothing in Quorate{note}");

@@ -107,10 +107,14 @@ pub(crate) async fn grant(
     let Permission { resource, action } = permission;
     let resource = resource.trim();
     let permission = &Permission { resource: resource.to_owned(), action: action.clone() };
-    let is_action = |character: char| records::ACTIONS.contains(character);
-    if action.is_empty() || !action.chars().all(is_action) {
+    if !permission.has_valid_action() {
         return invalid(format!(
-            "invalid action {action:?}: use r, w, a or a combination such as rw"
+            "invalid action {action:?}: use r, w, a, v, m or a combination such as rw"
+        ));
+    }
+    if permission.has_config_action() && resource.starts_with("cluster/") {
+        return invalid(format!(
+            "invalid action {action:?} for {resource}: v and m apply only to configs; use r or w"
         ));
     }
     if resource.is_empty() || resource.len() > MAX_RESOURCE_BYTES {
@@ -122,6 +126,7 @@ pub(crate) async fn grant(
              public:*:lock/NAME"
         ));
     }
+    transaction.check_level(permission.level()).await?;
     transaction
         .commit("role grant", &format!("{role}: {resource} {action}"), |state| {
             let (mut record, revision) = match read_versioned::<Role>(state, &role_key(role)) {

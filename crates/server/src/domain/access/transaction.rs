@@ -11,7 +11,7 @@ use crate::audit::{Actor, AuditEvent, AuditRecord, Outcome, replicated};
 use crate::auth::tokens::RandomError;
 use crate::auth::{Auth, AuthUnavailable, records};
 use crate::domain::error::{OperationError, Subject};
-use crate::domain::propose::update_kv;
+use crate::domain::propose::{require_level, update_kv};
 use crate::platform::clock;
 
 /// The reason an access control change failed.
@@ -109,6 +109,11 @@ impl AccessTransaction<'_> {
             Ok((writes, done))
         };
         update_kv(node, Subject::Access, deadline, with_record).await.map(|(done, _)| done)
+    }
+
+    /// Fails unless every member supports a feature level.
+    pub(super) async fn check_level(self, required: u32) -> Result<(), OperationError> {
+        require_level(self.node, required, self.deadline).await
     }
 
     fn record(&self, actor: &Actor, action: &str, resource: &str) -> AuditRecord {

@@ -11,7 +11,7 @@ import { LoadState } from "../../components/load_state.tsx";
 import { displayName } from "../../display_name.ts";
 import { formatList, t } from "../../i18n.ts";
 
-export const ACTIONS = ["r", "w", "a"] as const;
+export const ACTIONS = ["r", "w", "a", "v", "m"] as const;
 
 /** Formats action letters such as "rw" as localized words. */
 export const actionLabel = (letters: string): string =>

@@ -6,7 +6,17 @@ import { t } from "../../i18n.ts";
 import { PUBLIC } from "../../router.ts";
 
 /** The cluster areas that a permission can name. Access control itself is limited to administrators. */
-export const AREAS = ["members", "state", "operations", "clients", "namespaces", "backup", "metrics", "audit"] as const;
+export const AREAS = [
+  "members",
+  "state",
+  "operations",
+  "clients",
+  "namespaces",
+  "backup",
+  "integrations",
+  "metrics",
+  "audit",
+] as const;
 type GrantableArea = (typeof AREAS)[number];
 
 export const RESOURCE_TYPES = ["all", "config", "naming", "lock", "cluster", "custom"] as const;

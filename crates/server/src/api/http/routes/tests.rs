@@ -79,11 +79,7 @@ fn render_routes() -> String {
 }
 
 fn access_label(required: RequiredAccess) -> String {
-    let action = |action| match action {
-        Action::Read => "read",
-        Action::Write => "write",
-        Action::Administer => "administer",
-    };
+    let action = Action::as_str;
     match required {
         RequiredAccess::Public => "open".to_owned(),
         RequiredAccess::Authenticated(Action::Read) => "known".to_owned(),

@@ -14,10 +14,20 @@ use crate::auth::{Action, Area, AuthState, Caller, Resource, ResourceKind};
 use crate::domain::namespace;
 use crate::domain::resource_counts::{self, Counts, NamespaceCounts};
 
+/// The actions that apply to every kind of resource.
+const GENERAL_ACTIONS: &[Action] = &[Action::Read, Action::Write, Action::Administer];
+
 /// Returns the permitted actions as a string with one letter for each, such as `rw`.
-fn action_letters(is_allowed: impl Fn(Action) -> bool) -> String {
-    let all = [Action::Read, Action::Write, Action::Administer];
-    all.into_iter().filter(|action| is_allowed(*action)).map(Action::letter).collect()
+fn action_letters(actions: &[Action], is_allowed: impl Fn(Action) -> bool) -> String {
+    actions.iter().copied().filter(|action| is_allowed(*action)).map(Action::letter).collect()
+}
+
+/// Returns the actions to report for a kind of key. `v` and `m` appear only for configs and only
+/// where a role grants them, so that a caller with all permissions gets `rwa`, as in earlier
+/// versions.
+fn actions_for(caller: &Caller, kind: ResourceKind) -> &'static [Action] {
+    let has_roles = caller.is_enforced() && !caller.is_admin();
+    if has_roles && kind == ResourceKind::Config { &Action::ALL } else { GENERAL_ACTIONS }
 }
 
 pub(super) fn handle(
@@ -46,15 +56,24 @@ pub(super) fn handle(
     };
     let areas: Map<String, Value> = Area::ALL
         .into_iter()
-        .map(|area| (area.name().to_owned(), action_letters(|action| may_in(area, action)).into()))
+        .map(|area| {
+            let actions = action_letters(GENERAL_ACTIONS, |action| may_in(area, action));
+            (area.name().to_owned(), actions.into())
+        })
         .collect();
     let namespace_entry = |(id, _): (String, String)| {
-        let actions = action_letters(|action| principal.can_in_namespace(&id, action));
+        let actions = action_letters(actions_for(principal, ResourceKind::Config), |action| {
+            principal.can_in_namespace(&id, action)
+        });
         (id, Value::from(actions))
     };
     let namespaces: Map<String, Value> =
         namespace::names(&app.node, principal).into_iter().map(namespace_entry).collect();
-    let on_kind = |id: &str, kind| action_letters(|action| principal.can_on_kind(id, kind, action));
+    let on_kind = |id: &str, kind| {
+        action_letters(actions_for(principal, kind), |action| {
+            principal.can_on_kind(id, kind, action)
+        })
+    };
     let by_type = |id: &String| NamespacePermissions {
         configs: on_kind(id, ResourceKind::Config),
         services: on_kind(id, ResourceKind::Naming),
@@ -74,7 +93,9 @@ pub(super) fn handle(
 }
 
 fn permitted_actions(principal: &Caller, key: &impl Resource) -> String {
-    action_letters(|action| principal.can(key, action))
+    action_letters(actions_for(principal, key.resource_path().kind), |action| {
+        principal.can(key, action)
+    })
 }
 
 /// Returns the permitted actions on the config or service in the request, if it names one.

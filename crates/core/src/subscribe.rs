@@ -31,6 +31,9 @@ pub trait Subscriber: Send + Sync {
 
     /// Returns the client's labels, which select a gray release.
     fn labels(&self) -> &ClientLabels;
+
+    /// Returns the time at which the client connected, in Unix milliseconds.
+    fn connected_ms(&self) -> u64;
 }
 
 /// The subscribers of a node, by waiter ID.
@@ -131,6 +134,16 @@ impl AllWaiters<'_> {
         self.subscribers.with(waiter, |subscriber| read(subscriber.labels()))
     }
 
+    /// Returns the time at which a subscriber connected, in Unix milliseconds. Returns `None` for a
+    /// long poll, and if the subscriber is gone.
+    #[must_use]
+    pub fn connected_ms(&self, waiter: WaiterId) -> Option<u64> {
+        if Self::is_poll(waiter) {
+            return None;
+        }
+        self.subscribers.with(waiter, |subscriber| subscriber.connected_ms())
+    }
+
     /// Returns whether a waiter's client is up to date: either it has the content with the server's
     /// MD5, `server`, or it has acknowledged the change notification.
     #[must_use]
@@ -194,6 +207,10 @@ mod tests {
 
         fn has_acknowledged(&self, _: &GroupKey) -> bool {
             self.0.load(Ordering::SeqCst) == 0
+        }
+
+        fn connected_ms(&self) -> u64 {
+            0
         }
 
         fn labels(&self) -> &ClientLabels {

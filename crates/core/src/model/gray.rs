@@ -17,6 +17,7 @@ use crate::proto::{self, RecordError, encode_exact, md5_from_wire};
 use crate::time::{LogTime, Revision};
 
 pub use self::command::{PublishGray, RemoveGray};
+pub use super::client_labels::ClientLabels;
 
 /// Maximum number of gray releases per config (Nacos's `nacos.config.gray.version.max.count`).
 pub const MAX_GRAY_RELEASES: usize = 10;
@@ -27,55 +28,6 @@ pub(crate) const WITHDRAW_LEVEL: u32 = 5;
 pub const BETA: &str = "beta";
 /// Name prefix of gray releases that select clients by tag.
 pub const TAG_PREFIX: &str = "tag_";
-
-/// A client's IP address, tag and application name. The address and tag select a gray release.
-/// Every long poll holds one, so the values share one allocation, separated by zero bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ClientLabels(Box<str>);
-
-impl ClientLabels {
-    /// Creates labels from a client's IP address and its `Vipserver-Tag` header, which may be
-    /// blank.
-    #[must_use]
-    pub fn new(ip: &str, tag: &str) -> Self {
-        let (ip, tag) = (before_nul(ip), before_nul(tag).trim());
-        Self(if tag.is_empty() { Box::from(ip) } else { format!("{ip}\0{tag}").into_boxed_str() })
-    }
-
-    /// Adds the application name, truncated to 128 characters.
-    #[must_use]
-    pub fn with_app(self, app: &str) -> Self {
-        let app = before_nul(app).trim();
-        let app = app.char_indices().nth(128).and_then(|(end, _)| app.get(..end)).unwrap_or(app);
-        if app.is_empty() {
-            return self;
-        }
-        let (ip, tag) = (self.ip(), self.tag().unwrap_or_default());
-        Self(format!("{ip}\0{tag}\0{app}").into_boxed_str())
-    }
-
-    /// Returns the client's IP address.
-    #[must_use]
-    pub fn ip(&self) -> &str {
-        self.0.split('\0').next().unwrap_or_default()
-    }
-
-    /// Returns the client's tag, if any.
-    #[must_use]
-    pub fn tag(&self) -> Option<&str> {
-        self.0.split('\0').nth(1).filter(|tag| !tag.is_empty())
-    }
-
-    /// Returns the client's application name, if known.
-    #[must_use]
-    pub fn app(&self) -> Option<&str> {
-        self.0.split('\0').nth(2)
-    }
-}
-
-fn before_nul(text: &str) -> &str {
-    text.split('\0').next().unwrap_or_default()
-}
 
 /// The rule that selects the clients of a gray release.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -468,22 +420,5 @@ mod tests {
             };
             assert_eq!(from_row(found).unwrap(), (key.clone(), (*gray).clone()));
         }
-    }
-
-    #[test]
-    fn labels_keep_ip_tag_and_app_separate() {
-        let labels = ClientLabels::new("1.2.3.4", "v");
-        assert_eq!((labels.ip(), labels.tag()), ("1.2.3.4", Some("v")));
-        let labels = labels.with_app(" orders ");
-        assert_eq!(
-            (labels.ip(), labels.tag(), labels.app()),
-            ("1.2.3.4", Some("v"), Some("orders"))
-        );
-        let labels = ClientLabels::new("x", "").with_app(&"测".repeat(200));
-        assert_eq!((labels.tag(), labels.app()), (None, Some("测".repeat(128).as_str())));
-        assert_eq!(
-            (ClientLabels::new("x", " ").ip(), ClientLabels::new("x", " ").tag()),
-            ("x", None)
-        );
     }
 }

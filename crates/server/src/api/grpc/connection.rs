@@ -61,7 +61,8 @@ pub(super) struct Setup {
     /// The client's namespace, which may be empty.
     pub(super) namespace: String,
     pub(super) labels: Vec<(String, String)>,
-    /// The labels that select a gray release: the address, and the tag in `app_Vipserver-Tag`.
+    /// The labels that select a gray release: the address, the tag in `app_Vipserver-Tag`, and
+    /// those that label expressions match.
     pub(super) gray: ClientLabels,
 }
 
@@ -421,5 +422,9 @@ impl Subscriber for Connection {
 
     fn labels(&self) -> &ClientLabels {
         self.setup.get().map_or(&self.no_labels, |setup| &setup.gray)
+    }
+
+    fn connected_ms(&self) -> u64 {
+        self.created_ms
     }
 }

@@ -154,7 +154,7 @@ fn read_setup(body: &Bytes, client_ip: String) -> Result<SetupRequest, JsonError
         fields.object("labels")?.unwrap_or_default().texts().collect();
     let tag = label(&labels, "app_Vipserver-Tag");
     let app = label(&labels, "AppName");
-    let gray = ClientLabels::new(&client_ip, tag).with_app(app);
+    let gray = ClientLabels::new(&client_ip, tag).with_app(app).with_connection(&version, &labels);
     // Most SDKs send `unknown` if the application sets no name.
     let version_and_app = Some(app).filter(|app| !["", "unknown"].contains(app));
     let version_and_app = version_and_app.map(|app| truncate(format!("{version} {app}")).into());

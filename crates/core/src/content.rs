@@ -20,6 +20,22 @@ impl Md5 {
         Self(Hasher::digest(bytes).into())
     }
 
+    /// Computes the digest of a whole file, whatever its read position. Blocks.
+    ///
+    /// # Errors
+    /// Returns any I/O error.
+    pub fn compute_file(file: &std::fs::File) -> std::io::Result<Self> {
+        let (mut hasher, mut offset) = (Hasher::new(), 0);
+        loop {
+            let part = crate::file_io::read_range(file, offset, 1 << 20)?;
+            if part.is_empty() {
+                return Ok(Self(hasher.finalize().into()));
+            }
+            hasher.update(&part);
+            offset += part.len() as u64;
+        }
+    }
+
     /// Parses 32 lowercase hexadecimal digits, as clients send them.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {

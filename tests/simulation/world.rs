@@ -223,6 +223,7 @@ impl World {
             local_member: Member { peer: address(index), ..Member::default() },
             peers: (0..self.nodes()).map(address).collect(),
             join_only: false,
+            ready_without_leader: false,
             command: "quorate cluster".to_owned(),
             auto_replace: false,
             auto_replace_after: Duration::from_secs(30),

@@ -142,10 +142,16 @@ impl Node {
     }
 
     /// Returns whether this node is ready: it knows a leader, is nearly caught up, and has synced
-    /// the ephemeral instances. Cheap enough for readiness probes.
+    /// the ephemeral instances. With `ready_without_leader`, a node that has state but no leader is
+    /// ready too. Cheap enough for readiness probes.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        let is_ready = self.inner.readiness.is_ready() && self.inner.instances.is_synced();
+        let NodeState { readiness, instances, .. } = &*self.inner;
+        // With the other nodes down, the sync cannot finish, and the cached instances must do.
+        let has_instances = instances.is_synced()
+            || readiness.tolerates_no_leader() && instances.is_settled() && instances.is_current();
+        let is_ready =
+            (readiness.is_ready() || readiness.is_ready_without_leader()) && has_instances;
         if is_ready {
             self.inner.readiness.mark_started();
         }

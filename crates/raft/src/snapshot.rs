@@ -252,7 +252,7 @@ impl SnapshotDir {
 
     /// Sleeps to enforce the rate limit for `bytes`. Fails if the node is stopping, which aborts
     /// the work.
-    fn throttle(&self, host: &Host, bytes: usize) -> io::Result<()> {
+    pub(crate) fn throttle(&self, host: &Host, bytes: usize) -> io::Result<()> {
         let nanos = bytes as u64 * 1_000_000_000 / BYTES_PER_SECOND;
         host.pause(Duration::from_nanos(nanos));
         if self.stopping.load(Ordering::Relaxed) {

@@ -83,6 +83,8 @@ pub(crate) struct Settings {
     pub(crate) peers: Vec<Endpoint>,
     /// Never bootstrap a new cluster.
     pub(crate) join_only: bool,
+    /// Stay ready while the node has state but no leader.
+    pub(crate) ready_without_leader: bool,
     /// Replace a voter that lost its disk with the empty node at the same address.
     pub(crate) auto_replace: bool,
     /// Time for which a voter must have been unreachable before `auto_replace` replaces it.
@@ -274,6 +276,9 @@ impl Settings {
             advertise_grpc,
             peers,
             join_only,
+            ready_without_leader: reader
+                .value("ready_without_leader", units::parse_bool)
+                .unwrap_or(false),
             auto_replace,
             auto_replace_after,
             history,

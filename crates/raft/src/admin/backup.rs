@@ -8,8 +8,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::file_io::{read_range, slow_delete};
+use quorate_core::store::snapshot::{self, SnapshotFileInfo};
 
+use crate::host::Host;
 use crate::snapshot::SnapshotDir;
+use crate::types::LogId;
 
 /// Maximum number of retained backups. A new backup evicts the oldest.
 const MAX_BACKUPS: usize = 2;
@@ -26,6 +29,18 @@ pub struct Backup {
     pub size_bytes: u64,
     /// The index of the last log entry included.
     pub index: u64,
+}
+
+/// A verified backup that this process reads directly. The file stays intact while it is open,
+/// even after newer snapshots have replaced it.
+#[derive(Debug)]
+pub struct OpenBackup {
+    /// The backup file.
+    pub file: File,
+    /// The file's header and size.
+    pub info: SnapshotFileInfo,
+    /// The hash of the state in the file.
+    pub state_hash: [u8; 16],
 }
 
 /// A failure to create or read a backup.
@@ -74,6 +89,26 @@ impl BackupDir {
     pub(crate) async fn add_current(self: Arc<Self>) -> Result<Backup, BackupError> {
         let result = tokio::task::spawn_blocking(move || self.link_backup()).await;
         Ok(result.map_err(io::Error::other)??)
+    }
+
+    /// Opens the snapshot at `at` and verifies its checksums. Unlike [`Self::add_current`], this
+    /// retains no disk space after the file is closed.
+    pub(crate) async fn open_snapshot(
+        &self,
+        host: &Host,
+        at: LogId,
+        state_hash: [u8; 16],
+    ) -> io::Result<OpenBackup> {
+        let (snapshots, host) = (Arc::clone(&self.snapshots), host.clone());
+        let open = move || {
+            let found = snapshots.files()?.into_iter().find(|(id, _)| *id == at);
+            let (_, path) =
+                found.ok_or_else(|| io::Error::other("a newer snapshot replaced the backup"))?;
+            let file = slow_delete::open(&path)?;
+            let info = snapshot::verify(&path, |bytes| snapshots.throttle(&host, bytes));
+            Ok(OpenBackup { file, info: info.map_err(io::Error::other)?, state_hash })
+        };
+        tokio::task::spawn_blocking(open).await.map_err(io::Error::other)?
     }
 
     /// Reads a chunk of a backup, at most [`MAX_CHUNK_BYTES`] long.

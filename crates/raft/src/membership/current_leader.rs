@@ -89,12 +89,15 @@ pub(crate) struct Leadership {
     peers: Arc<PeerPool>,
     leader: watch::Sender<Option<Leader>>,
     contact: LeaderContact,
+    /// The time at which a majority last acknowledged this node as the leader. openraft forgets it
+    /// when the node stops leading.
+    last_acknowledged: Mutex<Option<Instant>>,
 }
 
 impl Leadership {
     pub(crate) fn new(raft: Raft, peers: Arc<PeerPool>) -> Self {
-        let (leader, contact) = Default::default();
-        Self { id: peers.id, raft, peers, leader, contact }
+        let (leader, contact, last_acknowledged) = Default::default();
+        Self { id: peers.id, raft, peers, leader, contact, last_acknowledged }
     }
 
     /// Borrows the current leader. Release the borrow before the next call: a second borrow on one
@@ -110,6 +113,29 @@ impl Leadership {
 
     pub(crate) const fn contact(&self) -> &LeaderContact {
         &self.contact
+    }
+
+    /// Returns whether this process has been in contact with a leader, or has been one.
+    pub(crate) fn has_had_contact(&self) -> bool {
+        *self.contact.term.borrow() > 0 || self.update_last_acknowledged().is_some()
+    }
+
+    /// Returns the time since this node was last in contact with a leader or, as the leader, with a
+    /// majority. Before any contact, returns the time since the node started.
+    pub(crate) fn contact_age(&self) -> Duration {
+        let as_follower = self.contact.elapsed();
+        self.update_last_acknowledged().map_or(as_follower, |at| at.elapsed().min(as_follower))
+    }
+
+    fn update_last_acknowledged(&self) -> Option<Instant> {
+        let acknowledged = self.raft.data_metrics().borrow_watched().last_quorum_acked;
+        let current = acknowledged.and_then(|at| {
+            let is_only_voter = self.peers.membership().voter_ids().count() == 1;
+            Instant::now().checked_sub(if is_only_voter { Duration::ZERO } else { at.elapsed() })
+        });
+        let mut last = self.last_acknowledged.lock();
+        *last = current.max(*last);
+        *last
     }
 
     /// Returns whether this node is the leader and a majority has recently acknowledged it.
@@ -156,6 +182,7 @@ impl Leadership {
             // A restarted leader keeps its Raft state until it learns of another. It counts as leader
             // only after a majority has acknowledged this process.
             let is_acknowledged = acknowledged.borrow_watched().last_quorum_acked.is_some();
+            self.update_last_acknowledged();
             let contact_term = *highest_term.borrow_and_update();
             let (mut recheck_after, mut is_lost) = (None, false);
             let now = {

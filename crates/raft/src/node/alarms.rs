@@ -68,6 +68,8 @@ pub enum AlarmKind {
     MembershipChange,
     /// The client connection limit is reached.
     Connections,
+    /// Scheduled backups are overdue.
+    Backup,
 }
 
 #[derive(Debug)]

@@ -82,7 +82,7 @@ impl NodeState {
         raft_runtime: &Handle,
         api_runtime: &Handle,
     ) -> (Self, ClusterTasks) {
-        let readiness = Arc::new(Readiness::new(&context));
+        let readiness = Arc::new(Readiness::new(&context, settings.ready_without_leader));
         let handshaker = Arc::new(Handshaker::new(&context, &readiness));
         let voters = Arc::new(Voters::new(&context, &network.peer_space));
         let transfer = Arc::new(LeaderTransfer::new(&context, &voters, &handshaker));

@@ -39,6 +39,13 @@ impl Collector for NodeMetrics {
             let metric = encoder.encode_descriptor(name, help, None, gauge.metric_type())?;
             gauge.encode(metric)?;
         }
+        let age = ConstGauge::new(inner.context.leadership.contact_age().as_secs_f64());
+        age.encode(encoder.encode_descriptor(
+            "quorate_leader_contact_age_seconds",
+            "Time since the last contact with the leader or, on the leader, with a majority",
+            None,
+            MetricType::Gauge,
+        )?)?;
         let mut family = encoder.encode_descriptor(
             "quorate_peer_round_trip_seconds",
             "Round-trip time to each peer that responds",
@@ -148,7 +155,7 @@ fn gauge_values(inner: &NodeState) -> Vec<(&'static str, &'static str, i64)> {
         (
             "quorate_ready",
             "1 if this node is ready to serve requests, otherwise 0",
-            i64::from(inner.readiness.is_ready()),
+            i64::from(inner.readiness.is_ready() || inner.readiness.is_ready_without_leader()),
         ),
         ("quorate_problems", "Number of active alarms", int(context.alarms.active().len() as u64)),
     ]

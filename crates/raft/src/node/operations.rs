@@ -2,6 +2,7 @@
 //! consistency checks. Each delegates to the component that implements it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::command::{Command, Reply};
@@ -9,8 +10,9 @@ use quorate_core::time::Revision;
 use tokio::time::Instant;
 
 use super::Node;
+use super::alarms::{Alarm, AlarmKind};
 use super::base_parts::NodeContext;
-use crate::admin::backup::{Backup, BackupError};
+use crate::admin::backup::{Backup, BackupError, OpenBackup};
 use crate::admin::hash_check::{self, HashComparison};
 use crate::error::{ProposeError, ReadError};
 use crate::membership::change_request::{MembershipChange, MembershipError};
@@ -106,8 +108,43 @@ impl Node {
     /// [`BackupError`] if the read barrier fails or the snapshot cannot be written.
     pub async fn begin_backup(&self, deadline: Instant) -> Result<Backup, BackupError> {
         self.read_barrier(deadline).await?;
+        self.begin_stale_backup().await
+    }
+
+    /// Takes a snapshot of this node's applied state, and retains it for download. It needs no
+    /// leader, so it may lack acknowledged writes.
+    ///
+    /// # Errors
+    /// [`BackupError`] if the snapshot cannot be written.
+    pub async fn begin_stale_backup(&self) -> Result<Backup, BackupError> {
         self.take_snapshot().await?;
         Arc::clone(&self.inner.backups).add_current().await
+    }
+
+    /// Like [`Self::begin_backup`], but opens the backup instead of retaining it for download.
+    ///
+    /// # Errors
+    /// [`BackupError`] if the read barrier fails, or the snapshot cannot be written or verified.
+    pub async fn open_backup(&self, deadline: Instant) -> Result<OpenBackup, BackupError> {
+        self.read_barrier(deadline).await?;
+        let (at, state) = self.inner.snapshotter.take_snapshot_with_state().await?;
+        let state_hash = state.hash();
+        drop(state);
+        let host = self.inner.context.tasks.host();
+        Ok(self.inner.backups.open_snapshot(host, at, state_hash).await?)
+    }
+
+    /// Raises the alarm for overdue scheduled backups, or clears it.
+    pub fn set_backup_alarm(&self, alarm: Option<Alarm>) {
+        self.inner.context.alarms.set(AlarmKind::Backup, alarm, Duration::ZERO);
+    }
+
+    /// Returns the time since this node was last in contact with a leader or, as the leader, with a
+    /// majority. Returns `None` if there was no contact since this process started.
+    #[must_use]
+    pub fn leader_contact_age(&self) -> Option<Duration> {
+        let leadership = &self.inner.context.leadership;
+        leadership.has_had_contact().then(|| leadership.contact_age())
     }
 
     /// Reads a chunk of a backup, at most [`crate::admin::backup::MAX_CHUNK_BYTES`] long. Within

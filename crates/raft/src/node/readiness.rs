@@ -25,13 +25,15 @@ pub(crate) struct Readiness {
     conflict: Arc<ConflictState>,
     tasks: Arc<NodeTasks>,
     was_ready: AtomicBool,
+    /// The `ready_without_leader` setting.
+    tolerates_no_leader: bool,
     /// The number of log entries that this node must have applied before it serves its state. 0 if
     /// it started with data. Otherwise `u64::MAX` until a leader reports its commit index.
     entries_needed: AtomicU64,
 }
 
 impl Readiness {
-    pub(crate) fn new(context: &NodeContext) -> Self {
+    pub(crate) fn new(context: &NodeContext, tolerates_no_leader: bool) -> Self {
         let revision = context.replica.store.with_state(|state| state.header().revision);
         Self {
             raft: context.raft.clone(),
@@ -40,6 +42,7 @@ impl Readiness {
             conflict: Arc::clone(&context.conflict),
             tasks: Arc::clone(&context.tasks),
             was_ready: AtomicBool::new(false),
+            tolerates_no_leader,
             entries_needed: AtomicU64::new(if revision == Revision::default() {
                 u64::MAX
             } else {
@@ -91,6 +94,28 @@ impl Readiness {
             && has_leader
             && self.leadership.has_majority()
             && may_serve
+    }
+
+    /// Returns the `ready_without_leader` setting.
+    pub(super) const fn tolerates_no_leader(&self) -> bool {
+        self.tolerates_no_leader
+    }
+
+    /// Returns whether this node has no leader, and is configured to serve its state regardless.
+    pub(super) fn is_ready_without_leader(&self) -> bool {
+        if !self.tolerates_no_leader {
+            return false;
+        }
+        let has_leader = self.leadership.current().is_some();
+        // A starting node first waits for a leader, so that it does not serve old data while the
+        // cluster is healthy.
+        let has_waited =
+            self.was_ready.load(Ordering::Relaxed) || self.leadership.contact_age() >= LEASE;
+        !(has_leader && self.leadership.has_majority())
+            && has_waited
+            && self.has_state()
+            && self.conflict.may_serve()
+            && !self.tasks.is_stopping()
     }
 
     /// Records that this node has been ready.

@@ -287,6 +287,7 @@ mod tests {
             local_member: Member::default(),
             peers: Vec::new(),
             join_only: false,
+            ready_without_leader: false,
             command: "quorate cluster".to_owned(),
             auto_replace: false,
             history: crate::node::history_retention::HistoryRetention::default(),

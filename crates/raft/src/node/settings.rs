@@ -23,6 +23,8 @@ pub struct NodeSettings {
     pub peers: Vec<String>,
     /// Whether the node only joins an existing cluster and never bootstraps one.
     pub join_only: bool,
+    /// Whether a node that has state is ready while it has no leader.
+    pub ready_without_leader: bool,
     /// The start of a CLI command that addresses this node when run on its host, such as `quorate
     /// cluster`. Alarms use it to suggest commands.
     pub command: String,

@@ -76,7 +76,7 @@ pub struct Status {
     pub fingerprint: Fingerprint,
     /// The cluster's feature level, which limits the commands that are proposed. At least 1.
     pub feature_level: u32,
-    /// Whether this node knows a leader and has applied nearly all committed entries.
+    /// Whether this node passes readiness probes.
     pub is_ready: bool,
     /// The peer addresses that must respond before the cluster can bootstrap.
     pub awaited_peers: Vec<String>,
@@ -114,6 +114,7 @@ mod tests {
             local_member: Member { peer, ..Member::default() },
             peers: Vec::new(),
             join_only: false,
+            ready_without_leader: false,
             command: "quorate cluster".to_owned(),
             auto_replace: false,
             auto_replace_after: Duration::from_secs(30),

@@ -269,6 +269,7 @@ fn node_settings(
         local_member,
         peers: settings.peers.iter().map(ToString::to_string).collect(),
         join_only: settings.join_only,
+        ready_without_leader: settings.ready_without_leader,
         command,
         auto_replace: settings.auto_replace,
         auto_replace_after: settings.auto_replace_after,

@@ -40,7 +40,7 @@ impl Quorum {
             has_quorum: spare.is_some(),
             has_leader: status.leader.is_some(),
             fault_tolerance: spare.unwrap_or_default(),
-            is_stale: spare.is_none() || !status.is_ready,
+            is_stale: spare.is_none() || status.leader.is_none() || !status.is_ready,
         }
     }
 }
@@ -63,6 +63,7 @@ enum AlarmCode {
     LearnerWaiting,
     MembershipChangeFailing,
     ConnectionLimit,
+    BackupOverdue,
 }
 
 impl AlarmCode {
@@ -84,6 +85,7 @@ impl AlarmCode {
             AlarmKind::Learner(_) => Self::LearnerWaiting,
             AlarmKind::MembershipChange => Self::MembershipChangeFailing,
             AlarmKind::Connections => Self::ConnectionLimit,
+            AlarmKind::Backup => Self::BackupOverdue,
         })
     }
 }

@@ -4,10 +4,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_core::store::State;
+
 use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::{Raft, Replica, build};
 use crate::node::tasks::NodeTasks;
-use crate::types::{LogIndex, log_id};
+use crate::types::{LogId, LogIndex, log_id};
 
 /// Maximum time to wait for a new snapshot to appear in openraft's metrics.
 const SNAPSHOT_REGISTER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -49,6 +51,11 @@ impl Snapshotter {
     /// # Errors
     /// Fails without side effects if nothing has been applied or the file cannot be written.
     pub(crate) async fn take_snapshot(&self) -> io::Result<LogIndex> {
+        Ok(self.take_snapshot_with_state().await?.0.index)
+    }
+
+    /// Like [`Self::take_snapshot`], but returns the snapshot's log ID and the state that it holds.
+    pub(crate) async fn take_snapshot_with_state(&self) -> io::Result<(LogId, State)> {
         let _one_at_a_time = self.lock.lock().await;
         let state = self.replica.store.snapshot();
         let at = state.header().applied.map(|(term, index)| log_id(term, index));
@@ -58,7 +65,7 @@ impl Snapshotter {
             ));
         };
         if self.replica.snapshots.verified() < Some(at) {
-            build(self.tasks.host(), Arc::clone(&self.replica.snapshots), state).await?;
+            build(self.tasks.host(), Arc::clone(&self.replica.snapshots), state.clone()).await?;
             self.raft.trigger().snapshot().await.map_err(io::Error::other)?;
             // Wait until Raft has registered the snapshot, which it does asynchronously, so that
             // the caller sees it in the node's status.
@@ -75,6 +82,6 @@ impl Snapshotter {
                 );
             }
         }
-        Ok(at.index)
+        Ok((at, state))
     }
 }

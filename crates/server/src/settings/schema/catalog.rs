@@ -149,6 +149,9 @@ settings! {
             "Join an existing cluster and never bootstrap one. The node joins the cluster of \
              peers, or waits to be added. With the value unlisted, this applies only if advertise \
              is not listed in peers.";
+        "ready_without_leader" "ready-without-leader" "QUORATE_READY_WITHOUT_LEADER" "" "false"
+            "Pass readiness probes while the node has data but no leader. Use it on a learner that \
+             serves reads in another region. Its data can then be stale, and writes fail.";
         "auto_replace" "auto-replace" "QUORATE_AUTO_REPLACE" "" "true"
             "Replace a voter that lost its disk with the empty node at the same address. All \
              other voters must be healthy. Only the leader's value is used.";

@@ -36,6 +36,18 @@ pub const LEVEL: u32 = 3;
 /// accounts for the note's size.
 pub const MAX_NOTE_CHARS: usize = 256;
 
+/// The newest history entry that was trimmed by age or size. Above the floor, only the version limit
+/// removes entries, so the latest change of every config is still there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct HistoryFloor {
+    /// The entry's ID.
+    pub id: u64,
+    /// The entry's revision.
+    pub revision: Revision,
+    /// The time of the entry's write.
+    pub time: LogTime,
+}
+
 /// The type of write that a history entry records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {

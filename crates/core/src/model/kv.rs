@@ -53,7 +53,7 @@ pub enum Table {
     Integration = 13,
     /// The ring of recent rollout and policy events.
     Event = 14,
-    /// Cluster operations: the backup status, the active encryption key ID and the history floor.
+    /// Cluster operations: the backup status, the active encryption key ID and the event floor.
     Operations = 15,
 }
 
@@ -133,6 +133,12 @@ impl KvKey {
     #[must_use]
     pub fn new(table: Table, name: &str) -> Self {
         Self { table, name: name.into() }
+    }
+
+    /// Returns the key of the event at a revision. Event keys sort by revision.
+    #[must_use]
+    pub fn event(revision: Revision) -> Self {
+        Self::new(Table::Event, &format!("{:020}", revision.0))
     }
 
     /// Returns the service that the entry belongs to, or `None` outside the service, instance and
@@ -258,6 +264,13 @@ pub struct KvOp {
 }
 
 impl KvOp {
+    /// Returns the key that this operation writes at `revision`. An event without a name is named
+    /// after the revision, so concurrent transactions can append events without a shared counter.
+    pub(crate) fn key_at(&self, revision: Revision) -> KvKey {
+        let is_new_event = self.key.table == Table::Event && self.key.name.is_empty();
+        if is_new_event { KvKey::event(revision) } else { self.key.clone() }
+    }
+
     /// Returns whether the precondition holds for `entry` at `now`.
     pub(crate) fn holds(&self, entry: Option<&Arc<KvEntry>>, now: MonotonicTime) -> bool {
         self.precondition.holds(entry.map(|entry| &**entry).filter(|entry| entry.is_live(now)))

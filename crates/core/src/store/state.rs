@@ -2,6 +2,7 @@
 //! the history, diff two states, and rebuild a state from rows.
 
 mod apply;
+mod change_log;
 mod diff;
 mod from_rows;
 mod history;
@@ -14,7 +15,7 @@ use imbl::OrdMap;
 
 pub use self::from_rows::StateBuilder;
 use self::history::HistoryIndex;
-use crate::command::{ChangeEvent, Command, Proposal, Reply, TrimHistory};
+use crate::command::{ChangeEvent, Command, Proposal, Reply};
 use crate::content::Md5;
 use crate::key::{Group, GroupKey, KeyBounds, NamespaceId};
 use crate::model::cluster::ClusterMetadata;
@@ -261,49 +262,6 @@ impl State {
             .take_while(move |(key, _)| key.table == table && key.name.starts_with(prefix))
     }
 
-    /// Returns the history entry with this ID.
-    #[must_use]
-    pub fn history(&self, id: u64) -> Option<&Arc<HistoryEntry>> {
-        self.history_index.get(id)
-    }
-
-    /// Iterates over a config's history, newest first.
-    pub fn config_history<'a>(
-        &'a self,
-        key: &GroupKey,
-    ) -> impl DoubleEndedIterator<Item = &'a Arc<HistoryEntry>> + use<'a> {
-        self.history_index.for_key(key)
-    }
-
-    /// Iterates over all history entries, oldest first.
-    pub fn all_history(&self) -> impl DoubleEndedIterator<Item = &Arc<HistoryEntry>> {
-        self.history_index.all()
-    }
-
-    /// Iterates over the history entries with an ID below `id`, newest first.
-    pub fn history_before(&self, id: u64) -> impl Iterator<Item = &Arc<HistoryEntry>> {
-        self.history_index.before(id)
-    }
-
-    /// Returns the number of history entries.
-    #[must_use]
-    pub fn history_count(&self) -> usize {
-        self.history_index.len()
-    }
-
-    /// Returns the total [`HistoryEntry::weight`] of the history, in bytes.
-    #[must_use]
-    pub fn history_bytes(&self) -> u64 {
-        self.history_index.bytes()
-    }
-
-    /// Returns the command that removes the oldest history records, at most `max_records` of them,
-    /// until the history fits in `max_bytes`. Returns `None` if it already fits.
-    #[must_use]
-    pub fn history_excess(&self, max_bytes: u64, max_records: u32) -> Option<TrimHistory> {
-        self.history_index.excess(max_bytes, max_records)
-    }
-
     /// Returns the reply to an applied proposal, if it is still cached for deduplication.
     #[must_use]
     pub fn cached_reply(&self, origin: u64, nonce: u64, sequence: u64) -> Option<Reply> {
@@ -330,6 +288,7 @@ impl State {
             buffer.extend_from_slice(&self.extra.count.to_be_bytes());
             buffer.extend_from_slice(&self.extra.hash.to_be_bytes());
         }
+        self.hash_history_floor(&mut buffer);
         Md5::compute(&buffer).0
     }
 
@@ -455,7 +414,11 @@ impl State {
     pub fn header_record(&self) -> Bytes {
         let StateHeader { applied, revision, time, monotonic, membership, cluster } = &self.header;
         let (term, index) = applied.unwrap_or_default();
+        let floor = self.replicated_history_floor().unwrap_or_default();
         encode_exact(&proto::StoreHeader {
+            history_floor_id: floor.id,
+            history_floor_revision: floor.revision.0,
+            history_floor_time_ms: floor.time.0,
             applied_term: term,
             applied_index: index,
             has_applied: applied.is_some(),

@@ -1,5 +1,6 @@
 //! Tests of apply against a model, replica determinism, and row round trips.
 
+mod change_log;
 mod clock_skew;
 mod golden;
 mod history;

@@ -72,6 +72,8 @@ impl State {
         revision: Revision,
         update_cluster: impl FnOnce(&mut ClusterMetadata),
     ) -> Applied {
+        // If the feature level rises to 9, the floor starts from the estimate of the lower level.
+        self.history_index.floor = self.history_floor();
         update_cluster(&mut self.header.cluster);
         Applied { reply: Reply { revision, ..Reply::default() }, ..Applied::default() }
     }
@@ -376,19 +378,20 @@ impl State {
         }
         let mut applied = Applied::default();
         for write in writes.iter().filter(|write| write.mutation != Mutation::Keep) {
-            let before = self.kv_entries.get(&write.key).cloned();
+            let key = write.key_at(revision);
+            let before = self.kv_entries.get(&key).cloned();
             let next = write.next(before.as_ref(), revision, now);
             if let Some(before) = before {
-                self.extra.subtract(before.digest(&write.key));
+                self.extra.subtract(before.digest(&key));
             }
             match &next {
                 Some(entry) => {
-                    self.extra.add(entry.digest(&write.key));
-                    self.kv_entries.insert(write.key.clone(), Arc::clone(entry));
+                    self.extra.add(entry.digest(&key));
+                    self.kv_entries.insert(key.clone(), Arc::clone(entry));
                 }
-                None => drop(self.kv_entries.remove(&write.key)),
+                None => drop(self.kv_entries.remove(&key)),
             }
-            applied.changes.push(RowChange::Kv(write.key.clone(), next));
+            applied.changes.push(RowChange::Kv(key, next));
         }
         applied.reply = Reply { revision, version: 0, outcome: Outcome::Done };
         applied

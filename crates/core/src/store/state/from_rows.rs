@@ -140,6 +140,11 @@ impl StateBuilder {
             },
         };
         self.state.history_index.set_last_id(header.last_history);
+        self.state.history_index.floor = history::HistoryFloor {
+            id: header.history_floor_id,
+            revision: Revision(header.history_floor_revision),
+            time: LogTime(header.history_floor_time_ms),
+        };
         if self.state.configs.len() as u64 != header.config_count {
             return Err(RecordError::Field("config_count"));
         }

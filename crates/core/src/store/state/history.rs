@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use crate::key::GroupKey;
-use crate::model::history::{MAX_VERSIONS, TrimHistory};
+use crate::model::history::{HistoryFloor, MAX_VERSIONS, TrimHistory};
 use crate::store::HistoryEntry;
 use crate::time::LogTime;
 
@@ -18,6 +18,8 @@ pub(super) struct HistoryIndex {
     by_key: OrdMap<GroupKey, Arc<VecDeque<u64>>>,
     over_limit: OverLimitKeys,
     last_id: u64,
+    /// Meaningful only from feature level 9 on. See [`super::State::history_floor`].
+    pub(super) floor: HistoryFloor,
     /// The size of all entries as counted against the history limit: the sum of
     /// `HistoryEntry::weight`.
     bytes: u64,
@@ -146,13 +148,23 @@ impl HistoryIndex {
         max_bytes: u64,
     ) -> Option<Arc<HistoryEntry>> {
         let key_ids = self.by_key.get(key).filter(|ids| ids.len() > MAX_VERSIONS);
-        let oldest = key_ids.and_then(|ids| ids.front().copied());
-        let oldest = oldest.or_else(|| {
-            // Never evict the only remaining entry, however large it is.
-            let is_over_limit = self.apply_bytes > max_bytes && self.by_id.len() > 1;
-            self.by_id.keys().next().copied().filter(|_| is_over_limit)
-        });
-        self.remove(oldest?)
+        if let Some(oldest) = key_ids.and_then(|ids| ids.front().copied()) {
+            return self.remove(oldest);
+        }
+        // Never evict the only remaining entry, however large it is.
+        if self.apply_bytes <= max_bytes || self.by_id.len() <= 1 {
+            return None;
+        }
+        let oldest = self.by_id.keys().next().copied()?;
+        self.raise_floor(oldest);
+        self.remove(oldest)
+    }
+
+    /// Raises the floor to an entry that is about to be trimmed by age or size.
+    pub(super) fn raise_floor(&mut self, id: u64) {
+        if let Some(entry) = self.by_id.get(&id).filter(|_| id > self.floor.id) {
+            self.floor = HistoryFloor { id, revision: entry.revision, time: entry.time };
+        }
     }
 
     /// Returns the command that trims the history to `max_bytes`, or `None` if it already fits. See

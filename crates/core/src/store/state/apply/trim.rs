@@ -69,6 +69,10 @@ impl State {
     pub(super) fn trim_history(&mut self, revision: Revision, trim: TrimHistory) -> Applied {
         let mut applied = Applied::default();
         self.track_version_limit(trim);
+        let limit = trim.limit.min(MAX_TRIMMED) as usize;
+        if let Some(newest) = self.written_before(trim.before, limit).last() {
+            self.history_index.raise_floor(*newest);
+        }
         for id in self.ids_to_trim(trim) {
             if let Some(record) = self.history_index.remove(id) {
                 self.extra.subtract(record.digest());

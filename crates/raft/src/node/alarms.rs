@@ -70,6 +70,8 @@ pub enum AlarmKind {
     Connections,
     /// Scheduled backups are overdue.
     Backup,
+    /// Deliveries to a webhook keep failing.
+    Webhook,
 }
 
 #[derive(Debug)]

@@ -66,6 +66,31 @@ impl Node {
         self.inner.changer.submit(change, deadline).await
     }
 
+    /// Returns whether this node is the leader and a majority has recently acknowledged it.
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.inner.context.leadership.is_leader()
+    }
+
+    /// Returns whether this node knows a leader. A leader without a majority does not count itself.
+    #[must_use]
+    pub fn has_leader(&self) -> bool {
+        let leadership = &self.inner.context.leadership;
+        let is_known = leadership.current().is_some();
+        is_known && leadership.has_majority()
+    }
+
+    /// Returns the cluster ID, or `None` until this node has bootstrapped or joined a cluster.
+    #[must_use]
+    pub fn cluster_id(&self) -> Option<u64> {
+        self.inner.context.peers.cluster.get().copied()
+    }
+
+    /// Raises the alarm for failing webhooks, or clears it if `alarm` is `None`.
+    pub fn set_webhook_alarm(&self, alarm: Option<Alarm>) {
+        self.inner.context.alarms.set(AlarmKind::Webhook, alarm, Duration::ZERO);
+    }
+
     /// Returns whether clients may read and write on this node. False during an unresolved cluster
     /// ID conflict, and while the node is leaving its cluster. Cheap enough for every request.
     #[must_use]

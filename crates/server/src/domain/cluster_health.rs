@@ -64,6 +64,7 @@ enum AlarmCode {
     MembershipChangeFailing,
     ConnectionLimit,
     BackupOverdue,
+    WebhookFailing,
 }
 
 impl AlarmCode {
@@ -86,6 +87,7 @@ impl AlarmCode {
             AlarmKind::MembershipChange => Self::MembershipChangeFailing,
             AlarmKind::Connections => Self::ConnectionLimit,
             AlarmKind::Backup => Self::BackupOverdue,
+            AlarmKind::Webhook => Self::WebhookFailing,
         })
     }
 }

@@ -48,6 +48,16 @@ pub struct HistoryFloor {
     pub time: LogTime,
 }
 
+/// The lowest per-config version limit that has removed history entries. A config with fewer
+/// entries than that has lost none to a version limit, even if the limit was raised again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct LowestVersionLimit {
+    /// The revision at which the cluster reached feature level 9. Earlier limits are unknown.
+    pub since: Revision,
+    /// The limit, at most [`MAX_VERSIONS`].
+    pub versions: u64,
+}
+
 /// The type of write that a history entry records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {

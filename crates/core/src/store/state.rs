@@ -415,7 +415,10 @@ impl State {
         let StateHeader { applied, revision, time, monotonic, membership, cluster } = &self.header;
         let (term, index) = applied.unwrap_or_default();
         let floor = self.replicated_history_floor().unwrap_or_default();
+        let lowest_limit = self.lowest_version_limit().unwrap_or_default();
         encode_exact(&proto::StoreHeader {
+            lowest_version_limit: lowest_limit.versions,
+            lowest_version_limit_since: lowest_limit.since.0,
             history_floor_id: floor.id,
             history_floor_revision: floor.revision.0,
             history_floor_time_ms: floor.time.0,

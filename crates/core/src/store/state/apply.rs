@@ -74,6 +74,9 @@ impl State {
     ) -> Applied {
         // If the feature level rises to 9, the floor starts from the estimate of the lower level.
         self.history_index.floor = self.history_floor();
+        let initial =
+            history::LowestVersionLimit { since: revision, versions: history::MAX_VERSIONS as u64 };
+        self.history_index.lowest_limit = self.lowest_version_limit().unwrap_or(initial);
         update_cluster(&mut self.header.cluster);
         Applied { reply: Reply { revision, ..Reply::default() }, ..Applied::default() }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::State;
 use crate::key::GroupKey;
-use crate::model::history::{HistoryFloor, TrimHistory};
+use crate::model::history::{HistoryFloor, LowestVersionLimit, TrimHistory};
 use crate::model::kv::{KvEntry, KvKey, OPERATIONS_LEVEL, Table};
 use crate::store::HistoryEntry;
 use crate::time::Revision;
@@ -78,10 +78,20 @@ impl State {
         (self.header.cluster.feature_level >= OPERATIONS_LEVEL).then_some(self.history_index.floor)
     }
 
+    /// Returns the lowest version limit that has removed history entries, or `None` below feature
+    /// level 9, where it is not recorded.
+    #[must_use]
+    pub fn lowest_version_limit(&self) -> Option<LowestVersionLimit> {
+        self.replicated_history_floor().map(|_| self.history_index.lowest_limit)
+    }
+
     /// Appends the replicated floor, if any, to the bytes from which the state hash is computed.
     pub(super) fn hash_history_floor(&self, buffer: &mut Vec<u8>) {
         if let Some(HistoryFloor { id, revision, time }) = self.replicated_history_floor() {
-            buffer.extend([id, revision.0, time.0].into_iter().flat_map(u64::to_be_bytes));
+            let LowestVersionLimit { since, versions } = self.history_index.lowest_limit;
+            buffer.extend(
+                [id, revision.0, time.0, since.0, versions].into_iter().flat_map(u64::to_be_bytes),
+            );
         }
     }
 

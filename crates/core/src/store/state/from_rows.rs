@@ -145,6 +145,10 @@ impl StateBuilder {
             revision: Revision(header.history_floor_revision),
             time: LogTime(header.history_floor_time_ms),
         };
+        self.state.history_index.lowest_limit = history::LowestVersionLimit {
+            since: Revision(header.lowest_version_limit_since),
+            versions: header.lowest_version_limit,
+        };
         if self.state.configs.len() as u64 != header.config_count {
             return Err(RecordError::Field("config_count"));
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use crate::key::GroupKey;
-use crate::model::history::{HistoryFloor, MAX_VERSIONS, TrimHistory};
+use crate::model::history::{HistoryFloor, LowestVersionLimit, MAX_VERSIONS, TrimHistory};
 use crate::store::HistoryEntry;
 use crate::time::LogTime;
 
@@ -20,6 +20,8 @@ pub(super) struct HistoryIndex {
     last_id: u64,
     /// Meaningful only from feature level 9 on. See [`super::State::history_floor`].
     pub(super) floor: HistoryFloor,
+    /// Meaningful only from feature level 9 on. See [`super::State::lowest_version_limit`].
+    pub(super) lowest_limit: LowestVersionLimit,
     /// The size of all entries as counted against the history limit: the sum of
     /// `HistoryEntry::weight`.
     bytes: u64,

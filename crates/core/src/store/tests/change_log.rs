@@ -55,6 +55,21 @@ fn floor_rises_by_age_but_not_by_version_limit() {
 }
 
 #[test]
+fn lowest_version_limit_counts_only_trims_that_removed_entries() {
+    assert_eq!(store_at_level(8).snapshot().lowest_version_limit(), None);
+    let store = store_at_level(9);
+    for number in 0..12 {
+        apply(&store, publish(1, &number.to_string(), None));
+    }
+    for (versions, expected) in [(20, 100), (10, 10), (50, 10)] {
+        apply(&store, trim(0, versions));
+        apply(&store, Command::Checkpoint);
+        let lowest = reloaded(&store.snapshot()).lowest_version_limit().unwrap();
+        assert_eq!((lowest.since, lowest.versions), (Revision(1), expected));
+    }
+}
+
+#[test]
 fn floor_rises_when_apply_evicts_by_size() {
     let store = store_at_level(9);
     let command = gray(1, rule(0), &"x".repeat(32 * 1024 * 1024));

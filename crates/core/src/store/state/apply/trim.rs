@@ -70,10 +70,16 @@ impl State {
         let mut applied = Applied::default();
         self.track_version_limit(trim);
         let limit = trim.limit.min(MAX_TRIMMED) as usize;
-        if let Some(newest) = self.written_before(trim.before, limit).last() {
+        let expired = self.written_before(trim.before, limit);
+        if let Some(newest) = expired.last() {
             self.history_index.raise_floor(*newest);
         }
-        for id in self.ids_to_trim(trim) {
+        let ids = self.ids_to_trim(trim);
+        if ids.len() > expired.len() {
+            let lowest = &mut self.history_index.lowest_limit.versions;
+            *lowest = u64::from(trim.versions).min(*lowest);
+        }
+        for id in ids {
             if let Some(record) = self.history_index.remove(id) {
                 self.extra.subtract(record.digest());
                 applied.changes.push(RowChange::History(id, None));

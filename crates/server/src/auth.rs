@@ -29,6 +29,7 @@ mod encryption;
 mod last_used;
 mod ldap;
 mod login;
+mod masked_read;
 mod mode;
 mod nacos_token_key;
 pub(crate) mod oidc;
@@ -53,7 +54,7 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 
 pub(crate) use self::authorized::{
-    ActionMarker, Administer, Allowed, Read, Resource, Review, Write,
+    ActionMarker, Administer, Allowed, Masked, Read, Resource, Review, Write,
 };
 use self::cache::SessionCache;
 pub(crate) use self::caller::{Caller, Denied, MAX_AUTHOR_UNITS, RequestOrigin, RequiredAccess};

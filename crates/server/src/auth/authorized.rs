@@ -28,6 +28,11 @@ pub(crate) struct Administer;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Review;
 
+/// Marker type for access to the masked view of a config, which read or masked read permission
+/// grants. No operation that returns stored content, an MD5 or a size accepts it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Masked;
+
 /// A marker type for an [`Action`].
 pub(crate) trait ActionMarker {
     const ACTION: Action;

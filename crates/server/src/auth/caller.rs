@@ -49,6 +49,8 @@ pub(crate) enum RequiredAccess {
     Authenticated(Action),
     /// Read permission on at least one key. Each listed key is then authorized separately.
     List,
+    /// Like [`Self::List`], but masked read permission also suffices.
+    MaskedList,
     /// Permission for the action on at least one key. Each requested key is authorized later.
     Keys(Action),
     /// Permission for the action in an administrative area of the cluster.
@@ -59,7 +61,7 @@ impl RequiredAccess {
     /// Returns whether the route modifies state.
     pub(crate) const fn is_write(self) -> bool {
         match self {
-            Self::Public | Self::List => false,
+            Self::Public | Self::List | Self::MaskedList => false,
             Self::Authenticated(action) | Self::Keys(action) | Self::Area(_, action) => {
                 !matches!(action, Action::Read | Action::MaskedRead)
             }
@@ -209,6 +211,10 @@ impl Caller {
                 (!context.session.user.is_empty(), "*", action)
             }
             RequiredAccess::List => (permissions.allows_any(Action::Read), "*", Action::Read),
+            RequiredAccess::MaskedList | RequiredAccess::Keys(Action::MaskedRead) => {
+                let mut actions = [Action::Read, Action::MaskedRead].into_iter();
+                (actions.any(|action| permissions.allows_any(action)), "*", Action::Read)
+            }
             RequiredAccess::Keys(action) => (permissions.allows_any(action), "*", action),
             RequiredAccess::Area(area, action) => {
                 (permissions.allows_area(area, action), area.name(), action)
@@ -221,7 +227,7 @@ impl Caller {
                 RequiredAccess::Public | RequiredAccess::Authenticated(_) => {
                     MissingPermission::Authentication
                 }
-                RequiredAccess::List | RequiredAccess::Keys(_) => {
+                RequiredAccess::List | RequiredAccess::MaskedList | RequiredAccess::Keys(_) => {
                     MissingPermission::AnyResource(action)
                 }
                 RequiredAccess::Area(area, _) => MissingPermission::Area(action, area),

@@ -34,7 +34,8 @@ pub(super) fn is_audited(route_spec: &RouteSpec) -> bool {
         RequiredAccess::Keys(Action::Read | Action::MaskedRead)
         | RequiredAccess::Public
         | RequiredAccess::Authenticated(_)
-        | RequiredAccess::List => false,
+        | RequiredAccess::List
+        | RequiredAccess::MaskedList => false,
     }
 }
 

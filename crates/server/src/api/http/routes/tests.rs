@@ -85,6 +85,8 @@ fn access_label(required: RequiredAccess) -> String {
         RequiredAccess::Authenticated(Action::Read) => "known".to_owned(),
         RequiredAccess::Authenticated(_) => "own".to_owned(),
         RequiredAccess::List => "rows".to_owned(),
+        RequiredAccess::MaskedList => "masked-rows".to_owned(),
+        RequiredAccess::Keys(Action::MaskedRead) => "masked".to_owned(),
         RequiredAccess::Keys(of_key) => action(of_key).to_owned(),
         RequiredAccess::Area(area, of_area) => format!("{} {}", area.name(), action(of_area)),
     }

@@ -7,7 +7,7 @@ use prost::Message;
 
 use crate::command::{
     ChangeItem, Command, Proposal, ProposalId, Publish, PublishGray, Remove, RemoveGray,
-    RemoveNamespace, Reply, SetNamespace, TrimHistory,
+    RemoveNamespace, Reply, SetNamespace, Transaction, TrimHistory,
 };
 use crate::model::kv;
 pub use crate::proto::RecordError;
@@ -56,6 +56,7 @@ pub fn encode_command(command: &Command) -> Bytes {
         Command::KvTransaction(writes) => Wire::WriteCells(proto::WriteCells {
             writes: writes.iter().map(kv::write_to_wire).collect(),
         }),
+        Command::Transaction(transaction) => Wire::Transaction(transaction.to_wire()),
     };
     encode_exact(&proto::Proposal { command: Some(body), ..proto::Proposal::default() })
 }
@@ -114,6 +115,9 @@ fn command_from_wire(command: proto::proposal::Command) -> Result<Command, Recor
         Wire::Changes(changes) | Wire::ChangesWithNote(changes) => {
             let items = changes.items.into_iter().map(ChangeItem::from_wire);
             Command::Changes(items.collect::<Result<_, _>>()?)
+        }
+        Wire::Transaction(transaction) => {
+            Command::Transaction(Box::new(Transaction::from_wire(transaction)?))
         }
         Wire::WriteCells(cells) => {
             let writes = cells.writes.into_iter().map(kv::write_from_wire);

@@ -4,10 +4,14 @@
 use crate::content::Md5;
 use crate::key::GroupKey;
 pub use crate::model::config::{ChangeItem, ConfigMetadata, Publish, Remove};
+use crate::model::gray::GrayRule;
 pub use crate::model::gray::{PublishGray, RemoveGray};
 pub use crate::model::history::TrimHistory;
 use crate::model::kv::{self, KvOp};
 pub use crate::model::namespace::{RemoveNamespace, SetNamespace};
+pub use crate::model::transaction::{
+    ExpectedPolicy, ExpectedRevision, GrayChange, TRANSACTION_LEVEL, Transaction,
+};
 pub use crate::proposal::{Cause, ExpectedMd5, Outcome, Presence, ProposalId, Reply, WriteSource};
 use crate::time::Timestamp;
 
@@ -57,6 +61,8 @@ pub enum Command {
     Changes(Vec<ChangeItem>),
     /// Checks and writes several KV entries in one transaction. Requires feature level 4.
     KvTransaction(Vec<KvOp>),
+    /// Changes configs, gray releases and KV entries atomically. Requires feature level 9.
+    Transaction(Box<Transaction>),
 }
 
 impl Command {
@@ -70,7 +76,20 @@ impl Command {
             ChangeItem::Publish(publish) => publish.metadata.keeps_type,
             ChangeItem::Remove(_) => false,
         };
+        let is_restore = |item: &ChangeItem| {
+            let (ChangeItem::Publish(Publish { cause, .. })
+            | ChangeItem::Remove(Remove { cause, .. })) = item;
+            *cause == Cause::Restore
+        };
         match self {
+            Self::Transaction(_)
+            | Self::Publish(Publish { cause: Cause::Restore, .. })
+            | Self::Remove(Remove { cause: Cause::Restore, .. })
+            | Self::PublishGray(PublishGray {
+                rule: GrayRule::Labels(_) | GrayRule::Rollout(_),
+                ..
+            }) => TRANSACTION_LEVEL,
+            Self::Changes(items) if items.iter().any(is_restore) => TRANSACTION_LEVEL,
             Self::Publish(Publish { source, .. })
             | Self::Remove(Remove { source, .. })
             | Self::PublishGray(PublishGray { source, .. })

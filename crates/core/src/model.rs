@@ -13,3 +13,5 @@ pub mod history;
 pub mod kv;
 pub mod label_expression;
 pub mod namespace;
+pub mod policy;
+pub mod transaction;

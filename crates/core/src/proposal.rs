@@ -76,6 +76,8 @@ pub enum Cause {
         /// The ID of the history entry that is rolled back.
         history_id: u64,
     },
+    /// A point-in-time restore. Requires feature level 9.
+    Restore,
 }
 
 impl Cause {
@@ -85,6 +87,7 @@ impl Cause {
             Self::Import => (1, 0),
             Self::Clone => (2, 0),
             Self::Rollback { history_id } => (3, history_id),
+            Self::Restore => (4, 0),
         }
     }
 
@@ -94,6 +97,7 @@ impl Cause {
             1 => Ok(Self::Import),
             2 => Ok(Self::Clone),
             3 => Ok(Self::Rollback { history_id }),
+            4 => Ok(Self::Restore),
             _ => Err(RecordError::Field("cause")),
         }
     }
@@ -133,6 +137,10 @@ pub enum Outcome {
     /// The namespace to remove contains configs, or a creation would exceed the limit on namespaces
     /// or KV entries.
     InUse,
+    /// The write does not expect the current revision of its namespace's policy.
+    PolicyChanged,
+    /// A rollout has locked the config. [`Reply::version`] is the rollout's ID.
+    InRollout,
 }
 
 /// The reply that apply returns to the proposer.
@@ -170,6 +178,8 @@ impl From<Reply> for proto::Reply {
             Outcome::Exists => 4,
             Outcome::TooManyGrayReleases => 5,
             Outcome::InUse => 6,
+            Outcome::PolicyChanged => 7,
+            Outcome::InRollout => 8,
         };
         Self { revision: reply.revision.0, version: reply.version, outcome }
     }
@@ -187,6 +197,8 @@ impl TryFrom<proto::Reply> for Reply {
             4 => Outcome::Exists,
             5 => Outcome::TooManyGrayReleases,
             6 => Outcome::InUse,
+            7 => Outcome::PolicyChanged,
+            8 => Outcome::InRollout,
             _ => return Err(RecordError::Field("outcome")),
         };
         Ok(Self { revision: Revision(reply.revision), version: reply.version, outcome })

@@ -272,14 +272,17 @@ impl Store {
                 config::prepare(before.as_ref(), publish)
             })
         };
+        let prepare_item = |item: &ChangeItem| match item {
+            ChangeItem::Publish(publish) => prepare(publish),
+            ChangeItem::Remove(_) => None,
+        };
         let mut prepared_configs = Vec::new();
         if let Command::Publish(publish) = &proposal.command {
             prepared_configs.extend(prepare(publish));
         } else if let Command::Changes(items) = &proposal.command {
-            prepared_configs.extend(items.iter().filter_map(|item| match item {
-                ChangeItem::Publish(publish) => prepare(publish),
-                ChangeItem::Remove(_) => None,
-            }));
+            prepared_configs.extend(items.iter().filter_map(prepare_item));
+        } else if let Command::Transaction(transaction) = &proposal.command {
+            prepared_configs.extend(transaction.changes.iter().filter_map(prepare_item));
         }
         PreparedProposal { proposal, prepared_configs: prepared_configs.into_iter() }
     }

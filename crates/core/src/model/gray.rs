@@ -5,6 +5,7 @@
 //! matching release with the highest priority. Ties are broken by name.
 
 mod command;
+mod rollout_rule;
 
 use std::sync::Arc;
 
@@ -17,7 +18,9 @@ use crate::proto::{self, RecordError, encode_exact, md5_from_wire};
 use crate::time::{LogTime, Revision};
 
 pub use self::command::{PublishGray, RemoveGray};
+pub use self::rollout_rule::{RolloutRule, bucket};
 pub use super::client_labels::ClientLabels;
+use super::label_expression::LabelExpression;
 
 /// Maximum number of gray releases per config (Nacos's `nacos.config.gray.version.max.count`).
 pub const MAX_GRAY_RELEASES: usize = 10;
@@ -28,6 +31,11 @@ pub(crate) const WITHDRAW_LEVEL: u32 = 5;
 pub const BETA: &str = "beta";
 /// Name prefix of gray releases that select clients by tag.
 pub const TAG_PREFIX: &str = "tag_";
+/// Name prefix of gray releases that select clients by connection labels.
+pub const LABELS_PREFIX: &str = "labels_";
+/// Name of the gray release through which a rollout stages its content. It has no history, and does
+/// not count toward [`MAX_GRAY_RELEASES`].
+pub const ROLLOUT: &str = "rollout";
 
 /// The rule that selects the clients of a gray release.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +44,10 @@ pub enum GrayRule {
     Beta(Box<str>),
     /// Clients with this tag.
     Tag(Box<str>),
+    /// gRPC clients whose connection labels match. Requires feature level 9.
+    Labels(LabelExpression),
+    /// The current cohort of a rollout. Requires feature level 9.
+    Rollout(Box<RolloutRule>),
 }
 
 impl GrayRule {
@@ -45,23 +57,29 @@ impl GrayRule {
         match self {
             Self::Beta(_) => BETA.to_owned(),
             Self::Tag(tag) => format!("{TAG_PREFIX}{tag}"),
+            Self::Labels(expression) => format!("{LABELS_PREFIX}{expression}"),
+            Self::Rollout(_) => ROLLOUT.to_owned(),
         }
     }
 
-    /// Returns the rule type: `beta` or `tag`.
+    /// Returns the rule type: `beta`, `tag`, `labels` or `rollout`.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::Beta(_) => "beta",
             Self::Tag(_) => "tag",
+            Self::Labels(_) => "labels",
+            Self::Rollout(_) => "rollout",
         }
     }
 
-    /// Returns the rule's operand: the comma-separated IP addresses, or the tag.
+    /// Returns the rule's operand, such as the comma-separated IP addresses or the tag.
     #[must_use]
     pub fn expression(&self) -> &str {
         match self {
             Self::Beta(expression) | Self::Tag(expression) => expression,
+            Self::Labels(expression) => expression.as_str(),
+            Self::Rollout(rule) => rule.as_str(),
         }
     }
 
@@ -71,6 +89,8 @@ impl GrayRule {
         match self {
             Self::Beta(_) => i32::MAX,
             Self::Tag(_) => i32::MAX - 1,
+            Self::Labels(_) => i32::MAX - 2,
+            Self::Rollout(_) => 0,
         }
     }
 
@@ -81,6 +101,37 @@ impl GrayRule {
             // Strip trailing commas, or the empty item would match a client without an address.
             Self::Beta(ips) => ips.trim_end_matches(',').split(',').any(|ip| ip == labels.ip()),
             Self::Tag(tag) => labels.tag() == Some(tag),
+            Self::Labels(expression) => expression.matches(labels),
+            Self::Rollout(rule) => rule.matches(labels),
+        }
+    }
+
+    /// Returns the rollout's ID if this is the rule of a rollout.
+    #[must_use]
+    pub fn rollout_id(&self) -> Option<u64> {
+        if let Self::Rollout(rule) = self { Some(rule.id()) } else { None }
+    }
+
+    /// Returns the stored code of the rule type.
+    pub(crate) const fn code(&self) -> u32 {
+        match self {
+            Self::Beta(_) => 0,
+            Self::Tag(_) => 1,
+            Self::Labels(_) => 2,
+            Self::Rollout(_) => 3,
+        }
+    }
+
+    /// Decodes a rule from its stored type and expression.
+    pub(crate) fn from_wire(code: u32, expression: Box<str>) -> Result<Self, RecordError> {
+        match code {
+            0 => Ok(Self::Beta(expression)),
+            1 => Ok(Self::Tag(expression)),
+            2 => LabelExpression::parse(&expression)
+                .map(Self::Labels)
+                .map_err(|_| RecordError::Field("expression")),
+            3 => Ok(Self::Rollout(Box::new(RolloutRule::parse(&expression)?))),
+            _ => Err(RecordError::Field("rule_kind")),
         }
     }
 }
@@ -88,7 +139,7 @@ impl GrayRule {
 /// One gray release. Immutable: a change replaces it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GrayRelease {
-    /// The release's name, unique within the config: `beta`, or `tag_` followed by the tag.
+    /// The release's name, unique within the config. See [`GrayRule::release_name`].
     pub name: Box<str>,
     /// The rule that selects clients.
     pub rule: GrayRule,
@@ -152,10 +203,7 @@ impl GrayRelease {
     pub(crate) fn to_wire(&self) -> proto::GrayDatum {
         proto::GrayDatum {
             name: self.name.to_string(),
-            rule_kind: match self.rule {
-                GrayRule::Beta(_) => 0,
-                GrayRule::Tag(_) => 1,
-            },
+            rule_kind: self.rule.code(),
             expression: self.rule.expression().to_owned(),
             priority: self.priority,
             content: self.content.clone(),
@@ -176,7 +224,7 @@ impl GrayRelease {
         let expression = gray.expression.into_boxed_str();
         Ok(Self {
             name: gray.name.into_boxed_str(),
-            rule: rule_from_wire(gray.rule_kind, expression)?,
+            rule: GrayRule::from_wire(gray.rule_kind, expression)?,
             priority: gray.priority,
             // Copy the content: a slice would keep the entire row or snapshot block in memory.
             content: Bytes::copy_from_slice(&gray.content),
@@ -199,15 +247,6 @@ impl GrayRelease {
         without_content.content = Bytes::new();
         let row = gray_row(key, without_content);
         u128::from_be_bytes(Md5::compute(&row).0)
-    }
-}
-
-/// Decodes a rule from its stored type and expression.
-fn rule_from_wire(kind: u32, expression: Box<str>) -> Result<GrayRule, RecordError> {
-    match kind {
-        0 => Ok(GrayRule::Beta(expression)),
-        1 => Ok(GrayRule::Tag(expression)),
-        _ => Err(RecordError::Field("rule_kind")),
     }
 }
 
@@ -328,7 +367,8 @@ pub(crate) fn publish(
         let version = existing.map_or(0, |existing| existing.version);
         (None, Reply { revision, version, outcome })
     };
-    if existing.is_none() && before.is_some_and(|releases| releases.count() >= MAX_GRAY_RELEASES) {
+    let is_counted = existing.is_none() && publish.rule.rollout_id().is_none();
+    if is_counted && before.is_some_and(|releases| releases.count() >= MAX_GRAY_RELEASES) {
         return reject(Outcome::TooManyGrayReleases);
     }
     if let (Some(existing), Some(expected)) = (existing, publish.expected)

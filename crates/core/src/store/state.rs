@@ -5,6 +5,7 @@ mod apply;
 mod change_log;
 mod diff;
 mod from_rows;
+mod guards;
 mod history;
 
 use std::ops::Bound;
@@ -86,6 +87,8 @@ pub struct State {
     namespaces: OrdMap<NamespaceId, Arc<Namespace>>,
     kv_entries: OrdMap<KvKey, Arc<KvEntry>>,
     history_index: HistoryIndex,
+    /// The keys of the policies by namespace ID. Derived from `configs`.
+    policies: OrdMap<String, GroupKey>,
     header: StateHeader,
     /// The sum of all config digests, which is updated in O(1) per change.
     config_hash: u128,

@@ -7,6 +7,7 @@ mod history;
 mod kv;
 mod pagination;
 mod prepared;
+mod transaction;
 
 use std::collections::BTreeMap;
 
@@ -179,7 +180,8 @@ fn model(proposals: &[Proposal]) -> BTreeMap<GroupKey, (Bytes, u64)> {
             | Command::SetNamespace(_)
             | Command::RemoveNamespace(_)
             | Command::TrimHistory(_)
-            | Command::KvTransaction(_) => {}
+            | Command::KvTransaction(_)
+            | Command::Transaction(_) => {}
         }
     }
     map

@@ -72,6 +72,8 @@ pub enum AlarmKind {
     Backup,
     /// Deliveries to a webhook keep failing.
     Webhook,
+    /// A rollout is paused because its gates cannot decide.
+    Rollout,
 }
 
 #[derive(Debug)]

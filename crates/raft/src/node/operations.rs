@@ -86,6 +86,11 @@ impl Node {
         self.inner.context.peers.cluster.get().copied()
     }
 
+    /// Raises the alarm for stalled rollouts, or clears it if `alarm` is `None`.
+    pub fn set_rollout_alarm(&self, alarm: Option<Alarm>) {
+        self.inner.context.alarms.set(AlarmKind::Rollout, alarm, Duration::ZERO);
+    }
+
     /// Raises the alarm for failing webhooks, or clears it if `alarm` is `None`.
     pub fn set_webhook_alarm(&self, alarm: Option<Alarm>) {
         self.inner.context.alarms.set(AlarmKind::Webhook, alarm, Duration::ZERO);

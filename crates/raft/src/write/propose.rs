@@ -256,7 +256,9 @@ fn reply_to_result(reply: Reply, attempts: &Attempts) -> Result<Reply, ProposeEr
         | Outcome::Absent
         | Outcome::Exists
         | Outcome::TooManyGrayReleases
-        | Outcome::InUse => Ok(reply),
+        | Outcome::InUse
+        | Outcome::PolicyChanged
+        | Outcome::InRollout => Ok(reply),
     }
 }
 

@@ -65,6 +65,7 @@ enum AlarmCode {
     ConnectionLimit,
     BackupOverdue,
     WebhookFailing,
+    RolloutStalled,
 }
 
 impl AlarmCode {
@@ -88,6 +89,7 @@ impl AlarmCode {
             AlarmKind::Connections => Self::ConnectionLimit,
             AlarmKind::Backup => Self::BackupOverdue,
             AlarmKind::Webhook => Self::WebhookFailing,
+            AlarmKind::Rollout => Self::RolloutStalled,
         })
     }
 }

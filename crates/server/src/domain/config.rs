@@ -80,7 +80,7 @@ pub(crate) async fn await_consistency(
 
 /// Returns the version of a config that this client should receive, and the revision of the read.
 /// `is_explicit` means that the request names a gray release's tag. Such a request never falls back
-/// to the formal (non-gray) content.
+/// to the formal (non-gray) content, or to content that is rendered like it.
 pub(crate) fn get<'a>(
     node: &Node,
     key: &Allowed<Read, GroupKey>,
@@ -88,10 +88,9 @@ pub(crate) fn get<'a>(
     is_explicit: bool,
 ) -> (Option<ResolvedConfig>, Revision) {
     let (resolved, revision) = node.store().resolve(key, labels);
-    (
-        resolved.filter(|resolved| !is_explicit || matches!(resolved, ResolvedConfig::Gray(..))),
-        revision,
-    )
+    let is_by_tag =
+        |it: &ResolvedConfig| matches!(it.rule(), Some(GrayRule::Beta(_) | GrayRule::Tag(_)));
+    (resolved.filter(|resolved| !is_explicit || is_by_tag(resolved)), revision)
 }
 
 /// Returns a config's formal content and metadata.

@@ -26,6 +26,8 @@ pub(crate) enum Subject {
     Lock(Box<str>),
     /// Access control records.
     Access,
+    /// The rollout with this ID.
+    Rollout(u64),
 }
 
 impl fmt::Display for Subject {
@@ -39,6 +41,7 @@ impl fmt::Display for Subject {
             Self::Changes(count) => write!(f, "{count} changes"),
             Self::Access => f.write_str("access-control"),
             Self::Lock(name) => write!(f, "lock {name}"),
+            Self::Rollout(id) => write!(f, "rollout {id}"),
         }
     }
 }
@@ -97,6 +100,15 @@ pub(crate) enum OperationError {
     /// The namespace is not empty, or the limit on namespaces or KV entries is reached.
     #[error("the resource is in use, or the limit for this kind of resource has been reached")]
     InUse,
+    /// The namespace's policy changed after the write was checked against it.
+    #[error("the namespace's policy changed during the write; nothing was written, try again")]
+    PolicyChanged,
+    /// A rollout has locked the config.
+    #[error(
+        "the config is locked by rollout {rollout}; wait for it to end, or abort it with `quorate \
+         rollout abort {rollout}`"
+    )]
+    InRollout { rollout: u64 },
     /// The content violates its namespace's validation rules.
     #[error("{text}")]
     Invalid {
@@ -179,6 +191,7 @@ impl OperationError {
             | Self::Invalid { .. } => StatusCode::BAD_REQUEST,
             Self::OverCapacity { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::Exists { .. } => StatusCode::GONE,
+            Self::PolicyChanged | Self::InRollout { .. } => StatusCode::CONFLICT,
             Self::Propose { cause: ProposeError::TooLarge { .. }, .. } => {
                 StatusCode::PAYLOAD_TOO_LARGE
             }
@@ -204,6 +217,8 @@ impl OperationError {
             Self::GrayCasMismatch
             | Self::TooManyGrayReleases
             | Self::InUse
+            | Self::PolicyChanged
+            | Self::InRollout { .. }
             | Self::FeatureLevel { .. }
             | Self::FieldTooLong(_)
             | Self::FieldDoesNotFit
@@ -228,6 +243,8 @@ impl OperationError {
             Self::Exists { .. }
             | Self::NotFound { .. }
             | Self::InUse
+            | Self::PolicyChanged
+            | Self::InRollout { .. }
             | Self::Invalid { .. }
             | Self::InvalidNote
             | Self::OverCapacity { .. }

@@ -58,6 +58,7 @@ pub(crate) const fn is_conflict(failure: &OperationError) -> bool {
         OperationError::CasMismatch { .. }
             | OperationError::Exists { .. }
             | OperationError::NotFound { .. }
+            | OperationError::PolicyChanged
     )
 }
 
@@ -119,6 +120,8 @@ pub(crate) fn reply_to_result(reply: Reply, subject: Subject) -> Result<Reply, O
         Outcome::Exists => Err(OperationError::Exists { part: reply.version }),
         Outcome::TooManyGrayReleases => Err(OperationError::TooManyGrayReleases),
         Outcome::InUse => Err(OperationError::InUse),
+        Outcome::PolicyChanged => Err(OperationError::PolicyChanged),
+        Outcome::InRollout => Err(OperationError::InRollout { rollout: reply.version }),
         Outcome::Superseded => Err(OperationError::Superseded { subject }),
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{GrayRule, rule_from_wire};
+use super::GrayRule;
 use crate::content::Md5;
 use crate::key::GroupKey;
 use crate::proposal::{ExpectedMd5, WriteSource, expected_from_wire, expected_to_wire};
@@ -35,10 +35,7 @@ impl PublishGray {
         let Self { key, rule, content, md5, app, encrypted_data_key, source, expected } = self;
         proto::PublishGray {
             key: key.as_str().to_owned(),
-            rule_kind: match rule {
-                GrayRule::Beta(_) => 0,
-                GrayRule::Tag(_) => 1,
-            },
+            rule_kind: rule.code(),
             expression: rule.expression().to_owned(),
             content: content.clone(),
             md5: Bytes::copy_from_slice(&md5.0),
@@ -54,7 +51,7 @@ impl PublishGray {
     pub(crate) fn from_wire(publish: proto::PublishGray) -> Result<Self, RecordError> {
         Ok(Self {
             key: GroupKey::from_record(&publish.key)?,
-            rule: rule_from_wire(publish.rule_kind, publish.expression.into_boxed_str())?,
+            rule: GrayRule::from_wire(publish.rule_kind, publish.expression.into_boxed_str())?,
             // Copy the content: a slice would keep the entire log entry in memory.
             content: Bytes::copy_from_slice(&publish.content),
             md5: md5_from_wire(&publish.md5)?,
@@ -75,7 +72,7 @@ impl PublishGray {
 pub struct RemoveGray {
     /// The config's key.
     pub key: GroupKey,
-    /// The gray release's name: `beta`, or `tag_` followed by the tag.
+    /// The gray release's name. See [`GrayRule::release_name`].
     pub name: String,
     /// The author of the write.
     pub source: WriteSource,

@@ -1,6 +1,7 @@
 //! Applies commands to the state. Apply is deterministic and never fails: it uses no clock or
 //! randomness, and reports a rejection in the reply.
 
+mod transaction;
 mod trim;
 
 use std::sync::Arc;
@@ -46,6 +47,9 @@ impl State {
         command: &Command,
         prepared_configs: &mut PreparedConfigs,
     ) -> Applied {
+        if let Some(reply) = self.check_guards(revision, command) {
+            return Applied { reply, ..Applied::default() };
+        }
         match command {
             Command::Publish(publish) => self.publish(revision, publish, 1, prepared_configs),
             Command::Remove(remove) => self.remove(revision, remove, 1),
@@ -64,6 +68,9 @@ impl State {
             Command::TrimHistory(trim) => self.trim_history(revision, *trim),
             Command::Changes(items) => self.apply_changes(revision, items, prepared_configs),
             Command::KvTransaction(writes) => self.apply_kv_transaction(revision, writes),
+            Command::Transaction(transaction) => {
+                self.apply_transaction(revision, transaction, prepared_configs)
+            }
         }
     }
 
@@ -118,7 +125,7 @@ impl State {
             Cause::Rollback { history_id: of } => {
                 self.update_withdrawal(&key, Some(of), None, &mut applied)
             }
-            Cause::Publish | Cause::Import | Cause::Clone => false,
+            Cause::Publish | Cause::Import | Cause::Clone | Cause::Restore => false,
         };
         if changed || is_restored {
             applied.events.push(ChangeEvent { key: key.clone(), md5 });
@@ -142,6 +149,7 @@ impl State {
             return existing;
         }
         self.configs.insert(key.clone(), entry);
+        self.index_policy(key);
         key.clone()
     }
 
@@ -155,6 +163,7 @@ impl State {
         let Some(entry) = self.configs.remove(&remove.key) else {
             return rejection(revision, Outcome::Absent);
         };
+        self.index_policy(&remove.key);
         let mut applied = Applied {
             reply: Reply { revision, version: entry.version(), outcome: Outcome::Done },
             events: vec![ChangeEvent { key: remove.key.clone(), md5: None }],
@@ -208,7 +217,8 @@ impl State {
         }
     }
 
-    /// Adds a history entry and evicts those over the limits. Does nothing below feature level 3.
+    /// Adds a history entry and evicts those over the limits. Does nothing below feature level 3,
+    /// or for the gray release of a rollout, whose record has its own timeline.
     fn record_history(
         &mut self,
         key: GroupKey,
@@ -217,7 +227,9 @@ impl State {
         context: WriteContext<'_>,
         applied: &mut Applied,
     ) {
-        if self.header.cluster.feature_level < history::LEVEL {
+        let is_rollout =
+            matches!(&payload, HistoryPayload::Gray(gray) if gray.rule.rollout_id().is_some());
+        if self.header.cluster.feature_level < history::LEVEL || is_rollout {
             return;
         }
         let WriteContext { source, cause, revision, parts } = context;

@@ -122,6 +122,7 @@ impl StateBuilder {
             tracing::warn!(%error, "cannot flush the temporary history file; keeping the newest history in memory");
         }
         self.state.configs = build_packed_map(self.configs);
+        self.state.index_all_policies();
         let header = proto::StoreHeader::decode(header)?;
         let has_monotonic_time = header.feature_level >= time::LEVEL;
         self.state.header = StateHeader {

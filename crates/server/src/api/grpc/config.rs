@@ -308,6 +308,8 @@ fn to_grpc_error(failure: &OperationError) -> GrpcError {
         OperationError::Exists { .. }
         | OperationError::NotFound { .. }
         | OperationError::InUse
+        | OperationError::PolicyChanged
+        | OperationError::InRollout { .. }
         | OperationError::FeatureLevel { .. }
         | OperationError::Superseded { .. }
         | OperationError::Propose { .. }

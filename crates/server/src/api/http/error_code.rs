@@ -57,6 +57,8 @@ error_codes! {
     NotFound = "not_found",
     AlreadyExists = "already_exists",
     InUse = "in_use",
+    InRollout = "in_rollout",
+    RolloutState = "rollout_state",
     InvalidContent = "invalid_content",
     InvalidRequest = "invalid_request",
     InvalidArchive = "invalid_archive",
@@ -108,6 +110,8 @@ impl ApiErrorCode {
             OperationError::NotFound { .. } => Self::NotFound,
             OperationError::TooManyGrayReleases => Self::TooManyGrayReleases,
             OperationError::InUse => Self::InUse,
+            OperationError::PolicyChanged => Self::Conflict,
+            OperationError::InRollout { .. } => Self::InRollout,
             OperationError::Invalid { .. } => Self::InvalidContent,
             OperationError::InvalidNote => Self::InvalidRequest,
             OperationError::OverCapacity { .. } => Self::QuotaExceeded,
@@ -165,6 +169,8 @@ pub(crate) trait WithErrorCode: Sized {
         } else if let OperationError::FeatureLevel { required, has } = failure {
             let response = response.with_detail("required", &required.to_string());
             response.with_detail("current", &has.to_string())
+        } else if let OperationError::InRollout { rollout } = failure {
+            response.with_detail("rollout", &rollout.to_string())
         } else if matches!(failure, OperationError::TooManyGrayReleases) {
             response.with_detail("limit", &MAX_GRAY_RELEASES.to_string())
         } else {

@@ -30,6 +30,12 @@ pub(crate) struct ActiveGray {
     pub(crate) release: Arc<GrayRelease>,
 }
 
+/// Returns whether a gray release appears in lists. The release of a rollout does not, because it
+/// is managed through the rollout.
+pub(super) fn is_listed(release: &GrayRelease) -> bool {
+    release.is_active() && release.rule.rollout_id().is_none()
+}
+
 /// Returns the active gray releases that the caller may read, ordered by config. The gray releases
 /// of one config are in the order in which they are matched against a client.
 pub(crate) fn list(
@@ -48,7 +54,7 @@ pub(crate) fn list(
             && caller.can_list(*key)
     });
     let active = configs.flat_map(|(key, releases)| {
-        let active = releases.iter().filter(|release| release.is_active());
+        let active = releases.iter().filter(|release| is_listed(release));
         active.map(move |release| ActiveGray { key: key.clone(), release: Arc::clone(release) })
     });
     ListSlice::select(active.collect(), *skip, *limit)
@@ -57,6 +63,6 @@ pub(crate) fn list(
 /// Returns a config's gray release with this name, if it is active.
 pub(crate) fn get(node: &Node, key: &Allowed<Read, GroupKey>, name: &str) -> Option<ActiveGray> {
     let releases = node.store().published_versions(key).releases?;
-    let release = releases.get(name).filter(|release| release.is_active())?;
+    let release = releases.get(name).filter(|release| is_listed(release))?;
     Some(ActiveGray { key: GroupKey::clone(key), release: Arc::clone(release) })
 }

@@ -139,7 +139,9 @@ fn list_page_in(
     let row = |(key, entry): StoredConfig<'_>| CatalogRow {
         key: key.clone(),
         entry: entry.clone(),
-        has_gray: state.gray_releases(key).is_some_and(|all| all.iter().any(|it| it.is_active())),
+        has_gray: state
+            .gray_releases(key)
+            .is_some_and(|all| all.iter().any(|it| super::gray_list::is_listed(it))),
         may_write: caller.can_write(key),
     };
     CatalogPage { total, rows: configs.into_iter().map(row).collect(), next }

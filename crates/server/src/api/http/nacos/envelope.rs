@@ -201,9 +201,10 @@ fn render_failure(failure: &OperationError) -> Response {
             (ResultCode(code, text), failure.to_string())
         }
         OperationError::FieldDoesNotFit => (ResultCode::SERVER, failure.to_string()),
-        OperationError::Exists { .. } | OperationError::InUse => {
-            (ResultCode::CONFLICT, failure.to_string())
-        }
+        OperationError::Exists { .. }
+        | OperationError::InUse
+        | OperationError::PolicyChanged
+        | OperationError::InRollout { .. } => (ResultCode::CONFLICT, failure.to_string()),
         OperationError::NotFound { .. } => (ResultCode::NOT_FOUND, failure.to_string()),
         OperationError::FeatureLevel { .. }
         | OperationError::Superseded { .. }

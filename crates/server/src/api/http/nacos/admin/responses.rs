@@ -189,7 +189,7 @@ fn rule_text(gray: &GrayRelease) -> String {
 fn addresses(gray: &GrayRelease) -> &str {
     match &gray.rule {
         GrayRule::Beta(addresses) => addresses,
-        GrayRule::Tag(_) => "",
+        GrayRule::Tag(_) | GrayRule::Labels(_) | GrayRule::Rollout(_) => "",
     }
 }
 
@@ -260,6 +260,7 @@ fn ext_info(payload: &HistoryPayload, record: Option<&HistoryRecord>) -> String 
             Cause::Publish => {}
             Cause::Import => put("cause", "import"),
             Cause::Clone => put("cause", "clone"),
+            Cause::Restore => put("cause", "restore"),
             Cause::Rollback { history_id: of } => {
                 put("cause", "rollback");
                 put("rollback_of", &of.to_string());

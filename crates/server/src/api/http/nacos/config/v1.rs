@@ -202,7 +202,7 @@ pub(crate) fn found(resolved: &ResolvedConfig, revision: Revision) -> Response {
     }
     set_revision(headers, revision);
     match resolved.rule() {
-        None => {}
+        None | Some(GrayRule::Labels(_) | GrayRule::Rollout(_)) => {}
         Some(GrayRule::Beta(_)) => drop(headers.insert(&IS_BETA, HeaderValue::from_static("true"))),
         Some(GrayRule::Tag(tag)) => drop(headers.insert(&TAG, value(encoded(tag)))),
     }

@@ -65,6 +65,7 @@ fn row(caller: &Caller, ActiveGray { key, release }: &ActiveGray) -> GrayRow {
             (Some(addresses.map(str::to_owned).collect()), None)
         }
         GrayRule::Tag(tag) => (None, Some(tag.to_string())),
+        GrayRule::Labels(_) | GrayRule::Rollout(_) => (None, None),
     };
     GrayRow {
         config: key.into(),

@@ -69,6 +69,7 @@ fn to_row((entry, full_record): &LoadedEntry) -> HistoryRow {
         Some(Cause::Publish) => (Some("publish"), None),
         Some(Cause::Import) => (Some("import"), None),
         Some(Cause::Clone) => (Some("clone"), None),
+        Some(Cause::Restore) => (Some("restore"), None),
         Some(Cause::Rollback { history_id: rollback_of }) => (Some("rollback"), Some(rollback_of)),
         None => (None, None),
     };

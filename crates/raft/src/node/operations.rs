@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::codec::encode_command;
 use quorate_core::command::{Command, Reply};
-use quorate_core::time::Revision;
+use quorate_core::time::{LogTime, Revision};
 use tokio::time::Instant;
 
 use super::Node;
@@ -28,6 +29,25 @@ impl Node {
         deadline: Instant,
     ) -> Result<Reply, ProposeError> {
         self.inner.proposer.propose(command, deadline).await
+    }
+
+    /// Like [`Self::propose`], but the caller keeps the command, so that it can retry a rejected
+    /// write without a copy.
+    ///
+    /// # Errors
+    /// As [`Self::propose`].
+    pub async fn propose_borrowed(
+        &self,
+        command: &Command,
+        deadline: Instant,
+    ) -> Result<Reply, ProposeError> {
+        self.inner.proposer.propose_encoded(encode_command(command), deadline).await
+    }
+
+    /// Returns the cluster's current date: the wall-clock time that most members agree on.
+    #[must_use]
+    pub fn date(&self) -> LogTime {
+        self.inner.context.replica.clock.date()
     }
 
     /// Waits until this node has applied every write that any node acknowledged before this call,

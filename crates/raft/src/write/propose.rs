@@ -82,12 +82,21 @@ impl Proposer {
         command: Command,
         deadline: Instant,
     ) -> Result<Reply, ProposeError> {
+        let bytes = encode_command(&command);
+        drop(command);
+        self.propose_encoded(bytes, deadline).await
+    }
+
+    /// Like [`Self::propose`], for the result of [`encode_command`].
+    pub(crate) async fn propose_encoded(
+        &self,
+        bytes: Bytes,
+        deadline: Instant,
+    ) -> Result<Reply, ProposeError> {
         let started = Instant::now();
         if self.tasks.is_stopping() {
             return Err(ProposeError::Stopped);
         }
-        let bytes = encode_command(&command);
-        drop(command);
         if bytes.len() > MAX_COMMAND_BYTES {
             return Err(ProposeError::TooLarge { bytes: bytes.len(), limit: MAX_COMMAND_BYTES });
         }

@@ -2,6 +2,7 @@
 //! typed result or an error.
 //!
 //! - [`config`], [`naming`], [`namespace`], [`lock`]: the data that clients read and write.
+//! - [`gates`]: the checks that decide whether a rollout advances.
 //! - [`access`]: changes to users, roles, tokens and the auth mode.
 //! - [`events`], [`resource_counts`], [`traffic_history`], [`cluster_health`]: recent changes, totals, the last
 //!   hour's traffic, and the quorum.
@@ -13,6 +14,7 @@ pub(crate) mod cluster_health;
 pub(crate) mod config;
 pub(crate) mod error;
 pub(crate) mod events;
+pub(crate) mod gates;
 pub(crate) mod kv;
 pub(crate) mod lock;
 pub(crate) mod namespace;

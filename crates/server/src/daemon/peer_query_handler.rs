@@ -15,6 +15,8 @@ use crate::api::grpc::Server;
 use crate::domain::access::audit;
 use crate::domain::cluster_health;
 use crate::domain::config::{listener_clients, listeners};
+use crate::domain::gates::instances::count_by_connection;
+use crate::domain::gates::sample::{SampleScope, local_listeners};
 use crate::domain::naming::unhealthy_cause;
 use crate::domain::peer_query::{Load, PeerQuery};
 use crate::platform::cpu_stats;
@@ -78,6 +80,21 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
                 listener_clients::local_at_address(&app.node, &address, namespace.as_deref())
             });
             serde_json::to_vec(&found.await?)
+        }
+        PeerQuery::RolloutListeners { keys, labels } => {
+            let mut scope = SampleScope { keys: Vec::new(), labels };
+            for (config_key, md5) in keys {
+                let md5 = Md5::parse(&md5).ok_or("invalid MD5 in peer query")?;
+                scope.keys.push((key(config_key)?, md5));
+            }
+            let node = node.clone();
+            let sample = move || serde_json::to_vec(&local_listeners(&node, &scope));
+            tokio::task::spawn_blocking(sample).await?
+        }
+        PeerQuery::InstancesByConnection => {
+            let (node, server) = (node.clone(), server.clone());
+            let count = move || count_by_connection(&node, &server.client_addresses());
+            serde_json::to_vec(&tokio::task::spawn_blocking(count).await?)
         }
         PeerQuery::UnhealthyCauses { service, instances } => serde_json::to_vec(
             &unhealthy_cause::local_causes(&server.app().naming, &service, &instances),

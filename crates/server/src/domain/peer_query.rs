@@ -2,6 +2,7 @@
 //! know, and the requester continues without that node's response.
 
 use bytes::Bytes;
+use quorate_core::model::label_expression::LabelExpression;
 use quorate_core::naming::{InstanceAddress, ServiceKey};
 use quorate_raft::node::Node;
 use serde::de::DeserializeOwned;
@@ -54,6 +55,14 @@ pub(crate) enum PeerQuery {
         /// The config to report on, written as `dataId+group+namespace`.
         key: Option<String>,
     },
+    /// Returns the node's listeners by address, as a [`crate::domain::gates::sample::NodeSample`].
+    RolloutListeners {
+        /// Each config key, with the MD5 of its new content.
+        keys: Vec<(String, String)>,
+        labels: Vec<LabelExpression>,
+    },
+    /// Returns the [`crate::domain::gates::instances::InstanceCounts`] of the node's gRPC connections.
+    InstancesByConnection,
     /// Returns the node's subscribers of a service.
     Subscribers(ServiceKey),
     /// Returns the [`crate::domain::naming::unhealthy_cause::UnhealthyCause`] of each instance, or null if

@@ -1,0 +1,154 @@
+//! The results of a rollout's gates, as the API shows them.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The verdict of a gate, from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum GateStatus {
+    /// The rollout may advance.
+    Pass,
+    /// The rollout must wait.
+    Unknown,
+    /// The rollout must be rolled back.
+    Fail,
+}
+
+/// The type of a gate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum GateKind {
+    Delivery,
+    Clients,
+    Prometheus,
+    Http,
+}
+
+impl fmt::Display for GateKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Delivery => "delivery",
+            Self::Clients => "clients",
+            Self::Prometheus => "prometheus",
+            Self::Http => "http",
+        })
+    }
+}
+
+/// The machine-readable reason for a gate's status.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum GateCode {
+    NoListeners,
+    EmptyCohort,
+    Delivering,
+    Delivered,
+    Off,
+    NodeLate,
+    NodesChanged,
+    TooManyClients,
+    ClientsLost,
+    BothGroupsLost,
+    ClientsSuspect,
+    Healthy,
+    Waiting,
+    Ok,
+    OutOfRange,
+    BadStatus,
+    NoData,
+    RequestFailed,
+}
+
+impl GateCode {
+    /// Returns the status that this reason leads to.
+    const fn status(self) -> GateStatus {
+        match self {
+            Self::Delivered | Self::Off | Self::Healthy | Self::Ok => GateStatus::Pass,
+            Self::ClientsLost | Self::OutOfRange | Self::BadStatus => GateStatus::Fail,
+            Self::NoListeners
+            | Self::EmptyCohort
+            | Self::Delivering
+            | Self::NodeLate
+            | Self::NodesChanged
+            | Self::TooManyClients
+            | Self::BothGroupsLost
+            | Self::ClientsSuspect
+            | Self::Waiting
+            | Self::NoData
+            | Self::RequestFailed => GateStatus::Unknown,
+        }
+    }
+}
+
+/// The latest result of one gate.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct GateResult {
+    #[serde(rename = "type")]
+    pub(crate) kind: GateKind,
+    /// The name of the endpoint that an external gate calls.
+    pub(crate) endpoint: Option<String>,
+    #[serde(rename = "verdict")]
+    pub(crate) status: GateStatus,
+    pub(crate) code: GateCode,
+    /// The measurement behind the status, in full sentences.
+    pub(crate) message: String,
+    /// The value of a Prometheus query that is out of range, or else its highest value.
+    pub(crate) value: Option<f64>,
+    /// The first lost addresses of the cohort.
+    pub(crate) lost_addresses: Vec<String>,
+}
+
+impl GateResult {
+    pub(crate) fn new(kind: GateKind, code: GateCode, message: impl Into<String>) -> Self {
+        let (status, message) = (code.status(), message.into());
+        Self {
+            kind,
+            endpoint: None,
+            status,
+            code,
+            message,
+            value: None,
+            lost_addresses: Vec::new(),
+        }
+    }
+}
+
+/// The number of client addresses that listen to a rollout's configs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClientsByVersion {
+    pub(crate) total: usize,
+    /// The addresses that the rollout selects.
+    pub(crate) cohort: usize,
+    /// The addresses of the cohort that have the new content.
+    pub(crate) updated: usize,
+    /// All other addresses.
+    pub(crate) previous: usize,
+}
+
+/// The results of all gates for one sample.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct GateReport {
+    pub(crate) gates: Vec<GateResult>,
+    pub(crate) clients: ClientsByVersion,
+}
+
+impl GateReport {
+    /// Returns the worst status of any gate.
+    pub(crate) fn status(&self) -> GateStatus {
+        self.blocking().map_or(GateStatus::Pass, |gate| gate.status)
+    }
+
+    /// Returns whether the `delivery` gate passes, so that the bake time can start.
+    pub(crate) fn is_delivered(&self) -> bool {
+        self.gates.iter().any(|it| it.kind == GateKind::Delivery && it.status == GateStatus::Pass)
+    }
+
+    /// Returns the first gate that failed, or else the first whose status is unknown.
+    pub(crate) fn blocking(&self) -> Option<&GateResult> {
+        let first = |status| self.gates.iter().find(|gate| gate.status == status);
+        first(GateStatus::Fail).or_else(|| first(GateStatus::Unknown))
+    }
+}

@@ -4,6 +4,7 @@
 mod configs;
 mod error;
 mod history;
+mod label_releases;
 mod namespaces;
 mod naming;
 mod paging;

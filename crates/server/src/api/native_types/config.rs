@@ -160,16 +160,18 @@ pub(crate) struct GrayPage<R = GrayRow> {
     pub(crate) next: Option<String>,
 }
 
-/// An active gray release. It has either `addresses` or `tag`.
+/// An active gray release. It has one of `addresses`, `tag` and `labels`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct GrayRow {
     #[serde(flatten)]
     pub(crate) config: ConfigName,
-    /// The gray release's name: `beta` for an address rule, or `tag_<tag>` for a tag rule.
+    /// The gray release's name: `beta`, `tag_<tag>` or `labels_<expression>`.
     pub(crate) name: String,
     pub(crate) addresses: Option<Vec<String>>,
     pub(crate) tag: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) labels: Option<String>,
     pub(crate) md5: String,
     pub(crate) bytes: usize,
     pub(crate) revision: u64,
@@ -188,6 +190,28 @@ pub(crate) struct GrayWithContent {
     pub(crate) release: GrayRow,
     pub(crate) content: String,
     pub(crate) encrypted_data_key: String,
+}
+
+/// The body of `PUT /quorate/v1/gray/release`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub(crate) struct LabelReleaseRequest {
+    /// A label expression.
+    pub(crate) labels: String,
+    pub(crate) content: String,
+    #[serde(default)]
+    pub(crate) encrypted_data_key: String,
+    pub(crate) note: Option<String>,
+    /// The author. An authenticated caller's name takes precedence.
+    pub(crate) user: Option<String>,
+}
+
+/// The response of `PUT` and `DELETE /quorate/v1/gray/release`.
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct GrayChangeResult {
+    /// The gray release's name.
+    pub(crate) name: String,
+    pub(crate) revision: u64,
 }
 
 /// The response of `POST /quorate/v1/configs/check`.

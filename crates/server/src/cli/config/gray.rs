@@ -1,10 +1,13 @@
-//! `quorate config gray`: starts, lists, promotes and stops gray releases through the Nacos routes.
+//! `quorate config gray`: starts, lists, promotes and stops gray releases.
 //!
-//! A configuration has at most one gray release by IP address (the beta release) and one per tag.
+//! A configuration has at most one gray release by IP address (the beta release), one per tag and
+//! one per label expression. Beta and tag releases use the Nacos routes.
+//!
 //! Older servers cannot list tag releases, so for them the tags are taken from the history. The
 //! content of a tag release is read as a client with that tag would read it.
 
 pub(in crate::cli) mod args;
+mod labels;
 mod list;
 
 use std::collections::BTreeSet;
@@ -12,7 +15,8 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result, bail, ensure};
 use hyper::Method;
 use quorate_core::content::Md5;
-use quorate_core::model::gray::{BETA, TAG_PREFIX};
+use quorate_core::model::gray::{BETA, LABELS_PREFIX, TAG_PREFIX};
+use quorate_core::model::label_expression::LabelExpression;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -21,7 +25,7 @@ use super::diff::{DiffSide, unified_diff};
 use super::metadata::{FileMetadata, content_type_for};
 use super::publishing::warn_if_invalid;
 use super::{ContentSource, NOTES_UNSUPPORTED, history, text_file};
-use crate::api::native_types::config::{ChangesResult, HistoryOperation};
+use crate::api::native_types::config::{ChangesResult, HistoryOperation, LabelReleaseRequest};
 use crate::cli::client::{FORM, OutgoingRequest};
 use crate::cli::command_context::CommandContext;
 use crate::cli::output::print_error;
@@ -41,14 +45,22 @@ pub(crate) struct GrayTask {
     pub(crate) context_path: String,
 }
 
-/// A `gray` subcommand. Without a `tag`, it applies to the beta release.
+/// A `gray` subcommand.
 #[derive(Debug, Clone)]
 pub(crate) enum GrayAction {
     Start { name: String, source: ContentSource, rule: GrayTarget },
     List { name: Option<String>, group: Option<String>, limit: usize },
-    Get { name: String, tag: Option<String> },
-    Promote { name: String, tag: Option<String>, is_dry_run: bool },
-    Stop { name: String, tag: Option<String> },
+    Get { name: String, selector: ReleaseSelector },
+    Promote { name: String, selector: ReleaseSelector, is_dry_run: bool },
+    Stop { name: String, selector: ReleaseSelector },
+}
+
+/// Identifies one of a configuration's gray releases.
+#[derive(Debug, Clone)]
+pub(crate) enum ReleaseSelector {
+    Beta,
+    Tag(String),
+    Labels(LabelExpression),
 }
 
 /// The clients that receive a gray release.
@@ -57,6 +69,7 @@ pub(crate) enum GrayAction {
 pub(crate) enum GrayTarget {
     Ips(Vec<String>),
     Tag(String),
+    Labels(LabelExpression),
 }
 
 impl GrayTarget {
@@ -64,6 +77,7 @@ impl GrayTarget {
         match self {
             Self::Ips(_) => BETA.to_owned(),
             Self::Tag(tag) => format!("{TAG_PREFIX}{tag}"),
+            Self::Labels(labels) => format!("{LABELS_PREFIX}{labels}"),
         }
     }
 
@@ -71,6 +85,7 @@ impl GrayTarget {
         match self {
             Self::Ips(ips) => ips.join(","),
             Self::Tag(tag) => format!("tag {tag}"),
+            Self::Labels(labels) => format!("labels {labels}"),
         }
     }
 }
@@ -138,19 +153,19 @@ impl GrayTask {
                 let name = name.as_deref().map(parse).transpose()?;
                 releases.list(name, group.as_deref(), limit).await
             }
-            GrayAction::Get { name, tag } => {
+            GrayAction::Get { name, selector } => {
                 let name = parse(&name)?;
-                let release = releases.existing(&name, tag.as_deref()).await?;
+                let release = releases.existing(&name, &selector).await?;
                 let content = readable_content(&name, &release)?;
                 let result = json!({"release": release.rule.release_name(), "content": content});
                 Ok(ctx.format_result(&result, content.to_owned()))
             }
-            GrayAction::Promote { name, tag, is_dry_run } => {
-                releases.promote(&parse(&name)?, tag.as_deref(), is_dry_run).await
+            GrayAction::Promote { name, selector, is_dry_run } => {
+                releases.promote(&parse(&name)?, &selector, is_dry_run).await
             }
-            GrayAction::Stop { name, tag } => {
+            GrayAction::Stop { name, selector } => {
                 let name = parse(&name)?;
-                let release = releases.existing(&name, tag.as_deref()).await?;
+                let release = releases.existing(&name, &selector).await?;
                 stop(ctx, &name, &release.rule).await?;
                 let stopped = ReleaseRow::new(&name, &release);
                 let message = format!("stopped gray release {} of {name}\n", stopped.release);
@@ -172,29 +187,9 @@ async fn start(
     let content = text_file::match_line_endings(&content, live.content());
     let content_type = live.content_type.as_deref().unwrap_or_else(|| content_type_for(&name.name));
     warn_if_invalid(ctx, name, content_type, &content).await?;
-    let mut form = format!(
-        "{}&type={}&encryptedDataKey={}&content={}",
-        name.v3_query("dataId"),
-        encoded(content_type),
-        encoded(live.encrypted_data_key.as_deref().unwrap_or_default()),
-        encoded(&content)
-    );
-    form.push_str(&note_parameter(ctx).await?);
+    let data_key = live.encrypted_data_key.as_deref().unwrap_or_default();
+    send_release(ctx, name, &rule, GrayDraft { content: &content, content_type, data_key }).await?;
     let clients = rule.clients();
-    let mut headers = Vec::new();
-    match &rule {
-        GrayTarget::Ips(_) => headers.push(("betaips", clients.as_str())),
-        GrayTarget::Tag(tag) => form.push_str(&format!("&tag={}", encoded(tag))),
-    }
-    let body = form.into();
-    let request = OutgoingRequest {
-        method: Method::POST,
-        path: CONFIG,
-        content_type: FORM,
-        body,
-        headers: &headers,
-    };
-    check_response(&ctx.server.send(&request).await?)?;
     seen_namespaces::note(&name.namespace);
     if live.content().is_none() {
         print_error(&format!(
@@ -207,12 +202,62 @@ async fn start(
     Ok(ctx.format_result(&json!(started), message))
 }
 
+/// The content of a gray release that is about to be published.
+#[derive(Clone, Copy)]
+struct GrayDraft<'a> {
+    content: &'a str,
+    content_type: &'a str,
+    data_key: &'a str,
+}
+
+async fn send_release(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    rule: &GrayTarget,
+    GrayDraft { content, content_type, data_key }: GrayDraft<'_>,
+) -> Result<()> {
+    let mut form = format!(
+        "{}&type={}&encryptedDataKey={}&content={}",
+        name.v3_query("dataId"),
+        encoded(content_type),
+        encoded(data_key),
+        encoded(content)
+    );
+    form.push_str(&note_parameter(ctx).await?);
+    let clients = rule.clients();
+    let mut headers = Vec::new();
+    match rule {
+        GrayTarget::Ips(_) => headers.push(("betaips", clients.as_str())),
+        GrayTarget::Tag(tag) => form.push_str(&format!("&tag={}", encoded(tag))),
+        GrayTarget::Labels(labels) => {
+            let release = LabelReleaseRequest {
+                labels: labels.to_string(),
+                content: content.to_owned(),
+                encrypted_data_key: data_key.to_owned(),
+                note: ctx.note.clone(),
+                user: None,
+            };
+            return labels::start(ctx, name, &release).await;
+        }
+    }
+    let body = form.into();
+    let request = OutgoingRequest {
+        method: Method::POST,
+        path: CONFIG,
+        content_type: FORM,
+        body,
+        headers: &headers,
+    };
+    Ok(check_response(&ctx.server.send(&request).await?)?)
+}
+
 async fn stop(ctx: &CommandContext, name: &ResourceName, rule: &GrayTarget) -> Result<()> {
     let (query, release) = (name.v3_query("dataId"), rule.release_name());
     let query = query + &note_parameter(ctx).await?;
     let path = match rule {
         GrayTarget::Ips(_) => format!("{CONFIG}/beta?{query}"),
         GrayTarget::Tag(_) => format!("{CONFIG}?{query}&tag={}", encoded(&release)),
+        GrayTarget::Labels(labels) => return labels::stop(ctx, name, labels).await,
     };
     let response: DataEnvelope<Option<Value>> = parse_response(&ctx.server.delete(&path).await?)?;
     // Check the body too, because the beta route reports a failed write with status 200.
@@ -322,9 +367,23 @@ impl Releases<'_> {
         Ok(tags)
     }
 
-    async fn find(&self, name: &ResourceName, tag: Option<&str>) -> Result<Option<Release>> {
+    async fn find(
+        &self,
+        name: &ResourceName,
+        selector: &ReleaseSelector,
+    ) -> Result<Option<Release>> {
+        let tag = match selector {
+            ReleaseSelector::Beta => return self.beta(name).await,
+            ReleaseSelector::Tag(tag) => tag,
+            ReleaseSelector::Labels(labels) => {
+                return Ok(labels::find(self.ctx, name, labels).await?.map(|found| Release {
+                    rule: GrayTarget::Labels(labels.clone()),
+                    content: Some(found.content),
+                    encrypted_data_key: Some(found.encrypted_data_key),
+                }));
+            }
+        };
         let beta = self.beta(name).await?;
-        let Some(tag) = tag else { return Ok(beta) };
         let release = self.tagged(name, tag, beta.as_ref()).await?;
         // If the read may have returned the beta release, check in the history that the tag release
         // exists.
@@ -332,12 +391,20 @@ impl Releases<'_> {
         if is_uncertain && !self.tags(name).await?.contains(tag) { Ok(None) } else { Ok(release) }
     }
 
-    async fn existing(&self, name: &ResourceName, tag: Option<&str>) -> Result<Release> {
-        self.find(name, tag).await?.with_context(|| {
+    async fn existing(&self, name: &ResourceName, selector: &ReleaseSelector) -> Result<Release> {
+        self.find(name, selector).await?.with_context(|| {
             seen_namespaces::note(&name.namespace);
-            match tag {
-                Some(tag) => name.not_found(&format!("gray release for tag {tag:?} of")),
-                None => name.not_found("beta release of") + ". For a tag release, pass --tag",
+            match selector {
+                ReleaseSelector::Labels(labels) => {
+                    name.not_found(&format!("gray release for labels \"{labels}\" of"))
+                }
+                ReleaseSelector::Tag(tag) => {
+                    name.not_found(&format!("gray release for tag {tag:?} of"))
+                }
+                ReleaseSelector::Beta => {
+                    name.not_found("beta release of")
+                        + ". For a tag release, pass --tag; for a label release, --labels"
+                }
             }
         })
     }
@@ -347,11 +414,11 @@ impl Releases<'_> {
     async fn promote(
         &self,
         name: &ResourceName,
-        tag: Option<&str>,
+        selector: &ReleaseSelector,
         is_dry_run: bool,
     ) -> Result<String> {
         let ctx = self.ctx;
-        let release = self.existing(name, tag).await?;
+        let release = self.existing(name, selector).await?;
         let (content, release_name) =
             (readable_content(name, &release)?, release.rule.release_name());
         let live = ctx.fetch_current(name).await?;
@@ -379,7 +446,7 @@ impl Releases<'_> {
             ctx.commit_changes(&[publish(name, content, &metadata, &live).into()], false).await?
         };
         let stopped = async {
-            let now = self.find(name, tag).await?;
+            let now = self.find(name, selector).await?;
             ensure!(now.is_none_or(|now| now == release), "it changed during the promotion");
             stop(ctx, name, &release.rule).await
         };

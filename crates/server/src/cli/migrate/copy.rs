@@ -143,6 +143,7 @@ impl Copier<'_> {
             let target = match &release.rule {
                 GrayRule::Beta(_) => self.quorate.beta(name).await,
                 GrayRule::Tag(tag) => self.quorate.tag_release(name, tag).await,
+                GrayRule::Labels(labels) => self.quorate.label_release(name, labels).await,
             };
             let target = match target {
                 Err(error) if error.is_invalid_request() => {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_core::model::label_expression::LabelExpression;
 use serde::Deserialize;
 
 use super::inventory::{Inventory, MigrationScope, SourceConfig};
@@ -47,7 +48,7 @@ impl Inventory {
                     let name = config_name(&row);
                     let label = format!("{name} (gray release {})", text(&row, "gray_name"));
                     all.notes.push(format!(
-                        "{label}: Quorate supports only beta and tag rules, not {}",
+                        "{label}: Quorate supports only beta, tag and valid tagv2 rules, not {}",
                         text(&row, "gray_rule"),
                     ));
                     if !is_reserved(&name) {
@@ -96,11 +97,20 @@ impl Inventory {
         all
     }
 
-    /// Adds a gray release, unless the config already has a beta release or a release for that tag.
+    /// Adds a gray release, unless the config already has a release for that rule type and tag or
+    /// expression.
     fn add_release(&mut self, row: &ColumnValues, rule: GrayRule) {
         let name = config_name(row);
         let mut existing = self.releases.iter().filter(|(other, _)| *other == name);
         if existing.all(|(_, release)| release.rule.to_string() != rule.to_string()) {
+            let is_by_labels = |rule: &GrayRule| matches!(rule, GrayRule::Labels(_));
+            let mut others = self.releases.iter().filter(|(other, _)| *other == name);
+            if is_by_labels(&rule) && others.any(|(_, release)| is_by_labels(&release.rule)) {
+                self.notes.push(format!(
+                    "{name} ({rule}): Nacos's priority is not copied; a client that matches several label \
+                     releases receives the first in alphabetical order"
+                ));
+            }
             let (content, data_key) = (text(row, "content"), Some(text(row, "encrypted_data_key")));
             self.releases.push((name, GrayRelease { rule, content, data_key }));
         }
@@ -148,6 +158,7 @@ fn parse_rule(text: &str) -> Option<GrayRule> {
     match &*r#type {
         "beta" => Some(GrayRule::Beta(expr)),
         "tag" => Some(GrayRule::Tag(expr)),
+        "tagv2" => LabelExpression::parse(&expr).ok().map(|labels| GrayRule::Labels(labels.into())),
         _ => None,
     }
 }
@@ -177,7 +188,7 @@ mod tests {
                 &["gray_rule", "content"],
                 &[
                     &["a", "", r#"{"type":"tag","expr":"v1"}"#, "current"],
-                    &["a", "", r#"{"type":"tagv2","expr":"x=1"}"#, "unsupported"],
+                    &["a", "", r#"{"type":"tagv2","expr":"x!=1"}"#, "unsupported"],
                 ],
             ),
             table("config_info_tag", &["tag_id", "content"], &[&["a", "", "v1", "outdated"]]),

@@ -20,9 +20,9 @@ use crate::cli::nacos_client::{
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 
 /// The warning about data that cannot be found through the Nacos API.
-pub(super) const API_LIMITS: &str = "Nacos has no API that lists gray releases without a base configuration, or \
-    tag releases that are no longer in its history; to include them, run this command with --tables on a \
-    database dump";
+pub(super) const API_LIMITS: &str = "Nacos has no API that lists gray releases without a base configuration, \
+    releases by label (tagv2), or tag releases that are no longer in its history; to include them, run this \
+    command with --tables on a database dump";
 
 /// A config to copy.
 #[derive(Debug, Default)]

@@ -179,7 +179,7 @@ impl Fingerprint {
     }
 
     pub(super) fn for_beta(GrayRelease { rule, content, .. }: &GrayRelease) -> Self {
-        let (GrayRule::Beta(clients) | GrayRule::Tag(clients)) = rule;
+        let (GrayRule::Beta(clients) | GrayRule::Tag(clients) | GrayRule::Labels(clients)) = rule;
         Self::new(&Md5::compute(content.as_bytes()).to_string(), &json!(clients))
     }
 

@@ -34,6 +34,8 @@ pub(in crate::cli) enum GrayRule {
     /// Comma-separated client IP addresses.
     Beta(String),
     Tag(String),
+    /// A valid label expression without whitespace. Nacos calls this rule `tagv2`.
+    Labels(String),
 }
 
 impl fmt::Display for GrayRule {
@@ -41,11 +43,12 @@ impl fmt::Display for GrayRule {
         match self {
             Self::Beta(_) => f.write_str("beta"),
             Self::Tag(tag) => write!(f, "tag {tag}"),
+            Self::Labels(labels) => write!(f, "labels {labels}"),
         }
     }
 }
 
-/// A beta or tag release.
+/// A beta, tag or label release.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::cli) struct GrayRelease {
     pub(in crate::cli) rule: GrayRule,
@@ -413,6 +416,9 @@ impl NacosClient {
         match rule {
             GrayRule::Beta(addresses) => headers.push(("betaIps", &**addresses)),
             GrayRule::Tag(tag) => form.push(("tag", tag)),
+            GrayRule::Labels(labels) => {
+                return self.publish_label_release(name, labels, content, data_key).await;
+            }
         }
         self.send_form(Method::POST, &self.config_path(), &form, &headers).await
     }

@@ -5,6 +5,7 @@ mod clients;
 mod configs;
 pub(crate) mod events;
 mod gray;
+mod gray_changes;
 mod history;
 mod locks;
 mod me;
@@ -69,6 +70,10 @@ pub(crate) enum ViewRoute {
     GrayList,
     /// `GET /quorate/v1/gray/release`: returns one gray release with its content.
     GrayContent,
+    /// `PUT /quorate/v1/gray/release`: starts or replaces a gray release by label expression.
+    StartGray,
+    /// `DELETE /quorate/v1/gray/release`: stops a gray release.
+    StopGray,
     /// `GET /quorate/v1/listeners`: lists the config listeners at one client address.
     Listeners,
     /// `GET /quorate/v1/locks`: lists the locks that are held.
@@ -117,6 +122,10 @@ where
             ViewRoute::History => history::handle(&app, client.caller, &parameters).await,
             ViewRoute::GrayList => gray::list(&app, client.caller, &parameters).await,
             ViewRoute::GrayContent => gray::get(&app, &client.caller, &parameters),
+            ViewRoute::StartGray => {
+                gray_changes::start(&app, &client, &parts, &parameters, buffered).await
+            }
+            ViewRoute::StopGray => gray_changes::stop(&app, &client, &parts, &parameters).await,
             ViewRoute::Listeners => clients::at_address(&app, &client.caller, &parameters).await,
             ViewRoute::Locks => locks::handle(&app, client.caller, &parameters).await,
             ViewRoute::Status => Ok(status::handle(&app, &client, &parts)),

@@ -70,6 +70,8 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/events" Native Events, LIST;
     GET Root "/quorate/v1/gray" Native View(ViewRoute::GrayList), LIST;
     GET Root "/quorate/v1/gray/release" Native View(ViewRoute::GrayContent), READ;
+    PUT Root "/quorate/v1/gray/release" Native View(ViewRoute::StartGray), WRITE;
+    DELETE Root "/quorate/v1/gray/release" Native View(ViewRoute::StopGray), WRITE;
     GET Root "/quorate/v1/history" Native View(ViewRoute::History), LIST;
     GET Root "/quorate/v1/listeners" Native View(ViewRoute::Listeners), LIST;
     GET Root "/quorate/v1/locks" Native View(ViewRoute::Locks), LIST;

@@ -3,8 +3,9 @@
 use std::net::{AddrParseError, IpAddr};
 
 use clap::{ArgGroup, Args, Subcommand};
+use quorate_core::model::label_expression::LabelExpression;
 
-use super::{GrayAction, GrayTarget, GrayTask};
+use super::{GrayAction, GrayTarget, GrayTask, ReleaseSelector};
 use crate::api::params;
 use crate::cli::client::args::ClientFlags;
 use crate::cli::config::content_args::{ConfigNameArg, OptionalConfigNameArg, SourceArgs};
@@ -24,7 +25,7 @@ pub(in crate::cli) struct GrayArgs {
 enum GrayCommand {
     /// Publish content to selected clients only, or replace that release
     #[command(visible_aliases = ["create", "add"], alias = "publish")]
-    #[command(group = ArgGroup::new("clients").args(["ips", "tag"]).required(true))]
+    #[command(group = ArgGroup::new("clients").args(["ips", "tag", "labels"]).required(true))]
     Start {
         #[command(flatten)]
         config: ConfigNameArg,
@@ -36,6 +37,9 @@ enum GrayCommand {
         /// Release to the clients that send this tag
         #[arg(long, value_parser = parse_tag)]
         tag: Option<String>,
+        /// Release to the gRPC clients whose connection labels match, as in 'zone=a,b&&canary=yes'
+        #[arg(long, value_name = "EXPRESSION")]
+        labels: Option<LabelExpression>,
         #[command(flatten)]
         note: NoteFlag,
     },
@@ -83,6 +87,16 @@ struct ReleaseArgs {
     /// Select the release for this tag [default: the release by IP address]
     #[arg(long, value_parser = parse_tag)]
     tag: Option<String>,
+    /// Select the release for this label expression
+    #[arg(long, value_name = "EXPRESSION", conflicts_with = "tag")]
+    labels: Option<LabelExpression>,
+}
+
+impl ReleaseArgs {
+    fn selector(&self) -> ReleaseSelector {
+        let labels = self.labels.clone().map(ReleaseSelector::Labels);
+        self.tag.clone().map(ReleaseSelector::Tag).or(labels).unwrap_or(ReleaseSelector::Beta)
+    }
 }
 
 /// Validates an IP address but keeps its spelling, because the server compares addresses as text.
@@ -112,25 +126,32 @@ impl GrayArgs {
 
     pub(in crate::cli) fn task(self, group: &GroupFlag, flags: &ClientFlags<'_>) -> GrayTask {
         let action = match self.command {
-            GrayCommand::Start { config, source, ips, tag, .. } => GrayAction::Start {
+            GrayCommand::Start { config, source, ips, tag, labels, .. } => GrayAction::Start {
                 name: config.qualified(group),
                 source: source.into(),
-                rule: tag.map_or(GrayTarget::Ips(ips), GrayTarget::Tag),
+                rule: tag
+                    .map(GrayTarget::Tag)
+                    .or(labels.map(GrayTarget::Labels))
+                    .unwrap_or(GrayTarget::Ips(ips)),
             },
             GrayCommand::List { config, limit } => GrayAction::List {
                 name: config.qualified(group),
                 group: group.selected(),
                 limit: limit.rows,
             },
-            GrayCommand::Get(ReleaseArgs { config, tag }) => {
-                GrayAction::Get { name: config.qualified(group), tag }
-            }
-            GrayCommand::Promote { release: ReleaseArgs { config, tag }, dry_run, .. } => {
-                GrayAction::Promote { name: config.qualified(group), tag, is_dry_run: dry_run }
-            }
-            GrayCommand::Stop { release: ReleaseArgs { config, tag }, .. } => {
-                GrayAction::Stop { name: config.qualified(group), tag }
-            }
+            GrayCommand::Get(release) => GrayAction::Get {
+                selector: release.selector(),
+                name: release.config.qualified(group),
+            },
+            GrayCommand::Promote { release, dry_run, .. } => GrayAction::Promote {
+                selector: release.selector(),
+                name: release.config.qualified(group),
+                is_dry_run: dry_run,
+            },
+            GrayCommand::Stop { release, .. } => GrayAction::Stop {
+                selector: release.selector(),
+                name: release.config.qualified(group),
+            },
         };
         GrayTask { action, context_path: self.context_path.resolve(flags) }
     }

@@ -15,7 +15,8 @@ impl From<GrayRow> for ReleaseRow {
     fn from(row: GrayRow) -> Self {
         let ConfigName { namespace, group, data_id } = row.config;
         let addresses = GrayTarget::Ips(row.addresses.unwrap_or_default());
-        let rule = row.tag.map_or(addresses, GrayTarget::Tag);
+        let labels = row.labels.and_then(|labels| labels.parse().ok()).map(GrayTarget::Labels);
+        let rule = row.tag.map(GrayTarget::Tag).or(labels).unwrap_or(addresses);
         Self { namespace, group, data_id, release: row.name, rule, md5: Some(row.md5) }
     }
 }

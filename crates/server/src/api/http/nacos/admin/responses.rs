@@ -177,9 +177,12 @@ pub(super) fn named_only(key: &GroupKey, entry: &ConfigEntry, is_v3: bool) -> Va
 
 /// Renders a gray release rule as Nacos stores it.
 fn rule_text(gray: &GrayRelease) -> String {
+    let is_by_labels = matches!(gray.rule, GrayRule::Labels(_));
+    let (kind, version) =
+        if is_by_labels { ("tagv2", "1.1.0") } else { (gray.rule.kind(), "1.0.0") };
     json!({
-        "type": gray.rule.kind(),
-        "version": "1.0.0",
+        "type": kind,
+        "version": version,
         "expr": gray.rule.expression(),
         "priority": gray.priority,
     })

@@ -72,6 +72,8 @@ fn row(caller: &Caller, ActiveGray { key, release }: &ActiveGray) -> GrayRow {
         name: release.name.to_string(),
         addresses,
         tag,
+        labels: matches!(release.rule, GrayRule::Labels(_))
+            .then(|| release.rule.expression().to_owned()),
         md5: release.md5.to_string(),
         bytes: release.content.len(),
         revision: release.modify_revision.0,

@@ -1,0 +1,89 @@
+//! Starts a gray release by label expression, and stops a gray release by name. The Nacos routes
+//! know only beta and tag releases.
+
+use bytes::Bytes;
+use hyper::StatusCode;
+use hyper::http::request::Parts;
+use quorate_core::command::{ConfigMetadata, Outcome, WriteSource};
+use quorate_core::key::GroupKey;
+use quorate_core::model::gray::GrayRule;
+use quorate_core::model::label_expression::LabelExpression;
+use serde_json::{Value, json};
+
+use super::{ViewParameters, bad_request, error_response, failed};
+use crate::api::http::body::{self, BufferedBody};
+use crate::api::http::client_address;
+use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, is_dry_run};
+use crate::api::http::request_sender::Client;
+use crate::api::http::response::EarlyResponse;
+use crate::api::native_types::config::{GrayChangeResult, LabelReleaseRequest};
+use crate::api::params;
+use crate::api::state::App;
+use crate::auth::{Allowed, Write};
+use crate::domain::config::{self, PublishRequest, read_note};
+
+pub(super) async fn start(
+    app: &App,
+    client: &Client,
+    parts: &Parts,
+    parameters: &ViewParameters<'_>,
+    buffered: BufferedBody,
+) -> Result<Value, EarlyResponse> {
+    let key = writable_key(client, parameters)?;
+    let (caller, ip) =
+        (client.caller.clone(), client_address::author_address(client, &parts.headers));
+    let (name, request) = body::off_thread(buffered.bytes.len() > body::LARGE_BYTES, move || {
+        let LabelReleaseRequest { labels, content, encrypted_data_key, note, user } =
+            serde_json::from_slice(&buffered.bytes)
+                .map_err(|error| bad_request(&format!("invalid request body: {error}")))?;
+        let labels = LabelExpression::parse(&labels)
+            .map_err(|error| bad_request(&format!("invalid labels: {error}")))?;
+        params::content(&content).map_err(|reason| bad_request(&reason.to_string()))?;
+        let content = Bytes::from(content.into_bytes().into_boxed_slice());
+        let source =
+            WriteSource { user: caller.author_name(user), ip, note: read_note(note.as_deref()) };
+        let rule = GrayRule::Labels(labels);
+        let name = rule.release_name();
+        let request = PublishRequest {
+            rule: Some(rule),
+            metadata: ConfigMetadata { encrypted_data_key, ..ConfigMetadata::default() },
+            ..PublishRequest::new(key, content, source)
+        };
+        Ok((name, request))
+    })
+    .await?;
+    let reply = config::publish(&app.node, request, app.deadline()).await;
+    Ok(json!(GrayChangeResult { name, revision: reply.map_err(|it| failed(&it))?.revision.0 }))
+}
+
+pub(super) async fn stop(
+    app: &App,
+    client: &Client,
+    parts: &Parts,
+    parameters: &ViewParameters<'_>,
+) -> Result<Value, EarlyResponse> {
+    let key = writable_key(client, parameters)?;
+    let name = parameters.text("name")?;
+    let name = name.ok_or_else(|| bad_request("the name parameter is required"))?.into_owned();
+    let source = WriteSource {
+        user: client.caller.author_name(parameters.text("user")?.map(String::from)),
+        ip: client_address::author_address(client, &parts.headers),
+        note: read_note(parameters.text("note")?.as_deref()),
+    };
+    let missing = format!("config {} has no gray release named {name:?}", *key);
+    let reply = config::stop_gray(&app.node, key, vec![name.clone()], source, app.deadline()).await;
+    let reply = reply.map_err(|it| failed(&it))?;
+    if reply.outcome == Outcome::Absent {
+        return Err(error_response(StatusCode::NOT_FOUND, &missing));
+    }
+    Ok(json!(GrayChangeResult { name, revision: reply.revision.0 }))
+}
+
+/// Authorizes the request's config, and rejects a dry run.
+fn writable_key(
+    client: &Client,
+    parameters: &ViewParameters<'_>,
+) -> Result<Allowed<Write, GroupKey>, EarlyResponse> {
+    let key = client.caller.authorize(parameters.key()?)?;
+    if is_dry_run(&parameters.0) == Ok(false) { Ok(key) } else { Err(bad_request(NO_DRY_RUN)) }
+}

@@ -2,10 +2,12 @@
 //!
 //! - [`tls`]: certificates, keys and their verification.
 //! - [`http_client`]: outbound HTTP requests.
+//! - [`backup_storage`]: directories and S3 buckets for scheduled backups.
 //! - [`blocking`]: CPU-heavy work outside the request threads.
 //! - [`clock`], [`cpu_stats`]: wall-clock time and CPU usage.
 //! - [`fd_limit`], [`memory_budget`]: limits on file descriptors and buffered bytes.
 
+pub(crate) mod backup_storage;
 pub(crate) mod blocking;
 pub(crate) mod clock;
 pub(crate) mod cpu_stats;

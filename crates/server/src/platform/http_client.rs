@@ -6,6 +6,7 @@
 
 mod error;
 mod proxy;
+mod streaming;
 #[cfg(test)]
 mod tests;
 

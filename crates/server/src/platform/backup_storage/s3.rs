@@ -1,0 +1,289 @@
+//! Backups in an S3 bucket. `rusty_s3` signs the requests, and [`HttpClient`] sends them.
+//!
+//! The signature is in the URL, and S3's error responses repeat it with the access key. Errors
+//! therefore carry only the endpoint, the status and the error code.
+
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream;
+use hyper::{Method, StatusCode};
+use rusty_s3::actions::ListObjectsV2;
+use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use super::credentials;
+use super::error::StorageFailure;
+use super::location::join_keys;
+use super::s3_options::S3Options;
+use super::transfer::{ListedFile, MAX_LISTED_ENTRIES, StorageListing, UploadSource};
+use crate::codec::base64;
+use crate::platform::http_client::{
+    HttpClient, HttpClientOptions, HttpError, HttpRequest, HttpResponse, ProxySettings, Url,
+};
+use crate::platform::tls::files::{authorities, client_config};
+
+/// S3's limit for an object that is uploaded with one request.
+const MAX_OBJECT_BYTES: u64 = 5 << 30;
+const CHUNK_BYTES: usize = 256 << 10;
+/// Time within which a signed request must start.
+const SIGNATURE_LIFETIME: Duration = Duration::from_mins(15);
+/// Timeout for a transfer that keeps making progress. It allows 5 GiB at 2 Mbit/s.
+const TRANSFER_TIMEOUT: Duration = Duration::from_hours(6);
+const MAX_ERROR_BYTES: usize = 64 << 10;
+/// Maximum size of one page of a listing, which has up to 1,000 entries.
+const MAX_PAGE_BYTES: usize = 8 << 20;
+const MAX_PAGES: usize = 1000;
+
+/// A key prefix in an S3 bucket.
+pub(super) struct S3Storage {
+    client: HttpClient,
+    bucket: Bucket,
+    prefix: String,
+    credentials: Credentials,
+    stall_timeout: Duration,
+}
+
+impl S3Storage {
+    /// Reads the credentials and the CA certificates. Sends no request.
+    pub(super) async fn open(
+        bucket: &str,
+        prefix: &str,
+        options: &S3Options,
+        stall_timeout: Duration,
+    ) -> Result<Self, StorageFailure> {
+        let endpoint = options.endpoint.clone().ok_or(StorageFailure::MissingOption("endpoint"))?;
+        let is_tls = endpoint.scheme() == "https";
+        let style = match options.is_path_style {
+            Some(true) | None => UrlStyle::Path,
+            Some(false) => UrlStyle::VirtualHost,
+        };
+        let bucket = Bucket::new(endpoint, style, bucket.to_owned(), options.region().to_owned())
+            .map_err(|_| StorageFailure::BucketHost)?;
+        let (options, prefix) = (options.clone(), prefix.to_owned());
+        let read_files = move || {
+            let file = options.credentials_file.as_ref();
+            let file = file.ok_or(StorageFailure::MissingOption("credentials file"))?;
+            let credentials = credentials::read(file, options.profile.as_deref())?;
+            let tls = is_tls.then(|| tls_config(&options)).transpose()?;
+            let proxies = ProxySettings::from_env();
+            let connect_timeout = stall_timeout / 2;
+            let client = HttpClient::new(HttpClientOptions { tls, proxies, connect_timeout })
+                .map_err(|error| StorageFailure::Tls(error.to_string()))?;
+            Ok(Self { client, bucket, prefix, credentials, stall_timeout })
+        };
+        tokio::task::spawn_blocking(read_files).await.map_err(io::Error::from)?
+    }
+
+    pub(super) async fn list(&self, key: &str) -> Result<StorageListing, StorageFailure> {
+        let directory = join_keys(&self.prefix, key);
+        let prefix = if directory.is_empty() { directory } else { directory + "/" };
+        let child = |key: &str| {
+            let name = key.strip_prefix(&prefix)?;
+            (!name.is_empty() && !name.contains('/')).then(|| name.to_owned())
+        };
+        let (mut listing, mut token) = (StorageListing::default(), None::<String>);
+        for _ in 0..MAX_PAGES {
+            let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
+            action.with_prefix(prefix.as_str());
+            action.with_delimiter("/");
+            if let Some(token) = token.take() {
+                action.with_continuation_token(token);
+            }
+            let response = self.send(Method::GET, action.sign(SIGNATURE_LIFETIME)).await?;
+            let body = self.limit_stall(response.body(MAX_PAGE_BYTES)).await?;
+            let page = ListObjectsV2::parse_response(&String::from_utf8_lossy(&body))
+                .map_err(|_| StorageFailure::NotListing)?;
+            listing.files.extend(page.contents.iter().filter_map(|object| {
+                Some(ListedFile { name: child(&object.key)?, size_bytes: object.size.unwrap_or(0) })
+            }));
+            let directories = page.common_prefixes.iter();
+            let directories = directories.filter_map(|it| child(it.prefix.strip_suffix('/')?));
+            listing.directories.extend(directories);
+            if listing.is_over_limit() {
+                break;
+            }
+            token = page.next_continuation_token;
+            if token.is_none() {
+                return Ok(listing);
+            }
+        }
+        Err(StorageFailure::TooManyEntries(MAX_LISTED_ENTRIES))
+    }
+
+    /// Uploads an object with one request. S3 creates it only if all of it has arrived.
+    pub(super) async fn upload(
+        &self,
+        key: &str,
+        source: &UploadSource,
+    ) -> Result<(), StorageFailure> {
+        if source.size_bytes > MAX_OBJECT_BYTES {
+            return Err(StorageFailure::TooLarge(source.size_bytes));
+        }
+        // S3 rejects an upload that does not match this digest, and buckets with Object Lock
+        // require it.
+        let md5 = base64::encode(&source.md5().await?.0);
+        let (key, length) = (join_keys(&self.prefix, key), source.size_bytes.to_string());
+        let mut action = self.bucket.put_object(Some(&self.credentials), &key);
+        action.headers_mut().insert("content-md5", md5.as_str());
+        let mut request = request(Method::PUT, action.sign(SIGNATURE_LIFETIME));
+        request.headers = vec![("content-length", &length), ("content-md5", &md5)];
+
+        let progress = Arc::new(Notify::new());
+        let (source, notify) = (source.clone(), Arc::clone(&progress));
+        let chunks = stream::try_unfold(0, move |offset| {
+            notify.notify_one();
+            let source = source.clone();
+            async move {
+                let chunk = source.read(offset, CHUNK_BYTES).await?;
+                let next = offset + chunk.len() as u64;
+                Ok::<_, io::Error>((!chunk.is_empty()).then_some((chunk, next)))
+            }
+        });
+        let mut sending = pin!(self.client.send_chunks(request, chunks));
+        let response = loop {
+            tokio::select! {
+                response = &mut sending => break response.map_err(|it| self.http_failure(it))?,
+                notified = timeout(self.stall_timeout, progress.notified()) => {
+                    notified.map_err(|_| StorageFailure::Stalled(self.stall_timeout))?;
+                }
+            }
+        };
+        self.check_status(response).await.map(drop)
+    }
+
+    /// Reads an object back and compares it with `source`. Deletes it if it differs, so that a
+    /// restore does not choose it.
+    pub(super) async fn verify(
+        &self,
+        key: &str,
+        source: &UploadSource,
+    ) -> Result<(), StorageFailure> {
+        let (mut response, mut offset) = (self.get(key).await?, 0);
+        let is_equal = loop {
+            let Some(chunk) = self.limit_stall(response.next_chunk()).await? else {
+                break offset == source.size_bytes;
+            };
+            if source.read(offset, chunk.len()).await? != chunk {
+                break false;
+            }
+            offset += chunk.len() as u64;
+        };
+        if is_equal {
+            return Ok(());
+        }
+        if let Err(error) = self.delete(key).await {
+            tracing::warn!(%error, key, "cannot delete the corrupt backup");
+        }
+        Err(StorageFailure::Mismatch)
+    }
+
+    pub(super) async fn download(
+        &self,
+        key: &str,
+        target: &mut File,
+    ) -> Result<(), StorageFailure> {
+        let mut response = self.get(key).await?;
+        while let Some(chunk) = self.limit_stall(response.next_chunk()).await? {
+            target.write_all(&chunk)?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn delete(&self, key: &str) -> Result<(), StorageFailure> {
+        let key = join_keys(&self.prefix, key);
+        let url = self.bucket.delete_object(Some(&self.credentials), &key).sign(SIGNATURE_LIFETIME);
+        match self.send(Method::DELETE, url).await {
+            // AWS reports success for a missing object, but other services do not.
+            Ok(_) | Err(StorageFailure::Rejected { status: 404, .. }) => Ok(()),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    async fn get(&self, key: &str) -> Result<HttpResponse, StorageFailure> {
+        let key = join_keys(&self.prefix, key);
+        let url = self.bucket.get_object(Some(&self.credentials), &key).sign(SIGNATURE_LIFETIME);
+        self.send(Method::GET, url).await
+    }
+
+    /// Sends a request without a body, and returns the response if it reports success.
+    async fn send(&self, method: Method, url: Url) -> Result<HttpResponse, StorageFailure> {
+        let response = self.limit_stall(self.client.send(request(method, url))).await?;
+        self.check_status(response).await
+    }
+
+    async fn check_status(&self, response: HttpResponse) -> Result<HttpResponse, StorageFailure> {
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        let body = self.limit_stall(response.body(MAX_ERROR_BYTES)).await.unwrap_or_default();
+        Err(rejection(status, &String::from_utf8_lossy(&body), &self.credentials))
+    }
+
+    async fn limit_stall<T>(
+        &self,
+        step: impl Future<Output = Result<T, HttpError>>,
+    ) -> Result<T, StorageFailure> {
+        let result = timeout(self.stall_timeout, step).await;
+        let result = result.map_err(|_| StorageFailure::Stalled(self.stall_timeout))?;
+        result.map_err(|cause| self.http_failure(cause))
+    }
+
+    fn http_failure(&self, cause: HttpError) -> StorageFailure {
+        let endpoint = self.bucket.base_url().origin().ascii_serialization();
+        StorageFailure::Http { endpoint, cause }
+    }
+}
+
+fn request<'a>(method: Method, url: Url) -> HttpRequest<'a> {
+    HttpRequest { method, url, headers: Vec::new(), body: Bytes::new(), timeout: TRANSFER_TIMEOUT }
+}
+
+fn tls_config(options: &S3Options) -> Result<rustls::ClientConfig, StorageFailure> {
+    let trusted = options.ca_file.as_deref().map(authorities).transpose();
+    let trusted = trusted.map_err(|error| StorageFailure::Tls(error.reason))?;
+    client_config(&trusted.unwrap_or_default()).map_err(|it| StorageFailure::Tls(it.to_string()))
+}
+
+/// Builds the failure for an error response. It takes only the error code from the body, and only if
+/// that is a plain word.
+fn rejection(status: StatusCode, body: &str, credentials: &Credentials) -> StorageFailure {
+    let code = body.split_once("<Code>").and_then(|(_, rest)| rest.split_once("</Code>"));
+    let code = code.map(|(code, _)| code).filter(|code| {
+        (1..=48).contains(&code.len())
+            && code.bytes().all(|byte| byte.is_ascii_alphanumeric())
+            && !code.contains(credentials.key())
+    });
+    let code = code.or(status.canonical_reason()).unwrap_or("no error code");
+    StorageFailure::Rejected { status: status.as_u16(), code: code.to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejection_keeps_only_error_code() {
+        let credentials = Credentials::new("AKIAEXAMPLE", "secret");
+        for (body, expected) in [
+            (
+                "<Error><Code>SignatureDoesNotMatch</Code><AWSAccessKeyId>AKIAEXAMPLE</AWSAccessKeyId>\
+                 <SignatureProvided>0123abcd</SignatureProvided></Error>",
+                "(SignatureDoesNotMatch); check the secret key",
+            ),
+            ("<Code>AKIAEXAMPLE</Code>", "(Forbidden)"),
+            ("<Code>/b?X-Amz-Signature=0123abcd</Code>", "(Forbidden)"),
+            ("<html>denied: /b?X-Amz-Credential=AKIAEXAMPLE</html>", "(Forbidden)"),
+        ] {
+            let text = rejection(StatusCode::FORBIDDEN, body, &credentials).to_string();
+            assert!(text.contains(expected), "{text}");
+            assert!(!text.contains("AKIA") && !text.contains("0123abcd"), "{text}");
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The options for reaching an S3 service, shared by the node's settings and the CLI's flags.
+
+use std::path::PathBuf;
+
+use crate::platform::http_client::Url;
+
+/// The region that S3-compatible services without regions accept.
+const DEFAULT_REGION: &str = "us-east-1";
+
+/// How to reach an S3 service. Nothing is looked up implicitly.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct S3Options {
+    pub(crate) endpoint: Option<Url>,
+    pub(crate) region: Option<String>,
+    /// Whether the bucket is in the path rather than in the host name. `None` means true.
+    pub(crate) is_path_style: Option<bool>,
+    pub(crate) ca_file: Option<PathBuf>,
+    pub(crate) credentials_file: Option<PathBuf>,
+    /// The section of the credentials file to use.
+    pub(crate) profile: Option<String>,
+}
+
+/// An invalid S3 option. The messages do not quote the value, because it may contain credentials.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum S3OptionError {
+    #[error(
+        "expected https://HOST[:PORT] or http://HOST[:PORT] without credentials or a query, such \
+         as https://s3.eu-west-1.amazonaws.com"
+    )]
+    Endpoint,
+    #[error("expected a name of letters, digits and . _ - + @")]
+    Name,
+}
+
+impl S3Options {
+    /// Returns the region for signatures: the configured one, or else the one in an AWS endpoint.
+    pub(super) fn region(&self) -> &str {
+        let from_endpoint = || {
+            let host = self.endpoint.as_ref()?.host_str()?;
+            let (service, _) = host.split_once(".amazonaws.com")?;
+            Some(service.rsplit_once('.')?.1)
+        };
+        self.region.as_deref().or_else(from_endpoint).unwrap_or(DEFAULT_REGION)
+    }
+}
+
+/// Parses the URL of an S3 service.
+///
+/// # Errors
+/// The text is not a plain HTTP or HTTPS URL.
+pub(crate) fn parse_endpoint(text: &str) -> Result<Url, S3OptionError> {
+    let is_plain = |url: &Url| {
+        matches!(url.scheme(), "http" | "https")
+            && url.username().is_empty()
+            && url.password().is_none()
+            && url.query().is_none()
+            && url.fragment().is_none()
+    };
+    Url::parse(text.trim()).ok().filter(is_plain).ok_or(S3OptionError::Endpoint)
+}
+
+/// Parses the name of a region or a profile.
+///
+/// # Errors
+/// The name is empty or has other characters.
+pub(crate) fn parse_name(text: &str) -> Result<String, S3OptionError> {
+    let text = text.trim();
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-+@".contains(&byte);
+    let is_valid = !text.is_empty() && text.bytes().all(is_plain);
+    is_valid.then(|| text.to_owned()).ok_or(S3OptionError::Name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn region_defaults_to_that_of_aws_endpoint() {
+        for (endpoint, configured, expected) in [
+            ("https://s3.eu-west-1.amazonaws.com", None, "eu-west-1"),
+            ("https://s3.dualstack.cn-north-1.amazonaws.com.cn", None, "cn-north-1"),
+            ("https://s3.amazonaws.com", None, "us-east-1"),
+            ("http://minio.storage:9000", None, "us-east-1"),
+            ("https://s3.eu-west-1.amazonaws.com", Some("auto"), "auto"),
+        ] {
+            let options = S3Options {
+                endpoint: Some(parse_endpoint(endpoint).unwrap()),
+                region: configured.map(str::to_owned),
+                ..S3Options::default()
+            };
+            assert_eq!(options.region(), expected, "{endpoint}");
+        }
+    }
+
+    #[test]
+    fn endpoint_rejects_credentials_and_other_schemes() {
+        for text in ["minio:9000", "s3://bucket", "https://a:b@host", "https://host/?x=1", ""] {
+            assert_eq!(parse_endpoint(text), Err(S3OptionError::Endpoint), "{text}");
+        }
+    }
+}

@@ -3,6 +3,7 @@
 //!
 //! - [`config`], [`naming`], [`namespace`], [`lock`]: the data that clients read and write.
 //! - [`gates`]: the checks that decide whether a rollout advances.
+//! - [`backup`]: scheduled backups.
 //! - [`access`]: changes to users, roles, tokens and the auth mode.
 //! - [`events`], [`resource_counts`], [`traffic_history`], [`cluster_health`]: recent changes, totals, the last
 //!   hour's traffic, and the quorum.
@@ -10,6 +11,7 @@
 //!   KV records, cancellation of scans, and queries to other nodes.
 
 pub(crate) mod access;
+pub(crate) mod backup;
 pub(crate) mod cluster_health;
 pub(crate) mod config;
 pub(crate) mod error;

@@ -6,9 +6,10 @@
 //! - [`schema`]: the list of settings, with their defaults.
 //! - [`file`](mod@file), [`reader`], [`source_names`]: read the values and record where each was
 //!   set.
-//! - [`value_parsers`], [`endpoint`], [`units`], [`log`], [`secret`], [`proxies`], [`ldap`], [`oidc`]: parse the
+//! - [`value_parsers`], [`endpoint`], [`units`], [`log`], [`secret`], [`proxies`], [`backup`], [`ldap`], [`oidc`]: parse the
 //!   values. [`error`] lists the reasons for rejecting one.
 
+mod backup;
 pub(crate) mod endpoint;
 mod error;
 pub(crate) mod file;
@@ -31,6 +32,7 @@ use ipnet::IpNet;
 use quorate_raft::node::history_retention::HistoryRetention;
 use rustls::pki_types::CertificateDer;
 
+pub(crate) use self::backup::BackupSettings;
 use self::endpoint::Endpoint;
 pub(crate) use self::proxies::ProxyHeader;
 use self::proxies::networks;
@@ -91,6 +93,8 @@ pub(crate) struct Settings {
     pub(crate) auto_replace_after: Duration,
     /// Retention of the configuration history.
     pub(crate) history: HistoryRetention,
+    /// Scheduled backups. `None` disables them.
+    pub(crate) backup: Option<BackupSettings>,
     /// Auth mode of a new cluster. With `None`, access control is enforced if a client listener is
     /// on a non-loopback address.
     pub(crate) auth: Option<AuthMode>,
@@ -259,6 +263,7 @@ impl Settings {
             .unwrap_or_else(|| schema::default_value("log").to_owned());
         let log_format = reader.value("log_format", log::parse_format).unwrap_or(LogFormat::Text);
         Self {
+            backup: reader.backup(&data_dir),
             data_dir,
             http_listen,
             context_path,

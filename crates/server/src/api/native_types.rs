@@ -6,6 +6,7 @@
 //! A page of a list is generic over its row, so that the CLI can also keep each row's original JSON.
 
 pub(crate) mod access;
+pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod service;

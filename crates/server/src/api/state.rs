@@ -23,7 +23,7 @@ use crate::domain::scan_cancellation::{CancelGuard, Cancellation};
 use crate::domain::traffic_history::TrafficSeries;
 use crate::platform::memory_budget::Budget;
 use crate::platform::tls::Tls;
-use crate::settings::ProxyHeader;
+use crate::settings::{BackupSettings, ProxyHeader};
 use crate::telemetry::metrics::Metrics;
 
 /// Maximum number of concurrent searches, as in Nacos (`nacos.config.search.max_capacity`).
@@ -115,6 +115,8 @@ pub(crate) struct AppState {
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) self_ip: Box<str>,
     pub(crate) naming: Arc<Naming>,
+    /// The settings of scheduled backups, if they are enabled on this node.
+    pub(crate) backup: Option<BackupSettings>,
     /// The secrets that authenticate operators on other hosts.
     pub(crate) cluster_secrets: Vec<String>,
     /// Limits concurrent searches, each of which scans all configs.
@@ -153,6 +155,7 @@ pub(crate) struct AppParts {
     /// This node's address, as written in the persistence trace (Nacos's `config-trace.log`).
     pub(crate) self_ip: Box<str>,
     pub(crate) naming: NamingSettings,
+    pub(crate) backup: Option<BackupSettings>,
 }
 
 impl App {
@@ -165,6 +168,7 @@ impl App {
     pub(crate) fn new(parts: AppParts) -> Self {
         let AppParts {
             node,
+            backup,
             limits,
             http,
             metrics,
@@ -190,6 +194,7 @@ impl App {
         Self {
             shared: Arc::new(AppState {
                 node,
+                backup,
                 limits,
                 http,
                 metrics,

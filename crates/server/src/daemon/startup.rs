@@ -33,7 +33,7 @@ use crate::auth::tokens::random_string;
 use crate::domain::access::{audit, maintenance, oidc_refresh};
 use crate::domain::naming::health_check::allowlist::HealthCheckPolicy;
 use crate::domain::naming::{health_check, metadata_gc, notify, state as naming_state, udp_push};
-use crate::domain::{events, lock, traffic_history};
+use crate::domain::{backup, events, lock, traffic_history};
 use crate::platform::tls::expiry::ExpiryMonitor;
 use crate::platform::{clock, fd_limit};
 use crate::settings::schema::unknown_variables;
@@ -117,10 +117,12 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         metrics.audit_dropped.clone(),
     );
     let peer_address = settings.advertise.with_port(ports.peer).to_string();
+    backup::metrics::register(&mut registry, &node, settings.backup.as_ref());
     let app = App::new(AppParts {
         node: node.clone(),
         limits: limits(&settings, limiter),
         http: http_settings(&settings),
+        backup: settings.backup.clone(),
         auth: auth_settings(&settings, &node, &metrics).await,
         metrics,
         registry: Arc::new(registry),
@@ -198,6 +200,8 @@ fn spawn_background_tasks(app: &App, tasks: &TaskTracker, stop: &CancellationTok
     );
     tasks.spawn(stop.clone().run_until_cancelled_owned(udp_push::run(Arc::clone(&app.naming))));
     tasks.spawn(stop.clone().run_until_cancelled_owned(lock::run_sweeper(app.node.clone())));
+    let backups = backup::runner::run(app.node.clone(), app.backup.clone());
+    tasks.spawn(stop.clone().run_until_cancelled_owned(backups));
     tasks.spawn(stop.clone().run_until_cancelled_owned(audit::run_checkpoints(
         app.node.clone(),
         Arc::clone(&app.audit),

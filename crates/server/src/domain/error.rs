@@ -24,6 +24,8 @@ pub(crate) enum Subject {
     /// An atomic change with this many publishes and deletions.
     Changes(usize),
     Lock(Box<str>),
+    /// The status of scheduled backups.
+    Backup,
     /// Access control records.
     Access,
     /// The rollout with this ID.
@@ -37,6 +39,7 @@ impl fmt::Display for Subject {
             Self::Namespace(id) => id.fmt(f),
             Self::Service(key) => key.fmt(f),
             Self::Switches => f.write_str("switches"),
+            Self::Backup => f.write_str("backup"),
             Self::Capacity => f.write_str("capacity"),
             Self::Changes(count) => write!(f, "{count} changes"),
             Self::Access => f.write_str("access-control"),

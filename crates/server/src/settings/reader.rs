@@ -359,7 +359,7 @@ fn parse_tls_mode(text: &str) -> Result<Option<TlsMode>, ValueError> {
     }
 }
 
-fn existing_file(text: &str) -> Result<PathBuf, SettingPathError> {
+pub(super) fn existing_file(text: &str) -> Result<PathBuf, SettingPathError> {
     let path = PathBuf::from(text);
     match path.metadata() {
         Ok(metadata) if metadata.is_file() => Ok(path),

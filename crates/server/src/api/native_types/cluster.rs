@@ -153,4 +153,17 @@ pub(crate) struct BackupInfo {
     pub(crate) name: String,
     pub(crate) size_bytes: u64,
     pub(crate) index: u64,
+    /// Present only for `stale=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) stale: Option<BackupStaleness>,
+}
+
+/// The age of a backup that was taken without a leader. Times are Unix times in milliseconds.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct BackupStaleness {
+    /// `None` if the node has had no contact with a leader since it started.
+    pub(crate) last_leader_contact_at: Option<u64>,
+    /// The time of the last log entry that the node had applied.
+    pub(crate) last_entry_at: u64,
 }

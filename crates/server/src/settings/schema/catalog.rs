@@ -5,6 +5,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Section {
     Storage,
+    Backup,
     Network,
     Cluster,
     Tls,
@@ -21,6 +22,7 @@ impl Section {
     pub(crate) const fn heading(self) -> &'static str {
         match self {
             Self::Storage => "Storage",
+            Self::Backup => "Scheduled backups",
             Self::Network => "Network",
             Self::Cluster => "Cluster",
             Self::Tls => "TLS",
@@ -81,6 +83,40 @@ settings! {
         "history_versions" "history-versions" "QUORATE_HISTORY_VERSIONS" "COUNT" "100"
             "Maximum number of old versions per configuration, 1 to 100. Versions of its gray \
              releases count toward the limit. Only the leader's value is used.";
+    }
+    Backup {
+        "backup_url" "backup-url" "QUORATE_BACKUP_URL" "URL" "none"
+            "Destination of scheduled backups: file:///DIRECTORY or s3://BUCKET/PREFIX. The \
+             directory must exist and be the same shared mount on all nodes. The leader takes the \
+             backups, so use the same backup settings on every voter.";
+        "backup_every" "backup-every" "QUORATE_BACKUP_EVERY" "DURATION" "1h"
+            "Interval between scheduled backups, 1s to 30d.";
+        "backup_keep" "backup-keep" "QUORATE_BACKUP_KEEP" "COUNT" "24"
+            "Number of newest backups to retain, 1 to 10000.";
+        "backup_keep_daily" "backup-keep-daily" "QUORATE_BACKUP_KEEP_DAILY" "COUNT" "30"
+            "Number of days (UTC) whose last backup is also retained, 0 to 10000. Days without a \
+             backup do not count.";
+        "backup_allow_plaintext" "backup-allow-plaintext" "QUORATE_BACKUP_ALLOW_PLAINTEXT" "" "false"
+            "Upload backups to S3 even if encryption at rest is off.";
+        "backup_s3_endpoint" "backup-s3-endpoint" "QUORATE_BACKUP_S3_ENDPOINT" "URL" "none"
+            "URL of the S3 service, without the bucket. Required for an s3:// backup_url.";
+        "backup_s3_credentials_file" "backup-s3-credentials-file" "QUORATE_BACKUP_S3_CREDENTIALS_FILE"
+            "FILE" "none"
+            "File with the S3 access key, secret key and optional session token. It can be an AWS \
+             credentials file, environment variable assignments or the AWS CLI's JSON. It is read \
+             for each backup. Required for an s3:// backup_url.";
+        "backup_s3_profile" "backup-s3-profile" "QUORATE_BACKUP_S3_PROFILE" "NAME"
+            "default, or the only profile"
+            "Profile in backup_s3_credentials_file.";
+        "backup_s3_region" "backup-s3-region" "QUORATE_BACKUP_S3_REGION" "REGION"
+            "from an AWS endpoint, or us-east-1"
+            "Region of the bucket.";
+        "backup_s3_path_style" "backup-s3-path-style" "QUORATE_BACKUP_S3_PATH_STYLE" "" "true"
+            "Put the bucket in the URL's path instead of its host name. Set it to false for \
+             services that require virtual-hosted URLs.";
+        "backup_s3_ca_file" "backup-s3-ca-file" "QUORATE_BACKUP_S3_CA_FILE" "FILE" "none"
+            "Additional CA certificates (PEM) used to verify the S3 service. The file is read for \
+             each backup.";
     }
     Network {
         "http_listen" "http-listen" "QUORATE_HTTP_LISTEN" "HOST:PORT" "127.0.0.1:8848"

@@ -46,6 +46,12 @@ const TEMPLATE_HEADER: &str = "\
 
 /// Example values for the settings whose default is absent or derived.
 const EXAMPLES: &[(&str, &str)] = &[
+    ("backup_url", "s3://backups/quorate"),
+    ("backup_s3_endpoint", "https://s3.eu-west-1.amazonaws.com"),
+    ("backup_s3_credentials_file", "/run/secrets/quorate-s3"),
+    ("backup_s3_profile", "backup"),
+    ("backup_s3_region", "eu-west-1"),
+    ("backup_s3_ca_file", "/etc/quorate/s3-ca.pem"),
     ("grpc_listen", "127.0.0.1:9848"),
     ("dns_listen", "127.0.0.1:8600"),
     ("advertise_http", "node-1:8848"),

@@ -5,6 +5,7 @@
 //! may read Nacos's node lists. For such callers, the status omits the alarms.
 
 mod backup;
+mod scheduled_backups;
 
 use std::net::IpAddr;
 
@@ -55,6 +56,10 @@ pub(crate) enum ClusterRoute {
     BeginBackup,
     /// `GET /quorate/v1/backup?name=…&offset=…&length=…`: downloads a byte range of a backup.
     BackupPart,
+    /// `GET /quorate/v1/backups`: reports on scheduled backups.
+    Backups,
+    /// `POST /quorate/v1/backups`: requests a scheduled backup now.
+    RunBackup,
     /// `POST /nacos/v1/core/ops/raft` and its v2 equivalent: runs one of Nacos's Raft commands.
     Ops,
     /// `POST /nacos/v3/admin/core/ops/raft`: like `Ops`, with the v3 response format.
@@ -109,7 +114,7 @@ where
 }
 
 async fn run(app: &App, route: ClusterRoute, parts: &Parts, bytes: &[u8]) -> Response {
-    let path = parts.uri.path();
+    let (path, query) = (parts.uri.path(), parts.uri.query().unwrap_or_default());
     match route {
         ClusterRoute::Status => json(StatusCode::OK, &PLAIN_JSON, &describe(&app.node.status())),
         ClusterRoute::Change => match serde_json::from_slice::<MembersChange>(bytes) {
@@ -136,10 +141,10 @@ async fn run(app: &App, route: ClusterRoute, parts: &Parts, bytes: &[u8]) -> Res
         ClusterRoute::Keep => {
             conflict_response(app.node.keep_data().await.map(|result| (None, result)), path)
         }
-        ClusterRoute::BeginBackup => backup::begin(app, path).await,
-        ClusterRoute::BackupPart => {
-            backup::part(app, parts.uri.query().unwrap_or_default(), path).await
-        }
+        ClusterRoute::BeginBackup => backup::begin(app, query, path).await,
+        ClusterRoute::BackupPart => backup::part(app, query, path).await,
+        ClusterRoute::Backups => scheduled_backups::report(app, query, path).await,
+        ClusterRoute::RunBackup => scheduled_backups::request(app, bytes, path).await,
         ClusterRoute::Ops => raft_ops::handle(app, bytes).await,
         ClusterRoute::OpsV3 => raft_ops::handle_v3(app, bytes).await,
     }

@@ -54,6 +54,8 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/audit/check" Native Audit(AuditRoute::Check), read(Area::Audit);
     GET Root "/quorate/v1/backup" Native Cluster(ClusterRoute::BackupPart), read(Area::Backup);
     POST Root "/quorate/v1/backup" Native Cluster(ClusterRoute::BeginBackup), write(Area::Backup);
+    GET Root "/quorate/v1/backups" Native Cluster(ClusterRoute::Backups), read(Area::Backup);
+    POST Root "/quorate/v1/backups" Native Cluster(ClusterRoute::RunBackup), write(Area::Backup);
     POST Root "/quorate/v1/changes" Native Changes(ChangesRoute::Apply), WRITE;
     POST Root "/quorate/v1/changes/rollback" Native Changes(ChangesRoute::Rollback), WRITE;
     GET Root "/quorate/v1/cluster" Native Cluster(ClusterRoute::Status), read(Area::Members);

@@ -8,9 +8,12 @@ use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, error_page, json, malformed, missing, respond,
 };
-use crate::api::native_types::cluster::BackupInfo;
+use crate::api::native_types::cluster::{BackupInfo, BackupStaleness};
 use crate::api::state::App;
+use crate::codec::boolean;
 use crate::codec::form::{Form, FormParams};
+use crate::domain::backup::schedule::millis;
+use crate::platform::clock;
 
 static BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
@@ -25,11 +28,45 @@ fn failed(error: &BackupError, path: &str) -> Response {
     response.with_code(ApiErrorCode::for_read(cause))
 }
 
-/// Handles `POST`: creates a backup.
-pub(super) async fn begin(app: &App, path: &str) -> Response {
-    match app.node.begin_backup(app.deadline()).await {
+/// Returns the value of an optional boolean query parameter.
+pub(super) fn boolean_param(
+    query: &str,
+    key: &'static str,
+    path: &str,
+) -> Result<Option<bool>, EarlyResponse> {
+    let params = FormParams::parse(query, Form::None).map_err(malformed)?;
+    let Some(text) = params.first(key).map_err(malformed)? else { return Ok(None) };
+    let message = || format!("{key} must be true or false");
+    let rejection = || Box::new(error_page(StatusCode::BAD_REQUEST, &message(), path));
+    boolean::parse(&text).map(Some).ok_or_else(rejection)
+}
+
+/// Handles `POST`: creates a backup. With `stale=true`, it needs no leader.
+pub(super) async fn begin(app: &App, query: &str, path: &str) -> Response {
+    let is_stale = match boolean_param(query, "stale", path) {
+        Ok(given) => given.unwrap_or(false),
+        Err(rejection) => return *rejection,
+    };
+    if is_stale && !app.node.has_state() {
+        let message = "cannot take a stale backup: this node has not copied the cluster's data yet";
+        return error_page(StatusCode::SERVICE_UNAVAILABLE, message, path)
+            .with_code(ApiErrorCode::Starting);
+    }
+    let stale = is_stale.then(|| {
+        let age = app.node.leader_contact_age();
+        BackupStaleness {
+            last_leader_contact_at: age.map(|age| clock::unix_ms().saturating_sub(millis(age))),
+            last_entry_at: app.node.store().with_state(|state| state.header().time.0),
+        }
+    });
+    let begun = if is_stale {
+        app.node.begin_stale_backup().await
+    } else {
+        app.node.begin_backup(app.deadline()).await
+    };
+    match begun {
         Ok(Backup { name, size_bytes, index }) => {
-            json(StatusCode::OK, &PLAIN_JSON, &BackupInfo { name, size_bytes, index })
+            json(StatusCode::OK, &PLAIN_JSON, &BackupInfo { name, size_bytes, index, stale })
         }
         Err(error) => failed(&error, path),
     }

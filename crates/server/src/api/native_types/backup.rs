@@ -1,0 +1,65 @@
+//! The bodies of `/quorate/v1/backups`. Times are Unix times in milliseconds.
+
+use serde::{Deserialize, Serialize};
+
+use crate::domain::backup::status::{FailedBackup, VerifiedBackup};
+use crate::platform::backup_storage::StoredBackup;
+use crate::platform::backup_storage::location::StorageLocation;
+
+/// The response of `GET /quorate/v1/backups`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct BackupReport {
+    /// Whether the responding node has `backup_url` set.
+    pub(crate) enabled: bool,
+    pub(crate) destination: Option<String>,
+    pub(crate) interval_ms: Option<u64>,
+    pub(crate) keep: Option<usize>,
+    pub(crate) keep_daily: Option<usize>,
+    pub(crate) next_run_at: Option<u64>,
+    pub(crate) is_requested: bool,
+    pub(crate) is_overdue: bool,
+    /// The revision at which the last finished attempt started.
+    pub(crate) attempt_revision: u64,
+    pub(crate) last_success: Option<VerifiedBackup>,
+    pub(crate) last_failure: Option<FailedBackup>,
+    pub(crate) consecutive_failures: u32,
+    pub(crate) retention_warning: Option<String>,
+    /// The cluster's backups at the destination, newest first.
+    pub(crate) backups: Option<Vec<BackupRow>>,
+    pub(crate) list_error: Option<String>,
+}
+
+/// A backup at the destination.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct BackupRow {
+    pub(crate) name: String,
+    pub(crate) url: String,
+    pub(crate) time: u64,
+    pub(crate) revision: u64,
+    pub(crate) size_bytes: u64,
+    pub(crate) key_id: Option<String>,
+}
+
+impl BackupRow {
+    /// Describes a backup that is directly in `directory`.
+    pub(crate) fn new(directory: &StorageLocation, backup: StoredBackup) -> Self {
+        let name = backup.name.to_string();
+        Self {
+            url: directory.url(&name),
+            name,
+            time: backup.name.time,
+            revision: backup.name.revision,
+            size_bytes: backup.size_bytes,
+            key_id: backup.name.key_id,
+        }
+    }
+}
+
+/// The response of `POST /quorate/v1/backups`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct BackupRequested {
+    pub(crate) request_revision: u64,
+}

@@ -126,7 +126,7 @@ enum RootCommand {
     /// Inspect the cluster and manage its members
     #[command(visible_alias = "member", aliases = ["members", "node", "nodes"])]
     Cluster(RemoteArgs<Nested<ClusterAction>>),
-    /// Save a verified backup of the cluster to a file
+    /// Save a verified backup to a file, or manage scheduled backups
     Backup(RemoteArgs<BackupArgs>),
     /// Restore a backup into the data directory of a new single-node cluster
     Restore(RestoreArgs),
@@ -230,7 +230,7 @@ impl RootCommand {
             Self::Kubernetes(args) => Invocation::Kubernetes(
                 args.task(env, |args, flags| KubernetesCommand::new(args.command, flags))?,
             ),
-            Self::Backup(args) => Invocation::Files(args.task(env, BackupArgs::task)?),
+            Self::Backup(args) => Invocation::Files(args.task(env, BackupArgs::task)??),
             Self::Restore(args) => Invocation::Files(args.task()?),
             Self::Check(args) => Invocation::Files(args.task()?),
             Self::Auth(args) => args.task(env, access_invocation)?,
@@ -401,7 +401,9 @@ mod tests {
             (vec!["status", "--json", "-o", "table"], ErrorKind::ArgumentConflict),
             (vec!["status", "-o", "yaml"], ErrorKind::InvalidValue),
             (vec!["status", "--server", ""], ErrorKind::InvalidValue),
-            (vec!["backup", "list"], ErrorKind::ValueValidation),
+            (vec!["backup", "show"], ErrorKind::ValueValidation),
+            (vec!["backup", "--stale", "now"], ErrorKind::ArgumentConflict),
+            (vec!["backup", "verify"], ErrorKind::MissingRequiredArgument),
             (vec!["backup", "restore"], ErrorKind::MissingRequiredArgument),
             (vec!["role", "add", "r", "dev:*:*"], ErrorKind::MissingRequiredArgument),
             (vec!["health", "--timeout", "soon"], ErrorKind::ValueValidation),

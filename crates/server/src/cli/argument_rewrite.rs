@@ -17,7 +17,6 @@ pub(super) const SHORTCUTS: &[(&[&str], &[&str])] = &[
     (&["backup", "save"], &["backup"]),
     (&["backup", "create"], &["backup"]),
     (&["backup", "restore"], &["restore"]),
-    (&["backup", "verify"], &["check"]),
     (&["endpoint", "health"], &["health"]),
     (&["endpoint", "status"], &["status"]),
     (&["auth", "login"], &["login"]),

@@ -1,6 +1,10 @@
 //! `quorate backup`, `restore` and `check`: backup files and the data directories of stopped nodes.
+//!
+//! [`scheduled`] has the commands for scheduled backups, and [`source`] finds a backup by its URL.
 
 pub(super) mod args;
+mod scheduled;
+pub(super) mod source;
 
 use std::fs::File;
 use std::io::Write as _;
@@ -13,11 +17,14 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use quorate_raft::admin::restore::RevisionBump;
 use serde_json::{Value, json};
 
+use self::scheduled::ScheduledAction;
+use self::source::{BackupChoice, BackupSource};
 use super::client::{ApiClient, ConnectOptions};
 use super::exit_code::{CommandOutput, run_command};
 use super::output;
 use super::response::check_response;
-use crate::api::native_types::cluster::BackupInfo;
+use crate::api::native_types::cluster::{BackupInfo, BackupStaleness};
+use crate::codec::date::iso8601;
 use crate::codec::hex_and_address::hex;
 use crate::daemon::prepare_data_dir::permissions;
 
@@ -34,11 +41,15 @@ pub(crate) struct FileTask {
 #[derive(Debug, Clone)]
 pub(crate) enum FileAction {
     /// Downloads a backup from a running node.
-    Backup { connect_options: Box<ConnectOptions>, out: PathBuf },
+    Backup { connect_options: Box<ConnectOptions>, out: PathBuf, is_stale: bool },
     /// Creates a data directory from a backup.
-    Restore { from: PathBuf, data_dir: PathBuf, bump_revision: Option<u64> },
+    Restore { from: Box<BackupSource>, data_dir: PathBuf, bump_revision: Option<u64> },
     /// Verifies a data directory or a backup file.
     Check { path: PathBuf },
+    /// Verifies a backup in a file or at a destination.
+    Verify(Box<BackupSource>),
+    /// Lists or requests scheduled backups.
+    Scheduled(Box<ScheduledAction>),
 }
 
 /// The result of a command in both output formats.
@@ -48,18 +59,34 @@ struct BackupOutput {
     healthy: bool,
 }
 
+impl BackupOutput {
+    fn add_staleness(&mut self, stale: &BackupStaleness) {
+        let never = || "none since the node started".to_owned();
+        let contact = stale.last_leader_contact_at.map_or_else(never, iso8601);
+        let entry = iso8601(stale.last_entry_at);
+        self.text.push_str(&format!("last leader contact: {contact}; last log entry: {entry}\n"));
+        if let Value::Object(fields) = &mut self.json {
+            fields.insert("stale".to_owned(), json!(stale));
+        }
+    }
+}
+
 impl FileTask {
     /// Runs the command, prints the result and returns the exit code.
     pub(crate) fn run(&self) -> ExitCode {
         permissions::restrict_new_files();
         run_command(async {
             let BackupOutput { text, json, healthy } = match &self.action {
-                FileAction::Backup { connect_options, out } => backup(connect_options, out).await?,
+                FileAction::Backup { connect_options, out, is_stale } => {
+                    backup(connect_options, out, *is_stale).await?
+                }
                 FileAction::Restore { from, data_dir, bump_revision } => {
                     restore(from, data_dir, *bump_revision).await?
                 }
                 FileAction::Check { path } if path.is_file() => verify_backup(path, path)?,
                 FileAction::Check { path } => check(path)?,
+                FileAction::Verify(source) => verify(source).await?,
+                FileAction::Scheduled(action) => return action.run(self.is_json).await,
             };
             let text = if self.is_json {
                 format!("{json:#}\n")
@@ -71,14 +98,18 @@ impl FileTask {
     }
 }
 
-async fn backup(connect_options: &ConnectOptions, out: &Path) -> Result<BackupOutput> {
+async fn backup(
+    connect_options: &ConnectOptions,
+    out: &Path,
+    is_stale: bool,
+) -> Result<BackupOutput> {
     if out.is_dir() {
         bail!("{} is a directory: give the name of a backup file", out.display());
     }
     let mut temporary = out.as_os_str().to_owned();
     temporary.push(".part");
     let temporary = PathBuf::from(temporary);
-    let result = fetch(connect_options, out, &temporary).await;
+    let result = fetch(connect_options, out, &temporary, is_stale).await;
     if result.is_err() {
         // Remove the partial download. Ignore an error, because the file may not have been created.
         drop(std::fs::remove_file(&temporary));
@@ -91,10 +122,11 @@ async fn fetch(
     connect_options: &ConnectOptions,
     out: &Path,
     temporary: &Path,
+    is_stale: bool,
 ) -> Result<BackupOutput> {
     let server = ApiClient::open(connect_options)?;
-    let BackupInfo { name, size_bytes: size, .. } =
-        server.post_json("/quorate/v1/backup", &()).await?;
+    let route = if is_stale { "/quorate/v1/backup?stale=true" } else { "/quorate/v1/backup" };
+    let BackupInfo { name, size_bytes: size, stale, .. } = server.post_json(route, &()).await?;
     let cannot_write = || format!("cannot write {}", out.display());
     // Remove any file left by an interrupted backup, because reusing it would keep its permissions.
     // If the removal fails, creating the new file reports an error.
@@ -121,9 +153,25 @@ async fn fetch(
     }
     file.sync_all().with_context(cannot_write)?;
     drop(file);
-    let report = verify_backup(temporary, out)?;
+    let mut report = verify_backup(temporary, out)?;
     std::fs::rename(temporary, out).with_context(cannot_write)?;
+    if let Some(stale) = stale {
+        report.add_staleness(&stale);
+    }
     Ok(report)
+}
+
+async fn verify(source: &BackupSource) -> Result<BackupOutput> {
+    let path = Path::new(&source.from);
+    // A directory without scheduled backups is a data directory.
+    if source.choice == BackupChoice::Named
+        && path.is_dir()
+        && source::list(&source.from, &source.storage).await?.is_empty()
+    {
+        return check(path);
+    }
+    let backup = source.fetch().await?;
+    verify_backup(backup.path(), Path::new(backup.name()))
 }
 
 /// Verifies the backup in `file` and returns a summary. `name` is the path to show, which differs
@@ -145,10 +193,13 @@ fn verify_backup(file: &Path, name: &Path) -> Result<BackupOutput> {
     })
 }
 
-async fn restore(from: &Path, data_dir: &Path, bump: Option<u64>) -> Result<BackupOutput> {
+async fn restore(from: &BackupSource, data_dir: &Path, bump: Option<u64>) -> Result<BackupOutput> {
+    let backup = from.fetch().await?;
+    let name = backup.name();
     permissions::restrict_if_empty(data_dir);
     let bump = bump.map_or_else(|| RevisionBump::ToTime(SystemTime::now()), RevisionBump::By);
-    let restored = quorate_raft::admin::restore::restore(from, data_dir, bump).await?;
+    let restored = quorate_raft::admin::restore::restore(backup.path(), data_dir, bump).await;
+    let restored = restored.with_context(|| format!("cannot restore {name}"))?;
     if restored.is_clock_unusable {
         output::print_error(&format!(
             "warning: the system clock is wrong or behind the backup's revision, so the revision \
@@ -165,12 +216,15 @@ async fn restore(from: &Path, data_dir: &Path, bump: Option<u64>) -> Result<Back
     Ok(BackupOutput {
         text: format!(
             "restored revision {revision}, {configs} configurations, state hash {hash}\n\
+             from {name}\n\
              {directory} is node {node} of the new cluster {cluster}, which starts at revision {start}\n\
              Start it with `quorate serve --data-dir {directory}`. Empty nodes that list it in \
-             --peers then join it.\n"
+             --peers then join it.\n\
+             Warning: users, passwords and tokens that were revoked after the backup are valid again.\n"
         ),
         json: json!({"dataDir": directory, "nodeId": node, "clusterId": cluster,
-            "revision": revision, "startRevision": start, "configs": configs, "stateHash": hash}),
+            "revision": revision, "startRevision": start, "configs": configs, "stateHash": hash,
+            "backup": name}),
         healthy: true,
     })
 }

@@ -1,19 +1,22 @@
 //! Arguments of `quorate backup`, `restore` and `check`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use clap::{ArgGroup, Args};
+use clap::error::ErrorKind;
+use clap::{ArgGroup, Args, Subcommand};
 
+use super::scheduled::ScheduledAction;
+use super::source::{BackupChoice, BackupSource, StorageArgs, parse_time};
 use super::{FileAction, FileTask};
 use crate::cli::client::args::ClientFlags;
 use crate::cli::output::args::OutputArgs;
+use crate::settings::duration;
 
 /// Words that `quorate backup` rejects as its file argument, because they are more likely a guessed
 /// subcommand.
-const VERBS: [&str; 13] = [
-    "add", "check", "delete", "get", "help", "inspect", "list", "ls", "now", "remove", "rm",
-    "show", "status",
-];
+const VERBS: [&str; 9] =
+    ["add", "check", "delete", "get", "help", "inspect", "remove", "rm", "show"];
 
 /// Requires the file either as an argument or as a flag.
 fn one_file() -> ArgGroup {
@@ -33,28 +36,107 @@ fn file_name(text: &str) -> Result<String, &'static str> {
 }
 
 #[derive(Debug, Clone, Args)]
-#[command(group = one_file())]
+#[command(group = one_file(), subcommand_negates_reqs = true)]
 pub(in crate::cli) struct BackupArgs {
+    #[command(subcommand)]
+    command: Option<BackupCommand>,
     /// Backup file to write; an existing file is replaced
     #[arg(value_parser = file_name)]
     file: Option<String>,
     /// Same as the FILE argument
     #[arg(long = "out", value_name = "FILE")]
     file_flag: Option<String>,
+    /// Save this node's data without contacting the leader; recent writes may be missing
+    #[arg(long)]
+    stale: bool,
+}
+
+#[derive(Debug, Clone, Subcommand)]
+enum BackupCommand {
+    /// List scheduled backups and show their status
+    #[command(aliases = ["list", "status"])]
+    Ls {
+        /// Destination to list directly, without a running node
+        url: Option<String>,
+        #[command(flatten)]
+        storage: StorageArgs,
+    },
+    /// Take a scheduled backup now, and wait until it is stored and verified
+    Now {
+        /// Maximum time to wait
+        #[arg(long, value_name = "DURATION", default_value = "30m", value_parser = duration)]
+        timeout: Duration,
+    },
+    /// Verify a backup by loading it, without a running node
+    Verify {
+        /// Path or URL of a backup or, with --latest or --before, of a destination
+        url: Option<String>,
+        #[command(flatten)]
+        source: BackupSourceArgs,
+    },
+}
+
+/// The flags that choose a backup at a destination.
+#[derive(Debug, Clone, Args)]
+struct BackupSourceArgs {
+    /// Use the newest scheduled backup at the destination
+    #[arg(long, conflicts_with = "before")]
+    latest: bool,
+    /// Use the last scheduled backup before this time, such as 2026-03-01T14:30:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    before: Option<u64>,
+    #[command(flatten)]
+    storage: StorageArgs,
+}
+
+impl BackupSourceArgs {
+    fn source(self, from: String) -> Box<BackupSource> {
+        let unbounded = if self.latest { BackupChoice::Latest } else { BackupChoice::Named };
+        let choice = self.before.map_or(unbounded, BackupChoice::Before);
+        Box::new(BackupSource { from, choice, storage: self.storage })
+    }
 }
 
 impl BackupArgs {
-    pub(in crate::cli) fn task(self, flags: &ClientFlags<'_>) -> FileTask {
-        let (connect_options, out) =
-            (Box::new(flags.connect_options()), path(self.file, self.file_flag));
-        FileTask { is_json: flags.is_json, action: FileAction::Backup { connect_options, out } }
+    pub(in crate::cli) fn task(self, flags: &ClientFlags<'_>) -> Result<FileTask, clap::Error> {
+        let has_download_args = self.file.is_some() || self.file_flag.is_some() || self.stale;
+        let scheduled = |action| FileAction::Scheduled(Box::new(action));
+        let action = match self.command {
+            None => FileAction::Backup {
+                connect_options: Box::new(flags.connect_options()),
+                out: path(self.file, self.file_flag),
+                is_stale: self.stale,
+            },
+            Some(_) if has_download_args => {
+                let message = "FILE, --out and --stale cannot be used with a subcommand";
+                return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
+            }
+            Some(BackupCommand::Ls { url: None, .. }) => {
+                scheduled(ScheduledAction::Report(flags.connect_options()))
+            }
+            Some(BackupCommand::Ls { url: Some(url), storage }) => {
+                scheduled(ScheduledAction::List { url, storage })
+            }
+            Some(BackupCommand::Now { timeout }) => scheduled(ScheduledAction::Run {
+                connect_options: flags.connect_options(),
+                timeout,
+            }),
+            Some(BackupCommand::Verify { url, source }) => {
+                // Like `quorate check`, this command also accepts a data directory.
+                let from = url.or_else(|| flags.connection.node_data_dir.clone());
+                let message = "`quorate backup verify` requires the path or URL of a backup";
+                let missing = || clap::Error::raw(ErrorKind::MissingRequiredArgument, message);
+                FileAction::Verify(source.source(from.ok_or_else(missing)?))
+            }
+        };
+        Ok(FileTask { is_json: flags.is_json, action })
     }
 }
 
 #[derive(Debug, Clone, Args)]
 #[command(group = one_file())]
 pub(in crate::cli) struct RestoreArgs {
-    /// Backup file to restore
+    /// Path or URL of a backup or, with --latest or --before, of a destination
     file: Option<String>,
     /// Same as the FILE argument
     #[arg(long = "from", value_name = "FILE")]
@@ -67,13 +149,15 @@ pub(in crate::cli) struct RestoreArgs {
     #[arg(long, value_name = "N")]
     bump_revision: Option<u64>,
     #[command(flatten)]
+    source: BackupSourceArgs,
+    #[command(flatten)]
     output: OutputArgs,
 }
 
 impl RestoreArgs {
     pub(in crate::cli) fn task(self) -> Result<FileTask, clap::Error> {
         let action = FileAction::Restore {
-            from: path(self.file, self.file_flag),
+            from: self.source.source(self.file.or(self.file_flag).unwrap_or_default()),
             data_dir: self.data_dir.into(),
             bump_revision: self.bump_revision,
         };

@@ -4,6 +4,7 @@
 //! - [`config`], [`naming`], [`namespace`], [`lock`]: the data that clients read and write.
 //! - [`gates`]: the checks that decide whether a rollout advances.
 //! - [`backup`]: scheduled backups.
+//! - [`rollout`]: approved, scheduled and staged changes.
 //! - [`access`]: changes to users, roles, tokens and the auth mode.
 //! - [`events`], [`resource_counts`], [`traffic_history`], [`cluster_health`]: recent changes, totals, the last
 //!   hour's traffic, and the quorum.
@@ -28,6 +29,7 @@ mod released_queries;
 #[cfg(test)]
 mod released_records;
 pub(crate) mod resource_counts;
+pub(crate) mod rollout;
 pub(crate) mod scan_cancellation;
 pub(crate) mod traffic_history;
 

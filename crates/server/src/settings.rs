@@ -21,7 +21,7 @@ mod reader;
 pub(crate) mod schema;
 mod secret;
 mod source_names;
-mod units;
+pub(crate) mod units;
 mod value_parsers;
 
 use std::path::PathBuf;
@@ -155,6 +155,8 @@ pub(crate) struct LimitSettings {
     pub(crate) proposal_deadline: Duration,
     /// Minimum time for which a long poll is held.
     pub(crate) poll_hold_min: Duration,
+    /// Time between two checks of a rollout's gates.
+    pub(crate) rollout_check_interval: Duration,
     /// Time after a push during which further changes to the service are batched.
     pub(crate) push_merge_window: Duration,
     /// If the loss of a node would remove more than this percentage of a service's instances, their
@@ -357,6 +359,7 @@ impl LimitSettings {
             )),
             proposal_deadline: reader.duration("proposal_deadline", 100..=60_000, 5000),
             poll_hold_min: reader.duration("poll_hold_min", 1..=60_000, 10_000),
+            rollout_check_interval: reader.duration("rollout_check_interval", 100..=60_000, 5000),
             push_merge_window: reader.duration("push_merge_window", 1..=60_000, 100),
             held_back_percent: reader
                 .value("held_back_percent", |text| units::count(text, &(0..=100)))

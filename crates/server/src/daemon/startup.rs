@@ -33,6 +33,7 @@ use crate::auth::tokens::random_string;
 use crate::domain::access::{audit, maintenance, oidc_refresh};
 use crate::domain::naming::health_check::allowlist::HealthCheckPolicy;
 use crate::domain::naming::{health_check, metadata_gc, notify, state as naming_state, udp_push};
+use crate::domain::rollout::timing::RolloutTiming;
 use crate::domain::{backup, events, lock, traffic_history};
 use crate::platform::tls::expiry::ExpiryMonitor;
 use crate::platform::{clock, fd_limit};
@@ -88,6 +89,7 @@ struct Ports {
 /// Startup failed, or the node had a fatal error.
 pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     crate::api::params::set_ascii_names_only(settings.limits.param_check);
+    RolloutTiming { interval: settings.limits.rollout_check_interval }.install();
     let limiter =
         fd_limit::connection_limiter(fd_limit::raise_file_limit(), segments(&settings.raft));
     let connections = limiter.client_limit();

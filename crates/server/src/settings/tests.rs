@@ -77,6 +77,7 @@ fn defaults_match_catalog() {
     assert_eq!(bytes(settings.limits.body_in_flight_max_bytes), size("body_in_flight_max_bytes"));
     assert_eq!(settings.limits.proposal_deadline, time("proposal_deadline"));
     assert_eq!(settings.limits.poll_hold_min, time("poll_hold_min"));
+    assert_eq!(settings.limits.rollout_check_interval, time("rollout_check_interval"));
     let old = (settings.limits.compatibility_console, settings.limits.compatibility_admin);
     assert_eq!(old, (true, true));
     assert_eq!(

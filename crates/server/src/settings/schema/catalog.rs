@@ -339,6 +339,12 @@ settings! {
         "poll_hold_min" "poll-hold-min" "QUORATE_POLL_HOLD_MIN" "DURATION" "10s"
             "Minimum time for which a long poll is held, whatever timeout the client requests, \
              1ms to 1m. Nacos clients expect 10s.";
+        "rollout_check_interval" "rollout-check-interval" "QUORATE_ROLLOUT_CHECK_INTERVAL" "DURATION"
+            "5s"
+            "Interval for checking the gates of a staged rollout, 100ms to 1m. The shortest bake \
+             time is 6 intervals, and gates that cannot decide pause a rollout after 60. Short \
+             intervals can mistake a reconnecting client for a failed one. Use the same value on \
+             every node.";
     }
     Naming {
         "probe_networks" "probe-networks" "QUORATE_PROBE_NETWORKS" "NETWORK,..." "depends on auth"

@@ -1,0 +1,80 @@
+//! The changes to configs and gray releases that belong to a rollout's transition.
+
+use quorate_core::command::{
+    ChangeItem, GrayChange, Publish, PublishGray, RemoveGray, Transaction, WriteSource,
+};
+use quorate_core::key::GroupKey;
+use quorate_core::model::gray::{GrayRule, ROLLOUT};
+
+use super::progress::{RolloutProgress, RolloutState};
+use super::step::{RolloutStep, cohort_rule};
+
+/// The content that a rollout ships, and its steps.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Shipment<'a> {
+    pub(crate) id: u64,
+    pub(crate) steps: &'a [RolloutStep],
+    pub(crate) keys: &'a [GroupKey],
+    /// The changes. They may be omitted unless [`needs_contents`] is true.
+    pub(crate) items: &'a [ChangeItem],
+}
+
+/// Returns whether a transition publishes the rollout's contents, to a cohort or to all clients.
+pub(crate) fn needs_contents(before: RolloutState, after: RolloutState) -> bool {
+    before != after
+        && (after == RolloutState::Completed
+            || before == RolloutState::Pending && after.is_active())
+}
+
+impl Shipment<'_> {
+    /// Returns the transaction for a transition, without preconditions and without the rollout's
+    /// record. The formal content changes only on completion, so a rollback just removes the gray
+    /// releases.
+    pub(crate) fn transaction(
+        &self,
+        before: &RolloutProgress,
+        after: &RolloutProgress,
+    ) -> Transaction {
+        let rule = |progress: &RolloutProgress| {
+            let rule = cohort_rule(self.id, self.steps, progress.step, progress.cohort.threshold);
+            GrayRule::Rollout(Box::new(rule))
+        };
+        let keys = self.keys.iter().cloned();
+        let grays = match (before.state.is_active(), after.state.is_active()) {
+            (false, true) => self.items.iter().filter_map(|it| stage(it, rule(after))).collect(),
+            (true, true) if rule(before) != rule(after) => {
+                keys.map(|key| GrayChange::SetRule { key, rule: rule(after) }).collect()
+            }
+            (true, false) => keys.map(withdraw).collect(),
+            (true, true) | (false, false) => Vec::new(),
+        };
+        let completes = after.state == RolloutState::Completed && before.state != after.state;
+        Transaction {
+            rollout: Some(self.id),
+            changes: if completes { self.items.to_vec() } else { Vec::new() },
+            grays,
+            ..Transaction::default()
+        }
+    }
+}
+
+/// Returns the gray release that stages a publish. A removal is never staged.
+fn stage(item: &ChangeItem, rule: GrayRule) -> Option<GrayChange> {
+    let ChangeItem::Publish(Publish { key, content, md5, metadata, source, .. }) = item else {
+        return None;
+    };
+    Some(GrayChange::Publish(PublishGray {
+        key: key.clone(),
+        rule,
+        content: content.clone(),
+        md5: *md5,
+        app: metadata.app.clone(),
+        encrypted_data_key: metadata.encrypted_data_key.clone(),
+        source: source.clone(),
+        expected: None,
+    }))
+}
+
+fn withdraw(key: GroupKey) -> GrayChange {
+    GrayChange::Remove(RemoveGray { key, name: ROLLOUT.to_owned(), source: WriteSource::default() })
+}

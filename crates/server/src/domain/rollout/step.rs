@@ -1,0 +1,84 @@
+//! The steps of a strategy, and the clients that each selects.
+
+use quorate_core::model::gray::{RolloutRule, bucket};
+use quorate_core::model::label_expression::LabelExpression;
+use serde::{Deserialize, Serialize};
+
+/// The clients that a step adds to the cohort.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum StepSelector {
+    /// The clients at these IP addresses.
+    Addresses(Vec<String>),
+    /// The gRPC clients whose connection labels match.
+    Labels(LabelExpression),
+    /// This many client addresses, in bucket order.
+    Count(u32),
+    /// This percentage of the client addresses, in bucket order and rounded up.
+    Percent(u8),
+}
+
+/// One step of a staged rollout.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct RolloutStep {
+    #[serde(flatten)]
+    pub(crate) selector: StepSelector,
+    /// The minimum time between the delivery to the cohort and the end of the step.
+    pub(crate) bake_ms: u64,
+    /// Whether the rollout pauses on entering the step, until a person resumes it.
+    pub(crate) manual: bool,
+}
+
+/// The action to take when gates cannot decide for too long.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum OnUnknown {
+    #[default]
+    Pause,
+    Rollback,
+}
+
+impl StepSelector {
+    /// Returns the bucket threshold with which rollout `id` reaches this step's share of the
+    /// distinct listener `addresses`. It is never below `previous`.
+    ///
+    /// The threshold is a rank among the actual clients, so 10% of 5 clients is exactly one. A
+    /// fixed tenth of the hash range would usually select none.
+    pub(crate) fn threshold<'a>(
+        &self,
+        id: u64,
+        previous: Option<u64>,
+        addresses: impl Iterator<Item = &'a str>,
+    ) -> Option<u64> {
+        let mut buckets: Vec<u64> = addresses.map(|address| bucket(id, address)).collect();
+        let rank = match self {
+            Self::Addresses(_) | Self::Labels(_) => return previous,
+            Self::Percent(100..) => return Some(u64::MAX),
+            Self::Percent(percent) => (usize::from(*percent) * buckets.len()).div_ceil(100),
+            Self::Count(count) => usize::try_from(*count).unwrap_or(usize::MAX),
+        };
+        buckets.sort_unstable();
+        buckets.truncate(rank);
+        previous.max(buckets.last().copied())
+    }
+}
+
+/// Returns the rule that selects the cohort of rollout `id` once it has entered `entered` of its
+/// `steps`. It is the union of those steps, so the cohort only grows.
+pub(crate) fn cohort_rule(
+    id: u64,
+    steps: &[RolloutStep],
+    entered: usize,
+    threshold: Option<u64>,
+) -> RolloutRule {
+    let (mut addresses, mut labels) = (Vec::new(), Vec::new());
+    for step in steps.iter().take(entered) {
+        match &step.selector {
+            StepSelector::Addresses(listed) => addresses.extend_from_slice(listed),
+            StepSelector::Labels(expression) => labels.push(expression.clone()),
+            StepSelector::Count(_) | StepSelector::Percent(_) => {}
+        }
+    }
+    RolloutRule::new(id, threshold, addresses, labels)
+}

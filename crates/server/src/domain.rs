@@ -5,6 +5,7 @@
 //! - [`gates`]: the checks that decide whether a rollout advances.
 //! - [`backup`]: scheduled backups.
 //! - [`rollout`]: approved, scheduled and staged changes.
+//! - [`policy`]: approvals, required strategies and freezes, which every config write must pass.
 //! - [`access`]: changes to users, roles, tokens and the auth mode.
 //! - [`events`], [`resource_counts`], [`traffic_history`], [`cluster_health`]: recent changes, totals, the last
 //!   hour's traffic, and the quorum.
@@ -23,6 +24,7 @@ pub(crate) mod lock;
 pub(crate) mod namespace;
 pub(crate) mod naming;
 pub(crate) mod peer_query;
+pub(crate) mod policy;
 pub(crate) mod propose;
 #[cfg(test)]
 mod released_queries;

@@ -9,4 +9,5 @@ pub(crate) mod access;
 pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod config;
+pub(crate) mod policy;
 pub(crate) mod service;

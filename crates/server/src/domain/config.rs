@@ -5,6 +5,7 @@ pub(crate) mod bulk;
 pub(crate) mod capacity;
 pub(crate) mod content_search;
 pub(crate) mod dry_run;
+pub(crate) mod freezes;
 pub(crate) mod gray_list;
 pub(crate) mod history;
 pub(crate) mod list;
@@ -26,7 +27,7 @@ use quorate_core::key::GroupKey;
 use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::gray::{ClientLabels, GrayRule, PublishedVersions};
 use quorate_core::model::history::MAX_NOTE_CHARS;
-use quorate_core::store::{ResolvedConfig, State};
+use quorate_core::store::ResolvedConfig;
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
@@ -37,7 +38,9 @@ pub(crate) use self::request::{
     stored_metadata, to_archive_item,
 };
 use super::error::{OperationError, Subject};
-use super::propose::{compare_and_set, propose};
+use super::policy::emergency::Emergency;
+use super::policy::enforce::{propose_config_write, propose_or_bypass};
+use super::propose::is_conflict;
 use crate::auth::{Allowed, MAX_AUTHOR_UNITS, Read, Write};
 
 /// The consistency level of a read.
@@ -134,7 +137,8 @@ pub(crate) async fn publish(
     // is slow for large content.
     let deadline = deadline + started.elapsed();
     let (key, is_gray) = (GroupKey::clone(&request.key), request.rule.is_some());
-    let result = propose(node, Subject::Config(key), request.into_command(), deadline).await;
+    let result =
+        propose_config_write(node, Subject::Config(key), request.into_command(), deadline).await;
     let is_mismatch = matches!(result, Err(OperationError::CasMismatch { .. }));
     if is_mismatch && is_gray { Err(OperationError::GrayCasMismatch) } else { result }
 }
@@ -248,22 +252,25 @@ pub(crate) async fn update_metadata(
     // Catch up with the leader, because the config may have just been published through another
     // node.
     node.read_barrier(deadline).await.map_err(OperationError::Read)?;
-    let decide = |state: &State| {
-        let Some(entry) = state.config(key) else {
-            return Err(OperationError::NotFound { part: 1, revision: node.store().revision() });
-        };
-        let existing = stored_metadata(entry);
+    loop {
+        let (entry, revision) = node.store().config(key);
+        let entry = entry.ok_or(OperationError::NotFound { part: 1, revision })?;
+        let existing = stored_metadata(&entry);
         let description = description.clone().unwrap_or(existing.description);
         let request = PublishRequest {
             metadata: ConfigMetadata { app: None, tags: tags.clone(), description, ..existing },
             expected: Some(ExpectedMd5::Digest(entry.md5())),
             presence: Presence::MustExist,
-            ..PublishRequest::copy_of(key.clone(), entry, write_source.clone())
+            ..PublishRequest::copy_of(key.clone(), &entry, write_source.clone())
         };
         // The content is unchanged, so it need not pass the current validation rules.
-        Ok((Some(request.into_command()), ()))
-    };
-    compare_and_set(node, Subject::Config(GroupKey::clone(key)), deadline, decide).await.map(drop)
+        let subject = Subject::Config(GroupKey::clone(key));
+        match propose_config_write(node, subject, request.into_command(), deadline).await {
+            // This node has applied the conflicting write, so the retry sees it.
+            Err(failure) if is_conflict(&failure) && Instant::now() < deadline => {}
+            result => return result.map(drop),
+        }
+    }
 }
 
 /// Returns the gray release names that a request's `tag` can refer to: `tag` itself, and the name
@@ -284,6 +291,21 @@ pub(crate) async fn stop_gray(
     write_source: WriteSource,
     deadline: Instant,
 ) -> Result<Reply, OperationError> {
+    stop_gray_or_bypass(node, key, names, write_source, None, deadline).await
+}
+
+/// Like [`stop_gray`], but an emergency bypasses the namespace's policy.
+///
+/// # Errors
+/// As [`stop_gray`].
+pub(crate) async fn stop_gray_or_bypass(
+    node: &Node,
+    key: Allowed<Write, GroupKey>,
+    names: Vec<String>,
+    write_source: WriteSource,
+    emergency: Option<&Emergency>,
+    deadline: Instant,
+) -> Result<Reply, OperationError> {
     check_author(&write_source)?;
     let key = key.into_key();
     let find = || {
@@ -302,7 +324,8 @@ pub(crate) async fn stop_gray(
         return Ok(Reply { revision, version: 0, outcome: Outcome::Absent });
     };
     let command = Command::RemoveGray(RemoveGray { key: key.clone(), name, source: write_source });
-    ignore_not_found(propose(node, Subject::Config(key), command, deadline).await, revision)
+    let result = propose_or_bypass(node, Subject::Config(key), command, emergency, deadline).await;
+    ignore_not_found(result, revision)
 }
 
 /// Deletes a config. Succeeds if it does not exist.
@@ -319,7 +342,8 @@ pub(crate) async fn remove(
     let key = key.into_key();
     let revision = node.store().revision();
     let command = Command::Remove(Remove::new(key.clone(), write_source));
-    ignore_not_found(propose(node, Subject::Config(key), command, deadline).await, revision)
+    let result = propose_config_write(node, Subject::Config(key), command, deadline).await;
+    ignore_not_found(result, revision)
 }
 
 fn ignore_not_found(

@@ -10,6 +10,8 @@ use quorate_core::naming::ServiceKey;
 use quorate_core::time::Revision;
 use quorate_raft::error::{ProposeError, ReadError};
 
+use super::policy::violation::PolicyViolation;
+
 /// The target of a write.
 #[derive(Debug, Clone)]
 pub(crate) enum Subject {
@@ -103,6 +105,13 @@ pub(crate) enum OperationError {
     /// The namespace is not empty, or the limit on namespaces or KV entries is reached.
     #[error("the resource is in use, or the limit for this kind of resource has been reached")]
     InUse,
+    /// The namespace's policy blocks the change.
+    #[error("{violation}")]
+    Policy {
+        /// The position of the failing item in an atomic change, starting at 1.
+        part: u64,
+        violation: Box<PolicyViolation>,
+    },
     /// The namespace's policy changed after the write was checked against it.
     #[error("the namespace's policy changed during the write; nothing was written, try again")]
     PolicyChanged,
@@ -179,7 +188,19 @@ pub(crate) enum OperationError {
     ResponsesInFlight,
 }
 
+impl From<PolicyViolation> for OperationError {
+    fn from(violation: PolicyViolation) -> Self {
+        Self::Policy { part: 0, violation: Box::new(violation) }
+    }
+}
+
 impl OperationError {
+    /// Returns whether a policy or a rollout blocked the write. Every protocol reports that as a
+    /// conflict with its reason, even on routes where Nacos has a fixed error response.
+    pub(crate) const fn is_blocked(&self) -> bool {
+        matches!(self, Self::Policy { .. } | Self::PolicyChanged | Self::InRollout { .. })
+    }
+
     /// Returns the HTTP status.
     pub(crate) const fn status(&self) -> StatusCode {
         match self {
@@ -194,7 +215,9 @@ impl OperationError {
             | Self::Invalid { .. } => StatusCode::BAD_REQUEST,
             Self::OverCapacity { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::Exists { .. } => StatusCode::GONE,
-            Self::PolicyChanged | Self::InRollout { .. } => StatusCode::CONFLICT,
+            Self::Policy { .. } | Self::PolicyChanged | Self::InRollout { .. } => {
+                StatusCode::CONFLICT
+            }
             Self::Propose { cause: ProposeError::TooLarge { .. }, .. } => {
                 StatusCode::PAYLOAD_TOO_LARGE
             }
@@ -216,6 +239,7 @@ impl OperationError {
             | Self::Exists { part }
             | Self::NotFound { part, .. }
             | Self::Invalid { part, .. }
+            | Self::Policy { part, .. }
             | Self::OverCapacity { part, .. } => *part,
             Self::GrayCasMismatch
             | Self::TooManyGrayReleases
@@ -248,6 +272,7 @@ impl OperationError {
             | Self::InUse
             | Self::PolicyChanged
             | Self::InRollout { .. }
+            | Self::Policy { .. }
             | Self::Invalid { .. }
             | Self::InvalidNote
             | Self::OverCapacity { .. }

@@ -10,6 +10,7 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::error::{OperationError, Subject};
+use super::policy::violation::PolicyViolation;
 use super::propose::propose;
 use super::scan_cancellation::Cancellation;
 use crate::auth::{Action, Area, Caller};
@@ -153,33 +154,37 @@ pub(crate) async fn edit(
 /// Returns whether a namespace has active gray releases, which can exist without a formal config.
 /// This is checked before a removal is proposed, because the state machine of older Quorate
 /// versions does not check it.
-async fn has_gray_releases(
-    node: &Node,
-    id: &NamespaceId,
-    deadline: Instant,
-) -> Result<bool, OperationError> {
-    node.read_barrier(deadline).await.map_err(OperationError::Read)?;
-    let state = node.store().snapshot();
+fn has_gray_releases(state: &State, id: &NamespaceId) -> bool {
     let mut in_namespace =
         state.all_gray_releases().filter(|(key, _)| key.namespace() == id.as_str());
-    let is_held = in_namespace.any(|(_, releases)| releases.iter().any(|gray| gray.is_active()));
-    Ok(is_held && state.namespace(id).is_some())
+    in_namespace.any(|(_, releases)| releases.iter().any(|gray| gray.is_active()))
 }
 
 /// Removes a namespace record. Its configs remain readable.
 ///
 /// # Errors
 /// [`OperationError::InUse`] if it contains configs and `force` is false, [`OperationError::NotFound`] if it does
-/// not exist, or a write failure.
+/// not exist, [`OperationError::Policy`] if it has a policy, or a write failure.
 pub(crate) async fn remove(
     node: &Node,
     id: NamespaceId,
     force: bool,
     deadline: Instant,
 ) -> Result<Reply, OperationError> {
-    if !force && has_gray_releases(node, &id, deadline).await? {
-        return Err(OperationError::InUse);
+    node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+    let state = node.store().snapshot();
+    if state.namespace(&id).is_some() {
+        // Apply need not check this again: a removal changes no config, and leaves a concurrently
+        // published policy in effect.
+        if state.policy(id.as_str()).is_some() {
+            let namespace = id.as_str().to_owned();
+            return Err(PolicyViolation::NamespaceProtected { namespace }.into());
+        }
+        if !force && has_gray_releases(&state, &id) {
+            return Err(OperationError::InUse);
+        }
     }
+    drop(state);
     let remove = RemoveNamespace { id: id.clone(), force };
     propose(node, Subject::Namespace(id), Command::RemoveNamespace(remove), deadline).await
 }

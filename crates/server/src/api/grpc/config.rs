@@ -29,6 +29,7 @@ use crate::platform::blocking::{LARGE_BYTES, off_thread};
 const NOT_FOUND: u64 = 300;
 const NOT_MODIFIED: u64 = 304;
 const INVALID: u64 = 400;
+const CONFLICT: u64 = 409;
 const FAILED: u64 = 500;
 
 /// SDKs that expect the `tag` field of a query response to be a boolean and cannot parse a string.
@@ -281,10 +282,11 @@ pub(super) async fn remove(
             config::stop_gray(node, key, config::gray_names_for(tag), write_source, deadline).await
         }
     };
-    // Clear the error code, because Nacos sets none when a removal fails.
-    Ok(empty_output(
-        outcome.map(drop).map_err(|failure| GrpcError { error: 0, ..to_grpc_error(&failure) }),
-    ))
+    Ok(empty_output(outcome.map(drop).map_err(|failure| {
+        let error = to_grpc_error(&failure);
+        // Clear the error code, because Nacos sets none when a removal fails.
+        if failure.is_blocked() { error } else { GrpcError { error: 0, ..error } }
+    })))
 }
 
 fn to_grpc_error(failure: &OperationError) -> GrpcError {
@@ -298,6 +300,10 @@ fn to_grpc_error(failure: &OperationError) -> GrpcError {
         | OperationError::InvalidNote => {
             return GrpcError::new(INVALID, failure.to_string());
         }
+        // SDKs treat 403 as an expired login and 5xx as a server failure.
+        OperationError::Policy { .. }
+        | OperationError::PolicyChanged
+        | OperationError::InRollout { .. } => return GrpcError::new(CONFLICT, failure.to_string()),
         OperationError::OverCapacity { limit: what, .. } => {
             return GrpcError::new(what.code_and_message().0.into(), failure.to_string());
         }
@@ -308,8 +314,6 @@ fn to_grpc_error(failure: &OperationError) -> GrpcError {
         OperationError::Exists { .. }
         | OperationError::NotFound { .. }
         | OperationError::InUse
-        | OperationError::PolicyChanged
-        | OperationError::InRollout { .. }
         | OperationError::FeatureLevel { .. }
         | OperationError::Superseded { .. }
         | OperationError::Propose { .. }

@@ -9,7 +9,7 @@ use hyper::{Method, Request, StatusCode};
 use super::error_code::WithErrorCode;
 use super::nacos::config::{v1, v3};
 use super::nacos::{admin, cluster_nodes, legacy_raft, login, naming, prometheus_sd, users};
-use super::native::{access, audit, changes, cluster, locks, oidc_login, queries, session};
+use super::native::{access, audit, changes, cluster, locks, oidc_login, policy, queries, session};
 use super::request_sender::Client;
 use super::response::{
     Response, TEXT, default_to_no_store, error_page, respond, set_retry_after, value,
@@ -55,6 +55,9 @@ where
         }
         HandlerId::Changes(route) => {
             respond_later(app, spec, changes::handle(app.clone(), client, route, parts, body))
+        }
+        HandlerId::Policy(route) => {
+            respond_later(app, spec, policy::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Locks(route) => {
             respond_later(app, spec, locks::handle(app.clone(), client.caller, route, parts, body))
@@ -190,6 +193,7 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::ConfigAdmin(_)
         | HandlerId::GetV3
         | HandlerId::Changes(_)
+        | HandlerId::Policy(_)
         | HandlerId::Locks(_)
         | HandlerId::Targets
         | HandlerId::Naming(_)

@@ -3,12 +3,14 @@
 
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{Response, StatusCode};
+use quorate_core::key::GroupKey;
 use quorate_core::model::gray::MAX_GRAY_RELEASES;
 use quorate_raft::error::{ProposeError, ReadError};
 
 use crate::codec::form::encoded;
 use crate::domain::access::transaction::RecordError;
 use crate::domain::error::{ExceededCapacity, OperationError};
+use crate::domain::policy::violation::PolicyViolation;
 
 static CODE: HeaderName = HeaderName::from_static("quorate-error");
 static DETAILS: HeaderName = HeaderName::from_static("quorate-error-details");
@@ -57,6 +59,10 @@ error_codes! {
     NotFound = "not_found",
     AlreadyExists = "already_exists",
     InUse = "in_use",
+    ApprovalRequired = "approval_required",
+    RolloutRequired = "rollout_required",
+    Frozen = "frozen",
+    PolicyInvalid = "policy_invalid",
     InRollout = "in_rollout",
     RolloutState = "rollout_state",
     InvalidContent = "invalid_content",
@@ -103,6 +109,19 @@ impl ApiErrorCode {
         }
     }
 
+    const fn for_violation(violation: &PolicyViolation) -> Self {
+        match violation {
+            PolicyViolation::Frozen { .. } => Self::Frozen,
+            PolicyViolation::ApprovalRequired { .. } => Self::ApprovalRequired,
+            PolicyViolation::RolloutRequired { .. } => Self::RolloutRequired,
+            PolicyViolation::InvalidStoredPolicy { .. } => Self::PolicyInvalid,
+            PolicyViolation::DifferentStrategies { .. }
+            | PolicyViolation::GrayPolicy { .. }
+            | PolicyViolation::NamespaceProtected { .. }
+            | PolicyViolation::NothingToFreeze { .. } => Self::Conflict,
+        }
+    }
+
     const fn for_failure(failure: &OperationError) -> Self {
         match failure {
             OperationError::CasMismatch { .. } | OperationError::GrayCasMismatch => Self::Conflict,
@@ -110,6 +129,7 @@ impl ApiErrorCode {
             OperationError::NotFound { .. } => Self::NotFound,
             OperationError::TooManyGrayReleases => Self::TooManyGrayReleases,
             OperationError::InUse => Self::InUse,
+            OperationError::Policy { violation, .. } => Self::for_violation(violation),
             OperationError::PolicyChanged => Self::Conflict,
             OperationError::InRollout { .. } => Self::InRollout,
             OperationError::Invalid { .. } => Self::InvalidContent,
@@ -132,6 +152,33 @@ fn position(message: &str) -> Option<[&str; 2]> {
     let (line, rest) = rest.split_once(" column ")?;
     let numbers = [line.trim_end_matches(','), rest.split(|it: char| !it.is_ascii_digit()).next()?];
     numbers.iter().all(|number| number.parse::<u64>().is_ok()).then_some(numbers)
+}
+
+/// Adds the details of a blocked write.
+fn with_violation<R: WithErrorCode>(response: R, violation: &PolicyViolation) -> R {
+    let with_key = |response: R, key: &GroupKey| {
+        let [namespace, group, data_id] = key.parts();
+        let response = response.with_detail("namespace", namespace).with_detail("group", group);
+        response.with_detail("dataId", data_id)
+    };
+    match violation {
+        PolicyViolation::Frozen { key, freeze } => with_key(response, key)
+            .with_detail("until", &freeze.until_ms.to_string())
+            .with_detail("reason", &freeze.reason),
+        PolicyViolation::ApprovalRequired { key, approvals } => {
+            with_key(response, key).with_detail("approvals", &approvals.to_string())
+        }
+        PolicyViolation::RolloutRequired { key, strategy } => {
+            with_key(response, key).with_detail("strategy", strategy)
+        }
+        PolicyViolation::InvalidStoredPolicy { namespace, .. } => {
+            response.with_detail("namespace", namespace)
+        }
+        PolicyViolation::DifferentStrategies { .. }
+        | PolicyViolation::GrayPolicy { .. }
+        | PolicyViolation::NamespaceProtected { .. }
+        | PolicyViolation::NothingToFreeze { .. } => response,
+    }
 }
 
 /// Adds the error headers to a response.
@@ -169,6 +216,8 @@ pub(crate) trait WithErrorCode: Sized {
         } else if let OperationError::FeatureLevel { required, has } = failure {
             let response = response.with_detail("required", &required.to_string());
             response.with_detail("current", &has.to_string())
+        } else if let OperationError::Policy { violation, .. } = failure {
+            with_violation(response, violation)
         } else if let OperationError::InRollout { rollout } = failure {
             response.with_detail("rollout", &rollout.to_string())
         } else if matches!(failure, OperationError::TooManyGrayReleases) {

@@ -2,6 +2,7 @@
 //!
 //! - [`queries`]: read-only queries for the console and the CLI.
 //! - [`changes`], [`locks`]: atomic changes, rollback and locks.
+//! - [`policy`], [`emergency`]: namespace policies, freezes and the emergency bypass.
 //! - [`access`], [`oidc_login`], [`audit`]: access control, OIDC login and the audit log.
 //! - [`cluster`]: status, membership and backups.
 
@@ -9,7 +10,9 @@ pub(super) mod access;
 pub(super) mod audit;
 pub(super) mod changes;
 pub(super) mod cluster;
+mod emergency;
 pub(super) mod locks;
 pub(crate) mod oidc_login;
+pub(super) mod policy;
 pub(super) mod queries;
 pub(super) mod session;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use quorate_core::command::{
-    Cause, ChangeItem, Command, ExpectedMd5, Presence, Publish, Remove, Reply, WriteSource,
+    Cause, ChangeItem, Command, ExpectedMd5, ExpectedRevision, Presence, Publish, Remove, Reply,
+    Transaction, WriteSource,
 };
 use quorate_core::content::Md5;
 use quorate_core::model::config::ConfigEntry;
@@ -20,19 +21,30 @@ use super::{
 };
 use crate::auth::{Allowed, Write};
 use crate::domain::error::{OperationError, Subject};
-use crate::domain::propose::propose;
+use crate::domain::policy::emergency::Emergency;
+use crate::domain::policy::enforce::propose_or_bypass;
 
 /// Maximum number of parts (publishes and deletions) in one atomic change. The state machine
 /// applies all of them in one step.
 pub(crate) const MAX_PARTS: usize = 1000;
 
+/// The optional conditions of an atomic change.
+#[derive(Debug, Default)]
+pub(crate) struct ChangeOptions {
+    /// The revisions that configs must have.
+    pub(crate) expected: Vec<ExpectedRevision>,
+    /// The bypass of the namespaces' policies. Validation still applies.
+    pub(crate) emergency: Option<Emergency>,
+}
+
 /// Applies several publishes and deletions atomically, under one revision.
 ///
 /// # Errors
 /// [`OperationError`], which includes the position of the failing item, starting at 1.
-pub(crate) async fn change(
+pub(crate) async fn change_with(
     node: &Node,
     items: Allowed<Write, Vec<ChangeItem>>,
+    ChangeOptions { expected, emergency }: ChangeOptions,
     deadline: Instant,
 ) -> Result<Reply, OperationError> {
     let mut items = items.into_key();
@@ -51,7 +63,13 @@ pub(crate) async fn change(
     check(node, &items).await?;
     let deadline = deadline + started.elapsed();
     let subject = Subject::Changes(items.len());
-    propose(node, subject, Command::Changes(items), deadline).await
+    let command = if expected.is_empty() {
+        Command::Changes(items)
+    } else {
+        let transaction = Transaction { expected, changes: items, ..Transaction::default() };
+        Command::Transaction(Box::new(transaction))
+    };
+    propose_or_bypass(node, subject, command, emergency.as_ref(), deadline).await
 }
 
 /// Checks validation rules and capacity before an atomic change is proposed.
@@ -79,19 +97,20 @@ pub(crate) async fn check(node: &Node, items: &[ChangeItem]) -> Result<(), Opera
 /// Applies the changes and, if `wait` is set, waits for the listeners of their keys.
 ///
 /// # Errors
-/// As [`change`].
+/// As [`change_with`].
 pub(crate) async fn change_and_wait(
     node: &Node,
     items: Allowed<Write, Vec<ChangeItem>>,
+    options: ChangeOptions,
     wait: Option<Wait>,
     deadline: Instant,
 ) -> Result<(Reply, Option<DeliveryReport>), OperationError> {
     let Some(Wait { percent: fraction, timeout: at_most }) = wait else {
-        return Ok((change(node, items, deadline).await?, None));
+        return Ok((change_with(node, items, options, deadline).await?, None));
     };
     let keys = items.iter().map(|item| item.key().clone()).collect();
     let awaited = AwaitedListeners::begin(node, keys, fraction, deadline).await;
-    let reply = change(node, items, deadline).await?;
+    let reply = change_with(node, items, options, deadline).await?;
     let delivery = awaited.wait(node, reply.revision, Instant::now() + at_most).await;
     Ok((reply, Some(delivery)))
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use quorate_core::command::{ChangeItem, Command, Presence};
 use quorate_core::key::GroupKey;
+use quorate_core::model::policy::is_policy_key;
 use quorate_raft::error::ReadError;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
@@ -13,7 +14,7 @@ use tokio::time::Instant;
 use super::atomic_changes::{self, MAX_PARTS};
 use crate::auth::{Allowed, Write};
 use crate::domain::error::{OperationError, Subject};
-use crate::domain::propose::propose;
+use crate::domain::policy::enforce::{check_changes, propose_config_write};
 
 /// Maximum content bytes in a batch. A larger item gets a batch of its own.
 const MAX_BATCH_BYTES: usize = 8 * 1024 * 1024;
@@ -120,8 +121,14 @@ pub(crate) async fn change_all(
     let exists = |key: &GroupKey| node.store().config(key).0.is_some();
     let mut outcome = BulkOutcome::default();
     let mut items = outcome.apply_policy(policy, items.into_key().into(), exists);
-    let checked = atomic_changes::check(node, items.make_contiguous()).await;
-    checked.map_err(|failure| BulkError { failure, done: 0 })?;
+    // Write a namespace's policy last, so that it does not block the later batches.
+    items.make_contiguous().sort_by_key(|item| is_policy_key(item.key()));
+    let checked = async {
+        let items = items.make_contiguous();
+        atomic_changes::check(node, items).await?;
+        check_changes(node, items, next().ok_or(OperationError::Read(ReadError::Stopped))?).await
+    };
+    checked.await.map_err(|failure| BulkError { failure, done: 0 })?;
     loop {
         let count = next_batch_len(&items);
         if count == 0 {
@@ -135,7 +142,7 @@ pub(crate) async fn change_all(
         };
         let batch: Vec<ChangeItem> = items.drain(..count).collect();
         let command = Command::Changes(batch.clone());
-        match propose(node, Subject::Changes(count), command, deadline).await {
+        match propose_config_write(node, Subject::Changes(count), command, deadline).await {
             Ok(_) => outcome.done += count,
             // One of the configs was created concurrently. This node has applied that write, so run
             // the conflict policy on the remaining items again.

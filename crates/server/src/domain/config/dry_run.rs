@@ -9,7 +9,8 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::{PublishRequest, listeners};
-use crate::domain::error::Subject;
+use crate::domain::error::{OperationError, Subject};
+use crate::domain::policy::enforce;
 use crate::domain::{config, propose};
 
 /// The report of a dry run.
@@ -22,6 +23,9 @@ pub(crate) struct DryRunReport {
     outcome: &'static str,
     /// The reason the publish would be rejected.
     reason: Option<String>,
+    /// Whether the reason is the namespace's policy, which an emergency bypasses.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_blocked_by_policy: bool,
     md5: String,
     /// MD5 of the current content.
     current_md5: Option<String>,
@@ -65,14 +69,16 @@ pub(crate) async fn predict(
         Ok(()) => config::check(node, &request).await,
         unknown => unknown,
     };
-    let command = request.into_command();
+    let enforce::GuardedCommand { command, verdict } =
+        enforce::guard(node, request.into_command(), deadline).await;
     let (applied, _) = node.store().snapshot().dry_run(&command);
     let can_be_applied = propose::check_level(node, &command, deadline).await;
     // If the publish has both a conflict and a validation error, report the conflict, because it
     // means that the content was based on an outdated version.
     let result = can_be_applied
         .and_then(|()| propose::reply_to_result(applied.reply, Subject::Config(key.clone())))
-        .and(checked);
+        .and(checked)
+        .and(verdict);
     let outcome = match (&result, current_md5) {
         (Err(_), _) => "refuse",
         (Ok(_), None) => "create",
@@ -89,6 +95,7 @@ pub(crate) async fn predict(
     DryRunReport {
         dry_run: true,
         outcome,
+        is_blocked_by_policy: matches!(result, Err(OperationError::Policy { .. })),
         reason: result.err().map(|failure| failure.to_string()),
         md5: md5.to_string(),
         current_md5: current_md5.map(|md5| md5.to_string()),

@@ -22,6 +22,7 @@ use jsonschema::{PatternOptions, Validator};
 use parking_lot::Mutex;
 use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
+use quorate_core::model::policy::is_policy_key;
 use quorate_raft::node::Node;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -30,6 +31,7 @@ use tokio::task::JoinError;
 use super::search::TextMatcher;
 use crate::auth::policy::RULES_GROUP;
 use crate::domain::error::OperationError;
+use crate::domain::policy;
 use crate::platform::blocking::off_thread;
 
 /// The data ID of the config that holds a namespace's validation rules.
@@ -228,8 +230,8 @@ pub(crate) fn check_syntax(kind: ContentType, content: &str) -> Option<SyntaxErr
     Some(SyntaxError { text: text.replacen(&position_text, "", 1), line, column })
 }
 
-/// Validates content against its namespace's rules. If the content is the rules config itself,
-/// checks that the rules compile.
+/// Validates content against its namespace's rules. If the content is the rules config or the
+/// policy, checks that it is valid as such.
 ///
 /// # Errors
 /// [`OperationError::Invalid`] with the reason.
@@ -241,6 +243,10 @@ pub(crate) async fn check(
 ) -> Result<(), OperationError> {
     let Some(rules_key) = rules_key_for(key) else { return Ok(()) };
     let invalid = |text| OperationError::Invalid { part: 0, text };
+    if is_policy_key(key) {
+        let parsed = policy::parser::parse_new(content);
+        return parsed.map(drop).map_err(|reason| invalid(format!("invalid policy: {reason}")));
+    }
     let (copy, is_large) = (content.clone(), content.len() > LARGE_BYTES);
     if rules_key == *key {
         let read = off_thread(is_large, move || ValidationRules::read(&copy).map(drop)).await;

@@ -203,6 +203,7 @@ fn render_failure(failure: &OperationError) -> Response {
         OperationError::FieldDoesNotFit => (ResultCode::SERVER, failure.to_string()),
         OperationError::Exists { .. }
         | OperationError::InUse
+        | OperationError::Policy { .. }
         | OperationError::PolicyChanged
         | OperationError::InRollout { .. } => (ResultCode::CONFLICT, failure.to_string()),
         OperationError::NotFound { .. } => (ResultCode::NOT_FOUND, failure.to_string()),

@@ -16,6 +16,7 @@ use quorate_core::time::Revision;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::emergency;
 use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, WAIT_MS, is_dry_run};
 use crate::api::http::request_sender::Client;
@@ -26,9 +27,10 @@ use crate::api::http::{body, client_address};
 use crate::api::native_types::config::ChangesResult;
 use crate::api::params;
 use crate::api::state::App;
+use crate::audit::Actor;
 use crate::auth::{Caller, Denied};
 use crate::codec::form::{Form, FormParams};
-use crate::domain::config::atomic_changes::{self, MAX_PARTS, RollbackTarget};
+use crate::domain::config::atomic_changes::{self, ChangeOptions, MAX_PARTS, RollbackTarget};
 use crate::domain::config::listeners::{DeliveryReport, ListenerPercent, Wait};
 use crate::domain::config::{check_author, check_fields, read_note};
 use crate::domain::error::OperationError;
@@ -53,6 +55,7 @@ struct ChangesRequest {
     #[serde(default)]
     user: String,
     note: Option<String>,
+    emergency: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -120,6 +123,7 @@ struct RollbackRequest {
     #[serde(default)]
     user: String,
     note: Option<String>,
+    emergency: Option<String>,
 }
 
 /// A validation error found before the change is proposed.
@@ -157,10 +161,11 @@ where
         Err(rejection) => return *rejection,
     };
     let ip = client_address::author_address(&client, &parts.headers);
+    let actor = client_address::actor(&app, &client, &parts.headers);
     let result = match route {
-        ChangesRoute::Apply => apply(&app, &client.caller, ip, buffered).await,
+        ChangesRoute::Apply => apply(&app, &client.caller, &actor, ip, buffered).await,
         ChangesRoute::Rollback | ChangesRoute::OpenApi => {
-            rollback(&app, &client.caller, ip, &buffered.bytes).await
+            rollback(&app, &client.caller, &actor, ip, &buffered.bytes).await
         }
     };
     let mut response = result.unwrap_or_else(|response| *response);
@@ -186,6 +191,7 @@ fn failed(failure: &OperationError) -> Box<Response> {
 async fn apply(
     app: &App,
     caller: &Caller,
+    actor: &Actor,
     ip: String,
     buffered: body::BufferedBody,
 ) -> Result<Response, Box<Response>> {
@@ -193,12 +199,17 @@ async fn apply(
     let write_source = caller.clone();
     let read =
         body::off_thread(large, move || Ok(parse_changes(&buffered.bytes, &write_source, ip)));
-    let (items, wait) = read.await?.map_err(|InvalidChange { part, text }| {
-        error_response(StatusCode::BAD_REQUEST, u64::try_from(part).unwrap_or(u64::MAX), &text)
-    })?;
+    let ParsedChanges { items, wait, emergency: reason } =
+        read.await?.map_err(|InvalidChange { part, text }| {
+            error_response(StatusCode::BAD_REQUEST, u64::try_from(part).unwrap_or(u64::MAX), &text)
+        })?;
     let count = items.len();
     let items = caller.authorize_all(items)?;
-    let request = atomic_changes::change_and_wait(&app.node, items, wait, app.deadline()).await;
+    let keys = items.iter().map(ChangeItem::key);
+    let emergency = emergency::authorize(caller, actor, reason.as_deref(), keys)?;
+    let options = ChangeOptions { emergency, ..ChangeOptions::default() };
+    let request =
+        atomic_changes::change_and_wait(&app.node, items, options, wait, app.deadline()).await;
     let (reply, delivery) = request.map_err(|it| failed(&it))?;
     Ok(done(reply.revision, count, delivery))
 }
@@ -239,7 +250,12 @@ fn read_wait(fraction: Option<&str>, ms: Option<u64>) -> Result<Option<Wait>, Ch
     Ok(Some(Wait { percent: fraction, timeout: Duration::from_millis(ms) }))
 }
 
-type ParsedChanges = (Vec<ChangeItem>, Option<Wait>);
+struct ParsedChanges {
+    items: Vec<ChangeItem>,
+    wait: Option<Wait>,
+    /// The reason for bypassing the policies.
+    emergency: Option<String>,
+}
 
 fn parse_changes(
     bytes: &[u8],
@@ -272,7 +288,7 @@ fn parse_changes(
         }
         items.push(item);
     }
-    Ok((items, wait))
+    Ok(ParsedChanges { items, wait, emergency: request.emergency })
 }
 
 fn expected(md5: Option<String>) -> Result<Option<ExpectedMd5>, ChangeFieldError> {
@@ -347,6 +363,7 @@ fn read_part(part: ChangePart, write_source: &WriteSource) -> Result<ChangeItem,
 async fn rollback(
     app: &App,
     caller: &Caller,
+    actor: &Actor,
     ip: String,
     bytes: &[u8],
 ) -> Result<Response, Box<Response>> {
@@ -388,6 +405,10 @@ async fn rollback(
     let undone = atomic_changes::build_rollback(node, undo, records, request.force, &write_source);
     let items = undone.await.map_err(to_response)?;
     let (count, items) = (items.len(), caller.authorize_all(items).map_err(Denied::redacted)?);
-    let reply = atomic_changes::change(node, items, deadline).await.map_err(to_response)?;
+    let keys = items.iter().map(ChangeItem::key);
+    let emergency = emergency::authorize(caller, actor, request.emergency.as_deref(), keys)?;
+    let options = ChangeOptions { emergency, ..ChangeOptions::default() };
+    let reply = atomic_changes::change_with(node, items, options, deadline).await;
+    let reply = reply.map_err(to_response)?;
     Ok(done(reply.revision, count, None))
 }

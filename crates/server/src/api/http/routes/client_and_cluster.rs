@@ -3,7 +3,8 @@
 use super::handler_id::HandlerId;
 use super::handler_id::HandlerId::*;
 use super::route::{
-    AUTHENTICATED, LIST, OWN_ACCOUNT, PUBLIC, READ, RouteSpec, WRITE, console, read, table, write,
+    ADMINISTER, AUTHENTICATED, LIST, MASKED_LIST, OWN_ACCOUNT, PUBLIC, READ, RouteSpec, WRITE,
+    console, read, table, write,
 };
 use crate::api::http::health::ProbeFormat;
 use crate::api::http::nacos::cluster_nodes::MembersRoute;
@@ -15,6 +16,7 @@ use crate::api::http::native::changes::ChangesRoute;
 use crate::api::http::native::cluster::ClusterRoute;
 use crate::api::http::native::locks::LockRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
+use crate::api::http::native::policy::PolicyRoute;
 use crate::api::http::native::queries::ViewRoute;
 use crate::api::http::native::session::SessionRoute;
 use crate::auth::Area;
@@ -70,10 +72,12 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/configs/clients" Native View(ViewRoute::Clients), READ;
     GET Root "/quorate/v1/counts" Native View(ViewRoute::Counts), LIST;
     GET Root "/quorate/v1/events" Native Events, LIST;
+    POST Root "/quorate/v1/freezes" Native Policy(PolicyRoute::Freeze), ADMINISTER;
     GET Root "/quorate/v1/gray" Native View(ViewRoute::GrayList), LIST;
     GET Root "/quorate/v1/gray/release" Native View(ViewRoute::GrayContent), READ;
     PUT Root "/quorate/v1/gray/release" Native View(ViewRoute::StartGray), WRITE;
     DELETE Root "/quorate/v1/gray/release" Native View(ViewRoute::StopGray), WRITE;
+    POST Root "/quorate/v1/gray/stop" Native Policy(PolicyRoute::StopGray), WRITE;
     GET Root "/quorate/v1/history" Native View(ViewRoute::History), LIST;
     GET Root "/quorate/v1/listeners" Native View(ViewRoute::Listeners), LIST;
     GET Root "/quorate/v1/locks" Native View(ViewRoute::Locks), LIST;
@@ -88,6 +92,8 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     DELETE Root "/quorate/v1/session" Native Session(SessionRoute::LogOut), PUBLIC;
     GET Root "/quorate/v1/me" Native View(ViewRoute::Me), AUTHENTICATED;
     GET Root "/quorate/v1/openapi.json" Native Changes(ChangesRoute::OpenApi), PUBLIC;
+    GET Root "/quorate/v1/policy" Native Policy(PolicyRoute::Show), MASKED_LIST;
+    POST Root "/quorate/v1/policy/check" Native Policy(PolicyRoute::Check), AUTHENTICATED;
     GET Root "/quorate/v1/search" Native View(ViewRoute::Search), LIST;
     GET Root "/quorate/v1/series" Native View(ViewRoute::Series), read(Area::Metrics);
     GET Root "/quorate/v1/services" Native View(ViewRoute::Services), LIST;

@@ -13,6 +13,7 @@ use crate::api::http::native::changes::ChangesRoute;
 use crate::api::http::native::cluster::ClusterRoute;
 use crate::api::http::native::locks::LockRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
+use crate::api::http::native::policy::PolicyRoute;
 use crate::api::http::native::queries::ViewRoute;
 use crate::api::http::native::session::SessionRoute;
 
@@ -35,6 +36,8 @@ pub(crate) enum HandlerId {
     Naming(NamingRoute),
     /// Atomic changes to several configs.
     Changes(ChangesRoute),
+    /// Namespace policies and freezes.
+    Policy(PolicyRoute),
     /// Quorate's HTTP routes that acquire, renew and release locks.
     Locks(LockRoute),
     /// `GET /nacos/prometheus` and its subpaths: lists instances as Prometheus targets.
@@ -100,6 +103,7 @@ impl HandlerId {
             | Self::Naming(_)
             | Self::ConfigAdmin(_)
             | Self::Changes(_)
+            | Self::Policy(_)
             | Self::Events
             | Self::Locks(_)
             | Self::Targets

@@ -225,6 +225,12 @@ pub(super) async fn remove_many(request: AdminRequest) -> Result<Response, ApiEr
         change_all(&request, ConflictPolicy::Overwrite, items, BudgetPermit::default()).await?
     {
         let text = error.client_message();
+        if error.failure.is_blocked() {
+            return Err(match error.done {
+                0 => error.failure.into(),
+                _ => ApiError::Status(StatusCode::CONFLICT, ResultCode::CONFLICT, text),
+            });
+        }
         return Ok(match request.version {
             ApiVersion::V1 => rest(500, Some(&text), false),
             ApiVersion::V2 | ApiVersion::Admin | ApiVersion::Console => {

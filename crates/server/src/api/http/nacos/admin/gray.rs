@@ -53,8 +53,8 @@ pub(super) async fn stop_beta(request: AdminRequest) -> Result<Response, ApiErro
         (ApiVersion::V1, Ok(_)) => rest(200, Some("stop beta ok"), true),
         (_, Ok(_)) => success(true),
         // If the request has a change note, return the actual error. The note may be the cause, and
-        // Nacos's fixed error text would not report that.
-        (_, Err(failure)) if has_note => return Err(failure.into()),
+        // Nacos's fixed error text would not report that. The same holds for a policy or a rollout.
+        (_, Err(failure)) if has_note || failure.is_blocked() => return Err(failure.into()),
         (ApiVersion::V1, Err(failure)) => {
             tracing::warn!(%failure, "failed to stop beta release");
             rest(500, Some("remove beta data error"), false)

@@ -1,0 +1,223 @@
+//! The routes for namespace policies: what applies to a config, validation of a draft, freezes, and
+//! the emergency stop of a gray release. They are described in `docs/openapi.json`.
+
+mod report;
+
+use bytes::Bytes;
+use hyper::StatusCode;
+use hyper::body::Body;
+use hyper::http::request::Parts;
+use quorate_core::command::{Outcome, WriteSource};
+use quorate_core::key::{GroupKey, NamespaceId};
+use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use self::report::{DraftReport, PolicyReport};
+use super::emergency;
+use crate::api::http::audit_subject::AuditSubject;
+use crate::api::http::error_code::WithErrorCode;
+use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
+use crate::api::http::request_sender::Client;
+use crate::api::http::response::{
+    EarlyResponse, PLAIN_JSON, Response, json as json_response, set_revision,
+};
+use crate::api::http::stale_header::mark_if_stale;
+use crate::api::http::{body, client_address};
+use crate::api::native_types::policy::{
+    EmergencyGrayStop, FreezeRequest, FreezeResult, StoredFreeze,
+};
+use crate::api::params;
+use crate::api::state::App;
+use crate::codec::date::iso8601;
+use crate::codec::form::{Form, FormError, FormParams};
+use crate::domain::config::freezes::{self, AddedFreeze, NewFreeze};
+use crate::domain::config::{self, await_consistency, read_note};
+use crate::domain::error::OperationError;
+use crate::domain::policy::fields::InvalidPolicy;
+use crate::domain::policy::parser::parse_time;
+use crate::domain::policy::stored::NamespacePolicy;
+
+/// The routes of this module.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PolicyRoute {
+    /// `GET /quorate/v1/policy`: reports what a namespace's policy requires.
+    Show,
+    /// `POST /quorate/v1/policy/check`: validates an unpublished policy.
+    Check,
+    /// `POST /quorate/v1/freezes`: adds a freeze to a namespace's policy.
+    Freeze,
+    /// `POST /quorate/v1/gray/stop`: stops a gray release regardless of the policy.
+    StopGray,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PolicyDraft {
+    #[serde(default)]
+    namespace: String,
+    content: String,
+}
+
+/// Handles a request to any `PolicyRoute`.
+pub(crate) async fn handle<B>(
+    app: App,
+    client: Client,
+    route: PolicyRoute,
+    parts: Parts,
+    body: B,
+) -> Response
+where
+    B: Body<Data = Bytes> + Unpin,
+{
+    let buffered = match body::read(&app, body, parts.uri.path()).await {
+        Ok(buffered) => buffered,
+        Err(rejection) => return *rejection,
+    };
+    let (bytes, subject) = (&buffered.bytes, AuditSubject::from_body(&client, &buffered.bytes));
+    let result = match route {
+        PolicyRoute::Show => show(&app, &client, &parts).await,
+        PolicyRoute::Check => check(&app, &client, bytes),
+        PolicyRoute::Freeze => freeze(&app, &client, &parts, bytes).await,
+        PolicyRoute::StopGray => stop_gray(&app, &client, &parts, bytes).await,
+    };
+    let mut response = result.unwrap_or_else(|rejection| *rejection);
+    AuditSubject::attach(subject, &mut response);
+    set_revision(response.headers_mut(), app.node.store().revision());
+    mark_if_stale(&app.node, response.headers_mut());
+    response
+}
+
+fn ok(body: &impl Serialize) -> Response {
+    json_response(StatusCode::OK, &PLAIN_JSON, body)
+}
+
+fn error_response(status: StatusCode, text: &str) -> Response {
+    json_response(status, &PLAIN_JSON, &json!({"error": text}))
+}
+
+fn bad_request(reason: &dyn std::fmt::Display) -> EarlyResponse {
+    Box::new(error_response(StatusCode::BAD_REQUEST, &reason.to_string()))
+}
+
+fn failed(failure: &OperationError) -> EarlyResponse {
+    let text = failure.client_message().unwrap_or_else(|| failure.to_string());
+    Box::new(error_response(failure.status(), &text).with_code_of(failure))
+}
+
+fn parse_body<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, EarlyResponse> {
+    serde_json::from_slice(bytes).map_err(|error| bad_request(&error))
+}
+
+fn parse_namespace(text: &str) -> Result<NamespaceId, EarlyResponse> {
+    NamespaceId::parse_or_public(text)
+        .map_err(|reason| bad_request(&format!("invalid namespace: {reason}")))
+}
+
+fn parse_key(namespace: &str, group: &str, data_id: &str) -> Result<GroupKey, EarlyResponse> {
+    params::checked_key(namespace, data_id, group).map_err(|reason| bad_request(&reason))
+}
+
+fn write_source(client: &Client, parts: &Parts, note: Option<&str>) -> WriteSource {
+    let ip = client_address::author_address(client, &parts.headers);
+    WriteSource { user: client.caller.author_name(None), ip, note: read_note(note) }
+}
+
+async fn show(app: &App, client: &Client, parts: &Parts) -> Result<Response, EarlyResponse> {
+    let malformed = |_: FormError| bad_request(&"the query string is malformed");
+    let query = FormParams::parse(parts.uri.query().unwrap_or_default(), Form::None);
+    let query = query.map_err(malformed)?;
+    let text = |name| query.first(name).map(Option::unwrap_or_default).map_err(malformed);
+    let namespace = parse_namespace(&text("namespace")?)?;
+    let (group, data_id) = (text("group")?, text("dataId")?);
+    let has_key = !group.is_empty() || !data_id.is_empty();
+    let key = has_key.then(|| parse_key(namespace.as_str(), &group, &data_id)).transpose()?;
+    let consistency = freshness(&query).map_err(|reason| match reason {
+        InvalidOption::Malformed(reason) => malformed(reason),
+        InvalidOption::Value(text) => bad_request(&text),
+    })?;
+    client.caller.authorize_namespace(namespace.as_str())?;
+    await_consistency(&app.node, consistency, app.deadline()).await.map_err(|it| failed(&it))?;
+    let policy = NamespacePolicy::load(&app.node.store().snapshot(), namespace.as_str());
+    let now_ms = app.node.date().0;
+    Ok(ok(&PolicyReport::new(namespace.as_str(), &policy, key.as_ref(), &client.caller, now_ms)))
+}
+
+fn check(app: &App, client: &Client, bytes: &[u8]) -> Result<Response, EarlyResponse> {
+    let PolicyDraft { namespace, content } = parse_body(bytes)?;
+    let namespace = parse_namespace(&namespace)?;
+    client.caller.authorize_namespace(namespace.as_str())?;
+    let current = NamespacePolicy::load(&app.node.store().snapshot(), namespace.as_str());
+    Ok(ok(&DraftReport::new(&current, content.as_bytes(), &client.caller, app.node.date().0)))
+}
+
+async fn freeze(
+    app: &App,
+    client: &Client,
+    parts: &Parts,
+    bytes: &[u8],
+) -> Result<Response, EarlyResponse> {
+    let request: FreezeRequest = parse_body(bytes)?;
+    let key =
+        client.caller.authorize(parse_key(&request.namespace, POLICY_GROUP, POLICY_DATA_ID)?)?;
+    let now_ms = app.node.date().0;
+    let invalid = |error: InvalidPolicy| {
+        let response = bad_request(&format!("invalid freeze: {error}")).with_default_code();
+        Box::new(response.with_detail("field", &error.field))
+    };
+    let stored = stored_freeze(request, now_ms).map_err(invalid)?;
+    let freeze = NewFreeze::new(json!(stored), now_ms).map_err(invalid)?;
+    let source = write_source(client, parts, stored.reason.as_deref());
+    let added = freezes::add(&app.node, &key, &freeze, &source, app.deadline()).await;
+    let AddedFreeze { revision, is_new_policy } = added.map_err(|it| failed(&it))?;
+    Ok(ok(&FreezeResult { revision: revision.0, created_policy: is_new_policy, freeze: stored }))
+}
+
+/// Converts a request to the form that a policy stores, in which a duration becomes an end.
+fn stored_freeze(request: FreezeRequest, now_ms: u64) -> Result<StoredFreeze, InvalidPolicy> {
+    let FreezeRequest { from, mut until, duration_ms, weekly, utc_offset, reason, namespace: _ } =
+        request;
+    if let Some(duration_ms) = duration_ms {
+        if until.is_some() || weekly.is_some() {
+            return Err(InvalidPolicy::new(
+                "durationMs",
+                "cannot be combined with until or weekly",
+            ));
+        }
+        if duration_ms == 0 {
+            return Err(InvalidPolicy::new("durationMs", "must be at least 1"));
+        }
+        // An invalid `from` is reported when the freeze is validated.
+        let start_ms = from.as_deref().and_then(parse_time).unwrap_or(now_ms);
+        until = Some(iso8601(start_ms.saturating_add(duration_ms)));
+    }
+    // A freeze that starts now stores no start, so that it also holds on a node whose date is
+    // slightly behind.
+    Ok(StoredFreeze { from, until, weekly, utc_offset, reason })
+}
+
+async fn stop_gray(
+    app: &App,
+    client: &Client,
+    parts: &Parts,
+    bytes: &[u8],
+) -> Result<Response, EarlyResponse> {
+    let request: EmergencyGrayStop = parse_body(bytes)?;
+    let key = parse_key(&request.namespace, &request.group, &request.data_id)?;
+    params::gray_name(&request.name).map_err(|reason| bad_request(&reason))?;
+    let (caller, actor) = (&client.caller, client_address::actor(app, client, &parts.headers));
+    let key = caller.authorize(key)?;
+    let reason = Some(request.emergency.as_str());
+    let emergency = emergency::authorize(caller, &actor, reason, std::iter::once(&*key))?;
+    let source = write_source(client, parts, request.note.as_deref());
+    let (names, deadline) = (vec![request.name.clone()], app.deadline());
+    let stopped =
+        config::stop_gray_or_bypass(&app.node, key, names, source, emergency.as_ref(), deadline);
+    let reply = stopped.await.map_err(|it| failed(&it))?;
+    if reply.outcome == Outcome::Absent {
+        let text = format!("the config has no gray release named {:?}", request.name);
+        return Err(Box::new(error_response(StatusCode::NOT_FOUND, &text)));
+    }
+    Ok(ok(&json!({"revision": reply.revision})))
+}

@@ -1,0 +1,140 @@
+//! The responses that describe a stored policy or a draft of one.
+
+use std::collections::BTreeMap;
+
+use quorate_core::key::GroupKey;
+use quorate_core::time::Revision;
+use serde::Serialize;
+
+use crate::auth::{Action, Caller};
+use crate::domain::policy::document::PolicyDocument;
+use crate::domain::policy::fields::InvalidPolicy;
+use crate::domain::policy::freeze::ActiveFreeze;
+use crate::domain::policy::parser::parse_new;
+use crate::domain::policy::stored::{NamespacePolicy, Protection};
+use crate::domain::rollout::strategy::Strategy;
+
+/// The response of `GET /quorate/v1/policy`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct PolicyReport<'a> {
+    namespace: &'a str,
+    exists: bool,
+    revision: Option<Revision>,
+    /// The reason the stored policy is invalid.
+    error: Option<String>,
+    freeze: Option<FreezeReport>,
+    strategies: BTreeMap<&'a str, &'a Strategy>,
+    /// The number of approvals that a change of the policy needs.
+    policy_approvals: u32,
+    can_bypass: bool,
+    key: Option<ProtectionReport<'a>>,
+}
+
+#[derive(Serialize)]
+struct FreezeReport {
+    reason: String,
+    /// Unix time in milliseconds.
+    until: u64,
+}
+
+/// What applies to one config.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ProtectionReport<'a> {
+    rule: Option<usize>,
+    approvals: u32,
+    strategy: Option<&'a str>,
+    freeze_applies: bool,
+    freeze: Option<FreezeReport>,
+    is_direct_write_allowed: bool,
+    can_bypass: bool,
+}
+
+impl<'a> PolicyReport<'a> {
+    pub(super) fn new(
+        namespace: &'a str,
+        policy: &'a NamespacePolicy,
+        key: Option<&GroupKey>,
+        caller: &Caller,
+        now_ms: u64,
+    ) -> Self {
+        let freeze = || {
+            let ActiveFreeze { reason, until_ms } = policy.active_freeze(now_ms)?;
+            Some(FreezeReport { reason, until: until_ms })
+        };
+        let key = key.map(|key| {
+            // An invalid policy is reported in `error`.
+            let Protection { rule, approvals, strategy, is_freezable } =
+                policy.protection(key).unwrap_or_default();
+            ProtectionReport {
+                rule,
+                approvals,
+                strategy,
+                freeze_applies: is_freezable,
+                freeze: freeze().filter(|_| is_freezable),
+                is_direct_write_allowed: policy.check_direct_write(key, now_ms).is_ok(),
+                can_bypass: caller.can(key, Action::Administer) && caller.can_write(key),
+            }
+        });
+        let strategies = policy.document().into_iter().flat_map(|it| &it.strategies);
+        Self {
+            namespace,
+            exists: policy.revision().is_some(),
+            revision: policy.revision(),
+            error: policy.document().err().map(|error| error.to_string()),
+            freeze: freeze(),
+            strategies: strategies.map(|(name, strategy)| (name.as_str(), strategy)).collect(),
+            policy_approvals: policy.document().map_or(0, PolicyDocument::max_approvals),
+            can_bypass: caller.administers(namespace),
+            key,
+        }
+    }
+}
+
+/// The response of `POST /quorate/v1/policy/check`.
+#[derive(Serialize)]
+pub(super) struct DraftReport {
+    valid: bool,
+    error: Option<DraftError>,
+    /// The number of approvals that publishing the draft needs.
+    approvals: u32,
+    warnings: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct DraftError {
+    field: String,
+    message: String,
+    line: Option<usize>,
+    column: Option<usize>,
+}
+
+impl DraftReport {
+    pub(super) fn new(
+        current: &NamespacePolicy,
+        draft: &[u8],
+        caller: &Caller,
+        now_ms: u64,
+    ) -> Self {
+        let approvals = current.approvals_to_publish(draft, now_ms);
+        match parse_new(draft) {
+            Ok(document) => {
+                let mut warnings = document.warnings();
+                if document.max_approvals() > 0 && !caller.is_enforced() {
+                    warnings.push(
+                        "approvals can be given only in the auth mode enforce; until then, only \
+                         an emergency can change the protected configs or the policy"
+                            .to_owned(),
+                    );
+                }
+                Self { valid: true, error: None, approvals, warnings }
+            }
+            Err(InvalidPolicy { field, reason, position }) => {
+                let (line, column) = position.map(|it| (it.line, it.column)).unzip();
+                let error = Some(DraftError { field, message: reason, line, column });
+                Self { valid: false, error, approvals, warnings: Vec::new() }
+            }
+        }
+    }
+}

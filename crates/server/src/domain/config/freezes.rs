@@ -1,0 +1,130 @@
+//! Adds a freeze to a namespace's policy.
+
+use bytes::Bytes;
+use quorate_core::command::{
+    ChangeItem, Command, ConfigMetadata, ExpectedRevision, Transaction, WriteSource,
+};
+use quorate_core::content::ContentType;
+use quorate_core::key::GroupKey;
+use quorate_core::model::config::ConfigEntry;
+use quorate_core::time::Revision;
+use quorate_raft::node::Node;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::{PublishRequest, check, stored_metadata};
+use crate::auth::{Allowed, Write};
+use crate::domain::error::{OperationError, Subject};
+use crate::domain::policy::enforce::propose_config_write;
+use crate::domain::policy::fields::{InvalidPolicy, parse_json};
+use crate::domain::policy::parser::parse_freeze;
+use crate::domain::policy::stored::NamespacePolicy;
+use crate::domain::policy::violation::PolicyViolation;
+use crate::domain::propose::is_conflict;
+
+/// A valid freeze that is not over, in the JSON form of a policy.
+#[derive(Debug, Clone)]
+pub(crate) struct NewFreeze {
+    json: Value,
+    reason: String,
+}
+
+impl NewFreeze {
+    /// Validates a freeze.
+    ///
+    /// # Errors
+    /// [`InvalidPolicy`] names the invalid field.
+    pub(crate) fn new(json: Value, now_ms: u64) -> Result<Self, InvalidPolicy> {
+        let freeze = parse_freeze(&json, "")?;
+        if freeze.window.is_over(now_ms) {
+            return Err(InvalidPolicy::new("until", "must be in the future"));
+        }
+        Ok(Self { json, reason: freeze.reason })
+    }
+}
+
+/// The result of adding a freeze.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct AddedFreeze {
+    pub(crate) revision: Revision,
+    /// Whether the namespace had no policy, and now has one that freezes every config.
+    pub(crate) is_new_policy: bool,
+}
+
+/// Adds a freeze to the policy at `policy_key`, and drops the freezes that are over.
+///
+/// # Errors
+/// [`OperationError::Policy`] if the policy is invalid or no rule allows freezes, and the errors of
+/// a publish.
+pub(crate) async fn add(
+    node: &Node,
+    policy_key: &Allowed<Write, GroupKey>,
+    freeze: &NewFreeze,
+    write_source: &WriteSource,
+    deadline: Instant,
+) -> Result<AddedFreeze, OperationError> {
+    // Catch up with the leader, because the policy may have just been published through another
+    // node.
+    node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+    let (key, namespace) = (GroupKey::clone(policy_key), policy_key.namespace());
+    loop {
+        let (current, _) = node.store().config(&key);
+        let content = with_freeze(namespace, current.as_ref(), freeze, node.date().0)?;
+        let request = PublishRequest {
+            content_type: ContentType::parse_or_text("json"),
+            metadata: current.as_ref().map_or_else(ConfigMetadata::default, stored_metadata),
+            ..PublishRequest::new(policy_key.clone(), content, write_source.clone())
+        };
+        check(node, &request).await?;
+        let revision = current.as_ref().map(ConfigEntry::modify_revision);
+        let transaction = Transaction {
+            expected: vec![ExpectedRevision { key: key.clone(), revision }],
+            changes: vec![ChangeItem::Publish(request.into_publish())],
+            ..Transaction::default()
+        };
+        let command = Command::Transaction(Box::new(transaction));
+        let failure =
+            match propose_config_write(node, Subject::Config(key.clone()), command, deadline).await
+            {
+                Ok(reply) => {
+                    let is_new_policy = current.is_none();
+                    return Ok(AddedFreeze { revision: reply.revision, is_new_policy });
+                }
+                Err(failure) => failure,
+            };
+        // After a concurrent change of the policy, the content lacks that change. The write then
+        // fails its precondition, or seems to weaken the policy.
+        let is_outdated = node.store().config(&key).0.map(|it| it.modify_revision()) != revision
+            && (is_conflict(&failure) || matches!(failure, OperationError::Policy { .. }));
+        if !is_outdated || Instant::now() >= deadline {
+            return Err(failure);
+        }
+    }
+}
+
+/// Returns the content of a policy with a freeze added.
+fn with_freeze(
+    namespace: &str,
+    current: Option<&ConfigEntry>,
+    freeze: &NewFreeze,
+    now_ms: u64,
+) -> Result<Bytes, PolicyViolation> {
+    let mut policy = json!({"rules": [{"group": "*", "dataId": "*", "freeze": true}]});
+    if let Some(entry) = current {
+        let stored = NamespacePolicy::from_entry(namespace, current);
+        let namespace = namespace.to_owned();
+        if !stored.document()?.has_freezable_rule() {
+            return Err(PolicyViolation::NothingToFreeze { namespace });
+        }
+        policy = parse_json(&entry.content())
+            .map_err(|cause| PolicyViolation::InvalidStoredPolicy { namespace, cause })?;
+    }
+    // A valid policy is an object, and its freezes are an array.
+    let freezes = policy.as_object_mut().map(|it| it.entry("freezes").or_insert_with(|| json!([])));
+    if let Some(Value::Array(freezes)) = freezes {
+        let is_over = |it: &Value| parse_freeze(it, "").is_ok_and(|it| it.window.is_over(now_ms));
+        freezes.retain(|existing| *existing != freeze.json && !is_over(existing));
+        freezes.push(freeze.json.clone());
+    }
+    Ok(format!("{policy:#}\n").into_bytes().into_boxed_slice().into())
+}

@@ -1,0 +1,16 @@
+//! Namespace policies: approvals, required rollout strategies and freezes. A namespace opts in with
+//! the config `QUORATE/policy.json`.
+//!
+//! - [`document`], [`parser`], [`fields`], [`freeze`]: the policy and its JSON form.
+//! - [`stored`]: a namespace's current policy, and what it requires for a set of keys.
+//! - [`enforce`], [`violation`]: the check that every config write passes, and its errors.
+//! - [`emergency`]: the audited bypass.
+
+pub(crate) mod document;
+pub(crate) mod emergency;
+pub(crate) mod enforce;
+pub(crate) mod fields;
+pub(crate) mod freeze;
+pub(crate) mod parser;
+pub(crate) mod stored;
+pub(crate) mod violation;

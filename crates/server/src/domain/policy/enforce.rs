@@ -1,0 +1,295 @@
+//! The single path by which the server proposes direct config writes, as opposed to rollouts.
+//!
+//! This node checks a write against the policies that it has applied, and proposes it as a
+//! transaction that expects those policies. Apply rejects the write if a policy has been created,
+//! changed or deleted since. The node has then applied that change, so it decides again.
+
+use std::collections::BTreeMap;
+
+use quorate_core::command::{
+    ChangeItem, Command, ExpectedPolicy, GrayChange, Outcome, Reply, Transaction,
+};
+use quorate_core::key::GroupKey;
+use quorate_core::model::policy::is_policy_key;
+use quorate_core::store::State;
+use quorate_raft::node::Node;
+use tokio::time::Instant;
+
+use super::emergency::Emergency;
+use super::stored::NamespacePolicy;
+use super::violation::PolicyViolation;
+use crate::domain::error::{OperationError, Subject};
+use crate::domain::propose::{check_level, is_conflict, reply_to_result};
+
+/// Maximum number of attempts of a write whose policy, or whose audit log head, keeps changing.
+const MAX_ATTEMPTS: usize = 8;
+
+/// One config or gray release that a command writes.
+#[derive(Clone, Copy)]
+struct WrittenPart<'a> {
+    key: &'a GroupKey,
+    kind: PartKind<'a>,
+}
+
+#[derive(Clone, Copy)]
+enum PartKind<'a> {
+    /// A publish of this formal content.
+    Publish(&'a [u8]),
+    GrayPublish,
+    /// The removal of a config or a gray release.
+    Remove,
+}
+
+impl<'a> From<&'a ChangeItem> for WrittenPart<'a> {
+    fn from(item: &'a ChangeItem) -> Self {
+        let kind = match item {
+            ChangeItem::Publish(publish) => PartKind::Publish(&publish.content),
+            ChangeItem::Remove(_) => PartKind::Remove,
+        };
+        Self { key: item.key(), kind }
+    }
+}
+
+impl<'a> From<&'a GrayChange> for WrittenPart<'a> {
+    fn from(change: &'a GrayChange) -> Self {
+        match change {
+            GrayChange::Publish(publish) => Self { key: &publish.key, kind: PartKind::GrayPublish },
+            GrayChange::SetRule { key, .. } => Self { key, kind: PartKind::GrayPublish },
+            GrayChange::Remove(remove) => Self { key: &remove.key, kind: PartKind::Remove },
+        }
+    }
+}
+
+/// Returns the parts of a command in the order in which apply numbers them. Does not allocate.
+fn parts(command: &Command) -> impl Iterator<Item = WrittenPart<'_>> {
+    let (mut single, mut changes, mut grays) = (None, &[][..], &[][..]);
+    match command {
+        Command::Publish(it) => single = Some((&it.key, PartKind::Publish(&it.content))),
+        Command::Remove(it) => single = Some((&it.key, PartKind::Remove)),
+        Command::PublishGray(it) => single = Some((&it.key, PartKind::GrayPublish)),
+        Command::RemoveGray(it) => single = Some((&it.key, PartKind::Remove)),
+        Command::Changes(items) => changes = items,
+        Command::Transaction(it) => (changes, grays) = (&it.changes, &it.grays),
+        Command::RaiseLevel { .. }
+        | Command::Bootstrap { .. }
+        | Command::RetireNodes { .. }
+        | Command::Checkpoint
+        | Command::SetNamespace(_)
+        | Command::RemoveNamespace(_)
+        | Command::TrimHistory(_)
+        | Command::KvTransaction(_) => {}
+    }
+    let single = single.map(|(key, kind)| WrittenPart { key, kind });
+    let batched = changes.iter().map(WrittenPart::from).chain(grays.iter().map(WrittenPart::from));
+    single.into_iter().chain(batched)
+}
+
+/// Returns a transaction with the same writes as a command.
+fn to_transaction(command: &Command) -> Transaction {
+    let mut transaction = Transaction::default();
+    match command.clone() {
+        Command::Publish(it) => transaction.changes.push(ChangeItem::Publish(it)),
+        Command::Remove(it) => transaction.changes.push(ChangeItem::Remove(it)),
+        Command::PublishGray(it) => transaction.grays.push(GrayChange::Publish(it)),
+        Command::RemoveGray(it) => transaction.grays.push(GrayChange::Remove(it)),
+        Command::Changes(items) => transaction.changes = items,
+        Command::Transaction(it) => transaction = *it,
+        // These write no config, so they never get here.
+        Command::RaiseLevel { .. }
+        | Command::Bootstrap { .. }
+        | Command::RetireNodes { .. }
+        | Command::Checkpoint
+        | Command::SetNamespace(_)
+        | Command::RemoveNamespace(_)
+        | Command::TrimHistory(_)
+        | Command::KvTransaction(_) => {}
+    }
+    transaction
+}
+
+impl WrittenPart<'_> {
+    /// Returns whether the part publishes a policy. That requires a transaction, so that a cluster
+    /// in which some member would not enforce the policy rejects it.
+    fn publishes_policy(self) -> bool {
+        !matches!(self.kind, PartKind::Remove) && is_policy_key(self.key)
+    }
+
+    fn check(self, policy: &NamespacePolicy, now_ms: u64) -> Result<(), PolicyViolation> {
+        match self.kind {
+            PartKind::GrayPublish if is_policy_key(self.key) => {
+                Err(PolicyViolation::GrayPolicy { namespace: self.key.namespace().to_owned() })
+            }
+            PartKind::Publish(content)
+                if is_policy_key(self.key) && policy.approvals_to_publish(content, now_ms) == 0 =>
+            {
+                Ok(())
+            }
+            PartKind::Publish(_) | PartKind::GrayPublish | PartKind::Remove => {
+                policy.check_direct_write(self.key, now_ms)
+            }
+        }
+    }
+}
+
+/// Checks the parts against the policies that this node has applied. Returns the policy revisions
+/// on which the decision depends.
+fn decide<'a>(
+    node: &Node,
+    parts: impl Iterator<Item = WrittenPart<'a>>,
+    emergency: Option<&Emergency>,
+) -> Result<Vec<ExpectedPolicy>, OperationError> {
+    let (mut policies, now_ms) = (BTreeMap::new(), node.date().0);
+    for (position, part) in (1..).zip(parts) {
+        let namespace = part.key.namespace();
+        let policy = policies.entry(namespace).or_insert_with(|| {
+            // Copy the entry, so that the policy is not parsed under the store's lock.
+            let entry = node.store().with_state(|state| state.policy(namespace).cloned());
+            NamespacePolicy::from_entry(namespace, entry.as_ref())
+        });
+        if !emergency.is_some_and(|emergency| emergency.covers(part.key)) {
+            part.check(policy, now_ms).map_err(|violation| OperationError::Policy {
+                part: position,
+                violation: Box::new(violation),
+            })?;
+        }
+    }
+    let expected = |(namespace, policy): (&str, NamespacePolicy)| ExpectedPolicy {
+        namespace: namespace.to_owned(),
+        revision: policy.revision(),
+    };
+    Ok(policies.into_iter().map(expected).collect())
+}
+
+/// Like [`decide`], but catches up with the leader before it blocks a write, because the policy may
+/// have just been relaxed through another node.
+async fn decide_current<'a, P: Iterator<Item = WrittenPart<'a>>>(
+    node: &Node,
+    parts: impl Fn() -> P,
+    emergency: Option<&Emergency>,
+    deadline: Instant,
+) -> Result<Vec<ExpectedPolicy>, OperationError> {
+    if let Ok(policies) = decide(node, parts(), emergency) {
+        return Ok(policies);
+    }
+    node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+    decide(node, parts(), emergency)
+}
+
+/// Returns whether a policy is involved in a command.
+fn involves_policy(state: &State, command: &Command) -> bool {
+    parts(command)
+        .any(|part| part.publishes_policy() || state.policy(part.key.namespace()).is_some())
+}
+
+/// A write as a dry run evaluates it.
+pub(crate) struct GuardedCommand {
+    /// The command that would be proposed if the policies allow it.
+    pub(crate) command: Command,
+    /// Whether they do.
+    pub(crate) verdict: Result<(), OperationError>,
+}
+
+/// Checks a command against the policies without proposing it.
+pub(crate) async fn guard(node: &Node, command: Command, deadline: Instant) -> GuardedCommand {
+    if !node.store().with_state(|state| involves_policy(state, &command)) {
+        return GuardedCommand { command, verdict: Ok(()) };
+    }
+    let verdict = decide_current(node, || parts(&command), None, deadline).await.map(drop);
+    let expected = |part: WrittenPart<'_>| {
+        let namespace = part.key.namespace();
+        let revision = node.store().with_state(|state| state.policy_revision(namespace));
+        ExpectedPolicy { namespace: namespace.to_owned(), revision }
+    };
+    let policies = parts(&command).map(expected).collect();
+    let transaction = Transaction { policies, ..to_transaction(&command) };
+    GuardedCommand { command: Command::Transaction(Box::new(transaction)), verdict }
+}
+
+/// Checks changes against the policies without proposing them, so that a bulk change that needs
+/// several commands is rejected before the first.
+///
+/// # Errors
+/// [`OperationError::Policy`], or [`OperationError::Read`] if this node cannot catch up.
+pub(crate) async fn check_changes(
+    node: &Node,
+    items: &[ChangeItem],
+    deadline: Instant,
+) -> Result<(), OperationError> {
+    if node.store().with_state(State::has_policies) {
+        decide_current(node, || items.iter().map(WrittenPart::from), None, deadline).await?;
+    }
+    Ok(())
+}
+
+/// Proposes a command that writes configs or gray releases, unless a policy blocks it.
+///
+/// # Errors
+/// [`OperationError::Policy`] means that nothing was written. Otherwise, the variant indicates
+/// whether the write may have been applied.
+pub(crate) async fn propose_config_write(
+    node: &Node,
+    subject: Subject,
+    command: Command,
+    deadline: Instant,
+) -> Result<Reply, OperationError> {
+    if !node.store().with_state(|state| involves_policy(state, &command)) {
+        check_level(node, &command, deadline).await?;
+        match node.propose_borrowed(&command, deadline).await {
+            Ok(Reply { outcome: Outcome::PolicyChanged, .. }) => {}
+            Ok(reply) => return reply_to_result(reply, subject),
+            Err(cause) => return Err(OperationError::Propose { subject, cause }),
+        }
+    }
+    // Boxed, so that this path does not enlarge the future of every plain write.
+    Box::pin(propose_transaction(node, subject, &command, None, deadline)).await
+}
+
+/// Like [`propose_config_write`], but with an emergency it bypasses the policies, and records that
+/// in the audit log and as an event.
+///
+/// # Errors
+/// As [`propose_config_write`].
+pub(crate) async fn propose_or_bypass(
+    node: &Node,
+    subject: Subject,
+    command: Command,
+    emergency: Option<&Emergency>,
+    deadline: Instant,
+) -> Result<Reply, OperationError> {
+    match emergency {
+        None => propose_config_write(node, subject, command, deadline).await,
+        Some(_) => {
+            Box::pin(propose_transaction(node, subject, &command, emergency, deadline)).await
+        }
+    }
+}
+
+async fn propose_transaction(
+    node: &Node,
+    subject: Subject,
+    command: &Command,
+    emergency: Option<&Emergency>,
+    deadline: Instant,
+) -> Result<Reply, OperationError> {
+    let last_config_part = u64::try_from(parts(command).count()).unwrap_or(u64::MAX);
+    for _ in 0..MAX_ATTEMPTS {
+        let policies = decide_current(node, || parts(command), emergency, deadline).await?;
+        let mut transaction = Transaction { policies, ..to_transaction(command) };
+        transaction.kv.extend(emergency.into_iter().flat_map(|it| it.record(node)));
+        let transaction = Command::Transaction(Box::new(transaction));
+        check_level(node, &transaction, deadline).await?;
+        let reply = node.propose(transaction, deadline).await;
+        let reply =
+            reply.map_err(|cause| OperationError::Propose { subject: subject.clone(), cause })?;
+        match reply_to_result(reply, subject.clone()) {
+            Err(OperationError::PolicyChanged) => {}
+            // Another write has advanced the audit log.
+            Err(failure)
+                if emergency.is_some()
+                    && is_conflict(&failure)
+                    && failure.part() > last_config_part => {}
+            result => return result,
+        }
+    }
+    Err(OperationError::PolicyChanged)
+}

@@ -1,0 +1,70 @@
+//! The reasons a policy blocks a change. Each message ends with the next step.
+
+use std::fmt;
+
+use quorate_core::key::GroupKey;
+
+use super::fields::InvalidPolicy;
+use super::freeze::ActiveFreeze;
+use crate::codec::date::iso8601;
+
+/// The reason a namespace's policy blocks a change.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum PolicyViolation {
+    #[error(
+        "config {} is frozen until {}{}; try again then, or have an administrator make the change \
+         with --emergency REASON",
+        ConfigPath(key),
+        iso8601(freeze.until_ms),
+        if freeze.reason.is_empty() { String::new() } else { format!(" ({})", freeze.reason) }
+    )]
+    Frozen { key: GroupKey, freeze: ActiveFreeze },
+    #[error(
+        "changes to config {} need {approvals} approval{} under the namespace's policy; request \
+         the change in the console or with `quorate config publish --rollout`",
+        ConfigPath(key),
+        if *approvals == 1 { "" } else { "s" }
+    )]
+    ApprovalRequired { key: GroupKey, approvals: u32 },
+    #[error(
+        "changes to config {} need a rollout with the strategy {strategy:?} under the namespace's \
+         policy; start one in the console or with `quorate config publish --rollout`",
+        ConfigPath(key)
+    )]
+    RolloutRequired { key: GroupKey, strategy: String },
+    #[error(
+        "changes in namespace {namespace:?} are blocked because its policy is invalid ({cause}); \
+         have an administrator correct or delete the config {namespace}/QUORATE/policy.json"
+    )]
+    InvalidStoredPolicy { namespace: String, cause: InvalidPolicy },
+    #[error(
+        "the policy requires the strategy {first:?} for one of these configs and {second:?} for \
+         another; use a separate rollout for each strategy"
+    )]
+    DifferentStrategies { first: String, second: String },
+    #[error(
+        "the policy of namespace {namespace:?} cannot have a gray release; publish it for all \
+         clients"
+    )]
+    GrayPolicy { namespace: String },
+    #[error(
+        "namespace {namespace:?} has a policy, so it cannot be deleted; delete the config \
+         {namespace}/QUORATE/policy.json first"
+    )]
+    NamespaceProtected { namespace: String },
+    #[error(
+        "a freeze would have no effect in namespace {namespace:?}, because no rule of its policy \
+         has \"freeze\": true; add that to a rule first"
+    )]
+    NothingToFreeze { namespace: String },
+}
+
+/// Displays a key as the CLI names it: `NAMESPACE/GROUP/DATA-ID`.
+pub(super) struct ConfigPath<'a>(pub(super) &'a GroupKey);
+
+impl fmt::Display for ConfigPath<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [namespace, group, data_id] = self.0.parts();
+        write!(f, "{namespace}/{group}/{data_id}")
+    }
+}

@@ -61,6 +61,8 @@ pub(super) struct ApiResponse {
     pub(super) status: u16,
     /// The `quorate-revision` header: the revision of the state that was read.
     pub(super) revision: Option<u64>,
+    /// The `quorate-error` header: the stable code of an error.
+    pub(super) error_code: Option<String>,
     /// For a 403 response from Quorate, a JSON object whose `message` explains the denial.
     pub(super) body: Bytes,
 }
@@ -286,6 +288,8 @@ impl ApiClient {
         let status = response.status().as_u16();
         let revision = response.headers().get("quorate-revision");
         let revision = revision.and_then(|it| it.to_str().ok()?.parse().ok());
+        let error_code = response.headers().get("quorate-error");
+        let error_code = error_code.and_then(|it| it.to_str().ok()).map(str::to_owned);
         let denied = response.headers().get("quorate-denied").cloned();
         // No size limit, because backups and exports are as large as the cluster's data.
         let body = response.body(usize::MAX).await?;
@@ -297,7 +301,7 @@ impl ApiClient {
         });
         let message = denial.and_then(|denial| denial.explain());
         let body = message.map_or(body, |message| json!({"message": message}).to_string().into());
-        Ok(ApiResponse { status, revision, body })
+        Ok(ApiResponse { status, revision, error_code, body })
     }
 }
 

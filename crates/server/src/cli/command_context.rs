@@ -15,6 +15,8 @@ pub(super) struct CommandContext {
     pub(super) namespace: Option<String>,
     /// The value of `--note`, which is recorded in the history with each change.
     pub(super) note: Option<String>,
+    /// The value of `--emergency`, the reason for bypassing the policy.
+    pub(super) emergency: Option<String>,
 }
 
 impl CommandContext {

@@ -130,7 +130,8 @@ impl CommandContext {
         wait_for_listeners: bool,
     ) -> Result<Received<ChangesResult>> {
         let wait_for_listeners = wait_for_listeners.then_some("all");
-        let request = ChangeBatch { changes, wait_for_listeners, note: self.note.as_deref() };
+        let (note, emergency) = (self.note.as_deref(), self.emergency.as_deref());
+        let request = ChangeBatch { changes, wait_for_listeners, note, emergency };
         let result = self.server.post_json(CHANGES_PATH, &request).await.map_err(explain_note)?;
         for publish in changes.iter().filter_map(ConfigChange::as_publish) {
             seen_namespaces::note(&publish.name.namespace);
@@ -153,7 +154,10 @@ impl CommandContext {
             return Ok(None);
         }
         let dry_run: DataEnvelope<Option<Value>> = parse_response(&response)?;
-        Ok(from_object::<DryRunOutcome>(&dry_run.data.unwrap_or_default()).rejection())
+        let outcome: DryRunOutcome = from_object(&dry_run.data.unwrap_or_default());
+        Ok(outcome
+            .rejection()
+            .filter(|_| !outcome.is_blocked_by_policy || self.emergency.is_none()))
     }
 
     /// Returns the first syntax error in `content`, with its position.
@@ -190,11 +194,16 @@ impl CommandContext {
     }
 }
 
-/// Replaces an older server's "unknown field" error for `--note` with advice to upgrade. Returns
-/// other errors unchanged.
+/// Replaces an older server's "unknown field" error for `--note` or `--emergency` with advice.
+/// Returns other errors unchanged.
 fn explain_note(error: anyhow::Error) -> anyhow::Error {
     if error_status(&error) == Some(400) && error.to_string().starts_with("unknown field `note`") {
         return anyhow!(NOTES_UNSUPPORTED);
+    }
+    if error_status(&error) == Some(400)
+        && error.to_string().starts_with("unknown field `emergency`")
+    {
+        return anyhow!("the server does not support policies: omit --emergency");
     }
     error
 }

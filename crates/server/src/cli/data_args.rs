@@ -57,12 +57,15 @@ pub(super) struct LimitFlag {
     pub(super) rows: usize,
 }
 
-/// The flag of the commands that publish or delete configurations.
+/// The flags of the commands that publish or delete configurations.
 #[derive(Debug, Clone, Args)]
 pub(super) struct NoteFlag {
     /// Reason for the change, shown in the history; one line of up to 256 characters
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
+    /// Bypass the namespace's policy for this reason; needs the administer permission, and is audited
+    #[arg(long, value_name = "REASON")]
+    pub(super) emergency: Option<String>,
 }
 
 impl NoteFlag {

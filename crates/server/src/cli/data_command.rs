@@ -62,6 +62,8 @@ pub(crate) struct DataTask {
     pub(crate) namespace: Option<String>,
     /// The value of `--note`, which is recorded in the history with each change.
     pub(crate) note: Option<String>,
+    /// The value of `--emergency`, the reason for bypassing the policy.
+    pub(crate) emergency: Option<String>,
     pub(crate) command: DataCommand,
 }
 
@@ -77,7 +79,7 @@ impl DataTask {
     }
 
     async fn perform(self) -> Result<CommandOutput> {
-        let Self { connect_options, is_json, namespace, note, command } = self;
+        let Self { connect_options, is_json, namespace, note, emergency, command } = self;
         // Standard input cannot supply both the password and the content: the first line of the
         // content would be taken as the password.
         if connect_options.username.is_some()
@@ -89,8 +91,13 @@ impl DataTask {
                  input: pass the content with --file"
             );
         }
-        let ctx =
-            CommandContext { server: ApiClient::open(&connect_options)?, is_json, namespace, note };
+        let ctx = CommandContext {
+            server: ApiClient::open(&connect_options)?,
+            is_json,
+            namespace,
+            note,
+            emergency,
+        };
         namespace_check::scope(&ctx, command.perform(&ctx)).await
     }
 }

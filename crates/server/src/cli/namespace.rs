@@ -1,6 +1,7 @@
-//! `quorate namespace`: lists, creates, renames and deletes namespaces.
+//! `quorate namespace`: lists, creates, renames, freezes and deletes namespaces.
 
 pub(super) mod args;
+mod freeze;
 
 use anyhow::{Result, bail};
 use serde_json::Value;
@@ -11,6 +12,7 @@ use super::namespace_check::{self, NamespaceRow};
 use super::output::{plain_text, row, table};
 use super::resource_name::DEFAULT_NAMESPACE;
 use super::response::{DataEnvelope, Received, parse_response};
+use crate::api::native_types::config::ConfigSummary;
 use crate::codec::form::encoded;
 
 const PATH: &str = "/v3/console/core/namespace";
@@ -48,6 +50,12 @@ impl NamespaceTask {
                     format!("changed the display name of namespace {id} to {name:?}\n"),
                 ))
             }
+            Self::Freeze(args) => {
+                // Check that the namespace exists, because a freeze of a misspelled one would
+                // succeed and protect nothing.
+                ensure_exists(ctx, &args.id).await?;
+                args.perform(ctx).await
+            }
             Self::Delete { id, .. } if id.is_empty() || id == DEFAULT_NAMESPACE => {
                 bail!("the public namespace cannot be deleted")
             }
@@ -57,7 +65,8 @@ impl NamespaceTask {
                 existing(ctx, &id).await?;
                 let path = format!("{PATH}?namespaceId={}&force={force}", encoded(&id));
                 let response = ctx.server.delete(&path).await?;
-                if response.status == 409 {
+                // Any other conflict, such as a policy, has its own message.
+                if response.status == 409 && response.error_code.as_deref() != Some("conflict") {
                     bail!(
                         "cannot delete namespace {id:?}: it still has configurations. Delete them first, or pass --force to keep them"
                     );
@@ -84,6 +93,15 @@ async fn existing(ctx: &CommandContext, id: &str) -> Result<Received<NamespaceRo
     let advice = namespace_check::suggestion(ctx, id).await;
     let advice = advice.as_deref().unwrap_or("Check the ID with `quorate namespace list`.");
     bail!("namespace {id:?} not found. {advice}")
+}
+
+/// Fails unless a namespace was created or contains configurations.
+async fn ensure_exists(ctx: &CommandContext, id: &str) -> Result<()> {
+    let path = format!("/quorate/v1/configs?namespace={}&", encoded(id));
+    if ctx.rows::<ConfigSummary>(&path, 1).await.is_ok_and(|list| !list.rows.is_empty()) {
+        return Ok(());
+    }
+    existing(ctx, id).await.map(drop)
 }
 
 fn format_table(rows: &[Received<NamespaceRow>]) -> String {

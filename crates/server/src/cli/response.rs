@@ -149,6 +149,23 @@ pub(super) fn check_response(response: &ApiResponse) -> Result<(), ResponseError
     parse_response::<IgnoredAny>(response).map(drop)
 }
 
+impl ApiResponse {
+    /// Returns whether a policy or a rollout blocked the write. The server's message then names the
+    /// next step.
+    pub(super) fn is_blocked(&self) -> bool {
+        matches!(
+            self.error_code.as_deref(),
+            Some(
+                "approval_required"
+                    | "rollout_required"
+                    | "frozen"
+                    | "policy_invalid"
+                    | "in_rollout"
+            )
+        )
+    }
+}
+
 impl ApiClient {
     /// Sends a GET request and parses the response.
     pub(super) async fn get_json<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
@@ -171,7 +188,7 @@ mod tests {
     use crate::api::native_types::config::ChangesResult;
 
     fn response(status: u16, body: &'static str) -> ApiResponse {
-        ApiResponse { status, revision: None, body: body.into() }
+        ApiResponse { status, revision: None, error_code: None, body: body.into() }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The changes that the CLI sends to `POST /quorate/v1/changes`.
 
+use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
 use serde::{Deserialize, Serialize};
 
 use super::current::CurrentConfig;
@@ -11,6 +12,12 @@ use crate::cli::resource_name::ResourceName;
 
 pub(in crate::cli) const CHANGES_PATH: &str = "/quorate/v1/changes";
 
+/// Returns whether a configuration is its namespace's policy. A command that writes in several
+/// batches publishes policies last, because a policy can block the other writes.
+pub(in crate::cli) fn is_policy(group: &str, data_id: &str) -> bool {
+    (group, data_id) == (POLICY_GROUP, POLICY_DATA_ID)
+}
+
 /// The request body. The server rejects unknown fields, so unused ones are omitted.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -20,6 +27,8 @@ pub(in crate::cli) struct ChangeBatch<'a> {
     pub(in crate::cli) wait_for_listeners: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) note: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) emergency: Option<&'a str>,
 }
 
 /// A compare-and-set change of one configuration.
@@ -38,6 +47,11 @@ impl ConfigChange {
     /// Deletes a configuration if it has `expected_md5`, or unconditionally for `None`.
     pub(in crate::cli) fn remove(name: &ResourceName, expected_md5: Option<String>) -> Self {
         Self::Remove { name: name.into(), expected_md5 }
+    }
+
+    /// Returns whether the change publishes a namespace's policy.
+    pub(in crate::cli) fn publishes_policy(&self) -> bool {
+        self.as_publish().is_some_and(|it| is_policy(&it.name.group, &it.name.data_id))
     }
 
     pub(super) fn as_publish(&self) -> Option<&ConfigPublish> {
@@ -98,6 +112,8 @@ pub(in crate::cli) struct DryRunOutcome {
     outcome: String,
     #[serde(deserialize_with = "or_default")]
     reason: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    pub(super) is_blocked_by_policy: bool,
 }
 
 impl DryRunOutcome {

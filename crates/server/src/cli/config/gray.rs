@@ -26,6 +26,7 @@ use super::metadata::{FileMetadata, content_type_for};
 use super::publishing::warn_if_invalid;
 use super::{ContentSource, NOTES_UNSUPPORTED, history, text_file};
 use crate::api::native_types::config::{ChangesResult, HistoryOperation, LabelReleaseRequest};
+use crate::api::native_types::policy::EmergencyGrayStop;
 use crate::cli::client::{FORM, OutgoingRequest};
 use crate::cli::command_context::CommandContext;
 use crate::cli::output::print_error;
@@ -181,6 +182,10 @@ async fn start(
     source: &ContentSource,
     rule: GrayTarget,
 ) -> Result<String> {
+    ensure!(
+        ctx.emergency.is_none(),
+        "a gray release cannot bypass the policy: use `quorate config publish --emergency`"
+    );
     let content = text_file::read_content(&source.file, source.encoding.as_deref())?;
     check_content(name, &content)?;
     let live = ctx.fetch_current(name).await?;
@@ -253,6 +258,13 @@ async fn send_release(
 
 async fn stop(ctx: &CommandContext, name: &ResourceName, rule: &GrayTarget) -> Result<()> {
     let (query, release) = (name.v3_query("dataId"), rule.release_name());
+    if let Some(emergency) = ctx.emergency.clone() {
+        let ResourceName { namespace, group, name: data_id } = name.clone();
+        let note = ctx.note.clone();
+        let request =
+            EmergencyGrayStop { namespace, group, data_id, name: release, emergency, note };
+        return Ok(check_response(&ctx.server.post("/quorate/v1/gray/stop", &request).await?)?);
+    }
     let query = query + &note_parameter(ctx).await?;
     let path = match rule {
         GrayTarget::Ips(_) => format!("{CONFIG}/beta?{query}"),

@@ -17,7 +17,7 @@ use super::metadata::FileMetadata;
 use crate::api::native_types::config::ChangesResult;
 use crate::cli::command_context::CommandContext;
 use crate::cli::output::{escape_control_chars, plain_text, pluralize, print_error, row, table};
-use crate::cli::response::{Received, error_status};
+use crate::cli::response::{Received, error_status, parse_response};
 use crate::cli::seen_namespaces;
 
 /// The change to revert, or the version to restore.
@@ -56,6 +56,8 @@ struct RollbackBody<'a> {
     force: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     note: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    emergency: Option<&'a str>,
 }
 
 /// The explanation that an error gives when the server returns only some of a revision's history
@@ -176,7 +178,7 @@ impl RollbackTask {
             }
             return ctx.commit_changes(&changes, false).await;
         }
-        let note = ctx.note.as_deref();
+        let (note, emergency) = (ctx.note.as_deref(), ctx.emergency.as_deref());
         let (revision, history, force) = match self.target {
             RollbackSelector::Revision(revision) => (Some(revision), None, self.is_forced),
             RollbackSelector::Entry(id) => (None, Some(id), self.is_forced),
@@ -184,12 +186,16 @@ impl RollbackTask {
                 (None, plan.steps.first().map(|step| step.entry.id), self.restores())
             }
         };
-        let request = RollbackBody { revision, history, force, note };
-        let response = ctx.server.post_json("/quorate/v1/changes/rollback", &request).await;
-        let result = response.map_err(|error| match error_status(&error) {
-            Some(404) => anyhow!(not_found(&plan.subject)),
-            Some(409) => anyhow!(self.conflict(&plan.subject, "a configuration")),
-            _ => explain_note(error),
+        let request = RollbackBody { revision, history, force, note, emergency };
+        let response = ctx.server.post("/quorate/v1/changes/rollback", &request).await?;
+        let result = parse_response(&response).map_err(anyhow::Error::from).map_err(|error| {
+            match error_status(&error) {
+                Some(404) => anyhow!(not_found(&plan.subject)),
+                Some(409) if !response.is_blocked() => {
+                    anyhow!(self.conflict(&plan.subject, "a configuration"))
+                }
+                _ => explain_note(error),
+            }
         })?;
         if !plan.is_complete {
             print_error("warning: the rollback also changed configurations that you cannot read");

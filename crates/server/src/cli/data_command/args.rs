@@ -34,7 +34,14 @@ pub(in crate::cli) struct NamespaceArgs {
 
 fn task(command: DataCommand, namespace: NamespaceFlag, flags: &ClientFlags<'_>) -> DataTask {
     let (connect_options, namespace) = (flags.connect_options(), namespace.resolve(flags));
-    DataTask { connect_options, is_json: flags.is_json, namespace, note: None, command }
+    DataTask {
+        connect_options,
+        is_json: flags.is_json,
+        namespace,
+        note: None,
+        emergency: None,
+        command,
+    }
 }
 
 pub(in crate::cli) fn config(
@@ -43,7 +50,8 @@ pub(in crate::cli) fn config(
 ) -> DataTask {
     let ScopedArgs { args: Nested { command }, namespace, group } = scoped;
     let note = command.note().and_then(NoteFlag::text);
-    DataTask { note, ..task(config_command(command, &group, flags), namespace, flags) }
+    let emergency = command.note().and_then(|flags| flags.emergency.clone());
+    DataTask { note, emergency, ..task(config_command(command, &group, flags), namespace, flags) }
 }
 
 fn config_command(
@@ -99,7 +107,8 @@ pub(in crate::cli) fn namespace(args: NamespaceArgs, flags: &ClientFlags<'_>) ->
 }
 
 pub(in crate::cli) fn apply(scoped: ScopedArgs<ApplyArgs>, flags: &ClientFlags<'_>) -> DataTask {
-    let note = scoped.args.common.note.text();
+    let (note, emergency) =
+        (scoped.args.common.note.text(), scoped.args.common.note.emergency.clone());
     let command = DataCommand::Transfer(scoped.args.task(&scoped.group));
-    DataTask { note, ..task(command, scoped.namespace, flags) }
+    DataTask { note, emergency, ..task(command, scoped.namespace, flags) }
 }

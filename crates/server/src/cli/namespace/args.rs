@@ -2,6 +2,8 @@
 
 use clap::Subcommand;
 
+use super::freeze::FreezeArgs;
+
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum NamespaceTask {
     /// List namespaces
@@ -33,6 +35,8 @@ pub(crate) enum NamespaceTask {
         #[arg(value_name = "TEXT")]
         name: String,
     },
+    /// Block configuration changes in a namespace for a period
+    Freeze(FreezeArgs),
     /// Delete a namespace
     #[command(visible_aliases = ["rm", "remove"], alias = "del")]
     Delete {

@@ -323,6 +323,7 @@ impl ApplyTask {
                 self.plan_publish(ctx, &mut plan, &input.layout, name, config).await?;
             }
         }
+        plan.changes.sort_by_key(ConfigChange::publishes_policy);
         if prune {
             rows.retain(|name, _| input.layout == Layout::Tree || name.group == self.names.group());
             plan.prune(ctx, input, rows).await?;

@@ -235,7 +235,12 @@ impl NacosTransport for FakeConnection {
                         std::future::pending().await
                     }
                 };
-            Ok(ApiResponse { status, revision: None, body: body.to_string().into() })
+            Ok(ApiResponse {
+                status,
+                revision: None,
+                error_code: None,
+                body: body.to_string().into(),
+            })
         })
     }
 

@@ -1,6 +1,6 @@
 //! Compares the parser of `quorate config import` with `java.util.Properties` on generated files.
 
-#[path = "../../crates/server/src/cli/config/import_formats/properties.rs"]
+#[path = "../../crates/server/src/codec/properties.rs"]
 mod properties;
 
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 //! - [`form`], [`lenient_json`], [`boolean`]: request parameters.
 //! - [`base64`], [`date`], [`format`](mod@format), [`text_encoding`]: Base64, dates, numbers and text files.
 //! - [`glob`], [`line_column`]: wildcard patterns and positions in text.
-//! - [`archive`]: Nacos's ZIP archives.
+//! - [`archive`], [`properties`]: Nacos's ZIP archives and Java properties files.
 
 pub(crate) mod archive;
 pub(crate) mod base64;
@@ -17,4 +17,5 @@ pub(crate) mod hex_and_address;
 pub(crate) mod lenient_json;
 pub(crate) mod line_column;
 pub(crate) mod name_filter;
+pub(crate) mod properties;
 pub(crate) mod text_encoding;

@@ -258,7 +258,7 @@ async fn list(ctx: &CommandContext, query: &str, limit: usize) -> Result<String>
             row([
                 &ResourceName::from(&it.name).to_string(),
                 &it.r#type,
-                &it.bytes.to_string(),
+                &it.bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string()),
                 &iso8601(it.time),
                 &it.user,
             ])

@@ -3,6 +3,7 @@
 pub(crate) mod atomic_changes;
 pub(crate) mod bulk;
 pub(crate) mod capacity;
+mod content_check;
 pub(crate) mod content_search;
 pub(crate) mod dry_run;
 pub(crate) mod freezes;
@@ -12,6 +13,7 @@ pub(crate) mod list;
 pub(crate) mod listener_clients;
 pub(crate) mod listeners;
 pub(crate) mod long_poll;
+pub(crate) mod masking;
 pub(crate) mod poll_switches;
 pub(crate) mod read_tracker;
 pub(crate) mod request;
@@ -211,7 +213,7 @@ pub(crate) async fn publish_and_wait(
 /// Checks field limits, capacity and validation rules before a publish is proposed.
 ///
 /// # Errors
-/// Those of [`check_fields`], [`capacity::check`] and [`validation::check`].
+/// Those of [`check_fields`], [`capacity::check`] and [`content_check::check`].
 pub(crate) async fn check(node: &Node, request: &PublishRequest) -> Result<(), OperationError> {
     check_fields(&request.metadata, &request.write_source)?;
     request.rule.as_ref().map_or(Ok(()), check_rule)?;
@@ -222,7 +224,8 @@ pub(crate) async fn check(node: &Node, request: &PublishRequest) -> Result<(), O
     // A gray release has no content type of its own, so validate it as the formal config's type.
     let formal = request.rule.as_ref().and_then(|_| node.store().config(&request.key).0);
     let kind = formal.map_or(request.content_type, |formal| formal.content_type());
-    validation::check(node, &request.key, kind, &request.content).await
+    let data_key = &request.metadata.encrypted_data_key;
+    content_check::check(node, &request.key, kind, &request.content, data_key).await
 }
 
 /// New values for a config's metadata. `None` keeps the stored value.

@@ -284,7 +284,7 @@ impl EventFeed {
         match written_since(&state, cursor.revision).filter(|_| !is_too_old) {
             Some(written) => {
                 batch.configs =
-                    written.into_iter().filter(|(key, _)| caller.can_list(key)).collect();
+                    written.into_iter().filter(|(key, _)| caller.can_list_masked(key)).collect();
             }
             None => drop(batch.stale.insert(StaleList::Configs)),
         }

@@ -35,7 +35,7 @@ impl ListedNamespace {
 fn counts(state: &State, caller: &Caller, cancellation: &Cancellation) -> BTreeMap<String, usize> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for (key, _) in
-        cancellation.until_canceled(state.configs()).filter(|(key, _)| caller.can_list(*key))
+        cancellation.until_canceled(state.configs()).filter(|(key, _)| caller.can_list_masked(key))
     {
         match counts.get_mut(key.namespace()) {
             Some(count) => *count += 1,

@@ -22,6 +22,7 @@ use crate::api::params;
 use crate::auth::{Allowed, Caller, Read, Resource as _};
 use crate::codec::form::encoded;
 use crate::codec::lenient_json::{JsonError, JsonFields};
+use crate::domain::config::masking::write_check::authorize_comparison;
 use crate::domain::config::{self, PublishRequest};
 use crate::domain::error::OperationError;
 use crate::platform::blocking::{LARGE_BYTES, off_thread};
@@ -179,19 +180,24 @@ pub(super) async fn publish(
     fields: JsonFields,
 ) -> Result<HandlerOutput, JsonError> {
     let RequestContext { server, connection, caller } = context;
-    let (bytes, connection, caller) = (fields.len(), Arc::clone(connection), caller.clone());
+    let (bytes, connection, author) = (fields.len(), Arc::clone(connection), caller.clone());
     let read = off_thread(bytes > LARGE_BYTES, move || {
         let sent_key = SentKey::read(&fields)?;
         let content = fields.text("content")?.unwrap_or_default();
         let cas = fields.text("casMd5")?.filter(|md5| !md5.trim().is_empty());
         let addition = fields.object("additionMap")?;
         // The request buffer is freed in this closure, since the content has been copied out.
-        read_publish(&connection, &caller, &sent_key, content, cas, addition)
+        read_publish(&connection, &author, &sent_key, content, cas, addition)
     });
     let request = match read.await.map_err(|_| JsonError::Malformed)?? {
         Ok(request) => request,
         Err(rejection) => return Ok(empty_output(Err(rejection))),
     };
+    if request.expected.is_some()
+        && let Err(denied) = authorize_comparison(&server.app.node, caller, &request.key)
+    {
+        return Ok(empty_output(Err(denied.into())));
+    }
     let started = std::time::Instant::now();
     let outcome = config::publish(&server.app.node, request, server.app.deadline()).await;
     server.app.metrics.record_publish(started.elapsed());

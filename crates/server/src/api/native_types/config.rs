@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::service::ServiceName;
 use crate::domain::config::listeners::DeliveryReport;
+use crate::domain::config::masking::rules::SecretPatterns;
+use crate::domain::config::masking::versions::VersionView;
 
 /// The fields that identify a config.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -40,8 +42,9 @@ pub(crate) struct ConfigSummary {
     #[serde(flatten)]
     pub(crate) name: ConfigName,
     pub(crate) r#type: String,
-    pub(crate) md5: String,
-    pub(crate) bytes: usize,
+    /// `None`, like `bytes`, if the caller may see only the masked view.
+    pub(crate) md5: Option<String>,
+    pub(crate) bytes: Option<usize>,
     pub(crate) revision: u64,
     /// The config's numeric ID in the Nacos API, as a decimal string.
     pub(crate) number: String,
@@ -54,6 +57,13 @@ pub(crate) struct ConfigSummary {
     pub(crate) description: String,
     pub(crate) has_gray: bool,
     pub(crate) may_write: bool,
+}
+
+impl ConfigSummary {
+    /// Returns whether the caller may read the content, and not only its masked view.
+    pub(crate) const fn is_readable(&self) -> bool {
+        self.md5.is_some()
+    }
 }
 
 /// The response of `GET /quorate/v1/history`.
@@ -123,6 +133,28 @@ pub(crate) struct SearchMatch {
     pub(crate) after: String,
     /// Whether the line was truncated.
     pub(crate) is_cut: bool,
+    /// Whether the masked view was searched. `line` and `column` then refer to that view.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_masked: bool,
+}
+
+/// The response of `GET /quorate/v1/configs/view`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ConfigView {
+    #[serde(flatten)]
+    pub(crate) name: ConfigName,
+    #[serde(flatten)]
+    pub(crate) version: VersionView,
+    pub(crate) may_write: bool,
+}
+
+/// The response of `GET /quorate/v1/configs/masking`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct MaskingInfo {
+    /// `None` if the namespace has no masking rules.
+    pub(crate) rules: Option<SecretPatterns>,
 }
 
 /// The response of `GET /quorate/v1/configs/clients`.
@@ -172,8 +204,9 @@ pub(crate) struct GrayRow {
     pub(crate) tag: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) labels: Option<String>,
-    pub(crate) md5: String,
-    pub(crate) bytes: usize,
+    /// `None`, like `bytes`, if the caller may see only the masked view.
+    pub(crate) md5: Option<String>,
+    pub(crate) bytes: Option<usize>,
     pub(crate) revision: u64,
     /// The time of the last change, in Unix milliseconds.
     pub(crate) time: u64,

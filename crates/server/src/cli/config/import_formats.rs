@@ -2,7 +2,6 @@
 //! Consul or etcd, or a Java properties file.
 
 mod json;
-mod properties;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +21,7 @@ use crate::api::params::is_longer;
 use crate::cli::resource_name::{DEFAULT_GROUP, ResourceName};
 use crate::codec::archive::{self, Unrecognized};
 use crate::codec::base64;
+use crate::codec::properties;
 
 /// Maximum size of an export file, in bytes.
 pub(super) const MAX_FILE_BYTES: u64 = 128 << 20;

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::listeners::{AwaitedListeners, DeliveryReport, Wait};
 use super::{
-    await_types, capacity, check_author, history, resolve_type, stored_metadata, validation,
+    await_types, capacity, check_author, content_check, history, resolve_type, stored_metadata,
 };
 use crate::auth::{Allowed, Write};
 use crate::domain::error::{OperationError, Subject};
@@ -75,12 +75,13 @@ pub(crate) async fn change_with(
 /// Checks validation rules and capacity before an atomic change is proposed.
 ///
 /// # Errors
-/// Those of [`validation::check`] and [`capacity::check`], with the position of the failing item.
+/// Those of [`content_check::check`] and [`capacity::check`], with the position of the failing item.
 pub(crate) async fn check(node: &Node, items: &[ChangeItem]) -> Result<(), OperationError> {
     for (part, item) in (1..).zip(items) {
         if let ChangeItem::Publish(publish) = item {
-            let Publish { key, content_type, content, .. } = publish;
-            match validation::check(node, key, *content_type, content).await {
+            let Publish { key, content_type, content, metadata, .. } = publish;
+            let data_key = &metadata.encrypted_data_key;
+            match content_check::check(node, key, *content_type, content, data_key).await {
                 Err(OperationError::Invalid { text, .. }) => {
                     return Err(OperationError::Invalid { part, text });
                 }

@@ -1,7 +1,7 @@
 //! Line-by-line text search in data IDs and config contents.
 //!
 //! Each call scans a bounded number of bytes of a snapshot on a blocking thread, and returns a
-//! cursor.
+//! cursor. Masked configs are searched in their masked view, so a search cannot guess a secret.
 
 use std::ops::Range;
 
@@ -11,7 +11,8 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use regex::bytes::{Regex, RegexBuilder};
 
-use crate::auth::Caller;
+use super::masking::{ContentVersion, NamespaceSecrets, RevealAuditor};
+use crate::auth::{Action, Caller};
 use crate::codec::line_column::{count_line_endings, is_line_ending};
 use crate::domain::scan_cancellation::Cancellation;
 
@@ -20,6 +21,8 @@ const MAX_SCAN_BYTES: usize = 64 << 20;
 /// The bytes that each config counts toward [`MAX_SCAN_BYTES`] in addition to its content, for the
 /// work of matching its key and checking permissions.
 const KEY_BYTES: usize = 256;
+/// The factor by which content that must be parsed counts toward [`MAX_SCAN_BYTES`].
+const PARSE_WEIGHT: usize = 64;
 /// Maximum number of context characters before and after a match.
 const CONTEXT_CHARS: (usize, usize) = (60, 200);
 
@@ -116,6 +119,8 @@ pub(crate) struct LineMatch {
     pub(crate) key: GroupKey,
     pub(crate) content_type: ContentType,
     pub(crate) line: MatchedLine,
+    /// Whether the masked view was searched, rather than the stored content.
+    pub(crate) is_masked: bool,
 }
 
 /// The result of one search call.
@@ -126,41 +131,60 @@ pub(crate) struct LineMatches {
     pub(crate) next: Option<GroupKey>,
 }
 
-/// Searches the configs that the caller may read, in key order. Blocking.
+/// Searches the configs that the caller may see, in key order. With an auditor, searches the stored
+/// content of those that the caller may read, and audits each masked one that matches. Blocking.
 pub(crate) fn find(
     node: &Node,
     caller: &Caller,
     query: &LineQuery,
+    auditor: Option<&RevealAuditor<'_>>,
     cancellation: &Cancellation,
 ) -> LineMatches {
-    find_in(&node.store().snapshot(), caller, query, cancellation)
+    find_in(&node.store().snapshot(), caller, query, auditor, cancellation)
 }
 
 fn find_in(
     state: &State,
     caller: &Caller,
     query: &LineQuery,
+    auditor: Option<&RevealAuditor<'_>>,
     cancellation: &Cancellation,
 ) -> LineMatches {
     let LineQuery { needle, within, after, matches: max, lines: max_lines } = query;
     let (mut found, mut bytes) = (LineMatches::default(), 0);
     let bounds = KeyBounds { after: after.as_ref(), before: None };
     let mut all = state.configs_between(bounds, within.as_ref()).peekable();
+    let (mut namespace, mut secrets) = ("", NamespaceSecrets::None);
     while let Some((key, entry)) = all.next() {
         bytes += KEY_BYTES;
-        let is_visible = caller.can_list(key);
+        let is_visible = caller.can_list_masked(key);
         if is_visible {
             let name = key.data_id().as_bytes();
             let named = needle.find(name, 0).map(|found| MatchedLine::new(None, name, found));
-            let content = entry.content();
+            if key.namespace() != namespace {
+                namespace = key.namespace();
+                secrets = NamespaceSecrets::load(state, namespace);
+            }
+            let auditor = auditor.filter(|_| caller.can(key, Action::Read));
+            let masking = secrets.masking_for(caller, key).filter(|_| auditor.is_none());
+            let (mut content, content_type) = (entry.content(), entry.content_type());
             bytes += content.len();
+            if let Some(masking) = &masking {
+                bytes += content.len() * PARSE_WEIGHT;
+                let version = ContentVersion { content, content_type };
+                content = masking.view(key.data_id(), &version).text().into();
+            }
+            let (earlier, is_masked) = (found.matches.len(), masking.is_some());
             let all = named.into_iter().chain(lines(needle, &content)).take(*max_lines);
-            let content_type = entry.content_type();
             found.matches.extend(all.map(|line| LineMatch {
                 key: key.clone(),
                 content_type,
                 line,
+                is_masked,
             }));
+            if let Some(auditor) = auditor.filter(|_| found.matches.len() > earlier) {
+                auditor.record(state, key);
+            }
         }
         // The cursor is a config key and is sent to the caller, so end the page only at a config
         // that the caller may read.
@@ -244,7 +268,7 @@ mod tests {
         let guard = CancelGuard::default();
         let mut find = |cancellation: &Cancellation, after: Option<GroupKey>| {
             query.after = after;
-            let found = find_in(&state, &Caller::unrestricted(), &query, cancellation);
+            let found = find_in(&state, &Caller::unrestricted(), &query, None, cancellation);
             let names = found.matches.iter().map(|it| it.key.data_id().to_owned());
             (names.collect::<String>(), found.next)
         };

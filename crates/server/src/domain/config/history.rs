@@ -4,11 +4,14 @@
 
 use std::sync::Arc;
 
+use quorate_core::command::{Cause, WriteSource};
+use quorate_core::content::ContentType;
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::history::{HistoryPayload, HistoryRecord, Operation};
 use quorate_core::store::{HistoryEntry, State};
 use quorate_raft::node::Node;
 
+use super::masking::ContentDigest;
 use super::search::{TextMatcher, matches_name};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::Page;
@@ -44,8 +47,33 @@ pub(crate) struct HistoryFilter {
     pub(crate) limit: usize,
 }
 
-/// A history index entry and its full record, or `None` if the record is unreadable.
-pub(crate) type LoadedEntry = (Arc<HistoryEntry>, Option<Arc<HistoryRecord>>);
+/// A history index entry and a summary of its record, or `None` if the record is unreadable.
+pub(crate) type LoadedEntry = (Arc<HistoryEntry>, Option<RecordSummary>);
+
+/// A history record without its content.
+#[derive(Debug)]
+pub(crate) struct RecordSummary {
+    /// `None` for a gray release.
+    pub(crate) content_type: Option<ContentType>,
+    /// `None` if the caller may see only the masked view.
+    pub(crate) digest: Option<ContentDigest>,
+    pub(crate) source: WriteSource,
+    pub(crate) cause: Cause,
+    pub(crate) parts: u32,
+}
+
+impl RecordSummary {
+    fn new(record: &HistoryRecord, caller: &Caller) -> Self {
+        let HistoryRecord { key, payload, source, cause, parts, .. } = record;
+        let content_type = match payload {
+            HistoryPayload::Formal(config) => Some(config.content_type()),
+            HistoryPayload::Gray(_) => None,
+        };
+        let digest = ContentDigest { md5: payload.md5(), bytes: payload.content().len() };
+        let digest = digest.if_readable(caller, key);
+        Self { content_type, digest, source: source.clone(), cause: *cause, parts: *parts }
+    }
+}
 
 /// Returns one page of history entries, newest first, and the next cursor. A page can have fewer
 /// than `limit` entries if the scan reaches its entry or byte limit.
@@ -68,7 +96,7 @@ pub(crate) fn scan_page(
             && matches_name(name, &entry.key)
             && (!is_removed || is_last_removal(&state, entry))
             && revision.is_none_or(|revision| entry.revision.0 == revision)
-            && caller.can_list(&entry.key)
+            && caller.can_list_masked(&entry.key)
     };
     let (mut page, mut bytes) = (Vec::new(), 0);
     let all = cancellation.until_canceled(state.history_before(before.unwrap_or(u64::MAX)));
@@ -79,7 +107,8 @@ pub(crate) fn scan_page(
     while let Some((entry, scanned)) = all.next() {
         if is_match(entry) {
             bytes += entry.bytes();
-            page.push((Arc::clone(entry), read(entry).ok()));
+            let summary = read(entry).ok().map(|record| RecordSummary::new(&record, caller));
+            page.push((Arc::clone(entry), summary));
         }
         if page.len() >= *limit
             || scanned >= MAX_SCAN_ENTRIES_AND_BYTES.0

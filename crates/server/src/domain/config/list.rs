@@ -5,11 +5,14 @@
 
 use std::cmp::Ordering;
 
+use quorate_core::content::ContentType;
 use quorate_core::key::{GroupKey, KeyBounds, NamespaceId};
-use quorate_core::model::config::ConfigEntry;
+use quorate_core::model::config::{ConfigEntry, StoredMetadata};
 use quorate_core::store::State;
+use quorate_core::time::{LogTime, Revision};
 use quorate_raft::node::Node;
 
+use super::masking::ContentDigest;
 use super::search::{ConfigFilter, NamespaceScope, matches_name};
 use crate::auth::Caller;
 use crate::domain::scan_cancellation::Cancellation;
@@ -63,7 +66,12 @@ pub(crate) struct CatalogFilter {
 #[derive(Debug, Clone)]
 pub(crate) struct CatalogRow {
     pub(crate) key: GroupKey,
-    pub(crate) entry: ConfigEntry,
+    pub(crate) content_type: ContentType,
+    /// `None` if the caller may see only the masked view.
+    pub(crate) digest: Option<ContentDigest>,
+    pub(crate) revision: Revision,
+    pub(crate) modified: LogTime,
+    pub(crate) detail: StoredMetadata,
     /// Whether the config has an active gray release.
     pub(crate) has_gray: bool,
     pub(crate) may_write: bool,
@@ -108,7 +116,7 @@ impl CatalogFilter {
     }
 }
 
-/// Returns one page of the matching configs that the caller may read.
+/// Returns one page of the matching configs whose masked view the caller may see.
 pub(crate) fn list_page(
     node: &Node,
     caller: &Caller,
@@ -125,7 +133,7 @@ fn list_page_in(
     cancellation: &Cancellation,
 ) -> CatalogPage {
     let matches =
-        |configs: &StoredConfig<'_>| query.matches(*configs) && caller.can_list(configs.0);
+        |configs: &StoredConfig<'_>| query.matches(*configs) && caller.can_list_masked(configs.0);
     let (mut configs, total) = if query.sort == Sort::Name {
         by_name(state, query, matches, cancellation)
     } else {
@@ -138,7 +146,12 @@ fn list_page_in(
         last.map(|configs| CatalogCursor { value: query.value(*configs), key: configs.0.clone() });
     let row = |(key, entry): StoredConfig<'_>| CatalogRow {
         key: key.clone(),
-        entry: entry.clone(),
+        content_type: entry.content_type(),
+        digest: ContentDigest { md5: entry.md5(), bytes: entry.content_bytes() }
+            .if_readable(caller, key),
+        revision: entry.modify_revision(),
+        modified: entry.modified(),
+        detail: entry.detail(),
         has_gray: state
             .gray_releases(key)
             .is_some_and(|all| all.iter().any(|it| super::gray_list::is_listed(it))),

@@ -12,7 +12,7 @@
 //! rules as soon as it has applied them.
 
 mod redaction;
-mod syntax;
+pub(super) mod syntax;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

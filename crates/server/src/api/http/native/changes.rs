@@ -32,6 +32,7 @@ use crate::auth::{Caller, Denied};
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::atomic_changes::{self, ChangeOptions, MAX_PARTS, RollbackTarget};
 use crate::domain::config::listeners::{DeliveryReport, ListenerPercent, Wait};
+use crate::domain::config::masking::write_check::authorize_comparisons;
 use crate::domain::config::{check_author, check_fields, read_note};
 use crate::domain::error::OperationError;
 
@@ -205,6 +206,7 @@ async fn apply(
         })?;
     let count = items.len();
     let items = caller.authorize_all(items)?;
+    authorize_comparisons(&app.node, caller, &items)?;
     let keys = items.iter().map(ChangeItem::key);
     let emergency = emergency::authorize(caller, actor, reason.as_deref(), keys)?;
     let options = ChangeOptions { emergency, ..ChangeOptions::default() };

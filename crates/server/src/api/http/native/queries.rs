@@ -8,6 +8,7 @@ mod gray;
 mod gray_changes;
 mod history;
 mod locks;
+mod masked;
 mod me;
 mod search;
 mod services;
@@ -25,7 +26,6 @@ use quorate_core::naming::ServiceKey;
 use serde_json::{Value, json};
 
 use crate::api::http::audit_subject::AuditSubject;
-use crate::api::http::body;
 use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
 use crate::api::http::request_sender::Client;
@@ -33,6 +33,7 @@ use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, attach_permit, json as answer_json, set_revision,
 };
 use crate::api::http::stale_header::mark_if_stale;
+use crate::api::http::{body, client_address};
 use crate::api::params;
 use crate::api::state::{App, ScanError};
 use crate::codec::form::{Form, FormError, FormParams};
@@ -50,6 +51,12 @@ pub(crate) enum ViewRoute {
     Clients,
     /// `POST /quorate/v1/configs/check`: checks the syntax of unpublished content.
     Draft,
+    /// `GET /quorate/v1/configs/view`: returns one version of a config, with its secrets masked.
+    Version,
+    /// `GET /quorate/v1/configs/diff`: compares two versions, with their secrets masked.
+    Diff,
+    /// `GET /quorate/v1/configs/masking`: returns a namespace's masking rules.
+    Masking,
     /// `GET /quorate/v1/counts`: counts the resources that the caller can read.
     Counts,
     /// `GET /quorate/v1/history`: lists config changes.
@@ -105,7 +112,15 @@ where
     let result = async {
         let parameters = ViewParameters::read(&parts)?;
         parameters.await_freshness(&app).await?;
+        let actor = || client_address::actor(&app, &client, &parts.headers);
         match route {
+            ViewRoute::Version => {
+                masked::view(&app, client.caller.clone(), actor(), &parameters).await
+            }
+            ViewRoute::Diff => {
+                masked::diff(&app, client.caller.clone(), actor(), &parameters).await
+            }
+            ViewRoute::Masking => masked::rules(&app, &client.caller, &parameters),
             ViewRoute::Draft => validate::handle(buffered).await,
             ViewRoute::Counts => me::counts(&app, client.caller).await,
             ViewRoute::Me => me::handle(&app, &client, &parts, &parameters),
@@ -131,7 +146,9 @@ where
             ViewRoute::Status => Ok(status::handle(&app, &client, &parts)),
             ViewRoute::Replication => Ok(status::replication(&app).await),
             ViewRoute::Series => Ok(status::series(&app)),
-            ViewRoute::Search => search::handle(&app, client.caller, &parameters).await,
+            ViewRoute::Search => {
+                search::handle(&app, client.caller.clone(), actor(), &parameters).await
+            }
         }
     };
     let answered = result.await.and_then(|body| respond_within_budget(&app, route, &body));

@@ -3,8 +3,8 @@
 use super::handler_id::HandlerId;
 use super::handler_id::HandlerId::*;
 use super::route::{
-    ADMINISTER, AUTHENTICATED, LIST, MASKED_LIST, OWN_ACCOUNT, PUBLIC, READ, RouteSpec, WRITE,
-    console, read, table, write,
+    ADMINISTER, AUTHENTICATED, LIST, MASKED_LIST, MASKED_READ, OWN_ACCOUNT, PUBLIC, READ,
+    RouteSpec, WRITE, console, read, table, write,
 };
 use crate::api::http::health::ProbeFormat;
 use crate::api::http::nacos::cluster_nodes::MembersRoute;
@@ -67,18 +67,21 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/cluster/keep" Native Cluster(ClusterRoute::Keep), write(Area::Members);
     GET Root "/quorate/v1/cluster/replication" Native View(ViewRoute::Replication), read(Area::Members);
     POST Root "/quorate/v1/cluster/snapshot" Native Cluster(ClusterRoute::Snapshot), write(Area::Operations);
-    GET Root "/quorate/v1/configs" Native View(ViewRoute::Configs), LIST;
+    GET Root "/quorate/v1/configs" Native View(ViewRoute::Configs), MASKED_LIST;
     POST Root "/quorate/v1/configs/check" Native View(ViewRoute::Draft), AUTHENTICATED;
     GET Root "/quorate/v1/configs/clients" Native View(ViewRoute::Clients), READ;
-    GET Root "/quorate/v1/counts" Native View(ViewRoute::Counts), LIST;
-    GET Root "/quorate/v1/events" Native Events, LIST;
+    GET Root "/quorate/v1/configs/diff" Native View(ViewRoute::Diff), MASKED_READ;
+    GET Root "/quorate/v1/configs/masking" Native View(ViewRoute::Masking), MASKED_READ;
+    GET Root "/quorate/v1/configs/view" Native View(ViewRoute::Version), MASKED_READ;
+    GET Root "/quorate/v1/counts" Native View(ViewRoute::Counts), MASKED_LIST;
+    GET Root "/quorate/v1/events" Native Events, MASKED_LIST;
     POST Root "/quorate/v1/freezes" Native Policy(PolicyRoute::Freeze), ADMINISTER;
-    GET Root "/quorate/v1/gray" Native View(ViewRoute::GrayList), LIST;
+    GET Root "/quorate/v1/gray" Native View(ViewRoute::GrayList), MASKED_LIST;
     GET Root "/quorate/v1/gray/release" Native View(ViewRoute::GrayContent), READ;
     PUT Root "/quorate/v1/gray/release" Native View(ViewRoute::StartGray), WRITE;
     DELETE Root "/quorate/v1/gray/release" Native View(ViewRoute::StopGray), WRITE;
     POST Root "/quorate/v1/gray/stop" Native Policy(PolicyRoute::StopGray), WRITE;
-    GET Root "/quorate/v1/history" Native View(ViewRoute::History), LIST;
+    GET Root "/quorate/v1/history" Native View(ViewRoute::History), MASKED_LIST;
     GET Root "/quorate/v1/listeners" Native View(ViewRoute::Listeners), LIST;
     GET Root "/quorate/v1/locks" Native View(ViewRoute::Locks), LIST;
     POST Root "/quorate/v1/locks/acquire" Native Locks(LockRoute::Acquire), WRITE;
@@ -94,7 +97,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/openapi.json" Native Changes(ChangesRoute::OpenApi), PUBLIC;
     GET Root "/quorate/v1/policy" Native Policy(PolicyRoute::Show), MASKED_LIST;
     POST Root "/quorate/v1/policy/check" Native Policy(PolicyRoute::Check), AUTHENTICATED;
-    GET Root "/quorate/v1/search" Native View(ViewRoute::Search), LIST;
+    GET Root "/quorate/v1/search" Native View(ViewRoute::Search), MASKED_LIST;
     GET Root "/quorate/v1/series" Native View(ViewRoute::Series), read(Area::Metrics);
     GET Root "/quorate/v1/services" Native View(ViewRoute::Services), LIST;
     GET Root "/quorate/v1/services/instances" Native View(ViewRoute::Instances), READ;

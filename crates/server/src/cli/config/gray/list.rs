@@ -17,7 +17,7 @@ impl From<GrayRow> for ReleaseRow {
         let addresses = GrayTarget::Ips(row.addresses.unwrap_or_default());
         let labels = row.labels.and_then(|labels| labels.parse().ok()).map(GrayTarget::Labels);
         let rule = row.tag.map(GrayTarget::Tag).or(labels).unwrap_or(addresses);
-        Self { namespace, group, data_id, release: row.name, rule, md5: Some(row.md5) }
+        Self { namespace, group, data_id, release: row.name, rule, md5: row.md5 }
     }
 }
 

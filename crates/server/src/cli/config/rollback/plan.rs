@@ -119,7 +119,8 @@ impl RollbackPlan {
         }
         let path = format!("/quorate/v1/configs?{}", name.query("dataId"));
         let current = ctx.server.get_json::<ConfigList>(&path).await?.configs.pop();
-        let current = current.map(|it| CurrentVersion { md5: it.md5, revision: it.revision });
+        let current = current
+            .map(|it| CurrentVersion { md5: it.md5.unwrap_or_default(), revision: it.revision });
         let is_version = matches!(task.target, RollbackSelector::Version { .. });
         if is_version && current.as_ref().is_some_and(|it| entry.md5.as_ref() == Some(&it.md5)) {
             return Ok(());

@@ -156,7 +156,7 @@ impl ApplyPlan {
             }
             let live = ctx.fetch_current(&name).await?;
             self.record_diff(ctx, &name, Some(live.content().unwrap_or_default()), None).await?;
-            self.changes.push(ConfigChange::remove(&name, Some(row.md5)));
+            self.changes.push(ConfigChange::remove(&name, row.md5));
         }
         Ok(())
     }
@@ -313,7 +313,8 @@ impl ApplyTask {
                 continue;
             }
             let path = format!("/quorate/v1/configs?namespace={}&", encoded(namespace));
-            for row in ctx.all_rows::<ConfigSummary>(&path).await? {
+            let listed = ctx.all_rows::<ConfigSummary>(&path).await?;
+            for row in listed.into_iter().filter(ConfigSummary::is_readable) {
                 rows.insert(ResourceName::new(namespace, &row.name.group, &row.name.data_id), row);
             }
         }
@@ -388,7 +389,7 @@ pub(in crate::cli) fn row_matches(
 ) -> bool {
     let listed = FileMetadata::from_summary(row);
     let mut fields = metadata.fields().into_iter().zip(listed.fields());
-    row.md5 == Md5::compute(content.as_bytes()).to_string()
+    row.md5 == Some(Md5::compute(content.as_bytes()).to_string())
         && fields.all(|((_, new), (_, listed))| new.is_none() || new == listed)
 }
 

@@ -51,7 +51,13 @@ impl ExportTask {
         let path =
             format!("/quorate/v1/configs?{}{}", ctx.namespace_query(), filter.unwrap_or_default());
         let mut names = Vec::new();
-        for row in ctx.all_rows::<ConfigSummary>(&path).await? {
+        let listed = ctx.all_rows::<ConfigSummary>(&path).await?;
+        let hidden = listed.iter().filter(|row| !row.is_readable()).count();
+        if hidden > 0 {
+            let hidden = pluralize(hidden, "configuration");
+            print_error(&format!("warning: skipping {hidden} that you may see only masked"));
+        }
+        for row in listed.into_iter().filter(ConfigSummary::is_readable) {
             if self.group.as_ref().is_none_or(|group| *group == row.name.group) {
                 names.push(ResourceName::from(&row.name));
             }

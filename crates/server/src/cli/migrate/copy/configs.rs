@@ -243,7 +243,10 @@ impl Copier<'_> {
 }
 
 fn row_fingerprint(row: &ConfigSummary) -> Fingerprint {
-    Fingerprint::from_metadata(&row.md5, &FileMetadata::from_summary(row))
+    Fingerprint::from_metadata(
+        row.md5.as_deref().unwrap_or_default(),
+        &FileMetadata::from_summary(row),
+    )
 }
 
 /// Returns the change for one step of copying a new config. The steps publish its earlier versions,

@@ -27,7 +27,7 @@ pub(super) fn can_check(kind: ContentType) -> bool {
 /// A syntax error and its position.
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
-pub(super) struct ContentError {
+pub(crate) struct ContentError {
     pub(super) text: String,
     /// The substring of `text` in which the parser states the error's position. The parser may
     /// count lines and columns differently from `position`.
@@ -57,7 +57,7 @@ impl ContentError {
 
 /// The reason content cannot be converted to JSON values.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ConversionError {
+pub(crate) enum ConversionError {
     #[error(transparent)]
     Encoding(#[from] std::str::Utf8Error),
     #[error(transparent)]
@@ -110,7 +110,7 @@ fn read(kind: ContentType, text: &str) -> Result<(), ContentError> {
 ///
 /// # Errors
 /// A syntax error, or a content type that cannot be converted to JSON.
-pub(super) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, ConversionError> {
+pub(crate) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, ConversionError> {
     let text = std::str::from_utf8(content)?;
     if text.starts_with(BOM) {
         check(kind, content)?;

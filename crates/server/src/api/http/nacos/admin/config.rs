@@ -29,6 +29,7 @@ use crate::auth::{Caller, Denied};
 use crate::codec::form::FormParams;
 use crate::domain::Page;
 use crate::domain::config::bulk::ConflictPolicy;
+use crate::domain::config::masking::write_check::authorize_comparison;
 use crate::domain::config::search::{self, ConfigFilter, NamespaceScope, TextMatcher};
 use crate::domain::config::{self, MetadataUpdate, PublishRequest, dry_run};
 use crate::domain::error::OperationError;
@@ -136,6 +137,9 @@ fn read_publish(request: &AdminRequest) -> Result<(PublishRequest, PublishOption
         InvalidOption::Malformed(reason) => ApiError::from(malformed(reason)),
         InvalidOption::Value(reason) => ApiError::invalid(reason),
     })?;
+    if options.is_dry_run || expected.is_some() {
+        authorize_comparison(&request.app.node, &request.client.caller, &key)?;
+    }
     let publish = PublishRequest {
         content_type,
         metadata,

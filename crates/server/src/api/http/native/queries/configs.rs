@@ -25,7 +25,7 @@ pub(super) async fn handle(
         list::list_page(&app.node, &caller, &query, cancellation)
     })
     .await?;
-    let configs = page.rows.iter().map(render).collect();
+    let configs = page.rows.into_iter().map(render).collect();
     let next = page.next.as_ref().map(encode_list_cursor);
     Ok(json!(ConfigList { total: page.total, configs, next }))
 }
@@ -92,24 +92,24 @@ fn decode_list_cursor(text: &str, sort: Sort) -> Option<CatalogCursor> {
     Some(CatalogCursor { value, key: decode_cursor(key)? })
 }
 
-fn render(entry: &CatalogRow) -> ConfigSummary {
-    let CatalogRow { key, entry: config_entry, has_gray, may_write } = entry;
-    let detail = config_entry.detail();
+fn render(row: CatalogRow) -> ConfigSummary {
+    let CatalogRow { key, content_type, digest, revision, modified, detail, has_gray, may_write } =
+        row;
     ConfigSummary {
-        name: key.into(),
-        r#type: config_entry.content_type().as_str().to_owned(),
-        md5: config_entry.md5().to_string(),
-        bytes: config_entry.content_bytes(),
-        revision: config_entry.modify_revision().0,
-        number: config_id(key).to_string(),
-        time: config_entry.modified().0,
+        name: (&key).into(),
+        r#type: content_type.as_str().to_owned(),
+        md5: digest.map(|digest| digest.md5.to_string()),
+        bytes: digest.map(|digest| digest.bytes),
+        revision: revision.0,
+        number: config_id(&key).to_string(),
+        time: modified.0,
         user: detail.source.user,
         address: detail.source.ip,
         app: detail.app,
         tags: detail.tags,
         description: detail.description,
-        has_gray: *has_gray,
-        may_write: *may_write,
+        has_gray,
+        may_write,
     }
 }
 

@@ -11,6 +11,7 @@ use crate::api::state::App;
 use crate::auth::Caller;
 use crate::domain::ListSlice;
 use crate::domain::config::gray_list::{self, ActiveGray, GrayFilter};
+use crate::domain::config::masking::ContentDigest;
 use crate::domain::config::search::TextMatcher;
 
 /// Default number of releases per response.
@@ -67,6 +68,8 @@ fn row(caller: &Caller, ActiveGray { key, release }: &ActiveGray) -> GrayRow {
         GrayRule::Tag(tag) => (None, Some(tag.to_string())),
         GrayRule::Labels(_) | GrayRule::Rollout(_) => (None, None),
     };
+    let digest = ContentDigest { md5: release.md5, bytes: release.content.len() };
+    let digest = digest.if_readable(caller, key);
     GrayRow {
         config: key.into(),
         name: release.name.to_string(),
@@ -74,8 +77,8 @@ fn row(caller: &Caller, ActiveGray { key, release }: &ActiveGray) -> GrayRow {
         tag,
         labels: matches!(release.rule, GrayRule::Labels(_))
             .then(|| release.rule.expression().to_owned()),
-        md5: release.md5.to_string(),
-        bytes: release.content.len(),
+        md5: digest.map(|digest| digest.md5.to_string()),
+        bytes: digest.map(|digest| digest.bytes),
         revision: release.modify_revision.0,
         time: release.modified.0,
         user: release.source.user.clone(),

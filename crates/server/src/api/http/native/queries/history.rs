@@ -1,7 +1,7 @@
 //! Lists the history of all configurations.
 
 use quorate_core::command::Cause;
-use quorate_core::model::history::{HistoryPayload, Operation};
+use quorate_core::model::history::Operation;
 use serde_json::{Value, json};
 
 use super::{ViewParameters, bad_request, invalid_cursor, scan};
@@ -51,21 +51,15 @@ pub(super) async fn handle(
 }
 
 /// Formats an entry as a row. Fields that cannot be read from a corrupt record are null.
-fn to_row((entry, full_record): &LoadedEntry) -> HistoryRow {
+fn to_row((entry, summary): &LoadedEntry) -> HistoryRow {
     let operation = match entry.operation {
         Operation::Insert => HistoryOperation::Create,
         Operation::Update => HistoryOperation::Update,
         Operation::Delete => HistoryOperation::Remove,
     };
-    let payload = full_record.as_ref().map(|full_record| &full_record.payload);
-    let (kind, bytes) = match payload {
-        Some(HistoryPayload::Formal(config)) => {
-            (Some(config.content_type().as_str()), Some(config.content_bytes()))
-        }
-        Some(HistoryPayload::Gray(gray)) => (None, Some(gray.content.len())),
-        None => (None, None),
-    };
-    let (cause, rollback_of) = match full_record.as_ref().map(|full_record| full_record.cause) {
+    let kind = summary.as_ref().and_then(|summary| summary.content_type);
+    let digest = summary.as_ref().and_then(|summary| summary.digest);
+    let (cause, rollback_of) = match summary.as_ref().map(|summary| summary.cause) {
         Some(Cause::Publish) => (Some("publish"), None),
         Some(Cause::Import) => (Some("import"), None),
         Some(Cause::Clone) => (Some("clone"), None),
@@ -73,15 +67,15 @@ fn to_row((entry, full_record): &LoadedEntry) -> HistoryRow {
         Some(Cause::Rollback { history_id: rollback_of }) => (Some("rollback"), Some(rollback_of)),
         None => (None, None),
     };
-    let source = full_record.as_ref().map(|full_record| &full_record.source);
+    let source = summary.as_ref().map(|summary| &summary.source);
     HistoryRow {
         name: (&entry.key).into(),
         id: entry.id,
         operation,
         gray_name: entry.gray_name.as_deref().map(str::to_owned),
-        md5: payload.map(|payload| payload.md5().to_string()),
-        r#type: kind.map(str::to_owned),
-        bytes,
+        md5: digest.map(|digest| digest.md5.to_string()),
+        r#type: kind.map(|kind| kind.as_str().to_owned()),
+        bytes: digest.map(|digest| digest.bytes),
         revision: entry.revision.0,
         time: entry.time.0,
         user: source.map(|source| source.user.clone()),

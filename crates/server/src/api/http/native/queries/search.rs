@@ -6,8 +6,10 @@ use super::{ViewParameters, bad_request, encode_cursor, scan};
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{MatchList, SearchMatch};
 use crate::api::state::App;
+use crate::audit::Actor;
 use crate::auth::Caller;
 use crate::domain::config::content_search::{self, LineMatch, LineQuery, MatchedLine, Needle};
+use crate::domain::config::masking::RevealAuditor;
 
 /// Default and maximum number of matches per response. `LINE_LIMITS` is the default and maximum
 /// number of matching lines per config.
@@ -17,6 +19,7 @@ const LINE_LIMITS: (usize, usize) = (5, 100);
 pub(super) async fn handle(
     app: &App,
     caller: Caller,
+    actor: Actor,
     parameters: &ViewParameters<'_>,
 ) -> Result<Value, EarlyResponse> {
     let text = parameters.text("text")?.unwrap_or_default();
@@ -28,8 +31,10 @@ pub(super) async fn handle(
         matches: parameters.number("limit", MATCH_LIMITS.0, MATCH_LIMITS.1)?,
         lines: parameters.number("lines", LINE_LIMITS.0, LINE_LIMITS.1)?,
     };
+    let is_reveal = parameters.is_reveal()?;
     let found = scan(app, move |app, cancellation| {
-        content_search::find(&app.node, &caller, &query, cancellation)
+        let auditor = is_reveal.then(|| RevealAuditor { audit: &app.audit, actor });
+        content_search::find(&app.node, &caller, &query, auditor.as_ref(), cancellation)
     })
     .await?;
     let matches = found.matches.into_iter().map(render).collect();
@@ -37,7 +42,7 @@ pub(super) async fn handle(
 }
 
 fn render(line_match: LineMatch) -> SearchMatch {
-    let LineMatch { key, content_type, line } = line_match;
+    let LineMatch { key, content_type, line, is_masked } = line_match;
     let MatchedLine { number, column, before, found, after, is_truncated } = line;
     SearchMatch {
         name: (&key).into(),
@@ -48,5 +53,6 @@ fn render(line_match: LineMatch) -> SearchMatch {
         r#match: found,
         after,
         is_cut: is_truncated,
+        is_masked,
     }
 }

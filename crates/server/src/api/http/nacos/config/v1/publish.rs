@@ -21,6 +21,7 @@ use crate::api::http::response::{
 };
 use crate::api::state::App;
 use crate::codec::form::{Form, FormParams};
+use crate::domain::config::masking::write_check::authorize_comparison;
 use crate::domain::config::{self, PublishRequest, dry_run};
 use crate::platform::clock;
 use crate::telemetry::client_log::{self, PersistLine, RequestLine};
@@ -47,12 +48,17 @@ pub(crate) async fn publish(
         let form = body::form(&parts.headers, &buffered.bytes);
         let query = parts.uri.query().unwrap_or_default();
         let read = read(query, form, parts.uri.path(), &parts.headers, &client)?;
-        Ok((read, buffered.into_permit()))
+        Ok((read, client.caller, buffered.into_permit()))
     });
-    let (PublishForm { request, tenant, options }, permit) = match decoded.await {
+    let (PublishForm { request, tenant, options }, caller, permit) = match decoded.await {
         Ok(decoded) => decoded,
         Err(rejection) => return *rejection,
     };
+    if (options.is_dry_run || request.expected.is_some())
+        && let Err(denied) = authorize_comparison(&app.node, &caller, &request.key)
+    {
+        return *EarlyResponse::from(denied);
+    }
     if options.is_dry_run {
         let report = dry_run::predict(&app.node, request, app.deadline()).await;
         let mut response = json(StatusCode::OK, &JSON, &report);

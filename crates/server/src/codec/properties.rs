@@ -18,6 +18,8 @@ pub(crate) struct Property {
     /// Whether the source is a single `key=value` line without a backslash, which means the same in
     /// other line-based formats.
     pub(crate) is_plain: bool,
+    /// Whether `=` or `:` follows the key, rather than only whitespace or nothing.
+    pub(crate) has_separator: bool,
 }
 
 /// An escape sequence that does not produce valid text.
@@ -85,6 +87,7 @@ impl LogicalLine {
             line: self.number,
             key: unescape(key, self.number)?,
             value: unescape(value, self.number)?,
+            has_separator: rest.starts_with(['=', ':']),
             is_plain: rest.starts_with('=') && !self.is_continued && !self.text.contains('\\'),
         })
     }

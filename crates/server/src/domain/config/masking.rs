@@ -1,0 +1,297 @@
+//! Secret masking: decides which configs a caller sees masked, and builds their views and diffs.
+//!
+//! A namespace opts in by publishing [`SECRETS_DATA_ID`] in the group [`RULES_GROUP`]. Functions that
+//! take an `Allowed<Masked, _>` return stored content only to a caller with read permission, and only
+//! if the config is not masked. Those that reveal it take an `Allowed<Read, _>` and a
+//! [`RevealAuditor`].
+
+pub(crate) mod rules;
+#[cfg(test)]
+mod tests;
+pub(crate) mod versions;
+pub(crate) mod view;
+pub(crate) mod write_check;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_core::content::{ContentType, Md5};
+use quorate_core::key::GroupKey;
+use quorate_core::model::config::ConfigEntry;
+use quorate_core::store::State;
+use quorate_raft::node::Node;
+use serde::{Deserialize, Serialize};
+
+use self::rules::{SecretPatterns, SecretRules};
+use self::view::{HiddenReason, MaskedView, SecretComparison};
+use crate::audit::{Actor, AuditEvent, AuditLog, Outcome};
+use crate::auth::policy::RULES_GROUP;
+use crate::auth::{Action, Allowed, Caller, Denied, Masked, Read, ResourceKind};
+
+/// The data ID of the config that holds a namespace's masking rules.
+pub(crate) const SECRETS_DATA_ID: &str = "secrets.json";
+/// The prefix by which Nacos's encryption plugins recognize a data ID.
+pub(crate) const CIPHER_PREFIX: &str = "cipher-";
+/// The action of the audit record of a reveal.
+const REVEAL_ACTION: &str = "config reveal";
+/// Maximum number of cached rule sets. At the limit the cache is cleared.
+const MAX_CACHED_RULES: usize = 64;
+
+/// The content of one version of a config.
+#[derive(Debug, Clone)]
+pub(crate) struct ContentVersion {
+    pub(crate) content: Bytes,
+    pub(crate) content_type: ContentType,
+}
+
+impl ContentVersion {
+    fn text(&self) -> String {
+        String::from_utf8_lossy(&self.content).into_owned()
+    }
+}
+
+/// The MD5 and size of content. Either helps to guess a secret, so they require read permission.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ContentDigest {
+    pub(crate) md5: Md5,
+    pub(crate) bytes: usize,
+}
+
+impl ContentDigest {
+    /// Returns the digest if the caller may read the config.
+    pub(crate) fn if_readable(self, caller: &Caller, key: &GroupKey) -> Option<Self> {
+        caller.can(key, Action::Read).then_some(self)
+    }
+}
+
+/// The masking rules of a namespace.
+#[derive(Debug, Clone)]
+pub(crate) enum NamespaceSecrets {
+    None,
+    Rules(Arc<SecretRules>),
+    /// The rules were published through a node that did not check them. Everything is hidden.
+    Invalid,
+}
+
+impl NamespaceSecrets {
+    pub(crate) fn load(state: &State, namespace: &str) -> Self {
+        let key = GroupKey::parse(namespace, RULES_GROUP, SECRETS_DATA_ID);
+        key.ok().and_then(|key| state.config(&key)).map_or(Self::None, Self::compile)
+    }
+
+    fn compile(entry: &ConfigEntry) -> Self {
+        static CACHE: Mutex<BTreeMap<Md5, NamespaceSecrets>> = Mutex::new(BTreeMap::new());
+        if let Some(cached) = CACHE.lock().get(&entry.md5()) {
+            return cached.clone();
+        }
+        let rules = SecretRules::parse(&entry.content());
+        let secrets = rules.map_or(Self::Invalid, |rules| Self::Rules(Arc::new(rules)));
+        let mut cache = CACHE.lock();
+        if cache.len() >= MAX_CACHED_RULES {
+            cache.clear();
+        }
+        cache.insert(entry.md5(), secrets.clone());
+        secrets
+    }
+
+    /// Returns how a config is masked for a caller with read permission, or `None` if it is not.
+    pub(crate) fn masking(&self, group: &str, data_id: &str) -> Option<ConfigMasking> {
+        let hidden = |reason| Some(ConfigMasking::Hidden(reason));
+        match self {
+            _ if data_id.starts_with(CIPHER_PREFIX) => hidden(HiddenReason::Cipher),
+            Self::None => None,
+            Self::Invalid => hidden(HiddenReason::InvalidRules),
+            Self::Rules(rules) if rules.hides_config(group, data_id) => hidden(HiddenReason::Rule),
+            Self::Rules(rules) => Some(ConfigMasking::Values(Arc::clone(rules))),
+        }
+    }
+
+    /// Returns how a config is masked for this caller. Without read permission, it always is.
+    pub(crate) fn masking_for(&self, caller: &Caller, key: &GroupKey) -> Option<ConfigMasking> {
+        let masking = self.masking(key.group(), key.data_id());
+        masking.or_else(|| (!caller.can(key, Action::Read)).then(ConfigMasking::built_in))
+    }
+}
+
+/// The way in which one config is masked.
+#[derive(Debug, Clone)]
+pub(crate) enum ConfigMasking {
+    Hidden(HiddenReason),
+    Values(Arc<SecretRules>),
+}
+
+impl ConfigMasking {
+    fn built_in() -> Self {
+        SecretRules::built_in().map_or(Self::Hidden(HiddenReason::InvalidRules), Self::Values)
+    }
+
+    /// Builds the view. Runs the parser on the calling thread.
+    pub(crate) fn view(&self, data_id: &str, version: &ContentVersion) -> MaskedView {
+        match self {
+            Self::Hidden(reason) => MaskedView::hide(*reason, &version.content),
+            Self::Values(rules) => {
+                MaskedView::new(rules, data_id, version.content_type, &version.content)
+            }
+        }
+    }
+}
+
+/// Returns whether a config is masked even for callers with read permission.
+fn is_masked(state: &State, key: &GroupKey) -> bool {
+    NamespaceSecrets::load(state, key.namespace()).masking(key.group(), key.data_id()).is_some()
+}
+
+/// Returns the patterns of the namespace that `key` is in, or `None` if it has not opted in.
+///
+/// # Errors
+/// [`Denied`] if the caller can see no config of the namespace.
+pub(crate) fn patterns(
+    node: &Node,
+    caller: &Caller,
+    key: GroupKey,
+) -> Result<Option<SecretPatterns>, Denied> {
+    let can = |action| caller.can_on_kind(key.namespace(), ResourceKind::Config, action);
+    if !can(Action::Read) && !can(Action::MaskedRead) {
+        caller.authorize_masked(key.clone())?;
+    }
+    Ok(match NamespaceSecrets::load(&node.store().snapshot(), key.namespace()) {
+        NamespaceSecrets::None => None,
+        NamespaceSecrets::Rules(rules) => Some(rules.patterns().clone()),
+        NamespaceSecrets::Invalid => {
+            Some(SecretPatterns { keys: Vec::new(), configs: vec!["*".to_owned()] })
+        }
+    })
+}
+
+/// The audit log, and the caller to whom it attributes reveals.
+pub(crate) struct RevealAuditor<'a> {
+    pub(crate) audit: &'a AuditLog,
+    pub(crate) actor: Actor,
+}
+
+impl RevealAuditor<'_> {
+    /// Records that stored content is shown, if the config is normally masked.
+    pub(super) fn record(&self, state: &State, key: &GroupKey) {
+        if is_masked(state, key) {
+            self.audit.record(AuditEvent {
+                actor: self.actor.clone(),
+                action: REVEAL_ACTION.to_owned(),
+                resource: key.parts().join("/"),
+                outcome: Outcome::Done,
+            });
+        }
+    }
+}
+
+/// The two texts of a diff. `None` stands for a version that does not exist.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ContentDiff {
+    pub(crate) before: Option<String>,
+    pub(crate) after: Option<String>,
+    /// Whether the texts are masked views.
+    pub(crate) is_masked: bool,
+    /// Whether the versions differ. Their views can still be equal, because views omit comments.
+    pub(crate) is_changed: bool,
+    pub(crate) may_reveal: bool,
+}
+
+/// One side of a diff.
+pub(crate) struct DiffOperand<'a> {
+    pub(crate) data_id: &'a str,
+    pub(crate) masking: Option<ConfigMasking>,
+    pub(crate) version: Option<&'a ContentVersion>,
+}
+
+impl ContentDiff {
+    fn unmasked(before: Option<&ContentVersion>, after: Option<&ContentVersion>) -> Self {
+        Self {
+            is_changed: before.map(|it| &it.content) != after.map(|it| &it.content),
+            before: before.map(ContentVersion::text),
+            after: after.map(ContentVersion::text),
+            is_masked: false,
+            may_reveal: true,
+        }
+    }
+
+    /// Compares two versions. If only one side is masked, its rules apply to both, because the other
+    /// side probably has the same secrets. Runs the parser on the calling thread.
+    pub(crate) fn new(
+        before: &DiffOperand<'_>,
+        after: &DiffOperand<'_>,
+        comparison: SecretComparison,
+    ) -> Self {
+        let Some(fallback) = before.masking.as_ref().or(after.masking.as_ref()) else {
+            return Self::unmasked(before.version, after.version);
+        };
+        let view = |side: &DiffOperand<'_>| {
+            let masking = side.masking.as_ref().unwrap_or(fallback);
+            side.version.map(|version| masking.view(side.data_id, version))
+        };
+        let (old, new) = (view(before), view(after));
+        let old_text = old.as_ref().map(MaskedView::text);
+        let new_text = new.map(|new| match &old {
+            Some(old) => new.text_after(old, comparison),
+            None => new.text(),
+        });
+        let is_changed = match comparison {
+            SecretComparison::Allowed => {
+                before.version.map(|it| &it.content) != after.version.map(|it| &it.content)
+            }
+            SecretComparison::Denied => old_text != new_text,
+        };
+        Self { before: old_text, after: new_text, is_masked: true, is_changed, may_reveal: true }
+    }
+}
+
+/// A version of a config, on which the action `A` is authorized.
+struct AllowedVersion<'a, A> {
+    key: &'a Allowed<A, GroupKey>,
+    version: Option<&'a ContentVersion>,
+}
+
+/// Compares two versions of a config as the caller may see them. Blocking.
+pub(crate) fn diff(
+    state: &State,
+    caller: &Caller,
+    key: &Allowed<Masked, GroupKey>,
+    before: Option<&ContentVersion>,
+    after: Option<&ContentVersion>,
+) -> ContentDiff {
+    let [before, after] = [before, after].map(|version| AllowedVersion { key, version });
+    diff_configs(state, caller, &before, &after)
+}
+
+fn diff_configs<'a>(
+    state: &State,
+    caller: &Caller,
+    before: &AllowedVersion<'a, Masked>,
+    after: &AllowedVersion<'a, Masked>,
+) -> ContentDiff {
+    let may_reveal = [before, after].iter().all(|side| caller.can(&**side.key, Action::Read));
+    // A caller who can put guesses on one side, in a config or gray release of their own, must not
+    // learn whether they equal the other side's secrets.
+    let can_guess = before.key != after.key || caller.can_write(&**before.key);
+    let comparison =
+        if may_reveal || !can_guess { SecretComparison::Allowed } else { SecretComparison::Denied };
+    let operand = |side: &AllowedVersion<'a, Masked>| DiffOperand {
+        data_id: side.key.data_id(),
+        masking: NamespaceSecrets::load(state, side.key.namespace()).masking_for(caller, side.key),
+        version: side.version,
+    };
+    ContentDiff { may_reveal, ..ContentDiff::new(&operand(before), &operand(after), comparison) }
+}
+
+/// Compares the stored content of two versions of a config, and audits the reveal.
+pub(crate) fn reveal_diff(
+    state: &State,
+    auditor: &RevealAuditor<'_>,
+    key: &Allowed<Read, GroupKey>,
+    before: Option<&ContentVersion>,
+    after: Option<&ContentVersion>,
+) -> ContentDiff {
+    auditor.record(state, key);
+    ContentDiff::unmasked(before, after)
+}

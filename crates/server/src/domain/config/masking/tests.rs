@@ -1,0 +1,215 @@
+//! Tests of the masking rules, the masked view and its diffs.
+
+use proptest::prelude::*;
+use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
+use serde_json::{Value, json};
+
+use super::view::fuzz;
+use super::*;
+
+const RULES: &str =
+    r#"{"keys": ["*password*", "*secret*", "*key", "db.user"], "configs": ["*/*.pem"]}"#;
+
+fn secrets() -> NamespaceSecrets {
+    NamespaceSecrets::Rules(Arc::new(SecretRules::parse(RULES.as_bytes()).unwrap()))
+}
+
+fn version(content: &str) -> ContentVersion {
+    ContentVersion { content: content.to_owned().into(), content_type: ContentType::Text }
+}
+
+fn masked(data_id: &str, content: &str) -> MaskedView {
+    secrets().masking("G", data_id).unwrap().view(data_id, &version(content))
+}
+
+/// Returns the view's text, with `*` for the placeholder.
+fn shown(data_id: &str, content: &str) -> String {
+    masked(data_id, content).text().replace(view::PLACEHOLDER, "*")
+}
+
+#[test]
+fn view_masks_matching_paths_in_every_format() {
+    for (data_id, content) in [
+        ("a.properties", "# old: x\ndb.PassWord = hun\\\n  ter2\ndb.port:1\n"),
+        ("a.yaml", "db:\n  PassWord: |\n    hun\n    ter2\n  port: 1 # old: x\n"),
+        ("a.json", "\u{feff}{\"db\": {\"PassWord\": [\"hunter2\", {\"a\": 2}], \"port\": 1}}"),
+        ("a.toml", "[db] # old: x\nPassWord = '''\nhunter2'''\nport = 1\n"),
+    ] {
+        assert_eq!(shown(data_id, content), "db.PassWord = *\ndb.port = 1\n", "{data_id}");
+    }
+}
+
+#[test]
+fn view_masks_secrets_outside_matching_paths() {
+    for (content, expected) in [
+        ("a: &x hunter2\npassword: *x\nb: [*x, c]", "a = *\npassword = *\nb[0] = *\nb[1] = c\n"),
+        ("a: &x {b: 1234}\nsecret: {<<: *x}", "a.b = *\nsecret = *\n"),
+        ("password: hunter22\nrun: mysql -phunter22", "password = *\nrun = *\n"),
+        ("a: hunter2\n---\npassword: hunter2", "a = *\n---\npassword = *\n"),
+        ("secret.on: true\na: true", "secret = *\na = true\n"),
+        ("url: jdbc:mysql://h/d?user=a&password=b", "url = *\n"),
+        ("url: 'jdbc:sqlserver://h;PWD=b'", "url = *\n"),
+        ("url: redis://:a/b@h:6379", "url = *\n"),
+        ("url: jdbc:oracle:thin:a/b@h", "url = *\n"),
+        ("url: https://h:8443/a?b=c", "url = https://h:8443/a?b=c\n"),
+        ("mail: a@example.com", "mail = a@example.com\n"),
+        ("a: '{\"apiKey\": \"b\"}'", "a = *\n"),
+        ("a: <password>b</password>", "a = *\n"),
+        ("a: run --secret b", "a = *\n"),
+        ("a:\n  password:b", "a = *\n"),
+        ("env: [{name: DB_PASSWORD, value: b}]", "env[0].name = DB_PASSWORD\nenv[0].value = *\n"),
+        ("x: {db: {user: a, users: 2}}", "x.db.user = *\nx.db.users = 2\n"),
+        ("a: \"b\\nc\\e\"", "a = b\\nc\\u{1b}\n"),
+    ] {
+        assert_eq!(shown("a.yaml", content), expected, "{content}");
+    }
+    assert_eq!(shown("a.properties", "a.secrets.b=1\na.secrets.c=2"), "a.secrets = *\n");
+    assert_eq!(shown("a.toml", "day = 2026-01-02"), "day = 2026-01-02\n");
+}
+
+#[test]
+fn view_hides_content_that_it_cannot_mask() {
+    let long_paths = format!("{{\"{}\": [{}1]}}", "k".repeat(10_000), "1,".repeat(10_000));
+    for (data_id, content, reason) in [
+        ("cipher-AES-a.yaml", "a: 1", HiddenReason::Cipher),
+        ("a.pem", "a=1", HiddenReason::Rule),
+        ("a.yaml", "{password:hunter2}", HiddenReason::Rule),
+        ("a.yaml", "password: &x hunter2\n*x : 1", HiddenReason::Rule),
+        ("a.json", "{\"redis://:hunter2@h\": 1}", HiddenReason::Rule),
+        ("a.yaml", "password: [hunter2", HiddenReason::Unparsable),
+        ("a.yaml", "hunter2", HiddenReason::Unparsable),
+        ("a.properties", "a.key=-----BEGIN\nMIIE\n", HiddenReason::Unparsable),
+        ("a.xml", "<a>hunter2</a>", HiddenReason::Unparsable),
+        ("a", "a=hunter2", HiddenReason::Unparsable),
+        ("a.json", &long_paths, HiddenReason::TooLarge),
+        ("a.properties", &"a=1\n".repeat(600_000), HiddenReason::TooLarge),
+    ] {
+        let view = masked(data_id, content);
+        assert_eq!(
+            (view.hidden(), view.text().trim()),
+            (Some(reason), view::PLACEHOLDER),
+            "{data_id}"
+        );
+    }
+}
+
+#[test]
+fn view_parses_by_extension_if_yaml_is_declared_as_properties() {
+    let version =
+        ContentVersion { content_type: ContentType::Properties, ..version("secret:\n  a: b") };
+    let text = secrets().masking("G", "a.yml").unwrap().view("a.yml", &version).text();
+    assert_eq!(text, "secret = <quorate:masked>\n");
+}
+
+#[test]
+fn diff_marks_changed_secrets_only_if_comparison_is_allowed() {
+    let diff = |before: &str, after: &str, comparison| {
+        let versions = [version(before), version(after)];
+        let [before, after] = versions.each_ref().map(|version| DiffOperand {
+            data_id: "a.yaml",
+            masking: secrets().masking("G", "a.yaml"),
+            version: Some(version),
+        });
+        let diff = ContentDiff::new(&before, &after, comparison);
+        (diff.after.unwrap().replace(view::PLACEHOLDER, "*"), diff.is_changed)
+    };
+    let before = "password: a\nsecret: {x: 1}";
+    for (after, text, is_changed) in [
+        (before, "password = *\nsecret = *\n", false),
+        ("password: a # note\nsecret: {x: 1}", "password = *\nsecret = *\n", true),
+        ("password: b\nsecret: {x: 1}", "password = * (changed)\nsecret = *\n", true),
+        ("password: a\nsecret: {y: 1}", "password = *\nsecret = * (changed)\n", true),
+    ] {
+        assert_eq!(diff(before, after, SecretComparison::Allowed), (text.to_owned(), is_changed));
+        let unknown = "password = * (not compared)\nsecret = * (not compared)\n".to_owned();
+        assert_eq!(diff(before, after, SecretComparison::Denied), (unknown, true));
+    }
+    assert_eq!(diff("[", "{", SecretComparison::Allowed), ("* (changed)\n".to_owned(), true));
+}
+
+#[test]
+fn invalid_rules_are_rejected_with_field_name() {
+    let too_many = json!({"keys": vec!["a"; 101]}).to_string();
+    for (rules, start) in [
+        ("[]", "expected a JSON object"),
+        (r#"{"key": []}"#, "key: unknown field"),
+        (r#"{"keys": "a"}"#, "keys: expected an array"),
+        (r#"{"keys": ["a", 1]}"#, "keys[1]: expected a string"),
+        (r#"{"keys": [""]}"#, "keys[0]: expected a pattern"),
+        (r#"{"keys": ["^pass.*$"]}"#, "keys[0]: the only wildcard"),
+        (r#"{"configs": ["a.pem"]}"#, "configs[0]: expected GROUP/DATA-ID"),
+        (&too_many, "keys: expected at most 100"),
+    ] {
+        let error = SecretRules::parse(rules.as_bytes()).unwrap_err().to_string();
+        assert!(error.starts_with(start), "{rules}: {error}");
+    }
+    assert!(SecretRules::built_in().is_some());
+}
+
+/// Returns documents in which strings that start with `S3cr3t` are under a secret name, and those
+/// that start with `plain` are not.
+fn documents() -> impl Strategy<Value = Value> {
+    let nested = |leaf: BoxedStrategy<Value>| {
+        leaf.prop_recursive(3, 12, 3, |inner| {
+            prop_oneof![
+                prop::collection::vec(inner.clone(), 1..3).prop_map(Value::Array),
+                prop::collection::btree_map("[a-c测.]{1,3}", inner, 1..3).prop_map(|it| json!(it)),
+            ]
+        })
+    };
+    let secret = nested("S3cr3t[ -~\n测]{0,8}".prop_map(Value::String).boxed());
+    let name = "[a-c.]{0,2}(password|SECRET|Key)";
+    let leaf = prop_oneof![
+        "plain[0-9]{3}".prop_map(Value::String),
+        (name, secret).prop_map(|(name, secret)| json!({name: secret})),
+    ];
+    nested(leaf.boxed()).prop_map(|value| json!({"root": value}))
+}
+
+fn to_properties(path: &str, value: &Value) -> String {
+    match value {
+        Value::Object(fields) => {
+            fields.iter().map(|(name, it)| to_properties(&format!("{path}.{name}"), it)).collect()
+        }
+        Value::Array(items) => {
+            (0..).zip(items).map(|(at, it)| to_properties(&format!("{path}[{at}]"), it)).collect()
+        }
+        Value::String(text) => {
+            format!("{path}={}\n", text.replace('\\', "\\\\").replace('\n', "\\n"))
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => String::new(),
+    }
+}
+
+#[test]
+fn view_shows_every_plain_value_and_no_secret_in_random_documents() {
+    let config = ProptestConfig { cases: 300, failure_persistence: None, ..Default::default() };
+    let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
+    let inputs = (documents(), any::<prop::sample::Index>());
+    let result = TestRunner::new_with_rng(config, rng).run(&inputs, |(document, cut)| {
+        for (data_id, content) in [
+            ("a.json", document.to_string()),
+            ("a.yaml", format!("# S3cr3t\n{document:#}")),
+            ("a.toml", format!("# S3cr3t\n{}", toml::to_string(&document).unwrap())),
+            ("a.properties", format!("# S3cr3t\n{}", to_properties("p", &document))),
+        ] {
+            let text = masked(data_id, &content).text();
+            prop_assert!(!text.contains("S3cr3t"), "{}\n{}", content, text);
+            let count = |text: &str| text.matches("plain").count();
+            prop_assert_eq!(count(&text), count(&document.to_string()), "{}\n{}", content, text);
+            // Content that was cut off may or may not parse, but must not leak either.
+            let cut = content.get(..cut.index(content.len())).unwrap_or_default();
+            prop_assert!(!masked(data_id, cut).text().contains("S3cr3t"), "{}", cut);
+        }
+        Ok(())
+    });
+    result.unwrap();
+}
+
+#[test]
+fn fuzz_target_accepts_sample_inputs() {
+    for input in ["", "b: *a", "*a : 1", "  more", "b: [*a, {*a : *a}]", "1}", "[t]\nb=1", "\u{0}"]
+    {
+        fuzz(input.as_bytes());
+    }
+}

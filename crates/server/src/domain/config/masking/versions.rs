@@ -1,0 +1,235 @@
+//! Views and diffs of a config's stored versions: the current one, those in its history, and its
+//! gray releases. The functions block.
+
+use quorate_core::key::GroupKey;
+use quorate_core::model::config::ConfigEntry;
+use quorate_core::model::gray::GrayRelease;
+use quorate_core::model::history::HistoryPayload;
+use quorate_core::store::State;
+use quorate_raft::node::Node;
+use serde::{Deserialize, Serialize};
+
+use super::view::HiddenReason;
+use super::{
+    AllowedVersion, ContentDiff, ContentVersion, NamespaceSecrets, RevealAuditor, diff,
+    diff_configs, reveal_diff,
+};
+use crate::auth::{Action, Allowed, Caller, Masked, Read};
+use crate::domain::config::history;
+use crate::domain::error::OperationError;
+
+/// The name of one version of a config.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum VersionSelector {
+    Current,
+    /// The version that the history entry with this ID stores.
+    History(u64),
+    /// The active gray release with this name.
+    Gray(String),
+    Absent,
+}
+
+impl VersionSelector {
+    /// Parses `current`, `absent`, `history:ID` or `gray:NAME`.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        match text.split_once(':') {
+            None if text == "current" => Some(Self::Current),
+            None if text == "absent" => Some(Self::Absent),
+            Some(("history", id)) => id.parse().ok().map(Self::History),
+            Some(("gray", name)) => Some(Self::Gray(name.to_owned())),
+            Some(_) | None => None,
+        }
+    }
+}
+
+/// The reason a version cannot be shown.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum VersionError {
+    #[error("config {0} does not exist")]
+    NoConfig(GroupKey),
+    #[error("config {0} has no history entry {1}")]
+    NoHistoryEntry(GroupKey, u64),
+    #[error("config {0} has no active gray release named {1:?}")]
+    NoGrayRelease(GroupKey, String),
+    #[error(transparent)]
+    Operation(#[from] OperationError),
+}
+
+/// One version of a config, as a caller may see it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct VersionView {
+    pub(crate) r#type: String,
+    /// The masked view if `is_masked` is set, or else the stored content.
+    pub(crate) content: String,
+    pub(crate) is_masked: bool,
+    pub(crate) hidden: Option<HiddenReason>,
+    pub(crate) may_reveal: bool,
+    /// `None` without read permission.
+    pub(crate) md5: Option<String>,
+    pub(crate) has_encrypted_data_key: bool,
+    pub(crate) revision: u64,
+    /// The time of the write, in Unix milliseconds.
+    pub(crate) time: u64,
+    pub(crate) user: String,
+    pub(crate) address: String,
+    pub(crate) app: String,
+    pub(crate) tags: String,
+    pub(crate) description: String,
+}
+
+/// A stored version. Its view has the metadata only.
+struct FoundVersion {
+    content: ContentVersion,
+    md5: String,
+    metadata: VersionView,
+}
+
+impl FoundVersion {
+    fn from_formal(entry: &ConfigEntry) -> Self {
+        let detail = entry.detail();
+        let metadata = VersionView {
+            r#type: entry.content_type().as_str().to_owned(),
+            has_encrypted_data_key: !detail.encrypted_data_key.is_empty(),
+            revision: entry.modify_revision().0,
+            time: entry.modified().0,
+            user: detail.source.user,
+            address: detail.source.ip,
+            app: detail.app,
+            tags: detail.tags,
+            description: detail.description,
+            ..VersionView::default()
+        };
+        let content =
+            ContentVersion { content: entry.content(), content_type: entry.content_type() };
+        Self { content, md5: entry.md5().to_string(), metadata }
+    }
+
+    /// A gray release has the content type of the formal config.
+    fn from_gray(gray: &GrayRelease, formal: Option<&ConfigEntry>) -> Self {
+        let content_type = formal.map(ConfigEntry::content_type).unwrap_or_default();
+        let metadata = VersionView {
+            r#type: content_type.as_str().to_owned(),
+            has_encrypted_data_key: !gray.encrypted_data_key.is_empty(),
+            revision: gray.modify_revision.0,
+            time: gray.modified.0,
+            user: gray.source.user.clone(),
+            address: gray.source.ip.clone(),
+            app: gray.app.to_string(),
+            ..VersionView::default()
+        };
+        let content = ContentVersion { content: gray.content.clone(), content_type };
+        Self { content, md5: gray.md5.to_string(), metadata }
+    }
+
+    fn into_unmasked(self) -> VersionView {
+        let content = self.content.text();
+        VersionView { content, md5: Some(self.md5), may_reveal: true, ..self.metadata }
+    }
+}
+
+fn find(
+    state: &State,
+    key: &GroupKey,
+    selector: &VersionSelector,
+) -> Result<Option<FoundVersion>, VersionError> {
+    let formal = state.config(key);
+    Ok(match selector {
+        VersionSelector::Absent => None,
+        VersionSelector::Current => formal.map(FoundVersion::from_formal),
+        VersionSelector::History(id) => {
+            // Only `key` is authorized, so the entry must belong to it.
+            let entry = state.history(*id).filter(|entry| entry.key == *key);
+            let entry = entry.ok_or_else(|| VersionError::NoHistoryEntry(key.clone(), *id))?;
+            Some(match &history::read(entry)?.payload {
+                HistoryPayload::Formal(entry) => FoundVersion::from_formal(entry),
+                HistoryPayload::Gray(gray) => FoundVersion::from_gray(gray, formal),
+            })
+        }
+        VersionSelector::Gray(name) => {
+            let gray = state.gray_releases(key).and_then(|releases| releases.get(name));
+            let gray = gray.filter(|gray| gray.is_active());
+            let gray =
+                gray.ok_or_else(|| VersionError::NoGrayRelease(key.clone(), name.clone()))?;
+            Some(FoundVersion::from_gray(gray, formal))
+        }
+    })
+}
+
+/// Returns a version as the caller may see it without revealing secrets.
+pub(crate) fn view(
+    node: &Node,
+    caller: &Caller,
+    key: &Allowed<Masked, GroupKey>,
+    selector: &VersionSelector,
+) -> Result<VersionView, VersionError> {
+    let (state, key) = (node.store().snapshot(), &**key);
+    let found = find(&state, key, selector)?.ok_or_else(|| VersionError::NoConfig(key.clone()))?;
+    let secrets = NamespaceSecrets::load(&state, key.namespace());
+    let Some(masking) = secrets.masking_for(caller, key) else { return Ok(found.into_unmasked()) };
+    let masked = masking.view(key.data_id(), &found.content);
+    let may_reveal = caller.can(key, Action::Read);
+    Ok(VersionView {
+        content: masked.text(),
+        is_masked: true,
+        hidden: masked.hidden(),
+        may_reveal,
+        md5: may_reveal.then_some(found.md5),
+        ..found.metadata
+    })
+}
+
+/// Returns the stored content of a version, and audits the reveal.
+pub(crate) fn reveal(
+    node: &Node,
+    auditor: &RevealAuditor<'_>,
+    key: &Allowed<Read, GroupKey>,
+    selector: &VersionSelector,
+) -> Result<VersionView, VersionError> {
+    let (state, key) = (node.store().snapshot(), &**key);
+    let found = find(&state, key, selector)?.ok_or_else(|| VersionError::NoConfig(key.clone()))?;
+    auditor.record(&state, key);
+    Ok(found.into_unmasked())
+}
+
+/// The name of a version of a config, on which the action `A` is authorized.
+pub(crate) struct SelectedVersion<A> {
+    pub(crate) key: Allowed<A, GroupKey>,
+    pub(crate) selector: VersionSelector,
+}
+
+impl<A> SelectedVersion<A> {
+    fn content(&self, state: &State) -> Result<Option<ContentVersion>, VersionError> {
+        Ok(find(state, &self.key, &self.selector)?.map(|found| found.content))
+    }
+}
+
+/// Compares two versions as the caller may see them without revealing secrets.
+pub(crate) fn compare(
+    node: &Node,
+    caller: &Caller,
+    [before, after]: &[SelectedVersion<Masked>; 2],
+) -> Result<ContentDiff, VersionError> {
+    let state = node.store().snapshot();
+    let (old, new) = (before.content(&state)?, after.content(&state)?);
+    if before.key == after.key {
+        return Ok(diff(&state, caller, &before.key, old.as_ref(), new.as_ref()));
+    }
+    let before = AllowedVersion { key: &before.key, version: old.as_ref() };
+    let after = AllowedVersion { key: &after.key, version: new.as_ref() };
+    Ok(diff_configs(&state, caller, &before, &after))
+}
+
+/// Compares the stored content of two versions, and audits the reveal.
+pub(crate) fn compare_revealed(
+    node: &Node,
+    auditor: &RevealAuditor<'_>,
+    [before, after]: &[SelectedVersion<Read>; 2],
+) -> Result<ContentDiff, VersionError> {
+    let state = node.store().snapshot();
+    let (old, new) = (before.content(&state)?, after.content(&state)?);
+    if before.key != after.key {
+        auditor.record(&state, &after.key);
+    }
+    Ok(reveal_diff(&state, auditor, &before.key, old.as_ref(), new.as_ref()))
+}

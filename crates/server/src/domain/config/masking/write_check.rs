@@ -1,0 +1,109 @@
+//! The checks that masking adds to writes.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use quorate_core::command::ChangeItem;
+use quorate_core::key::GroupKey;
+use quorate_core::store::State;
+use quorate_raft::node::Node;
+
+use super::rules::SecretRules;
+use super::view::PLACEHOLDER;
+use super::{CIPHER_PREFIX, ConfigMasking, ContentVersion, SECRETS_DATA_ID, is_masked};
+use crate::auth::policy::RULES_GROUP;
+use crate::auth::{Action, Caller, Denied, Read};
+use crate::domain::error::OperationError;
+use crate::platform::blocking::{LARGE_BYTES, off_thread};
+
+/// Rejects invalid masking rules, and a masked view that would replace real content.
+///
+/// # Errors
+/// [`OperationError::Invalid`] with the reason.
+pub(crate) async fn check(
+    node: &Node,
+    key: &GroupKey,
+    content: &Bytes,
+) -> Result<(), OperationError> {
+    let invalid = |text| OperationError::Invalid { part: 0, text };
+    if content.contains(&b'<') && String::from_utf8_lossy(content).contains(PLACEHOLDER) {
+        let (state, config, content) = (node.store().snapshot(), key.clone(), content.clone());
+        let is_view = off_thread(true, move || is_masked_view(&state, &config, &content)).await;
+        if is_view.unwrap_or(true) {
+            return Err(invalid(format!(
+                "cannot publish {}: the content contains {PLACEHOLDER}, which stands for a hidden \
+                 secret. Edit the revealed content instead of the masked view",
+                key.data_id()
+            )));
+        }
+    }
+    if key.data_id() == SECRETS_DATA_ID && key.group() == RULES_GROUP {
+        let (is_large, content) = (content.len() > LARGE_BYTES, content.clone());
+        let parsed = off_thread(is_large, move || SecretRules::parse(&content).map(drop)).await;
+        let describe = |reason: &dyn std::error::Error| format!("invalid masking rules: {reason}");
+        parsed.map_err(|it| invalid(describe(&it)))?.map_err(|it| invalid(describe(&it)))?;
+    }
+    Ok(())
+}
+
+/// Returns whether content with the placeholder may come from a masked view. In a namespace without
+/// rules, the placeholder is ordinary text, unless it is in a line of the view that callers without
+/// read permission get of this config.
+fn is_masked_view(state: &State, key: &GroupKey, content: &[u8]) -> bool {
+    if is_masked(state, key) {
+        return true;
+    }
+    let Some(stored) = state.config(key) else { return false };
+    let stored = ContentVersion { content: stored.content(), content_type: stored.content_type() };
+    let view = ConfigMasking::built_in().view(key.data_id(), &stored).text();
+    let stored_text = stored.text();
+    let stored_lines: BTreeSet<&str> = stored_text.lines().collect();
+    let is_masked_line = |line: &&str| line.ends_with(PLACEHOLDER) && !stored_lines.contains(line);
+    let masked_lines: BTreeSet<&str> = view.lines().filter(is_masked_line).collect();
+    let text = String::from_utf8_lossy(content);
+    // A line from a diff has a mark after the placeholder.
+    text.lines().any(|line| {
+        line.split_inclusive(PLACEHOLDER).next().is_some_and(|line| masked_lines.contains(line))
+    })
+}
+
+/// Returns whether a client-side plugin encrypted the content, which therefore has no syntax.
+pub(crate) fn is_client_encrypted(key: &GroupKey, encrypted_data_key: &str) -> bool {
+    !encrypted_data_key.is_empty() && key.data_id().starts_with(CIPHER_PREFIX)
+}
+
+/// Authorizes a dry run or a compare-and-set. Both test a guess of the stored content without leaving
+/// a trace, and a dry run returns its MD5. They need read permission if the config is masked, or if
+/// the caller has its masked view to build guesses from.
+///
+/// # Errors
+/// [`Denied`].
+pub(crate) fn authorize_comparison(
+    node: &Node,
+    caller: &Caller,
+    key: &GroupKey,
+) -> Result<(), Denied> {
+    if caller.can(key, Action::Read) {
+        return Ok(());
+    }
+    if caller.can(key, Action::MaskedRead) || is_masked(&node.store().snapshot(), key) {
+        caller.authorize::<Read, _>(key.clone())?;
+    }
+    Ok(())
+}
+
+/// Calls [`authorize_comparison`] for each change that expects an MD5.
+///
+/// # Errors
+/// [`Denied`].
+pub(crate) fn authorize_comparisons(
+    node: &Node,
+    caller: &Caller,
+    items: &[ChangeItem],
+) -> Result<(), Denied> {
+    let expects_md5 = |item: &&ChangeItem| match item {
+        ChangeItem::Publish(publish) => publish.expected.is_some(),
+        ChangeItem::Remove(remove) => remove.expected.is_some(),
+    };
+    items.iter().filter(expects_md5).try_for_each(|it| authorize_comparison(node, caller, it.key()))
+}

@@ -25,7 +25,16 @@ const LAYERS: &[(&str, &[&str])] = &[
             "domain::rollout::timing",
         ],
     ),
-    ("domain data", &["domain::config", "domain::lock", "domain::namespace", "domain::naming"]),
+    (
+        "domain data",
+        &[
+            "domain::config",
+            "domain::integrations",
+            "domain::lock",
+            "domain::namespace",
+            "domain::naming",
+        ],
+    ),
     (
         "domain administration",
         &["domain::access", "domain::gates", "domain::resource_counts", "domain::rollout"],

@@ -25,7 +25,7 @@ mod console_session;
 mod denial_reason;
 mod denial_summary;
 mod dn;
-mod encryption;
+pub(crate) mod encryption;
 mod last_used;
 mod ldap;
 mod login;

@@ -9,6 +9,7 @@
 //! - [`access`]: changes to users, roles, tokens and the auth mode.
 //! - [`events`], [`resource_counts`], [`traffic_history`], [`cluster_health`]: recent changes, totals, the last
 //!   hour's traffic, and the quorum.
+//! - [`feed`], [`integrations`]: the events of watches and webhooks, and outbound requests.
 //! - [`error`], [`propose`], [`kv`], [`scan_cancellation`], [`peer_query`]: the error type, replicated writes,
 //!   KV records, cancellation of scans, and queries to other nodes.
 
@@ -18,7 +19,9 @@ pub(crate) mod cluster_health;
 pub(crate) mod config;
 pub(crate) mod error;
 pub(crate) mod events;
+pub(crate) mod feed;
 pub(crate) mod gates;
+pub(crate) mod integrations;
 pub(crate) mod kv;
 pub(crate) mod lock;
 pub(crate) mod namespace;

@@ -66,6 +66,8 @@ pub(crate) struct Settings {
     /// Networks that health checks may connect to. If empty, any address is allowed, except that an
     /// exposed node with enforced access control excludes its own and link-local addresses.
     pub(crate) probe_networks: Vec<IpNet>,
+    /// Networks that webhooks and rollout gates may connect to. If empty, a default policy applies.
+    pub(crate) outbound_networks: Vec<IpNet>,
     /// TLS for the HTTP and gRPC ports.
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) grpc_listen: Endpoint,
@@ -216,6 +218,7 @@ impl Settings {
         let trusted_proxies = reader.value("trusted_proxies", networks).unwrap_or_default();
         let proxy_header = reader.value("client_address_header", ProxyHeader::parse);
         let probe_networks = reader.value("probe_networks", networks).unwrap_or_default();
+        let outbound_networks = reader.value("outbound_networks", networks).unwrap_or_default();
         let tls = reader.tls();
         let grpc_listen = reader.derived_listen("grpc_listen", &http_listen, 1000);
         let peers = reader.value("peers", peer_list).unwrap_or_default();
@@ -273,6 +276,7 @@ impl Settings {
             trusted_proxies,
             client_address_header: proxy_header.unwrap_or_default(),
             probe_networks,
+            outbound_networks,
             tls,
             grpc_listen,
             peer_listen,

@@ -2,9 +2,10 @@
 //!
 //! - [`logging`]: log output and filters. [`legacy_targets`] translates filters of earlier releases.
 //! - [`client_log`]: the optional log of client requests and stored changes.
-//! - [`metrics`]: the Prometheus metrics.
+//! - [`metrics`], [`event_metrics`]: the Prometheus metrics.
 
 pub(crate) mod client_log;
+pub(crate) mod event_metrics;
 mod legacy_targets;
 pub(crate) mod logging;
 pub(crate) mod metrics;

@@ -18,6 +18,7 @@ use crate::auth::{self, Auth, AuthState};
 use crate::domain::access::transaction::AccessTransaction;
 use crate::domain::config::poll_switches::SwitchCache;
 use crate::domain::config::read_tracker::ReadTracker;
+use crate::domain::integrations::Integrations;
 use crate::domain::naming::state::{Naming, NamingSettings};
 use crate::domain::scan_cancellation::{CancelGuard, Cancellation};
 use crate::domain::traffic_history::TrafficSeries;
@@ -115,6 +116,7 @@ pub(crate) struct AppState {
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) self_ip: Box<str>,
     pub(crate) naming: Arc<Naming>,
+    pub(crate) integrations: Arc<Integrations>,
     /// The settings of scheduled backups, if they are enabled on this node.
     pub(crate) backup: Option<BackupSettings>,
     /// The secrets that authenticate operators on other hosts.
@@ -155,6 +157,8 @@ pub(crate) struct AppParts {
     /// This node's address, as written in the persistence trace (Nacos's `config-trace.log`).
     pub(crate) self_ip: Box<str>,
     pub(crate) naming: NamingSettings,
+    /// The networks that requests to endpoints may connect to.
+    pub(crate) outbound_networks: Vec<IpNet>,
     pub(crate) backup: Option<BackupSettings>,
 }
 
@@ -178,7 +182,10 @@ impl App {
             cluster_secrets,
             self_ip,
             naming,
+            outbound_networks,
         } = parts;
+        let integrations =
+            Integrations::new(node.clone(), &auth, &naming.health_check_policy, outbound_networks);
         let auth = Auth::new(node.clone(), auth, Arc::clone(&audit));
         let naming = Arc::new(Naming::new(node.clone(), Arc::clone(&metrics), naming));
         let (bodies, responses) = (
@@ -209,6 +216,7 @@ impl App {
                 audit,
                 self_ip,
                 naming,
+                integrations: Arc::new(integrations),
                 cluster_secrets,
                 searches: Arc::new(Semaphore::new(MAX_SEARCHES)),
                 service_lists: Arc::new(Semaphore::new(MAX_SEARCHES)),

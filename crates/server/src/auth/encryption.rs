@@ -13,7 +13,7 @@ fn key(secret: &str) -> Option<RandomizedNonceKey> {
 
 /// Encrypts `text` with AES-256-GCM and returns the nonce and ciphertext in Base64. Decryption
 /// succeeds only with the same `associated_data`.
-pub(super) fn encrypt(secret: &str, associated_data: &str, text: &str) -> Option<String> {
+pub(crate) fn encrypt(secret: &str, associated_data: &str, text: &str) -> Option<String> {
     let mut bytes = text.as_bytes().to_vec();
     let nonce =
         key(secret)?.seal_in_place_append_tag(Aad::from(associated_data.as_bytes()), &mut bytes);
@@ -22,7 +22,7 @@ pub(super) fn encrypt(secret: &str, associated_data: &str, text: &str) -> Option
 }
 
 /// Decrypts a value that was encrypted with one of `secrets`.
-pub(super) fn decrypt(
+pub(crate) fn decrypt(
     secrets: &[String],
     associated_data: &str,
     ciphertext: &str,

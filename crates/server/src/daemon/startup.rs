@@ -31,6 +31,7 @@ use crate::audit::{AuditEvent, AuditLog};
 use crate::auth;
 use crate::auth::tokens::random_string;
 use crate::domain::access::{audit, maintenance, oidc_refresh};
+use crate::domain::integrations::supervisor;
 use crate::domain::naming::health_check::allowlist::HealthCheckPolicy;
 use crate::domain::naming::{health_check, metadata_gc, notify, state as naming_state, udp_push};
 use crate::domain::rollout::timing::RolloutTiming;
@@ -132,6 +133,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         cluster_secrets: secret_texts(&settings),
         self_ip: peer_address.rsplit_once(':').map_or("", |(host, _)| host).into(),
         naming: naming_settings(&settings, &ports),
+        outbound_networks: settings.outbound_networks.clone(),
     });
     let server = grpc::Server::new(app.clone(), grpc_limits(&settings, connections));
     node.set_query_handler(Arc::new(ServerQueryHandler {
@@ -208,6 +210,8 @@ fn spawn_background_tasks(app: &App, tasks: &TaskTracker, stop: &CancellationTok
         app.node.clone(),
         Arc::clone(&app.audit),
     )));
+    let webhooks = supervisor::run(Arc::clone(&app.integrations), Arc::clone(&app.metrics));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(webhooks));
     let (metrics, series) = (Arc::clone(&app.metrics), Arc::clone(&app.traffic));
     let sampling = traffic_history::run_sampling(app.node.clone(), metrics, series);
     tasks.spawn(stop.clone().run_until_cancelled_owned(sampling));

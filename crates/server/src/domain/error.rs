@@ -28,6 +28,8 @@ pub(crate) enum Subject {
     Lock(Box<str>),
     /// The status of scheduled backups.
     Backup,
+    /// Endpoints, webhooks or the event ring.
+    Integrations,
     /// Access control records.
     Access,
     /// The rollout with this ID.
@@ -44,6 +46,7 @@ impl fmt::Display for Subject {
             Self::Backup => f.write_str("backup"),
             Self::Capacity => f.write_str("capacity"),
             Self::Changes(count) => write!(f, "{count} changes"),
+            Self::Integrations => f.write_str("integrations"),
             Self::Access => f.write_str("access-control"),
             Self::Lock(name) => write!(f, "lock {name}"),
             Self::Rollout(id) => write!(f, "rollout {id}"),

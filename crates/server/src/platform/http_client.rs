@@ -5,6 +5,7 @@
 //! that the allowlist approved.
 
 mod error;
+mod pinned;
 mod proxy;
 mod streaming;
 #[cfg(test)]
@@ -77,6 +78,14 @@ impl HttpClient {
     }
 
     fn with_builder(builder: ClientBuilder, options: HttpClientOptions) -> Result<Self, HttpError> {
+        // Resolve `localhost` to loopback without DNS. Requests to it may skip TLS and the proxy,
+        // so they must not reach another host.
+        let localhost: [SocketAddr; 2] =
+            [(Ipv4Addr::LOCALHOST, 0).into(), (Ipv6Addr::LOCALHOST, 0).into()];
+        Self::build(builder.resolve_to_addrs("localhost", &localhost), options)
+    }
+
+    fn build(builder: ClientBuilder, options: HttpClientOptions) -> Result<Self, HttpError> {
         let HttpClientOptions { tls, proxies, connect_timeout } = options;
         let tls = match tls {
             Some(tls) => tls,
@@ -86,10 +95,6 @@ impl HttpClient {
         };
         let proxies = Arc::new(proxies);
         let selector = Arc::clone(&proxies);
-        // Resolve `localhost` to loopback without DNS. Requests to it may skip TLS and the proxy,
-        // so they must not reach another host.
-        let localhost: [SocketAddr; 2] =
-            [(Ipv4Addr::LOCALHOST, 0).into(), (Ipv6Addr::LOCALHOST, 0).into()];
         let inner = builder
             .tls_backend_preconfigured(tls)
             .user_agent(USER_AGENT)
@@ -98,7 +103,6 @@ impl HttpClient {
             // Ignoring the error of `select` is safe, because `send` has already rejected the
             // requests for which it fails.
             .proxy(Proxy::custom(move |url| selector.select(url).ok().flatten().cloned()))
-            .resolve_to_addrs("localhost", &localhost)
             .connect_timeout(connect_timeout)
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build()

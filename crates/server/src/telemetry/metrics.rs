@@ -14,6 +14,8 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use quorate_core::naming::registry::ServiceCounts;
 
+use super::event_metrics::EventMetrics;
+
 pub(crate) type UintGauge = Gauge<u64, AtomicU64>;
 
 /// The `operation` label of a request.
@@ -128,6 +130,7 @@ pub(crate) struct Metrics {
     body_bytes: UintGauge,
     naming: NamingGauges,
     pub(crate) udp: UdpCounters,
+    pub(crate) events: EventMetrics,
     /// DNS responses sent.
     pub(crate) dns_responses: Counter,
     /// 1 if access control is enforced.
@@ -212,6 +215,7 @@ impl Metrics {
             body_bytes: UintGauge::default(),
             naming: NamingGauges::default(),
             udp: UdpCounters::default(),
+            events: EventMetrics::default(),
             dns_responses: Counter::default(),
             auth: UintGauge::default(),
             audit_dropped: Counter::default(),
@@ -272,6 +276,7 @@ impl Metrics {
         self.register_grpc(registry);
         self.naming.register(registry);
         self.udp.register(registry);
+        self.events.register(registry);
         registry.register("dns_answers", "DNS responses sent", self.dns_responses.clone());
         registry.register(
             "auth_enabled",

@@ -144,6 +144,12 @@ settings! {
         "http_idle_timeout" "http-idle-timeout" "QUORATE_HTTP_IDLE_TIMEOUT" "DURATION" "90s"
             "Idle timeout of HTTP connections, 1s to 1h. Keep it above your load balancer's idle \
              timeout (often 60s) to avoid sporadic 502 errors.";
+        "outbound_networks" "outbound-networks" "QUORATE_OUTBOUND_NETWORKS" "NETWORK,..."
+            "all but reserved"
+            "Networks that webhooks and rollout gates may connect to, such as 10.0.0.0/8. The \
+             default excludes link-local, cloud metadata and multicast addresses, and loopback \
+             addresses if the node listens on another address. The ports of the cluster's own \
+             nodes are always excluded.";
         "trusted_proxies" "trusted-proxies" "QUORATE_TRUSTED_PROXIES" "NETWORK,..." "none"
             "Networks of the reverse proxies that may report a client's address, such as \
              10.0.0.0/8. The client address is the last address in the proxy's header that is \

@@ -82,6 +82,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("ldap_bind", "cn=reader,dc=example,dc=org"),
     ("ldap_password_file", "/run/secrets/ldap-password"),
     ("probe_networks", "10.0.0.0/8,192.168.0.0/16"),
+    ("outbound_networks", "10.0.0.0/8,192.168.0.0/16"),
 ];
 
 fn example(setting: &Setting) -> Option<&'static str> {

@@ -1,5 +1,6 @@
 //! Restricts the addresses that health checks connect to. Clients choose instance addresses, so an
-//! unrestricted check would allow server-side request forgery.
+//! unrestricted check would allow server-side request forgery. Requests to endpoints use the same
+//! rules with their own list of networks.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
@@ -76,7 +77,7 @@ impl HealthCheckPolicy {
     ///
     /// # Errors
     /// The host name cannot be resolved.
-    pub(super) async fn allowed_addresses(
+    pub(crate) async fn allowed_addresses(
         &self,
         host: &str,
         port: u16,

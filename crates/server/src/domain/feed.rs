@@ -1,0 +1,17 @@
+//! The event feed that watches and webhooks read. It is ordered by revision and is the same on every
+//! node, because it is derived from the replicated state when it is read.
+//!
+//! - [`cursor`], [`event`]: positions in the feed, and the JSON of an event.
+//! - [`ring`]: the stored rollout and policy events. Config changes come from the history.
+//! - [`filter`], [`reader`]: select events, and read them after a cursor.
+//! - [`authors`], [`wait`]: look up who made a config change, and wait for new events.
+
+pub(crate) mod authors;
+pub(crate) mod cursor;
+pub(crate) mod event;
+pub(crate) mod filter;
+pub(crate) mod reader;
+pub(crate) mod ring;
+#[cfg(test)]
+mod tests;
+pub(crate) mod wait;

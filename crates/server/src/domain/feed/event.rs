@@ -1,0 +1,86 @@
+//! The JSON of an event, which is the same in a watch and in a webhook request. An event names
+//! configs, but never contains their content or MD5.
+
+use quorate_core::key::GroupKey;
+use quorate_core::model::history::Operation;
+use quorate_core::store::HistoryEntry;
+use serde::{Deserialize, Serialize};
+
+/// The type of an event for a publish or removal.
+pub(crate) const CONFIG_CHANGED: &str = "config.changed";
+/// The type of the event that reports missing events.
+pub(crate) const GAP: &str = "gap";
+
+/// The event of one revision.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct FeedEvent {
+    pub(crate) id: String,
+    #[serde(rename = "type")]
+    pub(crate) kind: String,
+    pub(crate) revision: u64,
+    /// The time in RFC 3339 format.
+    pub(crate) time: String,
+    /// The user who caused the event, or `None` if there is none or it is unknown.
+    pub(crate) actor: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) namespace: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) rollout: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) step: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reason: Option<String>,
+    /// The configs that a rollout or policy event is about, whether or not they changed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) configs: Vec<EventKey>,
+    /// Whether a `gap` event reports an expired cursor, after which any change may be missing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) expired: bool,
+    /// The writes of this revision.
+    pub(crate) changes: Vec<EventChange>,
+}
+
+/// The key of a config in an event.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct EventKey {
+    pub(crate) namespace: String,
+    pub(crate) group: String,
+    pub(crate) data_id: String,
+}
+
+impl From<&GroupKey> for EventKey {
+    fn from(key: &GroupKey) -> Self {
+        let [namespace, group, data_id] = key.parts().map(str::to_owned);
+        Self { namespace, group, data_id }
+    }
+}
+
+/// One write of a config or of a gray release.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct EventChange {
+    #[serde(flatten)]
+    pub(crate) key: EventKey,
+    /// `create`, `update` or `delete`.
+    pub(crate) operation: String,
+    /// The name of the gray release that was written instead of the formal content.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) gray: Option<String>,
+}
+
+impl From<&HistoryEntry> for EventChange {
+    fn from(entry: &HistoryEntry) -> Self {
+        let operation = match entry.operation {
+            Operation::Insert => "create",
+            Operation::Update => "update",
+            Operation::Delete => "delete",
+        };
+        Self {
+            key: EventKey::from(&entry.key),
+            operation: operation.to_owned(),
+            gray: entry.gray_name.as_deref().map(str::to_owned),
+        }
+    }
+}

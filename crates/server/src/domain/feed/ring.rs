@@ -1,0 +1,113 @@
+//! The ring of rollout and policy events: KV entries that are named after their revision. The leader
+//! removes the oldest, and records the highest removed revision as the ring's floor.
+
+use bytes::Bytes;
+use quorate_core::key::GroupKey;
+use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
+use quorate_core::store::State;
+use quorate_core::time::Revision;
+use serde::{Deserialize, Serialize};
+
+use crate::domain::kv::put;
+use crate::platform::clock;
+
+/// Maximum length of an event's reason, in characters.
+const MAX_REASON_CHARS: usize = 256;
+/// Maximum number of events that one transaction removes.
+const TRIM_BATCH: usize = 1000;
+
+/// The size to which the ring is trimmed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RingLimits {
+    pub(crate) events: usize,
+    pub(crate) bytes: usize,
+}
+
+/// The limits of a running cluster.
+pub(crate) const RING_LIMITS: RingLimits = RingLimits { events: 50_000, bytes: 64 << 20 };
+
+/// A rollout or policy event to append to the ring.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NewEvent {
+    /// The event type, such as `rollout.step`.
+    pub(crate) kind: String,
+    /// The user name, or empty if the server acted by itself.
+    pub(crate) actor: String,
+    pub(crate) namespace: String,
+    /// The rollout's ID. A rollout event without one belongs to the rollout that its own
+    /// transaction creates.
+    pub(crate) rollout: Option<u64>,
+    /// The configs that the event is about. They determine who may read it.
+    pub(crate) keys: Vec<GroupKey>,
+    pub(crate) step: Option<u32>,
+    pub(crate) reason: Option<String>,
+}
+
+/// The stored form of an event.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct StoredEvent {
+    #[serde(rename = "type")]
+    pub(super) kind: String,
+    pub(super) time_ms: u64,
+    pub(super) actor: String,
+    pub(super) namespace: String,
+    pub(super) rollout: Option<u64>,
+    /// The keys in the form of [`GroupKey::as_str`].
+    pub(super) keys: Vec<String>,
+    pub(super) step: Option<u32>,
+    pub(super) reason: Option<String>,
+}
+
+/// Returns the operation that appends an event. It has no precondition, because apply names the
+/// entry after the revision of its transaction. A transaction can therefore have only one event.
+pub(crate) fn append(event: NewEvent) -> KvOp {
+    let NewEvent { kind, actor, namespace, rollout, keys, step, reason } = event;
+    let stored = StoredEvent {
+        kind,
+        time_ms: clock::unix_ms(),
+        actor,
+        namespace,
+        rollout,
+        keys: keys.iter().map(|key| key.as_str().to_owned()).collect(),
+        step,
+        reason: reason.map(|reason| reason.chars().take(MAX_REASON_CHARS).collect()),
+    };
+    // Serializing strings and numbers cannot fail.
+    let value = serde_json::to_vec(&stored).map(Bytes::from).unwrap_or_default();
+    KvOp {
+        key: KvKey::new(Table::Event, ""),
+        precondition: Precondition::Any,
+        mutation: Mutation::Put { value, ttl_ms: None },
+    }
+}
+
+fn floor_key() -> KvKey {
+    KvKey::new(Table::Operations, "event-floor")
+}
+
+/// Returns the revision of the newest event that was removed from the ring.
+pub(super) fn floor(state: &State) -> Revision {
+    let entry = state.kv_entry(&floor_key());
+    Revision(entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default())
+}
+
+/// Returns the writes that remove one batch of the events over the limits, and raise the floor.
+pub(crate) fn trim_writes(state: &State, limits: RingLimits) -> Vec<KvOp> {
+    let entries = || state.kv_entries_with_prefix(Table::Event, "");
+    let mut events = entries().count();
+    let mut bytes: usize = entries().map(|(_, entry)| entry.value.len()).sum();
+    let (mut writes, mut newest) = (Vec::new(), None);
+    for (key, entry) in entries().take(TRIM_BATCH) {
+        if events <= limits.events && bytes <= limits.bytes {
+            break;
+        }
+        (events, bytes) = (events - 1, bytes - entry.value.len());
+        newest = Some(entry.create_revision);
+        let key = key.clone();
+        writes.push(KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete });
+    }
+    let written = state.kv_entry(&floor_key()).map(|entry| entry.modify_revision);
+    writes.extend(newest.map(|revision| put(floor_key(), &revision.0, written)));
+    writes
+}

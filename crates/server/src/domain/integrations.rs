@@ -1,0 +1,64 @@
+//! Outbound integrations: named endpoints, the requests to them, and webhooks.
+//!
+//! - [`endpoint`], [`webhook`]: the stored definitions and their administration.
+//! - [`outbound`]: requests to an endpoint, restricted to the allowed networks.
+//! - [`delivery`], [`signature`]: send events to a webhook and sign them.
+//! - [`supervisor`]: the background task that runs deliveries and maintenance.
+//! - [`records`], [`secrets`], [`error`]: KV access, encryption and errors.
+
+pub(crate) mod delivery;
+pub(crate) mod endpoint;
+pub(crate) mod error;
+pub(crate) mod outbound;
+mod records;
+mod secrets;
+mod signature;
+pub(crate) mod supervisor;
+pub(crate) mod webhook;
+
+use ipnet::IpNet;
+use quorate_raft::node::Node;
+
+use self::outbound::OutboundClients;
+use self::secrets::SecretCipher;
+use crate::auth::AuthSettings;
+use crate::domain::feed::authors::AuthorCache;
+use crate::domain::naming::health_check::allowlist::HealthCheckPolicy;
+
+/// This node's state for outbound requests and for reading the event feed.
+pub(crate) struct Integrations {
+    node: Node,
+    cipher: SecretCipher,
+    /// Whether all nodes have the secret from which the encryption key is derived.
+    is_secret_shared: bool,
+    /// The addresses that outbound requests may connect to.
+    allowlist: HealthCheckPolicy,
+    clients: OutboundClients,
+    pub(crate) authors: AuthorCache,
+}
+
+impl Integrations {
+    /// Creates the state. Outbound requests follow the address rules of health checks, with
+    /// `networks` in place of their networks.
+    pub(crate) fn new(
+        node: Node,
+        auth: &AuthSettings,
+        health_checks: &HealthCheckPolicy,
+        networks: Vec<IpNet>,
+    ) -> Self {
+        Self {
+            node,
+            cipher: SecretCipher::new(auth.secrets.clone()),
+            is_secret_shared: auth.is_secret_shared,
+            allowlist: HealthCheckPolicy { networks, ..health_checks.clone() },
+            clients: OutboundClients::default(),
+            authors: AuthorCache::default(),
+        }
+    }
+}
+
+impl std::fmt::Debug for Integrations {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Integrations").finish_non_exhaustive()
+    }
+}

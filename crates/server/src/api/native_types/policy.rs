@@ -1,4 +1,4 @@
-//! The bodies of the routes for freezes and emergencies.
+//! The bodies of `POST /quorate/v1/freezes`.
 
 use serde::{Deserialize, Serialize};
 
@@ -39,19 +39,4 @@ pub(crate) struct FreezeResult {
     /// Whether the namespace had no policy, and now has one that freezes every config.
     pub(crate) created_policy: bool,
     pub(crate) freeze: StoredFreeze,
-}
-
-/// The body of `POST /quorate/v1/gray/stop`.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct EmergencyGrayStop {
-    #[serde(default)]
-    pub(crate) namespace: String,
-    pub(crate) group: String,
-    pub(crate) data_id: String,
-    /// The name of the gray release.
-    pub(crate) name: String,
-    /// The reason for bypassing the policy.
-    pub(crate) emergency: String,
-    pub(crate) note: Option<String>,
 }

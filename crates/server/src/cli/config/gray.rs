@@ -26,7 +26,6 @@ use super::metadata::{FileMetadata, content_type_for};
 use super::publishing::warn_if_invalid;
 use super::{ContentSource, NOTES_UNSUPPORTED, history, text_file};
 use crate::api::native_types::config::{ChangesResult, HistoryOperation, LabelReleaseRequest};
-use crate::api::native_types::policy::EmergencyGrayStop;
 use crate::cli::client::{FORM, OutgoingRequest};
 use crate::cli::command_context::CommandContext;
 use crate::cli::output::print_error;
@@ -258,12 +257,15 @@ async fn send_release(
 
 async fn stop(ctx: &CommandContext, name: &ResourceName, rule: &GrayTarget) -> Result<()> {
     let (query, release) = (name.v3_query("dataId"), rule.release_name());
-    if let Some(emergency) = ctx.emergency.clone() {
-        let ResourceName { namespace, group, name: data_id } = name.clone();
-        let note = ctx.note.clone();
-        let request =
-            EmergencyGrayStop { namespace, group, data_id, name: release, emergency, note };
-        return Ok(check_response(&ctx.server.post("/quorate/v1/gray/stop", &request).await?)?);
+    // Only Quorate's own route has the emergency bypass.
+    if let Some(reason) = &ctx.emergency {
+        let [release, note, reason] =
+            [release.as_str(), ctx.note.as_deref().unwrap_or_default(), reason].map(encoded);
+        let path = format!(
+            "{GRAY_LIST}/release?{}&name={release}&note={note}&emergency={reason}",
+            name.query("dataId")
+        );
+        return Ok(check_response(&ctx.server.delete(&path).await?)?);
     }
     let query = query + &note_parameter(ctx).await?;
     let path = match rule {

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::{PublishRequest, check, stored_metadata};
 use crate::auth::{Allowed, Write};
 use crate::domain::error::{OperationError, Subject};
+use crate::domain::feed::ring::{self, NewEvent};
 use crate::domain::policy::enforce::propose_config_write;
 use crate::domain::policy::fields::{InvalidPolicy, parse_json};
 use crate::domain::policy::parser::parse_freeze;
@@ -80,6 +81,13 @@ pub(crate) async fn add(
         let transaction = Transaction {
             expected: vec![ExpectedRevision { key: key.clone(), revision }],
             changes: vec![ChangeItem::Publish(request.into_publish())],
+            kv: vec![ring::append(NewEvent {
+                kind: "policy.frozen".to_owned(),
+                actor: write_source.user.clone(),
+                namespace: namespace.to_owned(),
+                reason: Some(freeze.reason.clone()).filter(|reason| !reason.is_empty()),
+                ..NewEvent::default()
+            })],
             ..Transaction::default()
         };
         let command = Command::Transaction(Box::new(transaction));

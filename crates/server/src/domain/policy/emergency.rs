@@ -10,6 +10,7 @@ use super::parser::{MAX_REASON_CHARS, is_valid_reason};
 use super::violation::ConfigPath;
 use crate::audit::{Actor, AuditEvent, AuditRecord, Outcome, replicated};
 use crate::auth::{Administer, Allowed};
+use crate::domain::feed::ring::{self, NewEvent};
 use crate::platform::clock;
 
 /// The action in the audit record of a bypass.
@@ -70,6 +71,15 @@ impl Emergency {
             count: 1,
             gray_name: None,
         };
-        node.store().with_state(|state| replicated::writes(state, &record))
+        let mut writes = node.store().with_state(|state| replicated::writes(state, &record));
+        writes.push(ring::append(NewEvent {
+            kind: "policy.emergency".to_owned(),
+            actor: actor.user.clone(),
+            namespace: keys.first().map(GroupKey::namespace).unwrap_or_default().to_owned(),
+            keys: keys.iter().cloned().collect(),
+            reason: Some(reason.clone()),
+            ..NewEvent::default()
+        }));
+        writes
     }
 }

@@ -1,5 +1,5 @@
-//! The routes for namespace policies: what applies to a config, validation of a draft, freezes, and
-//! the emergency stop of a gray release. They are described in `docs/openapi.json`.
+//! The routes for namespace policies: what applies to a config, validation of a draft, and freezes.
+//! They are described in `docs/openapi.json`.
 
 mod report;
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::body::Body;
 use hyper::http::request::Parts;
-use quorate_core::command::{Outcome, WriteSource};
+use quorate_core::command::WriteSource;
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
 use serde::de::DeserializeOwned;
@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use self::report::{DraftReport, PolicyReport};
-use super::emergency;
 use crate::api::http::audit_subject::AuditSubject;
 use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
@@ -25,15 +24,13 @@ use crate::api::http::response::{
 };
 use crate::api::http::stale_header::mark_if_stale;
 use crate::api::http::{body, client_address};
-use crate::api::native_types::policy::{
-    EmergencyGrayStop, FreezeRequest, FreezeResult, StoredFreeze,
-};
+use crate::api::native_types::policy::{FreezeRequest, FreezeResult, StoredFreeze};
 use crate::api::params;
 use crate::api::state::App;
 use crate::codec::date::iso8601;
 use crate::codec::form::{Form, FormError, FormParams};
 use crate::domain::config::freezes::{self, AddedFreeze, NewFreeze};
-use crate::domain::config::{self, await_consistency, read_note};
+use crate::domain::config::{await_consistency, read_note};
 use crate::domain::error::OperationError;
 use crate::domain::policy::fields::InvalidPolicy;
 use crate::domain::policy::parser::parse_time;
@@ -48,8 +45,6 @@ pub(crate) enum PolicyRoute {
     Check,
     /// `POST /quorate/v1/freezes`: adds a freeze to a namespace's policy.
     Freeze,
-    /// `POST /quorate/v1/gray/stop`: stops a gray release regardless of the policy.
-    StopGray,
 }
 
 #[derive(Deserialize)]
@@ -80,7 +75,6 @@ where
         PolicyRoute::Show => show(&app, &client, &parts).await,
         PolicyRoute::Check => check(&app, &client, bytes),
         PolicyRoute::Freeze => freeze(&app, &client, &parts, bytes).await,
-        PolicyRoute::StopGray => stop_gray(&app, &client, &parts, bytes).await,
     };
     let mut response = result.unwrap_or_else(|rejection| *rejection);
     AuditSubject::attach(subject, &mut response);
@@ -117,11 +111,6 @@ fn parse_namespace(text: &str) -> Result<NamespaceId, EarlyResponse> {
 
 fn parse_key(namespace: &str, group: &str, data_id: &str) -> Result<GroupKey, EarlyResponse> {
     params::checked_key(namespace, data_id, group).map_err(|reason| bad_request(&reason))
-}
-
-fn write_source(client: &Client, parts: &Parts, note: Option<&str>) -> WriteSource {
-    let ip = client_address::author_address(client, &parts.headers);
-    WriteSource { user: client.caller.author_name(None), ip, note: read_note(note) }
 }
 
 async fn show(app: &App, client: &Client, parts: &Parts) -> Result<Response, EarlyResponse> {
@@ -168,7 +157,11 @@ async fn freeze(
     };
     let stored = stored_freeze(request, now_ms).map_err(invalid)?;
     let freeze = NewFreeze::new(json!(stored), now_ms).map_err(invalid)?;
-    let source = write_source(client, parts, stored.reason.as_deref());
+    let source = WriteSource {
+        user: client.caller.author_name(None),
+        ip: client_address::author_address(client, &parts.headers),
+        note: read_note(stored.reason.as_deref()),
+    };
     let added = freezes::add(&app.node, &key, &freeze, &source, app.deadline()).await;
     let AddedFreeze { revision, is_new_policy } = added.map_err(|it| failed(&it))?;
     Ok(ok(&FreezeResult { revision: revision.0, created_policy: is_new_policy, freeze: stored }))
@@ -195,29 +188,4 @@ fn stored_freeze(request: FreezeRequest, now_ms: u64) -> Result<StoredFreeze, In
     // A freeze that starts now stores no start, so that it also holds on a node whose date is
     // slightly behind.
     Ok(StoredFreeze { from, until, weekly, utc_offset, reason })
-}
-
-async fn stop_gray(
-    app: &App,
-    client: &Client,
-    parts: &Parts,
-    bytes: &[u8],
-) -> Result<Response, EarlyResponse> {
-    let request: EmergencyGrayStop = parse_body(bytes)?;
-    let key = parse_key(&request.namespace, &request.group, &request.data_id)?;
-    params::gray_name(&request.name).map_err(|reason| bad_request(&reason))?;
-    let (caller, actor) = (&client.caller, client_address::actor(app, client, &parts.headers));
-    let key = caller.authorize(key)?;
-    let reason = Some(request.emergency.as_str());
-    let emergency = emergency::authorize(caller, &actor, reason, std::iter::once(&*key))?;
-    let source = write_source(client, parts, request.note.as_deref());
-    let (names, deadline) = (vec![request.name.clone()], app.deadline());
-    let stopped =
-        config::stop_gray_or_bypass(&app.node, key, names, source, emergency.as_ref(), deadline);
-    let reply = stopped.await.map_err(|it| failed(&it))?;
-    if reply.outcome == Outcome::Absent {
-        let text = format!("the config has no gray release named {:?}", request.name);
-        return Err(Box::new(error_response(StatusCode::NOT_FOUND, &text)));
-    }
-    Ok(ok(&json!({"revision": reply.revision})))
 }

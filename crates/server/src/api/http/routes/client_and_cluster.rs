@@ -80,7 +80,6 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/gray/release" Native View(ViewRoute::GrayContent), READ;
     PUT Root "/quorate/v1/gray/release" Native View(ViewRoute::StartGray), WRITE;
     DELETE Root "/quorate/v1/gray/release" Native View(ViewRoute::StopGray), WRITE;
-    POST Root "/quorate/v1/gray/stop" Native Policy(PolicyRoute::StopGray), WRITE;
     GET Root "/quorate/v1/history" Native View(ViewRoute::History), MASKED_LIST;
     GET Root "/quorate/v1/listeners" Native View(ViewRoute::Listeners), LIST;
     GET Root "/quorate/v1/locks" Native View(ViewRoute::Locks), LIST;

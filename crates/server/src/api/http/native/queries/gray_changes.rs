@@ -1,6 +1,8 @@
 //! Starts a gray release by label expression, and stops a gray release by name. The Nacos routes
 //! know only beta and tag releases.
 
+use std::iter::once;
+
 use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::http::request::Parts;
@@ -10,10 +12,11 @@ use quorate_core::model::gray::GrayRule;
 use quorate_core::model::label_expression::LabelExpression;
 use serde_json::{Value, json};
 
-use super::{ViewParameters, bad_request, error_response, failed};
+use super::{ViewParameters, bad_request, error_response, failed, malformed};
 use crate::api::http::body::{self, BufferedBody};
 use crate::api::http::client_address;
 use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, is_dry_run};
+use crate::api::http::native::emergency;
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{GrayChangeResult, LabelReleaseRequest};
@@ -71,8 +74,13 @@ pub(super) async fn stop(
         note: read_note(parameters.text("note")?.as_deref()),
     };
     let missing = format!("config {} has no gray release named {name:?}", *key);
-    let reply = config::stop_gray(&app.node, key, vec![name.clone()], source, app.deadline()).await;
-    let reply = reply.map_err(|it| failed(&it))?;
+    let actor = client_address::actor(app, client, &parts.headers);
+    let reason = parameters.0.first("emergency").map_err(malformed)?;
+    let emergency = emergency::authorize(&client.caller, &actor, reason.as_deref(), once(&*key))?;
+    let (names, deadline) = (vec![name.clone()], app.deadline());
+    let stopped =
+        config::stop_gray_or_bypass(&app.node, key, names, source, emergency.as_ref(), deadline);
+    let reply = stopped.await.map_err(|it| failed(&it))?;
     if reply.outcome == Outcome::Absent {
         return Err(error_response(StatusCode::NOT_FOUND, &missing));
     }

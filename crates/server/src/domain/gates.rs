@@ -14,5 +14,6 @@ pub(crate) mod instances;
 pub(crate) mod monitor;
 mod prometheus;
 pub(crate) mod report;
+pub(crate) mod runner;
 pub(crate) mod sample;
 pub(crate) mod spec;

@@ -348,6 +348,10 @@ impl Client {
         into_anyhow(self.send_without_timeout(Method::POST, path, &[], body.to_owned()).await)
     }
 
+    pub(crate) async fn put_json(&self, path: &str, body: &str) -> Result<TestResponse> {
+        into_anyhow(self.send(Method::PUT, path, &[], body.to_owned()).await)
+    }
+
     async fn send(
         &self,
         method: Method,

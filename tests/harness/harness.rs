@@ -24,6 +24,8 @@ mod node;
 mod raft_state;
 #[path = "rng.rs"]
 mod rng;
+#[path = "staged_change.rs"]
+mod staged_change;
 #[path = "wait.rs"]
 mod wait;
 #[path = "writers.rs"]
@@ -37,5 +39,6 @@ pub(crate) use grpc::{GrpcClient, GrpcMessage, payload};
 pub(crate) use node::{Node, Options, QUORATE, clear_quorate_env, signal};
 pub(crate) use raft_state::{PeerState, RaftState, Role};
 pub(crate) use rng::TestRng;
+pub(crate) use staged_change::StagedChange;
 pub(crate) use wait::{READY_TIMEOUT, assert_holds, timed, wait_until, wait_until_eq, within};
 pub(crate) use writers::{WriteHistory, Writers};

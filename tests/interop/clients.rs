@@ -74,7 +74,7 @@ pub(crate) async fn run(command: &mut Command) -> Result<Output, String> {
     Err(format!("{name}: {}\n{}", output.status, String::from_utf8_lossy(&printed)))
 }
 
-fn sources() -> PathBuf {
+pub(crate) fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/interop")
 }
 
@@ -130,7 +130,7 @@ impl Client {
 }
 
 /// Installs the client in its own virtual environment.
-async fn python(version: &str) -> Installed {
+pub(crate) async fn python(version: &str) -> Installed {
     install_once(&format!("python-{version}"), async |directory| {
         let python = directory.join("bin/python");
         run(Command::new("python3").args(["-m", "venv"]).arg(&directory)).await?;
@@ -177,7 +177,7 @@ pub(crate) async fn java_client(version: &str) -> Result<String, String> {
     compile(&format!("java-{version}"), "java", &defines).await
 }
 
-async fn go() -> Installed {
+pub(crate) async fn go() -> Installed {
     install_once("go", async |directory| {
         let copy = [sources().join("go"), directory.clone()];
         run(Command::new("cp").arg("-rT").args(copy)).await?;

@@ -19,6 +19,7 @@ mod mariadb_migration;
 mod matrix;
 mod naming;
 mod nginx;
+mod rollouts;
 mod service_discovery_apps;
 mod spring;
 

@@ -141,6 +141,8 @@ func main() {
 	subject, nodes := os.Args[1], os.Args[2:]
 	if subject == "naming" {
 		naming(nodes)
+	} else if subject == "rollout" {
+		rolloutApp(nodes)
 	} else {
 		configurations(nodes)
 	}

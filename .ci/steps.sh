@@ -86,11 +86,11 @@ debian_tool() {
   apt-get install -y -qq "$2" >/dev/null 2>&1 || { apt-get update -qq && apt-get install -y -qq "$2"; }
 }
 
-# conda_tool NAME: installs the conda-forge package unless the command exists.
+# conda_tool COMMAND [PACKAGE]: installs the conda-forge package unless the command exists.
 conda_tool() {
   command -v "$1" >/dev/null && return
   command -v micromamba >/dev/null &&
-    micromamba create -y -q -p "$tools/conda-$1" -c conda-forge "$1" &&
+    micromamba create -y -q -p "$tools/conda-$1" -c conda-forge "${2:-$1}" &&
     ln -sf "$tools/conda-$1/bin/$1" "$tools/bin/"
 }
 
@@ -131,6 +131,7 @@ step_type_check() {
 # `--show-output` lets the summary list the tests that this machine cannot run.
 step_tests() {
   debian_tool dig bind9-dnsutils && debian_tool ip iproute2 && debian_tool curl curl &&
+    conda_tool weed seaweedfs &&
     cargo test --workspace --no-fail-fast -- --show-output
 }
 

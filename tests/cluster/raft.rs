@@ -17,6 +17,7 @@ mod node_identity;
 mod peer_certificates;
 mod peer_errors;
 mod read_consistency;
+mod second_region;
 pub(crate) mod snapshot_catch_up;
 mod snapshots;
 mod upgrade;

@@ -7,3 +7,5 @@ pub(crate) mod disk_faults;
 mod fd_exhaustion;
 mod file_modes;
 mod restore_revision;
+mod s3_backup;
+mod scheduled_backup;

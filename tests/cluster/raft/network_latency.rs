@@ -87,16 +87,17 @@ async fn relay(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, delay: &Delay) {
 
 /// Three nodes that advertise their proxies' addresses. They use TLS, which adds a round trip to
 /// every new connection.
-struct DelayedCluster {
-    all: Cluster,
+pub(super) struct DelayedCluster {
+    pub(super) all: Cluster,
     addresses: Vec<String>,
     delay: Delay,
-    _proxies: JoinSet<()>,
+    options: Options,
+    proxies: JoinSet<()>,
     _secret: TempDir,
 }
 
 impl DelayedCluster {
-    async fn start(round_trip_ms: u64, options: Options) -> Self {
+    pub(super) async fn start(round_trip_ms: u64, options: Options) -> Self {
         let secret = tempfile::tempdir().unwrap();
         let options = options.with("--cluster-secret-file", secret_file(&secret, "shared"));
         let mut cluster = Cluster::prepare(3, &options).await;
@@ -110,9 +111,26 @@ impl DelayedCluster {
             cluster.node(at).set_flag("--peers", &addresses.join(","));
         }
         cluster.start_all();
-        let started = Self { all: cluster, addresses, delay, _proxies: proxies, _secret: secret };
+        let started = Self { all: cluster, addresses, delay, options, proxies, _secret: secret };
         started.leader().await;
         started
+    }
+
+    /// Adds a `--join-only` node without peers, and does not start it. Returns its index and its
+    /// advertised address.
+    pub(super) async fn add_unlisted_node(&mut self, switches: &[&str]) -> (usize, String) {
+        let options = switches.iter().fold(self.options.clone(), |all, flag| all.switch(flag));
+        let (at, address) = (self.all.add_node(&options), free_addresses(1)[0].to_string());
+        let listener = TcpListener::bind(&address).await.unwrap();
+        self.proxies.spawn(proxy(
+            listener,
+            self.all.nodes()[at].peer_address(),
+            self.delay.clone(),
+        ));
+        self.all.node(at).set_flag("--advertise", &address);
+        self.all.node(at).set_flag("--peers", "");
+        self.addresses.push(address.clone());
+        (at, address)
     }
 
     fn running(&self) -> impl Iterator<Item = (usize, &Client)> {

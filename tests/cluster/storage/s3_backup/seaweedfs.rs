@@ -1,0 +1,108 @@
+//! A real S3 server that checks signatures: SeaweedFS, on a loopback address of its own.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::process::Stdio;
+use std::time::Duration;
+
+use rusty_s3::actions::ListObjectsV2;
+use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
+use serde_json::json;
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+use crate::harness::{Client, TestResponse, free_addresses, wait_until};
+
+pub(super) const BUCKET: &str = "backups";
+pub(super) const ACCESS_KEY: &str = "AKIAOFTHISTEST";
+pub(super) const SECRET_KEY: &str = "secret/of+this=test";
+
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+const SIGNATURE_LIFETIME: Duration = Duration::from_secs(600);
+const PORT_FLAGS: [&str; 8] = [
+    "s3.port",
+    "s3.port.grpc",
+    "master.port",
+    "master.port.grpc",
+    "volume.port",
+    "volume.port.grpc",
+    "filer.port",
+    "filer.port.grpc",
+];
+
+/// A running server with an empty bucket. It is killed when this is dropped.
+pub(super) struct SeaweedFs {
+    pub(super) client: Client,
+    bucket: Bucket,
+    credentials: Credentials,
+    _process: Child,
+    _home: TempDir,
+}
+
+impl SeaweedFs {
+    /// Starts the server. Returns `None` if `weed` is not installed, except in CI, which installs it.
+    pub(super) async fn start() -> Option<Self> {
+        let home = tempfile::tempdir().unwrap();
+        let identities = json!({"identities": [{
+            "name": "test",
+            "credentials": [{"accessKey": ACCESS_KEY, "secretKey": SECRET_KEY}],
+            "actions": ["Admin", "Read", "Write", "List"],
+        }]});
+        fs::write(home.path().join("s3.json"), identities.to_string()).unwrap();
+        let addresses = free_addresses(PORT_FLAGS.len());
+        let (ip, log) = (addresses[0].ip(), File::create(home.path().join("log")).unwrap());
+        let mut command = Command::new("weed");
+        command.current_dir(home.path()).env("HOME", home.path()).env("TMPDIR", home.path());
+        command.args(["server", "-dir=.", "-s3", "-s3.config=s3.json", "-master.peers=none"]);
+        command.args(["-master.telemetry=false", "-s3.iam=false", "-s3.port.iceberg=0"]);
+        command.args(["-master.volumeSizeLimitMB=64", "-volume.max=32", "-volume.minFreeSpace=0"]);
+        command.args(["-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]);
+        command.args([format!("-ip={ip}"), format!("-ip.bind={ip}")]);
+        let ports = PORT_FLAGS.iter().zip(&addresses);
+        command.args(ports.map(|(flag, address)| format!("-{flag}={}", address.port())));
+        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        let process = match command.kill_on_drop(true).spawn() {
+            Err(error)
+                if error.kind() == ErrorKind::NotFound
+                    && std::env::var_os("INTEROP_REQUIRED").is_none() =>
+            {
+                println!("SKIP backups to S3: install SeaweedFS (conda-forge: seaweedfs)");
+                return None;
+            }
+            spawned => spawned.expect("weed starts"),
+        };
+        let endpoint = format!("http://{}", addresses[0]).parse().unwrap();
+        let server = Self {
+            client: Client::new(addresses[0]),
+            bucket: Bucket::new(endpoint, UrlStyle::Path, BUCKET, "us-east-1").unwrap(),
+            credentials: Credentials::new(ACCESS_KEY, SECRET_KEY),
+            _process: process,
+            _home: home,
+        };
+        wait_until("a bucket in SeaweedFS", START_TIMEOUT, async || {
+            let url = server.bucket.create_bucket(&server.credentials).sign(SIGNATURE_LIFETIME);
+            matches!(server.send("PUT", &url).await?.status, 200 | 409).then_some(())
+        })
+        .await;
+        Some(server)
+    }
+
+    async fn send(&self, method: &str, url: &reqwest::Url) -> Option<TestResponse> {
+        self.client.call(method, &format!("{}?{}", url.path(), url.query()?)).await.ok()
+    }
+
+    pub(super) async fn put_empty(&self, key: &str) {
+        let url = self.bucket.put_object(Some(&self.credentials), key).sign(SIGNATURE_LIFETIME);
+        let response = self.send("PUT", &url).await.unwrap();
+        assert_eq!(response.status, 200, "{}", response.text());
+    }
+
+    /// Returns the keys of all objects.
+    pub(super) async fn keys(&self) -> BTreeSet<String> {
+        let url = self.bucket.list_objects_v2(Some(&self.credentials)).sign(SIGNATURE_LIFETIME);
+        let response = self.send("GET", &url).await.unwrap();
+        let listing = ListObjectsV2::parse_response(response.text()).expect("a listing");
+        listing.contents.into_iter().map(|object| object.key).collect()
+    }
+}

@@ -110,7 +110,7 @@ check 'chart: with network policy' renders policy "${SECRET[@]}" --set networkPo
 check 'chart: with network policy = both plain files' \
   manifests_match "$scratch/policy.yaml" quorate.yaml network-policy.yaml
 reused_values() {
-  render reused "${SECRET[@]}" --set upgrade=null,tls=null,ingress=null,podMonitor=null,prometheusRule=null &&
+  render reused "${SECRET[@]}" --set upgrade=null,tls=null,backup=null,ingress=null,podMonitor=null,prometheusRule=null &&
     diff "$scratch/reused.yaml" "$scratch/default.yaml"
 }
 check 'chart: the values of chart 0.2 give the default rendering' reused_values
@@ -137,6 +137,7 @@ tolerations: [{key: dedicated, operator: Exists}]
 priorityClassName: important
 upgrade: {timeoutSeconds: 600, minReadySeconds: 10, podAnnotations: {sidecar.istio.io/inject: "false"}}
 tls: {existingSecret: certificate}
+backup: {url: "s3://backups/quorate", s3Endpoint: "https://s3.example.invalid", existingSecret: s3}
 extraVolumes: [{name: ldap, secret: {secretName: ldap}}]
 extraVolumeMounts: [{name: ldap, mountPath: /run/secrets/ldap}]
 ingress: {enabled: true, host: "*.example.invalid", className: nginx, tlsSecret: console, annotations: {a: b}}
@@ -147,6 +148,9 @@ check 'chart: three initial members with five replicas' \
   contains 'value: quorate-0.quorate-peers:7848,quorate-1.quorate-peers:7848,quorate-2.quorate-peers:7848$' all
 check 'chart: TLS switches the probes to HTTPS' contains 'voter=true", port: http, scheme: HTTPS' all
 check 'chart: TLS switches the scale-down job to HTTPS' contains '--server=https://quorate.default.svc:8848$' all
+check 'chart: S3 credentials are mounted' contains 'mountPath: /run/secrets/quorate-s3,' all
+check 'chart: with a backup volume' renders claim "${SECRET[@]}" --set backup.existingClaim=shared
+check 'chart: backups go to that volume' contains 'value: file:///backups$' claim
 check 'chart: with monitoring' render monitoring "${SECRET[@]}" --set podMonitor.enabled=true,prometheusRule.enabled=true
 check 'chart: the PrometheusRule has the alerts' contains 'alert: QuorateNoLeader' monitoring
 check 'chart: its alerts = deploy/prometheus/alerts.yaml' diff chart/files/alerts.yaml ../prometheus/alerts.yaml
@@ -172,6 +176,8 @@ must_reject 'a setting that the chart manages' "'peers'" "${SECRET[@]}" --set se
 must_reject 'an Ingress without a host' 'ingress.host' "${SECRET[@]}" --set ingress.enabled=true
 must_reject 'required TLS with plaintext probes' 'tls.existingSecret' "${SECRET[@]}" --set settings.tls=required
 must_reject 'two certificates' 'cannot be combined' "${SECRET[@]}" --set tls.existingSecret=a,settings.tls_key_file=b
+must_reject 'S3 without credentials' 'backup.existingSecret' "${SECRET[@]}" --set backup.url=s3://a,backup.s3Endpoint=http://b
+must_reject 'two backup destinations' 'not both' "${SECRET[@]}" --set backup.url=s3://a,backup.existingClaim=b
 must_reject 'an unknown value' 'replica' "${SECRET[@]}" --set replica=3
 release=$(printf 'a%.0s' {1..45})
 must_reject 'a long name' 'longer than 40' "${SECRET[@]}"

@@ -77,3 +77,25 @@ tests:
           - {labels: '{alertname="QuorateStoreSuspended"}', value: 1}
           - {labels: '{alertname="QuorateUnavailable"}', value: 1}
           - {labels: '{alertname="QuorateWrongSecret"}', value: 1}
+
+  - name: backups and leader contact
+    interval: 1m
+    input_series:
+      - {series: 'quorate_backup_interval_seconds{job="current", instance="a"}', values: 600x60}
+      - {series: 'quorate_backup_last_success_timestamp_seconds{job="current", instance="a"}', values: 0+60x60}
+      # A replica that is cut off reports an old backup.
+      - {series: 'quorate_backup_last_success_timestamp_seconds{job="current", instance="b"}', values: 1x60}
+      - {series: 'quorate_leader_contact_age_seconds{job="current", instance="a"}', values: 0.1x60}
+      - {series: 'quorate_leader_contact_age_seconds{job="current", instance="b"}', values: 0+60x60}
+      - {series: 'quorate_backup_interval_seconds{job="overdue", instance="c"}', values: 600x60}
+      - {series: 'quorate_backup_last_success_timestamp_seconds{job="overdue", instance="c"}', values: 1x60}
+    promql_expr_test:
+      - expr: 'count by (alertname, job, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="QuorateLeaderContactLost", job="current", instance="b"}', value: 1}
+      - expr: 'count by (alertname, job, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="QuorateBackupOverdue", job="overdue"}', value: 1}
+          - {labels: '{alertname="QuorateLeaderContactLost", job="current", instance="b"}', value: 1}

@@ -89,6 +89,19 @@ tls:
   # for a public CA.
   caKey: ca.crt
 
+# Scheduled backups, either to S3 or to a shared volume. Set backup_every, backup_keep and the other
+# backup settings under settings.
+backup:
+  # The destination in S3, as s3://BUCKET/PREFIX. Without encryption at rest, it also requires
+  # settings.backup_allow_plaintext.
+  url: ""
+  # URL of the S3 service, such as https://s3.eu-west-1.amazonaws.com.
+  s3Endpoint: ""
+  # Name of a Secret whose key credentials holds the S3 credentials file.
+  existingSecret: ""
+  # Name of a PersistentVolumeClaim with the access mode ReadWriteMany, to use instead of S3.
+  existingClaim: ""
+
 # Additional volumes for settings that name a file, such as issuer_ca_file or ldap_password_file.
 extraVolumes: []
 extraVolumeMounts: []

@@ -43,6 +43,24 @@ groups:
           summary: "{{ $labels.instance }} is not ready"
           description: The node has no leader or is far behind. Check its log for the cause.
 
+      - alert: QuorateLeaderContactLost
+        expr: quorate_leader_contact_age_seconds > 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has had no contact with a leader for {{ $value | humanizeDuration }}"
+          description: Reads from this node may be stale. Check the voters and the network to them.
+
+      - alert: QuorateBackupOverdue
+        expr: >-
+          time() - max by (job) (quorate_backup_last_success_timestamp_seconds)
+          > 2 * max by (job) (quorate_backup_interval_seconds)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has had no verified backup for two intervals"
+          description: Run `quorate backup ls` to see the last error.
+
       - alert: QuorateProblem
         expr: quorate_problems > 0
         for: 2m

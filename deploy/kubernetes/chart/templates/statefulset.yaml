@@ -137,6 +137,9 @@ spec:
             {{- else if eq (toString .Values.settings.tls) "required" }}
             {{- fail "settings.tls: the probes would fail; set tls.existingSecret instead" }}
             {{- end }}
+            {{- if .Values.backup | values | compact }}
+            {{- include "quorate.backupEnv" . | nindent 12 }}
+            {{- end }}
           ports:
             - {name: http, containerPort: 8848}
             - {name: grpc, containerPort: 9848}
@@ -180,6 +183,11 @@ spec:
             {{- if .Values.tls.existingSecret }}
             - {name: tls, mountPath: /run/secrets/quorate-tls, readOnly: true}
             {{- end }}
+            {{- if .Values.backup.existingSecret }}
+            - {name: s3-credentials, mountPath: /run/secrets/quorate-s3, readOnly: true}
+            {{- else if .Values.backup.existingClaim }}
+            - {name: backups, mountPath: /backups}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -200,6 +208,16 @@ spec:
               - {key: other-cluster-secret, path: other-cluster-secret}
         {{- if .Values.tls.existingSecret }}
         - {{- include "quorate.tlsVolume" . | nindent 10 }}
+        {{- end }}
+        {{- if .Values.backup.existingSecret }}
+        - name: s3-credentials
+          secret:
+            secretName: {{ .Values.backup.existingSecret | quote }}
+            defaultMode: 0440
+        {{- else if .Values.backup.existingClaim }}
+        - name: backups
+          persistentVolumeClaim:
+            claimName: {{ .Values.backup.existingClaim | quote }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

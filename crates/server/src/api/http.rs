@@ -28,6 +28,7 @@ mod native;
 mod parse_errors;
 mod request_sender;
 mod response;
+mod response_body;
 mod response_budget;
 mod response_future;
 mod routes;

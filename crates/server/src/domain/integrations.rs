@@ -10,7 +10,7 @@ pub(crate) mod delivery;
 pub(crate) mod endpoint;
 pub(crate) mod error;
 pub(crate) mod outbound;
-mod records;
+pub(crate) mod records;
 mod secrets;
 mod signature;
 pub(crate) mod supervisor;

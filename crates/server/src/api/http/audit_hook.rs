@@ -10,6 +10,7 @@ use super::client_address;
 use super::nacos::admin::{ConfigOperation, ConfigRoute};
 use super::nacos::naming::{NamingOperation, NamingRoute};
 use super::native::cluster::ClusterRoute;
+use super::native::integrations::IntegrationRoute;
 use super::native::queries::ViewRoute;
 use super::request_sender::Client;
 use super::response::Response;
@@ -39,8 +40,8 @@ pub(super) fn is_audited(route_spec: &RouteSpec) -> bool {
     }
 }
 
-/// Returns whether the route changes cluster members, namespaces, switches or capacities. That
-/// state is replicated through Raft, and so is the audit record of the change.
+/// Returns whether the route changes cluster members, namespaces, switches, capacities or
+/// integrations. That state is replicated through Raft, and so is the audit record of the change.
 pub(super) const fn is_replicated(route: HandlerId) -> bool {
     matches!(
         route,
@@ -52,6 +53,15 @@ pub(super) const fn is_replicated(route: HandlerId) -> bool {
                     | ConfigOperation::SetCapacity,
                 ..
             })
+            | HandlerId::Integrations(
+                IntegrationRoute::SetEndpoint
+                    | IntegrationRoute::DeleteEndpoint
+                    | IntegrationRoute::SetWebhook
+                    | IntegrationRoute::DeleteWebhook
+                    | IntegrationRoute::Resume
+                    | IntegrationRoute::Rotate
+                    | IntegrationRoute::Skip
+            )
             | HandlerId::Naming(NamingRoute { operation: NamingOperation::SetSwitch, .. })
     )
 }

@@ -23,8 +23,8 @@ use tracing::{debug, info};
 
 use super::entry::{handle, handle_overflow};
 use super::parse_errors::ErrorBodyStream;
-use super::response::Response;
-use super::response_future::ResponseFuture;
+use super::response_body::SentBody;
+use super::response_future::SentResponseFuture;
 use crate::api::state::App;
 use crate::auth::LastCaller;
 use crate::platform::tls::{AcceptedStream, Protocol};
@@ -250,16 +250,16 @@ struct Handler {
 }
 
 impl Service<Request<Incoming>> for Handler {
-    type Response = Response;
+    type Response = hyper::Response<SentBody>;
     type Error = Infallible;
-    type Future = ResponseFuture;
+    type Future = SentResponseFuture;
 
-    fn call(&self, request: Request<Incoming>) -> ResponseFuture {
-        if self.is_overflow {
+    fn call(&self, request: Request<Incoming>) -> SentResponseFuture {
+        SentResponseFuture(if self.is_overflow {
             handle_overflow(&self.app, self.peer, request)
         } else {
             handle(&self.app, self.peer, &self.last_caller, request)
-        }
+        })
     }
 }
 
@@ -283,7 +283,7 @@ mod tests {
 
     #[test]
     fn connection_future_is_small() {
-        assert!(size_of::<ResponseFuture>() <= 256, "{}", size_of::<ResponseFuture>());
+        assert!(size_of::<SentResponseFuture>() <= 256, "{}", size_of::<SentResponseFuture>());
         let task = output_bytes(run::<TcpStream>);
         assert!(task <= 1536, "{task}");
     }

@@ -9,7 +9,10 @@ use hyper::{Method, Request, StatusCode};
 use super::error_code::WithErrorCode;
 use super::nacos::config::{v1, v3};
 use super::nacos::{admin, cluster_nodes, legacy_raft, login, naming, prometheus_sd, users};
-use super::native::{access, audit, changes, cluster, locks, oidc_login, policy, queries, session};
+use super::native::{
+    access, audit, changes, cluster, integrations, locks, oidc_login, policy, queries, session,
+    watch,
+};
 use super::request_sender::Client;
 use super::response::{
     Response, TEXT, default_to_no_store, error_page, respond, set_retry_after, value,
@@ -89,6 +92,12 @@ where
         }
         HandlerId::Events => {
             respond_later(app, spec, queries::events::handle(app.clone(), client.caller, &parts))
+        }
+        HandlerId::Watch => {
+            respond_later(app, spec, watch::handle(app.clone(), client.caller, parts))
+        }
+        HandlerId::Integrations(route) => {
+            respond_later(app, spec, integrations::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Login => {
             respond_later(app, spec, login::handle(app.clone(), client.peer, parts, body))
@@ -205,6 +214,8 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::Audit(_)
         | HandlerId::View(_)
         | HandlerId::Events
+        | HandlerId::Watch
+        | HandlerId::Integrations(_)
         | HandlerId::RaftDatum
         | HandlerId::Cluster(_) => {
             let hint = context_path::hint(&app.http.context_path, &parts.method, path);

@@ -72,6 +72,7 @@ error_codes! {
     QuotaExceeded = "quota_exceeded",
     TooManyGrayReleases = "too_many_gray_releases",
     HistoryUnreadable = "history_unreadable",
+    CursorExpired = "cursor_expired",
     Internal = "internal",
 }
 

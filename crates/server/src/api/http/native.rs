@@ -4,6 +4,7 @@
 //! - [`changes`], [`locks`]: atomic changes, rollback and locks.
 //! - [`policy`], [`emergency`]: namespace policies, freezes and the emergency bypass.
 //! - [`access`], [`oidc_login`], [`audit`]: access control, OIDC login and the audit log.
+//! - [`watch`], [`integrations`]: the event stream, endpoints and webhooks.
 //! - [`cluster`]: status, membership and backups.
 
 pub(super) mod access;
@@ -11,8 +12,10 @@ pub(super) mod audit;
 pub(super) mod changes;
 pub(super) mod cluster;
 mod emergency;
+pub(super) mod integrations;
 pub(super) mod locks;
 pub(crate) mod oidc_login;
 pub(super) mod policy;
 pub(super) mod queries;
 pub(super) mod session;
+pub(super) mod watch;

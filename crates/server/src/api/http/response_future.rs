@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use hyper::Uri;
 
 use super::response::Response;
+use super::response_body::{SentBody, into_sent};
 use crate::api::state::App;
 
 /// A response that is ready or pending. hyper reserves space for one in every connection, so the
@@ -86,5 +87,17 @@ impl Future for ResponseFuture {
             }
             ResponseState::Pending(future) => future.as_mut().poll(context).map(Ok),
         }
+    }
+}
+
+/// A [`ResponseFuture`] whose response has the body type that hyper sends.
+pub(super) struct SentResponseFuture(pub(super) ResponseFuture);
+
+impl Future for SentResponseFuture {
+    type Output = Result<hyper::Response<SentBody>, Infallible>;
+
+    #[inline]
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.0).poll(context).map_ok(into_sent)
     }
 }

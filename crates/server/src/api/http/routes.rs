@@ -6,6 +6,7 @@ mod client_and_cluster;
 mod configs;
 pub(super) mod deprecated;
 pub(super) mod handler_id;
+mod integrations;
 mod naming;
 mod route;
 
@@ -25,7 +26,9 @@ use crate::codec::form::{Form, FormParams};
 pub(super) const DEFAULT_CONTEXT_PATH: &str = "/nacos";
 
 fn routes() -> impl Iterator<Item = &'static RouteSpec> {
-    [client_and_cluster::TABLE, configs::TABLE, naming::TABLE].into_iter().flatten()
+    [client_and_cluster::TABLE, configs::TABLE, integrations::TABLE, naming::TABLE]
+        .into_iter()
+        .flatten()
 }
 
 /// The route table's rows that share one path.
@@ -51,8 +54,7 @@ static PATHS: LazyLock<HashMap<String, PathRoutes>> = LazyLock::new(|| {
     paths
 });
 
-/// The routes whose paths have placeholders such as `{name}`. Each such path supports only one
-/// method.
+/// The routes whose paths have placeholders such as `{name}`.
 static PARAMETERIZED: LazyLock<Vec<&RouteSpec>> =
     LazyLock::new(|| routes().filter(|route_spec| route_spec.path.contains('{')).collect());
 
@@ -93,9 +95,8 @@ pub(super) fn find_by_form(parts: &Parts, bytes: &[u8]) -> Option<&'static Route
 /// Returns the methods of a path, for the `Allow` header.
 pub(super) fn methods(path: &str) -> String {
     let path = trimmed(path);
-    let routes = PATHS
-        .get(path)
-        .map_or_else(|| match_parameterized(path).into_iter().collect(), |it| it.plain.clone());
+    let routes =
+        PATHS.get(path).map_or_else(|| match_parameterized(path).collect(), |it| it.plain.clone());
     routes.iter().map(|route_spec| route_spec.method.as_str()).collect::<Vec<_>>().join(", ")
 }
 
@@ -126,17 +127,17 @@ fn may_select(query: &str) -> bool {
 
 /// Finds a row whose path has placeholders, or else the row for unknown paths.
 fn find_parameterized(method: &Method, path: &str) -> &'static RouteSpec {
-    match match_parameterized(path) {
-        Some(route_spec) if route_spec.method == *method => route_spec,
-        Some(_) => &client_and_cluster::WRONG_METHOD[0],
+    match match_parameterized(path).find(|route_spec| route_spec.method == *method) {
+        Some(route_spec) => route_spec,
+        None if match_parameterized(path).next().is_some() => &client_and_cluster::WRONG_METHOD[0],
         None if path.starts_with("/nacos/v1/ns") => &naming::UNKNOWN[0],
         None => &client_and_cluster::UNKNOWN[0],
     }
 }
 
-fn match_parameterized(path: &str) -> Option<&'static RouteSpec> {
+fn match_parameterized(path: &str) -> impl Iterator<Item = &'static RouteSpec> {
     let below = path.strip_prefix(DEFAULT_CONTEXT_PATH);
-    PARAMETERIZED.iter().copied().find(|route_spec| {
+    PARAMETERIZED.iter().copied().filter(move |route_spec| {
         let path = if route_spec.place == PathRoot::Root { Some(path) } else { below };
         path.is_some_and(|path| path_matches(route_spec.path, path))
     })

@@ -19,7 +19,7 @@ const MAX_AUTHORIZATION_BYTES: usize = 8192;
 /// The stored definition of an endpoint.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct Endpoint {
+pub(crate) struct OutboundEndpoint {
     pub(super) url: String,
     /// The pattern of the namespaces whose rollouts and events may use the endpoint.
     pub(super) namespaces: String,
@@ -27,12 +27,12 @@ pub(crate) struct Endpoint {
     pub(super) authorization: Option<String>,
 }
 
-impl IntegrationRecord for Endpoint {
+impl IntegrationRecord for OutboundEndpoint {
     const KIND: &'static str = "endpoint";
     const LIMIT: usize = 50;
 }
 
-impl Endpoint {
+impl OutboundEndpoint {
     /// Returns the encryption context. It includes the URL, so the header is never sent to another.
     pub(super) fn secret_context(&self, name: &str) -> String {
         format!("endpoint\u{2}{name}\u{2}{}", self.url)
@@ -71,7 +71,7 @@ pub(crate) fn find_for_namespace(
     state: &State,
     name: &str,
     namespace: &str,
-) -> Result<Endpoint, OutboundError> {
+) -> Result<OutboundEndpoint, OutboundError> {
     let endpoint = find(state, name)?;
     if glob::matches(&endpoint.namespaces, namespace) {
         return Ok(endpoint);
@@ -79,8 +79,8 @@ pub(crate) fn find_for_namespace(
     Err(OutboundError::Namespace { name: name.to_owned(), namespace: namespace.to_owned() })
 }
 
-pub(super) fn find(state: &State, name: &str) -> Result<Endpoint, OutboundError> {
-    let found = records::find::<Endpoint>(state, name);
+pub(super) fn find(state: &State, name: &str) -> Result<OutboundEndpoint, OutboundError> {
+    let found = records::find::<OutboundEndpoint>(state, name);
     found.map(|it| it.record).ok_or_else(|| OutboundError::NotFound(name.to_owned()))
 }
 
@@ -113,7 +113,7 @@ fn check_authorization(header: &str) -> Result<(), IntegrationError> {
 }
 
 impl Integrations {
-    fn summarize_endpoint(&self, name: &str, endpoint: &Endpoint) -> EndpointSummary {
+    fn summarize_endpoint(&self, name: &str, endpoint: &OutboundEndpoint) -> EndpointSummary {
         let context = endpoint.secret_context(name);
         let authorization = endpoint.authorization.as_deref();
         EndpointSummary {
@@ -128,7 +128,7 @@ impl Integrations {
 
     /// Returns all endpoints, sorted by name.
     pub(crate) fn endpoints(&self) -> Vec<EndpointSummary> {
-        let all = records::list::<Endpoint>(&self.node.store().snapshot());
+        let all = records::list::<OutboundEndpoint>(&self.node.store().snapshot());
         all.iter().map(|it| self.summarize_endpoint(&it.name, &it.record)).collect()
     }
 
@@ -137,7 +137,7 @@ impl Integrations {
     /// # Errors
     /// [`IntegrationError::NotFound`].
     pub(crate) fn endpoint(&self, name: &str) -> Result<EndpointSummary, IntegrationError> {
-        let found = records::require::<Endpoint>(&self.node.store().snapshot(), name)?;
+        let found = records::require::<OutboundEndpoint>(&self.node.store().snapshot(), name)?;
         Ok(self.summarize_endpoint(name, &found.record))
     }
 
@@ -156,9 +156,10 @@ impl Integrations {
         request.authorization.as_deref().map(check_authorization).transpose()?;
         let decide = |state: &State| -> Result<_, IntegrationError> {
             let namespaces = request.namespaces.clone();
-            let mut endpoint = Endpoint { url: url.clone(), namespaces, authorization: None };
+            let mut endpoint =
+                OutboundEndpoint { url: url.clone(), namespaces, authorization: None };
             if request.keep_authorization {
-                let stored = records::require::<Endpoint>(state, name)?.record;
+                let stored = records::require::<OutboundEndpoint>(state, name)?.record;
                 if stored.url != url || request.authorization.is_some() {
                     let reason = "it requires an unchanged url and no authorization field";
                     return Err(IntegrationError::Invalid { field: "keepAuthorization", reason });
@@ -175,12 +176,12 @@ impl Integrations {
 
     /// Returns the writes that encrypt the authorization headers with the primary cluster secret.
     pub(super) fn reencrypt_endpoints(&self, state: &State) -> Vec<KvOp> {
-        let refresh = |mut it: NamedRecord<Endpoint>| {
+        let refresh = |mut it: NamedRecord<OutboundEndpoint>| {
             let context = it.record.secret_context(&it.name);
             let is_changed = self.cipher.refresh(&context, it.record.authorization.as_mut()?);
             is_changed.then(|| it.write())
         };
-        records::list::<Endpoint>(state).into_iter().filter_map(refresh).collect()
+        records::list::<OutboundEndpoint>(state).into_iter().filter_map(refresh).collect()
     }
 }
 

@@ -14,7 +14,7 @@ use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use super::Integrations;
-use super::endpoint::{self, Endpoint};
+use super::endpoint::{self, OutboundEndpoint};
 use super::error::OutboundError;
 use super::records::IntegrationRecord as _;
 use crate::codec::form::encoded;
@@ -87,7 +87,7 @@ impl OutboundClients {
         }
         let client = HttpClient::pinned(tls.cloned(), addresses.clone(), TIMEOUT)?;
         // The map can be this large only if it holds clients of deleted endpoints.
-        if clients.len() > Endpoint::LIMIT {
+        if clients.len() > OutboundEndpoint::LIMIT {
             clients.clear();
         }
         clients.insert(name.to_owned(), PinnedClient { is_tls, addresses, client: client.clone() });
@@ -185,14 +185,14 @@ impl Integrations {
         self.send(name, &endpoint, request).await
     }
 
-    fn endpoint_for(&self, name: &str, namespace: &str) -> Result<Endpoint, OutboundError> {
+    fn endpoint_for(&self, name: &str, namespace: &str) -> Result<OutboundEndpoint, OutboundError> {
         endpoint::find_for_namespace(&self.node.store().snapshot(), name, namespace)
     }
 
     pub(super) async fn send(
         &self,
         name: &str,
-        endpoint: &Endpoint,
+        endpoint: &OutboundEndpoint,
         request: OutboundRequest<'_>,
     ) -> Result<OutboundResponse, OutboundError> {
         let OutboundRequest { method, path, query, headers, body } = request;
@@ -201,7 +201,7 @@ impl Integrations {
         let decrypt = |ciphertext: &str| {
             let header = self.cipher.decrypt(&endpoint.secret_context(name), ciphertext);
             header.ok_or_else(|| OutboundError::Decrypt {
-                kind: Endpoint::KIND,
+                kind: OutboundEndpoint::KIND,
                 name: name.to_owned(),
             })
         };

@@ -16,6 +16,16 @@ use crate::domain::kv::put;
 use crate::domain::propose::update_kv;
 
 const MAX_NAME_BYTES: usize = 64;
+/// The explanation of [`is_valid_name`] in errors.
+pub(crate) const NAME_RULE: &str = "expected 1 to 64 letters, digits, dots, underscores or hyphens, \
+                                    starting with a letter or digit";
+
+/// Returns whether a text can be the name of an endpoint or webhook.
+pub(crate) fn is_valid_name(name: &str) -> bool {
+    name.len() <= MAX_NAME_BYTES
+        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || matches!(it, '.' | '_' | '-'))
+}
 
 /// A kind of record in the integration table.
 pub(super) trait IntegrationRecord: Serialize + DeserializeOwned {
@@ -92,13 +102,8 @@ pub(super) fn upsert<T: IntegrationRecord>(
     name: &str,
     record: &T,
 ) -> Result<KvOp, IntegrationError> {
-    let is_valid = name.len() <= MAX_NAME_BYTES
-        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && name.chars().all(|it| it.is_ascii_alphanumeric() || matches!(it, '.' | '_' | '-'));
-    if !is_valid {
-        let reason = "expected 1 to 64 letters, digits, dots, underscores or hyphens, starting \
-                      with a letter or digit";
-        return Err(IntegrationError::Invalid { field: "name", reason });
+    if !is_valid_name(name) {
+        return Err(IntegrationError::Invalid { field: "name", reason: NAME_RULE });
     }
     let written = state.kv_entry(&key::<T>(name)).map(|entry| entry.modify_revision);
     if written.is_none() && list::<T>(state).len() >= T::LIMIT {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::Integrations;
-use super::endpoint::{self, Endpoint};
+use super::endpoint::{self, OutboundEndpoint};
 use super::error::IntegrationError;
 use super::records::{self, IntegrationRecord, NamedRecord};
 use super::signature::{generate_secret, parse_secret};
@@ -238,7 +238,7 @@ impl Integrations {
         let WebhookRequest { endpoint, types, namespace, group, data_id, secret } = request;
         let filter = FeedFilter::new(types, [namespace, group, data_id])?;
         let decide = |state: &State| -> Result<_, IntegrationError> {
-            records::require::<Endpoint>(state, &endpoint)?;
+            records::require::<OutboundEndpoint>(state, &endpoint)?;
             let existing = records::find::<Webhook>(state, name).map(|it| it.record);
             let needs_secret = existing.is_none() || secret.is_some();
             let mut webhook = existing.unwrap_or_else(|| {
@@ -366,7 +366,7 @@ impl Integrations {
         deadline: Instant,
     ) -> Result<(), IntegrationError> {
         let decide = |state: &State| -> Result<_, IntegrationError> {
-            let found = records::require::<Endpoint>(state, name)?;
+            let found = records::require::<OutboundEndpoint>(state, name)?;
             let mut webhooks = records::list::<Webhook>(state).into_iter();
             match webhooks.find(|it| it.record.endpoint == name) {
                 Some(user) => {

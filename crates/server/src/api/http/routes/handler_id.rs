@@ -11,6 +11,7 @@ use crate::api::http::native::access::AccessRoute;
 use crate::api::http::native::audit::AuditRoute;
 use crate::api::http::native::changes::ChangesRoute;
 use crate::api::http::native::cluster::ClusterRoute;
+use crate::api::http::native::integrations::IntegrationRoute;
 use crate::api::http::native::locks::LockRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
 use crate::api::http::native::policy::PolicyRoute;
@@ -71,6 +72,10 @@ pub(crate) enum HandlerId {
     View(ViewRoute),
     /// `GET /quorate/v1/events`: a long poll for config and service changes.
     Events,
+    /// `GET /quorate/v1/watch`: a stream of config and rollout events.
+    Watch,
+    /// Endpoints and webhooks.
+    Integrations(IntegrationRoute),
     /// Nacos's cluster member routes.
     Members(MembersRoute),
     /// `GET …/v1/ns/raft/state`: this node's Raft state, in the format of Nacos 1.x.
@@ -105,6 +110,8 @@ impl HandlerId {
             | Self::Changes(_)
             | Self::Policy(_)
             | Self::Events
+            | Self::Watch
+            | Self::Integrations(_)
             | Self::Locks(_)
             | Self::Targets
             | Self::RaftDatum => true,

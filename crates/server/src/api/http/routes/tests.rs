@@ -193,6 +193,7 @@ fn methods_lists_allowed_methods() {
         ("/v1/ns/raft/datum", "GET"),
         ("/nacos/v1/auth/login", "POST"),
         ("/console/config", "GET"),
+        ("/quorate/v1/webhooks/chat", "GET, PUT, DELETE"),
     ] {
         assert_eq!(methods(path), expected, "{path}");
     }

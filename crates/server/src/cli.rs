@@ -6,6 +6,7 @@
 //!   [`data_args`], [`command_context`], [`paging`], [`watch_loop`], [`resource_name`],
 //!   [`seen_namespaces`] and [`namespace_check`].
 //! - Administration: [`cluster`], [`backup`], [`health`], [`access`], [`audit`] and [`session`].
+//! - [`integrations`]: endpoints, webhooks and `quorate watch`.
 //! - [`kubernetes`]: the upgrade hooks of the Helm chart.
 //! - Migration: [`migrate`], which reads Nacos through [`nacos_client`] or [`sql_dump`].
 //! - [`serve`]: the flags of `quorate serve`. [`crate::settings`] validates them later, so that all
@@ -27,6 +28,7 @@ mod data_args;
 pub(crate) mod data_command;
 mod exit_code;
 mod health;
+mod integrations;
 mod kubernetes;
 mod lenient_serde;
 pub(crate) mod migrate;
@@ -69,6 +71,8 @@ use self::data_command::DataTask;
 use self::data_command::args::{self as data, NamespaceArgs, ScopedArgs};
 use self::health::HealthCheck;
 use self::health::args::HealthArgs;
+use self::integrations::IntegrationTask;
+use self::integrations::args::{EndpointCommand, WatchArgs, WebhookCommand};
 use self::kubernetes::{KubernetesAction, KubernetesCommand};
 use self::migrate::MigrateTask;
 use self::migrate::args::MigrateCommand;
@@ -113,6 +117,14 @@ enum RootCommand {
     /// Apply a directory of configuration files atomically
     #[command(mut_arg("json", json_help(DATA_JSON_HELP)))]
     Apply(RemoteArgs<ScopedArgs<ApplyArgs>>),
+    /// Print configuration and rollout events as they occur
+    #[command(mut_arg("json", json_help("Print each event as one line of JSON")))]
+    Watch(RemoteArgs<WatchArgs>),
+    /// Manage the URLs that webhooks and rollout gates may call
+    Endpoint(RemoteArgs<Nested<EndpointCommand>>),
+    /// Manage webhooks
+    #[command(alias = "webhooks")]
+    Webhook(RemoteArgs<Nested<WebhookCommand>>),
     /// Print a shell completion script
     #[command(after_help = "Example: source <(quorate completion bash)")]
     Completion {
@@ -181,6 +193,8 @@ pub(crate) enum Invocation {
     Access(AccessTask),
     /// Manage configurations, services and namespaces.
     Data(DataTask),
+    /// Manage endpoints and webhooks, or watch events.
+    Integration(IntegrationTask),
     /// Migrate from a Nacos cluster.
     Migrate(MigrateTask),
     /// Back up, restore or verify data.
@@ -219,6 +233,9 @@ impl RootCommand {
             Self::Service(args) => Invocation::Data(args.task(env, data::service)?),
             Self::Namespace(args) => Invocation::Data(args.task(env, data::namespace)?),
             Self::Apply(args) => Invocation::Data(args.task(env, data::apply)?),
+            Self::Watch(args) => Invocation::Integration(args.task(env, IntegrationTask::new)?),
+            Self::Endpoint(args) => Invocation::Integration(args.task(env, IntegrationTask::new)?),
+            Self::Webhook(args) => Invocation::Integration(args.task(env, IntegrationTask::new)?),
             Self::Completion { shell } => Invocation::Complete(shell),
             Self::Health(args) => Invocation::Health(health::args::task(args, env)?),
             Self::Status(args) => Invocation::Cluster(

@@ -46,6 +46,7 @@ fn main() -> ExitCode {
         Invocation::Kubernetes(command) => command.run(),
         Invocation::Access(task) => task.run(),
         Invocation::Data(task) => task.run(),
+        Invocation::Integration(task) => task.run(),
         Invocation::Migrate(task) => task.run(),
         Invocation::Files(task) => task.run(),
         Invocation::Complete(shell) => {

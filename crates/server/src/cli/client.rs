@@ -11,6 +11,7 @@ mod failover;
 mod options;
 pub(super) mod profile;
 pub(super) mod saved_logins;
+mod stream;
 mod url_prefix;
 
 use std::path::{Path, PathBuf};

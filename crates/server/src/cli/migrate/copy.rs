@@ -17,6 +17,7 @@ use super::source_and_target::PerSide;
 use crate::cli::client::ApiClient;
 use crate::cli::nacos_client::{GrayRule, NacosApiError, NacosClient, NacosService, Namespace};
 use crate::cli::output::print_error;
+use crate::domain::config::masking::CIPHER_PREFIX;
 
 /// Copies to Quorate, or reports what a copy would do.
 pub(super) struct Copier<'a> {
@@ -45,6 +46,13 @@ impl Copier<'_> {
                 format!("namespace {id} was never created in Nacos; its data is included");
             report.warnings.push(warning);
         }
+        let names = source.configs.keys().chain(&source.unreadable);
+        report.warnings.extend(names.filter(|it| it.name.starts_with(CIPHER_PREFIX)).map(|name| {
+            format!(
+                "{name} may be encrypted, and Quorate returns it as stored: clients that rely on \
+                 Nacos to decrypt it need an encryption plugin of their own"
+            )
+        }));
         report.kinds.push(("namespaces", self.namespaces(source).await?));
         report.kinds.push(("configurations", self.configs(source).await?));
         self.save().await?;

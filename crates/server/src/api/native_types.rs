@@ -10,4 +10,5 @@ pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod policy;
+pub(crate) mod restore;
 pub(crate) mod service;

@@ -17,6 +17,7 @@ pub(crate) mod masking;
 pub(crate) mod poll_switches;
 pub(crate) mod read_tracker;
 pub(crate) mod request;
+pub(crate) mod restore;
 pub(crate) mod search;
 pub(crate) mod validation;
 

@@ -174,13 +174,13 @@ where
     response
 }
 
-fn error_response(status: StatusCode, part: u64, text: &str) -> Box<Response> {
+pub(super) fn error_response(status: StatusCode, part: u64, text: &str) -> Box<Response> {
     let body =
         if part == 0 { json!({"error": text}) } else { json!({"error": text, "change": part}) };
     Box::new(answer_json(status, &PLAIN_JSON, &body))
 }
 
-fn failed(failure: &OperationError) -> Box<Response> {
+pub(super) fn failed(failure: &OperationError) -> Box<Response> {
     let part = failure.part();
     let is_conflict = part > 0
         && !matches!(failure, OperationError::Invalid { .. } | OperationError::OverCapacity { .. });

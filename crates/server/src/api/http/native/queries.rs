@@ -10,6 +10,7 @@ mod history;
 mod locks;
 mod masked;
 mod me;
+mod restore;
 mod search;
 mod services;
 mod status;
@@ -63,6 +64,10 @@ pub(crate) enum ViewRoute {
     History,
     /// `GET /quorate/v1/me`: returns the caller's identity and permissions.
     Me,
+    /// `POST /quorate/v1/restore/plan`: plans a point-in-time restore.
+    RestorePlan,
+    /// `POST /quorate/v1/restore`: applies one batch of a restore.
+    Restore,
     /// `GET /quorate/v1/search`: searches data IDs and config content.
     Search,
     /// `GET /quorate/v1/services`: lists services.
@@ -121,6 +126,10 @@ where
                 masked::diff(&app, client.caller.clone(), actor(), &parameters).await
             }
             ViewRoute::Masking => masked::rules(&app, &client.caller, &parameters),
+            ViewRoute::RestorePlan => restore::plan(&app, client.caller, &buffered.bytes).await,
+            ViewRoute::Restore => {
+                restore::apply(&app, &client, &parts, &parameters, buffered).await
+            }
             ViewRoute::Draft => validate::handle(buffered).await,
             ViewRoute::Counts => me::counts(&app, client.caller).await,
             ViewRoute::Me => me::handle(&app, &client, &parts, &parameters),

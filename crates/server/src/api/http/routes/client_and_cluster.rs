@@ -96,6 +96,8 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/openapi.json" Native Changes(ChangesRoute::OpenApi), PUBLIC;
     GET Root "/quorate/v1/policy" Native Policy(PolicyRoute::Show), MASKED_LIST;
     POST Root "/quorate/v1/policy/check" Native Policy(PolicyRoute::Check), AUTHENTICATED;
+    POST Root "/quorate/v1/restore" Native View(ViewRoute::Restore), WRITE;
+    POST Root "/quorate/v1/restore/plan" Native View(ViewRoute::RestorePlan), LIST;
     GET Root "/quorate/v1/search" Native View(ViewRoute::Search), MASKED_LIST;
     GET Root "/quorate/v1/series" Native View(ViewRoute::Series), read(Area::Metrics);
     GET Root "/quorate/v1/services" Native View(ViewRoute::Services), LIST;

@@ -1,0 +1,201 @@
+//! Plans a point-in-time restore, and applies one batch of it.
+
+use std::collections::BTreeSet;
+
+use hyper::StatusCode;
+use hyper::http::request::Parts;
+use quorate_core::command::{ChangeItem, ExpectedRevision, WriteSource};
+use quorate_core::content::ContentType;
+use quorate_core::key::{Group, NamespaceId};
+use quorate_core::time::{LogTime, Revision};
+use serde_json::{Value, json};
+
+use super::{ViewParameters, bad_request, scan};
+use crate::api::http::body::{self, BufferedBody};
+use crate::api::http::client_address;
+use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, is_dry_run};
+use crate::api::http::native::changes::{error_response, failed};
+use crate::api::http::native::emergency;
+use crate::api::http::request_sender::Client;
+use crate::api::http::response::EarlyResponse;
+use crate::api::native_types::restore::{
+    RestorePart, RestorePlanReport, RestorePlanRequest, RestoreRequest, RestoreResult, RestoreRow,
+    UnknownRow,
+};
+use crate::api::params;
+use crate::api::state::App;
+use crate::auth::Caller;
+use crate::domain::config::atomic_changes::{self, ChangeOptions, MAX_PARTS};
+use crate::domain::config::restore::past_state::RestoreTarget;
+use crate::domain::config::restore::plan::{RestorePlan, RestoreScope};
+use crate::domain::config::restore::{self, RestoreBatchError, RestoreItem, VersionOrigin};
+use crate::domain::config::{
+    Consistency, await_consistency, check_author, check_fields, read_note,
+};
+use crate::domain::error::OperationError;
+
+/// Waits until this node has every acknowledged write, so that a plan misses none.
+async fn catch_up(app: &App) -> Result<(), EarlyResponse> {
+    let caught_up = await_consistency(&app.node, Consistency::Linearizable, app.deadline()).await;
+    caught_up.map_err(|failure| failed(&failure))
+}
+
+pub(super) async fn plan(app: &App, caller: Caller, bytes: &[u8]) -> Result<Value, EarlyResponse> {
+    let RestorePlanRequest { namespace, all, group, revision, time, prune } =
+        serde_json::from_slice(bytes).map_err(|error| bad_request(&error.to_string()))?;
+    if namespace.is_some() == all {
+        return Err(bad_request("specify exactly one of namespace and all"));
+    }
+    let target = match (revision, time) {
+        (Some(revision), None) => RestoreTarget::Revision(Revision(revision)),
+        (None, Some(time)) => RestoreTarget::Time(LogTime(time)),
+        _ => return Err(bad_request("specify exactly one of revision and time")),
+    };
+    let namespace = namespace.as_deref().map(NamespaceId::parse_or_public).transpose();
+    let namespace =
+        namespace.map_err(|reason| bad_request(&format!("invalid namespace: {reason}")))?;
+    if let Some(Err(reason)) = group.as_deref().map(Group::parse) {
+        return Err(bad_request(&format!("invalid group: {reason}")));
+    }
+    if let Some(namespace) = &namespace {
+        caller.authorize_namespace(namespace.as_str())?;
+    }
+    catch_up(app).await?;
+    let scope = RestoreScope { namespace, group, prunes: prune };
+    let planned = scan(app, move |app, cancellation| {
+        restore::plan_on(&app.node, &caller, &scope, target, cancellation)
+            .map(|it| json!(render(it)))
+    });
+    planned.await?.map_err(|reason| bad_request(&reason.to_string()))
+}
+
+fn render(plan: RestorePlan) -> RestorePlanReport {
+    let changes = plan.changes.into_iter();
+    let unknown = plan.unknown.into_iter();
+    RestorePlanReport {
+        revision: plan.revision.0,
+        time: plan.last_change.map(|time| time.0),
+        current_revision: plan.current_revision.0,
+        is_complete: plan.revision >= plan.complete_from,
+        complete_from: plan.complete_from.0,
+        omits_unreadable: plan.omits_unreadable,
+        changes: changes.map(|(key, change)| RestoreRow { name: (&key).into(), change }).collect(),
+        unknown: unknown.map(|(key, reason)| UnknownRow { name: (&key).into(), reason }).collect(),
+        created_later: plan.created_later.iter().map(Into::into).collect(),
+        unchanged: plan.unchanged,
+    }
+}
+
+/// The reason one of a request's changes is invalid.
+#[derive(Debug, thiserror::Error)]
+enum RestorePartError {
+    #[error(transparent)]
+    Param(#[from] params::ParamError),
+    #[error("specify at most one of version and absent")]
+    Both,
+    #[error("unknown config type {0:?}")]
+    ContentType(String),
+    #[error("the config appears more than once in changes")]
+    Repeated,
+}
+
+fn read_part(part: RestorePart) -> Result<RestoreItem, RestorePartError> {
+    let key = params::checked_key(&part.namespace, &part.data_id, &part.group)?;
+    let origin = match (part.version, part.absent) {
+        (Some(_), true) => return Err(RestorePartError::Both),
+        (Some(version), false) if ContentType::parse(&version.r#type).is_none() => {
+            return Err(RestorePartError::ContentType(version.r#type));
+        }
+        (Some(version), false) => {
+            params::content(&version.content)?;
+            VersionOrigin::Backup(Some(version))
+        }
+        (None, true) => VersionOrigin::Backup(None),
+        (None, false) => VersionOrigin::History,
+    };
+    let revision = (part.expected_revision > 0).then_some(Revision(part.expected_revision));
+    Ok(RestoreItem { expected: ExpectedRevision { key, revision }, origin })
+}
+
+fn read_parts(parts: Vec<RestorePart>) -> Result<Vec<RestoreItem>, EarlyResponse> {
+    if !(1..=MAX_PARTS).contains(&parts.len()) {
+        return Err(bad_request(&format!("changes must have between 1 and {MAX_PARTS} entries")));
+    }
+    let mut keys = BTreeSet::new();
+    let read = |(position, part)| {
+        let item = read_part(part).and_then(|item| {
+            let is_new = keys.insert(item.expected.key.clone());
+            is_new.then_some(item).ok_or(RestorePartError::Repeated)
+        });
+        item.map_err(|error| error_response(StatusCode::BAD_REQUEST, position, &error.to_string()))
+    };
+    (1..).zip(parts).map(read).collect()
+}
+
+fn batch_error(error: &RestoreBatchError) -> EarlyResponse {
+    let (status, part) = match error {
+        RestoreBatchError::Target(_) => (StatusCode::BAD_REQUEST, 0),
+        RestoreBatchError::Changed { part, .. } | RestoreBatchError::Unknown { part, .. } => {
+            (StatusCode::CONFLICT, *part)
+        }
+        RestoreBatchError::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, 0),
+    };
+    error_response(status, part, &error.to_string())
+}
+
+pub(super) async fn apply(
+    app: &App,
+    client: &Client,
+    parts: &Parts,
+    parameters: &ViewParameters<'_>,
+    buffered: BufferedBody,
+) -> Result<Value, EarlyResponse> {
+    if !matches!(is_dry_run(&parameters.0), Ok(false)) {
+        return Err(bad_request(NO_DRY_RUN));
+    }
+    let (is_large, bytes) = (buffered.bytes.len() > body::LARGE_BYTES, buffered.bytes.clone());
+    let request = body::off_thread(is_large, move || {
+        serde_json::from_slice::<RestoreRequest>(&bytes).map_err(|it| bad_request(&it.to_string()))
+    });
+    let request = request.await?;
+    let (caller, revision) = (&client.caller, Revision(request.revision));
+    let note = Some(read_note(request.note.as_deref())).filter(|note| !note.is_empty());
+    let source = WriteSource {
+        user: caller.author_name(request.user),
+        ip: client_address::author_address(client, &parts.headers),
+        note: note.unwrap_or_else(|| format!("Restore to revision {revision}")),
+    };
+    check_author(&source).map_err(|failure| bad_request(&failure.to_string()))?;
+    let items = caller.authorize_all(read_parts(request.changes)?)?;
+    let expected: Vec<_> = items.iter().map(|item: &RestoreItem| item.expected.clone()).collect();
+    let actor = client_address::actor(app, client, &parts.headers);
+    let keys = expected.iter().map(|expected| &expected.key);
+    let emergency = emergency::authorize(caller, &actor, request.emergency.as_deref(), keys)?;
+    catch_up(app).await?;
+    let built = scan(app, move |app, _| restore::build_batch(&app.node, revision, items, &source));
+    let changes = built.await?.map_err(|error| batch_error(&error))?;
+    for (position, change) in (1..).zip(&changes) {
+        if let ChangeItem::Publish(publish) = change
+            && let Err(failure) = check_fields(&publish.metadata, &publish.source)
+        {
+            return Err(error_response(StatusCode::BAD_REQUEST, position, &failure.to_string()));
+        }
+    }
+    let (count, changes) = (changes.len(), caller.authorize_all(changes)?);
+    let options = ChangeOptions { expected: expected.clone(), emergency };
+    let reply = atomic_changes::change_with(&app.node, changes, options, app.deadline()).await;
+    let reply = reply.map_err(|failure| {
+        // Apply does not say which revision differs, but this node has now applied that write.
+        let is_conflict = matches!(failure, OperationError::CasMismatch { .. });
+        let conflict = is_conflict.then(|| restore::find_conflict(&app.node, &expected)).flatten();
+        match conflict {
+            Some(conflict) => batch_error(&conflict),
+            None if is_conflict => {
+                let text = "a config changed after the restore was planned; plan it again";
+                error_response(StatusCode::CONFLICT, 0, text)
+            }
+            None => failed(&failure),
+        }
+    })?;
+    Ok(json!(RestoreResult { revision: reply.revision.0, changes: count, rollout: None }))
+}

@@ -1,0 +1,149 @@
+//! The plan of a restore: the writes that bring the configs back to their versions at the target.
+
+use quorate_core::key::{GroupKey, NamespaceId};
+use quorate_core::model::config::ConfigEntry;
+use quorate_core::store::State;
+use quorate_core::time::{LogTime, Revision};
+use serde::{Deserialize, Serialize};
+
+use super::past_state::{InvalidTarget, PastState, PastVersion, RestoreTarget, UnknownReason};
+use super::version::RestoredVersion;
+use crate::auth::policy::RULES_GROUP;
+use crate::auth::{Action, Caller};
+use crate::domain::scan_cancellation::Cancellation;
+
+/// The configs that a restore covers.
+#[derive(Debug, Clone)]
+pub(crate) struct RestoreScope {
+    /// `None` for all namespaces.
+    pub(crate) namespace: Option<NamespaceId>,
+    /// `None` for all groups except [`RULES_GROUP`], whose policies and rules govern the restore.
+    pub(crate) group: Option<String>,
+    /// Whether to delete the configs that did not exist at the target.
+    pub(crate) prunes: bool,
+}
+
+impl RestoreScope {
+    pub(crate) fn has_group(&self, group: &str) -> bool {
+        self.group.as_ref().map_or(group != RULES_GROUP, |selected| selected == group)
+    }
+}
+
+/// The kind of write that restores a config.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum RestoreOperation {
+    Create,
+    Update,
+    Remove,
+}
+
+/// One write of a plan.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct PlannedChange {
+    pub(crate) operation: RestoreOperation,
+    /// The config's current revision, or 0 if it does not exist.
+    pub(crate) expected_revision: u64,
+    /// The history entry that stores the version to write.
+    pub(crate) history_id: Option<u64>,
+    /// The size of that version, by which clients form batches.
+    pub(crate) bytes: usize,
+    /// The fields that an update changes.
+    pub(crate) fields: Vec<String>,
+}
+
+impl PlannedChange {
+    /// Returns the write that turns `current`, which has `revision`, into `past`, if they differ.
+    pub(crate) fn between(
+        current: Option<&RestoredVersion>,
+        revision: u64,
+        past: Option<&RestoredVersion>,
+    ) -> Option<Self> {
+        let (operation, fields) = match (current, past) {
+            _ if current == past => return None,
+            (Some(current), Some(past)) => (RestoreOperation::Update, current.differences(past)),
+            (None, _) => (RestoreOperation::Create, Vec::new()),
+            (_, None) => (RestoreOperation::Remove, Vec::new()),
+        };
+        let bytes = past.map_or(0, RestoredVersion::bytes);
+        Some(Self { operation, expected_revision: revision, history_id: None, bytes, fields })
+    }
+}
+
+/// The result of comparing the current configs with those at the target.
+#[derive(Debug, Default)]
+pub(crate) struct RestorePlan {
+    pub(crate) revision: Revision,
+    pub(crate) last_change: Option<LogTime>,
+    pub(crate) current_revision: Revision,
+    /// See [`PastState::complete_from`].
+    pub(crate) complete_from: Revision,
+    pub(crate) changes: Vec<(GroupKey, PlannedChange)>,
+    pub(crate) unknown: Vec<(GroupKey, UnknownReason)>,
+    /// The configs that did not exist at the target, and are kept.
+    pub(crate) created_later: Vec<GroupKey>,
+    pub(crate) unchanged: usize,
+    /// Whether the caller may not read some configs in the namespaces that it has access to.
+    pub(crate) omits_unreadable: bool,
+}
+
+/// Plans a restore of the configs that the caller may read. Blocking.
+///
+/// # Errors
+/// [`InvalidTarget`].
+pub(crate) fn plan(
+    state: &State,
+    caller: &Caller,
+    scope: &RestoreScope,
+    target: RestoreTarget,
+    now: LogTime,
+    cancellation: &Cancellation,
+) -> Result<RestorePlan, InvalidTarget> {
+    let past = PastState::new(state, target, now)?;
+    let mut plan = RestorePlan {
+        revision: past.revision(),
+        last_change: past.last_change(),
+        current_revision: state.header().revision,
+        complete_from: past.complete_from(),
+        ..RestorePlan::default()
+    };
+    let keys = cancellation.until_canceled(past.keys(scope.namespace.as_ref()));
+    for key in keys.filter(|key| scope.has_group(key.group())) {
+        if caller.can(key, Action::Read) {
+            plan.add(key, state.config(key), past.version(key), scope);
+        } else {
+            plan.omits_unreadable |= caller.can_access_namespace(key.namespace());
+        }
+    }
+    Ok(plan)
+}
+
+impl RestorePlan {
+    fn add(
+        &mut self,
+        key: &GroupKey,
+        current: Option<&ConfigEntry>,
+        past: PastVersion,
+        scope: &RestoreScope,
+    ) {
+        let (past, history_id) = match past {
+            PastVersion::Current(_) => return self.unchanged += 1,
+            PastVersion::Unknown(reason) => return self.unknown.push((key.clone(), reason)),
+            PastVersion::Absent if current.is_none() => return,
+            PastVersion::Absent if !scope.prunes => return self.created_later.push(key.clone()),
+            PastVersion::Absent => (None, None),
+            PastVersion::Stored { entry, history_id } => {
+                (Some(RestoredVersion::from(&entry)), Some(history_id))
+            }
+        };
+        let revision = current.map_or(0, |current| current.modify_revision().0);
+        let current = current.map(RestoredVersion::from);
+        match PlannedChange::between(current.as_ref(), revision, past.as_ref()) {
+            Some(change) => {
+                self.changes.push((key.clone(), PlannedChange { history_id, ..change }))
+            }
+            None => self.unchanged += 1,
+        }
+    }
+}

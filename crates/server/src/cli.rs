@@ -68,7 +68,7 @@ use self::cluster::args::ClusterAction;
 use self::config::args::ConfigCommand;
 use self::config::transfer::args::ApplyArgs;
 use self::data_command::DataTask;
-use self::data_command::args::{self as data, NamespaceArgs, ScopedArgs};
+use self::data_command::args::{self as data, NamespaceArgs, RevealArgs, ScopedArgs};
 use self::health::HealthCheck;
 use self::health::args::HealthArgs;
 use self::integrations::IntegrationTask;
@@ -107,7 +107,7 @@ enum RootCommand {
     /// Manage configurations
     #[command(aliases = ["configs", "configuration", "configurations"])]
     #[command(mut_arg("json", json_help(DATA_JSON_HELP)))]
-    Config(RemoteArgs<ScopedArgs<Nested<ConfigCommand>>>),
+    Config(RemoteArgs<RevealArgs<Nested<ConfigCommand>>>),
     /// Manage services and their instances
     #[command(aliases = ["services", "svc"], mut_arg("json", json_help(DATA_JSON_HELP)))]
     Service(RemoteArgs<ScopedArgs<Nested<ServiceCommand>>>),
@@ -116,7 +116,7 @@ enum RootCommand {
     Namespace(RemoteArgs<NamespaceArgs>),
     /// Apply a directory of configuration files atomically
     #[command(mut_arg("json", json_help(DATA_JSON_HELP)))]
-    Apply(RemoteArgs<ScopedArgs<ApplyArgs>>),
+    Apply(RemoteArgs<RevealArgs<ApplyArgs>>),
     /// Print configuration and rollout events as they occur
     #[command(mut_arg("json", json_help("Print each event as one line of JSON")))]
     Watch(RemoteArgs<WatchArgs>),

@@ -1,12 +1,16 @@
 //! The API client and the global options of the data commands.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::client::ApiClient;
 use super::output::pretty_json;
 use super::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::codec::form::encoded;
+use crate::domain::config::masking::NamespaceSecrets;
 
 /// The API client and the global options of a running command.
 pub(super) struct CommandContext {
@@ -17,6 +21,10 @@ pub(super) struct CommandContext {
     pub(super) note: Option<String>,
     /// The value of `--emergency`, the reason for bypassing the policy.
     pub(super) emergency: Option<String>,
+    /// Whether `--reveal` was passed.
+    pub(super) is_revealed: bool,
+    /// The masking rules that have been fetched, by namespace.
+    pub(super) secrets: Mutex<BTreeMap<String, NamespaceSecrets>>,
 }
 
 impl CommandContext {

@@ -10,8 +10,10 @@ mod edit;
 pub(super) mod gray;
 mod history;
 mod import_formats;
+mod masked_diff;
 pub(super) mod metadata;
 pub(super) mod publishing;
+pub(super) mod restore;
 pub(super) mod rollback;
 pub(super) mod text_file;
 pub(crate) mod transfer;
@@ -23,7 +25,6 @@ use serde_json::{Value, json};
 
 use self::change_request::{CHANGES_PATH, ChangeBatch, ConfigChange, ConfigPublish, DryRunOutcome};
 use self::current::CurrentConfig;
-use self::diff::{DiffSide, unified_diff};
 use self::publishing::PublishTask;
 use super::command_context::CommandContext;
 use super::exit_code::CommandOutput;
@@ -61,6 +62,7 @@ pub(crate) struct ContentSource {
 pub(crate) enum ConfigTask {
     List { query: String, limit: usize },
     Get { name: String, revision: Option<u64> },
+    View { name: String, id: Option<u64> },
     Publish(Box<PublishTask>),
     Delete { names: Vec<String> },
     Edit { name: String, is_confirmed: bool },
@@ -220,6 +222,7 @@ impl ConfigTask {
                 let current = ctx.fetch_existing(&ctx.name(&name)?).await?;
                 ctx.format_result(&current, current.content().unwrap_or_default().to_owned())
             }
+            Self::View { name, id } => masked_diff::view(ctx, &ctx.name(&name)?, id).await?,
             Self::Publish(task) => return task.perform(ctx).await,
             Self::Delete { names } => delete(ctx, &names).await?,
             Self::Edit { name, is_confirmed } => {
@@ -287,8 +290,9 @@ async fn search(
     group: Option<&str>,
     limit: usize,
 ) -> Result<String> {
-    let path =
-        format!("/quorate/v1/search?{}text={}&lines=100&", ctx.namespace_query(), encoded(needle));
+    let reveal = if ctx.is_revealed { "reveal=true&" } else { "" };
+    let (namespace, needle) = (ctx.namespace_query(), encoded(needle));
+    let path = format!("/quorate/v1/search?{namespace}text={needle}&lines=100&{reveal}");
     let RowList { rows, is_truncated } =
         ctx.rows_in_group::<SearchMatch>(&path, limit, group).await?;
     Ok(ctx.format_rows(&rows, |rows| {
@@ -352,7 +356,8 @@ async fn watch(ctx: &CommandContext, name: &ResourceName) -> Result<CommandOutpu
                 (false, true) => format!("{}\n", json!(details)),
                 (false, false) if details.is_none() => format!("{name} was deleted\n"),
                 (false, false) => {
-                    unified_diff(DiffSide::new(&old_time, old), DiffSide::new(&new_time, new))
+                    let (old, new) = (before.side(name, &old_time), current.side(name, &new_time));
+                    ctx.local_diff(old, new).await?
                 }
             })
         },

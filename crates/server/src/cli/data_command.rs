@@ -10,6 +10,7 @@ use anyhow::{Result, bail};
 use super::client::{ApiClient, ConnectOptions};
 use super::command_context::CommandContext;
 use super::config::gray::{GrayAction, GrayTask};
+use super::config::restore::ConfigRestoreTask;
 use super::config::rollback::RollbackTask;
 use super::config::{ConfigTask, DiffTarget, text_file, transfer};
 use super::exit_code::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code};
@@ -22,6 +23,7 @@ use super::service::ServiceTask;
 pub(crate) enum DataCommand {
     Config(ConfigTask),
     Rollback(RollbackTask),
+    Restore(Box<ConfigRestoreTask>),
     Gray(GrayTask),
     Service(ServiceTask),
     Namespace(NamespaceTask),
@@ -44,6 +46,7 @@ impl DataCommand {
         match self {
             Self::Config(task) => task.perform(ctx).await,
             Self::Rollback(task) => task.perform(ctx).await.map(CommandOutput::from),
+            Self::Restore(task) => task.perform(ctx).await,
             Self::Gray(task) => task.perform(ctx).await.map(CommandOutput::from),
             Self::Service(task) => task.perform(ctx).await,
             Self::Namespace(task) => task.perform(ctx).await.map(CommandOutput::from),
@@ -64,6 +67,8 @@ pub(crate) struct DataTask {
     pub(crate) note: Option<String>,
     /// The value of `--emergency`, the reason for bypassing the policy.
     pub(crate) emergency: Option<String>,
+    /// Whether `--reveal` was passed.
+    pub(crate) is_revealed: bool,
     pub(crate) command: DataCommand,
 }
 
@@ -79,7 +84,8 @@ impl DataTask {
     }
 
     async fn perform(self) -> Result<CommandOutput> {
-        let Self { connect_options, is_json, namespace, note, emergency, command } = self;
+        let Self { connect_options, is_json, namespace, note, emergency, is_revealed, command } =
+            self;
         // Standard input cannot supply both the password and the content: the first line of the
         // content would be taken as the password.
         if connect_options.username.is_some()
@@ -97,6 +103,8 @@ impl DataTask {
             namespace,
             note,
             emergency,
+            is_revealed,
+            secrets: parking_lot::Mutex::default(),
         };
         namespace_check::scope(&ctx, command.perform(&ctx)).await
     }

@@ -8,6 +8,7 @@ use super::content_args::{ConfigNameArg, EncodingFlag, OptionalConfigNameArg, So
 use super::gray::args::GrayArgs;
 use super::metadata::FileMetadata;
 use super::publishing::PublishTask;
+use super::restore::args::ConfigRestoreArgs;
 use super::rollback::{RollbackSelector, RollbackTask};
 use super::transfer::args::{ExportArgs, ImportArgs};
 use super::{ConfigTask, ContentSource, DiffTarget};
@@ -26,6 +27,14 @@ pub(in crate::cli) enum ConfigCommand {
         /// Print the content as it was at this revision
         #[arg(long, value_name = "N")]
         revision: Option<u64>,
+    },
+    /// Print a configuration with its secrets masked
+    View {
+        #[command(flatten)]
+        config: ConfigNameArg,
+        /// Print the version that the history entry with this ID stores
+        #[arg(long)]
+        id: Option<u64>,
     },
     /// Create or replace a configuration from a file or standard input
     #[command(visible_aliases = ["put", "set"])]
@@ -67,6 +76,8 @@ pub(in crate::cli) enum ConfigCommand {
     /// Revert a change, or restore an earlier version of a configuration
     #[command(aliases = ["revert", "undo"])]
     Rollback(RollbackArgs),
+    /// Restore the configurations of a namespace to an earlier time or revision
+    Restore(Box<ConfigRestoreArgs>),
     /// Manage gray (canary) releases
     #[command(aliases = ["canary", "beta"])]
     Gray(GrayArgs),
@@ -94,10 +105,12 @@ impl ConfigCommand {
             Self::Publish(args) | Self::Create(args) => Some(&args.note),
             Self::Delete { note, .. } | Self::Edit { note, .. } => Some(note),
             Self::Rollback(args) => Some(&args.note),
+            Self::Restore(args) => Some(&args.note),
             Self::Gray(args) => args.note(),
             Self::Import(args) => Some(&args.common.note),
             Self::List(_)
             | Self::Get { .. }
+            | Self::View { .. }
             | Self::Diff(_)
             | Self::History { .. }
             | Self::Search { .. }

@@ -21,7 +21,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::change_request::{is_up_to_date, publish};
-use super::diff::{DiffSide, unified_diff};
 use super::metadata::{FileMetadata, content_type_for};
 use super::publishing::warn_if_invalid;
 use super::{ContentSource, NOTES_UNSUPPORTED, history, text_file};
@@ -443,10 +442,9 @@ impl Releases<'_> {
              with the client that encrypts it, then stop the release"
         );
         if is_dry_run {
-            let diff = unified_diff(
-                DiffSide::new(&name.to_string(), live.content().unwrap_or_default()),
-                DiffSide::new(&release_name, content),
-            );
+            let title = name.to_string();
+            let before = live.side(name, &title);
+            let diff = ctx.local_diff(before, before.with(&release_name, Some(content))).await?;
             let message = format!("{diff}dry run: gray release {release_name} would be promoted\n");
             return Ok(ctx.format_result(&json!({"difference": diff}), message));
         }

@@ -7,7 +7,8 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::diff::{DiffSide, unified_diff};
+use super::current::CurrentConfig;
+use super::masked_diff::{LocalSide, StoredSide};
 use super::{ContentSource, DiffTarget, text_file};
 use crate::api::native_types::config::{HistoryOperation, HistoryRow};
 use crate::cli::command_context::CommandContext;
@@ -15,7 +16,7 @@ use crate::cli::exit_code::CommandOutput;
 use crate::cli::output::{or_dash, plain_text, row, table, truncation_note};
 use crate::cli::paging::RowList;
 use crate::cli::resource_name::ResourceName;
-use crate::cli::response::DataEnvelope;
+use crate::cli::response::{DataEnvelope, error_status};
 use crate::codec::date::iso8601;
 
 /// The version that a history entry stores.
@@ -29,6 +30,14 @@ pub(super) struct StoredVersion {
     pub(super) encrypted_data_key: Option<String>,
     /// The remaining metadata, as a JSON object in a string.
     pub(super) ext_info: String,
+}
+
+impl StoredVersion {
+    /// Returns this version as one side of a diff.
+    pub(super) fn side<'a>(&'a self, name: &'a ResourceName, label: &'a str) -> LocalSide<'a> {
+        let content_type = self.content_type.as_deref();
+        LocalSide { name, label, content: Some(&self.content), content_type }
+    }
 }
 
 impl HistoryRow {
@@ -117,28 +126,48 @@ pub(super) async fn diff(
     name: &ResourceName,
     other: DiffTarget,
 ) -> Result<CommandOutput> {
-    let live = ctx.fetch_current(name).await?;
-    let content = live.content().unwrap_or_default();
+    let text = match ctx.fetch_current(name).await {
+        Ok(live) => diff_content(ctx, name, &live, other).await?,
+        // The user may still be allowed to see the masked view.
+        Err(error) if error_status(&error) == Some(403) && !ctx.is_revealed => {
+            match diff_masked_views(ctx, name, other).await {
+                Err(masked) if error_status(&masked) != Some(403) => return Err(masked),
+                Ok(Some(text)) => text,
+                Ok(None) | Err(_) => return Err(error),
+            }
+        }
+        Err(error) => return Err(error),
+    };
+    let is_equal = text.is_empty();
+    let report = json!({"equal": is_equal, "difference": text});
+    Ok(CommandOutput { is_success: is_equal, text: ctx.format_result(&report, text) })
+}
+
+async fn diff_content(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    live: &CurrentConfig,
+    other: DiffTarget,
+) -> Result<String> {
     let title = name.to_string();
-    let text = match other {
+    let current = live.side(name, &title);
+    match other {
         DiffTarget::Last => {
             let entries = entries(ctx, name).await?;
-            let Some(last) = entries.first() else { return Ok(String::new().into()) };
-            let old = match last.operation {
-                HistoryOperation::Create => String::new(),
-                HistoryOperation::Update | HistoryOperation::Remove => {
-                    last.stored(ctx).await?.content
-                }
-            };
-            let before = format!("{title} before revision {}", last.revision);
-            unified_diff(DiffSide::new(&before, &old), DiffSide::new(&title, content))
+            let Some(last) = entries.first() else { return Ok(String::new()) };
+            let label = format!("{title} before revision {}", last.revision);
+            if last.operation == HistoryOperation::Create {
+                return ctx.local_diff(current.with(&label, None), current).await;
+            }
+            ctx.local_diff(last.stored(ctx).await?.side(name, &label), current).await
         }
         DiffTarget::Revision(revision) => {
-            let old = content_at(ctx, name, revision).await?;
-            unified_diff(
-                DiffSide::new(&format!("{title} at revision {revision}"), &old),
-                DiffSide::new(&title, content),
-            )
+            let Some(entry) = entry_at(ctx, name, revision).await? else {
+                ensure!(live.content().is_some(), name.not_found("configuration"));
+                return Ok(String::new());
+            };
+            let label = format!("{title} at revision {revision}");
+            ctx.local_diff(entry.stored(ctx).await?.side(name, &label), current).await
         }
         DiffTarget::Config(_) | DiffTarget::File(_) if live.content().is_none() => {
             bail!(name.not_found("configuration"));
@@ -151,23 +180,51 @@ pub(super) async fn diff(
             }
             let new =
                 ctx.fetch_existing(&other).await.map_err(|error| anyhow!("{error:#}; {hint}"))?;
-            unified_diff(
-                DiffSide::new(&title, content),
-                DiffSide::new(&other.to_string(), new.content().unwrap_or_default()),
-            )
+            ctx.local_diff(current, new.side(&other, &other.to_string())).await
         }
         DiffTarget::File(ContentSource { file, encoding }) => {
             let new = text_file::read_content(&file, encoding.as_deref())?;
-            let new = text_file::match_line_endings(&new, Some(content));
-            unified_diff(
-                DiffSide::new(&title, content),
-                DiffSide::new(&file.to_string_lossy(), &new),
-            )
+            let new = text_file::match_line_endings(&new, live.content());
+            ctx.local_diff(current, current.with(&file.to_string_lossy(), Some(&new))).await
+        }
+    }
+}
+
+/// Has the server compare the masked views. Returns `None` for a file, which needs the content.
+async fn diff_masked_views(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    other: DiffTarget,
+) -> Result<Option<String>> {
+    let title = name.to_string();
+    let current = StoredSide { name, label: &title, version: "current" };
+    let absent = StoredSide { version: "absent", ..current };
+    // Check the permission first: lists only omit what the user may not see.
+    if ctx.stored_diff(absent, absent).await.is_err() {
+        return Ok(None);
+    }
+    let (entry, label) = match other {
+        DiffTarget::File(_) => return Ok(None),
+        DiffTarget::Config(other) => {
+            let other = ctx.name(&other)?;
+            let after = StoredSide { name: &other, label: &other.to_string(), version: "current" };
+            return ctx.stored_diff(current, after).await.map(Some);
+        }
+        DiffTarget::Last => {
+            let last = entries(ctx, name).await?.into_iter().next();
+            let revision = last.as_ref().map_or(0, |last| last.revision);
+            (last, format!("{title} before revision {revision}"))
+        }
+        DiffTarget::Revision(revision) => {
+            (entry_at(ctx, name, revision).await?, format!("{title} at revision {revision}"))
         }
     };
-    let is_equal = text.is_empty();
-    let report = json!({"equal": is_equal, "difference": text});
-    Ok(CommandOutput { is_success: is_equal, text: ctx.format_result(&report, text) })
+    let version = match entry {
+        None => return Ok(Some(String::new())),
+        Some(entry) if entry.operation == HistoryOperation::Create => "absent".to_owned(),
+        Some(entry) => format!("history:{}", entry.id),
+    };
+    ctx.stored_diff(StoredSide { name, label: &label, version: &version }, current).await.map(Some)
 }
 
 /// Runs `config history`. Each parameter in `query` ends in `&`.

@@ -4,8 +4,8 @@ use anyhow::{Context as _, Result, bail};
 use serde_json::json;
 
 use super::change_request::{is_up_to_date, publish};
-use super::diff::{DiffSide, unified_diff};
 use super::edit::edit;
+use super::masked_diff::LocalSide;
 use super::metadata::FileMetadata;
 use super::{ContentSource, text_file};
 use crate::api::native_types::config::ChangesResult;
@@ -58,10 +58,11 @@ impl PublishTask {
             .into());
         }
         seen_namespaces::note(&name.namespace);
-        let diff = unified_diff(
-            DiffSide::new(&name.to_string(), current.content().unwrap_or_default()),
-            DiffSide::new(&source.file.to_string_lossy(), &content),
-        );
+        let (title, file) = (name.to_string(), source.file.to_string_lossy());
+        let before = current.side(&name, &title);
+        let after = before.with(&file, Some(&content));
+        let after = LocalSide { content_type: Some(change.content_type()), ..after };
+        let diff = ctx.local_diff(before, after).await?;
         let clients = ctx.listeners(&name).await?.total;
         let rejection = ctx.rejection_reason(&change).await?;
         let report = json!({"difference": diff, "clients": clients, "refusal": rejection});
@@ -85,6 +86,9 @@ pub(super) async fn edit_and_publish(
 ) -> Result<String> {
     let current = ctx.fetch_current(name).await?;
     namespace_check::warn(ctx).await;
+    if current.content().is_some() {
+        ctx.audit_reveal(name).await?;
+    }
     let Some(draft) = edit(ctx, name, &current, is_confirmed).await? else {
         return Ok(unchanged(ctx, name));
     };

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 
 use self::plan::{RollbackAction, RollbackPlan, RollbackStep};
 use super::change_request::{ConfigChange, ConfigPublish};
-use super::diff::{DiffSide, unified_diff};
 use super::edit::prompt_choice;
 use super::explain_note;
 use super::metadata::FileMetadata;
@@ -228,16 +227,16 @@ fn listing(plan: &RollbackPlan) -> String {
 /// Returns the diff of a plan that affects one configuration, and "" for larger plans.
 async fn diff(ctx: &CommandContext, plan: &RollbackPlan) -> Result<String> {
     let [step] = &plan.steps[..] else { return Ok(String::new()) };
-    let live = ctx.fetch_current(&step.entry.name()).await?;
-    let after = match step.action {
-        RollbackAction::Delete => String::new(),
-        RollbackAction::Restore | RollbackAction::Recreate => step.entry.stored(ctx).await?.content,
+    let name = step.entry.name();
+    let live = ctx.fetch_current(&name).await?;
+    let stored = match step.action {
+        RollbackAction::Delete => None,
+        RollbackAction::Restore | RollbackAction::Recreate => Some(step.entry.stored(ctx).await?),
     };
-    let diff = unified_diff(
-        DiffSide::new("current", live.content().unwrap_or_default()),
-        DiffSide::new("after rollback", &after),
-    );
-    // `unified_diff` escapes control characters only if stdout is a terminal, but this diff may be
+    let (before, label) = (live.side(&name, "current"), "after rollback");
+    let after = stored.as_ref().map_or(before.with(label, None), |it| it.side(&name, label));
+    let diff = ctx.local_diff(before, after).await?;
+    // `local_diff` escapes control characters only if stdout is a terminal, but this diff may be
     // printed to stderr.
     Ok(if std::io::stdout().is_terminal() { diff } else { escape_control_chars(&diff) })
 }

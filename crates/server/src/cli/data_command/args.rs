@@ -8,9 +8,11 @@ use crate::cli::client::args::ClientFlags;
 use crate::cli::config::ConfigTask;
 use crate::cli::config::args::{ConfigCommand, publish_task, rollback_task};
 use crate::cli::config::publishing::PublishTask;
+use crate::cli::config::restore::ConfigRestoreTask;
 use crate::cli::config::transfer::args::ApplyArgs;
 use crate::cli::data_args::{GroupFlag, NamespaceFlag, NoteFlag};
 use crate::cli::namespace::args::NamespaceTask;
+use crate::cli::output::args::OUTPUT_ORDER;
 use crate::cli::service::args::ServiceCommand;
 
 /// A command's own arguments, followed by `--namespace` and `--group`.
@@ -22,6 +24,16 @@ pub(in crate::cli) struct ScopedArgs<A: Args> {
     namespace: NamespaceFlag,
     #[command(flatten)]
     group: GroupFlag,
+}
+
+/// The arguments of a command that can show the content of configurations, followed by `--reveal`.
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct RevealArgs<A: Args> {
+    #[command(flatten)]
+    scoped: ScopedArgs<A>,
+    /// Show secrets in views, diffs and search results; this is audited
+    #[arg(long, global = true, display_order = OUTPUT_ORDER + 2)]
+    reveal: bool,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -40,18 +52,24 @@ fn task(command: DataCommand, namespace: NamespaceFlag, flags: &ClientFlags<'_>)
         namespace,
         note: None,
         emergency: None,
+        is_revealed: false,
         command,
     }
 }
 
 pub(in crate::cli) fn config(
-    scoped: ScopedArgs<Nested<ConfigCommand>>,
+    RevealArgs { scoped, reveal: is_revealed }: RevealArgs<Nested<ConfigCommand>>,
     flags: &ClientFlags<'_>,
 ) -> DataTask {
     let ScopedArgs { args: Nested { command }, namespace, group } = scoped;
     let note = command.note().and_then(NoteFlag::text);
     let emergency = command.note().and_then(|flags| flags.emergency.clone());
-    DataTask { note, emergency, ..task(config_command(command, &group, flags), namespace, flags) }
+    DataTask {
+        note,
+        emergency,
+        is_revealed,
+        ..task(config_command(command, &group, flags), namespace, flags)
+    }
 }
 
 fn config_command(
@@ -63,6 +81,9 @@ fn config_command(
         ConfigCommand::List(args) => args.task(group),
         ConfigCommand::Get { config, revision } => {
             ConfigTask::Get { name: config.qualified(group), revision }
+        }
+        ConfigCommand::View { config, id } => {
+            ConfigTask::View { name: config.qualified(group), id }
         }
         ConfigCommand::Publish(args) => ConfigTask::Publish(Box::new(publish_task(args, group))),
         ConfigCommand::Create(args) => ConfigTask::Publish(Box::new(PublishTask {
@@ -88,6 +109,10 @@ fn config_command(
         ConfigCommand::Listeners(config) => ConfigTask::Listeners { name: config.qualified(group) },
         ConfigCommand::Watch(config) => ConfigTask::Watch { name: config.qualified(group) },
         ConfigCommand::Rollback(args) => return DataCommand::Rollback(rollback_task(&args, group)),
+        ConfigCommand::Restore(args) => {
+            let task = ConfigRestoreTask { args: *args, group: group.selected() };
+            return DataCommand::Restore(Box::new(task));
+        }
         ConfigCommand::Gray(args) => return DataCommand::Gray(args.task(group, flags)),
         ConfigCommand::Import(args) => return DataCommand::Transfer(args.task(group)),
         ConfigCommand::Export(args) => return DataCommand::Transfer(args.task(group)),
@@ -106,9 +131,12 @@ pub(in crate::cli) fn namespace(args: NamespaceArgs, flags: &ClientFlags<'_>) ->
     task(DataCommand::Namespace(args.command), args.namespace, flags)
 }
 
-pub(in crate::cli) fn apply(scoped: ScopedArgs<ApplyArgs>, flags: &ClientFlags<'_>) -> DataTask {
+pub(in crate::cli) fn apply(
+    RevealArgs { scoped, reveal: is_revealed }: RevealArgs<ApplyArgs>,
+    flags: &ClientFlags<'_>,
+) -> DataTask {
     let (note, emergency) =
         (scoped.args.common.note.text(), scoped.args.common.note.emergency.clone());
     let command = DataCommand::Transfer(scoped.args.task(&scoped.group));
-    DataTask { note, emergency, ..task(command, scoped.namespace, flags) }
+    DataTask { note, emergency, is_revealed, ..task(command, scoped.namespace, flags) }
 }

@@ -13,10 +13,11 @@ use super::input::{InputConfig, Layout, TransferInput};
 use crate::api::native_types::config::ConfigSummary;
 use crate::auth::policy::RULES_GROUP;
 use crate::cli::command_context::CommandContext;
-use crate::cli::config::change_request::{ConfigChange, is_up_to_date, publish};
-use crate::cli::config::diff::{DiffSide, unified_diff};
+use crate::cli::config::change_request::{ConfigChange, ConfigPublish, is_up_to_date, publish};
+use crate::cli::config::current::CurrentConfig;
 use crate::cli::config::directory::{Folder, can_be_file};
 use crate::cli::config::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};
+use crate::cli::config::masked_diff::LocalSide;
 use crate::cli::config::metadata::FileMetadata;
 use crate::cli::config::text_file;
 use crate::cli::exit_code::CommandOutput;
@@ -104,8 +105,8 @@ impl ApplyPlan {
         &mut self,
         ctx: &CommandContext,
         name: &ResourceName,
-        before: Option<&str>,
-        after: Option<&str>,
+        live: &CurrentConfig,
+        after: Option<&ConfigPublish>,
     ) -> Result<()> {
         let mut clients = 0;
         if !self.has_unreachable_node {
@@ -118,17 +119,15 @@ impl ApplyPlan {
             1 => " (1 listener)".to_owned(),
             _ => format!(" ({clients} listeners)"),
         };
-        let (sign, outcome) = match (before, after) {
-            (None, _) => ('+', "created"),
+        let (sign, outcome) = match (live.content(), after) {
+            (_, None) => ('-', "removed"),
+            (None, Some(_)) => ('+', "created"),
             (Some(_), Some(_)) => ('~', "changed"),
-            (Some(_), None) => ('-', "removed"),
         };
         self.record(outcome, name, &format!("{sign} {name}{listeners}"));
-        let [before, after] = [before, after].map(Option::unwrap_or_default);
-        self.text.push_str(&unified_diff(
-            DiffSide::new("server", before),
-            DiffSide::new("local", after),
-        ));
+        let (content, content_type) = after.map(|it| (&*it.content, it.content_type())).unzip();
+        let after = LocalSide { name, label: "local", content, content_type };
+        self.text.push_str(&ctx.local_diff(live.side(name, "server"), after).await?);
         Ok(())
     }
 
@@ -155,7 +154,7 @@ impl ApplyPlan {
                 continue;
             }
             let live = ctx.fetch_current(&name).await?;
-            self.record_diff(ctx, &name, Some(live.content().unwrap_or_default()), None).await?;
+            self.record_diff(ctx, &name, &live, None).await?;
             self.changes.push(ConfigChange::remove(&name, row.md5));
         }
         Ok(())
@@ -345,6 +344,7 @@ impl ApplyTask {
         if is_up_to_date(&content, &config.metadata, &live) {
             return Ok(());
         }
+        let change = publish(name, &content, &config.metadata, &live);
         match (self.mode, live.content()) {
             (ApplyMode::Import { overwrite: false, .. }, Some(_)) => {
                 let line = format!("! {name} exists and differs; pass --overwrite to replace it");
@@ -353,10 +353,8 @@ impl ApplyTask {
             }
             // An import can create thousands of configurations, so it omits their diffs.
             (ApplyMode::Import { .. }, None) => plan.record("created", name, &format!("+ {name}")),
-            (_, before) => plan.record_diff(ctx, name, before, Some(&content)).await?,
+            _ => plan.record_diff(ctx, name, &live, Some(&change)).await?,
         }
-        let change = publish(name, &content, &config.metadata, &live);
-
         if let Some(error) = ctx.check_syntax(change.content_type(), &content).await? {
             print_error(&format!("{name}: {error}"));
         }
@@ -396,7 +394,6 @@ pub(in crate::cli) fn row_matches(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::config::change_request::ConfigPublish;
 
     #[test]
     fn split_batches_respects_count_and_size_limits() {

@@ -1,0 +1,271 @@
+//! `quorate config restore`: restores the configurations of a namespace, or of all, to an earlier time.
+
+pub(in crate::cli) mod args;
+mod from_backup;
+
+use std::io::IsTerminal as _;
+
+use anyhow::{Result, anyhow, bail, ensure};
+use serde::Serialize;
+
+use self::args::ConfigRestoreArgs;
+use self::from_backup::LoadedPlan;
+use super::edit::prompt_choice;
+use super::masked_diff::{LocalSide, StoredSide};
+use crate::api::native_types::restore::{
+    RestorePart, RestorePlanReport, RestorePlanRequest, RestoreRequest, RestoreResult, RestoreRow,
+};
+use crate::cli::command_context::CommandContext;
+use crate::cli::exit_code::CommandOutput;
+use crate::cli::output::{pluralize, pretty_json, print, print_error};
+use crate::cli::resource_name::ResourceName;
+use crate::cli::response::error_status;
+use crate::cli::seen_namespaces;
+use crate::codec::date::iso8601;
+use crate::domain::config::atomic_changes::MAX_PARTS;
+use crate::domain::config::restore::MAX_BATCH_BYTES;
+use crate::domain::config::restore::past_state::{RestoreTarget, UnknownReason};
+use crate::domain::config::restore::plan::RestoreOperation;
+use crate::domain::config::restore::version::RestoredVersion;
+
+/// The arguments of `config restore`.
+#[derive(Debug, Clone)]
+pub(crate) struct ConfigRestoreTask {
+    pub(in crate::cli) args: ConfigRestoreArgs,
+    pub(in crate::cli) group: Option<String>,
+}
+
+/// The `--json` output.
+#[derive(Serialize)]
+struct RestoreOutput<'a> {
+    plan: &'a RestorePlanReport,
+    /// One result per batch that was written.
+    results: &'a [RestoreResult],
+}
+
+impl ConfigRestoreTask {
+    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+        let plan = self.plan(ctx).await?;
+        let (args, report) = (&self.args, &plan.report);
+        if report.changes.is_empty() {
+            ctx.namespace.iter().for_each(|id| seen_namespaces::note(id));
+        }
+        if !ctx.is_json {
+            self.show(ctx, &plan).await?;
+        }
+        if report.omits_unreadable {
+            print_error("warning: configurations that you may not read are not restored");
+        }
+        let obstacle = self.obstacle(report);
+        let batches = split_batches(&report.changes);
+        let changes = pluralize(report.changes.len(), "change");
+        let mut results = Vec::new();
+        let summary = match &obstacle {
+            Some(obstacle) => {
+                print_error(obstacle);
+                String::new()
+            }
+            None if batches.is_empty() => "no changes\n".to_owned(),
+            None if args.dry_run => format!("dry run: {changes} would be made\n"),
+            None => {
+                if !args.yes && std::io::stdin().is_terminal() {
+                    let reply = prompt_choice(&format!("Make {changes}? [y/N]"), "ny")?;
+                    ensure!(reply == 'y', "restore canceled; nothing was changed");
+                }
+                results = self.commit(ctx, &plan, &batches).await?;
+                summarize(&changes, &results)
+            }
+        };
+        let output = RestoreOutput { plan: report, results: &results };
+        let text = if ctx.is_json { pretty_json(&output) } else { summary };
+        Ok(CommandOutput { text, is_success: obstacle.is_none() })
+    }
+
+    async fn plan(&self, ctx: &CommandContext) -> Result<LoadedPlan> {
+        let args = &self.args;
+        match (&ctx.namespace, args.all) {
+            (None, false) => bail!("select a namespace with --namespace, or pass --all"),
+            (Some(namespace), true) => bail!(
+                "--all conflicts with the namespace {namespace:?}, which --namespace, \
+                 QUORATE_NAMESPACE or the profile selects; pass --namespace '' to clear it"
+            ),
+            (None, true) | (Some(_), false) => {}
+        }
+        if let Some(from) = &args.from {
+            return from_backup::plan(ctx, args, from, self.group.clone()).await;
+        }
+        let mut request = RestorePlanRequest {
+            namespace: ctx.namespace.clone(),
+            all: args.all,
+            group: self.group.clone(),
+            prune: args.prune,
+            ..RestorePlanRequest::default()
+        };
+        match args.to {
+            Some(RestoreTarget::Revision(revision)) => request.revision = Some(revision.0),
+            Some(RestoreTarget::Time(time)) => request.time = Some(time.0),
+            None => bail!("specify the time or revision with --to"),
+        }
+        let report = ctx.server.post_json("/quorate/v1/restore/plan", &request).await;
+        Ok(LoadedPlan { report: report.map_err(explain_unsupported)?, ..LoadedPlan::default() })
+    }
+
+    /// Prints the target, the diffs and the configurations that are not restored.
+    async fn show(&self, ctx: &CommandContext, plan: &LoadedPlan) -> Result<()> {
+        let report = &plan.report;
+        let time = match self.args.to {
+            Some(RestoreTarget::Time(time)) => format!("{}, which is ", iso8601(time.0)),
+            Some(RestoreTarget::Revision(_)) | None => String::new(),
+        };
+        let changed = report.time.map(|time| format!(" (last change at {})", iso8601(time)));
+        let (revision, changed) = (report.revision, changed.unwrap_or_default());
+        print(&format!("restoring to {time}revision {revision}{changed}\n"));
+        for row in &report.changes {
+            let name = ResourceName::from(&row.name);
+            let sign = match row.change.operation {
+                RestoreOperation::Create => '+',
+                RestoreOperation::Update => '~',
+                RestoreOperation::Remove => '-',
+            };
+            let fields = match &row.change.fields[..] {
+                [] => String::new(),
+                fields => format!(" ({})", fields.join(", ")),
+            };
+            print(&format!("{sign} {name}{fields}\n{}", diff(ctx, plan, &name, row).await?));
+        }
+        for name in report.created_later.iter().map(ResourceName::from) {
+            print(&format!("! {name} was created later; pass --prune to delete it\n"));
+        }
+        for row in &report.unknown {
+            let reason = match row.reason {
+                UnknownReason::Trimmed => "its history was trimmed",
+                UnknownReason::Unreadable => "its history is corrupt on this node",
+            };
+            print(&format!("? {} is unknown: {reason}\n", ResourceName::from(&row.name)));
+        }
+        if !report.is_complete {
+            print(&format!(
+                "? configurations deleted up to revision {} are no longer in the history\n",
+                report.complete_from
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the reason not to restore anything, if the history does not cover the target.
+    fn obstacle(&self, report: &RestorePlanReport) -> Option<String> {
+        let missing = match report.unknown.len() {
+            _ if self.args.skip_unknown => return None,
+            0 if report.is_complete => return None,
+            0 => format!("the history is complete only from revision {}", report.complete_from),
+            count => {
+                format!("the history lacks the version of {}", pluralize(count, "configuration"))
+            }
+        };
+        Some(format!(
+            "cannot restore to revision {}: {missing}. Nothing was changed. Pass --from with a backup \
+             taken soon after that revision, or --skip-unknown to restore the rest",
+            report.revision
+        ))
+    }
+
+    async fn commit(
+        &self,
+        ctx: &CommandContext,
+        plan: &LoadedPlan,
+        batches: &[&[RestoreRow]],
+    ) -> Result<Vec<RestoreResult>> {
+        let mut results: Vec<RestoreResult> = Vec::new();
+        for batch in batches {
+            let request = RestoreRequest {
+                revision: plan.report.revision,
+                changes: batch.iter().map(|row| to_part(plan, row)).collect(),
+                user: None,
+                note: ctx.note.clone(),
+                emergency: ctx.emergency.clone(),
+                request_approval: false,
+            };
+            match ctx.server.post_json("/quorate/v1/restore", &request).await {
+                Ok(result) => results.push(result),
+                Err(error) if results.is_empty() => return Err(explain_unsupported(error)),
+                Err(error) => bail!(
+                    "{error:#}; {} of {} batches were written. To finish, run the command again with \
+                     --to {}",
+                    results.len(),
+                    batches.len(),
+                    plan.report.revision
+                ),
+            }
+        }
+        Ok(results)
+    }
+}
+
+fn explain_unsupported(error: anyhow::Error) -> anyhow::Error {
+    if error_status(&error) == Some(404) {
+        return anyhow!("the server does not support point-in-time restore: upgrade it");
+    }
+    error
+}
+
+async fn diff(
+    ctx: &CommandContext,
+    plan: &LoadedPlan,
+    name: &ResourceName,
+    row: &RestoreRow,
+) -> Result<String> {
+    fn side<'a>(
+        name: &'a ResourceName,
+        label: &'a str,
+        version: Option<&'a RestoredVersion>,
+    ) -> LocalSide<'a> {
+        let (content, content_type) = version.map(|it| (&*it.content, &*it.r#type)).unzip();
+        LocalSide { name, label, content, content_type }
+    }
+    if let Some(versions) = plan.versions.get(name) {
+        let before = side(name, "current", versions.current.as_ref());
+        return ctx.local_diff(before, side(name, "restored", versions.past.as_ref())).await;
+    }
+    let version = row.change.history_id.map_or("absent".to_owned(), |id| format!("history:{id}"));
+    let before = StoredSide { name, label: "current", version: "current" };
+    ctx.stored_diff(before, StoredSide { name, label: "restored", version: &version }).await
+}
+
+fn to_part(plan: &LoadedPlan, row: &RestoreRow) -> RestorePart {
+    let versions = plan.versions.get(&ResourceName::from(&row.name));
+    RestorePart {
+        namespace: row.name.namespace.clone(),
+        group: row.name.group.clone(),
+        data_id: row.name.data_id.clone(),
+        expected_revision: row.change.expected_revision,
+        version: versions.and_then(|versions| versions.past.clone()).map(Box::new),
+        absent: versions.is_some_and(|versions| versions.past.is_none()),
+    }
+}
+
+/// Splits changes into as few batches as the server's limits allow.
+fn split_batches(mut changes: &[RestoreRow]) -> Vec<&[RestoreRow]> {
+    let mut batches = Vec::new();
+    while !changes.is_empty() {
+        let mut bytes = 0;
+        let fitting = changes.iter().take(MAX_PARTS).take_while(|row| {
+            bytes += row.change.bytes;
+            bytes <= MAX_BATCH_BYTES
+        });
+        let (batch, rest) = changes.split_at(fitting.count().max(1));
+        batches.push(batch);
+        changes = rest;
+    }
+    batches
+}
+
+fn summarize(changes: &str, results: &[RestoreResult]) -> String {
+    let revisions: Vec<_> = results.iter().map(|result| result.revision.to_string()).collect();
+    match &revisions[..] {
+        [revision] => format!(
+            "made {changes} at revision {revision}; to undo, run: quorate config rollback --revision \
+             {revision}\n"
+        ),
+        _ => format!("made {changes} at revisions {}\n", revisions.join(", ")),
+    }
+}

@@ -21,7 +21,7 @@ use super::violation::PolicyViolation;
 use crate::domain::error::{OperationError, Subject};
 use crate::domain::propose::{check_level, is_conflict, reply_to_result};
 
-/// Maximum number of attempts of a write whose policy, or whose audit log head, keeps changing.
+/// Maximum number of attempts of a write whose policy keeps changing.
 const MAX_ATTEMPTS: usize = 8;
 
 /// One config or gray release that a command writes.
@@ -272,7 +272,8 @@ async fn propose_transaction(
     deadline: Instant,
 ) -> Result<Reply, OperationError> {
     let last_config_part = u64::try_from(parts(command).count()).unwrap_or(u64::MAX);
-    for _ in 0..MAX_ATTEMPTS {
+    let mut attempts = 0;
+    while attempts < MAX_ATTEMPTS {
         let policies = decide_current(node, || parts(command), emergency, deadline).await?;
         let mut transaction = Transaction { policies, ..to_transaction(command) };
         transaction.kv.extend(emergency.into_iter().flat_map(|it| it.record(node)));
@@ -282,8 +283,9 @@ async fn propose_transaction(
         let reply =
             reply.map_err(|cause| OperationError::Propose { subject: subject.clone(), cause })?;
         match reply_to_result(reply, subject.clone()) {
-            Err(OperationError::PolicyChanged) => {}
-            // Another write has advanced the audit log.
+            Err(OperationError::PolicyChanged) => attempts += 1,
+            // Another write has advanced the audit log. Only one of several concurrent emergencies
+            // succeeds in each round, so only the deadline limits these retries.
             Err(failure)
                 if emergency.is_some()
                     && is_conflict(&failure)

@@ -14,6 +14,6 @@ mod oidc_providers;
 pub(crate) mod oidc_tokens;
 mod permission_scope;
 mod revocation;
-mod route_coverage;
+pub(crate) mod route_coverage;
 mod secret_leaks;
 mod tenant_isolation;

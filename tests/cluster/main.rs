@@ -2,7 +2,7 @@
 //! restart them.
 //!
 //! The tests are grouped by subject: [`raft`], [`storage`], [`auth`], [`config`], [`naming`], [`http`],
-//! [`gates`], [`grpc`], [`cli`], [`node`] and [`released`].
+//! [`gates`], [`grpc`], [`cli`], [`node`], [`policy`] and [`released`].
 
 #![cfg(test)]
 
@@ -17,6 +17,7 @@ mod grpc;
 mod http;
 mod naming;
 mod node;
+mod policy;
 mod raft;
 mod released;
 mod storage;

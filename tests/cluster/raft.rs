@@ -20,4 +20,4 @@ mod read_consistency;
 mod second_region;
 pub(crate) mod snapshot_catch_up;
 mod snapshots;
-mod upgrade;
+pub(crate) mod upgrade;

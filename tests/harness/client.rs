@@ -352,12 +352,23 @@ impl Client {
         into_anyhow(self.send(Method::PUT, path, &[], body.to_owned()).await)
     }
 
+    /// Sends a request with any body. `headers` should include its `Content-Type`.
+    pub(crate) async fn send_bytes(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: Bytes,
+    ) -> Result<TestResponse> {
+        into_anyhow(self.send(method.parse()?, path, headers, body).await)
+    }
+
     async fn send(
         &self,
         method: Method,
         path: &str,
         headers: &[(&str, &str)],
-        form: String,
+        form: impl Into<Bytes>,
     ) -> Result<TestResponse, SendError> {
         let sent = self.send_without_timeout(method, path, headers, form);
         tokio::time::timeout(REQUEST_TIMEOUT, sent).await.unwrap_or_else(|_| {
@@ -370,19 +381,19 @@ impl Client {
         method: Method,
         path: &str,
         headers: &[(&str, &str)],
-        form: String,
+        form: impl Into<Bytes>,
     ) -> Result<TestResponse, SendError> {
-        let mut request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header("Content-Type", "application/x-www-form-urlencoded");
+        let mut request = Request::builder().method(method).uri(path);
+        if headers.iter().all(|(name, _)| *name != "Content-Type") {
+            request = request.header("Content-Type", "application/x-www-form-urlencoded");
+        }
         if headers.iter().all(|(name, _)| *name != "Host") {
             request = request.header("Host", self.address().to_string());
         }
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let request = request.body(Full::new(Bytes::from(form))).expect("a valid request");
+        let request = request.body(Full::new(form.into())).expect("a valid request");
         let (parts, body) = self.connections.send(request).await?.into_parts();
         Ok(TestResponse { status: parts.status.as_u16(), headers: parts.headers, body })
     }

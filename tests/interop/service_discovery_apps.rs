@@ -2,7 +2,18 @@
 //! consumer in one process, and a node is killed during the calls.
 
 use super::clients::{compile, java};
-use super::{assert_no_failure, run_with_new_cluster};
+use super::{assert_no_failure, run_client, run_with_new_cluster};
+use crate::harness::{Cluster, Key};
+
+/// The example in docs/guides/policies.md, with a freeze that is always in effect.
+const POLICY: &str = r#"{
+  "rules": [
+    {"group": "dubbo"},
+    {"group": "mapping"},
+    {"group": "*", "dataId": "*", "approvals": 1, "strategy": "standard", "freeze": true}
+  ],
+  "freezes": [{"until": "2999-01-01T00:00:00Z"}]
+}"#;
 
 async fn check(name: &str, program: &str) {
     match compile(program, program, &[]).await {
@@ -28,4 +39,26 @@ async fn spring_cloud_consumer_discovers_providers() {
 #[ignore = "long: builds a Java application"]
 async fn dubbo_consumer_discovers_providers() {
     check("Apache Dubbo", "dubbo").await;
+}
+
+#[tokio::test]
+#[ignore = "long: builds a Java application"]
+async fn dubbo_provider_starts_under_example_policy() {
+    let name = "Apache Dubbo with a policy";
+    let class_path = match compile("dubbo", "dubbo", &[]).await {
+        Ok(class_path) => class_path,
+        Err(reason) => return println!("SKIP {name}: {reason}"),
+    };
+    let mut cluster = Cluster::start(3).await;
+    let client = cluster.client(1).clone();
+    let policy = Key { group: "QUORATE".to_owned(), data_id: "policy.json".to_owned() };
+    client.publish(&policy, POLICY).await.acknowledged();
+    let mut command = java(&class_path);
+    command.arg("pair.Pair");
+    let output = run_client(name, command, &mut cluster).await;
+    assert_no_failure(name, &output);
+    assert_eq!(output.iter().filter(|line| line.starts_with("ok   ")).count(), 4, "{output:#?}");
+    let configs = client.get_path("/quorate/v1/configs").await.unwrap();
+    assert!(configs.text().contains(r#""group":"dubbo""#), "no metadata: {configs:?}");
+    assert_eq!(client.try_publish(&Key::new("app"), "x").await.unwrap().status, 409);
 }

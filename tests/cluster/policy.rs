@@ -1,0 +1,9 @@
+//! Tests of namespace policies: enforcement on every write path, approvals, freezes and the
+//! emergency bypass.
+
+mod approvals;
+mod caller;
+mod freezes;
+mod invalid_policies;
+mod lagging_follower;
+mod write_routes;

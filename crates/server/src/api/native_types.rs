@@ -11,4 +11,5 @@ pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod policy;
 pub(crate) mod restore;
+pub(crate) mod rollout;
 pub(crate) mod service;

@@ -20,6 +20,7 @@ use crate::domain::config::poll_switches::SwitchCache;
 use crate::domain::config::read_tracker::ReadTracker;
 use crate::domain::integrations::Integrations;
 use crate::domain::naming::state::{Naming, NamingSettings};
+use crate::domain::rollout::status::RolloutStatus;
 use crate::domain::scan_cancellation::{CancelGuard, Cancellation};
 use crate::domain::traffic_history::TrafficSeries;
 use crate::platform::memory_budget::Budget;
@@ -117,6 +118,7 @@ pub(crate) struct AppState {
     pub(crate) self_ip: Box<str>,
     pub(crate) naming: Arc<Naming>,
     pub(crate) integrations: Arc<Integrations>,
+    pub(crate) rollouts: Arc<RolloutStatus>,
     /// The settings of scheduled backups, if they are enabled on this node.
     pub(crate) backup: Option<BackupSettings>,
     /// The secrets that authenticate operators on other hosts.
@@ -157,6 +159,7 @@ pub(crate) struct AppParts {
     /// This node's address, as written in the persistence trace (Nacos's `config-trace.log`).
     pub(crate) self_ip: Box<str>,
     pub(crate) naming: NamingSettings,
+    pub(crate) rollouts: Arc<RolloutStatus>,
     /// The networks that requests to endpoints may connect to.
     pub(crate) outbound_networks: Vec<IpNet>,
     pub(crate) backup: Option<BackupSettings>,
@@ -183,6 +186,7 @@ impl App {
             self_ip,
             naming,
             outbound_networks,
+            rollouts,
         } = parts;
         let integrations =
             Integrations::new(node.clone(), &auth, &naming.health_check_policy, outbound_networks);
@@ -217,6 +221,7 @@ impl App {
                 self_ip,
                 naming,
                 integrations: Arc::new(integrations),
+                rollouts,
                 cluster_secrets,
                 searches: Arc::new(Semaphore::new(MAX_SEARCHES)),
                 service_lists: Arc::new(Semaphore::new(MAX_SEARCHES)),

@@ -48,6 +48,7 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
         PeerQuery::ListenersOfKey(config_key) => {
             serde_json::to_vec(&listeners::local_by_key(node, &key(config_key)?))
         }
+        PeerQuery::RolloutGates(id) => serde_json::to_vec(&server.app().rollouts.local_gates(id)),
         PeerQuery::ListenersOfIp(ip) => serde_json::to_vec(&listeners::local_by_ip(node, &ip)),
         PeerQuery::CountListeners(keys) => {
             let keys = keys.into_iter().map(key).collect::<Result<Vec<_>, _>>()?;

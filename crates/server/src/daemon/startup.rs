@@ -34,6 +34,8 @@ use crate::domain::access::{audit, maintenance, oidc_refresh};
 use crate::domain::integrations::supervisor;
 use crate::domain::naming::health_check::allowlist::HealthCheckPolicy;
 use crate::domain::naming::{health_check, metadata_gc, notify, state as naming_state, udp_push};
+use crate::domain::rollout::controller;
+use crate::domain::rollout::status::RolloutStatus;
 use crate::domain::rollout::timing::RolloutTiming;
 use crate::domain::{backup, events, lock, traffic_history};
 use crate::platform::tls::expiry::ExpiryMonitor;
@@ -128,6 +130,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         backup: settings.backup.clone(),
         auth: auth_settings(&settings, &node, &metrics).await,
         metrics,
+        rollouts: RolloutStatus::register(&mut registry),
         registry: Arc::new(registry),
         audit: Arc::new(audit),
         cluster_secrets: secret_texts(&settings),
@@ -210,6 +213,9 @@ fn spawn_background_tasks(app: &App, tasks: &TaskTracker, stop: &CancellationTok
         app.node.clone(),
         Arc::clone(&app.audit),
     )));
+    let (integrations, rollouts) = (Arc::clone(&app.integrations), Arc::clone(&app.rollouts));
+    let controller = controller::run(app.node.clone(), integrations, rollouts);
+    tasks.spawn(stop.clone().run_until_cancelled_owned(controller));
     let webhooks = supervisor::run(Arc::clone(&app.integrations), Arc::clone(&app.metrics));
     tasks.spawn(stop.clone().run_until_cancelled_owned(webhooks));
     let (metrics, series) = (Arc::clone(&app.metrics), Arc::clone(&app.traffic));

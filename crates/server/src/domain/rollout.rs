@@ -3,10 +3,29 @@
 //! - [`step`], [`progress`], [`decision`], [`effects`], [`timing`]: the state machine. These modules
 //!   are pure and depend only on `quorate_core`, because the simulation compiles them too.
 //! - [`strategy`]: the steps and gates, and their validation.
+//! - [`record`], [`storage`], [`update`]: the replicated record, its KV entries, and the transaction
+//!   that changes it.
+//! - [`create`], [`actions`], [`query`], [`error`]: the operations for users.
+//! - [`controller`], [`starter`], [`driver`], [`situation`]: the leader's background task.
+//! - [`status`]: gate results, metrics and the alarm.
 
+pub(crate) mod actions;
+pub(crate) mod controller;
+pub(crate) mod create;
 pub(crate) mod decision;
+mod driver;
 pub(crate) mod effects;
+pub(crate) mod error;
 pub(crate) mod progress;
+pub(crate) mod query;
+pub(crate) mod record;
+pub(crate) mod situation;
+mod starter;
+pub(crate) mod status;
 pub(crate) mod step;
+pub(crate) mod storage;
 pub(crate) mod strategy;
+#[cfg(test)]
+mod tests;
 pub(crate) mod timing;
+mod update;

@@ -10,8 +10,8 @@ use super::error_code::WithErrorCode;
 use super::nacos::config::{v1, v3};
 use super::nacos::{admin, cluster_nodes, legacy_raft, login, naming, prometheus_sd, users};
 use super::native::{
-    access, audit, changes, cluster, integrations, locks, oidc_login, policy, queries, session,
-    watch,
+    access, audit, changes, cluster, integrations, locks, oidc_login, policy, queries, rollouts,
+    session, watch,
 };
 use super::request_sender::Client;
 use super::response::{
@@ -61,6 +61,9 @@ where
         }
         HandlerId::Policy(route) => {
             respond_later(app, spec, policy::handle(app.clone(), client, route, parts, body))
+        }
+        HandlerId::Rollouts(route) => {
+            respond_later(app, spec, rollouts::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Locks(route) => {
             respond_later(app, spec, locks::handle(app.clone(), client.caller, route, parts, body))
@@ -202,6 +205,7 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::ConfigAdmin(_)
         | HandlerId::GetV3
         | HandlerId::Changes(_)
+        | HandlerId::Rollouts(_)
         | HandlerId::Policy(_)
         | HandlerId::Locks(_)
         | HandlerId::Targets

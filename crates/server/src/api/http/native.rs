@@ -2,6 +2,7 @@
 //!
 //! - [`queries`]: read-only queries for the console and the CLI.
 //! - [`changes`], [`locks`]: atomic changes, rollback and locks.
+//! - [`rollouts`]: approved, scheduled and staged changes.
 //! - [`policy`], [`emergency`]: namespace policies, freezes and the emergency bypass.
 //! - [`access`], [`oidc_login`], [`audit`]: access control, OIDC login and the audit log.
 //! - [`watch`], [`integrations`]: the event stream, endpoints and webhooks.
@@ -17,5 +18,6 @@ pub(super) mod locks;
 pub(crate) mod oidc_login;
 pub(super) mod policy;
 pub(super) mod queries;
+pub(super) mod rollouts;
 pub(super) mod session;
 pub(super) mod watch;

@@ -8,6 +8,7 @@ pub(super) mod deprecated;
 pub(super) mod handler_id;
 mod integrations;
 mod naming;
+mod rollouts;
 mod route;
 
 use std::collections::HashMap;
@@ -26,7 +27,7 @@ use crate::codec::form::{Form, FormParams};
 pub(super) const DEFAULT_CONTEXT_PATH: &str = "/nacos";
 
 fn routes() -> impl Iterator<Item = &'static RouteSpec> {
-    [client_and_cluster::TABLE, configs::TABLE, integrations::TABLE, naming::TABLE]
+    [client_and_cluster::TABLE, configs::TABLE, integrations::TABLE, naming::TABLE, rollouts::TABLE]
         .into_iter()
         .flatten()
 }

@@ -33,16 +33,6 @@ impl RolloutTiming {
         self.interval * PASSING_SAMPLES
     }
 
-    /// Returns the time between two requests of a Prometheus or HTTP gate.
-    pub(crate) fn external_interval(self) -> Duration {
-        self.interval * 6
-    }
-
-    /// Returns the time for which samples are discarded after a node fails or returns.
-    pub(crate) fn reconnect_grace(self) -> Duration {
-        self.interval * 12
-    }
-
     /// Returns the time after which gates that cannot decide pause or roll back a rollout.
     pub(crate) fn unknown_timeout(self) -> Duration {
         self.interval * 60

@@ -61,14 +61,14 @@ struct ChangesRequest {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "lowercase")]
-enum ChangePart {
+pub(super) enum ChangePart {
     Publish(Box<PublishPart>),
     Remove(RemovePart),
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct PublishPart {
+pub(super) struct PublishPart {
     #[serde(default)]
     namespace: String,
     group: String,
@@ -95,7 +95,7 @@ struct PublishPart {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct RemovePart {
+pub(super) struct RemovePart {
     #[serde(default)]
     namespace: String,
     group: String,
@@ -223,7 +223,7 @@ fn done(revision: Revision, count: usize, delivery: Option<DeliveryReport>) -> R
 
 /// The reason a field of a change request is invalid.
 #[derive(Debug, thiserror::Error)]
-enum ChangeFieldError {
+pub(super) enum ChangeFieldError {
     #[error(transparent)]
     Param(#[from] params::ParamError),
     #[error(transparent)]
@@ -309,7 +309,10 @@ const fn presence(only: Existence, expected: Option<ExpectedMd5>) -> Presence {
     }
 }
 
-fn read_part(part: ChangePart, write_source: &WriteSource) -> Result<ChangeItem, ChangeFieldError> {
+pub(super) fn read_part(
+    part: ChangePart,
+    write_source: &WriteSource,
+) -> Result<ChangeItem, ChangeFieldError> {
     match part {
         ChangePart::Publish(publish) => {
             let publish = *publish;

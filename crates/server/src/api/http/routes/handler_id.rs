@@ -16,6 +16,7 @@ use crate::api::http::native::locks::LockRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
 use crate::api::http::native::policy::PolicyRoute;
 use crate::api::http::native::queries::ViewRoute;
+use crate::api::http::native::rollouts::RolloutRoute;
 use crate::api::http::native::session::SessionRoute;
 
 /// The handler of a request.
@@ -37,6 +38,8 @@ pub(crate) enum HandlerId {
     Naming(NamingRoute),
     /// Atomic changes to several configs.
     Changes(ChangesRoute),
+    /// Approved, scheduled and staged changes.
+    Rollouts(RolloutRoute),
     /// Namespace policies and freezes.
     Policy(PolicyRoute),
     /// Quorate's HTTP routes that acquire, renew and release locks.
@@ -108,6 +111,7 @@ impl HandlerId {
             | Self::Naming(_)
             | Self::ConfigAdmin(_)
             | Self::Changes(_)
+            | Self::Rollouts(_)
             | Self::Policy(_)
             | Self::Events
             | Self::Watch

@@ -1,0 +1,259 @@
+//! `/quorate/v1/rollouts`: creates, shows and controls rollouts. Requests and responses are JSON,
+//! as described in `docs/openapi.json`.
+
+mod request;
+mod view;
+
+use bytes::Bytes;
+use hyper::StatusCode;
+use hyper::body::Body;
+use hyper::http::request::Parts;
+use quorate_core::time::Revision;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::api::http::audit_subject::AuditSubject;
+use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::request_sender::Client;
+use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON, Response, set_revision};
+use crate::api::http::stale_header::mark_if_stale;
+use crate::api::http::{body, client_address};
+use crate::api::native_types::rollout::{RolloutList, RolloutView};
+use crate::api::state::{App, ScanError};
+use crate::auth::Caller;
+use crate::codec::form::{Form, FormParams};
+use crate::domain::config::masking::RevealAuditor;
+use crate::domain::error::OperationError;
+use crate::domain::rollout::actions::{ActionContext, ActionRequest, RolloutAction, take_action};
+use crate::domain::rollout::create::{self, Created};
+use crate::domain::rollout::error::RolloutError;
+use crate::domain::rollout::query;
+use crate::domain::rollout::storage::StoredRollout;
+
+/// The rollout routes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RolloutRoute {
+    /// `POST /quorate/v1/rollouts`
+    Create,
+    /// `GET /quorate/v1/rollouts`
+    List,
+    /// `GET /quorate/v1/rollouts/{id}`
+    Show,
+    /// `POST /quorate/v1/rollouts/{id}/ACTION`
+    Act(RolloutAction),
+}
+
+/// Handles a rollout request.
+pub(crate) async fn handle<B>(
+    app: App,
+    client: Client,
+    route: RolloutRoute,
+    parts: Parts,
+    body: B,
+) -> Response
+where
+    B: Body<Data = Bytes> + Unpin,
+{
+    let buffered = match body::read(&app, body, parts.uri.path()).await {
+        Ok(buffered) => buffered,
+        Err(rejection) => return *rejection,
+    };
+    let result = match route {
+        RolloutRoute::Create => create(&app, &client, &parts, buffered).await,
+        RolloutRoute::List => list(&app, client.caller.clone(), &parts).await,
+        RolloutRoute::Show => show(&app, &client, &parts).await,
+        RolloutRoute::Act(action) => act(&app, &client, action, &parts, &buffered.bytes).await,
+    };
+    let mut response = result.unwrap_or_else(|response| *response);
+    set_revision(response.headers_mut(), app.node.store().revision());
+    mark_if_stale(&app.node, response.headers_mut());
+    response
+}
+
+/// Returns the response for a failed operation on a rollout.
+pub(crate) fn error_response(error: &RolloutError) -> Box<Response> {
+    let respond = |status, code| {
+        response::json(status, &PLAIN_JSON, &json!({"error": error.to_string()})).with_code(code)
+    };
+    Box::new(match error {
+        RolloutError::NotFound(id) => respond(StatusCode::NOT_FOUND, ApiErrorCode::NotFound)
+            .with_detail("kind", "rollout")
+            .with_detail("name", &id.to_string()),
+        RolloutError::Invalid { field, .. } => {
+            let body = json!({"error": error.to_string(), "field": field});
+            response::json(StatusCode::BAD_REQUEST, &PLAIN_JSON, &body)
+                .with_code(ApiErrorCode::InvalidRequest)
+                .with_detail("field", field)
+        }
+        RolloutError::State { .. } => respond(StatusCode::CONFLICT, ApiErrorCode::RolloutState),
+        RolloutError::Conflict(_) => respond(StatusCode::CONFLICT, ApiErrorCode::Conflict),
+        RolloutError::Limit(_) => {
+            respond(StatusCode::TOO_MANY_REQUESTS, ApiErrorCode::QuotaExceeded)
+                .with_detail("limit", "rollouts")
+        }
+        RolloutError::Unreadable(_) => {
+            respond(StatusCode::INTERNAL_SERVER_ERROR, ApiErrorCode::Internal)
+        }
+        RolloutError::Review(_) => respond(StatusCode::FORBIDDEN, ApiErrorCode::PermissionDenied),
+        RolloutError::Denied(denied) => return EarlyResponse::from(denied.clone()),
+        RolloutError::Failed(failure) => return super::changes::failed(failure),
+    })
+}
+
+impl From<RolloutError> for EarlyResponse {
+    fn from(error: RolloutError) -> Self {
+        error_response(&error)
+    }
+}
+
+fn respond(status: StatusCode, body: &impl Serialize) -> Response {
+    response::json(status, &PLAIN_JSON, body)
+}
+
+fn scan_failed(error: ScanError) -> EarlyResponse {
+    let status = match error {
+        ScanError::Overloaded => StatusCode::SERVICE_UNAVAILABLE,
+        ScanError::Internal => StatusCode::INTERNAL_SERVER_ERROR,
+    };
+    Box::new(respond(status, &json!({"error": error.to_string()})))
+}
+
+fn parse_query(parts: &Parts) -> Result<FormParams<'_>, RolloutError> {
+    FormParams::parse(parts.uri.query().unwrap_or_default(), Form::None)
+        .map_err(|_| RolloutError::invalid("query", "malformed or too many parameters"))
+}
+
+/// Returns the `{id}` segment of the path.
+fn parse_id(parts: &Parts) -> Result<u64, RolloutError> {
+    let mut segments = parts.uri.path().split('/').skip_while(|segment| *segment != "rollouts");
+    let id = segments.nth(1).and_then(|segment| segment.parse().ok());
+    id.ok_or_else(|| RolloutError::invalid("id", "must be the number of a rollout"))
+}
+
+/// Rejects `?dryRun=true`, which other routes support, so that it never results in a write.
+fn reject_dry_run(parts: &Parts) -> Result<(), RolloutError> {
+    if request::flag(&parse_query(parts)?, "dryRun")? {
+        return Err(RolloutError::invalid(
+            "dryRun",
+            "is supported only in the body of POST /rollouts",
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the response to a write, with the rollout as this node has it now.
+fn written(
+    app: &App,
+    client: &Client,
+    status: StatusCode,
+    id: u64,
+) -> Result<Response, RolloutError> {
+    let state = app.node.store().snapshot();
+    let stored = StoredRollout::find(&state, id).ok_or(RolloutError::NotFound(id))?;
+    let context = ActionContext { node: &app.node, state: &state, caller: &client.caller };
+    Ok(respond(status, &view::detail(context, &stored)))
+}
+
+async fn create(
+    app: &App,
+    client: &Client,
+    parts: &Parts,
+    buffered: body::BufferedBody,
+) -> Result<Response, EarlyResponse> {
+    reject_dry_run(parts)?;
+    let (caller, ip) =
+        (client.caller.clone(), client_address::author_address(client, &parts.headers));
+    let is_large = buffered.bytes.len() > body::LARGE_BYTES;
+    let parse = move || Ok(request::new_rollout(&buffered.bytes, &caller, ip)?);
+    let request = body::off_thread(is_large, parse).await?;
+    let is_dry_run = request.is_dry_run;
+    let Created { rollout, is_new } = create::create(&app.node, request, app.deadline()).await?;
+    // The request body has config content, which must not reach the audit log.
+    let subject = json!({"id": rollout.id, "namespace": rollout.namespace, "dryRun": is_dry_run});
+    let mut response = if rollout.id == 0 {
+        let state = app.node.store().snapshot();
+        let context = ActionContext { node: &app.node, state: &state, caller: &client.caller };
+        let stored = StoredRollout { rollout, revision: Revision(0), phase_revision: Revision(0) };
+        respond(
+            StatusCode::OK,
+            &RolloutView { actions: Vec::new(), ..view::detail(context, &stored) },
+        )
+    } else {
+        written(app, client, if is_new { StatusCode::CREATED } else { StatusCode::OK }, rollout.id)?
+    };
+    let subject = AuditSubject::from_body(client, subject.to_string().as_bytes());
+    AuditSubject::attach(subject, &mut response);
+    Ok(response)
+}
+
+async fn act(
+    app: &App,
+    client: &Client,
+    action: RolloutAction,
+    parts: &Parts,
+    bytes: &[u8],
+) -> Result<Response, EarlyResponse> {
+    reject_dry_run(parts)?;
+    let (id, caller) = (parse_id(parts)?, &client.caller);
+    let ip = client_address::author_address(client, &parts.headers);
+    let request =
+        ActionRequest { id, action, caller, source: request::action_source(bytes, caller, ip)? };
+    take_action(&app.node, &app.rollouts, &request, app.deadline()).await?;
+    let mut response = written(app, client, StatusCode::OK, id)?;
+    AuditSubject::attach(AuditSubject::from_body(client, bytes), &mut response);
+    Ok(response)
+}
+
+async fn list(app: &App, caller: Caller, parts: &Parts) -> Result<Response, EarlyResponse> {
+    let (filter, limit) = {
+        let query = parse_query(parts)?;
+        (request::filter(&query)?, request::page_size(&query)?)
+    };
+    let scan = app.scan_blocking(&app.searches, move |app, _| {
+        let state = app.node.store().snapshot();
+        let context = ActionContext { node: &app.node, state: &state, caller: &caller };
+        let found = query::list(&state, &caller, &filter, limit + 1);
+        let rollouts: Vec<_> =
+            found.iter().take(limit).map(|it| view::summary(context, it)).collect();
+        let next = rollouts.last().filter(|_| found.len() > limit).map(|last| last.id.to_string());
+        respond(StatusCode::OK, &RolloutList { rollouts, next })
+    });
+    scan.await.map_err(scan_failed)
+}
+
+async fn show(app: &App, client: &Client, parts: &Parts) -> Result<Response, EarlyResponse> {
+    let id = parse_id(parts)?;
+    let (has_diff, is_revealed) = {
+        let query = parse_query(parts)?;
+        (request::flag(&query, "diff")?, request::flag(&query, "reveal")?)
+    };
+    let mut state = app.node.store().snapshot();
+    let mut found = StoredRollout::find(&state, id);
+    if found.is_none() {
+        // The rollout may have just been created through another node.
+        let barrier = app.node.read_barrier(app.deadline()).await;
+        barrier.map_err(|cause| RolloutError::from(OperationError::Read(cause)))?;
+        state = app.node.store().snapshot();
+        found = StoredRollout::find(&state, id);
+    }
+    let stored = found.ok_or(RolloutError::NotFound(id))?;
+    let caller = client.caller.clone();
+    for key in stored.rollout.keys() {
+        caller.authorize_masked(key).map_err(RolloutError::from)?;
+    }
+    let live = app.rollouts.gates(&app.node, &stored.rollout).await;
+    let context = ActionContext { node: &app.node, state: &state, caller: &caller };
+    let mut view =
+        RolloutView { gates: live.gates, clients: live.clients, ..view::detail(context, &stored) };
+    if !has_diff {
+        return Ok(respond(StatusCode::OK, &view));
+    }
+    let actor = client_address::actor(app, client, &parts.headers);
+    let scan = app.scan_blocking(&app.searches, move |app, _| {
+        let context = ActionContext { node: &app.node, state: &state, caller: &caller };
+        let auditor = is_revealed.then(|| RevealAuditor { audit: &app.audit, actor });
+        view::add_diffs(context, &stored, auditor.as_ref(), &mut view)?;
+        Ok(respond(StatusCode::OK, &view))
+    });
+    scan.await.map_err(scan_failed)?
+}

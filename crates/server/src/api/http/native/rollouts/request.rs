@@ -1,0 +1,187 @@
+//! Parses the bodies and query parameters of the rollout routes.
+
+use std::collections::BTreeSet;
+
+use chrono::DateTime;
+use quorate_core::command::WriteSource;
+use quorate_core::key::NamespaceId;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::api::http::native::changes::{ChangePart, read_part};
+use crate::auth::Caller;
+use crate::codec::form::FormParams;
+use crate::domain::config::atomic_changes::MAX_PARTS;
+use crate::domain::config::{check_author, read_note};
+use crate::domain::error::OperationError;
+use crate::domain::rollout::create::{NewRollout, StrategyChoice};
+use crate::domain::rollout::error::RolloutError;
+use crate::domain::rollout::progress::RolloutState;
+use crate::domain::rollout::query::RolloutFilter;
+use crate::domain::rollout::strategy::{InvalidStrategy, Strategy};
+use crate::domain::rollout::timing::RolloutTiming;
+
+const DEFAULT_PAGE_SIZE: usize = 50;
+const MAX_PAGE_SIZE: usize = 200;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct CreateRolloutBody {
+    changes: Vec<ChangePart>,
+    strategy: Option<Value>,
+    not_before: Option<Value>,
+    not_after: Option<Value>,
+    reason: Option<String>,
+    request_id: Option<String>,
+    #[serde(default)]
+    dry_run: bool,
+    user: Option<String>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(deny_unknown_fields)]
+struct RolloutActionBody {
+    reason: Option<String>,
+    user: Option<String>,
+}
+
+fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RolloutError> {
+    serde_json::from_slice(bytes).map_err(|error| RolloutError::invalid("body", error.to_string()))
+}
+
+fn author(
+    caller: &Caller,
+    ip: String,
+    RolloutActionBody { reason, user }: RolloutActionBody,
+) -> Result<WriteSource, RolloutError> {
+    let source =
+        WriteSource { user: caller.author_name(user), ip, note: read_note(reason.as_deref()) };
+    check_author(&source).map_err(|error| {
+        let field = if matches!(error, OperationError::InvalidNote) { "reason" } else { "user" };
+        RolloutError::invalid(field, error.to_string().trim_start_matches("invalid note: "))
+    })?;
+    Ok(source)
+}
+
+/// Parses the optional body of an action.
+pub(super) fn action_source(
+    bytes: &[u8],
+    caller: &Caller,
+    ip: String,
+) -> Result<WriteSource, RolloutError> {
+    let body: Option<_> = if bytes.trim_ascii().is_empty() { None } else { parse_json(bytes)? };
+    author(caller, ip, body.unwrap_or_default())
+}
+
+/// Parses and authorizes the request for a new rollout.
+pub(super) fn new_rollout(
+    bytes: &[u8],
+    caller: &Caller,
+    ip: String,
+) -> Result<NewRollout, RolloutError> {
+    let body: CreateRolloutBody = parse_json(bytes)?;
+    if body.changes.is_empty() || body.changes.len() > MAX_PARTS {
+        return Err(RolloutError::invalid(
+            "changes",
+            format!("must have 1 to {MAX_PARTS} entries"),
+        ));
+    }
+    let author = author(caller, ip, RolloutActionBody { reason: body.reason, user: body.user })?;
+    let (mut items, mut keys) = (Vec::new(), BTreeSet::new());
+    for (index, change) in body.changes.into_iter().enumerate() {
+        let invalid = |reason: String| RolloutError::invalid(format!("changes[{index}]"), reason);
+        let item = read_part(change, &author).map_err(|error| invalid(error.to_string()))?;
+        if !keys.insert(item.key().clone()) {
+            return Err(invalid(format!("config {} appears more than once", item.key())));
+        }
+        items.push(item);
+    }
+    Ok(NewRollout {
+        strategy: strategy_choice(body.strategy)?,
+        not_before: body.not_before.map(|value| time("notBefore", &value)).transpose()?,
+        not_after: body.not_after.map(|value| time("notAfter", &value)).transpose()?,
+        items: caller.authorize_all(items).map_err(RolloutError::Denied)?,
+        expected: Vec::new(),
+        author,
+        person: caller.person(),
+        is_auth_enforced: caller.is_enforced(),
+        request_id: body.request_id,
+        is_dry_run: body.dry_run,
+    })
+}
+
+fn strategy_choice(value: Option<Value>) -> Result<StrategyChoice, RolloutError> {
+    let Some(value) = value else { return Ok(StrategyChoice::Unspecified) };
+    match value.as_str() {
+        Some("default") => Ok(StrategyChoice::Default),
+        Some("none") => Ok(StrategyChoice::None),
+        Some(name) => Ok(StrategyChoice::Named(name.to_owned())),
+        None => Strategy::parse(&value, RolloutTiming::current().min_bake())
+            .map(StrategyChoice::Inline)
+            .map_err(|InvalidStrategy { field, reason }| {
+                let separator = if field.is_empty() { "" } else { "." };
+                RolloutError::invalid(format!("strategy{separator}{field}"), reason)
+            }),
+    }
+}
+
+fn time(field: &str, value: &Value) -> Result<u64, RolloutError> {
+    const EXPECTED: &str = "must be Unix milliseconds, or a time such as 2027-02-05T02:00:00+08:00";
+    let from_text = || {
+        u64::try_from(DateTime::parse_from_rfc3339(value.as_str()?).ok()?.timestamp_millis()).ok()
+    };
+    value.as_u64().or_else(from_text).ok_or_else(|| RolloutError::invalid(field, EXPECTED))
+}
+
+/// Returns a query parameter, or `None` if it is missing.
+fn parameter(query: &FormParams<'_>, name: &str) -> Result<Option<String>, RolloutError> {
+    let value = query.first(name).map_err(|_| RolloutError::invalid(name, "malformed encoding"))?;
+    Ok(value.map(|value| value.trim().to_owned()))
+}
+
+/// Like [`parameter`], but a blank parameter counts as missing.
+fn filled(query: &FormParams<'_>, name: &str) -> Result<Option<String>, RolloutError> {
+    Ok(parameter(query, name)?.filter(|value| !value.is_empty()))
+}
+
+pub(super) fn flag(query: &FormParams<'_>, name: &str) -> Result<bool, RolloutError> {
+    let value = filled(query, name)?.map_or(Ok(false), |value| value.parse());
+    value.map_err(|_| RolloutError::invalid(name, "must be true or false"))
+}
+
+pub(super) fn page_size(query: &FormParams<'_>) -> Result<usize, RolloutError> {
+    let Some(text) = filled(query, "limit")? else { return Ok(DEFAULT_PAGE_SIZE) };
+    let limit = text.parse().ok().filter(|limit| (1..=MAX_PAGE_SIZE).contains(limit));
+    limit.ok_or_else(|| RolloutError::invalid("limit", format!("must be 1 to {MAX_PAGE_SIZE}")))
+}
+
+pub(super) fn filter(query: &FormParams<'_>) -> Result<RolloutFilter, RolloutError> {
+    let namespace = parameter(query, "namespace")?.map(|it| NamespaceId::parse_or_public(&it));
+    let after = filled(query, "after")?.map(|text| text.parse()).transpose();
+    Ok(RolloutFilter {
+        namespace: namespace
+            .transpose()
+            .map_err(|error| RolloutError::invalid("namespace", error.to_string()))?,
+        states: filled(query, "state")?.map_or(Ok(RolloutState::ALL.into()), |it| states(&it))?,
+        group: filled(query, "group")?,
+        data_id: filled(query, "dataId")?,
+        after: after.map_err(|_| {
+            RolloutError::invalid("after", "use the value of next from a previous response")
+        })?,
+    })
+}
+
+/// Parses a comma-separated list of states, in which `open` stands for all that have not ended.
+fn states(text: &str) -> Result<Vec<RolloutState>, RolloutError> {
+    let mut states = Vec::new();
+    for name in text.split(',').map(str::trim) {
+        let is_named = |it: &RolloutState| it.as_str() == name || name == "open" && !it.has_ended();
+        if !RolloutState::ALL.iter().any(is_named) {
+            let names = RolloutState::ALL.map(RolloutState::as_str).join(", ");
+            return Err(RolloutError::invalid("state", format!("must be open or one of {names}")));
+        }
+        states.extend(RolloutState::ALL.into_iter().filter(is_named));
+    }
+    Ok(states)
+}

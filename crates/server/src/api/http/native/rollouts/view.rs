@@ -1,0 +1,114 @@
+//! Renders a rollout's record for a caller.
+
+use crate::api::native_types::rollout::{RolloutChangeView, RolloutView, RolloutWait};
+use crate::auth::Read;
+use crate::codec::date::iso8601;
+use crate::domain::config::masking::{self, ContentDiff, RevealAuditor};
+use crate::domain::rollout::actions::ActionContext;
+use crate::domain::rollout::decision::{MAX_ACTIVE, StartDecision, WaitReason};
+use crate::domain::rollout::error::RolloutError;
+use crate::domain::rollout::progress::RolloutState;
+use crate::domain::rollout::query::{self, ChangeVersions};
+use crate::domain::rollout::record::{Approval, PlannedChange, Rollout, UserAndTime};
+use crate::domain::rollout::situation::{required_approvals, start_decision};
+use crate::domain::rollout::storage::StoredRollout;
+
+/// The total size of the diffs in one response after which no further diff is included.
+const MAX_DIFF_BYTES: usize = 32 << 20;
+
+/// Returns the view of a rollout in a list.
+pub(super) fn summary(context: ActionContext<'_>, stored: &StoredRollout) -> RolloutView {
+    let rollout = &stored.rollout;
+    let is_pending = rollout.progress.state == RolloutState::Pending;
+    let required_approvals = if is_pending {
+        required_approvals(context.state, rollout)
+    } else {
+        rollout.required_approvals
+    };
+    let change = |change: &PlannedChange| RolloutChangeView { change: change.clone(), diff: None };
+    let approval = |it: &Approval| UserAndTime { user: it.person.name.clone(), time: it.time };
+    RolloutView {
+        id: rollout.id,
+        namespace: rollout.namespace.clone(),
+        state: rollout.progress.state,
+        author: rollout.author.clone(),
+        reason: rollout.reason.clone(),
+        request_id: rollout.request_id.clone(),
+        created: rollout.created,
+        updated: rollout.updated,
+        not_before: rollout.not_before,
+        not_after: rollout.not_after,
+        revision: stored.revision.0,
+        changes: rollout.changes.iter().map(change).collect(),
+        strategy_name: rollout.strategy_name.clone(),
+        strategy: rollout.strategy.clone(),
+        required_approvals,
+        approvals: rollout.approvals.iter().map(approval).collect(),
+        step: rollout.step(),
+        step_started: rollout.step_started,
+        bake_ends: rollout.bake_ends,
+        cause: rollout.cause.clone(),
+        waiting: is_pending.then(|| waiting(context, rollout, required_approvals)),
+        completed_revision: stored.completed_revision().map(|revision| revision.0),
+        reverted: rollout.reverted.clone(),
+        actions: context.available(stored),
+        ..RolloutView::default()
+    }
+}
+
+/// Returns the view of a single rollout, without the leader's measurements.
+pub(super) fn detail(context: ActionContext<'_>, stored: &StoredRollout) -> RolloutView {
+    RolloutView { timeline: stored.rollout.timeline.clone(), ..summary(context, stored) }
+}
+
+fn waiting(context: ActionContext<'_>, rollout: &Rollout, approvals: u32) -> RolloutWait {
+    let has_external_gates = rollout.strategy.gates.iter().any(|gate| gate.endpoint().is_some());
+    let code = match start_decision(context.node, context.state, rollout) {
+        StartDecision::Wait(reason) => reason,
+        StartDecision::Start if has_external_gates => WaitReason::Gates,
+        StartDecision::Start | StartDecision::Expire => WaitReason::Starting,
+    };
+    let message = match code {
+        WaitReason::Restored => {
+            "The cluster was restored from a backup. Resume or abort the rollout.".to_owned()
+        }
+        WaitReason::Approvals => {
+            format!("Waiting for approval: {} of {approvals} given.", rollout.approvals.len())
+        }
+        WaitReason::Schedule => {
+            format!("Scheduled for {}.", iso8601(rollout.not_before.unwrap_or_default()))
+        }
+        WaitReason::Freeze => "Waiting for the namespace's freeze to end.".to_owned(),
+        WaitReason::Capacity => format!("Waiting for one of {MAX_ACTIVE} active rollouts to end."),
+        WaitReason::Gates => "Waiting for the Prometheus and HTTP gates to pass once.".to_owned(),
+        WaitReason::Starting => "Waiting for the leader.".to_owned(),
+    };
+    RolloutWait { code, message }
+}
+
+/// Adds each change's diff to a view: masked, or with an `auditor` as stored. Blocking.
+pub(super) fn add_diffs(
+    context: ActionContext<'_>,
+    stored: &StoredRollout,
+    auditor: Option<&RevealAuditor<'_>>,
+    view: &mut RolloutView,
+) -> Result<(), RolloutError> {
+    let ActionContext { state, caller, .. } = context;
+    let versions = stored.rollout.keys().into_iter().zip(query::versions(state, stored));
+    let mut bytes = 0;
+    for (change, (key, versions)) in view.changes.iter_mut().zip(versions) {
+        let Some(ChangeVersions { before, after }) = versions else { continue };
+        let (before, after) = (before.as_ref(), after.as_ref());
+        let diff: ContentDiff = if let Some(auditor) = auditor {
+            masking::reveal_diff(state, auditor, &caller.authorize::<Read, _>(key)?, before, after)
+        } else {
+            masking::diff(state, caller, &caller.authorize_masked(key)?, before, after)
+        };
+        bytes += diff.before.iter().chain(&diff.after).map(String::len).sum::<usize>();
+        change.diff = Some(diff);
+        if bytes > MAX_DIFF_BYTES {
+            break;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,75 @@
+//! The responses of the native routes for rollouts. Times are Unix milliseconds.
+
+use serde::{Deserialize, Serialize};
+
+use crate::domain::config::masking::ContentDiff;
+use crate::domain::gates::report::{ClientsByVersion, GateResult};
+use crate::domain::rollout::actions::RolloutAction;
+use crate::domain::rollout::decision::WaitReason;
+use crate::domain::rollout::progress::RolloutState;
+use crate::domain::rollout::record::{PlannedChange, RolloutCause, TimelineEntry, UserAndTime};
+use crate::domain::rollout::strategy::Strategy;
+
+/// The response of `GET /quorate/v1/rollouts`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct RolloutList<R = RolloutView> {
+    pub(crate) rollouts: Vec<R>,
+    pub(crate) next: Option<String>,
+}
+
+/// A rollout. In a list, `gates`, `clients` and `timeline` are empty.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct RolloutView {
+    /// 0 in a dry run.
+    pub(crate) id: u64,
+    pub(crate) namespace: String,
+    pub(crate) state: RolloutState,
+    pub(crate) author: String,
+    pub(crate) reason: String,
+    pub(crate) request_id: Option<String>,
+    pub(crate) created: u64,
+    pub(crate) updated: u64,
+    pub(crate) not_before: Option<u64>,
+    pub(crate) not_after: u64,
+    /// The revision of the rollout's last change.
+    pub(crate) revision: u64,
+    pub(crate) changes: Vec<RolloutChangeView>,
+    /// `None` for an inline strategy, and for a rollout without steps.
+    pub(crate) strategy_name: Option<String>,
+    pub(crate) strategy: Strategy,
+    pub(crate) required_approvals: u32,
+    pub(crate) approvals: Vec<UserAndTime>,
+    /// The current step, starting at 1.
+    pub(crate) step: Option<usize>,
+    pub(crate) step_started: Option<u64>,
+    /// `None` until the cohort has the new content.
+    pub(crate) bake_ends: Option<u64>,
+    pub(crate) cause: Option<RolloutCause>,
+    pub(crate) waiting: Option<RolloutWait>,
+    /// The revision that published the changes.
+    pub(crate) completed_revision: Option<u64>,
+    pub(crate) reverted: Option<UserAndTime>,
+    /// The actions that the caller may take now.
+    pub(crate) actions: Vec<RolloutAction>,
+    pub(crate) gates: Vec<GateResult>,
+    pub(crate) clients: Option<ClientsByVersion>,
+    pub(crate) timeline: Vec<TimelineEntry>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct RolloutChangeView {
+    #[serde(flatten)]
+    pub(crate) change: PlannedChange,
+    /// `None` if the diff was not requested, is too large, or a version is no longer stored.
+    #[serde(default)]
+    pub(crate) diff: Option<ContentDiff>,
+}
+
+/// The reason a pending rollout has not started.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RolloutWait {
+    pub(crate) code: WaitReason,
+    pub(crate) message: String,
+}

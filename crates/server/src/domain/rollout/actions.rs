@@ -1,0 +1,305 @@
+//! The actions that users take on an existing rollout, and the permission that each needs.
+
+use quorate_core::command::{ChangeItem, Command, ExpectedRevision, WriteSource};
+use quorate_core::key::GroupKey;
+use quorate_core::model::policy::is_policy_key;
+use quorate_core::store::State;
+use quorate_raft::node::Node;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::error::RolloutError;
+use super::progress::{PauseReason, RolloutState, Transition};
+use super::record::{Approval, CauseCode, Rollout, RolloutCause, UserAndTime};
+use super::situation::situation;
+use super::status::RolloutStatus;
+use super::storage::StoredRollout;
+use super::update::{RolloutUpdate, expected_policy};
+use crate::auth::{Action, Administer, Caller, Review, Write};
+use crate::domain::config::atomic_changes::{self, RollbackTarget};
+use crate::domain::error::{OperationError, Subject};
+use crate::domain::policy::stored::NamespacePolicy;
+use crate::domain::propose::{check_level, compare_and_set};
+
+/// The time after its completion for which a rollout can be reverted.
+const REVERT_WINDOW_HOURS: u64 = 72;
+/// Maximum number of approvals that a record stores.
+const MAX_APPROVALS: usize = 100;
+
+/// An action on an existing rollout.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum RolloutAction {
+    Approve,
+    Reject,
+    Pause,
+    Resume,
+    /// Cancels a pending rollout, or rolls back one that has started.
+    Abort,
+    /// Restores the configs as they were before a completed rollout.
+    Revert,
+    /// Skips the remaining steps.
+    Promote,
+}
+
+impl RolloutAction {
+    const ALL: [Self; 7] = [
+        Self::Approve,
+        Self::Reject,
+        Self::Pause,
+        Self::Resume,
+        Self::Abort,
+        Self::Revert,
+        Self::Promote,
+    ];
+
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Approve => "approve",
+            Self::Reject => "reject",
+            Self::Pause => "pause",
+            Self::Resume => "resume",
+            Self::Abort => "abort",
+            Self::Revert => "revert",
+            Self::Promote => "promote",
+        }
+    }
+}
+
+/// A caller's view of the cluster, in which it takes actions.
+#[derive(Clone, Copy)]
+pub(crate) struct ActionContext<'a> {
+    pub(crate) node: &'a Node,
+    pub(crate) state: &'a State,
+    pub(crate) caller: &'a Caller,
+}
+
+impl ActionContext<'_> {
+    /// Returns the actions that the caller may take on a rollout now.
+    pub(crate) fn available(self, stored: &StoredRollout) -> Vec<RolloutAction> {
+        let (keys, source) = (stored.rollout.keys(), WriteSource::default());
+        let is_available = |action: &RolloutAction| {
+            let permission = self.permission(*action, &stored.rollout);
+            keys.iter().all(|key| self.caller.can(key, permission))
+                && matches!(self.plan(*action, stored, &source), Ok(Some(_)))
+        };
+        RolloutAction::ALL.into_iter().filter(is_available).collect()
+    }
+
+    /// Returns the permission that an action needs on each of the rollout's keys.
+    fn permission(self, action: RolloutAction, rollout: &Rollout) -> Action {
+        let skips_required_steps = || {
+            let policy = NamespacePolicy::load(self.state, &rollout.namespace);
+            let required = policy.requirements(&rollout.keys(), rollout.updated);
+            !required.is_ok_and(|required| required.strategy.is_none())
+        };
+        match action {
+            RolloutAction::Approve | RolloutAction::Reject => Action::Review,
+            RolloutAction::Promote if skips_required_steps() => Action::Administer,
+            RolloutAction::Promote
+            | RolloutAction::Pause
+            | RolloutAction::Resume
+            | RolloutAction::Abort
+            | RolloutAction::Revert => Action::Write,
+        }
+    }
+
+    fn authorize(self, action: RolloutAction, rollout: &Rollout) -> Result<(), RolloutError> {
+        let (permission, keys) = (self.permission(action, rollout), rollout.keys());
+        if permission == Action::Review {
+            // A reviewer must be able to see what is approved.
+            for key in &keys {
+                self.caller.authorize_masked(key.clone())?;
+            }
+            self.caller.authorize_all::<Review, _>(keys)?;
+        } else if permission == Action::Administer {
+            self.caller.authorize_all::<Administer, _>(keys)?;
+        } else {
+            self.caller.authorize_all::<Write, _>(keys)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the update that an action makes, or `None` if it has already been made.
+    fn plan<'a>(
+        self,
+        action: RolloutAction,
+        stored: &'a StoredRollout,
+        source: &'a WriteSource,
+    ) -> Result<Option<RolloutUpdate<'a>>, RolloutError> {
+        let rollout = &stored.rollout;
+        let state = rollout.progress.state;
+        let reject =
+            |reason| RolloutError::State { action: action.as_str(), id: rollout.id, reason };
+        let wrong_state = || reject(format!("its state is {state}"));
+        let situation = situation(self.node, self.state, rollout);
+        let mut update = RolloutUpdate::new(stored, &source.user, situation.date);
+        let cause = |code, verb: &str| Some(RolloutCause::new(code, describe(verb, source)));
+        let (transition, cause) = match action {
+            RolloutAction::Approve => {
+                let person = self.caller.as_reviewer(rollout.person.as_ref())?;
+                if rollout.approvals.iter().any(|approval| approval.person.id == person.id) {
+                    return Ok(None);
+                }
+                if state != RolloutState::Pending {
+                    return Err(wrong_state());
+                }
+                if rollout.approvals.len() >= MAX_APPROVALS {
+                    return Err(reject(format!("it already has {MAX_APPROVALS} approvals")));
+                }
+                update.after.approvals.push(Approval { person, time: situation.date });
+                update.announce("approved", "approved", source.note.clone());
+                return Ok(Some(update));
+            }
+            RolloutAction::Revert => {
+                revert_obstacle(self.state, stored, situation.date)
+                    .map(reject)
+                    .map_or(Ok(()), Err)?;
+                let (user, time) = (source.user.clone(), situation.date);
+                update.after.reverted = Some(UserAndTime { user, time });
+                update.announce("reverted", "reverted", source.note.clone());
+                return Ok(Some(update));
+            }
+            RolloutAction::Resume | RolloutAction::Promote
+                if situation.is_frozen && state.is_active() =>
+            {
+                return Err(reject("the namespace is frozen; wait, or abort it".to_owned()));
+            }
+            RolloutAction::Promote if !state.is_active() => return Err(wrong_state()),
+            RolloutAction::Promote => {
+                (Transition::End(RolloutState::Completed), cause(CauseCode::Promoted, "Promoted"))
+            }
+            RolloutAction::Resume => (Transition::Resume { cluster: situation.cluster }, None),
+            RolloutAction::Pause => {
+                (Transition::Pause(PauseReason::User), cause(CauseCode::User, "Paused"))
+            }
+            RolloutAction::Reject => {
+                self.caller.as_reviewer(rollout.person.as_ref())?;
+                (Transition::End(RolloutState::Rejected), cause(CauseCode::Rejected, "Rejected"))
+            }
+            RolloutAction::Abort => {
+                let has_started = state.is_active();
+                let end =
+                    if has_started { RolloutState::RolledBack } else { RolloutState::Cancelled };
+                (Transition::End(end), cause(CauseCode::Aborted, "Aborted"))
+            }
+        };
+        update.transition(transition, cause).map(Some).ok_or_else(wrong_state)
+    }
+}
+
+/// Returns a sentence such as `Aborted by alice: wrong port.`
+fn describe(verb: &str, WriteSource { user, note, .. }: &WriteSource) -> String {
+    let user = if user.is_empty() { "a user" } else { user };
+    if note.is_empty() { format!("{verb} by {user}.") } else { format!("{verb} by {user}: {note}") }
+}
+
+/// Returns the reason a rollout cannot be reverted, if there is one.
+fn revert_obstacle(state: &State, stored: &StoredRollout, date: u64) -> Option<String> {
+    const NEW_CHANGE: &str = "publish the previous content as a new change";
+    let rollout = &stored.rollout;
+    let Some(completed) = stored.completed_revision() else {
+        return Some(format!("its state is {}, not completed", rollout.progress.state));
+    };
+    let age_ms = date.saturating_sub(rollout.ended.unwrap_or_default());
+    let has_changed = |key: &&GroupKey| {
+        state.config(key).is_some_and(|entry| entry.modify_revision() != completed)
+    };
+    let keys = rollout.keys();
+    if rollout.reverted.is_some() {
+        Some("it has already been reverted".to_owned())
+    } else if keys.iter().any(is_policy_key) {
+        // Otherwise one person could undo an approved policy.
+        Some(format!("it changed the namespace's policy; {NEW_CHANGE}"))
+    } else if age_ms > REVERT_WINDOW_HOURS * 60 * 60 * 1000 {
+        Some(format!("it completed more than {REVERT_WINDOW_HOURS} hours ago; {NEW_CHANGE}"))
+    } else {
+        let changed = keys.iter().find(has_changed)?.parts().join("/");
+        Some(format!("config {changed} has changed since; {NEW_CHANGE}"))
+    }
+}
+
+/// A user's request for an action.
+pub(crate) struct ActionRequest<'a> {
+    pub(crate) id: u64,
+    pub(crate) action: RolloutAction,
+    pub(crate) caller: &'a Caller,
+    /// The user, with the reason for the action as the note.
+    pub(crate) source: WriteSource,
+}
+
+/// Authorizes and takes an action.
+///
+/// # Errors
+/// [`RolloutError`]. Nothing changes, unless the error reports an unknown outcome.
+pub(crate) async fn take_action(
+    node: &Node,
+    status: &RolloutStatus,
+    request: &ActionRequest<'_>,
+    deadline: Instant,
+) -> Result<(), RolloutError> {
+    let &ActionRequest { id, action, caller, ref source } = request;
+    check_level(node, &Command::Transaction(Box::default()), deadline).await?;
+    // Catch up with the leader, so that an outdated record does not reject the action.
+    node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+    let inverse = match action {
+        RolloutAction::Revert => inverse_changes(node, request, deadline).await?,
+        RolloutAction::Approve
+        | RolloutAction::Reject
+        | RolloutAction::Pause
+        | RolloutAction::Resume
+        | RolloutAction::Abort
+        | RolloutAction::Promote => Vec::new(),
+    };
+    let decide = |state: &State| -> Result<_, RolloutError> {
+        let context = ActionContext { node, state, caller };
+        let stored = StoredRollout::find(state, id).ok_or(RolloutError::NotFound(id))?;
+        context.authorize(action, &stored.rollout)?;
+        let Some(update) = context.plan(action, &stored, source)? else { return Ok((None, None)) };
+        let after = update.after.clone();
+        let mut transaction = update.into_transaction(state)?;
+        if action == RolloutAction::Revert {
+            let current = |key: GroupKey| {
+                let revision = state.config(&key).map(|entry| entry.modify_revision());
+                ExpectedRevision { key, revision }
+            };
+            transaction.policies = vec![expected_policy(state, &after.namespace)];
+            transaction.expected = after.keys().into_iter().map(current).collect();
+            transaction.changes.clone_from(&inverse);
+        }
+        Ok((Some(Command::Transaction(Box::new(transaction))), Some((stored.rollout, after))))
+    };
+    let (update, _) = compare_and_set(node, Subject::Rollout(id), deadline, decide).await?;
+    if let Some((before, after)) = update {
+        status.record_update(&before, &after);
+    }
+    Ok(())
+}
+
+/// Returns the changes that undo a completed rollout, from the history. They skip the policy and
+/// validation, because nothing may block a recovery.
+async fn inverse_changes(
+    node: &Node,
+    request: &ActionRequest<'_>,
+    deadline: Instant,
+) -> Result<Vec<ChangeItem>, RolloutError> {
+    let &ActionRequest { id, action, caller, ref source } = request;
+    let state = node.store().snapshot();
+    let stored = StoredRollout::find(&state, id).ok_or(RolloutError::NotFound(id))?;
+    let context = ActionContext { node, state: &state, caller };
+    context.authorize(action, &stored.rollout)?;
+    context.plan(action, &stored, source)?;
+    let target = RollbackTarget::Revision(stored.phase_revision);
+    let records = caller.authorize_all(atomic_changes::find(node, target, deadline).await?)?;
+    let reject = |reason: &str| RolloutError::State {
+        action: action.as_str(),
+        id,
+        reason: format!("{reason}; publish the previous content as a new change"),
+    };
+    match atomic_changes::build_rollback(node, target, records, false, source).await {
+        Ok(items) => Ok(items),
+        Err(OperationError::CasMismatch { .. }) => Err(reject("a config has changed since")),
+        Err(OperationError::NotFound { .. }) => Err(reject("its history has been trimmed")),
+        Err(error) => Err(error.into()),
+    }
+}

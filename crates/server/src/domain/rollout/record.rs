@@ -1,0 +1,158 @@
+//! The replicated record of a rollout.
+
+use quorate_core::command::ExpectedRevision;
+use quorate_core::key::GroupKey;
+use quorate_core::time::Revision;
+use serde::{Deserialize, Serialize};
+
+use super::progress::RolloutProgress;
+use super::strategy::Strategy;
+use crate::auth::reviewer::Person;
+use crate::domain::gates::report::GateResult;
+
+/// A change that waits for approvals or a scheduled time, or is released in steps. Its changes and
+/// strategy never change, so an approval refers to exactly what ships.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Rollout {
+    pub(crate) id: u64,
+    pub(crate) namespace: String,
+    /// The author's name, as in the history.
+    pub(crate) author: String,
+    /// The author's account, if the author had one.
+    pub(crate) person: Option<Person>,
+    pub(crate) reason: String,
+    pub(crate) request_id: Option<String>,
+    /// A digest of the changes, to recognize a repeated request. It is never shown.
+    pub(crate) digest: String,
+    /// All times in a record are Unix milliseconds.
+    pub(crate) created: u64,
+    pub(crate) updated: u64,
+    pub(crate) not_before: Option<u64>,
+    pub(crate) not_after: u64,
+    pub(crate) changes: Vec<PlannedChange>,
+    pub(crate) strategy_name: Option<String>,
+    pub(crate) strategy: Strategy,
+    /// The number of approvals that the policy required at the creation or the start.
+    pub(crate) required_approvals: u32,
+    pub(crate) approvals: Vec<Approval>,
+    pub(crate) progress: RolloutProgress,
+    pub(crate) step_started: Option<u64>,
+    /// The expected end of the bake time, for display.
+    pub(crate) bake_ends: Option<u64>,
+    pub(crate) ended: Option<u64>,
+    /// The reason the rollout is paused or has ended.
+    pub(crate) cause: Option<RolloutCause>,
+    pub(crate) reverted: Option<UserAndTime>,
+    pub(crate) timeline: Vec<TimelineEntry>,
+}
+
+/// One change of a rollout, without its content.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct PlannedChange {
+    pub(crate) group: String,
+    pub(crate) data_id: String,
+    pub(crate) operation: PlannedOperation,
+    /// The content type.
+    pub(crate) r#type: String,
+    /// The config's revision when the rollout was created, or `None` if it did not exist.
+    pub(crate) base_revision: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum PlannedOperation {
+    Create,
+    Update,
+    Remove,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Approval {
+    pub(crate) person: Person,
+    pub(crate) time: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UserAndTime {
+    pub(crate) user: String,
+    pub(crate) time: u64,
+}
+
+/// The machine-readable reason a rollout is paused or has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum CauseCode {
+    User,
+    ManualStep,
+    Freeze,
+    GateUnknown,
+    Restored,
+    GateFailed,
+    Aborted,
+    Rejected,
+    Expired,
+    KeyChanged,
+    KeyInRollout,
+    /// The content no longer passes validation or quotas.
+    Invalid,
+    PolicyChanged,
+    Promoted,
+}
+
+/// The reason a rollout is paused or has ended.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct RolloutCause {
+    pub(crate) code: CauseCode,
+    pub(crate) message: String,
+    /// The gate that failed or could not decide.
+    pub(crate) gate: Option<GateResult>,
+}
+
+impl RolloutCause {
+    pub(crate) fn new(code: CauseCode, message: impl Into<String>) -> Self {
+        Self { code, message: message.into(), gate: None }
+    }
+}
+
+/// One event in the life of a rollout.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TimelineEntry {
+    pub(crate) time: u64,
+    /// The new state, or `approved`, `step`, `resumed` or `reverted`.
+    pub(crate) event: String,
+    /// Empty for an action of the controller.
+    pub(crate) user: String,
+    pub(crate) step: Option<usize>,
+    pub(crate) message: String,
+}
+
+impl Rollout {
+    /// Returns the keys of the changes, in their order.
+    pub(crate) fn keys(&self) -> Vec<GroupKey> {
+        self.base_revisions().into_iter().map(|base| base.key).collect()
+    }
+
+    /// Returns each key with the revision on which its change is based.
+    pub(crate) fn base_revisions(&self) -> Vec<ExpectedRevision> {
+        let base = |change: &PlannedChange| {
+            // The parts come from a valid key, so this never fails.
+            let key = GroupKey::parse(&self.namespace, &change.group, &change.data_id).ok()?;
+            Some(ExpectedRevision { key, revision: change.base_revision.map(Revision) })
+        };
+        self.changes.iter().filter_map(base).collect()
+    }
+
+    /// Returns the keys of the configs that exist and stay. Only their changes can be staged.
+    pub(crate) fn updated_keys(&self) -> Vec<GroupKey> {
+        let changes = self.keys().into_iter().zip(&self.changes);
+        let updates = changes.filter(|(_, change)| change.operation == PlannedOperation::Update);
+        updates.map(|(key, _)| key).collect()
+    }
+
+    /// Returns the current step, starting at 1, or `None` if the rollout has entered none.
+    pub(crate) fn step(&self) -> Option<usize> {
+        Some(self.progress.step).filter(|step| *step > 0)
+    }
+}

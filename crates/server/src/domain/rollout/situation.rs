@@ -1,0 +1,46 @@
+//! Reads the conditions outside a rollout's record from the node: the clocks and the policy.
+
+use quorate_core::store::State;
+use quorate_raft::node::Node;
+
+use super::decision::{Situation, StartConditions, StartDecision, decide_start};
+use super::record::Rollout;
+use super::storage::RolloutPhase;
+use super::timing::RolloutTiming;
+use crate::domain::policy::stored::NamespacePolicy;
+
+/// Returns the current situation of a rollout.
+pub(super) fn situation(node: &Node, state: &State, rollout: &Rollout) -> Situation {
+    let date = node.date().0;
+    let policy = NamespacePolicy::load(state, &rollout.namespace);
+    // A policy that cannot be parsed blocks changes, like a freeze.
+    let is_frozen =
+        policy.revision().is_some() && !matches!(policy.freeze(&rollout.keys(), date), Ok(None));
+    Situation {
+        date,
+        now: node.monotonic_time(),
+        cluster: node.cluster_id().unwrap_or_default(),
+        is_frozen,
+        timing: RolloutTiming::current(),
+    }
+}
+
+/// Returns the number of approvals that a pending rollout needs under the current policy.
+pub(crate) fn required_approvals(state: &State, rollout: &Rollout) -> u32 {
+    let policy = NamespacePolicy::load(state, &rollout.namespace);
+    let requirements = policy.requirements(&rollout.keys(), rollout.updated);
+    // If the policy fails, the rollout ends as conflicted instead of starting.
+    requirements.map_or(rollout.required_approvals, |it| it.approvals)
+}
+
+/// Decides whether a pending rollout starts now.
+pub(crate) fn start_decision(node: &Node, state: &State, rollout: &Rollout) -> StartDecision {
+    let conditions = StartConditions {
+        not_before: rollout.not_before,
+        not_after: rollout.not_after,
+        is_approved: rollout.approvals.len() >= required_approvals(state, rollout) as usize,
+        is_staged: rollout.strategy.is_staged(),
+        active: RolloutPhase::Active.entries(state).count(),
+    };
+    decide_start(&rollout.progress, &conditions, &situation(node, state, rollout))
+}

@@ -2,7 +2,7 @@
 //! restart them.
 //!
 //! The tests are grouped by subject: [`raft`], [`storage`], [`auth`], [`config`], [`naming`], [`http`],
-//! [`gates`], [`grpc`], [`cli`], [`node`], [`policy`] and [`released`].
+//! [`events`], [`gates`], [`grpc`], [`cli`], [`node`], [`policy`] and [`released`].
 
 #![cfg(test)]
 
@@ -12,6 +12,7 @@ mod harness;
 mod auth;
 mod cli;
 mod config;
+mod events;
 mod gates;
 mod grpc;
 mod http;

@@ -1,6 +1,6 @@
 //! Tests of data on disk: crash recovery, corruption, disk faults, backup and restore.
 
-mod backup;
+pub(crate) mod backup;
 pub(crate) mod corruption;
 mod crash_recovery;
 pub(crate) mod disk_faults;

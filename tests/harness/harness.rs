@@ -28,6 +28,10 @@ mod rng;
 mod staged_change;
 #[path = "wait.rs"]
 mod wait;
+#[path = "webhook_faults.rs"]
+mod webhook_faults;
+#[path = "webhook_receiver.rs"]
+mod webhook_receiver;
 #[path = "writers.rs"]
 mod writers;
 
@@ -41,4 +45,6 @@ pub(crate) use raft_state::{PeerState, RaftState, Role};
 pub(crate) use rng::TestRng;
 pub(crate) use staged_change::StagedChange;
 pub(crate) use wait::{READY_TIMEOUT, assert_holds, timed, wait_until, wait_until_eq, within};
+pub(crate) use webhook_faults::deliver_through_faults;
+pub(crate) use webhook_receiver::{RECEIVER_BODY, ReceivedEvent, ReceiverMode, WebhookReceiver};
 pub(crate) use writers::{WriteHistory, Writers};

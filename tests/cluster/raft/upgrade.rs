@@ -274,6 +274,9 @@ async fn rolling_upgrade_works_under_load() {
             let response = cluster.client(at).call("POST", PUBLISH_WITH_NOTE).await.unwrap();
             let expected = if old_level < u64::from(NOTE_LEVEL) { 503 } else { 200 };
             assert_eq!(response.status, expected, "{response:?}");
+            if old_level < 9 {
+                crate::events::assert_rejected_below_level_9(cluster.client(at)).await;
+            }
         }
         if old_level == 1 && old.contains(&cluster.leader().await) {
             let error =

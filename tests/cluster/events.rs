@@ -1,0 +1,33 @@
+//! Tests of the event feed: watches, webhooks and the endpoints that they call.
+
+mod outbound;
+mod watch;
+mod webhooks;
+
+use serde_json::{Value, json};
+
+use crate::harness::Client;
+
+/// Asserts that a node of a mixed-version cluster rejects watches, endpoints and webhooks.
+pub(crate) async fn assert_rejected_below_level_9(client: &Client) {
+    let endpoint = json!({"url": "http://127.0.0.1:1/", "namespaces": "*"}).to_string();
+    for response in [
+        client.get_path("/quorate/v1/watch").await,
+        client.put_json("/quorate/v1/endpoints/e", &endpoint).await,
+        client.put_json("/quorate/v1/webhooks/w", r#"{"endpoint": "e"}"#).await,
+    ] {
+        let response = response.unwrap();
+        assert_eq!(
+            (response.status, response.header("Quorate-Error")),
+            (503, Some("feature_level"))
+        );
+        assert!(response.text().contains("requires feature level 9"), "{response:?}");
+    }
+}
+
+/// Returns the JSON of a successful GET request below `/quorate/v1`.
+async fn get(client: &Client, path: &str) -> Value {
+    let response = client.get_path(&format!("/quorate/v1/{path}")).await.unwrap();
+    assert_eq!(response.status, 200, "{response:?}");
+    serde_json::from_slice(&response.body).unwrap()
+}

@@ -11,11 +11,13 @@
 //! - [`store`]: the in-memory state, its on-disk copy and snapshot files.
 //! - [`naming`]: ephemeral service instances, replicated without Raft.
 //! - [`watch`], [`long_poll`], [`subscribe`]: the listener index, long polls and gRPC subscribers.
+//! - [`encryption`]: the interface to encryption at rest.
 //! - [`file_io`], [`failpoint`]: file I/O helpers and test failpoints.
 
 pub mod codec;
 pub mod command;
 pub mod content;
+pub mod encryption;
 pub mod failpoint;
 pub mod file_io;
 pub mod key;

@@ -4,6 +4,7 @@
 //! the only writer, and readers hold the lock for a single lookup. Taking a snapshot is O(1),
 //! because the maps are persistent data structures.
 
+mod active_key;
 pub mod disk;
 mod history_entry;
 pub mod snapshot;
@@ -24,6 +25,7 @@ use crate::model::gray::{ClientLabels, GrayRelease, GrayRule, PublishedVersions}
 use crate::model::kv::KvKey;
 use crate::time::{LogTime, Revision};
 
+pub use active_key::activate_key;
 pub use history_entry::{HistoryEntry, HistoryReadError};
 pub use state::{Applied, KvSnapshot, RowChange, State, StateBuilder, StateHeader};
 

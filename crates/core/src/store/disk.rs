@@ -12,6 +12,7 @@ mod load;
 mod merged_batch;
 mod queue;
 mod rebuild;
+mod row_cipher;
 mod rows;
 mod sled_tree;
 mod writer;
@@ -32,10 +33,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+pub use self::history::history_file_key;
 use self::queue::Message;
 use self::writer::DiskWriter;
 use self::writer_state::WriterShared;
 use super::{RowChange, State, Store};
+use crate::encryption::{EncryptionError, Keys};
 use crate::file_io;
 use crate::proto::RecordError;
 
@@ -60,6 +63,8 @@ pub struct DiskOptions {
     /// Size at which a history file is closed and the next one is started. Compaction works on
     /// whole files.
     pub history_file_bytes: u64,
+    /// The encryption keys. A new directory is encrypted with their write key.
+    pub keys: Keys,
 }
 
 impl Default for DiskOptions {
@@ -72,6 +77,7 @@ impl Default for DiskOptions {
             merge_bytes: 8 * 1024 * 1024,
             merge_keys: 1024,
             history_file_bytes: 32 * 1024 * 1024,
+            keys: Keys::default(),
         }
     }
 }
@@ -93,6 +99,8 @@ pub enum LoadResult {
         /// then be intact.
         is_resource_exhausted: bool,
     },
+    /// The directory cannot be decrypted. It must be left in place.
+    Undecryptable(EncryptionError),
 }
 
 /// The row changes made by one group of applied log entries, to be written atomically.
@@ -135,6 +143,10 @@ pub(super) enum StorageError {
     Io(#[from] io::Error),
     #[error("invalid row: {0}")]
     Row(#[from] RecordError),
+    #[error(transparent)]
+    Encryption(#[from] EncryptionError),
+    #[error("the file key has reached its usage limit; a rebuild derives a new one")]
+    FileKeyExhausted,
     #[error("malformed {0}")]
     Malformed(&'static str),
     #[error("unsupported store format version {0}")]
@@ -216,6 +228,7 @@ impl DiskStore {
         match loaded {
             Ok(Some(state)) => LoadResult::Valid(state),
             Ok(None) => LoadResult::Empty,
+            Err(StorageError::Encryption(error)) => LoadResult::Undecryptable(error),
             Err(error) => LoadResult::Unusable {
                 is_resource_exhausted: error.is_resource_exhausted(),
                 reason: error.to_string(),

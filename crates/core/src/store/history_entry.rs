@@ -12,6 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::disk::history::{FileRecord, RecordLocation};
+use crate::encryption::FileCipher;
 use crate::key::GroupKey;
 use crate::model::history::{self, HistoryRecord, Operation};
 use crate::time::{LogTime, Revision};
@@ -133,19 +134,16 @@ impl HistoryEntry {
                 HistoryReadError::Io { id, source }
             }
         })?;
-        let file_record =
-            FileRecord::decode(&file_record).filter(|file_record| file_record.id == id);
-        Ok(file_record.ok_or(HistoryReadError::Corrupt { id })?.row)
+        Ok(location.decode(id, &file_record).ok_or(HistoryReadError::Corrupt { id })?.row)
     }
 
-    /// Returns the entry's record for a history file. A record already on disk is copied without
-    /// validation, so that one corrupt entry does not prevent writing the others.
-    pub(super) fn file_record(&self, index: u64) -> io::Result<Bytes> {
+    /// Returns the entry's record for a history file with this cipher.
+    pub(super) fn file_record(&self, index: u64, cipher: Option<&FileCipher>) -> io::Result<Bytes> {
         match self.payload() {
             PayloadLocation::Memory(record) => {
-                FileRecord { id: self.id, index, row: history::row(&record) }.encode()
+                FileRecord { id: self.id, index, row: history::row(&record) }.encode_for(cipher)
             }
-            PayloadLocation::File(location) => location.read(),
+            PayloadLocation::File(location) => location.copy(self.id, cipher),
         }
     }
 

@@ -13,8 +13,12 @@
 //! Numbers are little-endian. A block's checksum covers its length, flags and data. The data is at
 //! most 1 MiB before compression. The MD5 covers the file up to and including the 0 that ends the
 //! blocks. The raft crate names, selects and transfers snapshot files.
+//!
+//! A state with an active encryption key is written as version 2. An encryption header follows the
+//! version, the blocks of rows are encrypted, and an empty encrypted block marks their end.
 
 mod block;
+mod block_cipher;
 mod corruption;
 mod read;
 mod write;
@@ -25,21 +29,38 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use super::State;
+use crate::encryption::{EncryptionError, EncryptionHeader, KeyFingerprint};
 use crate::proto::{self, RecordError};
 use crate::time::Revision;
 
 pub use corruption::SnapshotCorruption;
-pub use read::{fuzz_block, read, read_header, verify};
-pub use write::{finish_rename, write};
+pub use read::{
+    fuzz_block, read, read_header, read_with_keys, verify, verify_checksums, verify_with_keys,
+};
+pub use write::{finish_rename, write, write_with_keys};
 
 const MAGIC: [u8; 8] = *b"QRTSNAP1";
 const END_MAGIC: [u8; 8] = *b"QRTSNEND";
-/// The format version that this release writes. It also reads all earlier versions.
+/// The format version of an unencrypted file.
 const VERSION: u32 = 1;
+/// The format version of an encrypted file, and the highest that this release reads.
+const ENCRYPTED_VERSION: u32 = 2;
 /// Size of a block of rows before compression.
 const BLOCK_BYTES: usize = 1024 * 1024;
 /// Maximum row size. The largest content is 30 MiB (10 Mi UTF-16 units of three bytes each).
 const MAX_ROW_BYTES: usize = 64 * 1024 * 1024;
+
+/// Identifies a snapshot file by its first bytes. Returns `None` for any other file, and otherwise
+/// the file's key if it is encrypted.
+#[must_use]
+pub fn snapshot_file_key(start: &[u8]) -> Option<Option<KeyFingerprint>> {
+    let (version, rest) = start.strip_prefix(&MAGIC)?.split_first_chunk::<4>()?;
+    match u32::from_le_bytes(*version) {
+        VERSION => Some(None),
+        ENCRYPTED_VERSION => Some(Some(EncryptionHeader::decode(rest)?.key)),
+        _ => None,
+    }
+}
 
 /// The header of a snapshot file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,11 +77,13 @@ pub struct SnapshotFileHeader {
     pub config_count: u64,
     /// The cluster's feature level, or 0 if it was never raised.
     pub feature_level: u32,
+    /// The key with which the file is encrypted, or `None` if it is not encrypted.
+    pub key: Option<KeyFingerprint>,
     store_header: Bytes,
 }
 
 impl SnapshotFileHeader {
-    fn decode(bytes: Bytes) -> Result<Self, RecordError> {
+    fn decode(bytes: Bytes, key: Option<KeyFingerprint>) -> Result<Self, RecordError> {
         let proto::SnapshotHeader { cluster_id, store_header } = prost::Message::decode(bytes)?;
         let header: proto::StoreHeader = prost::Message::decode(store_header.clone())?;
         Ok(Self {
@@ -70,6 +93,7 @@ impl SnapshotFileHeader {
             membership: Bytes::copy_from_slice(&header.membership),
             config_count: header.config_count,
             feature_level: header.feature_level,
+            key,
             store_header: Bytes::copy_from_slice(&store_header),
         })
     }
@@ -112,10 +136,13 @@ pub enum SnapshotFileError {
         /// The kind of corruption.
         reason: SnapshotCorruption,
     },
+    /// The file's key is missing or wrong, or the file was modified.
+    #[error(transparent)]
+    Encryption(#[from] EncryptionError),
     /// The file has a newer format version.
     #[error(
         "snapshot format version {version} is newer than this release supports (up to \
-         {VERSION}): run a newer release"
+         {ENCRYPTED_VERSION}): run a newer release"
     )]
     NewerFormat {
         /// The file's format version.

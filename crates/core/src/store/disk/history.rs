@@ -3,7 +3,7 @@
 //! A history entry is written once and removed once. sled would rewrite it repeatedly with the
 //! other entries of its tree node, at twice the cost of writing the config itself.
 //!
-//! A file contains the magic string `quohist1`, then records ([`FileRecord`]). Each record carries
+//! A file contains a header, then records ([`FileRecord`]). Each record carries
 //! a Raft log index no higher than that of its batch, and is written before that batch and its
 //! state header go to sled. On open, records with an index above the one in sled's state header are
 //! truncated, because the Raft log replays them. The state header's checksum over all entries
@@ -24,9 +24,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub(in crate::store) use self::appender::HistoryAppender;
-pub(in crate::store) use self::record::{FileRecord, RecordLocation};
+pub use self::record::history_file_key;
+pub(in crate::store) use self::record::{FileRecord, HistoryKeys, RecordLocation};
 use self::record::{HistoryFile, RecordReader};
 use super::{StorageError, directory};
+use crate::encryption::Keys;
 use crate::failpoint;
 use crate::file_io::retry_on_fd_exhaustion;
 use crate::model::history;
@@ -40,6 +42,7 @@ const LEGACY_TEMP_FILE: &str = "history.new";
 #[derive(Debug)]
 pub(super) struct HistoryFiles {
     dir: PathBuf,
+    keys: HistoryKeys,
     /// The size at which the newest file is rotated.
     file_bytes: u64,
     /// All files except the newest, with their sizes, oldest first.
@@ -88,23 +91,25 @@ fn files(dir: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
     Ok(files)
 }
 
-fn open_file(path: &Path, number: u32) -> io::Result<Arc<HistoryFile>> {
+fn open_file(path: &Path, number: u32, keys: &Keys) -> Result<Arc<HistoryFile>, StorageError> {
     let file = retry_on_fd_exhaustion(|| File::options().read(true).write(true).open(path))?;
-    Ok(Arc::new(HistoryFile { number, file }))
+    Ok(Arc::new(HistoryFile::open(file, number, path, keys)?))
 }
 
 /// Loads the history entries as of log index `applied`. Their payloads stay on disk.
 pub(super) fn read(
     dir: &Path,
     applied: Option<u64>,
+    keys: &Keys,
 ) -> Result<BTreeMap<u64, HistoryEntry>, StorageError> {
     let mut live = BTreeMap::new();
     for (number, path) in files(dir)? {
-        let mut reader = RecordReader::open(open_file(&path, number)?, 0, applied)?;
+        let mut reader = RecordReader::open(open_file(&path, number, keys)?, 0, applied);
         while let Some((FileRecord { id, row, .. }, location)) = reader.next()? {
             if row.is_empty() {
                 live.remove(&id);
             } else {
+                let row = location.file.decrypt(id, row, &path)?;
                 live.insert(id, HistoryEntry::on_disk(&history::decode(row)?, location));
             }
         }
@@ -117,14 +122,19 @@ pub(super) fn read(
 
 impl HistoryFiles {
     /// Creates the first history file in a new directory.
-    pub(super) fn create(dir: &Path, file_bytes: u64) -> Result<Self, StorageError> {
-        let newest = HistoryAppender::create(&file_path(dir, 0), 0)?;
-        Ok(Self::new(dir, file_bytes, newest))
+    pub(super) fn create(
+        dir: &Path,
+        file_bytes: u64,
+        keys: HistoryKeys,
+    ) -> Result<Self, StorageError> {
+        let newest = HistoryAppender::create(&file_path(dir, 0), 0, &keys)?;
+        Ok(Self::new(dir, file_bytes, newest, keys))
     }
 
-    fn new(dir: &Path, file_bytes: u64, newest: HistoryAppender) -> Self {
+    fn new(dir: &Path, file_bytes: u64, newest: HistoryAppender, keys: HistoryKeys) -> Self {
         Self {
             dir: dir.to_path_buf(),
+            keys,
             file_bytes,
             older: VecDeque::new(),
             newest,
@@ -142,6 +152,7 @@ impl HistoryFiles {
         file_bytes: u64,
         applied: Option<u64>,
         records: Vec<Arc<HistoryEntry>>,
+        keys: HistoryKeys,
     ) -> Result<Self, StorageError> {
         directory::remove_file(&dir.join(LEGACY_TEMP_FILE))?;
         let (mut live, mut live_bytes) = (BTreeMap::new(), 0);
@@ -166,11 +177,13 @@ impl HistoryFiles {
                 fs::remove_file(path)?;
                 continue;
             }
-            let file = existing.remove(&number).map_or_else(|| open_file(&path, number), Ok)?;
+            let file = existing
+                .remove(&number)
+                .map_or_else(|| open_file(&path, number, &keys.keys), Ok)?;
             let mut end = file.file.metadata()?.len();
             if number >= validated.0 {
                 let offset = if number == validated.0 { validated.1 } else { 0 };
-                let mut reader = RecordReader::open(Arc::clone(&file), offset, applied)?;
+                let mut reader = RecordReader::open(Arc::clone(&file), offset, applied);
                 while reader.next()?.is_some() {}
                 is_truncated = reader.needs_truncation()?;
                 end = reader.offset;
@@ -182,14 +195,16 @@ impl HistoryFiles {
         }
         let newest = match older.pop_back() {
             // The newest file lacks the magic number, so create it again.
-            Some((file, 0)) => HistoryAppender::create(&file_path(dir, file.number), file.number)?,
+            Some((file, 0)) => {
+                HistoryAppender::create(&file_path(dir, file.number), file.number, &keys)?
+            }
             Some((file, end)) => {
                 file.file.set_len(end)?;
                 HistoryAppender::resume(file, end)
             }
-            None => HistoryAppender::create(&file_path(dir, 0), 0)?,
+            None => HistoryAppender::create(&file_path(dir, 0), 0, &keys)?,
         };
-        Ok(Self { older, live, live_bytes, ..Self::new(dir, file_bytes, newest) })
+        Ok(Self { older, live, live_bytes, ..Self::new(dir, file_bytes, newest, keys) })
     }
 
     /// Updates the path after the directory was renamed.
@@ -283,7 +298,7 @@ impl HistoryFiles {
             .number
             .checked_add(1)
             .ok_or(StorageError::Malformed("history: the file number overflowed"))?;
-        let next = HistoryAppender::create(&file_path(&self.dir, number), number)?;
+        let next = HistoryAppender::create(&file_path(&self.dir, number), number, &self.keys)?;
         directory::sync_dir(&self.dir)?;
         let previous = std::mem::replace(&mut self.newest, next);
         self.older.push_back((previous.file, previous.end));

@@ -12,6 +12,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 
+use super::row_cipher::RowCipher;
 use super::rows::{self, Body, EntryValue, FORMAT_KEY, HEADER_KEY, HeaderRow, Totals};
 use super::sled_tree::{decode_applied_index, open_db, read_header};
 use super::{DiskOptions, StorageError, history};
@@ -34,14 +35,17 @@ pub(super) fn read_sliced(
     options: &DiskOptions,
     slice: u64,
 ) -> Result<State, StorageError> {
-    let HeaderRow { totals: expected, header } = read_header(&open_db(dir, options)?)?;
+    let db = open_db(dir, options)?;
+    let HeaderRow { totals: expected, header } = read_header(&db)?;
+    let cipher = RowCipher::open(&db, dir, &options.keys)?;
+    drop(db);
     let mut scan = Scan { dir, options, slice, current: Slice::default(), next: 0, is_last: false };
     let mut builder = StateBuilder::default();
     let mut totals = Totals::default();
     let mut key = Vec::new();
     while let Some((found, value)) = scan.next()? {
         found.clone_into(&mut key);
-        if *key == *FORMAT_KEY || *key == *HEADER_KEY {
+        if *key == *FORMAT_KEY || *key == *HEADER_KEY || cipher.is_metadata(&key) {
             continue;
         }
         if rows::is_unescaped(&key) {
@@ -58,12 +62,12 @@ pub(super) fn read_sliced(
             return Err(StorageError::Malformed("entry checksum"));
         }
         totals.add(&key, crc);
-        builder.row(row)?;
+        builder.row(cipher.decrypt(&key, row, dir)?)?;
     }
     if totals != expected {
         return Err(StorageError::Malformed("totals"));
     }
-    for entry in history::read(dir, decode_applied_index(&header)?)?.into_values() {
+    for entry in history::read(dir, decode_applied_index(&header)?, &options.keys)?.into_values() {
         builder.history(entry);
     }
     Ok(builder.finish(&header)?)

@@ -59,7 +59,7 @@ pub(super) fn rebuild(
     let history = tree.into_history();
     failpoint::point("store-rebuild-written");
     directory::swap_in(dir)?;
-    let tree = SledTree::open(dir, options, |_| Ok(history.moved_to(dir)))?;
+    let tree = SledTree::open(dir, options, |_, _| Ok(history.moved_to(dir)))?;
     Ok((tree, state))
 }
 

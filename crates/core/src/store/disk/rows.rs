@@ -22,6 +22,8 @@ use crate::store::RowChange;
 
 /// The version of the sled tree's key and value layout.
 pub(super) const FORMAT: u32 = 1;
+/// The version of the same layout with encrypted rows ([`super::row_cipher`]).
+pub(super) const ENCRYPTED_FORMAT: u32 = 2;
 /// The sled key under which the layout version is stored.
 pub(super) const FORMAT_KEY: &[u8] = b"f";
 /// The sled key under which every batch writes the state header and the row totals.

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use prost::Message as _;
 
-use super::history::HistoryFiles;
+use super::history::{HistoryFiles, HistoryKeys};
 use super::merged_batch::MergedBatch;
-use super::rows::{self, FORMAT, FORMAT_KEY, HEADER_KEY, HeaderRow, Totals};
+use super::row_cipher::RowCipher;
+use super::rows::{self, ENCRYPTED_FORMAT, FORMAT, FORMAT_KEY, HEADER_KEY, HeaderRow, Totals};
 use super::{DiskOptions, StorageError, directory};
 use crate::store::{HistoryEntry, RowChange, State};
 use crate::{failpoint, proto};
@@ -48,6 +49,7 @@ pub(super) struct SledTree {
     /// A second handle to sled's log file, for fsync. sled's own flush does not flush the drive's
     /// write cache.
     log: File,
+    cipher: RowCipher,
     totals: Totals,
     applied: Option<u64>,
     history_files: HistoryFiles,
@@ -70,21 +72,32 @@ impl SledTree {
     pub(super) fn open(
         dir: &Path,
         options: &DiskOptions,
-        history: impl FnOnce(Option<u64>) -> Result<HistoryFiles, StorageError>,
+        history: impl FnOnce(Option<u64>, HistoryKeys) -> Result<HistoryFiles, StorageError>,
     ) -> Result<Self, StorageError> {
         let db = open_db(dir, options)?;
         let HeaderRow { totals, header } = read_header(&db)?;
         let applied = decode_applied_index(&header)?;
-        let history_files = history(applied)?;
-        Ok(Self { db, log: open_log(dir)?, totals, applied, history_files, history_growth: 0 })
+        let cipher = RowCipher::open(&db, dir, &options.keys)?;
+        let history_files = history(applied, cipher.history_keys(&options.keys))?;
+        Ok(Self {
+            db,
+            log: open_log(dir)?,
+            cipher,
+            totals,
+            applied,
+            history_files,
+            history_growth: 0,
+        })
     }
 
     /// Creates a directory. Fill it with [`Self::stage`] and finish with [`Self::write`].
     pub(super) fn create(dir: &Path, options: &DiskOptions) -> Result<Self, StorageError> {
         let db = open_db(dir, options)?;
-        let history_files = HistoryFiles::create(dir, options.history_file_bytes)?;
+        let cipher = RowCipher::create(&options.keys)?;
+        let history_keys = cipher.history_keys(&options.keys);
+        let history_files = HistoryFiles::create(dir, options.history_file_bytes, history_keys)?;
         let (log, totals) = (open_log(dir)?, Totals::default());
-        Ok(Self { db, log, totals, applied: None, history_files, history_growth: 0 })
+        Ok(Self { db, log, cipher, totals, applied: None, history_files, history_growth: 0 })
     }
 
     /// Closes sled and returns the history files, still open.
@@ -114,9 +127,10 @@ impl SledTree {
             // The write loads the same tree node, so reading the old value costs no extra I/O.
             let old = self.db.get(entry)?;
             let (_, row) = rows::encode_change(change);
+            let row = row.as_deref().map(|row| self.cipher.encrypt(entry, row)).transpose()?;
             rows::put(&mut batch, &mut totals, entry, row.as_deref(), old.as_deref())?;
         }
-        batch.insert(FORMAT_KEY, &FORMAT.to_be_bytes());
+        self.cipher.put_metadata(&mut batch);
         batch.insert(HEADER_KEY, HeaderRow::encode(totals, pending.header()));
         // Write the history records first, because the state header in the sled batch counts them.
         let before = self.history_files.bytes();
@@ -135,7 +149,8 @@ impl SledTree {
         entry: &[u8],
         row: &[u8],
     ) -> Result<(), StorageError> {
-        rows::put(batch, &mut self.totals, entry, Some(row), None)
+        let row = self.cipher.encrypt(entry, row)?;
+        rows::put(batch, &mut self.totals, entry, Some(&*row), None)
     }
 
     /// Buffers a history entry during a rebuild. Returns whether the buffer was written.
@@ -233,7 +248,7 @@ pub(super) fn read_header(db: &sled::Db) -> Result<HeaderRow, StorageError> {
         .ok_or(StorageError::Malformed("store: the format version is missing"))?;
     let format = <[u8; 4]>::try_from(&*format).map_err(|_| StorageError::Malformed("format"))?;
     match u32::from_be_bytes(format) {
-        FORMAT => {}
+        FORMAT | ENCRYPTED_FORMAT => {}
         other => return Err(StorageError::Format(other)),
     }
     let value =

@@ -30,7 +30,10 @@ fn options() -> DiskOptions {
 fn load(dir: &Path) -> State {
     match DiskStore::load(dir, &options()) {
         LoadResult::Valid(state) => state,
-        other @ (LoadResult::Empty | LoadResult::Unusable { .. }) => panic!("{other:?}"),
+        other
+        @ (LoadResult::Empty | LoadResult::Unusable { .. } | LoadResult::Undecryptable(_)) => {
+            panic!("{other:?}")
+        }
     }
 }
 
@@ -400,7 +403,7 @@ fn load_rejects_newer_format() {
     let dir = temp_dir.path().join("sled");
     run(async { write_commands(&dir, (0..10).map(nth_command).collect()).await });
     let db = sled::open(&dir).unwrap();
-    db.insert(b"f", &2_u32.to_be_bytes()).unwrap();
+    db.insert(b"f", &3_u32.to_be_bytes()).unwrap();
     drop(db);
     assert!(matches!(DiskStore::load(&dir, &options()), LoadResult::Unusable { .. }));
 }

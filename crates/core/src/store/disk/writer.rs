@@ -100,8 +100,9 @@ impl DiskWriter {
             if !directory::record_open_attempt(&self.dir)? {
                 return Err(StorageError::OpenInterrupted);
             }
-            let tree = SledTree::open(&self.dir, &self.options, |applied| {
-                HistoryFiles::open(&self.dir, self.options.history_file_bytes, applied, history)
+            let tree = SledTree::open(&self.dir, &self.options, |applied, keys| {
+                let file_bytes = self.options.history_file_bytes;
+                HistoryFiles::open(&self.dir, file_bytes, applied, history, keys)
             });
             directory::clear_open_attempts(&self.dir)?;
             tree

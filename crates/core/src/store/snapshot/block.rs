@@ -2,17 +2,20 @@
 
 use std::io;
 
+use super::block_cipher::BlockCipher;
 use super::corruption::SnapshotCorruption;
 
 const RAW: u8 = 0;
 const ZSTD: u8 = 1;
+/// The flags of the empty block that ends the blocks of an encrypted file.
+const LAST: u8 = 2;
 
 /// The length, checksum and flags of a block, not yet verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct BlockHeader {
     pub(super) length: usize,
     crc: u32,
-    flags: u8,
+    pub(super) flags: u8,
 }
 
 fn block_crc(length: u32, flags: u8, data: &[u8]) -> u32 {
@@ -20,15 +23,28 @@ fn block_crc(length: u32, flags: u8, data: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(crc, &[flags]), data)
 }
 
-/// Appends a block to `out`, compressed if that makes it smaller.
+/// Appends a block to `out`, compressed if that makes it smaller, and then encrypted.
 pub(super) fn encode(
     data: &[u8],
     zstd: &mut zstd::bulk::Compressor<'_>,
+    cipher: Option<&mut BlockCipher>,
     out: &mut Vec<u8>,
 ) -> io::Result<()> {
     let compressed = zstd.compress(data)?;
     let (flags, data) =
         if compressed.len() < data.len() { (ZSTD, &*compressed) } else { (RAW, data) };
+    match cipher {
+        Some(cipher) => frame(flags, &cipher.encrypt(flags, data)?, out),
+        None => frame(flags, data, out),
+    }
+}
+
+/// Appends the block that ends the blocks of an encrypted file.
+pub(super) fn encode_last(cipher: &mut BlockCipher, out: &mut Vec<u8>) -> io::Result<()> {
+    frame(LAST, &cipher.encrypt(LAST, &[])?, out)
+}
+
+fn frame(flags: u8, data: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     let length = u32::try_from(data.len()).map_err(io::Error::other)?;
     out.extend_from_slice(&length.to_le_bytes());
     out.extend_from_slice(&block_crc(length, flags, data).to_le_bytes());
@@ -50,26 +66,37 @@ impl BlockHeader {
         if length > limit {
             return Err(SnapshotCorruption::BlockLength);
         }
-        if flags != RAW && flags != ZSTD {
+        if flags > LAST {
             return Err(SnapshotCorruption::BlockFlags);
         }
         Ok(Self { length, crc: u32::from_le_bytes([a, b, c, d]), flags })
     }
 
-    /// Verifies a block's checksum and decompresses it to at most `limit` bytes.
-    pub(super) fn verify_and_decompress(
+    /// Returns whether this block ends the blocks of an encrypted file.
+    pub(super) const fn is_last(self) -> bool {
+        self.flags == LAST
+    }
+
+    /// Verifies the checksum of a block's stored data.
+    pub(super) fn verify(self, data: &[u8]) -> Result<(), SnapshotCorruption> {
+        let length = u32::try_from(data.len()).map_err(|_| SnapshotCorruption::BlockLength)?;
+        if self.crc != block_crc(length, self.flags, data) {
+            return Err(SnapshotCorruption::BlockChecksum);
+        }
+        Ok(())
+    }
+
+    /// Decompresses a block's plaintext to at most `limit` bytes.
+    pub(super) fn decompress(
         self,
         data: Vec<u8>,
         zstd: &mut zstd::bulk::Decompressor<'_>,
         limit: usize,
     ) -> Result<Vec<u8>, SnapshotCorruption> {
-        let length = u32::try_from(data.len()).map_err(|_| SnapshotCorruption::BlockLength)?;
-        if self.crc != block_crc(length, self.flags, &data) {
-            return Err(SnapshotCorruption::BlockChecksum);
+        match self.flags {
+            RAW => Ok(data),
+            ZSTD => zstd.decompress(&data, limit).map_err(|_| SnapshotCorruption::Decompression),
+            _ => Err(SnapshotCorruption::BlockFlags),
         }
-        if self.flags == RAW {
-            return Ok(data);
-        }
-        zstd.decompress(&data, limit).map_err(|_| SnapshotCorruption::Decompression)
     }
 }

@@ -14,6 +14,10 @@ pub enum SnapshotCorruption {
     MissingHeader,
     #[error("invalid header")]
     InvalidHeader,
+    #[error("invalid encryption header")]
+    InvalidEncryptionHeader,
+    #[error("the encrypted blocks do not end with the last block")]
+    LastBlock,
     #[error("invalid block length")]
     BlockLength,
     #[error("invalid block flags")]

@@ -9,14 +9,17 @@ use bytes::Bytes;
 use md5::{Digest, Md5};
 
 use super::block::BlockHeader;
+use super::block_cipher::BlockCipher;
 use super::corruption::SnapshotCorruption;
 use super::{
-    BLOCK_BYTES, END_MAGIC, MAGIC, MAX_ROW_BYTES, SnapshotFileError, SnapshotFileHeader,
-    SnapshotFileInfo, State, VERSION,
+    BLOCK_BYTES, ENCRYPTED_VERSION, END_MAGIC, MAGIC, MAX_ROW_BYTES, SnapshotFileError,
+    SnapshotFileHeader, SnapshotFileInfo, State, VERSION,
 };
+use crate::encryption::{EncryptionHeader, FileKind, Keys, OVERHEAD_BYTES};
 use crate::file_io::retry_on_fd_exhaustion;
 use crate::proto::RecordError;
 use crate::store::StateBuilder;
+use crate::store::disk::history::HistoryKeys;
 
 /// Maximum size of the block that holds the snapshot's header. Its largest field, the membership,
 /// normally takes a few kilobytes.
@@ -25,17 +28,32 @@ const MAX_HEADER_BYTES: usize = 16 * 1024 * 1024;
 /// bytes, because they never split a row's length prefix of up to four bytes.
 const MAX_BLOCK_BYTES: usize = BLOCK_BYTES + 3;
 
+/// Reads an unencrypted snapshot file. See [`read_with_keys`].
+///
+/// # Errors
+/// Fails like [`read_with_keys`].
+pub fn read(path: &Path) -> Result<(State, SnapshotFileInfo), SnapshotFileError> {
+    read_with_keys(path, &Keys::default())
+}
+
 /// Reads and verifies a snapshot file. Blocks. Uses memory for the state, one block and one row.
 /// History payloads go to an unlinked temporary file next to `path`, if one can be created.
 ///
 /// # Errors
-/// Returns [`SnapshotFileError`] if the file is unreadable, corrupt or from a newer release.
-pub fn read(path: &Path) -> Result<(State, SnapshotFileInfo), SnapshotFileError> {
+/// Returns [`SnapshotFileError`] if the file is unreadable, corrupt, from a newer release or
+/// cannot be decrypted.
+pub fn read_with_keys(
+    path: &Path,
+    keys: &Keys,
+) -> Result<(State, SnapshotFileInfo), SnapshotFileError> {
     let file =
         retry_on_fd_exhaustion(|| File::open(path)).map_err(SnapshotFileError::io(path, "open"))?;
-    let mut builder = StateBuilder::with_temp_file(path);
+    let mut reader = Reader::new(file, path)?;
+    let header = reader.unlock(keys)?;
+    let history_keys = HistoryKeys { keys: keys.clone(), key: header.key.clone() };
+    let mut builder = StateBuilder::with_temp_file(path, &history_keys);
     let mut is_newer = false;
-    let read = Reader::new(file, path)?.read_all(|row| {
+    let read = reader.read_rows(header, |row| {
         builder.row(row).map_err(|error| {
             is_newer = error == RecordError::UnknownKind;
             SnapshotCorruption::InvalidRow
@@ -51,19 +69,48 @@ pub fn read(path: &Path) -> Result<(State, SnapshotFileInfo), SnapshotFileError>
     Ok((state, info))
 }
 
-/// Verifies a file like [`read`], but does not decode the rows. Calls `throttle` with the byte
-/// count after each MiB; an error from `throttle` aborts the read.
+/// Verifies an unencrypted snapshot file. See [`verify_with_keys`].
 ///
 /// # Errors
-/// Returns [`SnapshotFileError`] if the file is unreadable, corrupt or from a newer release.
+/// Fails like [`read_with_keys`].
 pub fn verify(
     path: &Path,
+    throttle: impl FnMut(usize) -> io::Result<()>,
+) -> Result<SnapshotFileInfo, SnapshotFileError> {
+    verify_with_keys(path, &Keys::default(), throttle)
+}
+
+/// Verifies a file like [`read_with_keys`], but does not decode the rows. Calls `throttle` with the
+/// byte count after each MiB; an error from `throttle` aborts the read.
+///
+/// # Errors
+/// Fails like [`read_with_keys`].
+pub fn verify_with_keys(
+    path: &Path,
+    keys: &Keys,
     throttle: impl FnMut(usize) -> io::Result<()>,
 ) -> Result<SnapshotFileInfo, SnapshotFileError> {
     let file =
         retry_on_fd_exhaustion(|| File::open(path)).map_err(SnapshotFileError::io(path, "open"))?;
     let throttled = ThrottledReader { file, throttle, bytes: 0 };
-    Reader::new(throttled, path)?.read_all(|_| Ok(())).map(|(info, _)| info)
+    let mut reader = Reader::new(throttled, path)?;
+    let header = reader.unlock(keys)?;
+    reader.read_rows(header, |_| Ok(())).map(|(info, _)| info)
+}
+
+/// Verifies the checksums of a file without decrypting it, and returns its header. This detects
+/// corruption, but not deliberate modification.
+///
+/// # Errors
+/// Returns [`SnapshotFileError`] if the file is unreadable, corrupt or from a newer release.
+pub fn verify_checksums(path: &Path) -> Result<SnapshotFileHeader, SnapshotFileError> {
+    let file =
+        retry_on_fd_exhaustion(|| File::open(path)).map_err(SnapshotFileError::io(path, "open"))?;
+    let mut reader = Reader::new(file, path)?;
+    let header = reader.read_headers()?.header;
+    while reader.stored_block(MAX_BLOCK_BYTES + OVERHEAD_BYTES)?.is_some() {}
+    reader.trailer(None)?;
+    Ok(header)
 }
 
 /// Reads and verifies only the header of a snapshot file.
@@ -73,7 +120,7 @@ pub fn verify(
 pub fn read_header(path: &Path) -> Result<SnapshotFileHeader, SnapshotFileError> {
     let file =
         retry_on_fd_exhaustion(|| File::open(path)).map_err(SnapshotFileError::io(path, "open"))?;
-    Reader::new(file, path)?.read_header()
+    Ok(Reader::new(file, path)?.read_headers()?.header)
 }
 
 /// Fuzzing entry point: parses `bytes` as a file, as a block and as rows. It must return without
@@ -82,9 +129,10 @@ pub fn read_header(path: &Path) -> Result<SnapshotFileHeader, SnapshotFileError>
 pub fn fuzz_block(bytes: &[u8]) {
     let path = Path::new("fuzz");
     let mut builder = StateBuilder::default();
-    if let Ok(reader) = Reader::new(bytes, path)
-        && let Ok((info, _)) =
-            reader.read_all(|row| builder.row(row).map_err(|_| SnapshotCorruption::InvalidRow))
+    if let Ok(mut reader) = Reader::new(bytes, path)
+        && let Ok(header) = reader.unlock(&Keys::default())
+        && let Ok((info, _)) = reader
+            .read_rows(header, |row| builder.row(row).map_err(|_| SnapshotCorruption::InvalidRow))
     {
         drop(builder.finish(&info.header.store_header));
     }
@@ -129,10 +177,20 @@ fn corrupt(path: &Path, offset: u64, reason: SnapshotCorruption) -> SnapshotFile
     SnapshotFileError::Corrupt { path: path.to_path_buf(), offset, reason }
 }
 
+/// The parts of a file that precede its rows.
+struct FileHeaders {
+    header: SnapshotFileHeader,
+    /// The encoded form of `header`.
+    data: Bytes,
+    encryption: Option<EncryptionHeader>,
+}
+
 struct Reader<'a, R> {
     source: R,
     path: &'a Path,
     zstd: zstd::bulk::Decompressor<'static>,
+    /// The cipher of an encrypted file's blocks, once its headers are read.
+    cipher: Option<BlockCipher>,
     hash: Md5,
     /// Bytes read so far. `field_start` is the start of the current block or field.
     offset: u64,
@@ -143,7 +201,7 @@ impl<'a, R: Read> Reader<'a, R> {
     fn new(source: R, path: &'a Path) -> Result<Self, SnapshotFileError> {
         let zstd =
             zstd::bulk::Decompressor::new().map_err(SnapshotFileError::io(path, "decompress"))?;
-        Ok(Self { source, path, zstd, hash: Md5::new(), offset: 0, field_start: 0 })
+        Ok(Self { source, path, zstd, cipher: None, hash: Md5::new(), offset: 0, field_start: 0 })
     }
 
     fn corrupt(&self, reason: SnapshotCorruption) -> SnapshotFileError {
@@ -175,24 +233,69 @@ impl<'a, R: Read> Reader<'a, R> {
         Ok(array)
     }
 
-    fn read_header(&mut self) -> Result<SnapshotFileHeader, SnapshotFileError> {
+    fn read_headers(&mut self) -> Result<FileHeaders, SnapshotFileError> {
         if self.read_hashed()? != MAGIC {
             return Err(self.corrupt(SnapshotCorruption::NotASnapshot));
         }
-        match u32::from_le_bytes(self.read_hashed()?) {
-            VERSION => {}
-            version if version > VERSION => return Err(SnapshotFileError::NewerFormat { version }),
-            _ => return Err(self.corrupt(SnapshotCorruption::InvalidVersion)),
-        }
+        let encryption = match u32::from_le_bytes(self.read_hashed()?) {
+            VERSION => None,
+            ENCRYPTED_VERSION => {
+                let bytes: [u8; EncryptionHeader::BYTES] = self.read_hashed()?;
+                let invalid = || self.corrupt(SnapshotCorruption::InvalidEncryptionHeader);
+                Some(EncryptionHeader::decode(&bytes).ok_or_else(invalid)?)
+            }
+            0 => return Err(self.corrupt(SnapshotCorruption::InvalidVersion)),
+            version => return Err(SnapshotFileError::NewerFormat { version }),
+        };
         let data = self
             .block(MAX_HEADER_BYTES)?
             .ok_or_else(|| self.corrupt(SnapshotCorruption::MissingHeader))?;
-        SnapshotFileHeader::decode(data.into())
-            .map_err(|_| self.corrupt(SnapshotCorruption::InvalidHeader))
+        let (data, key) = (Bytes::from(data), encryption.as_ref().map(|it| it.key.clone()));
+        let header = SnapshotFileHeader::decode(data.clone(), key)
+            .map_err(|_| self.corrupt(SnapshotCorruption::InvalidHeader))?;
+        Ok(FileHeaders { header, data, encryption })
+    }
+
+    /// Reads the headers, and prepares to decrypt the rows if they are encrypted.
+    fn unlock(&mut self, keys: &Keys) -> Result<SnapshotFileHeader, SnapshotFileError> {
+        let FileHeaders { header, data, encryption } = self.read_headers()?;
+        if let Some(encryption) = encryption {
+            let cipher = keys.open(FileKind::Snapshot, encryption, self.path)?;
+            self.cipher = Some(BlockCipher::new(cipher, &data));
+        }
+        Ok(header)
     }
 
     /// Returns the next block's data, or `None` after the last block.
     fn block(&mut self, limit: usize) -> Result<Option<Vec<u8>>, SnapshotFileError> {
+        let overhead = if self.cipher.is_some() { OVERHEAD_BYTES } else { 0 };
+        let Some((prefix, mut data)) = self.stored_block(limit + overhead)? else {
+            if self.cipher.is_some() {
+                return Err(self.corrupt(SnapshotCorruption::LastBlock));
+            }
+            return Ok(None);
+        };
+        if let Some(cipher) = &mut self.cipher {
+            data = cipher.decrypt(prefix.flags, &data, self.path)?;
+            if prefix.is_last() {
+                return match self.stored_block(limit + overhead)? {
+                    Some(_) => Err(self.corrupt(SnapshotCorruption::LastBlock)),
+                    None => Ok(None),
+                };
+            }
+        }
+        match prefix.decompress(data, &mut self.zstd, limit) {
+            Ok(data) => Ok(Some(data)),
+            Err(reason) => Err(self.corrupt(reason)),
+        }
+    }
+
+    /// Returns the next block as stored, after verifying its checksum, or `None` at the end of the
+    /// blocks.
+    fn stored_block(
+        &mut self,
+        limit: usize,
+    ) -> Result<Option<(BlockHeader, Vec<u8>)>, SnapshotFileError> {
         self.field_start = self.offset;
         let length = u32::from_le_bytes(self.read_hashed()?);
         if length == 0 {
@@ -204,18 +307,16 @@ impl<'a, R: Read> Reader<'a, R> {
         let mut data = vec![0; prefix.length];
         self.read_exact(&mut data)?;
         self.hash.update(&data);
-        match prefix.verify_and_decompress(data, &mut self.zstd, limit) {
-            Ok(data) => Ok(Some(data)),
-            Err(reason) => Err(self.corrupt(reason)),
-        }
+        prefix.verify(&data).map_err(|reason| self.corrupt(reason))?;
+        Ok(Some((prefix, data)))
     }
 
-    /// Reads the entire file. Returns its summary and the offset at which the rows end.
-    fn read_all(
+    /// Reads the rest of the file. Returns its summary and the offset at which the rows end.
+    fn read_rows(
         mut self,
+        header: SnapshotFileHeader,
         mut take: impl FnMut(Bytes) -> Result<(), SnapshotCorruption>,
     ) -> Result<(SnapshotFileInfo, u64), SnapshotFileError> {
-        let header = self.read_header()?;
         let mut rows = RowSplitter::default();
         while let Some(data) = self.block(MAX_BLOCK_BYTES)? {
             rows.feed(&data, &mut take).map_err(|reason| self.corrupt(reason))?;
@@ -224,12 +325,13 @@ impl<'a, R: Read> Reader<'a, R> {
         if !rows.partial.is_empty() {
             return Err(self.corrupt(SnapshotCorruption::TruncatedRow));
         }
-        self.trailer(rows.count).map(|hash| {
+        self.trailer(Some(rows.count)).map(|hash| {
             (SnapshotFileInfo { header, rows: rows.count, bytes: self.offset, hash }, end)
         })
     }
 
-    fn trailer(&mut self, rows: u64) -> Result<[u8; 16], SnapshotFileError> {
+    /// Verifies the trailer and returns the file's hash. `rows` is `None` if they were not counted.
+    fn trailer(&mut self, rows: Option<u64>) -> Result<[u8; 16], SnapshotFileError> {
         self.field_start = self.offset;
         let count: [u8; 8] = self.array()?;
         let hash: [u8; 16] = self.array()?;
@@ -238,7 +340,7 @@ impl<'a, R: Read> Reader<'a, R> {
         if crc != crc32c::crc32c_append(crc32c::crc32c(&count), &hash) || magic != END_MAGIC {
             return Err(self.corrupt(SnapshotCorruption::InvalidTrailer));
         }
-        if u64::from_le_bytes(count) != rows {
+        if rows.is_some_and(|rows| rows != u64::from_le_bytes(count)) {
             return Err(self.corrupt(SnapshotCorruption::RowCount));
         }
         if hash != <[u8; 16]>::from(self.hash.finalize_reset()) {

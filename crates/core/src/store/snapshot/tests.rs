@@ -97,9 +97,9 @@ fn read_rejects_truncated_or_extended_file() {
 #[test]
 fn read_reports_newer_format_version() {
     let mut bytes = snapshot_bytes(&small());
-    bytes[8] = 2;
+    bytes[8] = 3;
     let error = read_bytes(&bytes).unwrap_err();
-    assert!(matches!(error, SnapshotFileError::NewerFormat { version: 2 }), "{error:?}");
+    assert!(matches!(error, SnapshotFileError::NewerFormat { version: 3 }), "{error:?}");
     assert!(error.to_string().contains("newer"), "{error}");
 }
 

@@ -8,10 +8,12 @@ use bytes::Bytes;
 use md5::{Digest, Md5};
 use prost::encoding::{encode_varint, encoded_len_varint};
 
+use super::block_cipher::BlockCipher;
 use super::{
-    BLOCK_BYTES, END_MAGIC, MAGIC, MAX_ROW_BYTES, SnapshotFileError, SnapshotFileHeader,
-    SnapshotFileInfo, State, VERSION, block,
+    BLOCK_BYTES, ENCRYPTED_VERSION, END_MAGIC, MAGIC, MAX_ROW_BYTES, SnapshotFileError,
+    SnapshotFileHeader, SnapshotFileInfo, State, VERSION, block,
 };
+use crate::encryption::{FileCipher, FileKind, Keys};
 use crate::failpoint;
 use crate::file_io::retry_on_fd_exhaustion;
 use crate::file_io::slow_delete::discard;
@@ -23,8 +25,21 @@ const ZSTD_LEVEL: i32 = 1;
 /// Bytes written to the snapshot file between fsyncs.
 const SYNC_BYTES: usize = 1024 * 1024;
 
-/// Creates or replaces the snapshot file at `path` and syncs it. Blocks. The caller then calls
-/// [`finish_rename`].
+/// Writes a state that has no active encryption key. See [`write_with_keys`].
+///
+/// # Errors
+/// Fails like [`write_with_keys`].
+pub fn write(
+    state: &State,
+    cluster_id: u64,
+    path: &Path,
+    throttle: impl FnMut(usize) -> io::Result<()>,
+) -> Result<SnapshotFileInfo, SnapshotFileError> {
+    write_with_keys(state, cluster_id, path, &Keys::default(), throttle)
+}
+
+/// Creates or replaces the snapshot file at `path` and syncs it. The file is encrypted with the
+/// state's active key, if it has one. Blocks. The caller then calls [`finish_rename`].
 ///
 /// After each MiB, syncs the file and calls `throttle` with the bytes written since its last call.
 /// `throttle` may sleep, so that Raft log syncs do not queue behind this file. An error from
@@ -32,14 +47,18 @@ const SYNC_BYTES: usize = 1024 * 1024;
 ///
 /// # Errors
 /// Returns [`SnapshotFileError::Io`] and discards the partial file.
-pub fn write(
+pub fn write_with_keys(
     state: &State,
     cluster_id: u64,
     path: &Path,
+    keys: &Keys,
     throttle: impl FnMut(usize) -> io::Result<()>,
 ) -> Result<SnapshotFileInfo, SnapshotFileError> {
+    let cipher = keys
+        .create(FileKind::Snapshot, state.active_key().as_ref())
+        .map_err(SnapshotFileError::io(path, "encrypt"))?;
     let result = retry_on_fd_exhaustion(|| File::create(path))
-        .and_then(|file| SnapshotFileWriter::new(file, throttle)?.state(state, cluster_id))
+        .and_then(|file| SnapshotFileWriter::new(file, throttle)?.state(state, cluster_id, cipher))
         .map_err(SnapshotFileError::io(path, "write"));
     if result.is_err()
         && let Err(error) = discard(path)
@@ -64,6 +83,8 @@ struct SnapshotFileWriter<P> {
     throttle: P,
     hash: Md5,
     zstd: zstd::bulk::Compressor<'static>,
+    /// The cipher of the blocks that follow the header block.
+    cipher: Option<BlockCipher>,
     bytes: u64,
     unsynced: usize,
     /// The rows of the current block. `out` holds the encoded bytes to write.
@@ -78,6 +99,7 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
             throttle,
             hash: Md5::new(),
             zstd: zstd::bulk::Compressor::new(ZSTD_LEVEL)?,
+            cipher: None,
             bytes: 0,
             unsynced: 0,
             rows: Vec::with_capacity(BLOCK_BYTES),
@@ -85,21 +107,37 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
         })
     }
 
-    fn state(mut self, state: &State, cluster_id: u64) -> io::Result<SnapshotFileInfo> {
+    fn state(
+        mut self,
+        state: &State,
+        cluster_id: u64,
+        cipher: Option<FileCipher>,
+    ) -> io::Result<SnapshotFileInfo> {
         let header = encode_exact(&proto::SnapshotHeader {
             cluster_id,
             store_header: state.header_record(),
         });
-        let file_header = SnapshotFileHeader::decode(header.clone()).map_err(io::Error::other)?;
+        let key = cipher.as_ref().map(|cipher| cipher.header().key.clone());
+        let file_header =
+            SnapshotFileHeader::decode(header.clone(), key).map_err(io::Error::other)?;
         self.out.extend_from_slice(&MAGIC);
-        self.out.extend_from_slice(&VERSION.to_le_bytes());
+        if let Some(cipher) = &cipher {
+            self.out.extend_from_slice(&ENCRYPTED_VERSION.to_le_bytes());
+            self.out.extend_from_slice(&cipher.header().encode());
+        } else {
+            self.out.extend_from_slice(&VERSION.to_le_bytes());
+        }
         self.block(&header)?;
+        self.cipher = cipher.map(|cipher| BlockCipher::new(cipher, &header));
         let mut rows = 0;
         for row in state.rows() {
             rows += 1;
             self.row(&row.map_err(io::Error::other)?)?;
         }
         self.finish_block()?;
+        if let Some(cipher) = &mut self.cipher {
+            block::encode_last(cipher, &mut self.out)?;
+        }
         self.out.extend_from_slice(&0_u32.to_le_bytes());
         self.flush()?;
         let hash = self.trailer(rows)?;
@@ -144,7 +182,7 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
     }
 
     fn block(&mut self, data: &[u8]) -> io::Result<()> {
-        block::encode(data, &mut self.zstd, &mut self.out)?;
+        block::encode(data, &mut self.zstd, self.cipher.as_mut(), &mut self.out)?;
         self.flush()
     }
 

@@ -15,7 +15,7 @@ use crate::model::gray::{self, GrayReleases};
 use crate::model::{dedup, history, kv, namespace};
 use crate::proto::{self, RecordError};
 use crate::store::HistoryEntry;
-use crate::store::disk::history::HistoryAppender;
+use crate::store::disk::history::{HistoryAppender, HistoryKeys};
 use crate::time::{self, LogTime, MonotonicTime, Revision};
 
 /// A builder that loads a state row by row.
@@ -46,8 +46,8 @@ fn build_packed_map<K: Ord + Clone, V: Clone>(entries: Vec<(K, V)>) -> OrdMap<K,
 impl StateBuilder {
     /// Creates a builder that stores history payloads in an unlinked temporary file next to `path`.
     /// The file is freed with the state.
-    pub(in crate::store) fn with_temp_file(path: &Path) -> Self {
-        let spool = HistoryAppender::temporary(path)
+    pub(in crate::store) fn with_temp_file(path: &Path, keys: &HistoryKeys) -> Self {
+        let spool = HistoryAppender::temporary(path, keys)
             .inspect_err(|error| tracing::info!(%error, "cannot create a temporary history file; loading the history into memory"))
             .ok();
         Self { spool, ..Self::default() }

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::super::{StorageError, directory};
-use super::record::{FileRecord, HistoryFile, MAGIC, MAGIC_BYTES, RecordLocation};
+use super::record::{FileRecord, HistoryFile, HistoryKeys, RecordLocation};
+use crate::encryption::FileKind;
 use crate::file_io::retry_on_fd_exhaustion;
 use crate::store::HistoryEntry;
 
@@ -32,22 +33,36 @@ pub(in crate::store) struct HistoryAppender {
 
 impl HistoryAppender {
     /// Creates an empty history file.
-    pub(super) fn create(path: &Path, number: u32) -> Result<Self, StorageError> {
+    pub(super) fn create(
+        path: &Path,
+        number: u32,
+        keys: &HistoryKeys,
+    ) -> Result<Self, StorageError> {
         let mut options = File::options();
-        Self::begin(options.create(true).truncate(true), path, number)
+        Self::begin(options.create(true).truncate(true), path, number, keys)
     }
 
-    fn begin(options: &mut OpenOptions, path: &Path, number: u32) -> Result<Self, StorageError> {
+    fn begin(
+        options: &mut OpenOptions,
+        path: &Path,
+        number: u32,
+        keys: &HistoryKeys,
+    ) -> Result<Self, StorageError> {
+        let cipher = keys.keys.create(FileKind::History, keys.key.as_ref())?;
         let file = retry_on_fd_exhaustion(|| options.read(true).write(true).open(path))?;
-        file.write_all_at(MAGIC, 0)?;
-        Ok(Self::resume(Arc::new(HistoryFile { number, file }), MAGIC_BYTES))
+        let file = HistoryFile::create(file, number, cipher)?;
+        let end = file.first_record;
+        Ok(Self::resume(Arc::new(file), end))
     }
 
     /// Creates an unlinked temporary file in the directory of `near`. It holds the history payloads
     /// of a loaded snapshot, to keep them out of memory, and is freed when no entry refers to it.
-    pub(in crate::store) fn temporary(near: &Path) -> Result<Self, StorageError> {
+    pub(in crate::store) fn temporary(
+        near: &Path,
+        keys: &HistoryKeys,
+    ) -> Result<Self, StorageError> {
         let path = directory::sibling(near, ".history");
-        let appender = Self::begin(File::options().create_new(true), &path, 0)?;
+        let appender = Self::begin(File::options().create_new(true), &path, 0, keys)?;
         fs::remove_file(&path)?;
         Ok(Self { unsynced: None, ..appender })
     }
@@ -65,7 +80,7 @@ impl HistoryAppender {
         entry: &Arc<HistoryEntry>,
         index: u64,
     ) -> Result<u32, StorageError> {
-        let record = entry.file_record(index)?;
+        let record = entry.file_record(index, self.file.cipher.as_ref())?;
         let bytes =
             u32::try_from(record.len()).map_err(|_| StorageError::Malformed("history part"))?;
         let offset = self.end + self.buffer.len() as u64;

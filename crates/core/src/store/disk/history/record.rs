@@ -1,22 +1,51 @@
-//! The record format of history files: `crc32c | length | log index | id | row`. A record with an
-//! empty row is a tombstone.
+//! The format of history files. A file starts with `quohist1`, or with `quohist2` and an encryption
+//! header if its rows are encrypted. Each record is `crc32c | length | log index | id | row`. A
+//! record with an empty row is a tombstone.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::super::StorageError;
+use crate::encryption::{
+    EncryptionError, EncryptionHeader, FileCipher, FileKind, KeyFingerprint, Keys,
+};
+use crate::file_io::read_range;
 
 pub(super) const MAGIC: &[u8; 8] = b"quohist1";
-pub(super) const MAGIC_BYTES: u64 = 8;
+const ENCRYPTED_MAGIC: &[u8; 8] = b"quohist2";
+const MAGIC_BYTES: u64 = 8;
 
 /// Size of a record's header: CRC32C, row length, Raft log index and history entry ID.
 const HEADER_BYTES: usize = 4 + 4 + 8 + 8;
 /// Maximum row size: enough for the largest content and its metadata.
 const MAX_ROW_BYTES: u32 = 64 * 1024 * 1024;
+
+/// The encryption of new history files.
+#[derive(Debug, Clone, Default)]
+pub(in crate::store) struct HistoryKeys {
+    pub(in crate::store) keys: Keys,
+    /// The key that encrypts new files, or `None` for plaintext.
+    pub(in crate::store) key: Option<KeyFingerprint>,
+}
+
+/// Identifies a history file by its first bytes. Returns `None` for any other file, and otherwise
+/// the file's key if it is encrypted.
+#[must_use]
+pub fn history_file_key(start: &[u8]) -> Option<Option<KeyFingerprint>> {
+    Some(parse_file_header(start)?.map(|header| header.key))
+}
+
+fn parse_file_header(start: &[u8]) -> Option<Option<EncryptionHeader>> {
+    if start.starts_with(MAGIC) {
+        return Some(None);
+    }
+    EncryptionHeader::decode(start.strip_prefix(ENCRYPTED_MAGIC)?).map(Some)
+}
 
 /// An open history file.
 #[derive(Debug)]
@@ -24,6 +53,53 @@ pub(in crate::store) struct HistoryFile {
     /// The file's sequence number, starting at 0.
     pub(super) number: u32,
     pub(super) file: File,
+    pub(super) cipher: Option<FileCipher>,
+    /// The offset of the first record, or 0 if the file's header is torn or corrupt.
+    pub(super) first_record: u64,
+}
+
+impl HistoryFile {
+    /// Writes the header of a new file.
+    pub(super) fn create(file: File, number: u32, cipher: Option<FileCipher>) -> io::Result<Self> {
+        let header = match &cipher {
+            Some(cipher) => [ENCRYPTED_MAGIC.as_slice(), &cipher.header().encode()].concat(),
+            None => MAGIC.to_vec(),
+        };
+        file.write_all_at(&header, 0)?;
+        Ok(Self { number, file, cipher, first_record: header.len() as u64 })
+    }
+
+    /// Reads the header of an existing file.
+    pub(super) fn open(
+        file: File,
+        number: u32,
+        path: &Path,
+        keys: &Keys,
+    ) -> Result<Self, StorageError> {
+        let encrypted_bytes = ENCRYPTED_MAGIC.len() + EncryptionHeader::BYTES;
+        let (cipher, first_record) =
+            match parse_file_header(&read_range(&file, 0, encrypted_bytes)?) {
+                None => (None, 0),
+                Some(None) => (None, MAGIC_BYTES),
+                Some(Some(header)) => {
+                    (Some(keys.open(FileKind::History, header, path)?), encrypted_bytes as u64)
+                }
+            };
+        Ok(Self { number, file, cipher, first_record })
+    }
+
+    /// Returns the row of history entry `id` from the bytes that this file, at `path`, stores.
+    pub(super) fn decrypt(
+        &self,
+        id: u64,
+        stored: Bytes,
+        path: &Path,
+    ) -> Result<Bytes, EncryptionError> {
+        match &self.cipher {
+            Some(cipher) => Ok(cipher.decrypt(&id.to_be_bytes(), &stored, path)?.into()),
+            None => Ok(stored),
+        }
+    }
 }
 
 /// The location of a record. It keeps the file open, so the record stays readable after the file is
@@ -41,6 +117,29 @@ impl RecordLocation {
         let mut record = vec![0; self.bytes as usize];
         self.file.file.read_exact_at(&mut record, self.offset)?;
         Ok(record.into())
+    }
+
+    /// Validates and decrypts the raw bytes of this record, which belongs to history entry `id`.
+    /// Returns `None` if they are corrupt.
+    pub(in crate::store) fn decode(&self, id: u64, raw: &Bytes) -> Option<FileRecord> {
+        let record = FileRecord::decode(raw).filter(|record| record.id == id)?;
+        // The path only appears in the error, which is dropped.
+        let row = self.file.decrypt(id, record.row, Path::new("")).ok()?;
+        Some(FileRecord { id, index: record.index, row })
+    }
+
+    /// Returns this record for another file, whose cipher is `target`. A corrupt record stays
+    /// corrupt, so that it does not prevent copying the others.
+    pub(in crate::store) fn copy(&self, id: u64, target: Option<&FileCipher>) -> io::Result<Bytes> {
+        let raw = self.read()?;
+        if self.file.cipher.is_none() && target.is_none() {
+            return Ok(raw);
+        }
+        match self.decode(id, &raw) {
+            Some(record) => record.encode_for(target),
+            // Write only a header with a wrong checksum, because the raw bytes may be plaintext.
+            None => Ok(Bytes::from_static(&[0; HEADER_BYTES])),
+        }
     }
 
     pub(super) fn end(&self) -> u64 {
@@ -79,6 +178,14 @@ impl HistoryRecordHeader {
 }
 
 impl FileRecord {
+    /// Encodes a history entry's record for a file with this cipher.
+    pub(in crate::store) fn encode_for(mut self, cipher: Option<&FileCipher>) -> io::Result<Bytes> {
+        if let Some(cipher) = cipher {
+            self.row = cipher.encrypt(&self.id.to_be_bytes(), &self.row)?.into();
+        }
+        self.encode()
+    }
+
     pub(in crate::store) fn encode(&self) -> io::Result<Bytes> {
         let length = u32::try_from(self.row.len()).ok().filter(|length| *length <= MAX_ROW_BYTES);
         let length =
@@ -127,19 +234,12 @@ pub(super) struct RecordReader {
 
 impl RecordReader {
     /// Starts reading at `offset`, which must be a record boundary.
-    pub(super) fn open(
-        file: Arc<HistoryFile>,
-        offset: u64,
-        applied: Option<u64>,
-    ) -> Result<Self, StorageError> {
-        let mut magic = [0; MAGIC.len()];
-        let has_magic = is_complete(file.file.read_exact_at(&mut magic, 0))? && magic == *MAGIC;
-        // Offset 0 marks a file without the magic number: it yields no records and needs
-        // truncation.
-        let offset = if has_magic { offset.max(MAGIC_BYTES) } else { 0 };
+    pub(super) fn open(file: Arc<HistoryFile>, offset: u64, applied: Option<u64>) -> Self {
+        // Offset 0 marks a file without a valid header: it yields no records and needs truncation.
+        let offset = if file.first_record > 0 { offset.max(file.first_record) } else { 0 };
         let reader = OffsetReader { file: Arc::clone(&file), offset };
         let source = BufReader::with_capacity(1024 * 1024, reader);
-        Ok(Self { file, source, offset, applied })
+        Self { file, source, offset, applied }
     }
 
     pub(super) fn next(&mut self) -> Result<Option<(FileRecord, RecordLocation)>, StorageError> {

@@ -24,13 +24,14 @@ fn content(entry: &HistoryEntry) -> Vec<u8> {
 }
 
 fn found(dir: &Path, applied: u64) -> String {
-    let found = read(dir, Some(applied)).unwrap();
+    let found = read(dir, Some(applied), &Keys::default()).unwrap();
     found.values().map(|entry| String::from_utf8(content(entry)).unwrap()).collect()
 }
 
 fn reopened(dir: &Path, file_bytes: u64, applied: u64) -> HistoryFiles {
-    let records = read(dir, Some(applied)).unwrap().into_values().map(Arc::new).collect();
-    HistoryFiles::open(dir, file_bytes, Some(applied), records).unwrap()
+    let records =
+        read(dir, Some(applied), &Keys::default()).unwrap().into_values().map(Arc::new).collect();
+    HistoryFiles::open(dir, file_bytes, Some(applied), records, HistoryKeys::default()).unwrap()
 }
 
 #[test]
@@ -39,7 +40,7 @@ fn open_truncates_torn_and_unapplied_records() {
     let dir = temp_dir.path();
     let records = records(&[b"a", b"b", b"c", b"d", b"e"]);
     let [a, b, c, d, e] = &records[..] else { unreachable!() };
-    let mut history_files = HistoryFiles::create(dir, MIB).unwrap();
+    let mut history_files = HistoryFiles::create(dir, MIB, HistoryKeys::default()).unwrap();
     history_files.put(a, 5).unwrap();
     history_files.put(b, 6).unwrap();
     history_files.remove(a.id, 7).unwrap();
@@ -77,7 +78,7 @@ fn open_deletes_files_after_truncation_point() {
     let dir = temp_dir.path();
     let records = records(&[b"a", b"b", b"c", b"d"]);
     // With a file size limit of 10 bytes, each record gets its own file.
-    let mut history_files = HistoryFiles::create(dir, 10).unwrap();
+    let mut history_files = HistoryFiles::create(dir, 10, HistoryKeys::default()).unwrap();
     for (index, entry) in (5..).zip(&records) {
         history_files.put(entry, index).unwrap();
         history_files.commit().unwrap();
@@ -111,7 +112,8 @@ fn compaction_deletes_oldest_files_and_keeps_live_entries() {
     let temp_dir = tempfile::tempdir().unwrap();
     let contents: Vec<_> = (0..60).map(|number| noise(number, 256 * 1024)).collect();
     let records = records(&contents.iter().map(AsRef::as_ref).collect::<Vec<_>>());
-    let mut history_files = HistoryFiles::create(temp_dir.path(), MIB).unwrap();
+    let mut history_files =
+        HistoryFiles::create(temp_dir.path(), MIB, HistoryKeys::default()).unwrap();
     for (index, entry) in (1..).zip(&records) {
         history_files.put(entry, index).unwrap();
         assert!(entry.location().is_none());
@@ -125,7 +127,7 @@ fn compaction_deletes_oldest_files_and_keeps_live_entries() {
         assert!(history_files.bytes() < 8 * MIB, "{}", history_files.bytes());
     }
     assert!(history_files.older.front().unwrap().0.number > 5);
-    let loaded = read(temp_dir.path(), Some(99)).unwrap();
+    let loaded = read(temp_dir.path(), Some(99), &Keys::default()).unwrap();
     assert!(loaded.keys().copied().eq([1].into_iter().chain(51..=60)));
     // Removed entries must stay readable too, because a state snapshot may still hold them.
     for (entry, want) in records.iter().zip(&contents) {
@@ -172,7 +174,7 @@ proptest! {
         let temp_dir = tempfile::tempdir().unwrap();
         let dir = temp_dir.path();
         let records = records(&vec![&b"0123456789"[..]; 150]);
-        let mut history_files = HistoryFiles::create(dir, 400).unwrap();
+        let mut history_files = HistoryFiles::create(dir, 400, HistoryKeys::default()).unwrap();
         // `states[i]` lists the live entry IDs after log index `i`. `durable` is the earliest index
         // that sled can recover to.
         let mut states: Vec<Vec<u64>> = vec![Vec::new()];
@@ -213,7 +215,7 @@ proptest! {
             history_files.commit().unwrap();
             states.push(now);
         }
-        let loaded = read(dir, Some(states.len() as u64)).unwrap();
+        let loaded = read(dir, Some(states.len() as u64), &Keys::default()).unwrap();
         prop_assert!(loaded.keys().eq(states.last().unwrap()));
         prop_assert!(loaded.values().all(|entry| content(entry) == b"0123456789"));
     }

@@ -14,7 +14,7 @@ fn killed_child() {
     let state = match DiskStore::load(&dir, &options()) {
         LoadResult::Valid(state) => state,
         LoadResult::Empty => State::default(),
-        LoadResult::Unusable { .. } => std::process::exit(3),
+        LoadResult::Unusable { .. } | LoadResult::Undecryptable(_) => std::process::exit(3),
     };
     run(async {
         let disk = DiskStore::open(&dir, &options(), &state).unwrap();
@@ -72,6 +72,7 @@ fn store_survives_sigkill() {
                 last = 0;
             }
             LoadResult::Unusable { reason, .. } => panic!("{reason}"),
+            LoadResult::Undecryptable(error) => panic!("{error}"),
         }
     }
     assert!(last > 0, "no child wrote anything");
@@ -120,6 +121,7 @@ fn assert_valid_or_unusable(dir: &Path, states: &[State], description: &str) -> 
             false
         }
         LoadResult::Empty => panic!("{description}: empty"),
+        LoadResult::Undecryptable(error) => panic!("{description}: {error}"),
     }
 }
 

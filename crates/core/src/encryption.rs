@@ -96,19 +96,29 @@ pub trait KeyProvider: Debug + Send + Sync {
 
 /// The encryption keys that are available to this process. The default has none.
 #[derive(Debug, Clone, Default)]
-pub struct Keys(Option<Arc<dyn KeyProvider>>);
+pub struct Keys {
+    provider: Option<Arc<dyn KeyProvider>>,
+    /// A write key that replaces the provider's.
+    write_key: Option<KeyFingerprint>,
+}
 
 impl Keys {
     /// Creates a handle to the keys of `provider`.
     #[must_use]
     pub fn new(provider: Arc<dyn KeyProvider>) -> Self {
-        Self(Some(provider))
+        Self { provider: Some(provider), write_key: None }
+    }
+
+    /// Returns the same keys with this write key, unless it is `None`.
+    #[must_use]
+    pub fn with_write_key(&self, write_key: Option<KeyFingerprint>) -> Self {
+        Self { provider: self.provider.clone(), write_key }
     }
 
     /// Returns the key for new log segments and new sled directories, or `None` for plaintext.
     #[must_use]
     pub fn write_key(&self) -> Option<KeyFingerprint> {
-        self.0.as_ref()?.write_key()
+        self.write_key.clone().or_else(|| self.provider.as_ref()?.write_key())
     }
 
     /// Creates the cipher of a new file, with a new salt. Returns `None` if `key` is `None`.
@@ -144,7 +154,7 @@ impl Keys {
     }
 
     fn provider(&self, key: &KeyFingerprint) -> Result<&dyn KeyProvider, DecryptFailure> {
-        match &self.0 {
+        match &self.provider {
             Some(provider) => Ok(provider.as_ref()),
             None => Err(DecryptFailure::MissingKey(key.id.clone())),
         }

@@ -176,6 +176,21 @@ impl Host {
         }
     }
 
+    /// Fills `bytes` with random data that is suitable for keys and nonces, unless simulated.
+    ///
+    /// # Errors
+    /// Fails if the system's random number generator is unavailable.
+    pub(crate) fn fill_random(&self, bytes: &mut [u8]) -> io::Result<()> {
+        let Some(simulation) = &self.0 else {
+            return getrandom::fill(bytes).map_err(io::Error::other);
+        };
+        for chunk in bytes.chunks_mut(8) {
+            let random = simulation.random().to_le_bytes();
+            chunk.iter_mut().zip(random).for_each(|(byte, random)| *byte = random);
+        }
+        Ok(())
+    }
+
     /// # Errors
     /// Returns the file system's error.
     pub(crate) fn write_at(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {

@@ -4,6 +4,7 @@
 //! - [`node`]: the public handle, startup, settings, the state machine and alarms.
 //! - `write`, `read`: proposals and their forwarding, and consistent reads.
 //! - [`log`], [`snapshot`]: the Raft log and snapshots on disk.
+//! - [`encryption`]: encryption at rest and key rotation.
 //! - [`membership`]: bootstrap, handshakes, membership changes and leadership.
 //! - [`peer`]: connections and calls between nodes.
 //! - [`ephemeral`]: replication of ephemeral instances, without Raft.
@@ -18,10 +19,11 @@
 //!    foundation, passed to constructors as `NodeContext`.
 //! 2. `Readiness`, `Handshaker`, `Voters`, `LeaderTransfer`: the state of this node and its peers.
 //! 3. `Proposer`, `ConsistentReader`, `MembershipChanger`, `ConflictResolver`, `InstanceSync`,
-//!    `Snapshotter`, `BackupDir`: the operations.
+//!    `Snapshotter`, `BackupDir`, `KeyRotator`: the operations.
 //! 4. `PeerService` and the background tasks, such as `Bootstrapper`, `Reconciler` and `Maintenance`.
 
 pub mod admin;
+pub mod encryption;
 pub mod ephemeral;
 pub mod error;
 pub mod host;

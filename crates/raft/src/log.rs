@@ -14,9 +14,11 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use quorate_core::encryption::{EncryptionError, Keys};
 
 mod corruption;
 mod disk;
+mod key_change;
 mod metrics;
 mod preallocate;
 mod queue;
@@ -24,6 +26,7 @@ mod reader;
 mod record;
 mod recovery;
 mod segment;
+mod segment_encryption;
 mod space;
 mod state;
 mod store;
@@ -35,7 +38,8 @@ mod tests;
 pub use corruption::LogCorruption;
 pub use metrics::LogMetrics;
 pub use reader::LogReader;
-pub use recovery::verify;
+pub use recovery::{verify, verify_with_keys};
+pub(crate) use segment::segment_file_key;
 pub use space::{ExhaustedResource, SpaceLevel};
 pub use store::LogStore;
 
@@ -101,6 +105,9 @@ pub enum LogError {
         /// The byte offset of the record.
         offset: u64,
     },
+    /// A segment cannot be decrypted.
+    #[error(transparent)]
+    Encryption(#[from] EncryptionError),
     /// Another process has the log open.
     #[error("the Raft log is in use by another process: {} is locked", path.display())]
     Locked {
@@ -132,6 +139,7 @@ impl LogError {
             Self::Corrupt { .. } | Self::NewerFormat { .. } | Self::NewerRecord { .. } => {
                 io::ErrorKind::InvalidData
             }
+            Self::Encryption(_) => io::ErrorKind::InvalidData,
             Self::Locked { .. } => io::ErrorKind::ResourceBusy,
             Self::Stopped => io::ErrorKind::BrokenPipe,
         }
@@ -144,7 +152,7 @@ impl From<LogError> for io::Error {
     }
 }
 
-/// The size settings of the log.
+/// The settings of the log.
 #[derive(Debug, Clone)]
 pub struct LogOptions {
     /// Size of a segment; an entry larger than this gets a segment of its own.
@@ -155,6 +163,8 @@ pub struct LogOptions {
     pub read_bytes: u64,
     /// Maximum bytes queued for writing. Beyond that, `append` waits.
     pub queue_bytes: u32,
+    /// The encryption keys. A new segment is encrypted with their write key.
+    pub keys: Keys,
 }
 
 impl Default for LogOptions {
@@ -164,6 +174,7 @@ impl Default for LogOptions {
             cache_bytes: 16 << 20,
             read_bytes: 4 << 20,
             queue_bytes: 8 << 20,
+            keys: Keys::default(),
         }
     }
 }
@@ -367,8 +378,9 @@ fn open_on(
     // A killed process may have left file names that are not durable. All future acknowledgments
     // depend on them.
     disk.host.sync_dir(dir).map_err(|e| LogError::io(dir, "fsync", e))?;
+    let cache_bytes = options.cache_bytes.min(RECOVERY_CACHE_BYTES);
     let Replay { state, tail, summary } =
-        recovery::replay(dir, options.cache_bytes.min(RECOVERY_CACHE_BYTES), true)?;
+        recovery::replay(dir, cache_bytes, true, Some(&options.keys))?;
     if let Some((path, offset)) = &summary.torn_at {
         tracing::warn!(path = %path.display(), offset, "truncated an incomplete record at the end of the Raft log");
     }
@@ -401,7 +413,7 @@ fn open_on(
         }
         None => first_segment(&disk, dir, &shared)?,
     };
-    shared.metrics.disk_bytes.set(disk_bytes(dir)?);
+    shared.metrics.disk_bytes.set(segment::disk_bytes(dir)?);
     let metadata = segment.file.metadata().map_err(|e| LogError::io(&segment.path, "stat", e))?;
     shared.gauges.set_extent(metadata.len(), offset);
     let host = disk.host.clone();
@@ -436,7 +448,8 @@ fn first_segment(
     let bytes = shared.options.segment_bytes.min(FIRST_SEGMENT_BYTES);
     let preallocated = PreallocatedFile::create(disk, dir, 1, bytes.into(), || true)
         .map_err(|e| LogError::io(dir, "create a segment in", e))?;
-    let prepared = PreparedSegment::new(disk, dir, &preallocated, 0, &SegmentState::default())?;
+    let (state, keys) = (SegmentState::default(), &shared.options.keys);
+    let prepared = PreparedSegment::new(disk, dir, &preallocated, 0, &state, keys)?;
     let (segment, offset) = prepared.publish(disk, dir, &preallocated)?;
     shared.state.lock().add_segment(Arc::clone(&segment));
     Ok((segment, offset, false))
@@ -469,15 +482,6 @@ fn lock_error(path: &Path, error: TryLockError) -> LogError {
         TryLockError::WouldBlock => LogError::Locked { path: path.to_owned() },
         TryLockError::Error(source) => LogError::io(path, "lock", source),
     }
-}
-
-fn disk_bytes(dir: &Path) -> Result<i64, LogError> {
-    let mut bytes = 0;
-    for (_, path) in segment::list(dir)? {
-        let metadata = fs::metadata(&path).map_err(|e| LogError::io(&path, "stat", e))?;
-        bytes += i64::try_from(metadata.len()).unwrap_or(i64::MAX);
-    }
-    Ok(bytes)
 }
 
 /// Parses one record from arbitrary bytes, for fuzzing.

@@ -18,6 +18,7 @@ pub(crate) mod clock;
 pub(crate) mod compaction;
 pub mod connection_limit;
 pub mod data_dir_layout;
+mod encryption_operations;
 pub mod history_retention;
 pub mod identity;
 pub(crate) mod identity_store;

@@ -3,19 +3,23 @@
 //! A file gets its final name only when it is complete. `quorate_core::store::snapshot` defines the
 //! format and its checksums.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+mod incoming;
+
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_core::encryption::Keys;
 use quorate_core::failpoint;
 use quorate_core::file_io::slow_delete::{discard, is_discarded};
 use quorate_core::store::State;
 use quorate_core::store::snapshot::{self, SnapshotFileError};
 
+pub use self::incoming::IncomingSnapshot;
 use crate::host::Host;
 use crate::membership::format;
 use crate::types::{LogId, SnapshotMeta, TypeConfig, log_id, term_of};
@@ -82,6 +86,7 @@ pub(crate) struct BuildFailures {
 pub struct SnapshotDir {
     dir: PathBuf,
     cluster_id: Arc<std::sync::OnceLock<u64>>,
+    keys: Keys,
     newest: Mutex<Option<(SnapshotMeta, SnapshotFile)>>,
     /// The log ID of the newest snapshot that this process has fully read or written.
     verified: Mutex<Option<LogId>>,
@@ -125,12 +130,22 @@ impl SnapshotDir {
         Ok(Self {
             dir,
             cluster_id,
+            keys: Keys::default(),
             newest: Mutex::default(),
             verified: Mutex::default(),
             failures: Mutex::default(),
             incoming: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
         })
+    }
+
+    /// Sets the keys with which snapshots are written and read.
+    pub(crate) fn with_keys(self, keys: Keys) -> Self {
+        Self { keys, ..self }
+    }
+
+    pub(crate) const fn keys(&self) -> &Keys {
+        &self.keys
     }
 
     /// Returns the snapshot files with their log IDs, newest first.
@@ -170,14 +185,15 @@ impl SnapshotDir {
     /// Loads the newest valid snapshot. Corrupt files are logged and left in place. Blocking.
     ///
     /// # Errors
-    /// Fails if the directory cannot be read.
+    /// Fails if the directory cannot be read, or a snapshot cannot be decrypted.
     pub fn load_newest(&self) -> io::Result<Option<State>> {
         for (id, path) in self.files()? {
-            match snapshot::read(&path) {
+            match snapshot::read_with_keys(&path, &self.keys) {
                 Ok((state, _)) => {
                     *self.verified.lock() = Some(id);
                     return Ok(Some(state));
                 }
+                Err(SnapshotFileError::Encryption(error)) => return Err(invalid(error)),
                 Err(error) => log_verification_error(&id, &path, &error),
             }
         }
@@ -220,7 +236,8 @@ impl SnapshotDir {
         let Some(id) = meta.last_log_id.filter(|id| Some(*id) > self.verified()) else {
             return true;
         };
-        match snapshot::verify(snapshot.path(), |bytes| self.throttle(host, bytes)) {
+        let throttle = |bytes| self.throttle(host, bytes);
+        match snapshot::verify_with_keys(snapshot.path(), &self.keys, throttle) {
             Ok(_) => {
                 self.mark_verified(id);
                 true
@@ -311,7 +328,8 @@ impl SnapshotDir {
         let temp_path = path.with_extension("tmp");
         let cluster = self.cluster_id.get().copied().unwrap_or_default();
         let throttle = |bytes| self.throttle(host, bytes);
-        let written = snapshot::write(state, cluster, &temp_path, throttle).and_then(|_| {
+        let written = snapshot::write_with_keys(state, cluster, &temp_path, &self.keys, throttle);
+        let written = written.and_then(|_| {
             failpoint::point("snapshot-written");
             snapshot::finish_rename(&temp_path, &path)
         });
@@ -337,7 +355,7 @@ impl SnapshotDir {
     pub fn install(&self, meta: &SnapshotMeta, file: &SnapshotFile) -> io::Result<State> {
         let state = match &file.state {
             Some(state) => state.clone(),
-            None => snapshot::read(file.path()).map_err(into_io)?.0,
+            None => snapshot::read_with_keys(file.path(), &self.keys).map_err(into_io)?.0,
         };
         let position = state.header().applied.map(|(term, index)| log_id(term, index));
         if position != meta.last_log_id {
@@ -369,7 +387,7 @@ impl SnapshotDir {
     /// `InvalidData` if the file is corrupt or not at `position`. The file is then discarded.
     pub(crate) fn received(&self, position: Option<LogId>) -> io::Result<SnapshotFile> {
         let partial = self.partial();
-        let state = read_verified(&partial, position).inspect_err(|error| {
+        let state = read_verified(&partial, position, &self.keys).inspect_err(|error| {
             if error.kind() == io::ErrorKind::InvalidData {
                 // Ignore a failure to delete the file: the next transfer overwrites it.
                 drop(discard(&partial));
@@ -403,8 +421,8 @@ fn log_verification_error(id: &LogId, path: &Path, error: &SnapshotFileError) {
 }
 
 /// Reads the state in a received file, and checks that it is intact and at `position`.
-fn read_verified(path: &Path, position: Option<LogId>) -> io::Result<State> {
-    let (state, _) = snapshot::read(path).map_err(into_io)?;
+fn read_verified(path: &Path, position: Option<LogId>, keys: &Keys) -> io::Result<State> {
+    let (state, _) = snapshot::read_with_keys(path, keys).map_err(into_io)?;
     if state.header().applied.map(|(term, index)| log_id(term, index)) == position {
         Ok(state)
     } else {
@@ -417,6 +435,7 @@ fn into_io(error: SnapshotFileError) -> io::Error {
     match error {
         SnapshotFileError::Io { source, .. } => source,
         SnapshotFileError::Corrupt { .. }
+        | SnapshotFileError::Encryption(_)
         | SnapshotFileError::NewerFormat { .. }
         | SnapshotFileError::NewerRow { .. } => invalid(error),
     }
@@ -429,57 +448,6 @@ pub(crate) fn file_name(id: &LogId) -> String {
 fn parse_name(stem: &str) -> Option<LogId> {
     let (term, index) = stem.split_once('-')?;
     Some(log_id(term.parse().ok()?, index.parse().ok()?))
-}
-
-/// A snapshot that is being received.
-#[derive(Debug)]
-pub struct IncomingSnapshot {
-    file: File,
-    owned: OwnedPath,
-    size_bytes: u64,
-}
-
-impl IncomingSnapshot {
-    /// Creates a temporary file for the snapshot. Blocking.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be created.
-    pub fn create(dir: &SnapshotDir) -> io::Result<Self> {
-        let path = dir.incoming();
-        let file = File::create(&path)?;
-        Ok(Self { file, owned: OwnedPath { path, is_temporary: true }, size_bytes: 0 })
-    }
-
-    /// Appends a chunk. Blocking.
-    ///
-    /// # Errors
-    /// Fails if the write or fsync fails.
-    pub fn write(mut self, chunk: &[u8]) -> io::Result<Self> {
-        self.file.write_all(chunk)?;
-        self.size_bytes += chunk.len() as u64;
-        // Flush each chunk, so that the final fsync is short.
-        self.file.sync_data()?;
-        failpoint::point("install-chunk-written");
-        Ok(self)
-    }
-
-    /// Returns the number of bytes received.
-    #[must_use]
-    pub const fn size_bytes(&self) -> u64 {
-        self.size_bytes
-    }
-
-    /// Syncs and verifies the file, because a snapshot that the state machine cannot install would
-    /// stop the node. Blocking.
-    ///
-    /// # Errors
-    /// Fails on an I/O error, or with `InvalidData` if the file is corrupt or not at `position`.
-    pub fn finish(self, position: Option<LogId>) -> io::Result<SnapshotFile> {
-        self.file.sync_all()?;
-        let state = read_verified(&self.owned.path, position)?;
-        let (path, size_bytes) = (Arc::new(self.owned), self.size_bytes);
-        Ok(SnapshotFile { path, size_bytes, state: Some(state) })
-    }
 }
 
 #[cfg(test)]

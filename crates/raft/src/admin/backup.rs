@@ -105,7 +105,8 @@ impl BackupDir {
             let (_, path) =
                 found.ok_or_else(|| io::Error::other("a newer snapshot replaced the backup"))?;
             let file = slow_delete::open(&path)?;
-            let info = snapshot::verify(&path, |bytes| snapshots.throttle(&host, bytes));
+            let throttle = |bytes| snapshots.throttle(&host, bytes);
+            let info = snapshot::verify_with_keys(&path, snapshots.keys(), throttle);
             Ok(OpenBackup { file, info: info.map_err(io::Error::other)?, state_hash })
         };
         tokio::task::spawn_blocking(open).await.map_err(io::Error::other)?

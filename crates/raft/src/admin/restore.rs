@@ -17,6 +17,7 @@ use std::time::SystemTime;
 
 use openraft::storage::RaftLogStorage;
 use openraft::vote::RaftLeaderId;
+use quorate_core::encryption::{KeyId, Keys};
 use quorate_core::failpoint;
 use quorate_core::file_io::{LOST_AND_FOUND, is_empty_dir};
 use quorate_core::store::snapshot::{self, SnapshotFileError};
@@ -85,6 +86,8 @@ pub struct Restored {
     pub configs: usize,
     /// The state hash that the original cluster had at `revision`.
     pub state_hash: [u8; 16],
+    /// The key of the backup and of the new data directory, or `None` if they are not encrypted.
+    pub key: Option<KeyId>,
 }
 
 /// A failed restore. The data directory keeps its previous content.
@@ -124,9 +127,9 @@ pub enum RestoreError {
 /// Reads and verifies a complete backup. Blocking.
 ///
 /// # Errors
-/// [`RestoreError::Backup`] if the file is unreadable or corrupt.
-pub fn read(backup: &Path) -> Result<State, RestoreError> {
-    Ok(snapshot::read(backup)?.0)
+/// [`RestoreError::Backup`] if the file is unreadable, corrupt or cannot be decrypted.
+pub fn read(backup: &Path, keys: &Keys) -> Result<State, RestoreError> {
+    Ok(snapshot::read_with_keys(backup, keys)?.0)
 }
 
 /// Names that a data directory may contain and still count as empty: the file system's
@@ -143,9 +146,10 @@ pub async fn restore(
     backup: &Path,
     data_dir: &Path,
     bump: RevisionBump,
+    keys: &Keys,
 ) -> Result<Restored, RestoreError> {
     check_empty(data_dir)?;
-    let state = read(backup)?;
+    let state = read(backup, keys)?;
     let (term, index) = state.header().applied.ok_or(RestoreError::EmptyBackup)?;
     let revision = state.header().revision.0;
     let requested = bump.amount(revision);
@@ -160,7 +164,7 @@ pub async fn restore(
     check_empty(data_dir)?;
     // Revisions are derived from log indexes, so raising the revision means starting the new log
     // `amount` entries later.
-    let restored = build(&state, log_id(term, index + amount), data_dir).await;
+    let restored = build(&state, log_id(term, index + amount), data_dir, keys).await;
     if restored.is_err() && has_interrupted_restore(data_dir) {
         // If the cleanup fails, the restore marker file remains, so the leftovers are still
         // recognized as an interrupted restore.
@@ -178,6 +182,7 @@ pub async fn restore(
         is_clock_unusable: requested.is_none(),
         configs: state.config_count(),
         state_hash: state.hash(),
+        key: state.active_key().map(|key| key.id),
     })
 }
 
@@ -221,7 +226,7 @@ fn remove_restored_dirs(data_dir: &Path) -> io::Result<()> {
 
 /// Writes the state as a snapshot at position `last`, with an empty log and a new identity. Returns
 /// the node ID and the cluster ID.
-async fn build(state: &State, last: LogId, dir: &Path) -> Result<(u64, u64), RestoreError> {
+async fn build(state: &State, last: LogId, dir: &Path, keys: &Keys) -> Result<(u64, u64), RestoreError> {
     Identity::begin_restoring(dir).map_err(StartError::Identity)?;
     failpoint::point("restore-begun");
     remove_restored_dirs(dir).map_err(io_error("delete the files of an interrupted restore"))?;
@@ -242,11 +247,12 @@ async fn build(state: &State, last: LogId, dir: &Path) -> Result<(u64, u64), Res
     fs::create_dir_all(&snapshots).map_err(io_error("create the snapshot directory"))?;
     let path = snapshots.join(file_name(&last));
     let tmp = path.with_extension("tmp");
-    snapshot::write(&state, cluster_id, &tmp, |_| Ok(()))?;
+    snapshot::write_with_keys(&state, cluster_id, &tmp, keys, |_| Ok(()))?;
     snapshot::finish_rename(&tmp, &path)?;
 
-    let (mut log, handle) =
-        LogStore::open(&dir.join("raft"), LogOptions::default()).map_err(StartError::Log)?;
+    let keys = keys.with_write_key(state.active_key());
+    let options = LogOptions { keys, ..LogOptions::default() };
+    let (mut log, handle) = LogStore::open(&dir.join("raft"), options).map_err(StartError::Log)?;
     let vote =
         Vote { leader_id: RaftLeaderId::new(last.leader_id.term, node_id), committed: false };
     log.save_vote(&vote).await.map_err(io_error("write the vote"))?;
@@ -323,7 +329,7 @@ mod tests {
                 created.unwrap();
             }
             let before = names(&dir);
-            let restored = restore(&backup, &dir, RevisionBump::By(0)).await;
+            let restored = restore(&backup, &dir, RevisionBump::By(0), &Keys::default()).await;
             assert_eq!(restored.is_ok(), is_accepted, "{existing:?}: {restored:?}");
             if is_accepted {
                 let identity = Identity::read(&dir).unwrap().unwrap();
@@ -357,11 +363,11 @@ mod tests {
             (at(1 << 53), 8 + FALLBACK_BUMP, true),
         ] {
             let dir = tempfile::tempdir().unwrap();
-            let restored = restore(&backup, dir.path(), bump).await.unwrap();
+            let restored = restore(&backup, dir.path(), bump, &Keys::default()).await.unwrap();
             assert_eq!(restored.raised_revision, revision, "{bump:?}");
             assert_eq!(restored.is_clock_unusable, is_clock_unusable, "{bump:?}");
             let snapshot = dir.path().join("snapshot").join(file_name(&log_id(3, revision - 1)));
-            assert_eq!(read(&snapshot).unwrap().header().revision, Revision(revision));
+            assert_eq!(read(&snapshot, &Keys::default()).unwrap().header().revision, Revision(revision));
         }
     }
 
@@ -370,7 +376,7 @@ mod tests {
         let temp_dir = tempfile::tempdir().unwrap();
         let (backup, dir) = (backup(temp_dir.path()), temp_dir.path().join("data"));
         for amount in [MAX_RAISED_REVISION - 7, u64::MAX] {
-            let rejected = restore(&backup, &dir, RevisionBump::By(amount)).await;
+            let rejected = restore(&backup, &dir, RevisionBump::By(amount), &Keys::default()).await;
             assert!(matches!(rejected, Err(RestoreError::RevisionTooHigh { .. })), "{rejected:?}");
             assert!(!dir.exists());
         }
@@ -384,7 +390,7 @@ mod tests {
         Identity::begin_restoring(&dir).unwrap();
         let result = Identity::open(&dir);
         assert!(matches!(result, Err(IdentityError::InterruptedRestore(_))), "{result:?}");
-        restore(&backup, &dir, RevisionBump::By(0)).await.unwrap();
+        restore(&backup, &dir, RevisionBump::By(0), &Keys::default()).await.unwrap();
         assert_eq!(Identity::open(&dir).unwrap().starts(), 2);
     }
 }

@@ -6,8 +6,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use quorate_core::encryption::{DecryptFailure, EncryptionError, Keys};
 use quorate_core::store::disk::{DiskOptions, DiskStore, LoadResult};
-use quorate_core::store::snapshot;
+use quorate_core::store::snapshot::{self, SnapshotFileError};
 
 use crate::log::{self, LogError};
 use crate::node::identity::{Identity, IdentityError, has_interrupted_restore};
@@ -23,6 +24,8 @@ pub struct Findings {
     pub repairable: Vec<String>,
     /// Problems that prevent the node from starting, or that lose acknowledged writes.
     pub errors: Vec<String>,
+    /// Encrypted data that was not fully checked, because its key was not given.
+    pub unchecked: Vec<String>,
 }
 
 /// A failure to run the check.
@@ -48,17 +51,23 @@ fn position(id: Option<LogId>) -> String {
     )
 }
 
-/// Checks a data directory. Blocking.
+/// Returns whether decryption failed only because the key was not given.
+fn is_key_missing(error: &EncryptionError) -> bool {
+    matches!(error.failure, DecryptFailure::MissingKey(_))
+}
+
+/// Checks a data directory. Of files whose key is not in `keys`, checks only the checksums.
+/// Blocking.
 ///
 /// # Errors
 /// [`VerifyError`] if the directory is in use or unreadable.
-pub fn verify(data_dir: &Path) -> Result<Findings, VerifyError> {
+pub fn verify(data_dir: &Path, keys: &Keys) -> Result<Findings, VerifyError> {
     let _lock = lock(data_dir)?;
     let mut findings = Findings::default();
     identity(data_dir, &mut findings);
-    let newest = snapshots(&data_dir.join("snapshot"), &mut findings);
-    let last = raft_log(&data_dir.join("raft"), newest, &mut findings);
-    store(&DiskStore::store_dir(&data_dir.join("sled")), newest.max(last), &mut findings);
+    let newest = snapshots(&data_dir.join("snapshot"), keys, &mut findings);
+    let last = raft_log(&data_dir.join("raft"), newest, keys, &mut findings);
+    store(&DiskStore::store_dir(&data_dir.join("sled")), newest.max(last), keys, &mut findings);
     Ok(findings)
 }
 
@@ -100,7 +109,7 @@ fn identity(data_dir: &Path, findings: &mut Findings) {
 }
 
 /// Verifies each snapshot, and returns the log ID of the newest valid one.
-fn snapshots(dir: &Path, findings: &mut Findings) -> Option<LogId> {
+fn snapshots(dir: &Path, keys: &Keys, findings: &mut Findings) -> Option<LogId> {
     let files = match SnapshotDir::open_read_only(dir, Arc::new(OnceLock::new()))
         .and_then(|it| it.files())
     {
@@ -113,7 +122,7 @@ fn snapshots(dir: &Path, findings: &mut Findings) -> Option<LogId> {
     };
     let mut newest = None;
     for (id, path) in files {
-        match snapshot::read(&path) {
+        match snapshot::read_with_keys(&path, keys) {
             Ok((state, info)) => {
                 newest = newest.max(Some(id));
                 findings.intact.push(format!(
@@ -124,14 +133,28 @@ fn snapshots(dir: &Path, findings: &mut Findings) -> Option<LogId> {
                     info.bytes
                 ));
             }
+            Err(SnapshotFileError::Encryption(error)) if is_key_missing(&error) => {
+                match snapshot::verify_checksums(&path) {
+                    Ok(_) => {
+                        newest = newest.max(Some(id));
+                        findings.unchecked.push(format!("snapshot: checksums are valid; {error}"));
+                    }
+                    Err(error) => findings.errors.push(format!("snapshot: {error}")),
+                }
+            }
             Err(error) => findings.errors.push(format!("snapshot: {error}")),
         }
     }
     newest
 }
 
-fn raft_log(dir: &Path, snapshot: Option<LogId>, findings: &mut Findings) -> Option<LogId> {
-    match log::verify(dir) {
+fn raft_log(dir: &Path, snapshot: Option<LogId>, keys: &Keys, findings: &mut Findings) -> Option<LogId> {
+    let verified = match log::verify_with_keys(dir, keys) {
+        Err(LogError::Encryption(error)) if is_key_missing(&error) => log::verify(dir)
+            .inspect(|_| findings.unchecked.push(format!("log: checksums are valid; {error}"))),
+        verified => verified,
+    };
+    match verified {
         Ok(summary) => {
             findings.intact.push(format!(
                 "log: {} entries in {} segments, last entry: {}, last purged entry: {}",
@@ -169,12 +192,12 @@ fn raft_log(dir: &Path, snapshot: Option<LogId>, findings: &mut Findings) -> Opt
 
 /// Checks a copy of the on-disk store, because opening it writes. A corrupt store is not an error,
 /// since the node rebuilds it.
-fn store(dir: &Path, last: Option<LogId>, findings: &mut Findings) {
+fn store(dir: &Path, last: Option<LogId>, keys: &Keys, findings: &mut Findings) {
     if !dir.exists() {
         findings.repairable.push("store: missing; it will be rebuilt".to_owned());
         return;
     }
-    match load_copy(dir, findings) {
+    match load_copy(dir, keys, findings) {
         Err(error) => findings.repairable.push(format!(
             "store: not checked, because it cannot be copied ({error}); it will be rebuilt if it \
              is corrupt"
@@ -186,6 +209,13 @@ fn store(dir: &Path, last: Option<LogId>, findings: &mut Findings) {
             findings
                 .repairable
                 .push(format!("store {}: {reason}; it will be rebuilt", dir.display()));
+        }
+        Ok(LoadResult::Undecryptable(error)) => {
+            // Name the store instead of its temporary copy.
+            let error = EncryptionError { path: dir.to_owned(), ..error };
+            let list =
+                if is_key_missing(&error) { &mut findings.unchecked } else { &mut findings.errors };
+            list.push(format!("store: {error}"));
         }
         Ok(LoadResult::Valid(state)) => {
             let applied = state.header().applied.map(|(term, index)| log_id(term, index));
@@ -205,17 +235,18 @@ fn store(dir: &Path, last: Option<LogId>, findings: &mut Findings) {
     }
 }
 
-fn load_copy(dir: &Path, findings: &mut Findings) -> io::Result<LoadResult> {
+fn load_copy(dir: &Path, keys: &Keys, findings: &mut Findings) -> io::Result<LoadResult> {
     // Copy the store next to the original. If that volume is full or read-only, use the system's
     // temporary directory.
     let temp_name = format!("quorate-{}.checking", std::process::id());
     let copy_dir = dir.with_extension("checking");
-    let loaded = load_copy_at(&copy_dir, dir, findings);
-    loaded.or_else(|_| load_copy_at(&std::env::temp_dir().join(temp_name), dir, findings))
+    let loaded = load_copy_at(&copy_dir, dir, keys, findings);
+    loaded.or_else(|_| load_copy_at(&std::env::temp_dir().join(temp_name), dir, keys, findings))
 }
 
-fn load_copy_at(copy_dir: &Path, dir: &Path, findings: &mut Findings) -> io::Result<LoadResult> {
-    let loaded = copy(dir, copy_dir).map(|()| DiskStore::load(copy_dir, &DiskOptions::default()));
+fn load_copy_at(copy_dir: &Path, dir: &Path, keys: &Keys, findings: &mut Findings) -> io::Result<LoadResult> {
+    let options = DiskOptions { keys: keys.clone(), ..DiskOptions::default() };
+    let loaded = copy(dir, copy_dir).map(|()| DiskStore::load(copy_dir, &options));
     if copy_dir.exists()
         && let Err(error) = fs::remove_dir_all(copy_dir)
     {

@@ -10,6 +10,8 @@ pub enum LogCorruption {
     TruncatedSegmentHeader,
     #[error("segment header checksum mismatch")]
     SegmentHeaderChecksum,
+    #[error("invalid encryption header")]
+    InvalidEncryptionHeader,
     #[error("not a Raft log segment")]
     NotASegment,
     #[error("invalid format version")]

@@ -97,6 +97,11 @@ impl Preallocator {
         self.state.changed.notify_all();
     }
 
+    /// Returns whether [`Self::take`] would return a file without waiting.
+    pub(super) fn is_ready(&self) -> bool {
+        self.state.work.lock().ready.is_some()
+    }
+
     /// Waits for the preallocated file from the last `request` call. On a full disk, keeps waiting only
     /// while `should_continue` returns true.
     ///

@@ -28,6 +28,8 @@ pub(super) enum LogOperation {
     Purge(LogId),
     /// Records the last committed log ID.
     Committed(Option<LogId>),
+    /// Starts a new segment if the write key has changed, and deletes emptied segments.
+    FollowWriteKey,
 }
 
 /// The bounded queue of operations for the writer thread.

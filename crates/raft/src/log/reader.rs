@@ -242,7 +242,9 @@ fn read_adjacent(
         if header.kind != RecordKind::Entry || header.index != index {
             return Err(corrupt(LogCorruption::UnexpectedRecord));
         }
-        entries.push(record::entry(record::log_id(header.term, index), payload).map_err(corrupt)?);
+        let segment = &entry_range.segment;
+        let payload = segment.encryption.decrypt(segment.header.sequence, &header, payload, path)?;
+        entries.push(record::entry(record::log_id(header.term, index), &payload).map_err(corrupt)?);
     }
     Ok(())
 }

@@ -29,6 +29,9 @@ const BLANK: u8 = 0;
 const NORMAL: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
+/// The payload of a blank entry.
+pub(super) const BLANK_PAYLOAD: &[u8] = &[BLANK];
+
 const NONE: &[u8] = &[0];
 const SOME: &[u8] = &[1];
 
@@ -52,7 +55,8 @@ pub(super) enum RecordKind {
 }
 
 impl RecordKind {
-    const fn number(self) -> u8 {
+    /// Returns the number with which this type is stored.
+    pub(super) const fn number(self) -> u8 {
         match self {
             Self::Entry => 1,
             Self::Vote => 2,
@@ -201,11 +205,20 @@ impl<'a> PendingRecord<'a> {
         self.body.bytes().len() + usize::from(self.tag.is_some())
     }
 
+    /// Returns the consecutive parts of the payload.
+    pub(super) fn payload_parts(&self) -> [&[u8]; 2] {
+        [self.tag.as_slice(), self.body.bytes()]
+    }
+
+    /// Returns this record with another payload.
+    pub(super) fn with_payload(&self, payload: Vec<u8>) -> PendingRecord<'static> {
+        let (kind, index, term) = (self.kind, self.index, self.term);
+        PendingRecord { kind, index, term, tag: None, body: Payload::Owned(payload) }
+    }
+
     /// Appends the record to `buffer`, and returns the length of its payload.
     pub(super) fn encode_into(&self, buffer: &mut Vec<u8>, seed: u32, synced: u32) -> u32 {
-        let tag = self.tag.map(|tag| [tag]);
-        let tag: &[u8] = tag.as_ref().map_or(&[], |tag| tag.as_slice());
-        let body = self.body.bytes();
+        let [tag, body] = self.payload_parts();
         let crc = checksum(seed, self.kind, self.index, self.term, synced, &[tag, body]);
         let len = u32::try_from(self.payload_bytes())
             .expect("append rejects payloads larger than MAX_PAYLOAD_BYTES");

@@ -12,6 +12,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_core::encryption::Keys;
 use quorate_core::file_io::read_into;
 
 use super::corruption::LogCorruption;
@@ -19,7 +20,7 @@ use super::disk::LogDisk;
 use super::record::{
     self, DecodedRecord, KIND_OFFSET, RECORD_HEADER_BYTES, RecordHeader, RecordKind,
 };
-use super::segment::{self, HEADER_BYTES, Segment};
+use super::segment::{self, Segment};
 use super::state::{EntryLocation, LogIndexState, Placement};
 use super::{LogError, LogSummary};
 use crate::types::LogIndex;
@@ -54,11 +55,13 @@ pub(super) struct Tail {
     dirty_end: u64,
 }
 
-/// Replays the log in a directory, caching at most `cache_bytes` of its entries.
+/// Replays the log in a directory, caching at most `cache_bytes` of its entries. Without `keys`,
+/// encrypted entries are replayed as blank ones, so only the summary is meaningful.
 ///
 /// # Errors
-/// [`LogError::Io`], [`LogError::Corrupt`], [`LogError::NewerFormat`], [`LogError::NewerRecord`].
-pub(super) fn replay(dir: &Path, cache_bytes: usize, writable: bool) -> Result<Replay, LogError> {
+/// [`LogError::Io`], [`LogError::Corrupt`], [`LogError::NewerFormat`], [`LogError::NewerRecord`],
+/// [`LogError::Encryption`].
+pub(super) fn replay(dir: &Path, cache_bytes: usize, writable: bool, keys: Option<&Keys>) -> Result<Replay, LogError> {
     let files = segment::list(dir)?;
     let mut replayer = Replayer {
         state: LogIndexState::default(),
@@ -69,7 +72,11 @@ pub(super) fn replay(dir: &Path, cache_bytes: usize, writable: bool) -> Result<R
     let mut tail = None;
     let newest = files.last().map(|(sequence, _)| *sequence);
     for (sequence, path) in &files {
-        let segment = Arc::new(Segment::open(path, *sequence, writable)?);
+        let mut segment = Segment::open(path, *sequence, writable)?;
+        if let Some(keys) = keys {
+            segment.encryption.unlock(keys, path)?;
+        }
+        let segment = Arc::new(segment);
         let begin = segment.header.first_index;
         if replayer.expected.get_or_insert(begin) != &begin {
             return Err(LogError::corrupt(path, 20, LogCorruption::FirstIndexMismatch));
@@ -144,14 +151,17 @@ impl Replayer {
     fn segment(&mut self, segment: &Arc<Segment>) -> Result<SegmentScan, LogError> {
         self.state.add_segment(Arc::clone(segment));
         let mut records = SegmentRecords::new(segment)?;
-        let state_end = HEADER_BYTES as u64 + u64::from(segment.header.state_bytes);
+        let state_end = segment.first_record() + u64::from(segment.header.state_bytes);
         let mut scan =
-            SegmentScan { end: HEADER_BYTES as u64, is_sealed: false, synced: state_end };
+            SegmentScan { end: segment.first_record(), is_sealed: false, synced: state_end };
         while !scan.is_sealed
             && let Some((header, payload)) = records.next(segment)?
         {
             let corrupt = |reason| LogError::corrupt(&segment.path, scan.end, reason);
-            let decoded = record::decode(&header, payload).map_err(corrupt)?;
+            // The checksum is valid, so a failure to decrypt is not a torn write.
+            let sequence = segment.header.sequence;
+            let plaintext = segment.encryption.decrypt(sequence, &header, payload, &segment.path)?;
+            let decoded = record::decode(&header, &plaintext).map_err(corrupt)?;
             if decoded == DecodedRecord::Unknown {
                 let (path, offset) = (segment.path.clone(), scan.end);
                 return Err(LogError::NewerRecord { path, offset });
@@ -241,8 +251,8 @@ impl SegmentRecords {
         let wrap = |e| LogError::io(&segment.path, "read", e);
         let mut file = segment.file.try_clone().map_err(wrap)?;
         let len = file.metadata().map_err(wrap)?.len();
-        file.seek(SeekFrom::Start(HEADER_BYTES as u64)).map_err(wrap)?;
-        let remaining = len.saturating_sub(HEADER_BYTES as u64);
+        file.seek(SeekFrom::Start(segment.first_record())).map_err(wrap)?;
+        let remaining = len.saturating_sub(segment.first_record());
         let reader = BufReader::with_capacity(SCAN_BUFFER_BYTES / 4, file);
         Ok(Self { reader, remaining, payload: Vec::new() })
     }
@@ -329,12 +339,25 @@ fn proves_corruption(
     Ok(header.matches(segment.seed, &payload))
 }
 
-/// Checks the log of a directory without changing anything.
+/// Checks the log of a directory without changing anything. Needs no keys, because checksums cover
+/// the ciphertext.
 ///
 /// # Errors
 /// [`LogError::Locked`] while a node has the log open. Otherwise fails like
 /// [`super::LogStore::open`].
 pub fn verify(dir: &Path) -> Result<LogSummary, LogError> {
+    verify_dir(dir, None)
+}
+
+/// Checks the log like [`verify`], and also decrypts its entries.
+///
+/// # Errors
+/// Fails like [`verify`], or with [`LogError::Encryption`].
+pub fn verify_with_keys(dir: &Path, keys: &Keys) -> Result<LogSummary, LogError> {
+    verify_dir(dir, Some(keys))
+}
+
+fn verify_dir(dir: &Path, keys: Option<&Keys>) -> Result<LogSummary, LogError> {
     let path: PathBuf = dir.join(super::LOCK_FILE);
     let _lock = match File::open(&path) {
         Ok(lock) => {
@@ -344,5 +367,5 @@ pub fn verify(dir: &Path) -> Result<LogSummary, LogError> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => None,
         Err(e) => return Err(LogError::io(&path, "open", e)),
     };
-    Ok(replay(dir, 0, false)?.summary)
+    Ok(replay(dir, 0, false, keys)?.summary)
 }

@@ -6,19 +6,23 @@
 //! `facts` is the size of the state records after the header (`SegmentHeader::state_bytes`). The
 //! file name also contains the sequence number. A file gets its `.seg` name only after its header
 //! is durable, so a `.seg` file without a valid header is corrupt.
+//!
+//! An encrypted segment has format version 2, and an encryption header after this header.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Buf;
+use quorate_core::encryption::{EncryptionHeader, KeyFingerprint};
+use quorate_core::file_io::read_range;
 
 use super::LogError;
 use super::corruption::LogCorruption;
 use super::disk::LogDisk;
 use super::record;
+use super::segment_encryption::SegmentEncryption;
 use crate::types::LogIndex;
 
 /// Size of the header at the start of a segment file.
@@ -26,6 +30,7 @@ pub(super) const HEADER_BYTES: usize = 44;
 
 const MAGIC: &[u8; 8] = b"QRTRLOG\0";
 const FORMAT_VERSION: u32 = 1;
+const ENCRYPTED_FORMAT_VERSION: u32 = 2;
 const CHECKED_BYTES: usize = HEADER_BYTES - 4;
 const EXTENSION: &str = "seg";
 const TEMP_EXTENSION: &str = "tmp";
@@ -38,16 +43,38 @@ pub(super) struct Segment {
     pub(super) header: SegmentHeader,
     /// The seed of the record checksums.
     pub(super) seed: u32,
+    pub(super) encryption: SegmentEncryption,
 }
 
 impl Segment {
     /// Creates a segment from an open file and its header.
-    pub(super) fn new(file: Arc<File>, path: PathBuf, header: SegmentHeader) -> Self {
+    pub(super) fn new(file: Arc<File>, path: PathBuf, header: SegmentHeader, encryption: SegmentEncryption) -> Self {
         let seed = record::seed(header.sequence, header.salt);
-        Self { file, path, header, seed }
+        Self { file, path, header, seed, encryption }
     }
 
-    /// Opens a segment and checks its header.
+    /// Returns the segment's key, or `None` if it is not encrypted.
+    pub(super) fn key(&self) -> Option<&KeyFingerprint> {
+        self.encryption.header().map(|header| &header.key)
+    }
+
+    /// Returns the offset of the first record.
+    pub(super) fn first_record(&self) -> u64 {
+        let encryption = if self.key().is_some() { EncryptionHeader::BYTES } else { 0 };
+        (HEADER_BYTES + encryption) as u64
+    }
+
+    /// Encodes the bytes that precede the first record.
+    pub(super) fn header_bytes(&self) -> Vec<u8> {
+        match self.encryption.header() {
+            Some(encryption) => {
+                [self.header.encode(ENCRYPTED_FORMAT_VERSION), encryption.encode()].concat()
+            }
+            None => self.header.bytes(),
+        }
+    }
+
+    /// Opens a segment and checks its header. An encrypted segment is still locked.
     ///
     /// # Errors
     /// [`LogError::Io`], [`LogError::Corrupt`], [`LogError::NewerFormat`].
@@ -57,20 +84,22 @@ impl Segment {
             .write(writable)
             .open(path)
             .map_err(|e| LogError::io(path, "open", e))?;
-        let mut bytes = [0; HEADER_BYTES];
-        match file.read_exact_at(&mut bytes, 0) {
-            Ok(()) => {}
-            Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => {
-                return Err(LogError::corrupt(path, 0, LogCorruption::MissingSegmentHeader));
-            }
-            Err(e) => return Err(LogError::io(path, "read", e)),
-        }
-        let header = SegmentHeader::parse(&bytes, path)?;
+        let start = read_range(&file, 0, HEADER_BYTES + EncryptionHeader::BYTES)
+            .map_err(|e| LogError::io(path, "read", e))?;
+        let (header, encryption) = SegmentHeader::parse(&start, path)?;
         if header.sequence != sequence {
             return Err(LogError::corrupt(path, 12, LogCorruption::SequenceMismatch));
         }
-        Ok(Self::new(Arc::new(file), path.to_owned(), header))
+        let encryption = encryption.map_or(SegmentEncryption::Plaintext, SegmentEncryption::Locked);
+        Ok(Self::new(Arc::new(file), path.to_owned(), header, encryption))
     }
+}
+
+/// Identifies a segment by its first bytes. Returns `None` for any other file, and otherwise the
+/// segment's key if it is encrypted.
+pub(crate) fn segment_file_key(start: &[u8]) -> Option<Option<KeyFingerprint>> {
+    let (_, encryption) = SegmentHeader::parse(start, Path::new("")).ok()?;
+    Some(encryption.map(|header| header.key))
 }
 
 /// The header of a segment.
@@ -102,12 +131,16 @@ impl SegmentHeader {
         Ok(Self { sequence, first_index, salt, state_bytes })
     }
 
-    /// Encodes the segment header.
+    /// Encodes the header of an unencrypted segment.
     pub(super) fn bytes(&self) -> Vec<u8> {
+        self.encode(FORMAT_VERSION)
+    }
+
+    fn encode(&self, version: u32) -> Vec<u8> {
         let Self { sequence, first_index, salt, state_bytes } = self;
         let mut bytes = Vec::with_capacity(HEADER_BYTES);
         bytes.extend_from_slice(MAGIC);
-        bytes.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
+        bytes.extend_from_slice(&version.to_le_bytes());
         bytes.extend_from_slice(&sequence.to_le_bytes());
         bytes.extend_from_slice(&first_index.to_le_bytes());
         bytes.extend_from_slice(&salt.to_le_bytes());
@@ -117,10 +150,13 @@ impl SegmentHeader {
         bytes
     }
 
-    /// Decodes a segment header. Later format versions must keep this layout, so that this release
-    /// can distinguish a newer segment from a corrupt one.
-    fn parse(bytes: &[u8; HEADER_BYTES], path: &Path) -> Result<Self, LogError> {
+    /// Decodes the headers at the start of a segment. Later format versions must keep the layout of
+    /// the first, so that this release can distinguish a newer segment from a corrupt one.
+    fn parse(start: &[u8], path: &Path) -> Result<(Self, Option<EncryptionHeader>), LogError> {
         let corrupt = |offset, reason| LogError::corrupt(path, offset, reason);
+        let (bytes, after) = start
+            .split_at_checked(HEADER_BYTES)
+            .ok_or_else(|| corrupt(0, LogCorruption::MissingSegmentHeader))?;
         let (checked, mut crc) = bytes.split_at(CHECKED_BYTES);
         if crc.try_get_u32_le() != Ok(crc32c::crc32c(checked)) {
             return Err(corrupt(0, LogCorruption::SegmentHeaderChecksum));
@@ -130,19 +166,22 @@ impl SegmentHeader {
             return Err(corrupt(0, LogCorruption::NotASegment));
         }
         let short = |_| corrupt(0, LogCorruption::TruncatedSegmentHeader);
-        match rest.try_get_u32_le().map_err(short)? {
-            FORMAT_VERSION => {}
-            version if version > FORMAT_VERSION => {
-                return Err(LogError::NewerFormat { path: path.to_owned(), version });
+        let encryption = match rest.try_get_u32_le().map_err(short)? {
+            FORMAT_VERSION => None,
+            ENCRYPTED_FORMAT_VERSION => {
+                let invalid = || corrupt(HEADER_BYTES as u64, LogCorruption::InvalidEncryptionHeader);
+                Some(EncryptionHeader::decode(after).ok_or_else(invalid)?)
             }
-            _ => return Err(corrupt(8, LogCorruption::InvalidVersion)),
-        }
-        Ok(Self {
+            0 => return Err(corrupt(8, LogCorruption::InvalidVersion)),
+            version => return Err(LogError::NewerFormat { path: path.to_owned(), version }),
+        };
+        let header = Self {
             sequence: rest.try_get_u64_le().map_err(short)?,
             first_index: rest.try_get_u64_le().map_err(short)?,
             salt: rest.try_get_u64_le().map_err(short)?,
             state_bytes: rest.try_get_u32_le().map_err(short)?,
-        })
+        };
+        Ok((header, encryption))
     }
 }
 
@@ -243,6 +282,16 @@ pub(super) fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>, LogError> {
         }
     }
     Ok(found)
+}
+
+/// Returns the total size of the segment files of a directory.
+pub(super) fn disk_bytes(dir: &Path) -> Result<i64, LogError> {
+    let mut bytes = 0;
+    for (_, path) in list(dir)? {
+        let metadata = fs::metadata(&path).map_err(|e| LogError::io(&path, "stat", e))?;
+        bytes += i64::try_from(metadata.len()).unwrap_or(i64::MAX);
+    }
+    Ok(bytes)
 }
 
 /// Removes the preallocated files that an earlier process left behind.

@@ -232,6 +232,21 @@ impl LogIndexState {
         emptied
     }
 
+    /// Returns the segment that is being written.
+    pub(super) fn newest_segment(&self) -> Option<&Segment> {
+        self.segments.back().map(|placed| &*placed.segment)
+    }
+
+    /// Returns the index of the last entry in the newest segment that `matches` or in an older one,
+    /// or 0 if they have no entries. Returns `None` if no segment matches.
+    pub(super) fn last_index_through(
+        &self,
+        matches: impl Fn(&Segment) -> bool,
+    ) -> Option<LogIndex> {
+        let through = self.segments.iter().rev().skip_while(|placed| !matches(&placed.segment));
+        through.map(|placed| placed.end().saturating_sub(1)).max()
+    }
+
     /// Returns the index of the oldest entry on disk that was not purged.
     pub(super) fn placed_first(&self) -> Option<LogIndex> {
         self.segments.iter().find(|placed| !placed.locations.is_empty()).map(|placed| placed.first)

@@ -33,7 +33,7 @@ struct TestLog {
 }
 
 fn small() -> LogOptions {
-    LogOptions { segment_bytes: 4096, cache_bytes: 2048, read_bytes: 4096, queue_bytes: 1 << 20 }
+    LogOptions { segment_bytes: 4096, cache_bytes: 2048, read_bytes: 4096, queue_bytes: 1 << 20, keys: Keys::default() }
 }
 
 fn id(term: u64, index: u64) -> LogId {

@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use futures_util::FutureExt;
 use openraft::storage::IOFlushed;
+use quorate_core::encryption::Keys;
 use quorate_core::failpoint;
 use tokio::sync::oneshot;
 
@@ -18,7 +19,8 @@ use super::disk::{self, LogDisk};
 use super::preallocate::{DISK_FULL_RETRY_DELAY, Preallocator};
 use super::queue::LogOperation;
 use super::record::{PendingRecord, RECORD_HEADER_BYTES, RecordKind};
-use super::segment::{HEADER_BYTES, PreallocatedFile, Segment, SegmentHeader};
+use super::segment::{PreallocatedFile, Segment, SegmentHeader};
+use super::segment_encryption::SegmentEncryption;
 use super::state::{EntryLocation, Placement};
 use super::{LogError, SharedLog};
 use crate::types::{LogId, LogIndex, TypeConfig, Vote};
@@ -123,10 +125,18 @@ impl LogWriter {
         if is_sealed {
             let preallocated = self.preallocator.take(|| !self.shared.queue.is_stopping()).await?;
             self.install(&preallocated).await?;
+        } else if self.next_index == 0 && self.has_outdated_key() {
+            // An empty node was given a key file. Switch before the first entry arrives.
+            self.roll().await?;
         }
         let emptied = self.shared.state.lock().take_emptied();
         self.preallocator.delete_later(emptied);
         Ok(())
+    }
+
+    /// Returns whether the current segment's key differs from the write key.
+    fn has_outdated_key(&self) -> bool {
+        self.segment.key() != self.shared.options.keys.write_key().as_ref()
     }
 
     async fn process(&mut self) -> Result<(), LogError> {
@@ -196,13 +206,21 @@ impl LogWriter {
                     .await?;
                 self.segment_state.committed = committed;
             }
+            LogOperation::FollowWriteKey => {
+                // Never wait for the next file: on a full disk, that would block the purge.
+                if self.has_outdated_key() && self.preallocator.is_ready() {
+                    self.roll().await?;
+                }
+                self.batch.may_free = true;
+            }
         }
         Ok(())
     }
 
     /// Encodes a record into the buffer, and first rolls to the next segment if this one is full.
     async fn put(&mut self, record: &PendingRecord<'_>) -> Result<(), LogError> {
-        let record_bytes = (RECORD_HEADER_BYTES + record.payload_bytes()) as u64;
+        let overhead = self.segment.encryption.overhead(record.kind);
+        let record_bytes = (RECORD_HEADER_BYTES + record.payload_bytes() + overhead) as u64;
         let end = self.offset + self.batch.buffer.len() as u64;
         // Roll over if the record and a final seal record do not fit. A segment that is still empty
         // grows instead, so that it can hold an entry larger than the segment size.
@@ -211,7 +229,10 @@ impl LogWriter {
         }
         let offset = self.offset + self.batch.buffer.len() as u64;
         let (offset, synced) = (self.offset_to_u32(offset)?, self.offset_to_u32(self.synced)?);
-        let len = record.encode_into(&mut self.batch.buffer, self.segment.seed, synced);
+        let encrypted = self.segment.encryption.encrypt(self.segment.header.sequence, record);
+        let encrypted = encrypted.map_err(|e| self.io_error("encrypt a record for", e))?;
+        let stored = encrypted.as_ref().unwrap_or(record);
+        let len = stored.encode_into(&mut self.batch.buffer, self.segment.seed, synced);
         if record.kind == RecordKind::Entry {
             self.batch.changes.push(Placement::Entry(record.index, EntryLocation { offset, len }));
         }
@@ -222,7 +243,7 @@ impl LogWriter {
     /// and its initial vote, commit and purge records.
     fn is_fresh(&self, end: u64) -> bool {
         const STATE_RECORDS: usize = 3;
-        end <= (HEADER_BYTES + STATE_RECORDS * (RECORD_HEADER_BYTES + 1)) as u64
+        end <= self.segment.first_record() + (STATE_RECORDS * (RECORD_HEADER_BYTES + 1)) as u64
     }
 
     fn offset_to_u32(&self, offset: u64) -> Result<u32, LogError> {
@@ -296,6 +317,7 @@ impl LogWriter {
             preallocated,
             self.next_index,
             &self.segment_state,
+            &self.shared.options.keys,
         )?;
         let wrap = |op| move |e| LogError::io(&preallocated.path, op, e);
         self.retry("write", || self.disk.write_at(&segment.file, &bytes, 0)).await?;
@@ -372,7 +394,7 @@ impl LogWriter {
                 LogOperation::TruncateAfter(_, done) => {
                     self.batch.callbacks.push(Callback::Truncation(done));
                 }
-                LogOperation::Purge(_) | LogOperation::Committed(_) => {}
+                LogOperation::Purge(_) | LogOperation::Committed(_) | LogOperation::FollowWriteKey => {}
             }
         }
         for callback in self.batch.callbacks.drain(..) {
@@ -401,6 +423,7 @@ impl PreparedSegment {
         preallocated: &PreallocatedFile,
         first_index: LogIndex,
         segment_state: &SegmentState,
+        keys: &Keys,
     ) -> Result<Self, LogError> {
         let wrap = |op| move |e| LogError::io(&preallocated.path, op, e);
         let SegmentState { vote, committed, purged } = segment_state;
@@ -419,11 +442,12 @@ impl PreparedSegment {
         let state_bytes = u32::try_from(state_bytes).unwrap_or(0);
         let header = SegmentHeader::new(disk, preallocated.sequence, first_index, state_bytes)
             .map_err(wrap("generate a salt for"))?;
+        let encryption = SegmentEncryption::create(keys).map_err(wrap("derive a key for"))?;
         // Share the open file instead of reopening it, because the process may have no file
         // descriptors left.
-        let segment =
-            Segment::new(Arc::clone(&preallocated.file), preallocated.final_path(dir), header);
-        let mut bytes = header.bytes();
+        let file = Arc::clone(&preallocated.file);
+        let segment = Segment::new(file, preallocated.final_path(dir), header, encryption);
+        let mut bytes = segment.header_bytes();
         for record in records {
             record.encode_into(&mut bytes, segment.seed, 0);
         }

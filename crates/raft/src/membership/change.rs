@@ -12,6 +12,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use openraft::{ChangeMembers, ServerState};
 use quorate_core::command::Command;
+use quorate_core::store::State;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
@@ -22,6 +23,7 @@ use super::handshake::Handshaker;
 use super::handshake::state::{LocalNode, explain_failed_hello};
 use super::progress::MemberProgress;
 use super::transfer::LeaderTransfer;
+use crate::encryption::report::join_rejection;
 use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::{Raft, Replica};
 use crate::peer::codec::member_from_wire;
@@ -171,6 +173,10 @@ impl MembershipChanger {
                  --join-only",
                 self.local.member.peer
             ));
+        }
+        let active_key = self.replica.store.with_state(State::active_key);
+        if let Some(reason) = join_rejection(active_key.as_ref(), &reply.key_report) {
+            return ChangeOutcome::Rejected(reason);
         }
         let member = Member { stays_learner, ..member_from_wire(reply.member) };
         self.add_learner(reply.node_id, member).await

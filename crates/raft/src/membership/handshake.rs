@@ -165,6 +165,7 @@ impl Handshaker {
             members: local_info.members,
             configs: local_info.configs,
             clocks: Some(self.clocks()),
+            key_report: self.local.keyring.report().encode(),
         }
     }
 

@@ -4,12 +4,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_core::store::State;
+
 use super::change::MembershipChanger;
 use super::change_request::{ChangeOutcome, MembershipChange};
 use super::conflict::state::ConflictState;
 use super::current_leader::Leadership;
 use super::handshake::Handshaker;
 use super::handshake::state::peer_hello_from_wire;
+use crate::encryption::report::join_rejection;
 use crate::node::alarms::Alarm;
 use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Replica;
@@ -77,6 +80,7 @@ async fn join_at(peers: &PeerPool, address: &str) -> Result<generated::JoinReply
         run: Some(peers.local.incarnation_to_wire()),
         feature_level: FEATURE_LEVEL,
         release: RELEASE.to_owned(),
+        key_report: peers.local.keyring.report().encode(),
     };
     let mut client = client(address, &peers.local.credentials, None, None)
         .map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
@@ -117,7 +121,7 @@ impl JoinHandler {
         if self.conflict.is_leaving() {
             return generated::JoinReply::default();
         }
-        let generated::JoinRequest { node_id, member, run, feature_level, release } = request;
+        let generated::JoinRequest { node_id, member, run, feature_level, release, key_report } = request;
         let hello = peer_hello_from_wire(node_id, member.clone(), run, release, feature_level);
         if let Err(reason) = self.handshaker.admit(&hello).await {
             return reject(reason.to_string());
@@ -128,6 +132,10 @@ impl JoinHandler {
                 "the cluster is at feature level {level}, which the joining node does not \
                  support: upgrade that node"
             ));
+        }
+        let active_key = self.replica.store.with_state(State::active_key);
+        if let Some(reason) = join_rejection(active_key.as_ref(), &key_report) {
+            return reject(reason);
         }
         let leader = self.leadership.current().clone();
         match leader {

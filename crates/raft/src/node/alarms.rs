@@ -43,6 +43,8 @@ pub enum AlarmKind {
     Store,
     /// Snapshots keep failing.
     Snapshot,
+    /// An encryption key is missing, or files cannot be rewritten with the active one.
+    Encryption,
     /// The cluster has no leader.
     Leader,
     /// The round trip to a quorum is too long for the election timeouts.

@@ -18,6 +18,8 @@ use super::readiness::Readiness;
 use super::settings::NodeSettings;
 use super::startup::election::elect_if_only_voter;
 use crate::admin::backup::BackupDir;
+use crate::encryption::rewriter::{Rewriter, RewriterParts};
+use crate::encryption::rotation::KeyRotator;
 use crate::ephemeral::sync::InstanceSync;
 use crate::membership::alarm_monitor::MemberMonitor;
 use crate::membership::bootstrap::Bootstrapper;
@@ -55,6 +57,7 @@ pub(super) struct NodeState {
     pub(super) queries: Arc<QueryHandlerSlot>,
     pub(super) snapshotter: Arc<Snapshotter>,
     pub(super) backups: Arc<BackupDir>,
+    pub(super) rotator: Arc<KeyRotator>,
     pub(super) peer_service: Arc<PeerService>,
     /// Dropped last, because it holds the lock on the data directory.
     pub(super) context: NodeContext,
@@ -125,6 +128,15 @@ impl NodeState {
         let dirs = ["", "snapshot", "backup", "sled"].map(|name| settings.data_dir.join(name));
         let delete = delete_discarded_files(context.log.clone(), Arc::clone(tasks), dirs.into());
         tasks.spawn(raft_runtime, delete);
+        let rotator = Arc::new(KeyRotator::new(&context, &handshaker, &proposer));
+        // A simulation without keys omits this task, so that its seeds keep their runs.
+        if !settings.host.is_simulated() || settings.keyring.first_key().is_some() {
+            let (rotator, snapshotter) = (Arc::clone(&rotator), Arc::clone(&snapshotter));
+            let parts =
+                RewriterParts { rotator, snapshotter, transfers: Arc::clone(transfers), receiver };
+            let rewriter = Rewriter::new(&context, parts, settings.data_dir.clone());
+            tasks.spawn(raft_runtime, rewriter.run());
+        }
 
         let state = Self {
             notifications: Arc::new(notifications),
@@ -138,6 +150,7 @@ impl NodeState {
             queries,
             snapshotter,
             backups: Arc::new(BackupDir::new(settings.data_dir.join("backup"), snapshots)),
+            rotator,
             peer_service: Arc::new(PeerService::new(&context, handlers)),
             context,
         };

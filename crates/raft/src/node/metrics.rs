@@ -157,6 +157,16 @@ fn gauge_values(inner: &NodeState) -> Vec<(&'static str, &'static str, i64)> {
             "1 if this node is ready to serve requests, otherwise 0",
             i64::from(inner.readiness.is_ready() || inner.readiness.is_ready_without_leader()),
         ),
+        (
+            "quorate_encryption_enabled",
+            "1 if the cluster has an active key for encryption at rest, otherwise 0",
+            i64::from(inner.rotator.active_key().is_some()),
+        ),
+        (
+            "quorate_encryption_files_pending",
+            "Files on this node that do not use the active encryption key yet",
+            i64::from(context.replica.keyring.report().progress.pending_files),
+        ),
         ("quorate_problems", "Number of active alarms", int(context.alarms.active().len() as u64)),
     ]
 }

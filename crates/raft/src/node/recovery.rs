@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use quorate_core::encryption::{EncryptionError, KeyFingerprint};
 use quorate_core::file_io::slow_delete;
 use quorate_core::store::State;
 use quorate_core::store::disk::{DiskOptions, DiskStore, LoadResult};
@@ -16,6 +17,7 @@ use super::data_dir_layout::SecretSource;
 use super::identity::{Identity, IdentityError};
 use super::settings::NodeSettings;
 use super::version::FEATURE_LEVEL;
+use crate::encryption::inventory::Inventory;
 use crate::log::{LogError, LogHandle, LogOptions, LogStore};
 use crate::snapshot::SnapshotDir;
 use crate::types::{LogId, log_id};
@@ -32,6 +34,9 @@ pub enum StartError {
     /// The log cannot be read.
     #[error(transparent)]
     Log(#[from] LogError),
+    /// A file's encryption key is missing or wrong, or the file was modified.
+    #[error(transparent)]
+    Encryption(#[from] EncryptionError),
     /// A file or socket operation failed.
     #[error("cannot {operation}")]
     Io {
@@ -114,6 +119,10 @@ pub(crate) fn lock(data_dir: &Path) -> Result<std::fs::File, StartError> {
 /// Opens the data directory and recovers the state. Blocking.
 pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
     let lock = lock(&settings.data_dir)?;
+    // Check the keys first, because every later step writes. Those steps also report any file that
+    // the scan could not read.
+    let inventory = Inventory::scan(&settings.data_dir);
+    inventory.check_keys(&settings.keyring)?;
     let secret = if settings.secrets.is_empty() {
         SecretSource::Generated
     } else {
@@ -124,7 +133,12 @@ pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
     if let Some(id) = identity.cluster_id() {
         cluster.get_or_init(|| id);
     }
-    let log_options = LogOptions { segment_bytes: settings.segment_bytes, ..LogOptions::default() };
+    // A node without a cluster has no data yet. Given a key file, it encrypts from the start.
+    let first_key = settings.keyring.first_key().filter(|_| identity.cluster_id().is_none());
+    let starts_encrypted = first_key.is_some();
+    set_write_key(settings, first_key.or_else(|| inventory.log_key()))?;
+    let keys = settings.keyring.keys();
+    let log_options = LogOptions { segment_bytes: settings.segment_bytes, keys: keys.clone(), ..LogOptions::default() };
     // Limit the entry cache to the segment size. With small segments, a larger cache gains little.
     let segment_bytes = usize::try_from(settings.segment_bytes).unwrap_or(usize::MAX);
     let cache_bytes = log_options.cache_bytes.min(segment_bytes);
@@ -133,7 +147,7 @@ pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
     let (log, handle) = LogStore::open_on(&settings.host, &raft, log_options)?;
     let snapshot_dir = settings.data_dir.join("snapshot");
     let snapshots = SnapshotDir::open(&snapshot_dir, Arc::clone(&cluster))
-        .map_err(io_error("open the snapshot directory"))?;
+        .map_err(io_error("open the snapshot directory"))?.with_keys(keys.clone());
     // Fsync the directories, because a killed process may have renamed a snapshot without doing so,
     // and the log will be purged up to that snapshot.
     for dir in [&snapshot_dir, &settings.data_dir] {
@@ -151,8 +165,12 @@ pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
     if let Err(error) = DiskStore::claim_ownership(&sled, &format!("{:016x}", identity.node_id())) {
         tracing::warn!(%error, "failed to record this node as the owner of the on-disk store");
     }
-    let options = DiskOptions::default();
-    let (state, rebuild) = load_state(settings, &handle, &snapshots, &sled, &options)?;
+    let options = DiskOptions { keys, ..DiskOptions::default() };
+    let (state, rebuild) = load_state(settings, &handle, &snapshots, &sled, &options, &inventory)?;
+    let rebuild = rebuild || starts_encrypted;
+    if let Some(key) = state.active_key() {
+        set_write_key(settings, Some(key))?;
+    }
     if state.header().cluster.feature_level > FEATURE_LEVEL {
         return Err(StartError::NewerFeatureLevel(state.header().cluster.feature_level));
     }
@@ -178,6 +196,14 @@ pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
     })
 }
 
+fn set_write_key(
+    settings: &NodeSettings,
+    key: Option<KeyFingerprint>,
+) -> Result<(), EncryptionError> {
+    let error = |failure| EncryptionError { path: settings.data_dir.clone(), failure };
+    settings.keyring.set_write_key(key).map_err(error)
+}
+
 /// Returns why a store at `applied` is inconsistent with the snapshot and the log, if it is.
 /// Compares complete log IDs, because a shorter log of a later term is ahead of a longer one of an
 /// earlier term.
@@ -201,6 +227,7 @@ fn load_state(
     snapshots: &SnapshotDir,
     sled: &Path,
     options: &DiskOptions,
+    inventory: &Inventory,
 ) -> Result<(State, bool), StartError> {
     // Check the feature level first. Data from a newer release may look corrupt, and must not be
     // moved aside as if it were.
@@ -233,13 +260,16 @@ fn load_state(
             }
         }
         LoadResult::Empty => None,
+        LoadResult::Undecryptable(error) => return Err(error.into()),
         LoadResult::Unusable { reason, .. } => Some(reason),
     };
     if let Some(reason) = reason {
         tracing::error!(why = %reason, "rebuilding the on-disk store from the snapshot and the Raft log");
         if sled.exists() {
-            // Keep a corrupt store for diagnosis, but discard one that only ran out of space.
-            let moved = if is_corrupt {
+            // Keep a corrupt store for diagnosis, but discard one that only ran out of space, or
+            // that would keep data in plaintext or under a retired key.
+            let is_current = options.keys.write_key().is_none_or(|key| inventory.store_uses(&key));
+            let moved = if is_corrupt && is_current {
                 DiskStore::quarantine(sled).map(drop)
             } else {
                 slow_delete::discard(sled)
@@ -294,6 +324,7 @@ mod tests {
             auto_replace_after: Duration::ZERO,
             secrets: Vec::new(),
             certificates: None,
+            keyring: Arc::default(),
             heartbeat: Duration::ZERO,
             election_min: Duration::ZERO,
             election_max: Duration::ZERO,

@@ -1,12 +1,14 @@
 //! The settings that a node starts with. The server crate reads and validates them.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::long_poll::PollLimits;
 use quorate_core::time::WallClock;
 
 use super::history_retention::HistoryRetention;
+use crate::encryption::keyring::Keyring;
 use crate::host::Host;
 use crate::peer::certificates::Certificates;
 use crate::types::Member;
@@ -40,6 +42,8 @@ pub struct NodeSettings {
     /// Node certificates for the TLS handshake, used in addition to or instead of the cluster
     /// secret.
     pub certificates: Option<Certificates>,
+    /// The keys for encryption at rest.
+    pub keyring: Arc<Keyring>,
     /// Interval between the leader's heartbeats.
     pub heartbeat: Duration,
     /// Minimum election timeout.

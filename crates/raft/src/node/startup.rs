@@ -187,6 +187,7 @@ fn local_node(
         join_only: settings.join_only,
         command: settings.command.clone(),
         credentials: credentials.clone(),
+        keyring: Arc::clone(&settings.keyring),
         last,
     }
 }
@@ -220,6 +221,7 @@ async fn assemble(
         progress,
         snapshots,
         disk,
+        keyring: Arc::clone(&settings.keyring),
         host: host.clone(),
         checkpoints: Checkpoints::default(),
         naming: Arc::new(naming::Registry::new(id, identity.starts(), clock.dates())),

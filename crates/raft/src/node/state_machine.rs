@@ -26,6 +26,7 @@ use tokio::time::Instant;
 
 use super::clock::{ClusterClock, StampedEntry};
 use super::version::FEATURE_LEVEL;
+use crate::encryption::keyring::Keyring;
 use crate::host::Host;
 use crate::membership::format;
 use crate::read::applied_index::AppliedIndex;
@@ -51,6 +52,7 @@ pub(crate) struct Replica {
     pub(crate) progress: AppliedIndex,
     pub(crate) snapshots: Arc<SnapshotDir>,
     pub(crate) disk: DiskStore,
+    pub(crate) keyring: Arc<Keyring>,
     pub(crate) host: Host,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) naming: Arc<Registry>,
@@ -317,6 +319,12 @@ impl StateMachine {
             }
         }
         failpoint::point("install-replaced");
+        // Rebuild the store with the snapshot's key. The snapshot was just decrypted with it.
+        if let Some(key) = installed.active_key()
+            && let Err(error) = replica.keyring.set_write_key(Some(key))
+        {
+            tracing::warn!(%error, "failed to switch to the encryption key of the installed snapshot");
+        }
         replica.disk.rebuild(&replica.store).await;
     }
 }

@@ -121,6 +121,7 @@ mod tests {
             history: HistoryRetention::default(),
             secrets: Vec::new(),
             certificates: None,
+            keyring: std::sync::Arc::default(),
             heartbeat: Duration::from_millis(100),
             election_min: Duration::from_millis(500),
             election_max: Duration::from_millis(1000),

@@ -106,7 +106,7 @@ async fn record_of_newer_release_is_rejected_without_truncation() {
 
 #[tokio::test]
 async fn only_higher_format_version_is_reported_as_newer() {
-    for (version, is_newer) in [(0_u32, false), (2, true), (u32::MAX, true)] {
+    for (version, is_newer) in [(0_u32, false), (2, false), (3, true), (u32::MAX, true)] {
         let (dir, path, _) = log_with_three_entries().await;
         let mut bytes = fs::read(&path).unwrap();
         bytes[8..12].copy_from_slice(&version.to_le_bytes());

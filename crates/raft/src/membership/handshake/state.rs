@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, futures::Notified, watch};
 use tokio::time::{Instant, timeout_at};
 
+use crate::encryption::keyring::Keyring;
 use crate::membership::incarnations::{Incarnation, PeerHello};
 use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::{log_id_from_wire, log_id_to_wire, member_from_wire, member_to_wire};
@@ -28,6 +29,7 @@ pub(crate) struct LocalNode {
     /// cluster`. Alarms use it to suggest commands.
     pub(crate) command: String,
     pub(crate) credentials: Credentials,
+    pub(crate) keyring: Arc<Keyring>,
     /// This node's last log ID at startup, from its log or its state.
     pub(crate) last: Option<LogId>,
 }

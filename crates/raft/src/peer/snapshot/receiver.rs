@@ -25,6 +25,9 @@ use crate::types::{LogId, SnapshotMeta, Vote};
 /// Time for which a partial file is retained without activity.
 const PARTIAL_FILE_TTL: Duration = Duration::from_hours(1);
 
+/// Time without activity after which a partial file with an outdated encryption key is deleted.
+const OUTDATED_FILE_TTL: Duration = Duration::from_secs(5);
+
 /// The result of an installation, once it has finished: this node's vote, or the error.
 type Installed = Option<Result<Vote, Status>>;
 
@@ -232,13 +235,22 @@ impl SnapshotReceiver {
     /// Returns whether no sender has been active for `PARTIAL_FILE_TTL`, so that a partial snapshot
     /// file, if any, can be deleted.
     pub(crate) fn is_abandoned(&self) -> bool {
-        self.slot.try_lock().is_some_and(|slot| slot.is_abandoned())
+        self.slot.try_lock().is_some_and(|slot| slot.is_idle_for(PARTIAL_FILE_TTL))
     }
 
     /// Deletes an abandoned partial file. Blocking.
     pub(crate) fn delete_abandoned(&self) {
+        self.delete_if_idle_for(PARTIAL_FILE_TTL);
+    }
+
+    /// Deletes a partial file with an outdated encryption key, unless it is in use. Blocking.
+    pub(crate) fn delete_idle(&self) {
+        self.delete_if_idle_for(OUTDATED_FILE_TTL);
+    }
+
+    fn delete_if_idle_for(&self, ttl: Duration) {
         let mut slot = self.slot.lock();
-        if !slot.is_abandoned() {
+        if !slot.is_idle_for(ttl) {
             return;
         }
         (slot.phase, slot.last_activity) = (ReceivePhase::Unopened, Instant::now());
@@ -255,10 +267,10 @@ impl SnapshotReceiver {
 }
 
 impl ReceiverState {
-    fn is_abandoned(&self) -> bool {
+    fn is_idle_for(&self, ttl: Duration) -> bool {
         let is_busy =
             matches!(&self.phase, ReceivePhase::Complete(installing) if !installing.has_ended());
-        !is_busy && self.last_activity.elapsed() > PARTIAL_FILE_TTL
+        !is_busy && self.last_activity.elapsed() > ttl
     }
 }
 

@@ -230,6 +230,7 @@ impl World {
             history: HistoryRetention::default(),
             secrets: vec!["secret".to_owned()],
             certificates: None,
+            keyring: Arc::default(),
             heartbeat: Duration::from_millis(100),
             election_min: Duration::from_millis(400),
             election_max: Duration::from_millis(800),

@@ -226,7 +226,12 @@ fn remove_restored_dirs(data_dir: &Path) -> io::Result<()> {
 
 /// Writes the state as a snapshot at position `last`, with an empty log and a new identity. Returns
 /// the node ID and the cluster ID.
-async fn build(state: &State, last: LogId, dir: &Path, keys: &Keys) -> Result<(u64, u64), RestoreError> {
+async fn build(
+    state: &State,
+    last: LogId,
+    dir: &Path,
+    keys: &Keys,
+) -> Result<(u64, u64), RestoreError> {
     Identity::begin_restoring(dir).map_err(StartError::Identity)?;
     failpoint::point("restore-begun");
     remove_restored_dirs(dir).map_err(io_error("delete the files of an interrupted restore"))?;
@@ -367,7 +372,10 @@ mod tests {
             assert_eq!(restored.raised_revision, revision, "{bump:?}");
             assert_eq!(restored.is_clock_unusable, is_clock_unusable, "{bump:?}");
             let snapshot = dir.path().join("snapshot").join(file_name(&log_id(3, revision - 1)));
-            assert_eq!(read(&snapshot, &Keys::default()).unwrap().header().revision, Revision(revision));
+            assert_eq!(
+                read(&snapshot, &Keys::default()).unwrap().header().revision,
+                Revision(revision)
+            );
         }
     }
 

@@ -148,7 +148,12 @@ fn snapshots(dir: &Path, keys: &Keys, findings: &mut Findings) -> Option<LogId> 
     newest
 }
 
-fn raft_log(dir: &Path, snapshot: Option<LogId>, keys: &Keys, findings: &mut Findings) -> Option<LogId> {
+fn raft_log(
+    dir: &Path,
+    snapshot: Option<LogId>,
+    keys: &Keys,
+    findings: &mut Findings,
+) -> Option<LogId> {
     let verified = match log::verify_with_keys(dir, keys) {
         Err(LogError::Encryption(error)) if is_key_missing(&error) => log::verify(dir)
             .inspect(|_| findings.unchecked.push(format!("log: checksums are valid; {error}"))),
@@ -244,7 +249,12 @@ fn load_copy(dir: &Path, keys: &Keys, findings: &mut Findings) -> io::Result<Loa
     loaded.or_else(|_| load_copy_at(&std::env::temp_dir().join(temp_name), dir, keys, findings))
 }
 
-fn load_copy_at(copy_dir: &Path, dir: &Path, keys: &Keys, findings: &mut Findings) -> io::Result<LoadResult> {
+fn load_copy_at(
+    copy_dir: &Path,
+    dir: &Path,
+    keys: &Keys,
+    findings: &mut Findings,
+) -> io::Result<LoadResult> {
     let options = DiskOptions { keys: keys.clone(), ..DiskOptions::default() };
     let loaded = copy(dir, copy_dir).map(|()| DiskStore::load(copy_dir, &options));
     if copy_dir.exists()

@@ -13,7 +13,6 @@ use quorate_core::encryption::{KeyFingerprint, KeyProvider};
 use quorate_core::failpoint;
 use quorate_core::file_io::slow_delete::discard;
 use quorate_core::model::kv::OPERATIONS_LEVEL;
-use quorate_core::store::State;
 use quorate_core::store::snapshot;
 use tokio::time::Instant;
 
@@ -70,6 +69,8 @@ pub(crate) struct Rewriter {
     next_step: Instant,
     /// The last index of a snapshot that this task has decrypted with the target key.
     verified: Option<LogIndex>,
+    /// Whether this task has rebuilt the store with the target key.
+    has_rebuilt: bool,
 }
 
 impl Rewriter {
@@ -88,18 +89,20 @@ impl Rewriter {
             target_since: Instant::now(),
             next_step: Instant::now(),
             verified: None,
+            has_rebuilt: false,
         }
     }
 
     pub(crate) async fn run(mut self) {
         let tasks = Arc::clone(&self.tasks);
-        let work = async {
-            loop {
-                self.pause().await;
-                self.check().await;
-            }
-        };
-        let _: Option<()> = tasks.run_until_stopped(work).await;
+        tasks.run_until_stopped(self.check_periodically()).await;
+    }
+
+    async fn check_periodically(&mut self) {
+        loop {
+            self.pause().await;
+            self.check().await;
+        }
     }
 
     /// Returns whether this node encrypts its files although the cluster has no active key.
@@ -132,7 +135,7 @@ impl Rewriter {
         }
         if target != self.progress.target {
             (self.target_since, self.next_step) = (Instant::now(), Instant::now());
-            self.verified = None;
+            (self.verified, self.has_rebuilt) = (None, false);
             self.progress =
                 RewriteProgress { target, phase: RewritePhase::Waiting, ..self.progress.clone() };
         }
@@ -193,7 +196,8 @@ impl Rewriter {
     /// Updates the file counts, and returns the files that do not use the target key.
     async fn scan(&mut self) -> io::Result<Vec<StoredFile>> {
         let data_dir = self.data_dir.clone();
-        let mut inventory = self.tasks.host().run_blocking(move || Inventory::scan(&data_dir)).await?;
+        let mut inventory =
+            self.tasks.host().run_blocking(move || Inventory::scan(&data_dir)).await?;
         if let Some(error) = inventory.error.take() {
             return Err(error);
         }
@@ -231,6 +235,11 @@ impl Rewriter {
     /// step can be repeated.
     async fn rewrite(&mut self, key: &KeyFingerprint, stale: Vec<StoredFile>) -> io::Result<bool> {
         failpoint::point("rewrite-started");
+        let foreign = stale.iter().find(|file| self.has_rebuilt && file.role == FileRole::Store);
+        if let Some(StoredFile { path, .. }) = foreign {
+            let message = format!("{} is not part of the store: delete it", path.display());
+            return Err(io::Error::other(message));
+        }
         let has_stale = |role: FileRole| stale.iter().any(|file| file.role == role);
         let (has_store, has_partial) = (has_stale(FileRole::Store), has_stale(FileRole::Partial));
         let through = self.log.last_index_with_other_key(key);
@@ -268,6 +277,7 @@ impl Rewriter {
         if has_store {
             self.replica.disk.rebuild(&self.replica.store).await;
             self.replica.disk.sync().await.map_err(io::Error::other)?;
+            self.has_rebuilt = true;
         }
         Ok(true)
     }
@@ -282,7 +292,8 @@ impl Rewriter {
         if self.verified >= Some(through) {
             return Ok(true);
         }
-        if self.replica.store.with_state(State::applied_index) < through {
+        let applied = self.replica.store.with_state(|state| state.header().applied);
+        if applied.is_none_or(|(_, index)| index < through) {
             return Ok(false);
         }
         self.parts.snapshotter.take_snapshot().await?;

@@ -243,7 +243,8 @@ fn read_adjacent(
             return Err(corrupt(LogCorruption::UnexpectedRecord));
         }
         let segment = &entry_range.segment;
-        let payload = segment.encryption.decrypt(segment.header.sequence, &header, payload, path)?;
+        let payload =
+            segment.encryption.decrypt(segment.header.sequence, &header, payload, path)?;
         entries.push(record::entry(record::log_id(header.term, index), &payload).map_err(corrupt)?);
     }
     Ok(())

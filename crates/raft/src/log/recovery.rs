@@ -61,7 +61,12 @@ pub(super) struct Tail {
 /// # Errors
 /// [`LogError::Io`], [`LogError::Corrupt`], [`LogError::NewerFormat`], [`LogError::NewerRecord`],
 /// [`LogError::Encryption`].
-pub(super) fn replay(dir: &Path, cache_bytes: usize, writable: bool, keys: Option<&Keys>) -> Result<Replay, LogError> {
+pub(super) fn replay(
+    dir: &Path,
+    cache_bytes: usize,
+    writable: bool,
+    keys: Option<&Keys>,
+) -> Result<Replay, LogError> {
     let files = segment::list(dir)?;
     let mut replayer = Replayer {
         state: LogIndexState::default(),
@@ -160,7 +165,8 @@ impl Replayer {
             let corrupt = |reason| LogError::corrupt(&segment.path, scan.end, reason);
             // The checksum is valid, so a failure to decrypt is not a torn write.
             let sequence = segment.header.sequence;
-            let plaintext = segment.encryption.decrypt(sequence, &header, payload, &segment.path)?;
+            let plaintext =
+                segment.encryption.decrypt(sequence, &header, payload, &segment.path)?;
             let decoded = record::decode(&header, &plaintext).map_err(corrupt)?;
             if decoded == DecodedRecord::Unknown {
                 let (path, offset) = (segment.path.clone(), scan.end);

@@ -48,7 +48,12 @@ pub(super) struct Segment {
 
 impl Segment {
     /// Creates a segment from an open file and its header.
-    pub(super) fn new(file: Arc<File>, path: PathBuf, header: SegmentHeader, encryption: SegmentEncryption) -> Self {
+    pub(super) fn new(
+        file: Arc<File>,
+        path: PathBuf,
+        header: SegmentHeader,
+        encryption: SegmentEncryption,
+    ) -> Self {
         let seed = record::seed(header.sequence, header.salt);
         Self { file, path, header, seed, encryption }
     }
@@ -169,7 +174,8 @@ impl SegmentHeader {
         let encryption = match rest.try_get_u32_le().map_err(short)? {
             FORMAT_VERSION => None,
             ENCRYPTED_FORMAT_VERSION => {
-                let invalid = || corrupt(HEADER_BYTES as u64, LogCorruption::InvalidEncryptionHeader);
+                let invalid =
+                    || corrupt(HEADER_BYTES as u64, LogCorruption::InvalidEncryptionHeader);
                 Some(EncryptionHeader::decode(after).ok_or_else(invalid)?)
             }
             0 => return Err(corrupt(8, LogCorruption::InvalidVersion)),

@@ -16,6 +16,7 @@ use super::*;
 use crate::types::{Entry, Record, TypeConfig};
 
 mod crash;
+mod encryption;
 mod golden;
 mod model;
 mod openraft_suite;
@@ -33,7 +34,13 @@ struct TestLog {
 }
 
 fn small() -> LogOptions {
-    LogOptions { segment_bytes: 4096, cache_bytes: 2048, read_bytes: 4096, queue_bytes: 1 << 20, keys: Keys::default() }
+    LogOptions {
+        segment_bytes: 4096,
+        cache_bytes: 2048,
+        read_bytes: 4096,
+        queue_bytes: 1 << 20,
+        keys: Keys::default(),
+    }
 }
 
 fn id(term: u64, index: u64) -> LogId {

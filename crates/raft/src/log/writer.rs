@@ -394,7 +394,9 @@ impl LogWriter {
                 LogOperation::TruncateAfter(_, done) => {
                     self.batch.callbacks.push(Callback::Truncation(done));
                 }
-                LogOperation::Purge(_) | LogOperation::Committed(_) | LogOperation::FollowWriteKey => {}
+                LogOperation::Purge(_)
+                | LogOperation::Committed(_)
+                | LogOperation::FollowWriteKey => {}
             }
         }
         for callback in self.batch.callbacks.drain(..) {

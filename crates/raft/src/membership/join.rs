@@ -121,7 +121,8 @@ impl JoinHandler {
         if self.conflict.is_leaving() {
             return generated::JoinReply::default();
         }
-        let generated::JoinRequest { node_id, member, run, feature_level, release, key_report } = request;
+        let generated::JoinRequest { node_id, member, run, feature_level, release, key_report } =
+            request;
         let hello = peer_hello_from_wire(node_id, member.clone(), run, release, feature_level);
         if let Err(reason) = self.handshaker.admit(&hello).await {
             return reject(reason.to_string());

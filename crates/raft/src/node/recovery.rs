@@ -138,7 +138,11 @@ pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
     let starts_encrypted = first_key.is_some();
     set_write_key(settings, first_key.or_else(|| inventory.log_key()))?;
     let keys = settings.keyring.keys();
-    let log_options = LogOptions { segment_bytes: settings.segment_bytes, keys: keys.clone(), ..LogOptions::default() };
+    let log_options = LogOptions {
+        segment_bytes: settings.segment_bytes,
+        keys: keys.clone(),
+        ..LogOptions::default()
+    };
     // Limit the entry cache to the segment size. With small segments, a larger cache gains little.
     let segment_bytes = usize::try_from(settings.segment_bytes).unwrap_or(usize::MAX);
     let cache_bytes = log_options.cache_bytes.min(segment_bytes);
@@ -147,7 +151,8 @@ pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
     let (log, handle) = LogStore::open_on(&settings.host, &raft, log_options)?;
     let snapshot_dir = settings.data_dir.join("snapshot");
     let snapshots = SnapshotDir::open(&snapshot_dir, Arc::clone(&cluster))
-        .map_err(io_error("open the snapshot directory"))?.with_keys(keys.clone());
+        .map_err(io_error("open the snapshot directory"))?
+        .with_keys(keys.clone());
     // Fsync the directories, because a killed process may have renamed a snapshot without doing so,
     // and the log will be purged up to that snapshot.
     for dir in [&snapshot_dir, &settings.data_dir] {

@@ -4,6 +4,7 @@
 
 mod compaction;
 mod corruption;
+mod encryption;
 mod history;
 mod zero_bytes;
 

@@ -1,10 +1,65 @@
-//! Recovery tests: a torn tail is truncated, and corruption is rejected.
+//! Recovery tests: a torn tail is truncated, and corruption is rejected. Each test runs with and
+//! without encryption.
+
+use quorate_core::encryption::{EncryptionHeader, OVERHEAD_BYTES};
 
 use super::*;
+use crate::encryption::tests::encrypting_keys;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Format {
+    Plaintext,
+    Encrypted,
+}
+
+impl Format {
+    fn options(self) -> LogOptions {
+        let keys = if self == Self::Encrypted { encrypting_keys() } else { Keys::default() };
+        LogOptions { keys, ..small() }
+    }
+
+    /// Returns the offset of a segment's first record.
+    fn header_bytes(self) -> usize {
+        segment::HEADER_BYTES + if self == Self::Encrypted { EncryptionHeader::BYTES } else { 0 }
+    }
+
+    /// Returns the size of the record of an entry with `len` bytes.
+    fn record_bytes(self, len: usize) -> usize {
+        let overhead = if self == Self::Encrypted { OVERHEAD_BYTES } else { 0 };
+        record::RECORD_HEADER_BYTES + 1 + len + overhead
+    }
+}
+
+macro_rules! in_both_formats {
+    ($($name:ident,)*) => {
+        mod plaintext {
+            $(#[tokio::test] async fn $name() { super::$name(super::Format::Plaintext).await })*
+        }
+        mod encrypted {
+            $(#[tokio::test] async fn $name() { super::$name(super::Format::Encrypted).await })*
+        }
+    };
+}
+
+in_both_formats! {
+    recovery_truncates_last_record_torn_at_any_byte,
+    recovery_truncates_valid_records_after_torn_one,
+    recovery_rejects_flipped_byte_in_durable_record,
+    recovery_rejects_zeroed_durable_sector,
+    recovery_rejects_corrupt_segment_header,
+    recovery_rejects_bad_record_in_older_segment,
+    recovery_rejects_missing_segment,
+    recovery_handles_crash_between_seal_and_next_segment,
+    open_distinguishes_newer_format_from_corruption,
+    read_fails_on_corrupt_record,
+    recovery_deletes_segments_purged_before_crash,
+    recovery_rejects_corrupt_initial_state_records,
+    unwritten_purge_deletes_no_segment,
+}
 
 /// Returns a closed log with entries 0 to 9 in one segment, and that segment's path.
-async fn log_with_ten_entries(len: usize) -> (TempDir, PathBuf) {
-    let mut log = TestLog::new(LogOptions { segment_bytes: 8192, ..small() }).await;
+async fn log_with_ten_entries(format: Format, len: usize) -> (TempDir, PathBuf) {
+    let mut log = TestLog::new(LogOptions { segment_bytes: 8192, ..format.options() }).await;
     log.store.save_vote(&Vote::new(1, 1)).await.unwrap();
     for index in 0..10 {
         log.append(vec![entry(1, index, len)]).await.unwrap();
@@ -15,19 +70,26 @@ async fn log_with_ten_entries(len: usize) -> (TempDir, PathBuf) {
 
 /// Returns the offset at which the valid records end.
 fn records_end(path: &Path) -> usize {
-    fs::read(path).unwrap().iter().rposition(|byte| *byte != 0).unwrap() + 1
+    let bytes = fs::read(path).unwrap();
+    let mut end = segment::HEADER_BYTES;
+    if segment::segment_file_key(&bytes).unwrap().is_some() {
+        end += EncryptionHeader::BYTES;
+    }
+    while let Some(header) = record::RecordHeader::parse(&bytes[end..]) {
+        end += record::RECORD_HEADER_BYTES + header.len as usize;
+    }
+    end
 }
 
-async fn open(dir: TempDir) -> Result<TestLog, LogError> {
-    TestLog::open(dir, LogOptions { segment_bytes: 8192, ..small() }).await
+async fn open(format: Format, dir: TempDir) -> Result<TestLog, LogError> {
+    TestLog::open(dir, LogOptions { segment_bytes: 8192, ..format.options() }).await
 }
 
-#[tokio::test]
-async fn recovery_truncates_last_record_torn_at_any_byte() {
-    let (dir, path) = log_with_ten_entries(40).await;
+async fn recovery_truncates_last_record_torn_at_any_byte(format: Format) {
+    let (dir, path) = log_with_ten_entries(format, 40).await;
     let intact = fs::read(&path).unwrap();
     let end = records_end(&path);
-    let begin = end - record::RECORD_HEADER_BYTES - 41;
+    let begin = end - format.record_bytes(40);
     let mut dir = Some(dir);
     // A torn write loses its end, loses its start, or contains wrong bytes.
     type Tear = fn(&mut [u8], usize);
@@ -42,7 +104,7 @@ async fn recovery_truncates_last_record_torn_at_any_byte() {
             tear(&mut bytes[begin..end], cut);
             fs::write(&path, &bytes).unwrap();
             let summary = verify(dir.as_ref().unwrap().path()).unwrap();
-            let mut log = open(dir.take().unwrap()).await.unwrap();
+            let mut log = open(format, dir.take().unwrap()).await.unwrap();
             let all = log.all().await;
             if bytes == intact {
                 assert_eq!(all.len(), 10);
@@ -50,7 +112,7 @@ async fn recovery_truncates_last_record_torn_at_any_byte() {
                 assert_eq!(all, entries(0..9, 40), "cut {cut}");
                 let dirty = bytes[begin..end].iter().any(|byte| *byte != 0);
                 assert_eq!(summary.torn_at, dirty.then(|| (path.clone(), begin as u64)));
-                assert_eq!(records_end(&path), begin_of_zero(&intact, begin), "zeroed");
+                assert!(fs::read(&path).unwrap()[begin..].iter().all(|byte| *byte == 0), "zeroed");
             }
             // The discarded bytes of the torn record must not reappear after another append and
             // restart.
@@ -62,24 +124,19 @@ async fn recovery_truncates_last_record_torn_at_any_byte() {
     }
 }
 
-fn begin_of_zero(bytes: &[u8], begin: usize) -> usize {
-    bytes[..begin].iter().rposition(|byte| *byte != 0).unwrap() + 1
-}
-
-#[tokio::test]
-async fn recovery_truncates_valid_records_after_torn_one() {
-    let mut log = TestLog::new(LogOptions { segment_bytes: 8192, ..small() }).await;
+async fn recovery_truncates_valid_records_after_torn_one(format: Format) {
+    let mut log = TestLog::new(LogOptions { segment_bytes: 8192, ..format.options() }).await;
     log.append(entries(0..5, 40)).await.unwrap();
     log.append(entries(5..10, 40)).await.unwrap();
     let path = segment::list(log.dir.path()).unwrap()[0].1.clone();
     let dir = log.close();
     // The middle record of the second batch did not reach the disk, but the later ones did.
     let end = records_end(&path);
-    let middle = end - 3 * (record::RECORD_HEADER_BYTES + 41);
+    let middle = end - 3 * format.record_bytes(40);
     let mut bytes = fs::read(&path).unwrap();
     bytes[middle + 31] ^= 1;
     fs::write(&path, &bytes).unwrap();
-    let mut log = open(dir).await.unwrap();
+    let mut log = open(format, dir).await.unwrap();
     assert_eq!(log.all().await, entries(0..7, 40));
     // Append a record as long as the torn one. If recovery had not zeroed the old records after it,
     // they would now look valid again.
@@ -87,11 +144,10 @@ async fn recovery_truncates_valid_records_after_torn_one() {
     assert_eq!(log.reopen().await.all().await.len(), 8);
 }
 
-#[tokio::test]
-async fn recovery_rejects_flipped_byte_in_durable_record() {
-    let (dir, path) = log_with_ten_entries(40).await;
+async fn recovery_rejects_flipped_byte_in_durable_record(format: Format) {
+    let (dir, path) = log_with_ten_entries(format, 40).await;
     let intact = fs::read(&path).unwrap();
-    let record = record::RECORD_HEADER_BYTES + 41;
+    let record = format.record_bytes(40);
     let first = records_end(&path) - 10 * record;
     // Corrupt each byte of the first nine records. They were fsynced before the tenth was written,
     // so recovery must report corruption rather than a torn write.
@@ -107,34 +163,32 @@ async fn recovery_rejects_flipped_byte_in_durable_record() {
             other => panic!("byte {at}: {other:?}"),
         }
     }
-    let error = LogStore::open(dir.path(), small()).unwrap_err();
+    let error = LogStore::open(dir.path(), format.options()).unwrap_err();
     assert!(error.to_string().contains("00000001.seg at offset"), "{error}");
     // A failed open does not truncate the corrupt segment.
     assert_eq!(fs::read(&path).unwrap().len(), intact.len());
 }
 
-#[tokio::test]
-async fn recovery_rejects_zeroed_durable_sector() {
-    let (dir, path) = log_with_ten_entries(200).await;
+async fn recovery_rejects_zeroed_durable_sector(format: Format) {
+    let (dir, path) = log_with_ten_entries(format, 200).await;
     let file = fs::OpenOptions::new().write(true).open(&path).unwrap();
     file.write_all_at(&[0; 512], 1024).unwrap();
     assert!(matches!(verify(dir.path()), Err(LogError::Corrupt { .. })));
 }
 
-#[tokio::test]
-async fn recovery_rejects_corrupt_segment_header() {
-    let mut log = TestLog::new(small()).await;
+async fn recovery_rejects_corrupt_segment_header(format: Format) {
+    let mut log = TestLog::new(format.options()).await;
     log.append(entries(0..100, 100)).await.unwrap();
     let files = segment::list(log.dir.path()).unwrap();
     assert!(files.len() > 2);
     let dir = log.close();
     for (_, path) in files {
         let intact = fs::read(&path).unwrap();
-        for at in 0..segment::HEADER_BYTES {
+        for at in 0..format.header_bytes() {
             let mut bytes = intact.clone();
             bytes[at] ^= 0x80;
             fs::write(&path, &bytes).unwrap();
-            match LogStore::open(dir.path(), small()) {
+            match LogStore::open(dir.path(), format.options()) {
                 Err(LogError::Corrupt { path: reported, .. }) => assert_eq!(reported, path),
                 other => panic!("{} byte {at}: {other:?}", path.display()),
             }
@@ -144,9 +198,8 @@ async fn recovery_rejects_corrupt_segment_header() {
     assert_eq!(verify(dir.path()).unwrap().entries, 100);
 }
 
-#[tokio::test]
-async fn recovery_rejects_bad_record_in_older_segment() {
-    let mut log = TestLog::new(small()).await;
+async fn recovery_rejects_bad_record_in_older_segment(format: Format) {
+    let mut log = TestLog::new(format.options()).await;
     log.append(entries(0..100, 100)).await.unwrap();
     let files = segment::list(log.dir.path()).unwrap();
     let dir = log.close();
@@ -165,9 +218,8 @@ async fn recovery_rejects_bad_record_in_older_segment() {
     assert!(matches!(verify(dir.path()), Err(LogError::Corrupt { .. })));
 }
 
-#[tokio::test]
-async fn recovery_rejects_missing_segment() {
-    let mut log = TestLog::new(small()).await;
+async fn recovery_rejects_missing_segment(format: Format) {
+    let mut log = TestLog::new(format.options()).await;
     log.append(entries(0..200, 100)).await.unwrap();
     let files = segment::list(log.dir.path()).unwrap();
     let dir = log.close();
@@ -182,13 +234,12 @@ async fn recovery_rejects_missing_segment() {
     verify(dir.path()).unwrap();
 }
 
-#[tokio::test]
-async fn recovery_handles_crash_between_seal_and_next_segment() {
-    let mut log = TestLog::new(small()).await;
+async fn recovery_handles_crash_between_seal_and_next_segment(format: Format) {
+    let mut log = TestLog::new(format.options()).await;
     log.append(entries(0..100, 100)).await.unwrap();
     let files = segment::list(log.dir.path()).unwrap();
     let surviving = verify_without(&files[files.len() - 1].1, log.close());
-    let mut log = TestLog::open(surviving.0, small()).await.unwrap();
+    let mut log = TestLog::open(surviving.0, format.options()).await.unwrap();
     assert_eq!(log.all().await.len(), surviving.1);
     let next = surviving.1 as u64;
     log.append(entries(next..next + 1, 100)).await.unwrap();
@@ -203,33 +254,31 @@ fn verify_without(path: &Path, dir: TempDir) -> (TempDir, usize) {
     (dir, entries)
 }
 
-#[tokio::test]
-async fn open_distinguishes_newer_format_from_corruption() {
-    let (dir, path) = log_with_ten_entries(1).await;
+async fn open_distinguishes_newer_format_from_corruption(format: Format) {
+    let (dir, path) = log_with_ten_entries(format, 1).await;
     let mut bytes = fs::read(&path).unwrap();
     bytes[8] = 9;
     let crc = crc32c::crc32c(&bytes[..segment::HEADER_BYTES - 4]);
     bytes[segment::HEADER_BYTES - 4..segment::HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
     fs::write(&path, &bytes).unwrap();
-    let error = LogStore::open(dir.path(), small()).unwrap_err();
+    let error = LogStore::open(dir.path(), format.options()).unwrap_err();
     assert!(matches!(error, LogError::NewerFormat { version: 9, .. }), "{error}");
 }
 
-#[tokio::test]
-async fn read_fails_on_corrupt_record() {
-    let mut log = TestLog::new(LogOptions { cache_bytes: 0, ..small() }).await;
+async fn read_fails_on_corrupt_record(format: Format) {
+    let mut log = TestLog::new(LogOptions { cache_bytes: 0, ..format.options() }).await;
     log.append(entries(0..10, 100)).await.unwrap();
     let path = segment::list(log.dir.path()).unwrap()[0].1.clone();
     let file = fs::OpenOptions::new().write(true).open(&path).unwrap();
-    file.write_all_at(b"x", 44 + 31).unwrap();
+    let (first, bytes) = (format.header_bytes(), fs::read(&path).unwrap());
+    file.write_all_at(&[!bytes[first + 31]], first as u64 + 31).unwrap();
     let error = log.reader.try_get_log_entries(0..1).await.unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidData);
-    assert!(error.to_string().contains("00000001.seg at offset 44"), "{error}");
+    assert!(error.to_string().contains(&format!("00000001.seg at offset {first}")), "{error}");
 }
 
-#[tokio::test]
-async fn recovery_deletes_segments_purged_before_crash() {
-    let mut log = TestLog::new(small()).await;
+async fn recovery_deletes_segments_purged_before_crash(format: Format) {
+    let mut log = TestLog::new(format.options()).await;
     log.store.save_vote(&Vote::new(3, 3)).await.unwrap();
     log.append(entries(0..200, 100)).await.unwrap();
     let files = segment::list(log.dir.path()).unwrap();
@@ -249,7 +298,7 @@ async fn recovery_deletes_segments_purged_before_crash() {
         for (_, path) in segment::list(dir.path()).unwrap() {
             fs::copy(&path, scratch.path().join(path.file_name().unwrap())).unwrap();
         }
-        let mut log = TestLog::open(scratch, small()).await.unwrap();
+        let mut log = TestLog::open(scratch, format.options()).await.unwrap();
         assert_eq!(log.all().await, entries(181..200, 100));
         assert_eq!(log.reader.read_vote().await.unwrap(), Some(Vote::new(3, 3)));
         let log = log.close();
@@ -257,9 +306,8 @@ async fn recovery_deletes_segments_purged_before_crash() {
     }
 }
 
-#[tokio::test]
-async fn recovery_rejects_corrupt_initial_state_records() {
-    let mut log = TestLog::new(small()).await;
+async fn recovery_rejects_corrupt_initial_state_records(format: Format) {
+    let mut log = TestLog::new(format.options()).await;
     log.store.save_vote(&Vote::new(3, 3)).await.unwrap();
     log.append(entries(0..26, 100)).await.unwrap();
     // Append until a new segment starts. The loop below zeroes everything after that segment's
@@ -275,20 +323,23 @@ async fn recovery_rejects_corrupt_initial_state_records() {
     let dir = log.close();
     let intact = fs::read(&path).unwrap();
     let state_records =
-        segment::HEADER_BYTES..segment::HEADER_BYTES + record::RECORD_HEADER_BYTES + 1;
+        format.header_bytes()..format.header_bytes() + record::RECORD_HEADER_BYTES + 1;
     for at in state_records.clone() {
         let mut bytes = intact.clone();
         bytes[at] ^= 4;
         bytes[state_records.end..].fill(0);
         fs::write(&path, &bytes).unwrap();
         let error = verify(dir.path()).unwrap_err();
-        assert!(matches!(error, LogError::Corrupt { offset: 44, .. }), "{at}: {error}");
+        let first = format.header_bytes() as u64;
+        assert!(
+            matches!(error, LogError::Corrupt { offset, .. } if offset == first),
+            "{at}: {error}"
+        );
     }
 }
 
-#[tokio::test]
-async fn unwritten_purge_deletes_no_segment() {
-    let mut log = TestLog::new(small()).await;
+async fn unwritten_purge_deletes_no_segment(format: Format) {
+    let mut log = TestLog::new(format.options()).await;
     log.append(entries(0..100, 100)).await.unwrap();
     let before = log.segments();
     log.store.truncate_after(None).await.unwrap();
@@ -302,8 +353,8 @@ async fn unwritten_purge_deletes_no_segment() {
 }
 
 /// Simulates a power loss, which can drop any sectors written after the last fsync.
-async fn lose_power(durable: u64, later: u64, len: usize, surviving: Vec<bool>) {
-    let mut log = TestLog::new(LogOptions { segment_bytes: 1 << 16, ..small() }).await;
+async fn lose_power(format: Format, durable: u64, later: u64, len: usize, surviving: Vec<bool>) {
+    let mut log = TestLog::new(LogOptions { segment_bytes: 1 << 16, ..format.options() }).await;
     for index in 0..durable {
         log.append(vec![entry(1, index, len)]).await.unwrap();
     }
@@ -321,7 +372,7 @@ async fn lose_power(durable: u64, later: u64, len: usize, surviving: Vec<bool>) 
         }
     }
     fs::write(&path, &bytes).unwrap();
-    let mut log = TestLog::open(dir, small()).await.unwrap();
+    let mut log = TestLog::open(dir, format.options()).await.unwrap();
     let all = log.all().await;
     assert!((durable..=durable + later).contains(&(all.len() as u64)));
     assert_eq!(all, entries(0..all.len() as u64, len));
@@ -332,19 +383,20 @@ async fn lose_power(durable: u64, later: u64, len: usize, surviving: Vec<bool>) 
 
 proptest::proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig {
-        cases: 64,
+        cases: 96,
         failure_persistence: None,
         ..proptest::prelude::ProptestConfig::default()
     })]
 
     #[test]
     fn power_loss_keeps_acknowledged_entries(
+        format in proptest::sample::select(vec![Format::Plaintext, Format::Encrypted]),
         durable in 1_u64..6,
         later in 1_u64..20,
         len in 1_usize..900,
         surviving in proptest::collection::vec(proptest::bool::ANY, 1..40),
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(lose_power(durable, later, len, surviving));
+        runtime.block_on(lose_power(format, durable, later, len, surviving));
     }
 }

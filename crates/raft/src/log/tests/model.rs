@@ -139,9 +139,10 @@ proptest! {
     })]
 
     #[test]
-    fn log_matches_list_model(steps in prop::collection::vec(step(), 1..60)) {
+    fn log_matches_list_model(steps in prop::collection::vec(step(), 1..60), is_encrypted: bool) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(run(steps, LogOptions { segment_bytes: 1024, ..small() }));
+        let keys = if is_encrypted { crate::encryption::tests::encrypting_keys() } else { Keys::default() };
+        runtime.block_on(run(steps, LogOptions { segment_bytes: 1024, keys, ..small() }));
     }
 
     #[test]

@@ -1,0 +1,197 @@
+//! Tests of the cipher, the keyring and encrypted snapshot files.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use quorate_core::command::{Command, Proposal, ProposalId};
+use quorate_core::content::Md5;
+use quorate_core::encryption::{
+    DecryptFailure, EncryptionHeader, FileKind, KeyFingerprint, Keys, OVERHEAD_BYTES,
+};
+use quorate_core::model::kv::{KvKey, KvOp, Mutation, OPERATIONS_LEVEL, Precondition, Table};
+use quorate_core::store::snapshot::{self, SnapshotFileError};
+use quorate_core::store::{State, Store, activate_key};
+use quorate_core::time::{Revision, Timestamp};
+
+use super::keyring::{EncryptionKey, Keyring};
+use super::report::UnusableKey;
+use crate::host::Host;
+
+fn key(id: &str, byte: u8) -> EncryptionKey {
+    EncryptionKey::new(id.parse().unwrap(), [byte; 32])
+}
+
+/// Returns the fingerprint of the test key `k1` or `k2`.
+pub(crate) fn fingerprint(number: u8) -> KeyFingerprint {
+    key(&format!("k{number}"), number).fingerprint().clone()
+}
+
+/// Returns a keyring with the test keys `k1` and `k2`, and without a write key.
+pub(crate) fn keyring() -> Arc<Keyring> {
+    Keyring::new(vec![key("k1", 1), key("k2", 2)], Host::default())
+}
+
+/// Returns keys that encrypt new files with `k1`.
+pub(crate) fn encrypting_keys() -> Keys {
+    keyring().keys().with_write_key(Some(fingerprint(1)))
+}
+
+/// The expected values were computed with Python's `hmac` and Node.js's `crypto`.
+#[test]
+fn key_derivation_and_records_match_other_implementations() {
+    let check = [204, 69, 40, 123, 131, 144, 27, 54, 78, 234, 60, 183, 85, 143, 172, 104];
+    assert_eq!(fingerprint(1).check, check);
+    for (kind, hex) in [
+        (FileKind::Log, "a0ae9334d3d936678ac3fe5f116c6cba4d04015c"),
+        (FileKind::Snapshot, "3cf3a76635073b01f6adb05b1ac94926b8a9379f"),
+        (FileKind::Store, "df591cc2dd164b4a1fd6d509c647d8cf6901885b"),
+        (FileKind::History, "452407bfb0bef3a635c04a4ab2707f9eac06527e"),
+    ] {
+        let byte = |pair| u8::from_str_radix(str::from_utf8(pair).unwrap(), 16).unwrap();
+        let record: Vec<u8> =
+            [3; 12].into_iter().chain(hex.as_bytes().chunks(2).map(byte)).collect();
+        let header = EncryptionHeader { key: fingerprint(1), salt: [2; 32] };
+        let path = Path::new("file");
+        let cipher = keyring().keys().open(kind, header, path).unwrap();
+        assert_eq!(cipher.decrypt(b"aad", &record, path).unwrap(), b"text");
+        assert!(cipher.decrypt(b"other", &record, path).is_err());
+        assert!((0..record.len()).all(|end| cipher.decrypt(b"aad", &record[..end], path).is_err()));
+    }
+}
+
+#[test]
+fn nonces_and_salts_do_not_repeat_when_a_file_is_reopened() {
+    let keys = keyring().keys();
+    let create = || keys.create(FileKind::Log, Some(&fingerprint(1))).unwrap().unwrap();
+    let first = create();
+    assert_ne!(first.header().salt, create().header().salt);
+    let reopened = keys.open(FileKind::Log, first.header().clone(), Path::new("file")).unwrap();
+    let mut nonces = BTreeSet::new();
+    for cipher in [first, reopened] {
+        for _ in 0..1000 {
+            let record = cipher.encrypt(b"same", b"same").unwrap();
+            assert_eq!(record.len(), 4 + OVERHEAD_BYTES);
+            assert!(nonces.insert(record[..12].to_vec()));
+        }
+    }
+}
+
+#[test]
+fn used_key_stays_usable_but_is_reported_missing_after_reload() {
+    let keyring = keyring();
+    keyring.set_write_key(Some(fingerprint(1))).unwrap();
+    keyring.reload(vec![key("k2", 9)]);
+    assert_eq!(keyring.check(&fingerprint(1)), Ok(()));
+    assert_eq!(keyring.check(&fingerprint(2)), Err(DecryptFailure::WrongKey(fingerprint(2).id)));
+    let report = keyring.report();
+    assert_eq!(report.check_key(&fingerprint(1)), Err(UnusableKey::Missing(fingerprint(1).id)));
+    assert_eq!(report.check_key(&fingerprint(2)), Err(UnusableKey::Different(fingerprint(2).id)));
+    assert!(!format!("{keyring:?}").contains("secret"));
+}
+
+/// Returns a state with the active key `k1` and three blocks of rows, and one of its values.
+fn encrypted_state() -> (State, Vec<u8>) {
+    let mut value = vec![0; 2_500_000];
+    Host::default().fill_random(&mut value).unwrap();
+    let mutation = Mutation::Put { value: value.clone().into(), ttl_ms: None };
+    let key = KvKey::new(Table::Switches, "large");
+    let commands = [
+        Command::RaiseLevel { level: OPERATIONS_LEVEL },
+        activate_key(&fingerprint(1), Precondition::Any),
+        Command::KvTransaction(vec![KvOp { key, precondition: Precondition::Any, mutation }]),
+    ];
+    let store = Store::default();
+    for (sequence, command) in (1..).zip(commands) {
+        let id = ProposalId { origin: 1, nonce: 1, sequence, floor: 0 };
+        let mut apply = store.apply();
+        apply.proposal(Revision(sequence + 1), &Proposal { id, time: Timestamp::at(1), command });
+        apply.set_applied(1, sequence, Revision(sequence + 1));
+    }
+    (store.snapshot(), value)
+}
+
+/// An encrypted snapshot file in parts, from which a file with valid checksums can be built.
+#[derive(Clone)]
+struct SnapshotParts {
+    start: Vec<u8>,
+    /// The flags and data of each block, starting with the header block.
+    blocks: Vec<(u8, Vec<u8>)>,
+    rows: Vec<u8>,
+}
+
+impl SnapshotParts {
+    fn parse(bytes: &[u8]) -> Self {
+        let (start, mut rest) = bytes.split_at(12 + EncryptionHeader::BYTES);
+        let mut blocks = Vec::new();
+        loop {
+            let length = u32::from_le_bytes(rest[..4].try_into().unwrap()) as usize;
+            if length == 0 {
+                return Self { start: start.to_vec(), blocks, rows: rest[4..12].to_vec() };
+            }
+            blocks.push((rest[8], rest[9..9 + length].to_vec()));
+            rest = &rest[9 + length..];
+        }
+    }
+
+    fn build(&self) -> Vec<u8> {
+        let mut bytes = self.start.clone();
+        for (flags, data) in &self.blocks {
+            let length = u32::try_from(data.len()).unwrap().to_le_bytes();
+            let crc = crc32c::crc32c(&[&length[..], &[*flags], data].concat()).to_le_bytes();
+            bytes.extend([&length[..], &crc, &[*flags], data].concat());
+        }
+        bytes.extend([0; 4]);
+        let trailer = [self.rows.as_slice(), &Md5::compute(&bytes).0].concat();
+        let crc = crc32c::crc32c(&trailer).to_le_bytes();
+        [bytes.as_slice(), &trailer, &crc, b"QRTSNEND"].concat()
+    }
+}
+
+#[test]
+fn encrypted_snapshot_needs_its_key_and_rejects_changes_with_valid_checksums() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let (path, keys) = (temp_dir.path().join("a.snap"), keyring().keys());
+    let (state, value) = encrypted_state();
+    assert!(snapshot::write(&state, 1, &path, |_| Ok(())).is_err(), "never write plaintext");
+    let info = snapshot::write_with_keys(&state, 1, &path, &keys, |_| Ok(())).unwrap();
+    assert_eq!(info.header.key, Some(fingerprint(1)));
+    assert_eq!(snapshot::read_with_keys(&path, &keys).unwrap().0.hash(), state.hash());
+    let bytes = fs::read(&path).unwrap();
+    assert!(!bytes.windows(16).any(|window| window == &value[..16]));
+
+    let wrong = Keyring::new(vec![key("k1", 9)], Host::default()).keys();
+    for (keys, text) in [(Keys::default(), "is missing"), (wrong, "is wrong")] {
+        let error = snapshot::read_with_keys(&path, &keys).map(drop).unwrap_err().to_string();
+        assert!(["a.snap", "\"k1\"", text].iter().all(|part| error.contains(part)), "{error}");
+    }
+
+    let intact = SnapshotParts::parse(&bytes);
+    assert!(intact.build() == bytes && intact.blocks.len() == 5);
+    snapshot::write_with_keys(&state, 2, &path, &keys, |_| Ok(())).unwrap();
+    let other = SnapshotParts::parse(&fs::read(&path).unwrap());
+    type Change = fn(&mut SnapshotParts, &SnapshotParts);
+    let changes: [(&str, Change); 8] = [
+        ("modified", |file, _| file.blocks[2].1[100] ^= 1),
+        ("reordered", |file, _| file.blocks.swap(1, 2)),
+        ("block dropped", |file, _| drop(file.blocks.remove(2))),
+        ("end dropped", |file, _| file.blocks.truncate(4)),
+        ("all rows dropped", |file, _| {
+            (file.blocks, file.rows) = (file.blocks[..1].to_vec(), vec![0; 8])
+        }),
+        ("block after the end", |file, _| file.blocks.push(file.blocks[4].clone())),
+        ("block of another file", |file, other| file.blocks[2].clone_from(&other.blocks[2])),
+        ("header of another file", |file, other| file.blocks[0].clone_from(&other.blocks[0])),
+    ];
+    for (name, change) in changes {
+        let mut file = intact.clone();
+        change(&mut file, &other);
+        fs::write(&path, file.build()).unwrap();
+        snapshot::verify_checksums(&path).unwrap();
+        let error = snapshot::verify_with_keys(&path, &keys, |_| Ok(())).unwrap_err();
+        let is_expected = matches!(error, SnapshotFileError::Encryption(_))
+            || error.to_string().contains("last block");
+        assert!(is_expected, "{name}: {error}");
+    }
+}

@@ -5,7 +5,7 @@
 //! - Data: [`config`], [`service`] and [`namespace`], which [`data_command`] dispatches. They share
 //!   [`data_args`], [`command_context`], [`paging`], [`watch_loop`], [`resource_name`],
 //!   [`seen_namespaces`] and [`namespace_check`].
-//! - Administration: [`cluster`], [`backup`], [`health`], [`access`], [`audit`] and [`session`].
+//! - Administration: [`cluster`], [`backup`], [`encryption`], [`health`], [`access`], [`audit`] and [`session`].
 //! - [`integrations`]: endpoints, webhooks and `quorate watch`.
 //! - [`kubernetes`]: the upgrade hooks of the Helm chart.
 //! - Migration: [`migrate`], which reads Nacos through [`nacos_client`] or [`sql_dump`].
@@ -26,9 +26,11 @@ mod command_context;
 mod config;
 mod data_args;
 pub(crate) mod data_command;
+mod encryption;
 mod exit_code;
 mod health;
 mod integrations;
+mod key_file_args;
 mod kubernetes;
 mod lenient_serde;
 pub(crate) mod migrate;
@@ -69,6 +71,8 @@ use self::config::args::ConfigCommand;
 use self::config::transfer::args::ApplyArgs;
 use self::data_command::DataTask;
 use self::data_command::args::{self as data, NamespaceArgs, RevealArgs, ScopedArgs};
+use self::encryption::EncryptionTask;
+use self::encryption::args::EncryptionAction;
 use self::health::HealthCheck;
 use self::health::args::HealthArgs;
 use self::integrations::IntegrationTask;
@@ -144,6 +148,8 @@ enum RootCommand {
     Restore(RestoreArgs),
     /// Verify a stopped node's data directory or a backup file; exit with 1 if corrupt
     Check(CheckArgs),
+    /// Generate keys, and enable, rotate or inspect encryption at rest
+    Encryption(RemoteArgs<Nested<EncryptionAction>>),
     /// Enable, disable or inspect access control
     Auth(RemoteArgs<Nested<AuthCommand>>),
     /// Manage users
@@ -199,6 +205,8 @@ pub(crate) enum Invocation {
     Migrate(MigrateTask),
     /// Back up, restore or verify data.
     Files(FileTask),
+    /// Manage encryption at rest.
+    Encryption(EncryptionTask),
     /// Log in or out, or show the current user or the version.
     Session(SessionTask),
     /// Print a shell completion script.
@@ -250,6 +258,9 @@ impl RootCommand {
             Self::Backup(args) => Invocation::Files(args.task(env, BackupArgs::task)??),
             Self::Restore(args) => Invocation::Files(args.task()?),
             Self::Check(args) => Invocation::Files(args.task()?),
+            Self::Encryption(args) => Invocation::Encryption(
+                args.task(env, |args, flags| EncryptionTask::new(args.command, flags))?,
+            ),
             Self::Auth(args) => args.task(env, access_invocation)?,
             Self::User(args) => args.task(env, access_invocation)?,
             Self::Role(args) => args.task(env, access_invocation)?,

@@ -8,6 +8,7 @@
 
 mod auth_bootstrap;
 mod bind;
+mod file_reload;
 mod peer_query_handler;
 pub(crate) mod prepare_data_dir;
 mod sd_notify;

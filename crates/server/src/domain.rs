@@ -3,7 +3,7 @@
 //!
 //! - [`config`], [`naming`], [`namespace`], [`lock`]: the data that clients read and write.
 //! - [`gates`]: the checks that decide whether a rollout advances.
-//! - [`backup`]: scheduled backups.
+//! - [`backup`], [`encryption`]: scheduled backups and encryption at rest.
 //! - [`rollout`]: approved, scheduled and staged changes.
 //! - [`policy`]: approvals, required strategies and freezes, which every config write must pass.
 //! - [`access`]: changes to users, roles, tokens and the auth mode.
@@ -17,6 +17,7 @@ pub(crate) mod access;
 pub(crate) mod backup;
 pub(crate) mod cluster_health;
 pub(crate) mod config;
+pub(crate) mod encryption;
 pub(crate) mod error;
 pub(crate) mod events;
 pub(crate) mod feed;

@@ -49,6 +49,7 @@ fn main() -> ExitCode {
         Invocation::Integration(task) => task.run(),
         Invocation::Migrate(task) => task.run(),
         Invocation::Files(task) => task.run(),
+        Invocation::Encryption(task) => task.run(),
         Invocation::Complete(shell) => {
             // Ignore write errors, because a closed pipe, as with `| head`, is not a failure.
             drop(io::stdout().lock().write_all(&cli::completion(shell)));

@@ -3,6 +3,7 @@
 //! - [`tls`]: certificates, keys and their verification.
 //! - [`http_client`]: outbound HTTP requests.
 //! - [`backup_storage`]: directories and S3 buckets for scheduled backups.
+//! - [`key_file`]: the keys for encryption at rest.
 //! - [`blocking`]: CPU-heavy work outside the request threads.
 //! - [`clock`], [`cpu_stats`]: wall-clock time and CPU usage.
 //! - [`fd_limit`], [`memory_budget`]: limits on file descriptors and buffered bytes.
@@ -13,5 +14,6 @@ pub(crate) mod clock;
 pub(crate) mod cpu_stats;
 pub(crate) mod fd_limit;
 pub(crate) mod http_client;
+pub(crate) mod key_file;
 pub(crate) mod memory_budget;
 pub(crate) mod tls;

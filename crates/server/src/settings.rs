@@ -10,6 +10,7 @@
 //!   values. [`error`] lists the reasons for rejecting one.
 
 mod backup;
+mod encryption;
 pub(crate) mod endpoint;
 mod error;
 pub(crate) mod file;
@@ -48,6 +49,7 @@ pub(crate) use self::value_parsers::{duration, probe_timeout};
 use crate::audit::AuditRetention;
 use crate::auth::records::AuthMode;
 use crate::auth::{IssuerFiles, LdapSettings, NacosTokenKey};
+use crate::platform::key_file::KeyFile;
 use crate::platform::tls::Tls;
 use crate::platform::tls::peers::PeerTls;
 use crate::telemetry::logging::LogFormat;
@@ -95,6 +97,8 @@ pub(crate) struct Settings {
     pub(crate) auto_replace_after: Duration,
     /// Retention of the configuration history.
     pub(crate) history: HistoryRetention,
+    /// Keys for encryption at rest.
+    pub(crate) key_file: Option<KeyFile>,
     /// Scheduled backups. `None` disables them.
     pub(crate) backup: Option<BackupSettings>,
     /// Auth mode of a new cluster. With `None`, access control is enforced if a client listener is
@@ -268,6 +272,7 @@ impl Settings {
             .unwrap_or_else(|| schema::default_value("log").to_owned());
         let log_format = reader.value("log_format", log::parse_format).unwrap_or(LogFormat::Text);
         Self {
+            key_file: reader.key_file(&data_dir),
             backup: reader.backup(&data_dir),
             data_dir,
             http_listen,

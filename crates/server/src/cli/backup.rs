@@ -14,13 +14,16 @@ use std::process::ExitCode;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use quorate_raft::admin::restore::RevisionBump;
+use quorate_core::encryption::{DecryptFailure, EncryptionError, KeyId, Keys};
+use quorate_core::store::snapshot::{self, SnapshotFileError};
+use quorate_raft::admin::restore::{RestoreError, RevisionBump};
 use serde_json::{Value, json};
 
 use self::scheduled::ScheduledAction;
 use self::source::{BackupChoice, BackupSource};
 use super::client::{ApiClient, ConnectOptions};
 use super::exit_code::{CommandOutput, run_command};
+use super::key_file_args::KeyFileArgs;
 use super::output;
 use super::response::check_response;
 use crate::api::native_types::cluster::{BackupInfo, BackupStaleness};
@@ -35,6 +38,7 @@ const PART_BYTES: u64 = 4 << 20;
 #[derive(Debug, Clone)]
 pub(crate) struct FileTask {
     pub(crate) is_json: bool,
+    pub(crate) key_file: KeyFileArgs,
     pub(crate) action: FileAction,
 }
 
@@ -60,6 +64,17 @@ struct BackupOutput {
 }
 
 impl BackupOutput {
+    /// Adds the key of an encrypted backup.
+    fn with_key(mut self, key: Option<KeyId>) -> Self {
+        if let (Some(key), Value::Object(fields)) = (key, &mut self.json) {
+            self.text.push_str(&format!(
+                "Encrypted with key {key}: a node with this data needs it in its encryption_key_file.\n"
+            ));
+            fields.insert("keyId".to_owned(), json!(key));
+        }
+        self
+    }
+
     fn add_staleness(&mut self, stale: &BackupStaleness) {
         let never = || "none since the node started".to_owned();
         let contact = stale.last_leader_contact_at.map_or_else(never, iso8601);
@@ -76,16 +91,17 @@ impl FileTask {
     pub(crate) fn run(&self) -> ExitCode {
         permissions::restrict_new_files();
         run_command(async {
+            let keys = || self.key_file.load();
             let BackupOutput { text, json, healthy } = match &self.action {
                 FileAction::Backup { connect_options, out, is_stale } => {
-                    backup(connect_options, out, *is_stale).await?
+                    backup(connect_options, out, *is_stale, &keys()?).await?
                 }
                 FileAction::Restore { from, data_dir, bump_revision } => {
-                    restore(from, data_dir, *bump_revision).await?
+                    restore(from, data_dir, *bump_revision, &keys()?).await?
                 }
-                FileAction::Check { path } if path.is_file() => verify_backup(path, path)?,
-                FileAction::Check { path } => check(path)?,
-                FileAction::Verify(source) => verify(source).await?,
+                FileAction::Check { path } if path.is_file() => check_backup(path, path, &keys()?)?,
+                FileAction::Check { path } => check(path, &keys()?)?,
+                FileAction::Verify(source) => verify(source, &keys()?).await?,
                 FileAction::Scheduled(action) => return action.run(self.is_json).await,
             };
             let text = if self.is_json {
@@ -102,6 +118,7 @@ async fn backup(
     connect_options: &ConnectOptions,
     out: &Path,
     is_stale: bool,
+    keys: &Keys,
 ) -> Result<BackupOutput> {
     if out.is_dir() {
         bail!("{} is a directory: give the name of a backup file", out.display());
@@ -109,7 +126,7 @@ async fn backup(
     let mut temporary = out.as_os_str().to_owned();
     temporary.push(".part");
     let temporary = PathBuf::from(temporary);
-    let result = fetch(connect_options, out, &temporary, is_stale).await;
+    let result = fetch(connect_options, out, &temporary, is_stale, keys).await;
     if result.is_err() {
         // Remove the partial download. Ignore an error, because the file may not have been created.
         drop(std::fs::remove_file(&temporary));
@@ -123,6 +140,7 @@ async fn fetch(
     out: &Path,
     temporary: &Path,
     is_stale: bool,
+    keys: &Keys,
 ) -> Result<BackupOutput> {
     let server = ApiClient::open(connect_options)?;
     let route = if is_stale { "/quorate/v1/backup?stale=true" } else { "/quorate/v1/backup" };
@@ -153,7 +171,7 @@ async fn fetch(
     }
     file.sync_all().with_context(cannot_write)?;
     drop(file);
-    let mut report = verify_backup(temporary, out)?;
+    let mut report = check_backup(temporary, out, keys)?;
     std::fs::rename(temporary, out).with_context(cannot_write)?;
     if let Some(stale) = stale {
         report.add_staleness(&stale);
@@ -161,44 +179,80 @@ async fn fetch(
     Ok(report)
 }
 
-async fn verify(source: &BackupSource) -> Result<BackupOutput> {
+async fn verify(source: &BackupSource, keys: &Keys) -> Result<BackupOutput> {
     let path = Path::new(&source.from);
     // A directory without scheduled backups is a data directory.
     if source.choice == BackupChoice::Named
         && path.is_dir()
         && source::list(&source.from, &source.storage).await?.is_empty()
     {
-        return check(path);
+        return check(path, keys);
     }
     let backup = source.fetch().await?;
-    verify_backup(backup.path(), Path::new(backup.name()))
+    verify_backup(backup.path(), Path::new(backup.name()), keys)
+}
+
+/// Verifies a backup like [`verify_backup`]. If its key is not in `keys`, verifies only its checksums.
+fn check_backup(file: &Path, name: &Path, keys: &Keys) -> Result<BackupOutput> {
+    let error = match verify_backup(file, name, keys) {
+        Ok(output) => return Ok(output),
+        Err(error) => error,
+    };
+    let Some(RestoreError::Backup(SnapshotFileError::Encryption(EncryptionError {
+        failure: DecryptFailure::MissingKey(key),
+        ..
+    }))) = error.downcast_ref()
+    else {
+        return Err(error);
+    };
+    let name = name.display().to_string();
+    let context = || format!("backup {name} failed verification");
+    let header = snapshot::verify_checksums(file).with_context(context)?;
+    let size = file.metadata().with_context(context)?.len();
+    let (revision, configs) = (header.revision.0, header.config_count);
+    Ok(BackupOutput {
+        text: format!(
+            "{name}: revision {revision}, {configs} configurations, {size} bytes, encrypted with \
+             key {key}\nOnly the checksums were verified. To verify the contents, pass the key with \
+             --encryption-key-file.\n"
+        ),
+        json: json!({"file": name, "revision": revision, "configs": configs, "sizeBytes": size,
+            "stateHash": null, "keyId": key}),
+        healthy: true,
+    })
 }
 
 /// Verifies the backup in `file` and returns a summary. `name` is the path to show, which differs
 /// from `file` while a download has its temporary name.
-fn verify_backup(file: &Path, name: &Path) -> Result<BackupOutput> {
+fn verify_backup(file: &Path, name: &Path, keys: &Keys) -> Result<BackupOutput> {
     let name = name.display().to_string();
     let context = || format!("backup {name} failed verification");
-    let state = quorate_raft::admin::restore::read(file).with_context(context)?;
+    let state = quorate_raft::admin::restore::read(file, keys).with_context(context)?;
     let size = file.metadata().with_context(context)?.len();
     let (revision, configs) = (state.header().revision.0, state.config_count());
     let hash = hex(&state.hash());
-    Ok(BackupOutput {
+    let output = BackupOutput {
         text: format!(
             "{name}: revision {revision}, {configs} configurations, {size} bytes, state hash {hash}\n"
         ),
         json: json!({"file": name, "revision": revision, "configs": configs, "sizeBytes": size,
             "stateHash": hash}),
         healthy: true,
-    })
+    };
+    Ok(output.with_key(state.active_key().map(|key| key.id)))
 }
 
-async fn restore(from: &BackupSource, data_dir: &Path, bump: Option<u64>) -> Result<BackupOutput> {
+async fn restore(
+    from: &BackupSource,
+    data_dir: &Path,
+    bump: Option<u64>,
+    keys: &Keys,
+) -> Result<BackupOutput> {
     let backup = from.fetch().await?;
     let name = backup.name();
     permissions::restrict_if_empty(data_dir);
     let bump = bump.map_or_else(|| RevisionBump::ToTime(SystemTime::now()), RevisionBump::By);
-    let restored = quorate_raft::admin::restore::restore(backup.path(), data_dir, bump).await;
+    let restored = quorate_raft::admin::restore::restore(backup.path(), data_dir, bump, keys).await;
     let restored = restored.with_context(|| format!("cannot restore {name}"))?;
     if restored.is_clock_unusable {
         output::print_error(&format!(
@@ -213,7 +267,7 @@ async fn restore(from: &BackupSource, data_dir: &Path, bump: Option<u64>) -> Res
     let (revision, start, configs) =
         (restored.revision, restored.raised_revision, restored.configs);
     let hash = hex(&restored.state_hash);
-    Ok(BackupOutput {
+    let output = BackupOutput {
         text: format!(
             "restored revision {revision}, {configs} configurations, state hash {hash}\n\
              from {name}\n\
@@ -226,16 +280,18 @@ async fn restore(from: &BackupSource, data_dir: &Path, bump: Option<u64>) -> Res
             "revision": revision, "startRevision": start, "configs": configs, "stateHash": hash,
             "backup": name}),
         healthy: true,
-    })
+    };
+    Ok(output.with_key(restored.key))
 }
 
-fn check(data_dir: &Path) -> Result<BackupOutput> {
-    let findings = quorate_raft::admin::verify_data_dir::verify(data_dir)
+fn check(data_dir: &Path, keys: &Keys) -> Result<BackupOutput> {
+    let findings = quorate_raft::admin::verify_data_dir::verify(data_dir, keys)
         .map_err(|error| anyhow!("{error}"))?;
     let mut text = String::new();
     for (label, lines) in [
         ("ok", &findings.intact),
         ("repairable", &findings.repairable),
+        ("unchecked", &findings.unchecked),
         ("ERROR", &findings.errors),
     ] {
         for line in lines {
@@ -243,7 +299,10 @@ fn check(data_dir: &Path) -> Result<BackupOutput> {
         }
     }
     let healthy = findings.errors.is_empty();
-    let json = json!({"healthy": healthy, "ok": findings.intact, "repairable": findings.repairable,
+    let mut json = json!({"healthy": healthy, "ok": findings.intact, "repairable": findings.repairable,
         "errors": findings.errors});
+    if let Some(fields) = json.as_object_mut().filter(|_| !findings.unchecked.is_empty()) {
+        fields.insert("unchecked".to_owned(), json!(findings.unchecked));
+    }
     Ok(BackupOutput { text, json, healthy })
 }

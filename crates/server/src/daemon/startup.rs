@@ -24,7 +24,7 @@ use tokio_util::task::TaskTracker;
 
 use super::bind::{self, Listeners};
 use super::peer_query_handler::ServerQueryHandler;
-use super::{auth_bootstrap, prepare_data_dir, sd_notify};
+use super::{auth_bootstrap, file_reload, prepare_data_dir, sd_notify};
 use crate::api::state::{self, App, AppParts};
 use crate::api::{dns, grpc, http};
 use crate::audit::{AuditEvent, AuditLog};
@@ -154,7 +154,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         tasks.clone(),
     )));
     tasks.spawn(stop.clone().run_until_cancelled_owned(metadata_gc::run(Arc::clone(&app.naming))));
-    spawn_certificate_reload(&settings, &expiry, &tasks, &stop);
+    file_reload::spawn(&settings, &expiry, &tasks, &stop);
     tasks.spawn(http::serve(http, app.clone(), stop.clone()));
     tasks.spawn(grpc::serve(grpc, server, stop.clone()));
     let first = auth_bootstrap::AuthBootstrapSettings {
@@ -246,27 +246,6 @@ async fn stop_all(
     node.stop().await;
 }
 
-/// Spawns the tasks that reload changed certificates and warn about expiring ones.
-fn spawn_certificate_reload(
-    settings: &Settings,
-    expiry: &Arc<ExpiryMonitor>,
-    tasks: &TaskTracker,
-    stop: &CancellationToken,
-) {
-    if let Some(tls) = &settings.tls {
-        let reload = Arc::clone(tls).reload_on_change(Arc::clone(expiry));
-        tasks.spawn(stop.clone().run_until_cancelled_owned(reload));
-    }
-    if let Some(tls) = &settings.peer_tls {
-        let reload = tls.clone().reload_on_change(Arc::clone(expiry));
-        tasks.spawn(stop.clone().run_until_cancelled_owned(reload));
-    }
-    expiry.record("issuer_ca_file", &settings.issuer_authorities);
-    let reloading = Arc::clone(&settings.issuer_files).reload_on_change(Arc::clone(expiry));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(reloading));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(expiry).log_warnings()));
-}
-
 /// Returns the audit event for the node's start.
 fn started() -> AuditEvent {
     let (action, resource) = ("start".to_owned(), env!("CARGO_PKG_VERSION").to_owned());
@@ -292,6 +271,7 @@ fn node_settings(
         history: settings.history,
         secrets: secret_texts(settings),
         certificates: settings.peer_tls.as_ref().map(|tls| tls.certificates.clone()),
+        keyring: settings.key_file.clone().map(|file| file.keyring).unwrap_or_default(),
         heartbeat: raft.heartbeat,
         election_min: raft.election_min,
         election_max: raft.election_max,

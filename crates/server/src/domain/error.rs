@@ -30,6 +30,8 @@ pub(crate) enum Subject {
     Backup,
     /// Endpoints, webhooks or the event ring.
     Integrations,
+    /// The active key for encryption at rest.
+    EncryptionKey,
     /// Access control records.
     Access,
     /// The rollout with this ID.
@@ -44,6 +46,7 @@ impl fmt::Display for Subject {
             Self::Service(key) => key.fmt(f),
             Self::Switches => f.write_str("switches"),
             Self::Backup => f.write_str("backup"),
+            Self::EncryptionKey => f.write_str("encryption key"),
             Self::Capacity => f.write_str("capacity"),
             Self::Changes(count) => write!(f, "{count} changes"),
             Self::Integrations => f.write_str("integrations"),

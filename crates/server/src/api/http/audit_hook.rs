@@ -26,6 +26,7 @@ use crate::domain::access::audit;
 /// control changes, which write their own audit records.
 pub(super) fn is_audited(route_spec: &RouteSpec) -> bool {
     match route_spec.required_access {
+        _ if route_spec.route == HandlerId::Cluster(ClusterRoute::RotateKey) => true,
         RequiredAccess::Area(area, action) => area != Area::Access && action != Action::Read,
         RequiredAccess::Keys(Action::Administer | Action::Review) => true,
         RequiredAccess::Keys(Action::Write) => {
@@ -41,29 +42,32 @@ pub(super) fn is_audited(route_spec: &RouteSpec) -> bool {
     }
 }
 
-/// Returns whether the route changes cluster members, namespaces, switches, capacities or
-/// integrations. That state is replicated through Raft, and so is the audit record of the change.
+/// Returns whether the route changes cluster members, namespaces, switches, capacities, integrations
+/// or the encryption key. That state is replicated through Raft, and so is the audit record of the
+/// change.
 pub(super) const fn is_replicated(route: HandlerId) -> bool {
     matches!(
         route,
-        HandlerId::Cluster(ClusterRoute::Change | ClusterRoute::Ops | ClusterRoute::OpsV3)
-            | HandlerId::ConfigAdmin(ConfigRoute {
-                operation: ConfigOperation::NamespaceCreate
-                    | ConfigOperation::NamespaceEdit
-                    | ConfigOperation::NamespaceRemove
-                    | ConfigOperation::SetCapacity,
-                ..
-            })
-            | HandlerId::Integrations(
-                IntegrationRoute::SetEndpoint
-                    | IntegrationRoute::DeleteEndpoint
-                    | IntegrationRoute::SetWebhook
-                    | IntegrationRoute::DeleteWebhook
-                    | IntegrationRoute::Resume
-                    | IntegrationRoute::Rotate
-                    | IntegrationRoute::Skip
-            )
-            | HandlerId::Naming(NamingRoute { operation: NamingOperation::SetSwitch, .. })
+        HandlerId::Cluster(
+            ClusterRoute::Change
+                | ClusterRoute::RotateKey
+                | ClusterRoute::Ops
+                | ClusterRoute::OpsV3
+        ) | HandlerId::ConfigAdmin(ConfigRoute {
+            operation: ConfigOperation::NamespaceCreate
+                | ConfigOperation::NamespaceEdit
+                | ConfigOperation::NamespaceRemove
+                | ConfigOperation::SetCapacity,
+            ..
+        }) | HandlerId::Integrations(
+            IntegrationRoute::SetEndpoint
+                | IntegrationRoute::DeleteEndpoint
+                | IntegrationRoute::SetWebhook
+                | IntegrationRoute::DeleteWebhook
+                | IntegrationRoute::Resume
+                | IntegrationRoute::Rotate
+                | IntegrationRoute::Skip
+        ) | HandlerId::Naming(NamingRoute { operation: NamingOperation::SetSwitch, .. })
     )
 }
 

@@ -10,6 +10,7 @@ use super::scheduled::ScheduledAction;
 use super::source::{BackupChoice, BackupSource, StorageArgs, parse_time};
 use super::{FileAction, FileTask};
 use crate::cli::client::args::ClientFlags;
+use crate::cli::key_file_args::KeyFileArgs;
 use crate::cli::output::args::OutputArgs;
 use crate::settings::duration;
 
@@ -49,6 +50,8 @@ pub(in crate::cli) struct BackupArgs {
     /// Save this node's data without contacting the leader; recent writes may be missing
     #[arg(long)]
     stale: bool,
+    #[command(flatten)]
+    key_file: KeyFileArgs,
 }
 
 #[derive(Debug, Clone, Subcommand)]
@@ -129,7 +132,7 @@ impl BackupArgs {
                 FileAction::Verify(source.source(from.ok_or_else(missing)?))
             }
         };
-        Ok(FileTask { is_json: flags.is_json, action })
+        Ok(FileTask { is_json: flags.is_json, key_file: self.key_file, action })
     }
 }
 
@@ -151,6 +154,8 @@ pub(in crate::cli) struct RestoreArgs {
     #[command(flatten)]
     source: BackupSourceArgs,
     #[command(flatten)]
+    key_file: KeyFileArgs,
+    #[command(flatten)]
     output: OutputArgs,
 }
 
@@ -161,7 +166,7 @@ impl RestoreArgs {
             data_dir: self.data_dir.into(),
             bump_revision: self.bump_revision,
         };
-        Ok(FileTask { is_json: self.output.is_json()?, action })
+        Ok(FileTask { is_json: self.output.is_json()?, key_file: self.key_file, action })
     }
 }
 
@@ -175,12 +180,14 @@ pub(in crate::cli) struct CheckArgs {
     #[arg(long = "data-dir", value_name = "DIR")]
     file_flag: Option<String>,
     #[command(flatten)]
+    key_file: KeyFileArgs,
+    #[command(flatten)]
     output: OutputArgs,
 }
 
 impl CheckArgs {
     pub(in crate::cli) fn task(self) -> Result<FileTask, clap::Error> {
         let action = FileAction::Check { path: path(self.file, self.file_flag) };
-        Ok(FileTask { is_json: self.output.is_json()?, action })
+        Ok(FileTask { is_json: self.output.is_json()?, key_file: self.key_file, action })
     }
 }

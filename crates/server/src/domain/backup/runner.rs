@@ -138,8 +138,8 @@ impl BackupRunner<'_> {
         let listing = storage.list(&self.directory).await?;
         let OpenBackup { file, info, state_hash } =
             self.node.open_backup(Instant::now() + RAFT_TIMEOUT).await?;
-        let name =
-            BackupName { time: clock::unix_ms(), revision: info.header.revision.0, key_id: None };
+        let key_id = info.header.key.as_ref().map(|key| key.id.to_string());
+        let name = BackupName { time: clock::unix_ms(), revision: info.header.revision.0, key_id };
         let is_s3 = matches!(location, StorageLocation::S3 { .. });
         if is_s3 && name.key_id.is_none() && !allows_plaintext {
             return Err(AttemptError::Plaintext);

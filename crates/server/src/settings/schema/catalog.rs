@@ -76,6 +76,11 @@ settings! {
              snapshots and store. Only one process can use it at a time. Never copy it to create \
              another node."
             nacos "nacos.home";
+        "encryption_key_file" "encryption-key-file" "QUORATE_ENCRYPTION_KEY_FILE" "FILE" "none"
+            "File with the keys for encryption at rest, from `quorate encryption keygen`. Use the \
+             same file on all nodes, outside the data directory. Changes are reloaded. A new \
+             cluster encrypts with the first key; an existing one starts to encrypt after \
+             `quorate encryption rotate`.";
         "history_keep" "history-keep" "QUORATE_HISTORY_KEEP" "DURATION" "720h"
             "Retention time of old configuration versions, 1m to 87600h. The leader checks once a \
              minute, and only its value is used."

@@ -5,6 +5,7 @@
 //! may read Nacos's node lists. For such callers, the status omits the alarms.
 
 mod backup;
+mod encryption;
 mod scheduled_backups;
 
 use std::net::IpAddr;
@@ -60,6 +61,10 @@ pub(crate) enum ClusterRoute {
     Backups,
     /// `POST /quorate/v1/backups`: requests a scheduled backup now.
     RunBackup,
+    /// `GET /quorate/v1/encryption`: reports on encryption at rest.
+    Encryption,
+    /// `POST /quorate/v1/encryption/rotate`: changes the active encryption key.
+    RotateKey,
     /// `POST /nacos/v1/core/ops/raft` and its v2 equivalent: runs one of Nacos's Raft commands.
     Ops,
     /// `POST /nacos/v3/admin/core/ops/raft`: like `Ops`, with the v3 response format.
@@ -145,6 +150,8 @@ async fn run(app: &App, route: ClusterRoute, parts: &Parts, bytes: &[u8]) -> Res
         ClusterRoute::BackupPart => backup::part(app, query, path).await,
         ClusterRoute::Backups => scheduled_backups::report(app, query, path).await,
         ClusterRoute::RunBackup => scheduled_backups::request(app, bytes, path).await,
+        ClusterRoute::Encryption => encryption::status(app).await,
+        ClusterRoute::RotateKey => encryption::rotate(app, bytes, path).await,
         ClusterRoute::Ops => raft_ops::handle(app, bytes).await,
         ClusterRoute::OpsV3 => raft_ops::handle_v3(app, bytes).await,
     }

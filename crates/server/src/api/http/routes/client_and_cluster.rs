@@ -74,6 +74,8 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/configs/masking" Native View(ViewRoute::Masking), MASKED_READ;
     GET Root "/quorate/v1/configs/view" Native View(ViewRoute::Version), MASKED_READ;
     GET Root "/quorate/v1/counts" Native View(ViewRoute::Counts), MASKED_LIST;
+    GET Root "/quorate/v1/encryption" Native Cluster(ClusterRoute::Encryption), read(Area::State);
+    POST Root "/quorate/v1/encryption/rotate" Native Cluster(ClusterRoute::RotateKey), write(Area::Access);
     GET Root "/quorate/v1/events" Native Events, MASKED_LIST;
     POST Root "/quorate/v1/freezes" Native Policy(PolicyRoute::Freeze), ADMINISTER;
     GET Root "/quorate/v1/gray" Native View(ViewRoute::GrayList), MASKED_LIST;

@@ -6,6 +6,7 @@ use quorate_core::time::{LogTime, Revision};
 
 use crate::cli::backup::source::StorageArgs;
 use crate::cli::data_args::NoteFlag;
+use crate::cli::key_file_args::KeyFileArgs;
 use crate::domain::config::restore::past_state::RestoreTarget;
 use crate::platform::clock;
 
@@ -43,6 +44,8 @@ pub(crate) struct ConfigRestoreArgs {
     pub(in crate::cli) note: NoteFlag,
     #[command(flatten)]
     pub(super) storage: StorageArgs,
+    #[command(flatten)]
+    pub(super) key_file: KeyFileArgs,
 }
 
 /// The reason a target cannot be understood.

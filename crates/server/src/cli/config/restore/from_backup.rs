@@ -45,7 +45,7 @@ pub(super) async fn plan(
         None => BackupChoice::Named,
     };
     let backup = fetch(from, choice, &args.storage).await?;
-    let state = quorate_raft::admin::restore::read(backup.path())?;
+    let state = quorate_raft::admin::restore::read(backup.path(), &args.key_file.load()?)?;
     let header = state.header();
     print_error(&format!("reading {}, which ends at revision {}", backup.name(), header.revision));
     let target = args.to.unwrap_or(RestoreTarget::Revision(header.revision));

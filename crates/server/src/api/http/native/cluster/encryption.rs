@@ -1,0 +1,86 @@
+//! `/quorate/v1/encryption`: reports on encryption at rest, and changes the active key.
+
+use hyper::StatusCode;
+use quorate_core::encryption::KeyFingerprint;
+use quorate_raft::encryption::report::Leftover;
+use quorate_raft::encryption::rotation::MemberKeys;
+
+use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::response::{PLAIN_JSON, Response, error_page, json};
+use crate::api::native_types::encryption::{
+    EncryptionStatus, KeyRotated, LeftoverDirectory, NodeEncryption, RotateKey,
+};
+use crate::api::state::App;
+use crate::domain::backup::status::retained_key_ids;
+use crate::domain::encryption::{self, NodeEncryptionState, RotateKeyError};
+
+/// Handles `GET`.
+pub(super) async fn status(app: &App) -> Response {
+    let members = app.node.member_keys().await;
+    // Read the active key last, so that no member can have seen a newer one than this node had.
+    let active = app.node.active_key();
+    let nodes: Vec<_> = members.into_iter().map(|it| describe(active.as_ref(), it)).collect();
+    let backups = retained_key_ids(&app.node);
+    let status = EncryptionStatus {
+        is_complete: active.is_some()
+            && nodes.iter().all(|node| node.state == NodeEncryptionState::Complete),
+        active_key: active.map(|key| key.id.to_string()),
+        has_plaintext_backups: backups.contains(&None),
+        backup_keys: backups.into_iter().flatten().collect(),
+        nodes,
+    };
+    json(StatusCode::OK, &PLAIN_JSON, &status)
+}
+
+fn describe(active: Option<&KeyFingerprint>, member: MemberKeys) -> NodeEncryption {
+    let node = NodeEncryption {
+        id: format!("{:016x}", member.id),
+        address: member.member.http,
+        ..NodeEncryption::default()
+    };
+    let report = match member.report {
+        Ok(report) => report,
+        Err(reason) => return NodeEncryption { error: Some(format!("the node {reason}")), ..node },
+    };
+    let key_error = report.check_needed_keys().err().map(|reason| format!("the node {reason}"));
+    let leftover = |Leftover { path, keys, has_plaintext }| LeftoverDirectory {
+        path,
+        keys: keys.iter().map(ToString::to_string).collect(),
+        has_plaintext,
+    };
+    NodeEncryption {
+        state: NodeEncryptionState::new(active, &report),
+        error: key_error.or(report.progress.error),
+        available_keys: report.available.iter().map(|key| key.id.to_string()).collect(),
+        needed_keys: report.progress.needed.iter().map(|key| key.id.to_string()).collect(),
+        plaintext_files: report.progress.plaintext_files,
+        pending_files: report.progress.pending_files,
+        leftovers: report.progress.leftovers.into_iter().map(leftover).collect(),
+        ..node
+    }
+}
+
+/// Handles `POST /rotate`. It responds when the new key is active, before any file is rewritten.
+pub(super) async fn rotate(app: &App, body: &[u8], path: &str) -> Response {
+    let key_id = match serde_json::from_slice(body) {
+        Ok(RotateKey { key_id }) => key_id,
+        Err(error) => return error_page(StatusCode::BAD_REQUEST, &error.to_string(), path),
+    };
+    match encryption::rotate(&app.node, &key_id, app.deadline()).await {
+        Ok(revision) => {
+            let rotated = KeyRotated { active_key: key_id.to_string(), revision: revision.0 };
+            json(StatusCode::OK, &PLAIN_JSON, &rotated)
+        }
+        Err(RotateKeyError::Read(cause)) => {
+            error_page(StatusCode::SERVICE_UNAVAILABLE, &cause.to_string(), path)
+                .with_code(ApiErrorCode::for_read(&cause))
+        }
+        Err(RotateKeyError::Rejected(reason)) => {
+            error_page(StatusCode::CONFLICT, &reason.to_string(), path)
+        }
+        Err(RotateKeyError::Write(failure)) => {
+            let message = failure.client_message().unwrap_or_else(|| failure.to_string());
+            error_page(failure.status(), &message, path).with_code_of(&failure)
+        }
+    }
+}

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -16,6 +18,7 @@ use super::scheduled_backup::{
     ANCIENT, OTHER_CLUSTER, backup_command, has_overdue_alarm, json_output, name_millis, report,
     text, wait_for_backup,
 };
+use crate::auth::authorization::admin_ok;
 use crate::harness::{
     Client, Cluster, Key, Options, READY_TIMEOUT, TestRng, cluster_status, quorate, quorate_with,
     timed, wait_until, wait_until_eq,
@@ -209,6 +212,41 @@ impl S3Cluster {
         .await;
     }
 
+    /// Uses a second cluster, which has a key file but has not enabled encryption.
+    async fn check_plaintext_is_not_uploaded(&self) {
+        let mut other = self.cluster.prepare_second(&Options::default());
+        other.start_all();
+        other.wait_ready().await;
+        other.wait_for_feature_level().await;
+        other.node(0).stop().await;
+        let keys = self.home.path().join("keys");
+        fs::write(&keys, format!("k1 {}\n", STANDARD.encode([7; 32]))).unwrap();
+        let (keys, url) = (keys.to_str().unwrap(), format!("s3://{BUCKET}"));
+        let endpoint = format!("http://{}", self.s3.client.address());
+        let credentials = write_credentials(&self.home, SECRET_KEY);
+        let flags = [
+            ("--encryption-key-file", keys),
+            ("--backup-s3-endpoint", &endpoint),
+            ("--backup-s3-credentials-file", &credentials),
+        ];
+        for (flag, value) in flags.into_iter().chain([("--backup-url", url.as_str())]) {
+            other.node(0).set_flag(flag, value);
+        }
+        other.start_all();
+        other.wait_ready().await;
+        let error = backup_command(other.client(0), &["now"]).await.expect_failure();
+        assert!(error.contains("not encrypted"), "{error}");
+        let id = text(&cluster_status(other.client(0)).await, "clusterId").to_owned();
+        assert!(!self.s3.keys().await.iter().any(|key| key.starts_with(&id)));
+
+        admin_ok(&other, &["encryption", "rotate", "k1"]).await;
+        let backup = json_output(backup_command(other.client(0), &["now", "--json"]).await);
+        assert!(text(&backup, "name").ends_with("-k1.backup"), "{backup}");
+        let mut verify = vec!["backup", "verify", &url, "--latest", "--json"];
+        verify.extend(flags.into_iter().flat_map(|(flag, value)| [flag, value]));
+        assert_eq!(json_output(quorate(&verify).await)["stateHash"], backup["stateHash"]);
+    }
+
     fn assert_no_secret(&self, text: &str) {
         let signatures = self.proxy.state.lock().signatures.clone();
         assert!(signatures.len() > 5, "{signatures:?}");
@@ -227,6 +265,7 @@ async fn s3_backups_survive_faults_and_restore_to_recorded_hash() {
     s3_cluster.check_failures_delete_nothing().await;
     s3_cluster.check_restore().await;
     s3_cluster.check_retention().await;
+    s3_cluster.check_plaintext_is_not_uploaded().await;
     for node in s3_cluster.cluster.nodes() {
         s3_cluster.assert_no_secret(&node.log());
     }

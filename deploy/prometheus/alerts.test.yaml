@@ -99,3 +99,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="QuorateBackupOverdue", job="overdue"}', value: 1}
           - {labels: '{alertname="QuorateLeaderContactLost", job="current", instance="b"}', value: 1}
+
+  - name: webhooks
+    interval: 1m
+    input_series:
+      - {series: 'quorate_webhook_lag_seconds{job="q", instance="a", webhook="current"}', values: 1x30}
+      - {series: 'quorate_webhook_lag_seconds{job="q", instance="a", webhook="stuck"}', values: 0+60x30}
+      - {series: 'quorate_webhook_lag_seconds{job="q", instance="b", webhook="stuck"}', values: 0+60x30}
+    promql_expr_test:
+      - expr: 'count by (alertname, webhook) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples: []
+      - expr: 'count by (alertname, webhook) (ALERTS{alertstate="firing"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="QuorateWebhookLagging", webhook="stuck"}', value: 1}

@@ -126,6 +126,14 @@ groups:
           summary: "{{ $labels.instance }} still lists {{ $value }} instances that registered through a failed node"
           description: They are removed after 3 minutes unless their clients reconnect. See held_back_percent.
 
+      - alert: QuorateWebhookLagging
+        expr: max by (job, webhook) (quorate_webhook_lag_seconds) > 900
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: webhook {{ $labels.webhook }} is {{ $value | humanizeDuration }} behind"
+          description: Run `quorate webhook ls` to see its state and last error.
+
       - alert: QuorateWrongSecret
         expr: increase(quorate_peer_calls_refused_total[5m]) > 0
         labels: {severity: warning}

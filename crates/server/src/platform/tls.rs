@@ -3,6 +3,7 @@
 
 pub(crate) mod expiry;
 pub(crate) mod files;
+mod handshake_queue;
 mod key_type;
 pub(crate) mod peers;
 mod pem;
@@ -24,11 +25,14 @@ pub(crate) use self::rejection_reason::explain_handshake_error;
 
 use self::expiry::ExpiryMonitor;
 use self::files::{TlsFileError, TlsFiles, TlsPaths};
+use self::handshake_queue::HandshakeQueue;
 use super::fd_limit::is_localhost;
 use crate::telemetry::metrics::Metrics;
 
 /// Timeout for the first byte, and separately for the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Handshakes per worker thread that may be ready to run at once. Each takes up to a millisecond.
+const HANDSHAKES_PER_WORKER: usize = 4;
 /// The first byte of a TLS handshake. A plaintext request starts with a letter.
 const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 /// Interval at which the certificate files are checked for changes.
@@ -67,6 +71,7 @@ pub(crate) struct Tls {
     files: TlsPaths,
     is_required: bool,
     acceptors: RwLock<Acceptors>,
+    handshakes: HandshakeQueue,
 }
 
 impl std::fmt::Debug for Tls {
@@ -82,7 +87,9 @@ impl Tls {
     /// A file is unreadable or invalid.
     pub(crate) fn new(files: TlsPaths, is_required: bool) -> Result<Self, TlsFileError> {
         let acceptors = RwLock::new(Acceptors::new(&files.read()?)?);
-        Ok(Self { files, is_required, acceptors })
+        let workers = std::thread::available_parallelism().map_or(1, usize::from);
+        let handshakes = HandshakeQueue::new(workers * HANDSHAKES_PER_WORKER);
+        Ok(Self { files, is_required, acceptors, handshakes })
     }
 
     /// Waits for a connection's first byte, and performs the handshake if it starts TLS.
@@ -115,7 +122,15 @@ impl Tls {
             Protocol::Http => self.acceptors.read().http.clone(),
             Protocol::Grpc => self.acceptors.read().grpc.clone(),
         };
-        let stream = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
+        let handshake = self.handshakes.run(|| async move {
+            // Skip the signature if the client has reset the connection while it waited.
+            stream.take_error()?.map_or(Ok(()), Err)?;
+            acceptor.accept(stream).await
+        });
+        // The box keeps the handshake's state out of the task, which lives as long as the connection.
+        let accepted = timeout(HANDSHAKE_TIMEOUT, Box::pin(handshake)).await?;
+        let stream =
+            accepted.ok_or_else(|| io::Error::other("too many TLS handshakes are waiting"))??;
         metrics.tls_connections.inc();
         Ok(AcceptedStream::Tls(Box::new(stream)))
     }

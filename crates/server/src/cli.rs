@@ -2,7 +2,7 @@
 //!
 //! A command's module executes it, and its `args` submodule defines and parses its arguments.
 //!
-//! - Data: [`config`], [`service`] and [`namespace`], which [`data_command`] dispatches. They share
+//! - Data: [`config`], [`rollout`], [`service`] and [`namespace`], which [`data_command`] dispatches. They share
 //!   [`data_args`], [`command_context`], [`paging`], [`watch_loop`], [`resource_name`],
 //!   [`seen_namespaces`] and [`namespace_check`].
 //! - Administration: [`cluster`], [`backup`], [`encryption`], [`health`], [`access`], [`audit`] and [`session`].
@@ -44,6 +44,7 @@ mod prompt;
 mod reference_page;
 mod resource_name;
 mod response;
+mod rollout;
 mod seen_namespaces;
 mod serve;
 mod service;
@@ -70,7 +71,7 @@ use self::cluster::args::ClusterAction;
 use self::config::args::ConfigCommand;
 use self::config::transfer::args::ApplyArgs;
 use self::data_command::DataTask;
-use self::data_command::args::{self as data, NamespaceArgs, RevealArgs, ScopedArgs};
+use self::data_command::args::{self as data, NamespaceArgs, RevealArgs, RolloutArgs, ScopedArgs};
 use self::encryption::EncryptionTask;
 use self::encryption::args::EncryptionAction;
 use self::health::HealthCheck;
@@ -121,6 +122,9 @@ enum RootCommand {
     /// Apply a directory of configuration files atomically
     #[command(mut_arg("json", json_help(DATA_JSON_HELP)))]
     Apply(RemoteArgs<RevealArgs<ApplyArgs>>),
+    /// Follow, approve and control staged, scheduled and protected changes
+    #[command(alias = "rollouts", mut_arg("json", json_help(DATA_JSON_HELP)))]
+    Rollout(RemoteArgs<RolloutArgs>),
     /// Print configuration and rollout events as they occur
     #[command(mut_arg("json", json_help("Print each event as one line of JSON")))]
     Watch(RemoteArgs<WatchArgs>),
@@ -241,6 +245,7 @@ impl RootCommand {
             Self::Service(args) => Invocation::Data(args.task(env, data::service)?),
             Self::Namespace(args) => Invocation::Data(args.task(env, data::namespace)?),
             Self::Apply(args) => Invocation::Data(args.task(env, data::apply)?),
+            Self::Rollout(args) => Invocation::Data(args.task(env, data::rollout)?),
             Self::Watch(args) => Invocation::Integration(args.task(env, IntegrationTask::new)?),
             Self::Endpoint(args) => Invocation::Integration(args.task(env, IntegrationTask::new)?),
             Self::Webhook(args) => Invocation::Integration(args.task(env, IntegrationTask::new)?),

@@ -4,7 +4,7 @@ pub(super) mod args;
 pub(super) mod change_request;
 pub(super) mod content_args;
 pub(super) mod current;
-mod diff;
+pub(super) mod diff;
 mod directory;
 mod edit;
 pub(super) mod gray;
@@ -33,6 +33,7 @@ use super::output::{plain_text, pluralize, pretty_json, row, table, truncation_n
 use super::paging::RowList;
 use super::resource_name::ResourceName;
 use super::response::{DataEnvelope, Received, check_response, error_status, parse_response};
+use super::rollout::args::RolloutFlags;
 use super::seen_namespaces;
 use crate::api::native_types::config::{
     ChangesResult, ConfigClients, ConfigSummary, SearchMatch, SyntaxCheck,
@@ -64,7 +65,7 @@ pub(crate) enum ConfigTask {
     Get { name: String, revision: Option<u64> },
     View { name: String, id: Option<u64> },
     Publish(Box<PublishTask>),
-    Delete { names: Vec<String> },
+    Delete { names: Vec<String>, rollout: RolloutFlags },
     Edit { name: String, is_confirmed: bool },
     Diff { name: String, target: DiffTarget },
     History { name: Option<String>, group: Option<String>, only_deleted: bool, limit: usize },
@@ -224,7 +225,7 @@ impl ConfigTask {
             }
             Self::View { name, id } => masked_diff::view(ctx, &ctx.name(&name)?, id).await?,
             Self::Publish(task) => return task.perform(ctx).await,
-            Self::Delete { names } => delete(ctx, &names).await?,
+            Self::Delete { names, rollout } => return delete(ctx, &names, &rollout).await,
             Self::Edit { name, is_confirmed } => {
                 publishing::edit_and_publish(ctx, &ctx.name(&name)?, is_confirmed).await?
             }
@@ -270,18 +271,25 @@ async fn list(ctx: &CommandContext, query: &str, limit: usize) -> Result<String>
     }))
 }
 
-async fn delete(ctx: &CommandContext, names: &[String]) -> Result<String> {
+async fn delete(
+    ctx: &CommandContext,
+    names: &[String],
+    rollout: &RolloutFlags,
+) -> Result<CommandOutput> {
     let names = names.iter().map(|name| ctx.name(name)).collect::<Result<Vec<_>, _>>()?;
     let mut changes = Vec::with_capacity(names.len());
     for name in &names {
         let current = ctx.fetch_existing(name).await?;
         changes.push(ConfigChange::remove(name, current.reported_md5.clone()));
     }
-    let response = ctx.commit_changes(&changes, false).await?;
+    if rollout.is_requested() {
+        return rollout.submit(ctx, &changes, "").await;
+    }
+    let response = ctx.commit_changes(&changes, rollout.wait).await?;
     let revision = plain_text(&response.revision);
     let names: Vec<_> = names.iter().map(ResourceName::to_string).collect();
-    Ok(ctx
-        .format_result(&response, format!("deleted {} at revision {revision}\n", names.join(", "))))
+    let text = format!("deleted {} at revision {revision}\n", names.join(", "));
+    Ok(ctx.format_result(&response, text).into())
 }
 
 async fn search(

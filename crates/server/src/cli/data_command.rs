@@ -1,4 +1,4 @@
-//! Dispatches `quorate config`, `service`, `namespace` and `apply`.
+//! Dispatches `quorate config`, `rollout`, `service`, `namespace` and `apply`.
 
 pub(super) mod args;
 
@@ -16,6 +16,7 @@ use super::config::{ConfigTask, DiffTarget, text_file, transfer};
 use super::exit_code::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code};
 use super::namespace::args::NamespaceTask;
 use super::namespace_check;
+use super::rollout::args::RolloutCommand;
 use super::service::ServiceTask;
 
 /// A parsed command.
@@ -25,6 +26,7 @@ pub(crate) enum DataCommand {
     Rollback(RollbackTask),
     Restore(Box<ConfigRestoreTask>),
     Gray(GrayTask),
+    Rollout(RolloutCommand),
     Service(ServiceTask),
     Namespace(NamespaceTask),
     Transfer(transfer::TransferTask),
@@ -48,6 +50,7 @@ impl DataCommand {
             Self::Rollback(task) => task.perform(ctx).await.map(CommandOutput::from),
             Self::Restore(task) => task.perform(ctx).await,
             Self::Gray(task) => task.perform(ctx).await.map(CommandOutput::from),
+            Self::Rollout(command) => command.perform(ctx).await,
             Self::Service(task) => task.perform(ctx).await,
             Self::Namespace(task) => task.perform(ctx).await.map(CommandOutput::from),
             Self::Transfer(task) => task.perform(ctx).await,

@@ -94,7 +94,8 @@ fn format_size(bytes: u64) -> String {
     format!("{bytes}B")
 }
 
-fn format_duration(duration: Duration) -> String {
+/// Formats a duration in the largest unit that divides it, such as `5m`.
+pub(crate) fn format_duration(duration: Duration) -> String {
     let milliseconds = duration.as_millis();
     for (factor, unit) in [(3_600_000, "h"), (60_000, "m"), (1000, "s")] {
         if milliseconds >= factor && milliseconds.is_multiple_of(factor) {

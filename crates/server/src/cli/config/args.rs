@@ -13,6 +13,7 @@ use super::rollback::{RollbackSelector, RollbackTask};
 use super::transfer::args::{ExportArgs, ImportArgs};
 use super::{ConfigTask, ContentSource, DiffTarget};
 use crate::cli::data_args::{GroupFlag, LimitFlag, NoteFlag, parameter};
+use crate::cli::rollout::args::RolloutFlags;
 
 #[derive(Debug, Clone, Subcommand)]
 pub(in crate::cli) enum ConfigCommand {
@@ -48,6 +49,8 @@ pub(in crate::cli) enum ConfigCommand {
         /// Configuration, as [[NAMESPACE/]GROUP/]DATA-ID
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
+        #[command(flatten)]
+        rollout: RolloutFlags,
         #[command(flatten)]
         note: NoteFlag,
     },
@@ -170,9 +173,8 @@ pub(in crate::cli) struct PublishArgs {
     /// Application that owns the configuration
     #[arg(long, value_name = "NAME")]
     app: Option<String>,
-    /// Wait up to 5 seconds for listeners to receive the content
-    #[arg(long)]
-    wait: bool,
+    #[command(flatten)]
+    rollout: RolloutFlags,
     /// Show the diff without publishing
     #[arg(long)]
     dry_run: bool,
@@ -212,7 +214,7 @@ pub(in crate::cli) fn publish_task(args: PublishArgs, group: &GroupFlag) -> Publ
             ..FileMetadata::default()
         },
         must_be_new: false,
-        wait_for_listeners: args.wait,
+        rollout: args.rollout,
         is_dry_run: args.dry_run,
     }
 }

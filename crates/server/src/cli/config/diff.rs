@@ -8,19 +8,19 @@ use crate::cli::output::escape_control_chars;
 
 /// One of the two texts of a diff.
 #[derive(Clone, Copy)]
-pub(super) struct DiffSide<'a> {
+pub(in crate::cli) struct DiffSide<'a> {
     label: &'a str,
     text: &'a str,
 }
 
 impl<'a> DiffSide<'a> {
-    pub(super) const fn new(label: &'a str, text: &'a str) -> Self {
+    pub(in crate::cli) const fn new(label: &'a str, text: &'a str) -> Self {
         Self { label, text }
     }
 }
 
 /// Returns the diff with three lines of context, or "" if the texts are equal.
-pub(super) fn unified_diff(before: DiffSide<'_>, after: DiffSide<'_>) -> String {
+pub(in crate::cli) fn unified_diff(before: DiffSide<'_>, after: DiffSide<'_>) -> String {
     let diff = TextDiff::from_lines(before.text, after.text);
     let text = diff.unified_diff().context_radius(3).header(before.label, after.label).to_string();
     let is_plain = std::env::var_os("NO_COLOR").is_some_and(|set| !set.is_empty());

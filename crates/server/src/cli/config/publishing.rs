@@ -14,6 +14,7 @@ use crate::cli::exit_code::CommandOutput;
 use crate::cli::output::{plain_text, pluralize, print_error};
 use crate::cli::resource_name::{ResourceName, check_content};
 use crate::cli::response::Received;
+use crate::cli::rollout::args::RolloutFlags;
 use crate::cli::{namespace_check, seen_namespaces};
 
 /// The arguments of `config publish` and `config create`.
@@ -24,14 +25,13 @@ pub(crate) struct PublishTask {
     pub(crate) source: ContentSource,
     pub(crate) metadata: FileMetadata,
     pub(crate) must_be_new: bool,
-    /// Wait for listeners to receive the content.
-    pub(crate) wait_for_listeners: bool,
+    pub(crate) rollout: RolloutFlags,
     pub(crate) is_dry_run: bool,
 }
 
 impl PublishTask {
     pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
-        let Self { name, source, metadata, must_be_new, wait_for_listeners, is_dry_run } = self;
+        let Self { name, source, metadata, must_be_new, rollout, is_dry_run } = self;
         let name = name.context("cannot take the data ID from the file name: pass NAME")?;
         let name = ctx.name(&name)?;
         let content = text_file::read_content(&source.file, source.encoding.as_deref())?;
@@ -47,13 +47,16 @@ impl PublishTask {
         }
         let change = publish(&name, &content, &metadata, &current);
         warn_if_invalid(ctx, &name, change.content_type(), &content).await?;
+        if !is_dry_run && rollout.is_requested() {
+            return rollout.submit(ctx, &[change.into()], "").await;
+        }
         if !is_dry_run {
             let verb = if current.content().is_none() { "created" } else { "updated" };
             return Ok(published(
                 ctx,
                 verb,
                 &name,
-                &ctx.commit_changes(&[change.into()], wait_for_listeners).await?,
+                &ctx.commit_changes(&[change.into()], rollout.wait).await?,
             )
             .into());
         }
@@ -64,7 +67,11 @@ impl PublishTask {
         let after = LocalSide { content_type: Some(change.content_type()), ..after };
         let diff = ctx.local_diff(before, after).await?;
         let clients = ctx.listeners(&name).await?.total;
-        let rejection = ctx.rejection_reason(&change).await?;
+        let rejection = if rollout.is_requested() {
+            rollout.rejection_reason(ctx, &[change.clone().into()]).await?
+        } else {
+            ctx.rejection_reason(&change).await?
+        };
         let report = json!({"difference": diff, "clients": clients, "refusal": rejection});
         let clients = pluralize(clients, "client");
         let (is_success, summary) = match rejection {

@@ -13,6 +13,7 @@ use crate::cli::config::transfer::args::ApplyArgs;
 use crate::cli::data_args::{GroupFlag, NamespaceFlag, NoteFlag};
 use crate::cli::namespace::args::NamespaceTask;
 use crate::cli::output::args::OUTPUT_ORDER;
+use crate::cli::rollout::args::RolloutCommand;
 use crate::cli::service::args::ServiceCommand;
 
 /// A command's own arguments, followed by `--namespace` and `--group`.
@@ -42,6 +43,14 @@ pub(in crate::cli) struct NamespaceArgs {
     namespace: NamespaceFlag,
     #[command(subcommand)]
     command: NamespaceTask,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct RolloutArgs {
+    #[command(flatten)]
+    namespace: NamespaceFlag,
+    #[command(subcommand)]
+    command: RolloutCommand,
 }
 
 fn task(command: DataCommand, namespace: NamespaceFlag, flags: &ClientFlags<'_>) -> DataTask {
@@ -90,8 +99,9 @@ fn config_command(
             must_be_new: true,
             ..publish_task(args, group)
         })),
-        ConfigCommand::Delete { names, .. } => {
-            ConfigTask::Delete { names: names.iter().map(|name| group.qualify(name)).collect() }
+        ConfigCommand::Delete { names, rollout, .. } => {
+            let names = names.iter().map(|name| group.qualify(name)).collect();
+            ConfigTask::Delete { names, rollout }
         }
         ConfigCommand::Edit { config, yes, .. } => {
             ConfigTask::Edit { name: config.qualified(group), is_confirmed: yes }
@@ -129,6 +139,10 @@ pub(in crate::cli) fn service(
 
 pub(in crate::cli) fn namespace(args: NamespaceArgs, flags: &ClientFlags<'_>) -> DataTask {
     task(DataCommand::Namespace(args.command), args.namespace, flags)
+}
+
+pub(in crate::cli) fn rollout(args: RolloutArgs, flags: &ClientFlags<'_>) -> DataTask {
+    task(DataCommand::Rollout(args.command), args.namespace, flags)
 }
 
 pub(in crate::cli) fn apply(

@@ -23,6 +23,7 @@ use crate::cli::config::text_file;
 use crate::cli::exit_code::CommandOutput;
 use crate::cli::output::{escape_control_chars, pluralize, pretty_json, print_error};
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
+use crate::cli::rollout::args::RolloutFlags;
 use crate::codec::form::encoded;
 
 /// Maximum number of changes in one atomic write.
@@ -60,6 +61,7 @@ pub(crate) struct ApplyTask {
     pub(crate) encoding: Option<String>,
     pub(crate) names: DefaultNames,
     pub(crate) mode: ApplyMode,
+    pub(crate) rollout: RolloutFlags,
     pub(crate) is_dry_run: bool,
 }
 
@@ -203,17 +205,25 @@ impl ApplyTask {
         }
         input.validate(ctx).await?;
         self.check_invalid(&input)?;
-        let plan = self.plan(ctx, &input).await?;
+        let mut plan = self.plan(ctx, &input).await?;
         let (count, is_atomic) = (plan.changes.len(), matches!(self.mode, ApplyMode::Apply { .. }));
         ensure!(
             !is_atomic || count <= MAX_CHANGES,
             "cannot apply {count} changes atomically: the limit is {MAX_CHANGES}. Apply one \
              namespace at a time with --namespace, or use `quorate config import --overwrite`"
         );
+        if self.rollout.is_requested() && count > 0 {
+            if !self.is_dry_run {
+                return self.rollout.submit(ctx, &plan.changes, &plan.text).await;
+            }
+            if let Some(reason) = self.rollout.rejection_reason(ctx, &plan.changes).await? {
+                plan.outcomes.entry("refused").or_default().push(reason);
+            }
+        }
         let mut revisions = Vec::new();
         if !self.is_dry_run {
             for batch in split_batches(&plan.changes, is_atomic) {
-                match ctx.commit_changes(batch, false).await {
+                match ctx.commit_changes(batch, self.rollout.wait).await {
                     Ok(result) => revisions.extend(result.revision),
                     Err(error) if revisions.is_empty() => return Err(error),
                     Err(error) => bail!(
@@ -359,6 +369,7 @@ impl ApplyTask {
             print_error(&format!("{name}: {error}"));
         }
         if self.is_dry_run
+            && !self.rollout.is_requested()
             && let Some(reason) = ctx.rejection_reason(&change).await?
         {
             plan.outcomes.entry("refused").or_default().push(format!("{name}: {reason}"));

@@ -7,6 +7,7 @@ use clap::Args;
 use super::{ApplyMode, ApplyTask, ExportTask, TransferTask};
 use crate::cli::config::import_formats::{DefaultNames, FileFormat};
 use crate::cli::data_args::{GroupFlag, NoteFlag};
+use crate::cli::rollout::args::RolloutFlags;
 
 /// The flags that `apply` and `import` share.
 #[derive(Debug, Clone, Args)]
@@ -22,12 +23,19 @@ pub(in crate::cli) struct TransferFlags {
 }
 
 impl TransferFlags {
-    fn task(self, path: PathBuf, names: DefaultNames, mode: ApplyMode) -> TransferTask {
+    fn task(
+        self,
+        path: PathBuf,
+        names: DefaultNames,
+        mode: ApplyMode,
+        rollout: RolloutFlags,
+    ) -> TransferTask {
         TransferTask::Apply(ApplyTask {
             path,
             encoding: self.encoding,
             names,
             mode,
+            rollout,
             is_dry_run: self.dry_run,
         })
     }
@@ -49,13 +57,15 @@ pub(in crate::cli) struct ApplyArgs {
     #[arg(long)]
     prune: bool,
     #[command(flatten)]
+    rollout: RolloutFlags,
+    #[command(flatten)]
     pub(in crate::cli) common: TransferFlags,
 }
 
 impl ApplyArgs {
     pub(in crate::cli) fn task(self, group: &GroupFlag) -> TransferTask {
         let names = DefaultNames { prefix: String::new(), group: group.group.clone() };
-        self.common.task(self.path, names, ApplyMode::Apply { prune: self.prune })
+        self.common.task(self.path, names, ApplyMode::Apply { prune: self.prune }, self.rollout)
     }
 }
 
@@ -90,7 +100,8 @@ impl ImportArgs {
     pub(in crate::cli) fn task(self, group: &GroupFlag) -> TransferTask {
         let Self { path, format, prefix, overwrite, skip_invalid, common } = self;
         let names = DefaultNames { prefix: prefix.unwrap_or_default(), group: group.group.clone() };
-        common.task(path, names, ApplyMode::Import { format, overwrite, skip_invalid })
+        let mode = ApplyMode::Import { format, overwrite, skip_invalid };
+        common.task(path, names, mode, RolloutFlags::default())
     }
 }
 

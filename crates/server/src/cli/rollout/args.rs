@@ -1,0 +1,101 @@
+//! Arguments of `quorate rollout`, and the flags that turn a change into a rollout.
+
+use std::time::Duration;
+
+use chrono::DateTime;
+use clap::{Args, Subcommand};
+
+use crate::cli::data_args::LimitFlag;
+use crate::settings::units;
+
+#[derive(Debug, Clone, Subcommand)]
+pub(crate) enum RolloutCommand {
+    /// List rollouts, newest first
+    #[command(visible_alias = "ls")]
+    List(RolloutListArgs),
+    /// Show the progress, gates, timeline and diff of a rollout
+    #[command(visible_alias = "get")]
+    Show {
+        /// Rollout ID
+        id: u64,
+        /// Show secrets in the diff; this is audited
+        #[arg(long)]
+        reveal: bool,
+    },
+    /// Follow a rollout until it ends; exit with 1 unless it completes
+    Wait {
+        /// Rollout ID
+        id: u64,
+        /// Stop waiting after this time, such as 30m; the rollout continues [default: no limit]
+        #[arg(long, value_name = "DURATION", value_parser = parse_timeout)]
+        timeout: Option<Duration>,
+    },
+    /// Approve another user's pending rollout
+    Approve(RolloutTarget),
+    /// Reject another user's pending rollout
+    Reject(RolloutTarget),
+    /// Keep a rollout at its current step; a failing gate still rolls it back
+    Pause(RolloutTarget),
+    /// Continue a paused rollout, and restart the bake time of its step
+    Resume(RolloutTarget),
+    /// Cancel a pending rollout, or roll back one that has started
+    #[command(alias = "cancel")]
+    Abort(RolloutTarget),
+    /// Undo a rollout that completed in the last 72 hours
+    Revert(RolloutTarget),
+    /// Skip the remaining steps and publish to all clients
+    Promote(RolloutTarget),
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct RolloutListArgs {
+    /// States to list, separated by commas; open means pending, running and paused [default: all]
+    #[arg(long)]
+    pub(super) state: Option<String>,
+    #[command(flatten)]
+    pub(super) limit: LimitFlag,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct RolloutTarget {
+    /// Rollout ID
+    pub(super) id: u64,
+    /// Reason for the action, shown in the rollout's timeline; one line of up to 256 characters
+    #[arg(long, value_name = "TEXT", alias = "reason")]
+    pub(super) note: Option<String>,
+}
+
+/// The flags of the commands whose changes can be approved, scheduled or staged.
+#[derive(Debug, Clone, Default, Args)]
+pub(crate) struct RolloutFlags {
+    /// Make the change through a rollout. STRATEGY is a name, a .json file, or none for no steps
+    /// [default: the one that the policy requires, or standard]
+    #[arg(long, value_name = "STRATEGY", num_args = 0..=1, conflicts_with = "emergency")]
+    #[arg(default_missing_value = "default")]
+    pub(super) rollout: Option<String>,
+    /// Schedule the change for this time, such as 2027-02-05T02:00:00+08:00
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "emergency")]
+    pub(super) at: Option<u64>,
+    /// Wait until the rollout ends, and exit with 1 unless it completes. Without a rollout, wait up
+    /// to 5 seconds for listeners to receive the change
+    #[arg(long)]
+    pub(in crate::cli) wait: bool,
+}
+
+impl RolloutFlags {
+    /// Returns whether the change goes through a rollout.
+    pub(in crate::cli) const fn is_requested(&self) -> bool {
+        self.rollout.is_some() || self.at.is_some()
+    }
+}
+
+fn parse_time(text: &str) -> Result<u64, &'static str> {
+    let time = DateTime::parse_from_rfc3339(text.trim()).ok();
+    time.and_then(|time| u64::try_from(time.timestamp_millis()).ok())
+        .ok_or("expected a time with a UTC offset, such as 2027-02-05T02:00:00+08:00")
+}
+
+fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
+    units::duration(text, &(Duration::from_secs(1)..=Duration::from_hours(366 * 24)))
+        .map_err(|_| "expected a duration of at least 1s, such as 90s or 30m")
+}

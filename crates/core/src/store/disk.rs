@@ -14,6 +14,7 @@ mod queue;
 mod rebuild;
 mod row_cipher;
 mod rows;
+mod scan;
 mod sled_tree;
 mod writer;
 mod writer_state;

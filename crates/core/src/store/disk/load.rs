@@ -1,19 +1,15 @@
-//! Loads the sled directory at startup.
-//!
-//! The scan copies one range of entries (a slice) at a time, and closes sled before adding the
-//! slice to the state. Closing frees sled's cache, which evicts nothing until a cache shard has had
-//! 64 accesses, regardless of its capacity. A single scan touches each page once, so it would keep
-//! the entire directory in memory. It would also allocate the long-lived state between cache pages,
-//! and so fragment the heap.
+//! Loads the sled directory at startup. One thread scans sled, another reads the history files, and
+//! the calling thread builds the state.
 
 use std::fs;
-use std::ops::{Bound, Range};
 use std::path::Path;
+use std::thread;
 
 use bytes::Bytes;
 
 use super::row_cipher::RowCipher;
 use super::rows::{self, Body, EntryValue, FORMAT_KEY, HEADER_KEY, HeaderRow, Totals};
+use super::scan::Scan;
 use super::sled_tree::{decode_applied_index, open_db, read_header};
 use super::{DiskOptions, StorageError, history};
 use crate::store::{State, StateBuilder};
@@ -39,8 +35,32 @@ pub(super) fn read_sliced(
     let HeaderRow { totals: expected, header } = read_header(&db)?;
     let cipher = RowCipher::open(&db, dir, &options.keys)?;
     drop(db);
-    let mut scan = Scan { dir, options, slice, current: Slice::default(), next: 0, is_last: false };
+    let applied = decode_applied_index(&header)?;
     let mut builder = StateBuilder::default();
+    thread::scope(|scope| {
+        let history = thread::Builder::new()
+            .name("store-history".to_owned())
+            .spawn_scoped(scope, || history::read(dir, applied, &options.keys))?;
+        let scan = Scan::start(scope, dir, options, slice)?;
+        if read_rows(scan, dir, &cipher, &mut builder)? != expected {
+            return Err(StorageError::Malformed("totals"));
+        }
+        let history = history.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        for entry in history.into_values() {
+            builder.history(entry);
+        }
+        Ok(())
+    })?;
+    Ok(builder.finish(&header)?)
+}
+
+/// Adds all rows to `builder`, and returns their totals.
+fn read_rows(
+    mut scan: Scan,
+    dir: &Path,
+    cipher: &RowCipher,
+    builder: &mut StateBuilder,
+) -> Result<Totals, StorageError> {
     let mut totals = Totals::default();
     let mut key = Vec::new();
     while let Some((found, value)) = scan.next()? {
@@ -64,19 +84,13 @@ pub(super) fn read_sliced(
         totals.add(&key, crc);
         builder.row(cipher.decrypt(&key, row, dir)?)?;
     }
-    if totals != expected {
-        return Err(StorageError::Malformed("totals"));
-    }
-    for entry in history::read(dir, decode_applied_index(&header)?, &options.keys)?.into_values() {
-        builder.history(entry);
-    }
-    Ok(builder.finish(&header)?)
+    Ok(totals)
 }
 
 /// Reassembles a large row from the chunks that follow sled key `entry`. Allocates for the data
 /// actually read, not for the unverified `length`.
 fn join_chunks(
-    scan: &mut Scan<'_>,
+    scan: &mut Scan,
     entry: &[u8],
     length: u32,
     chunks: u32,
@@ -93,69 +107,4 @@ fn join_chunks(
         return Err(StorageError::Malformed("chunk length"));
     }
     Ok(row.into())
-}
-
-/// A key and its value.
-type Pair<'a> = (&'a [u8], &'a [u8]);
-
-/// A range of consecutive sled entries, copied into one buffer.
-#[derive(Default)]
-struct Slice {
-    bytes: Vec<u8>,
-    /// The ranges of each key and value within `bytes`.
-    entries: Vec<(Range<usize>, Range<usize>)>,
-}
-
-impl Slice {
-    fn put(&mut self, bytes: &[u8]) -> Range<usize> {
-        let begin = self.bytes.len();
-        self.bytes.extend_from_slice(bytes);
-        begin..self.bytes.len()
-    }
-
-    fn get(&self, index: usize) -> Option<Pair<'_>> {
-        let (key, value) = self.entries.get(index)?;
-        Some((self.bytes.get(key.clone())?, self.bytes.get(value.clone())?))
-    }
-}
-
-/// A cursor over all sled entries in key order. It reopens sled for each slice.
-struct Scan<'a> {
-    dir: &'a Path,
-    options: &'a DiskOptions,
-    slice: u64,
-    current: Slice,
-    next: usize,
-    is_last: bool,
-}
-
-impl Scan<'_> {
-    fn next(&mut self) -> Result<Option<Pair<'_>>, StorageError> {
-        if self.next == self.current.entries.len() && !self.is_last {
-            self.read_slice()?;
-        }
-        self.next += 1;
-        Ok(self.current.get(self.next - 1))
-    }
-
-    fn read_slice(&mut self) -> Result<(), StorageError> {
-        let last =
-            self.current.entries.len().checked_sub(1).and_then(|last| self.current.get(last));
-        // Resume after the last key read. The first slice starts after the empty key, which sorts
-        // first and is unused.
-        let last = last.map(|(key, _)| key.to_vec()).unwrap_or_default();
-        self.current = Slice::default();
-        self.next = 0;
-        let db = open_db(self.dir, self.options)?;
-        for entry in db.range::<&[u8], _>((Bound::Excluded(last.as_slice()), Bound::Unbounded)) {
-            let (key, value) = entry?;
-            let (key, value) = (self.current.put(&key), self.current.put(&value));
-            self.current.entries.push((key, value));
-            if self.current.bytes.len() as u64 >= self.slice {
-                return Ok(());
-            }
-        }
-        self.is_last = true;
-        Ok(())
-    }
 }

@@ -58,7 +58,7 @@ pub struct DiskOptions {
     pub linger: Duration,
     /// Once the unwritten batches reach this many bytes, they are written without further waiting.
     pub merge_bytes: u64,
-    /// Once the merged batches change this many keys, they are written at once. This bounds memory:
+    /// Once the merged batches change this many sled keys, they are written at once. This bounds memory:
     /// sled holds a copy of each key's tree node until the write ends.
     pub merge_keys: usize,
     /// Size at which a history file is closed and the next one is started. Compaction works on
@@ -76,7 +76,7 @@ impl Default for DiskOptions {
             queue_bytes: 16 * 1024 * 1024,
             linger: Duration::from_millis(500),
             merge_bytes: 8 * 1024 * 1024,
-            merge_keys: 1024,
+            merge_keys: 4096,
             history_file_bytes: 32 * 1024 * 1024,
             keys: Keys::default(),
         }

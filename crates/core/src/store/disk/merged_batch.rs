@@ -11,7 +11,9 @@ use crate::store::RowChange;
 /// Several batches merged into one: the last change to each sled key, and the last state header.
 #[derive(Default)]
 pub(super) struct MergedBatch {
-    pub(super) changes: BTreeMap<Vec<u8>, RowChange>,
+    changes: BTreeMap<Vec<u8>, RowChange>,
+    /// The number of changes that go to sled rather than to the history files.
+    pub(super) sled_keys: usize,
     pub(super) header: Option<Bytes>,
     pub(super) bytes: u64,
     permits: Vec<QueuePermit>,
@@ -27,8 +29,10 @@ impl MergedBatch {
     pub(super) fn put(&mut self, change: RowChange) {
         self.bytes = self.bytes.saturating_add(change_bytes(&change));
         let key = rows::key_for_change(&change);
-        if let Some(before) = self.changes.insert(key, change) {
-            self.bytes = self.bytes.saturating_sub(change_bytes(&before));
+        let is_history = matches!(change, RowChange::History(..));
+        match self.changes.insert(key, change) {
+            Some(before) => self.bytes = self.bytes.saturating_sub(change_bytes(&before)),
+            None => self.sled_keys += usize::from(!is_history),
         }
     }
 

@@ -131,7 +131,7 @@ impl DiskWriter {
         }
         self.pending.add(batch, permit);
         if self.pending.bytes >= self.options.merge_bytes
-            || self.pending.changes.len() >= self.options.merge_keys
+            || self.pending.sled_keys >= self.options.merge_keys
         {
             self.write();
         }

@@ -19,6 +19,7 @@ mod naming;
 mod naming_lifecycle;
 mod outbox;
 mod payload;
+mod push_scheduler;
 mod status;
 mod stream;
 mod unary;
@@ -45,6 +46,7 @@ use self::lock::wait_queue::{self, LockWaitQueue};
 use self::naming_lifecycle::DisconnectedClients;
 use self::outbox::ConnectionHealth;
 use self::outbox::topic::Module;
+use self::push_scheduler::PushScheduler;
 use super::state::App;
 use crate::platform::tls::{AcceptedStream, Protocol};
 
@@ -90,6 +92,7 @@ pub(crate) struct GrpcState {
     limits: ConnectionLimits,
     connection_numbers: AtomicU64,
     push_ids: AtomicU64,
+    push_scheduler: PushScheduler,
 }
 
 impl Deref for Server {
@@ -189,6 +192,9 @@ impl Server {
             limits,
             connection_numbers: AtomicU64::new(0),
             push_ids: AtomicU64::new(0),
+            push_scheduler: PushScheduler::new(
+                std::thread::available_parallelism().map_or(1, usize::from),
+            ),
         }))
     }
 }

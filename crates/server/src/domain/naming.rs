@@ -5,7 +5,7 @@
 //! - [`search`], [`publishers`], [`service_info`], [`instance_list`]: queries and cached instance lists.
 //! - [`unhealthy_cause`]: the reason that an instance is unhealthy.
 //! - [`records`]: the replicated records.
-//! - [`subscribe`]: the subscribers of each service.
+//! - [`subscribe`]: the subscribers of each service. [`list_changes`]: whether they need a push.
 //! - [`state`]: the state of the background tasks, which are [`notify`], [`udp_push`],
 //!   [`health_check`] and [`metadata_gc`].
 
@@ -14,6 +14,7 @@ pub(crate) mod health_check;
 pub(crate) mod health_update;
 mod instance_list;
 pub(crate) mod instances;
+mod list_changes;
 pub(crate) mod metadata_gc;
 pub(crate) mod notify;
 pub(crate) mod publishers;

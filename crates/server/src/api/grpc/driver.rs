@@ -20,6 +20,7 @@ use super::connection::Connection;
 use super::http2::{ErrorCode, Event, Http2, Message, RequestHeaders};
 use super::message_reader::MessageReader;
 use super::payload::{GrpcError, Payload};
+use super::push_scheduler::PollEnd;
 use super::status::{GrpcCode, Status};
 use super::stream::PushStream;
 use super::{Server, unary};
@@ -158,7 +159,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionDriver<S> {
                 Poll::Ready(Ok(_)) => true,
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
                 Poll::Pending if is_flushed => {
-                    self.report_progress();
+                    self.end_poll(PollEnd::Waiting);
                     return Poll::Pending;
                 }
                 Poll::Pending => false,
@@ -174,13 +175,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionDriver<S> {
             is_flushed = !http2.is_full() && http2.unsent() == 0 && self.calls.len() == calls;
             let is_written = !http2.out.is_empty() && self.write(context)?.is_ready();
             if !is_read && (is_flushed || !is_written) {
-                self.report_progress();
+                self.end_poll(PollEnd::Waiting);
                 return Poll::Pending;
             }
         }
-        self.report_progress();
+        self.end_poll(PollEnd::Yielded);
         context.waker().wake_by_ref();
         Poll::Pending
+    }
+
+    fn end_poll(&mut self, end: PollEnd) {
+        for call in &mut self.calls {
+            if let CallKind::Push(pushes) = &mut call.kind {
+                pushes.turn.end_poll(end);
+            }
+        }
+        self.report_progress();
     }
 
     /// Reports incomplete messages and stalled responses to the maintenance task.
@@ -405,6 +415,7 @@ impl Call {
     /// ended.
     fn send_pushes(&mut self, http2: &mut Http2, context: &mut Context<'_>) -> bool {
         let CallKind::Push(pushes) = &mut self.kind else { return true };
+        pushes.turn.poll(context);
         while http2.can_send(self.stream) {
             match pushes.poll_next(context) {
                 Poll::Pending => break,

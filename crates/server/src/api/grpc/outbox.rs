@@ -102,6 +102,13 @@ enum SentPush {
     Fuzzy(PatternKey),
 }
 
+/// A queued instance list and its size when it was queued.
+#[derive(Debug)]
+struct LargeList {
+    topic: Topic,
+    bytes: usize,
+}
+
 /// The result of checking a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ConnectionHealth {
@@ -119,6 +126,8 @@ pub(super) struct Outbox {
     pub(super) one_push_at_a_time: bool,
     control: VecDeque<Message>,
     queue: VecDeque<Topic>,
+    /// Queued lists that wait for a turn from the push scheduler. Other pushes overtake them.
+    large_lists: VecDeque<LargeList>,
     // B-trees avoid hashing, and these maps usually have at most one entry.
     notifications: BTreeMap<Topic, PendingPush>,
     sent: BTreeMap<u64, SentPush>,
@@ -294,7 +303,8 @@ impl Outbox {
         }
     }
 
-    /// Returns the next push. `id` allocates the IDs of pushes that expect an acknowledgment.
+    /// Returns the next push, except for large lists. `id` allocates the IDs of pushes that expect an
+    /// acknowledgment.
     pub(super) fn next(
         &mut self,
         now: Instant,
@@ -305,13 +315,12 @@ impl Outbox {
         if let Some(message) = self.control.pop_front() {
             return Some(message);
         }
-        let is_sent = |pending: &PendingPush| matches!(pending.stage, PushStage::Sent { .. });
-        if self.one_push_at_a_time && self.notifications.values().any(is_sent) {
+        if self.must_await_acknowledgment() {
             return None;
         }
         while let Some(topic) = self.queue.pop_front() {
             // Skip a notification that was discarded after it was queued.
-            let Some(pending) = self.notifications.get_mut(&topic) else { continue };
+            let Some(pending) = self.notifications.get(&topic) else { continue };
             if pending.stage != PushStage::Queued {
                 continue;
             }
@@ -321,11 +330,11 @@ impl Outbox {
                 self.notifications.remove(&topic);
                 continue;
             };
-            pending.stage = PushStage::Sent { id, at: now, again: false, acted: false };
-            if let Some(late) = pending.late.take() {
-                self.sent.remove(&late);
+            if let Some(bytes) = object.shared_bytes() {
+                self.large_lists.push_back(LargeList { topic, bytes });
+                continue;
             }
-            self.sent.insert(id, SentPush::Notification(topic));
+            self.mark_sent(topic, id, now);
             return Some(push(kind, server_ip, object));
         }
         for (pattern, fuzzy) in &mut self.fuzzy {
@@ -337,6 +346,44 @@ impl Outbox {
             }
         }
         None
+    }
+
+    /// Returns the size of the next large list, if one is ready to be sent.
+    pub(super) fn large_list_bytes(&self) -> Option<usize> {
+        self.large_lists.front().filter(|_| !self.must_await_acknowledgment()).map(|it| it.bytes)
+    }
+
+    /// Returns the push of the next large list. It includes the changes made while the list waited.
+    pub(super) fn next_large_list(
+        &mut self,
+        now: Instant,
+        server_ip: &str,
+        source: &dyn PushSource,
+        id: u64,
+    ) -> Option<Message> {
+        while let Some(LargeList { topic, .. }) = self.large_lists.pop_front() {
+            let request = JsonObject::request(Some(id));
+            if let Some((kind, object)) = render(&topic, TENANT_NAMED, request, source) {
+                self.mark_sent(topic, id, now);
+                return Some(push(kind, server_ip, object));
+            }
+            self.notifications.remove(&topic);
+        }
+        None
+    }
+
+    fn must_await_acknowledgment(&self) -> bool {
+        let is_sent = |pending: &PendingPush| matches!(pending.stage, PushStage::Sent { .. });
+        self.one_push_at_a_time && self.notifications.values().any(is_sent)
+    }
+
+    fn mark_sent(&mut self, topic: Topic, id: u64, now: Instant) {
+        let Some(pending) = self.notifications.get_mut(&topic) else { return };
+        pending.stage = PushStage::Sent { id, at: now, again: false, acted: false };
+        if let Some(late) = pending.late.take() {
+            self.sent.remove(&late);
+        }
+        self.sent.insert(id, SentPush::Notification(topic));
     }
 
     /// Handles the client's acknowledgment or rejection of a push.

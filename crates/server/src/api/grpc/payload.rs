@@ -169,6 +169,11 @@ impl JsonObject {
         self.text.len()
     }
 
+    /// Returns the size of the shared value in bytes, if there is one.
+    pub(crate) fn shared_bytes(&self) -> Option<usize> {
+        self.shared.as_ref().map(|(_, json)| json.len())
+    }
+
     /// Adds an array of objects.
     pub(crate) fn list(mut self, name: &str, items: impl IntoIterator<Item = Self>) -> Self {
         self.name(name);

@@ -17,6 +17,7 @@ use super::http2::Message;
 use super::outbox::PushSource;
 use super::outbox::topic::Topic;
 use super::payload::{JsonObject, Payload, parts, push};
+use super::push_scheduler::PushTurn;
 use super::status::{GrpcCode, Status};
 use super::{Server, fuzzy_watch};
 use crate::codec::lenient_json::{JsonError, JsonFields};
@@ -30,6 +31,7 @@ pub(super) struct PushStream {
     /// Pushes that must go out on this particular stream, such as the setup acknowledgment. They
     /// bypass the connection's outbox.
     own: VecDeque<Message>,
+    pub(super) turn: PushTurn,
     has_ended: bool,
 }
 
@@ -37,7 +39,14 @@ impl PushStream {
     pub(super) fn new(server: Server, connection: Arc<Connection>) -> Self {
         let number = connection.open_stream();
         let has_ended = connection.is_closing();
-        Self { server, connection, number, own: VecDeque::new(), has_ended }
+        Self {
+            server,
+            connection,
+            number,
+            own: VecDeque::new(),
+            turn: PushTurn::default(),
+            has_ended,
+        }
     }
 
     /// Ends the stream. Call it when the client has finished sending or the connection is closing.
@@ -84,7 +93,14 @@ impl PushStream {
         }
         let mut outbox = self.connection.outbox.lock();
         let source = PushLookup { server: &self.server, connection: &self.connection };
-        let next = outbox.next(Instant::now(), self.server.ip(), &source, || self.server.push_id());
+        let (now, server) = (Instant::now(), &self.server);
+        let mut next = outbox.next(now, server.ip(), &source, || server.push_id());
+        if next.is_none()
+            && let Some(bytes) = outbox.large_list_bytes()
+            && self.turn.try_use(&server.push_scheduler, bytes, context)
+        {
+            next = outbox.next_large_list(now, server.ip(), &source, server.push_id());
+        }
         match next {
             Some(message) => {
                 drop(outbox);
@@ -184,7 +200,7 @@ impl PushSource for PushLookup<'_> {
             |services: &mut ConnectionServices| services.subscription_filter(service).cloned();
         let filter = self.connection.with_services(lookup)??;
         let service = self.connection.caller().authorize(service.clone()).ok()?;
-        Some(self.server.app.naming.info(&service, ListFormat::Grpc, &filter))
+        Some(self.server.app.naming.info_for_push(&service, ListFormat::Grpc, &filter))
     }
 }
 

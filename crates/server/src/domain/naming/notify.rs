@@ -1,14 +1,27 @@
 //! Notifies subscribers of service changes. The first change is pushed at once. Further changes
-//! within the merge window are pushed together when it ends.
+//! within the merge window are pushed together when it ends. A large list has a longer window,
+//! which limits the bytes per second that one service sends to each subscriber.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_core::naming::ServiceKey;
 use tokio::time::{Instant, sleep_until};
 
 use super::state::Naming;
 use crate::domain::events::EventSubject;
+
+/// The minimum merge window per byte of the list, which allows each subscriber 1 MB/s per service.
+const WINDOW_PER_BYTE: Duration = Duration::from_micros(1);
+/// The longest merge window that the size of a list can cause.
+const MAX_SCALED_WINDOW: Duration = Duration::from_secs(1);
+
+/// Returns the merge window for a list of `bytes`. It is never shorter than the setting.
+fn merge_window(setting: Duration, bytes: usize) -> Duration {
+    let scaled = WINDOW_PER_BYTE.saturating_mul(u32::try_from(bytes).unwrap_or(u32::MAX));
+    setting.max(scaled.min(MAX_SCALED_WINDOW))
+}
 
 /// The merge window of each recently pushed service: the time after a push during which further
 /// changes are held back and then pushed together.
@@ -67,6 +80,7 @@ pub(crate) async fn run_notifications(naming: Arc<Naming>) {
         // A service whose window ends may also have just changed. The set avoids a double push.
         let mut to_notify: BTreeSet<_> = windows.due(now).into_iter().collect();
         let changed = if changed.any {
+            naming.list_changes.clear();
             naming.subscriptions.services()
         } else {
             changed.services.into_iter().filter(|it| naming.subscriptions.has(it)).collect()
@@ -76,17 +90,38 @@ pub(crate) async fn run_notifications(naming: Arc<Naming>) {
             continue;
         }
         for service in to_notify {
+            // A snapshot of a large service takes a while, and there may be thousands of services.
+            tokio::task::coop::consume_budget().await;
+            if !naming.record_notification(&service) {
+                let until = now + naming.settings.merge_window;
+                windows.open.insert(service, until);
+                continue;
+            }
+            // The previous list is a close enough estimate, and costs no serialization.
+            let bytes = naming.bodies.get(&service, |_| true).map_or(0, |body| body.len());
             naming.subscriptions.notify(&service);
-            windows.open.insert(service, now + naming.settings.merge_window);
+            windows.open.insert(service, now + merge_window(naming.settings.merge_window, bytes));
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
+
+    #[test]
+    fn merge_window_grows_with_list_size_up_to_limit() {
+        let ms = Duration::from_millis;
+        for (setting, bytes, expected) in [
+            (100, 0, 100),
+            (100, 100_000, 100),
+            (100, 600_000, 600),
+            (100, usize::MAX, 1000),
+            (5000, 600_000, 5000),
+        ] {
+            assert_eq!(merge_window(ms(setting), bytes), ms(expected), "{bytes} bytes");
+        }
+    }
 
     #[test]
     fn changes_are_merged_until_window_ends() {

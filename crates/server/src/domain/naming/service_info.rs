@@ -1,6 +1,5 @@
 //! Serialized instance lists. A list is built once per change and shared by identical requests.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 
 use bytes::Bytes;
@@ -133,15 +132,13 @@ pub(super) fn write(
 ) -> Bytes {
     let listing = filter.apply(&service.instances, service.threshold());
     let grouped = service.key.grouped_name();
-    let host = |it: &'_ Cow<'_, Instance>| -> Instance { it.as_ref().clone() };
-    let chosen: Vec<Instance> = listing.instances.iter().map(host).collect();
     let has_valid = matches!(form, ListFormat::Legacy | ListFormat::LegacyUdp);
     let is_pushed = matches!(form, ListFormat::Udp | ListFormat::LegacyUdp);
     let host = |it| {
         let host = Host::new(it, &service.key, &grouped, service.is_ephemeral);
         Host { valid: has_valid.then_some(host.healthy), ..host }
     };
-    let hosts: Vec<Host<'_>> = chosen.iter().map(host).collect();
+    let hosts: Vec<Host<'_>> = listing.instances.iter().map(AsRef::as_ref).map(host).collect();
     if form == ListFormat::Hosts {
         return serde_json::to_vec(&hosts).map(Bytes::from).unwrap_or_default();
     }

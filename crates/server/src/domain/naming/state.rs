@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::health_check::allowlist::HealthCheckPolicy;
 use super::health_check::schedule::Schedule;
+use super::list_changes::ListChanges;
 use super::service_info::InstanceListCache;
 use super::subscribe::Subscriptions;
 use super::switches::{self, Switches};
@@ -42,6 +43,7 @@ pub(crate) struct Naming {
     pub(super) metrics: Arc<Metrics>,
     pub(crate) settings: NamingSettings,
     pub(crate) bodies: InstanceListCache,
+    pub(super) list_changes: ListChanges,
     pub(crate) subscriptions: Subscriptions,
     pub(super) udp: Arc<UdpPush>,
     pub(crate) cpu: CpuUsage,
@@ -69,6 +71,7 @@ impl Naming {
             metrics,
             settings,
             bodies: InstanceListCache::default(),
+            list_changes: ListChanges::default(),
             subscriptions: Subscriptions::default(),
             udp: Arc::default(),
             cpu: CpuUsage::default(),

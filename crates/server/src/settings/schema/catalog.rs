@@ -371,7 +371,7 @@ settings! {
         "push_merge_window" "push-merge-window" "QUORATE_PUSH_MERGE_WINDOW" "DURATION" "100ms"
             "Time after a push during which further changes to the service are batched, 1ms to \
              1m. The first change is pushed immediately, whereas Nacos waits 500ms before every \
-             push."
+             push. A large instance list extends the time to 1ms per kB, up to 1s."
             nacos "nacos.naming.push.pushTaskDelay";
         "held_back_percent" "held-back-percent" "QUORATE_HELD_BACK_PERCENT" "PERCENT" "50"
             "Threshold that protects a service when a node fails, 0 to 100. Instances registered \

@@ -68,6 +68,10 @@ impl Http2 {
 
     /// Moves frames to the output buffer as flow control allows, one frame per stream in turn.
     pub(crate) fn advance(&mut self) {
+        if self.out.capacity() == 0 && !self.streams.is_empty() && self.unsent() >= MAX_OUT {
+            // Allocate once, rather than grow and copy the buffer with every frame.
+            self.out.reserve(MAX_OUT + 2 * MAX_PAYLOAD);
+        }
         let mut is_moving = true;
         while is_moving && self.out.len() < MAX_OUT {
             is_moving = false;

@@ -201,3 +201,43 @@ fn acknowledgment_applies_to_one_push() {
     outbox.acknowledged(3, true, later(20));
     assert!(outbox.notifications.is_empty() && outbox.sent.is_empty());
 }
+
+/// A stub in which every service has a large list that ends with this version.
+struct LargeSource(Option<&'static str>);
+
+impl super::PushSource for LargeSource {
+    fn exists(&self, _: &Topic) -> bool {
+        true
+    }
+
+    fn info(&self, _: &ServiceKey) -> Option<Bytes> {
+        Some(format!("\"{:>99999}\"", self.0?).into())
+    }
+}
+
+#[test]
+fn large_list_is_overtaken_and_sent_once_with_latest_content() {
+    let (mut outbox, now) = (Outbox::default(), Instant::now());
+    let service = ServiceKey::new("public", "G", "large").unwrap();
+    outbox.service_changed(&service);
+    outbox.changed(&key("a"), TENANT_ABSENT);
+    assert!(body(outbox.next(now, "", &LargeSource(Some("v1")), || 1)).contains("dataId"));
+    outbox.service_changed(&service);
+    assert!(outbox.next(now, "", &LargeSource(Some("v2")), || 2).is_none());
+    assert_eq!(outbox.large_list_bytes(), Some(100_001));
+    assert!(body(outbox.next_large_list(now, "", &LargeSource(Some("v2")), 3)).contains("v2"));
+    assert_eq!(outbox.large_list_bytes(), None);
+    outbox.acknowledged(1, true, now);
+    outbox.acknowledged(3, true, now);
+    assert_eq!(outbox.len(), 0);
+}
+
+#[test]
+fn large_list_is_dropped_after_unsubscribe() {
+    let (mut outbox, now) = (Outbox::default(), Instant::now());
+    outbox.service_changed(&ServiceKey::new("public", "G", "large").unwrap());
+    assert!(outbox.next(now, "", &LargeSource(Some("v1")), || 1).is_none());
+    assert_eq!(outbox.len(), 1);
+    assert!(outbox.next_large_list(now, "", &LargeSource(None), 2).is_none());
+    assert_eq!((outbox.len(), outbox.large_list_bytes()), (0, None));
+}

@@ -50,6 +50,11 @@ mod waiters;
 use crate::options::{Options, Scenario};
 use clap::Parser;
 
+/// The load generator shares the CPU with the servers, and the system allocator would take a tenth
+/// of it.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 fn main() -> anyhow::Result<()> {
     let options = Options::parse();
     let Some(scenario) = options.scenario_to_run() else {

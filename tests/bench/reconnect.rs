@@ -12,13 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use parking_lot::Mutex;
-use rustls::client::Resumption;
-use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::runtime::Runtime;
-use tokio_rustls::TlsConnector;
 
 use self::fleet::{Counts, Progress, Role, SdkClient, SdkFleet};
 use crate::cluster::{Cluster, Kind};
@@ -29,6 +23,7 @@ use crate::report::{self, Table, at_most};
 use crate::{access, get, process, raft_state, wait};
 
 mod fleet;
+mod tls;
 
 const NODES: usize = 3;
 const TLS_FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/tls");
@@ -149,19 +144,6 @@ fn start_cluster(kind: Kind, options: &Options) -> anyhow::Result<Cluster> {
     Ok(cluster)
 }
 
-fn tls_connector() -> anyhow::Result<TlsConnector> {
-    let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(format!("{TLS_FIXTURES}/ca.pem"))?)?;
-    let mut config = ClientConfig::builder_with_provider(default_provider().into())
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    config.alpn_protocols = vec!["h2".into()];
-    // Separate processes do not share sessions, so every handshake is a full one.
-    config.resumption = Resumption::disabled();
-    Ok(Arc::new(config).into())
-}
-
 impl Storm {
     /// Starts the clients gradually and waits until all are served.
     fn start(cluster: &Cluster, token: String, options: &Options) -> anyhow::Result<Self> {
@@ -169,7 +151,7 @@ impl Storm {
         let fleet = Arc::new(SdkFleet {
             nodes: (0..NODES).map(|node| cluster.grpc_address(node)).collect::<Result<_, _>>()?,
             profile: Profile {
-                tls: Some(tls_connector()?),
+                tls: Some(tls::connector()?),
                 token,
                 keep: usize::MAX,
                 connect_timeout: fleet::CONNECT_TIMEOUT,

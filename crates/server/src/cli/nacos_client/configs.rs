@@ -22,11 +22,10 @@ use crate::cli::output::plain_text;
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::cli::response::ErrorDetails;
 use crate::codec::form::encoded;
+use crate::domain::config::masking::CIPHER_PREFIX;
 
 /// Page size of config lists, whose rows include the content in API v1.
 pub(super) const PAGE_ROWS: usize = 200;
-/// Nacos and its SDKs encrypt configs whose data ID has this prefix.
-const CIPHER_PREFIX: &str = "cipher-";
 
 /// Selects the clients that receive a gray release.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -28,7 +28,7 @@ use self::rules::{SecretPatterns, SecretRules};
 use self::view::{HiddenReason, MaskedView, SecretComparison};
 use crate::audit::{Actor, AuditEvent, AuditLog, Outcome};
 use crate::auth::policy::RULES_GROUP;
-use crate::auth::{Action, Allowed, Caller, Denied, Masked, Read, ResourceKind};
+use crate::auth::{Action, Allowed, Caller, Denied, Masked, Read, Resource, ResourceKind};
 
 /// The data ID of the config that holds a namespace's masking rules.
 pub(crate) const SECRETS_DATA_ID: &str = "secrets.json";
@@ -178,7 +178,7 @@ impl RevealAuditor<'_> {
             self.audit.record(AuditEvent {
                 actor: self.actor.clone(),
                 action: REVEAL_ACTION.to_owned(),
-                resource: key.parts().join("/"),
+                resource: key.resource_path().to_string(),
                 outcome: Outcome::Done,
             });
         }

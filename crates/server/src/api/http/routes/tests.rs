@@ -30,6 +30,8 @@ The Access column shows what the caller needs when [access control](security/rba
 | `known` | Any authenticated user |
 | `own` | Any authenticated user, for changes to that user's own account; an administrator, for other accounts |
 | `rows` | Read permission on at least one resource. The response lists only what the caller can read. |
+| `masked-rows` | Like `rows`, but [masked read](security/secret-masking.md) permission also lists a config |
+| `masked` | Read or masked read permission on the config in the request |
 | `read`, `write`, `administer` | That permission on the config, service, lock or namespace in the request |
 | `AREA read`, `AREA write` | That permission on `cluster/AREA`. The `access` area is for administrators only. |
 

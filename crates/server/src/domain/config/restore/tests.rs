@@ -216,7 +216,7 @@ fn perform(recorded: &mut RecordedStore, step: &HistoryStep) {
     }
 }
 
-/// Acceptance check 5 of the data protection design. Level 2 records no history, and level 8 no floor.
+/// Feature level 2 records no history, and level 8 no floor.
 #[test]
 fn restore_matches_model_or_reports_unknown_for_random_histories() {
     let config = ProptestConfig { cases: 400, failure_persistence: None, ..Default::default() };

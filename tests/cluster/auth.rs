@@ -8,6 +8,7 @@ mod console_session;
 mod denials;
 mod information_disclosure;
 mod login_limits;
+mod masking;
 mod nacos_import;
 mod oidc_login;
 mod oidc_providers;

@@ -119,7 +119,13 @@ impl Cluster {
         };
         let launches = launches.into_iter().map(pinned).collect();
         let external_pid = options.nacos_pid.filter(|_| kind == Kind::Nacos);
-        Ok(Self { kind, addresses, launches, servers: Vec::new(), external_pid, directory })
+        let mut cluster =
+            Self { kind, addresses, launches, servers: Vec::new(), external_pid, directory };
+        if options.encrypted && kind == Kind::Quorate {
+            let key_file = cluster.write_file("keys", &format!("bench {}=\n", "A".repeat(43)))?;
+            cluster.set_variable("QUORATE_ENCRYPTION_KEY_FILE", &key_file);
+        }
+        Ok(cluster)
     }
 
     /// Sets an environment variable for future starts of all nodes.

@@ -115,6 +115,10 @@ pub(crate) struct Options {
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true,
         default_missing_value = "60")]
     pub(crate) overwrite: Option<f64>,
+    /// For `publish`: measure a cluster with encryption at rest as `quorate`, and one without as
+    /// `baseline`.
+    #[arg(long, conflicts_with = "baseline")]
+    pub(crate) encrypted: bool,
     /// Open-loop publishes per second, over 64 connections. 0 skips this workload.
     #[arg(long, default_value_t = 1000)]
     pub(crate) publish_rate: u32,
@@ -237,7 +241,7 @@ impl Options {
     /// Returns whether `--systems` selects this system. Does not check that its binary exists.
     pub(crate) fn includes_system(&self, kind: Kind) -> bool {
         if kind == Kind::Baseline {
-            return self.baseline.is_some();
+            return self.baseline.is_some() || self.encrypted;
         }
         self.systems.is_empty() || self.systems.contains(&kind)
     }

@@ -21,6 +21,9 @@ const MAX_IDLE_CORES: f64 = 0.1;
 /// Maximum number of idle checks before continuing anyway.
 const MAX_IDLE_CHECKS: usize = 40;
 
+/// Target for the throughput with encryption at rest, relative to the same binary without it.
+const MIN_ENCRYPTED_RATIO: f64 = 0.9;
+
 /// One workload. It produces one table row per system.
 struct Load {
     size: usize,
@@ -66,7 +69,10 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         report::progress(&format!("publish, {}", load.name()));
         let medians =
             measure_in_turn(&mut clusters, options, |cluster| measure(cluster, &load, options));
-        add_rows(&mut table, &load.name(), load.rate, &medians, |kind| load.floor(kind));
+        add_rows(&mut table, &load.name(), load.rate, &medians, |kind| {
+            let is_plaintext = options.encrypted && kind == Kind::Baseline;
+            is_plaintext.then_some(MIN_ENCRYPTED_RATIO).or(load.floor(kind))
+        });
     }
     table.print("publish: three nodes, clients spread over all of them");
     Ok(())

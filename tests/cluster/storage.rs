@@ -4,6 +4,7 @@ pub(crate) mod backup;
 pub(crate) mod corruption;
 mod crash_recovery;
 pub(crate) mod disk_faults;
+mod encryption;
 mod fd_exhaustion;
 mod file_modes;
 mod restore_revision;

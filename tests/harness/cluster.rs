@@ -8,7 +8,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::address::{free_addresses, free_nodes};
 use super::client::Client;
 use super::command::cluster_status;
-use super::node::{Node, Options, signal};
+use super::node::{DEFAULT_KEY_FILE, Node, Options, signal};
 use super::raft_state::{RaftState, Role};
 use super::wait::{READY_TIMEOUT, wait_until};
 
@@ -121,6 +121,13 @@ impl Cluster {
             (cluster_status(self.client(0)).await["featureLevel"] == FEATURE_LEVEL).then_some(())
         })
         .await;
+        if DEFAULT_KEY_FILE.is_some() {
+            wait_until("the first encryption key", READY_TIMEOUT, async || {
+                let enabled = self.client(0).metric("quorate_encryption_enabled").await.ok()?;
+                (enabled > 0.0).then_some(())
+            })
+            .await;
+        }
     }
 
     /// Waits until the running nodes agree that one of them is the leader, and returns its index.

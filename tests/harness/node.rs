@@ -5,6 +5,7 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -71,6 +72,17 @@ pub(crate) fn signal<'a>(name: &str, nodes: impl IntoIterator<Item = &'a Node>) 
     assert!(kill.status().expect("kill runs").success(), "{kill:?}");
 }
 
+/// The key file of all nodes and commands if `QUORATE_TEST_ENCRYPTION` is set. Every new cluster
+/// is then encrypted at rest.
+pub(crate) static DEFAULT_KEY_FILE: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
+    std::env::var_os("QUORATE_TEST_ENCRYPTION")?;
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let mut file = tempfile::NamedTempFile::new_in(dir).expect("a temporary file");
+    writeln!(file, "test {}=", "A".repeat(43)).expect("a key file");
+    file.persist(dir.join("encryption-keys")).expect("a rename");
+    Some(dir.join("encryption-keys"))
+});
+
 /// Removes inherited `QUORATE_*` environment variables from `command`.
 pub(crate) fn clear_quorate_env(command: &mut Command) -> &mut Command {
     for (name, _) in std::env::vars_os() {
@@ -78,6 +90,7 @@ pub(crate) fn clear_quorate_env(command: &mut Command) -> &mut Command {
             command.env_remove(name);
         }
     }
+    command.envs(DEFAULT_KEY_FILE.iter().map(|path| ("QUORATE_ENCRYPTION_KEY_FILE", path)));
     // The profiles and saved logins of the user who runs the tests must not apply.
     command.env("XDG_CONFIG_HOME", "/nonexistent")
 }

@@ -8,6 +8,7 @@
 
 mod client;
 mod disk;
+mod encryption;
 mod history;
 mod host;
 mod instances;
@@ -29,6 +30,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::plan::Fault;
 use crate::run::Report;
 
 /// Seeds that run by default.
@@ -60,6 +62,22 @@ fn invariants_hold_for_default_seeds() {
 #[ignore = "long: runs the additional seeds"]
 fn invariants_hold_for_extended_seeds() {
     check(EXTENDED_SEEDS, false);
+}
+
+#[test]
+fn invariants_hold_with_encryption_and_key_rotation() {
+    check(plan::encrypted(1..7), false);
+    let seed = plan::encrypted(3..4).start;
+    assert_eq!(run::run(seed).hash, run::run(seed).hash, "seed {seed} is not deterministic");
+}
+
+#[test]
+#[ignore = "long: runs more seeds and the dedicated seeds with encryption"]
+fn invariants_hold_with_encryption_for_extended_seeds() {
+    check(plan::encrypted(7..61), false);
+    for fault in [Fault::HalfNamed, Fault::FullLeader, Fault::Overruled, Fault::LostDisk] {
+        check(plan::encrypted(plan::dedicated_seeds(fault)), false);
+    }
 }
 
 /// Runs the seeds and prints the failures. With `is_single_seed`, also prints the trace of a passing run.

@@ -4,6 +4,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use quorate_core::encryption::KeyId;
+
 use crate::random::Random;
 
 /// A kind of injected fault.
@@ -99,6 +101,21 @@ const DEDICATED_SEEDS: [(u64, &[Fault]); 6] = [
     (6 << 33, &[Fault::PartialPartition]),
 ];
 
+/// The bit of a seed that turns on encryption at rest and key rotation.
+const ENCRYPTED_SEED: u64 = 1 << 62;
+
+/// Number of keys in the key file of a run with encryption.
+pub(crate) const ENCRYPTION_KEYS: u8 = 3;
+
+pub(crate) fn key_id(number: u8) -> KeyId {
+    format!("k{number}").parse().expect("a valid key ID")
+}
+
+/// Returns the seeds that have the same plans as `seeds`, but with encryption at rest.
+pub(crate) const fn encrypted(seeds: Range<u64>) -> Range<u64> {
+    seeds.start + ENCRYPTED_SEED..seeds.end + ENCRYPTED_SEED
+}
+
 /// Returns the dedicated seeds for a fault.
 pub(crate) fn dedicated_seeds(fault: Fault) -> Range<u64> {
     let dedicated = DEDICATED_SEEDS.iter().find(|(_, faults)| faults.first() == Some(&fault));
@@ -108,6 +125,7 @@ pub(crate) fn dedicated_seeds(fault: Fault) -> Range<u64> {
 
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
+    pub(crate) is_encrypted: bool,
     pub(crate) nodes: usize,
     pub(crate) keys: usize,
     pub(crate) writers: usize,
@@ -127,6 +145,7 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn new(seed: u64) -> Self {
+        let (is_encrypted, seed) = (seed & ENCRYPTED_SEED != 0, seed & !ENCRYPTED_SEED);
         let random = &mut Random::new(seed, "plan");
         // Pick only a few kinds per run, so that different seeds cover different combinations.
         let kinds = random.within(2..7);
@@ -139,6 +158,7 @@ impl Plan {
         let min_interval = random.within(100..1500);
         let needs_five = faults.contains(&Fault::PartialPartition);
         Self {
+            is_encrypted,
             nodes: if random.per_mille(250) || needs_five { 5 } else { 3 },
             keys: random.count(3..7),
             writers: random.count(3..6),

@@ -17,7 +17,7 @@ use crate::invariant::{
 use crate::locks::{self, Locks};
 use crate::trace::trace;
 use crate::world::World;
-use crate::{client, instances, listener, nemesis};
+use crate::{client, encryption, instances, listener, nemesis};
 
 /// Interval between invariant checks during a run.
 const CHECK_INTERVAL: Duration = Duration::from_millis(40);
@@ -136,6 +136,9 @@ async fn run_scenario(world: Arc<World>) {
     for number in 0..world.plan.readers {
         clients.push(world.spawn(client::read(Arc::clone(&world), 100 + number)));
     }
+    if world.plan.is_encrypted {
+        clients.push(world.spawn(encryption::rotate_keys(Arc::clone(&world))));
+    }
     let faults = world.spawn(nemesis::run(Arc::clone(&world)));
     sleep(world.plan.safety_phase).await;
     world.is_over.store(true, Ordering::Relaxed);
@@ -165,6 +168,9 @@ async fn finish(world: &Arc<World>) {
     sleep(NOTIFY_GRACE).await;
     instances::deregister_churn(world).await;
     invariant::instances::converge(world).await;
+    if world.plan.is_encrypted {
+        encryption::check_rewritten(world).await;
+    }
     // Acknowledged writes must be durable: cut all power and discard unsynced data.
     for index in 0..world.nodes() {
         world.crash(index, CrashMode::PowerLoss).await;

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use quorate_core::key::{DataId, Group, GroupKey, NamespaceId};
 use quorate_core::long_poll::PollLimits;
 use quorate_core::time::WallClock;
+use quorate_raft::encryption::keyring::{EncryptionKey, Keyring};
 use quorate_raft::host::{Host, Simulation};
 use quorate_raft::log;
 use quorate_raft::node::Node;
@@ -27,7 +28,7 @@ use crate::instances::Instances;
 use crate::invariant::no_missed_change::ListenerStates;
 use crate::invariant::replicas::Replicas;
 use crate::network::Network;
-use crate::plan::Plan;
+use crate::plan::{ENCRYPTION_KEYS, Plan, key_id};
 use crate::random::Random;
 use crate::scheduler::Scheduler;
 use crate::trace::{Trace, trace};
@@ -215,6 +216,13 @@ impl World {
         (correct * 2 > self.nodes()).then(|| self.true_ms())
     }
 
+    /// Returns the keyring of a node that is starting.
+    fn keyring(&self, index: usize) -> Arc<Keyring> {
+        let keys = if self.plan.is_encrypted { 0..ENCRYPTION_KEYS } else { 0..0 };
+        let keys = keys.map(|number| EncryptionKey::new(key_id(number), [number; 32]));
+        Keyring::new(keys.collect(), self.host(index))
+    }
+
     fn config(self: &Arc<Self>, index: usize) -> NodeSettings {
         let world = Arc::downgrade(self);
         let now = move || world.upgrade().map_or(EPOCH_MS, |world| world.now_ms(index));
@@ -230,7 +238,7 @@ impl World {
             history: HistoryRetention::default(),
             secrets: vec!["secret".to_owned()],
             certificates: None,
-            keyring: Arc::default(),
+            keyring: self.keyring(index),
             heartbeat: Duration::from_millis(100),
             election_min: Duration::from_millis(400),
             election_max: Duration::from_millis(800),

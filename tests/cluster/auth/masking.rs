@@ -328,6 +328,8 @@ async fn check_cipher_config_keeps_its_data_key(masked: &MaskedCluster) {
         (&json!("bGF0ZXI="), &json!("k2"))
     );
 
+    assert!(masked.auth.cluster.nodes()[0].log().contains("is stored unencrypted"));
+
     let home = tempfile::tempdir().unwrap();
     masked
         .cli("nacos", &format!("config export {} -n safe", home.path().display()))

@@ -53,7 +53,8 @@ async fn masked_read_user_gets_no_secret_from_any_route() {
         let content = content(text, "pending");
         json!({"publish": {"namespace": "dev", "group": "g", "dataId": data_id, "content": content}})
     };
-    let rollout = json!({"changes": CONFIGS.map(publish), "notBefore": "2099-01-01T00:00:00Z"});
+    let tomorrow = (std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 86_400) * 1000;
+    let rollout = json!({"changes": CONFIGS.map(publish), "notBefore": tomorrow});
     let rollout = masked.post("dev", "/quorate/v1/rollouts", &rollout.to_string()).await;
     assert_eq!(rollout.status, 201, "{rollout:?}");
     let rollout = serde_json::from_str::<Value>(rollout.text()).unwrap()["id"].to_string();

@@ -183,7 +183,7 @@ impl ConfigRestoreTask {
                 user: None,
                 note: ctx.note.clone(),
                 emergency: ctx.emergency.clone(),
-                request_approval: false,
+                request_approval: self.args.request_approval,
             };
             match ctx.server.post_json("/quorate/v1/restore", &request).await {
                 Ok(result) => results.push(result),
@@ -260,6 +260,11 @@ fn split_batches(mut changes: &[RestoreRow]) -> Vec<&[RestoreRow]> {
 }
 
 fn summarize(changes: &str, results: &[RestoreResult]) -> String {
+    let rollouts: Vec<_> = results.iter().filter_map(|it| Some(it.rollout?.to_string())).collect();
+    if !rollouts.is_empty() {
+        let (count, ids) = (pluralize(rollouts.len(), "rollout"), rollouts.join(", "));
+        return format!("submitted {changes} as {count}: {ids}; see `quorate rollout show`\n");
+    }
     let revisions: Vec<_> = results.iter().map(|result| result.revision.to_string()).collect();
     match &revisions[..] {
         [revision] => format!(

@@ -23,6 +23,7 @@ use crate::api::state::{App, ScanError};
 use crate::auth::Caller;
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::masking::RevealAuditor;
+use crate::domain::config::masking::write_check::authorize_comparisons;
 use crate::domain::error::OperationError;
 use crate::domain::rollout::actions::{ActionContext, ActionRequest, RolloutAction, take_action};
 use crate::domain::rollout::create::{self, Created};
@@ -166,6 +167,7 @@ async fn create(
     let is_large = buffered.bytes.len() > body::LARGE_BYTES;
     let parse = move || Ok(request::new_rollout(&buffered.bytes, &caller, ip)?);
     let request = body::off_thread(is_large, parse).await?;
+    authorize_comparisons(&app.node, &client.caller, &request.items)?;
     let is_dry_run = request.is_dry_run;
     let Created { rollout, is_new } = create::create(&app.node, request, app.deadline()).await?;
     // The request body has config content, which must not reach the audit log.

@@ -37,6 +37,9 @@ pub(crate) struct ConfigRestoreArgs {
     /// Show the changes without making them
     #[arg(long)]
     pub(super) dry_run: bool,
+    /// Submit the changes as a rollout, for a namespace whose policy requires approval
+    #[arg(long, conflicts_with_all = ["all", "emergency"])]
+    pub(super) request_approval: bool,
     /// Do not ask for confirmation
     #[arg(long, short)]
     pub(super) yes: bool,

@@ -15,7 +15,7 @@ use crate::api::http::body::{self, BufferedBody};
 use crate::api::http::client_address;
 use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, is_dry_run};
 use crate::api::http::native::changes::{error_response, failed};
-use crate::api::http::native::emergency;
+use crate::api::http::native::{emergency, rollouts};
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::restore::{
@@ -33,6 +33,8 @@ use crate::domain::config::{
     Consistency, await_consistency, check_author, check_fields, read_note,
 };
 use crate::domain::error::OperationError;
+use crate::domain::rollout::create::{self, NewRollout, StrategyChoice};
+use crate::domain::rollout::error::RolloutError;
 
 /// Waits until this node has every acknowledged write, so that a plan misses none.
 async fn catch_up(app: &App) -> Result<(), EarlyResponse> {
@@ -158,6 +160,9 @@ pub(super) async fn apply(
         serde_json::from_slice::<RestoreRequest>(&bytes).map_err(|it| bad_request(&it.to_string()))
     });
     let request = request.await?;
+    if request.request_approval && request.emergency.is_some() {
+        return Err(bad_request("specify at most one of requestApproval and emergency"));
+    }
     let (caller, revision) = (&client.caller, Revision(request.revision));
     let note = Some(read_note(request.note.as_deref())).filter(|note| !note.is_empty());
     let source = WriteSource {
@@ -172,6 +177,7 @@ pub(super) async fn apply(
     let keys = expected.iter().map(|expected| &expected.key);
     let emergency = emergency::authorize(caller, &actor, request.emergency.as_deref(), keys)?;
     catch_up(app).await?;
+    let author = source.clone();
     let built = scan(app, move |app, _| restore::build_batch(&app.node, revision, items, &source));
     let changes = built.await?.map_err(|error| batch_error(&error))?;
     for (position, change) in (1..).zip(&changes) {
@@ -181,21 +187,53 @@ pub(super) async fn apply(
             return Err(error_response(StatusCode::BAD_REQUEST, position, &failure.to_string()));
         }
     }
-    let (count, changes) = (changes.len(), caller.authorize_all(changes)?);
-    let options = ChangeOptions { expected: expected.clone(), emergency };
-    let reply = atomic_changes::change_with(&app.node, changes, options, app.deadline()).await;
-    let reply = reply.map_err(|failure| {
-        // Apply does not say which revision differs, but this node has now applied that write.
-        let is_conflict = matches!(failure, OperationError::CasMismatch { .. });
-        let conflict = is_conflict.then(|| restore::find_conflict(&app.node, &expected)).flatten();
-        match conflict {
-            Some(conflict) => batch_error(&conflict),
-            None if is_conflict => {
-                let text = "a config changed after the restore was planned; plan it again";
-                error_response(StatusCode::CONFLICT, 0, text)
-            }
-            None => failed(&failure),
+    let (count, items) = (changes.len(), caller.authorize_all(changes)?);
+    if !request.request_approval {
+        let options = ChangeOptions { expected: expected.clone(), emergency };
+        let reply = atomic_changes::change_with(&app.node, items, options, app.deadline()).await;
+        let reply = reply.map_err(|failure| write_error(app, &failure, &expected))?;
+        return Ok(json!(RestoreResult {
+            revision: reply.revision.0,
+            changes: count,
+            rollout: None
+        }));
+    }
+    let rollout = NewRollout {
+        items,
+        expected: expected.clone(),
+        strategy: StrategyChoice::Unspecified,
+        not_before: None,
+        not_after: None,
+        author,
+        person: caller.person(),
+        is_auth_enforced: caller.is_enforced(),
+        request_id: None,
+        is_dry_run: false,
+    };
+    let created = create::create(&app.node, rollout, app.deadline()).await.map_err(|error| {
+        if let RolloutError::Operation(failure) = &error {
+            return write_error(app, failure, &expected);
         }
+        rollouts::error_response(&error)
     })?;
-    Ok(json!(RestoreResult { revision: reply.revision.0, changes: count, rollout: None }))
+    let (revision, rollout) = (app.node.store().revision().0, Some(created.rollout.id));
+    Ok(json!(RestoreResult { revision, changes: count, rollout }))
+}
+
+fn write_error(
+    app: &App,
+    failure: &OperationError,
+    expected: &[ExpectedRevision],
+) -> EarlyResponse {
+    if !matches!(failure, OperationError::CasMismatch { .. }) {
+        return failed(failure);
+    }
+    // Apply does not say which revision differs, but this node has now applied that write.
+    match restore::find_conflict(&app.node, expected) {
+        Some(conflict) => batch_error(&conflict),
+        None => {
+            let text = "a config changed after the restore was planned; plan it again";
+            error_response(StatusCode::CONFLICT, 0, text)
+        }
+    }
 }

@@ -211,7 +211,7 @@ pub(super) async fn apply(
         is_dry_run: false,
     };
     let created = create::create(&app.node, rollout, app.deadline()).await.map_err(|error| {
-        if let RolloutError::Operation(failure) = &error {
+        if let RolloutError::Failed(failure) = &error {
             return write_error(app, failure, &expected);
         }
         rollouts::error_response(&error)

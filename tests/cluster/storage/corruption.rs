@@ -113,23 +113,27 @@ fn end_of_log(data: &Path) -> (PathBuf, Vec<u8>, usize) {
         .expect("a segment with records")
 }
 
-/// Returns the path and bytes of the first segment that contains `text`, and the offset of `text`.
-fn find_in_log(data: &Path, text: &str) -> (PathBuf, Vec<u8>, usize) {
-    files_under(&data.join("raft"))
-        .into_iter()
-        .find_map(|path| {
-            let bytes = fs::read(&path).unwrap();
-            let at = bytes.windows(text.len()).position(|window| window == text.as_bytes())?;
-            Some((path, bytes, at))
-        })
-        .unwrap_or_else(|| panic!("{text} not found in the log"))
+/// Returns the path and bytes of the first segment, and an offset inside the record of config
+/// `number` of [`killed_node`]. Finds the record by its size, because it may be encrypted.
+fn find_in_log(data: &Path, number: usize) -> (PathBuf, Vec<u8>, usize) {
+    const RECORD_HEADER_BYTES: usize = 29;
+    let path = data.join("raft/00000001.seg");
+    let bytes = fs::read(&path).unwrap();
+    let length = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().unwrap()) as usize;
+    // A segment of format version 2 has an encryption header.
+    let first = if bytes[8] == 2 { 128 } else { 44 };
+    let records = std::iter::successors(Some(first), |at| {
+        (length(*at) > 0).then(|| at + RECORD_HEADER_BYTES + length(*at))
+    });
+    let record = records.filter(|at| length(*at) > 900).nth(number).expect("the config's record");
+    (path, bytes, record + 200)
 }
 
 #[tokio::test]
 async fn torn_last_record_is_truncated() {
     let (mut cluster, configs) = killed_node(&Options::default(), 20).await;
     // Simulate a torn last write: the second half of the record never reached the disk.
-    let (path, mut bytes, at) = find_in_log(&cluster.nodes()[0].data_dir(), "needle-19.");
+    let (path, mut bytes, at) = find_in_log(&cluster.nodes()[0].data_dir(), 19);
     bytes[at + 40..].fill(0);
     fs::write(&path, bytes).unwrap();
     assert_restarts_with(&mut cluster, &configs[..19]).await;
@@ -156,7 +160,7 @@ async fn partial_trailing_record_is_truncated() {
 async fn startup_fails_on_corruption_in_middle_of_log() {
     let (mut cluster, configs) = killed_node(&Options::default(), 50).await;
     let data = cluster.nodes()[0].data_dir();
-    let (path, intact, at) = find_in_log(&data, "needle-20.");
+    let (path, intact, at) = find_in_log(&data, 20);
     let mut bytes = intact.clone();
     bytes[at + 3] ^= 0x10;
     fs::write(&path, bytes).unwrap();

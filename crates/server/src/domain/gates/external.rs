@@ -46,13 +46,18 @@ impl ExternalGate {
         Self { result, bad_in_a_row: 0, started_at: None, in_flight: None }
     }
 
-    /// Starts a measurement in its own task, if the last one is finished and began `period` ago.
+    /// Returns whether the last measurement is finished and began at least `period` ago.
+    pub(super) fn is_due(&mut self, period: Duration) -> bool {
+        self.collect();
+        self.in_flight.is_none() && self.started_at.is_none_or(|at| at.elapsed() >= period)
+    }
+
+    /// Starts a measurement in its own task, if one is due.
     pub(super) fn start_if_due<F>(&mut self, period: Duration, measure: impl FnOnce() -> F)
     where
         F: Future<Output = Measurement> + Send + 'static,
     {
-        self.collect();
-        if self.in_flight.is_some() || self.started_at.is_some_and(|at| at.elapsed() < period) {
+        if !self.is_due(period) {
             return;
         }
         let ((mut sender, receiver), measuring) = (oneshot::channel(), measure());

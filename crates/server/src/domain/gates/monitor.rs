@@ -50,6 +50,11 @@ impl GateMonitor {
         }
     }
 
+    /// Replaces the addresses to which the placeholders of a pending rollout's queries expand.
+    pub(crate) fn set_planned_baseline(&mut self, baseline: Baseline) {
+        self.baseline = baseline;
+    }
+
     /// Records a sample and returns the results of all gates.
     pub(super) fn record(
         &mut self,

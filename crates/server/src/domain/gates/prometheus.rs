@@ -11,6 +11,10 @@ use super::spec::{COHORT, CONTROL};
 /// A regular expression that matches nothing. An empty one would match series without the label.
 const MATCHES_NOTHING: &str = ".^";
 
+pub(super) fn has_placeholders(query: &str) -> bool {
+    query.contains(COHORT) || query.contains(CONTROL)
+}
+
 /// Replaces the placeholders in a query with regular expressions for the baseline's addresses.
 pub(super) fn expand(query: &str, baseline: &Baseline) -> String {
     query.replace(COHORT, &pattern(&baseline.cohort)).replace(CONTROL, &pattern(&baseline.control))

@@ -81,9 +81,22 @@ impl GateRunner {
         results
     }
 
-    fn start_external(&self, monitor: &mut GateMonitor) {
+    /// Returns whether a query with placeholders is due. A pending rollout has no baseline, so the
+    /// caller must then supply that of the first step ([`GateMonitor::set_planned_baseline`]).
+    pub(crate) fn needs_addresses(&self, monitor: &mut GateMonitor) -> bool {
+        monitor.external.iter_mut().any(|(spec, gate)| {
+            matches!(spec, GateSpec::Prometheus { query, .. } if prometheus::has_placeholders(query))
+                && gate.is_due(self.external_period())
+        })
+    }
+
+    fn external_period(&self) -> Duration {
         // Half an interval less, so that jitter does not defer a measurement to the next sample.
-        let period = self.interval * EXTERNAL_INTERVALS - self.interval / 2;
+        self.interval * EXTERNAL_INTERVALS - self.interval / 2
+    }
+
+    fn start_external(&self, monitor: &mut GateMonitor) {
+        let period = self.external_period();
         let GateMonitor { namespace, baseline, external, .. } = monitor;
         for (spec, gate) in external {
             gate.start_if_due(period, || {

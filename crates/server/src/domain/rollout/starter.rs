@@ -98,6 +98,9 @@ async fn decide(
         let monitor = pending.preflight.get_or_insert_with(|| {
             GateMonitor::new(&rollout.namespace, &rollout.strategy.gates, Default::default())
         });
+        if driver.runner.needs_addresses(monitor) {
+            monitor.set_planned_baseline(driver.select(state, rollout, 1).await?.1);
+        }
         let gates = driver.runner.observe_external(monitor);
         let has_passed = gates.iter().all(|gate| gate.status == GateStatus::Pass);
         driver.status.set_gates(rollout.id, LiveGates { step: 0, gates, clients: None });

@@ -1,4 +1,4 @@
-//! Runs the shell commands of the README and the getting-started pages as written.
+//! Runs the shell commands of the README, the getting-started pages and the examples as written.
 //!
 //! The commands use the default ports, so each page runs in its own network namespace, which has
 //! only a loopback interface. The binary under test stands in for the release build.
@@ -72,6 +72,7 @@ fn run(page: &str, check: &str) -> Option<String> {
     let binaries = directory.path().join("target/release");
     fs::create_dir_all(&binaries).unwrap();
     symlink(env!("CARGO_BIN_EXE_quorate"), binaries.join("quorate")).unwrap();
+    symlink(repository_root().join("examples"), directory.path().join("examples")).unwrap();
     let path = format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap());
     let mut command = in_namespace();
     command.args(["bash", "-xc", &(script(&Page::read(page)) + check)]);
@@ -110,6 +111,14 @@ fn install_page_starts_a_node_that_requires_authentication() {
                  http://127.0.0.1:8848/nacos/v1/auth/login";
     let Some(output) = run("docs/getting-started/install.md", check) else { return };
     assert!(output.contains("read 403") && output.contains("accessToken"), "{output}");
+}
+
+#[test]
+fn rollback_example_stops_the_change_after_one_application() {
+    let Some(output) = run("examples/rollback/README.md", "") else { return };
+    assert_eq!(output.matches("running with \"pool_size: 10\"").count(), 5, "{output}");
+    assert_eq!(output.matches("cannot parse \"pool_size: ten\"").count(), 1, "{output}");
+    assert!(output.ends_with("app.yaml is still: pool_size: 10\n"), "{output}");
 }
 
 #[test]

@@ -82,3 +82,30 @@ export function formatRelativeTime(ms: number): string {
   }
   return spans.value.format(Math.round(span), "year");
 }
+
+const DURATION_UNITS = [
+  ["day", DAY_MS],
+  ["hour", 3_600_000],
+  ["minute", 60_000],
+  ["second", 1000],
+] as const;
+
+/** Formats a duration with its two largest units, such as "4m 30s". */
+export function formatDuration(ms: number): string {
+  const format = (value: number, unit: string) =>
+    new Intl.NumberFormat(locale.value, { style: "unit", unit, unitDisplay: "narrow" }).format(value);
+  const whole = Math.max(0, Math.round(ms / 1000) * 1000);
+  const at = DURATION_UNITS.findIndex(([, size]) => whole >= size);
+  const [major, minor] = [DURATION_UNITS[at], DURATION_UNITS[at + 1]];
+  if (major === undefined) return format(0, "second");
+  const rest = minor === undefined ? 0 : Math.floor((whole % major[1]) / minor[1]);
+  const text = format(Math.floor(whole / major[1]), major[0]);
+  return minor === undefined || rest === 0 ? text : `${text} ${format(rest, minor[0])}`;
+}
+
+const MIB = 1 << 20;
+
+export const formatSize = (bytes: number): string =>
+  bytes < MIB
+    ? `${formatNumber(Math.ceil(bytes / 1024))} KiB`
+    : `${formatNumber(Math.round((10 * bytes) / MIB) / 10)} MiB`;

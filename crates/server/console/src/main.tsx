@@ -16,6 +16,8 @@ import "./styles/login.css";
 import "./styles/overview.css";
 import "./styles/configs.css";
 import "./styles/manage.css";
+import "./styles/publishing.css";
+import "./styles/rollouts.css";
 
 // The browser resolves the icon's relative URL again after each navigation.
 const icon = document.querySelector<HTMLLinkElement>("link[rel=icon]");

@@ -2,7 +2,7 @@
 
 import type { IconName } from "./components/icon.tsx";
 import type { MessageKey } from "./i18n.ts";
-import { type Area, can, canAnywhere, me, type ResourceKind } from "./permissions.ts";
+import { type Action, type Area, can, canAnywhere, me, type ResourceKind } from "./permissions.ts";
 import type { PageName } from "./router.ts";
 
 export interface NavigationEntry {
@@ -13,6 +13,8 @@ export interface NavigationEntry {
   subpages?: readonly PageName[];
   /** The kind of resource that the page shows from the current namespace. */
   kind?: ResourceKind;
+  /** The action that the page needs on that kind, if listing it is not enough. */
+  action?: Action;
   isAllowed: () => boolean;
 }
 
@@ -23,6 +25,7 @@ interface NavigationGroup {
 
 const always = (): boolean => true;
 const readsConfigs = (): boolean => canAnywhere("r", "configs");
+const listsConfigs = (): boolean => canAnywhere("m", "configs");
 const readsArea = (area: Area) => (): boolean => can("r", { area });
 
 export const NAVIGATION: readonly NavigationGroup[] = [
@@ -36,12 +39,27 @@ export const NAVIGATION: readonly NavigationGroup[] = [
         icon: "config",
         subpages: ["config", "new"],
         kind: "configs",
+        isAllowed: listsConfigs,
+      },
+      {
+        page: "rollouts",
+        label: "navRollouts",
+        icon: "rollout",
+        subpages: ["rollout"],
+        kind: "configs",
+        isAllowed: listsConfigs,
+      },
+      { page: "gray", label: "navGray", icon: "gray", kind: "configs", isAllowed: listsConfigs },
+      {
+        page: "listeners",
+        label: "navListeners",
+        icon: "listeners",
+        kind: "configs",
+        action: "r",
         isAllowed: readsConfigs,
       },
-      { page: "gray", label: "navGray", icon: "gray", kind: "configs", isAllowed: readsConfigs },
-      { page: "listeners", label: "navListeners", icon: "listeners", kind: "configs", isAllowed: readsConfigs },
-      { page: "changes", label: "navChanges", icon: "history", kind: "configs", isAllowed: readsConfigs },
-      { page: "compare", label: "navCompare", icon: "compare", kind: "configs", isAllowed: readsConfigs },
+      { page: "changes", label: "navChanges", icon: "history", kind: "configs", isAllowed: listsConfigs },
+      { page: "compare", label: "navCompare", icon: "compare", kind: "configs", action: "r", isAllowed: readsConfigs },
     ],
   },
   {
@@ -65,10 +83,12 @@ export const NAVIGATION: readonly NavigationGroup[] = [
         page: "namespaces",
         label: "navNamespaces",
         icon: "namespace",
-        isAllowed: () => canAnywhere("r") || can("w", { area: "namespaces" }),
+        subpages: ["policy", "restore"],
+        isAllowed: () => canAnywhere("m") || can("w", { area: "namespaces" }),
       },
       { page: "cluster", label: "navCluster", icon: "cluster", isAllowed: readsArea("members") },
       { page: "backup", label: "navBackup", icon: "backup", isAllowed: readsArea("backup") },
+      { page: "integrations", label: "navIntegrations", icon: "webhook", isAllowed: readsArea("integrations") },
     ],
   },
   {

@@ -6,11 +6,20 @@ import { getMe, type Me, type ResourceKey } from "./api/server.ts";
 import { useQuery } from "./hooks/query.ts";
 import { onSessionEvent } from "./session.ts";
 
-/** Read, write or admin. */
-export type Action = "r" | "w" | "a";
+/** Read, write, admin or masked read. */
+export type Action = "r" | "w" | "a" | "m";
 export type ResourceKind = "configs" | "services";
 export type Area =
-  "members" | "state" | "operations" | "clients" | "namespaces" | "backup" | "metrics" | "audit" | "access";
+  | "members"
+  | "state"
+  | "operations"
+  | "clients"
+  | "namespaces"
+  | "backup"
+  | "metrics"
+  | "audit"
+  | "access"
+  | "integrations";
 type Resource = { area: Area } | { namespace: string; kind?: ResourceKind | undefined };
 
 /** `undefined` until the permissions are loaded. */
@@ -35,6 +44,13 @@ export async function refreshPermissions(): Promise<void> {
   arePermissionsSettled.value = true;
 }
 
+/** Whoever may read a config may also read its masked view. */
+const includes = (letters: string, action: Action): boolean =>
+  letters.includes(action) || (action === "m" && letters.includes("r"));
+
+/** Returns the action that lists resources of a kind. A list of configs needs only masked read. */
+export const listAction = (kind: ResourceKind | undefined): Action => (kind === "services" ? "r" : "m");
+
 /** Returns whether the action is allowed in a cluster area, or on at least one key of a namespace. True if unknown. */
 export function can(action: Action, resource: Resource): boolean {
   const current = me.value;
@@ -43,7 +59,7 @@ export function can(action: Action, resource: Resource): boolean {
   const { namespace, kind } = resource;
   if (!Object.hasOwn(current.namespaces, namespace)) return current.mode !== "enforce";
   const actions = (kind && current.permissions?.[namespace]?.[kind]) ?? current.namespaces[namespace];
-  return actions?.includes(action) ?? false;
+  return includes(actions ?? "", action);
 }
 
 /** Returns whether the action is allowed in at least one namespace. */
@@ -56,5 +72,7 @@ export function canAnywhere(action: Action, kind?: ResourceKind): boolean {
 export function useCan(key: ResourceKey): (action: Action) => boolean {
   const query = useQuery((abort) => getMe(key, abort), [JSON.stringify(key), me.value]);
   const kind = "id" in key ? "configs" : "services";
-  return (action) => query.data?.key?.includes(action) ?? can(action, { namespace: key.namespace, kind });
+  const letters = query.data?.key;
+  return (action) =>
+    typeof letters === "string" ? includes(letters, action) : can(action, { namespace: key.namespace, kind });
 }

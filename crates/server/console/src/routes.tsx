@@ -22,13 +22,19 @@ import { href, namespace, page, queryParam } from "./router.ts";
 // The pages that an operator needs during an outage, such as Overview and Cluster, stay in the main script.
 const administration = () => import("./pages/administration.ts");
 const discovery = () => import("./pages/discovery.ts");
+const rollouts = () => import("./pages/rollouts.ts");
 
 const AccessPage = lazy(async () => (await administration()).AccessPage);
 const AuditPage = lazy(async () => (await administration()).AuditPage);
 const BackupPage = lazy(async () => (await administration()).BackupPage);
+const IntegrationsPage = lazy(async () => (await administration()).IntegrationsPage);
 const LocksPage = lazy(async () => (await administration()).LocksPage);
 const NamespacesPage = lazy(async () => (await administration()).NamespacesPage);
+const PolicyPage = lazy(async () => (await administration()).PolicyPage);
+const RestorePage = lazy(async () => (await administration()).RestorePage);
 const TokensPage = lazy(async () => (await administration()).TokensPage);
+const RolloutPage = lazy(async () => (await rollouts()).RolloutPage);
+const RolloutsPage = lazy(async () => (await rollouts()).RolloutsPage);
 const ServicePage = lazy(async () => (await discovery()).ServicePage);
 const ServicesPage = lazy(async () => (await discovery()).ServicesPage);
 
@@ -60,6 +66,16 @@ export function CurrentPage(): JSX.Element {
       return <ClusterPage />;
     case "overview":
       return <OverviewPage />;
+    case "rollouts":
+      return <RolloutsPage />;
+    case "rollout":
+      return <RolloutPage key={queryParam("rollout")} id={Number(queryParam("rollout")) || 0} />;
+    case "policy":
+      return <PolicyPage key={namespace.value} />;
+    case "restore":
+      return <RestorePage key={namespace.value} />;
+    case "integrations":
+      return <IntegrationsPage />;
     case "gray":
       return <GrayReleasesPage />;
     case "listeners":

@@ -1,4 +1,4 @@
-// Backup API. A node creates the backup, and the browser downloads it from that node in ranges.
+// Backup API: downloads, which the browser fetches from one node in ranges, and scheduled backups.
 
 import { t } from "../i18n.ts";
 import { download, isNotFound, requestJson } from "./client.ts";
@@ -36,4 +36,46 @@ export async function downloadBackup(
   }
   if (offset !== sizeBytes) throw new Error(t("backupIncomplete", { received: offset, total: sizeBytes }));
   return new Blob(ranges, { type: "application/octet-stream" });
+}
+
+export interface StoredBackup {
+  name: string;
+  url: string;
+  time: number;
+  revision: number;
+  sizeBytes: number;
+  /** `null` if the backup is not encrypted. */
+  keyId: string | null;
+}
+
+interface EnabledSchedule {
+  enabled: true;
+  destination: string;
+  intervalMs: number;
+  keep: number;
+  keepDaily: number;
+  /** In the past while a backup is due or running. */
+  nextRunAt: number | null;
+  isRequested: boolean;
+  isOverdue: boolean;
+  /** The newest backup that was read back and verified. */
+  lastSuccess: StoredBackup | null;
+  /** Cleared by a success. */
+  lastFailure: { time: number; node: string; message: string } | null;
+  consecutiveFailures: number;
+  retentionWarning: string | null;
+  /** Newest first. `null` unless the destination was listed. */
+  backups: StoredBackup[] | null;
+  listError: string | null;
+}
+
+export type BackupSchedule = EnabledSchedule | { enabled: false };
+
+/** Returns the status of scheduled backups. With `list`, the node also lists the destination, which can be slow. */
+export const getBackupSchedule = async (list: boolean, signal?: AbortSignal): Promise<BackupSchedule> =>
+  (await requestJson("GET", "/quorate/v1/backups", { params: { list }, signal })) as BackupSchedule;
+
+/** Asks the leader to take a scheduled backup now. It does not wait for the result. */
+export async function requestBackup(): Promise<void> {
+  await requestJson("POST", "/quorate/v1/backups", { json: {} });
 }

@@ -26,13 +26,17 @@ export class ApiError extends Error {
 }
 
 const CONFLICT = 20005;
+/** Returns whether a precondition failed. */
 export const isConflict = (error: unknown): boolean =>
-  error instanceof ApiError && (error.code === CONFLICT || error.status === 409);
+  error instanceof ApiError && (error.code === CONFLICT || error.status === 409) && !isBlockedWrite(error);
 export const isNotFound = (error: unknown): boolean => error instanceof ApiError && error.status === 404;
 
 export const hasErrorCode = (error: unknown, ...codes: ErrorCode[]): error is ApiError =>
   error instanceof ApiError && codes.some((code) => code === error.errorCode);
 export const isPermissionDenied = (error: unknown): boolean => hasErrorCode(error, "permission_denied", "local_only");
+/** Returns whether a policy or a running rollout rejected a write. */
+export const isBlockedWrite = (error: unknown): boolean =>
+  hasErrorCode(error, "approval_required", "rollout_required", "frozen", "policy_invalid", "in_rollout");
 export const isQuorumError = (error: unknown): boolean => hasErrorCode(error, "no_leader", "no_quorum");
 export const isUnreachable = (error: unknown): boolean => hasErrorCode(error, "unreachable");
 export const isAlreadyExists = (error: unknown): boolean => hasErrorCode(error, "already_exists");

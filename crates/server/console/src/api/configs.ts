@@ -8,6 +8,9 @@ export interface ConfigKey {
   id: string;
 }
 
+/** The group of the configs that hold a namespace's rules, such as its policy. */
+export const RULES_GROUP = "QUORATE";
+
 export const FORMATS = ["text", "properties", "yaml", "json", "xml", "html", "toml"] as const;
 
 export interface ConfigMetadata {
@@ -19,10 +22,11 @@ export interface ConfigMetadata {
 
 /** A config in a list, without its content. */
 export interface ConfigSummary extends ConfigKey, ConfigMetadata {
-  md5: string;
+  /** `null`, like `bytes`, if the user may see only the masked view. */
+  md5: string | null;
   /** Numeric ID, used by the export route. */
   number: string;
-  bytes: number;
+  bytes: number | null;
   modified: number;
   user: string;
   address: string;
@@ -67,9 +71,9 @@ interface WireRow {
   group: string;
   dataId: string;
   type: string;
-  md5: string;
+  md5: string | null;
   number: string;
-  bytes: number;
+  bytes: number | null;
   time: number;
   user: string;
   address: string;
@@ -191,10 +195,14 @@ export const keyParams = ({ namespace, group, id }: ConfigKey) => ({ namespace, 
 /**
  * A conditional write: publishes `desired`, or deletes if it is `undefined`, provided the config still matches `live`.
  */
-export type ConfigWrite = { key: ConfigKey; live: { md5: string } | undefined; desired: ConfigVersion | undefined };
+export type ConfigWrite = {
+  key: ConfigKey;
+  live: { md5: string | null } | undefined;
+  desired: ConfigVersion | undefined;
+};
 
-function toWireChange({ key, live, desired }: ConfigWrite): object {
-  const precondition = live === undefined ? { only: "new" } : { expectedMd5: live.md5 };
+export function toWireChange({ key, live, desired }: ConfigWrite): object {
+  const precondition = live === undefined ? { only: "new" } : { expectedMd5: live.md5 ?? undefined };
   if (desired === undefined) return { remove: { ...keyParams(key), ...precondition } };
   const { content, type, description, tags, application, encryptedDataKey, others } = desired;
   const fields = { content, type, description, tags, app: application, encryptedDataKey, ...others };
@@ -204,10 +212,12 @@ function toWireChange({ key, live, desired }: ConfigWrite): object {
 /**
  * Applies the writes atomically. Returns the revision, which `rollBack` accepts.
  *
+ * @param emergency the reason for bypassing the namespace's policy
+ *
  * @throws {ApiError} a conflict (`isConflict`) if a precondition fails; `part` identifies the write
  */
-export async function applyChanges(parts: ConfigWrite[], note = ""): Promise<number> {
-  const json = { changes: parts.map(toWireChange), note: note || undefined };
+export async function applyChanges(parts: ConfigWrite[], note = "", emergency?: string): Promise<number> {
+  const json = { changes: parts.map(toWireChange), note: note || undefined, emergency };
   return ((await requestJson("POST", "/quorate/v1/changes", { json })) as { revision: number }).revision;
 }
 
@@ -216,8 +226,12 @@ export async function applyChanges(parts: ConfigWrite[], note = ""): Promise<num
  *
  * @throws {ApiError} a conflict (`isConflict`) if a config has changed since
  */
-export async function rollBack(target: { revision: number } | { history: number }, note = ""): Promise<void> {
-  const json = { ...target, note: note || undefined };
+export async function rollBack(
+  target: { revision: number } | { history: number },
+  note = "",
+  emergency?: string,
+): Promise<void> {
+  const json = { ...target, note: note || undefined, emergency };
   await requestJson("POST", "/quorate/v1/changes/rollback", { json });
 }
 

@@ -1,6 +1,6 @@
 // The server's stable error codes and their translation. See docs/reference/error-codes.md.
 
-import { type MessageKey, t } from "../i18n.ts";
+import { formatDateTime, type MessageKey, t } from "../i18n.ts";
 import { explainSyntaxError } from "./diagnostics.ts";
 
 export type ErrorCode =
@@ -32,6 +32,13 @@ export type ErrorCode =
   | "quota_exceeded"
   | "too_many_gray_releases"
   | "history_unreadable"
+  | "approval_required"
+  | "rollout_required"
+  | "frozen"
+  | "policy_invalid"
+  | "in_rollout"
+  | "rollout_state"
+  | "cursor_expired"
   | "internal"
   /** Set by the console: the node did not respond. */
   | "unreachable";
@@ -63,9 +70,16 @@ const MESSAGES: Record<ErrorCode, MessageKey> = {
   invalid_request: "errorInvalidRequest",
   invalid_archive: "errorInvalidArchive",
   too_large: "errorTooLarge",
-  quota_exceeded: "errorSizeQuota",
+  quota_exceeded: "errorQuota",
   too_many_gray_releases: "errorTooManyGrayReleases",
   history_unreadable: "errorHistoryUnreadable",
+  approval_required: "errorApprovalRequired",
+  rollout_required: "errorRolloutRequired",
+  frozen: "errorFrozen",
+  policy_invalid: "policyInvalidTitle",
+  in_rollout: "errorInRollout",
+  rollout_state: "errorRolloutState",
+  cursor_expired: "errorCursorExpired",
   internal: "errorInternal",
   unreachable: "noResponse",
 };
@@ -83,6 +97,8 @@ const VARIANTS: Record<string, MessageKey> = {
   "already_exists service": "errorServiceExists",
   "in_use namespace": "errorNamespaceInUse",
   "in_use service": "errorServiceInUse",
+  "quota_exceeded size": "errorSizeQuota",
+  "in_use endpoint": "errorEndpointInUse",
   "quota_exceeded group": "errorGroupQuota",
   "quota_exceeded namespace": "errorNamespaceQuota",
 };
@@ -94,7 +110,8 @@ export function translateError(code: ErrorCode | "", details: Record<string, str
   const variant = isSyntax ? "errorSyntax" : VARIANTS[`${code} ${details["kind"] ?? details["limit"] ?? ""}`];
   const key = variant ?? MESSAGES[code];
   const explanation = isSyntax ? explainSyntaxError(reason.replace(/ at line \d+,? column \d+/, "")) : reason;
-  const values = { ...details, reason: explanation };
+  const until = Number(details["until"]);
+  const values = { ...details, reason: explanation, ...(until > 0 && { time: formatDateTime(until) }) };
   const isComplete = [...t(key).matchAll(/\{(\w+)\}/g)].every(([, name = ""]) => name in values);
   return isComplete ? t(key, values) : reason;
 }

@@ -42,7 +42,9 @@ interface DeniedRequest {
   json: unknown;
 }
 
-const ACTIONS: Record<string, "r" | "w" | "a"> = { read: "r", write: "w", administer: "a" };
+type Letter = "r" | "w" | "a" | "v" | "m";
+
+const ACTIONS: Record<string, Letter> = { read: "r", write: "w", administer: "a", review: "v", "masked read": "m" };
 
 /** Returns a message that names the permission required for the request, from the details of `permission_denied`. */
 export function deniedMessage(details: Record<string, string>, request: DeniedRequest): string {
@@ -69,5 +71,5 @@ function fromRequest({ method, path, params, json }: DeniedRequest): string {
 }
 
 /** Formats a missing permission. Without access control, explains that the operation is limited to the node's host. */
-export const missingPermissionMessage = (action: "r" | "w" | "a", resource: string): string =>
+export const missingPermissionMessage = (action: Letter, resource: string): string =>
   stage.value === "open" ? t("localhostOnly") : t("lacks", { action: t(`may_${action}`), resource });

@@ -5,14 +5,15 @@ import { isNotFound, requestData, requestJson } from "./client.ts";
 import { type ConfigKey, type ConfigVersion, keyParams, nacosKeyParams } from "./configs.ts";
 import type { CursorPage } from "./history.ts";
 
-/** Selects clients by IP address or by tag. */
-export type GrayTarget = { addresses: string[] } | { tag: string };
+/** Selects clients by IP address, by tag or by an expression over their connection labels. */
+export type GrayTarget = { addresses: string[] } | { tag: string } | { labels: string };
 
 export interface GrayRelease extends ConfigKey {
-  /** `beta` for the release by address, or `tag_` and the tag. */
+  /** `beta` for the release by address, `tag_` and the tag, or `labels_` and the expression. */
   name: string;
   target: GrayTarget;
-  md5: string;
+  /** `null` if the user may see only the masked view. */
+  md5: string | null;
   revision: number;
   time: number;
   user: string;
@@ -25,17 +26,29 @@ export interface GrayVersion extends GrayRelease {
   encryptedDataKey: string;
 }
 
-type Wire<T> = Omit<T, "id" | "target"> & { dataId: string; addresses: string[] | null; tag: string | null };
+type Wire<T> = Omit<T, "id" | "target"> & {
+  dataId: string;
+  addresses: string[] | null;
+  tag: string | null;
+  labels?: string;
+};
 
-function toRelease({ dataId, addresses, tag, ...same }: Wire<GrayRelease>): GrayRelease {
+function toRelease({ dataId, addresses, tag, labels, ...same }: Wire<GrayRelease>): GrayRelease {
+  if (labels !== undefined) return { ...same, id: dataId, target: { labels } };
   const target = tag === null ? { addresses: [...new Set(addresses?.map(canonicalAddress))] } : { tag };
   return { ...same, id: dataId, target };
 }
 
-export const grayName = (target: GrayTarget): string => ("tag" in target ? `tag_${target.tag}` : "beta");
+export const grayName = (target: GrayTarget): string =>
+  "addresses" in target ? "beta" : "tag" in target ? `tag_${target.tag}` : `labels_${target.labels}`;
 
+/** Returns whether a target selects a client. The server does not report labels, so an expression selects none. */
 export const selectsClient = (target: GrayTarget, client: { address: string; tag: string }): boolean =>
-  "tag" in target ? client.tag === target.tag : target.addresses.includes(canonicalAddress(client.address));
+  "addresses" in target
+    ? target.addresses.includes(canonicalAddress(client.address))
+    : "tag" in target && client.tag === target.tag;
+
+const precedence = ({ target }: GrayRelease): number => ("addresses" in target ? 0 : "tag" in target ? 1 : 2);
 
 const LIST = "/quorate/v1/gray";
 const CONFIG = "/v3/console/cs/config";
@@ -54,7 +67,7 @@ export async function listGrayReleases(
 /** Returns a config's active gray releases, in the order in which clients are matched. */
 export async function getGrayReleases(key: ConfigKey, signal?: AbortSignal): Promise<GrayRelease[]> {
   const { items } = await listGrayReleases(keyParams(key), undefined, signal);
-  return items.toSorted((a, b) => Number("tag" in a.target) - Number("tag" in b.target));
+  return items.toSorted((a, b) => precedence(a) - precedence(b));
 }
 
 /** Returns a gray release with its content, or `undefined` if it is not active. */
@@ -84,18 +97,38 @@ interface GrayWrite {
 
 /** Starts or replaces a gray release. */
 export async function publishGrayRelease({ key, version, target, replaced, note }: GrayWrite): Promise<void> {
+  if ("labels" in target) {
+    const json = {
+      ...target,
+      content: version.content,
+      encryptedDataKey: version.encryptedDataKey,
+      note: note || undefined,
+    };
+    await requestJson("PUT", `${LIST}/release?${new URLSearchParams(keyParams(key)).toString()}`, { json });
+    return;
+  }
   // Without a rule, the route would publish to all clients.
   if ("tag" in target ? target.tag.trim() === "" : target.addresses.length === 0) throw new RangeError("empty target");
   const { content, type, application: appName, encryptedDataKey } = version;
   const tag = "tag" in target ? target.tag : undefined;
   const params = { ...nacosKeyParams(key), content, type, appName, encryptedDataKey, tag, note: note || undefined };
-  const headers: Record<string, string> = replaced === undefined ? {} : { casMd5: replaced.md5 };
+  const headers: Record<string, string> = replaced?.md5 ? { casMd5: replaced.md5 } : {};
   if ("addresses" in target) headers["betaIps"] = target.addresses.flatMap(addressSpellings).join(",");
   await requestData("POST", CONFIG, { params, headers });
 }
 
 /** Stops a gray release, so that its clients receive the current version. */
-export async function stopGrayRelease(release: GrayRelease, note: string): Promise<void> {
+export async function stopGrayRelease(release: GrayRelease, note: string, emergency?: string): Promise<void> {
+  if (emergency !== undefined) {
+    await requestJson("POST", `${LIST}/stop`, { json: { ...keyParams(release), name: release.name, emergency } });
+    return;
+  }
+  if ("labels" in release.target) {
+    await requestJson("DELETE", `${LIST}/release`, {
+      params: { ...keyParams(release), name: release.name, note: note || undefined },
+    });
+    return;
+  }
   // Without a name, the route would delete the config.
   if (release.name.trim() === "") throw new RangeError("empty gray release name");
   const params = { ...nacosKeyParams(release), tag: release.name, note: note || undefined };

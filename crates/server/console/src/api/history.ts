@@ -19,7 +19,7 @@ export interface Change extends ConfigKey {
   address: string;
   revision: number;
   /** The operation that caused the change. Empty for an ordinary publish. */
-  cause: "" | "import" | "clone" | "rollback";
+  cause: "" | "import" | "clone" | "rollback" | "restore";
   /** Whether the change applies to a gray release. */
   isGray: boolean;
   grayName: string | null;

@@ -59,7 +59,7 @@ interface ConfigEvent {
 
 interface ActiveGrayReleases {
   total: number;
-  releases: (ConfigEvent & { name: string; addresses: string[] | null; tag: string | null })[];
+  releases: (ConfigEvent & { name: string; addresses: string[] | null; tag: string | null; labels?: string })[];
 }
 
 export const getActiveGrayReleases = async (signal: AbortSignal): Promise<ActiveGrayReleases> =>

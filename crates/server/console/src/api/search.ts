@@ -15,6 +15,8 @@ export interface Match {
   after: string;
   /** Whether the end of the line is truncated. */
   isCut: boolean;
+  /** Whether the line belongs to the masked view. */
+  isMasked?: boolean;
 }
 
 /** Maximum number of matching lines shown per config. */

@@ -7,7 +7,7 @@ import { getCounts } from "../api/server.ts";
 import { useQuery, useServerEvents } from "../hooks/query.ts";
 import { t } from "../i18n.ts";
 import { type NavigationEntry, navigationEntry } from "../navigation.ts";
-import { can, canAnywhere, me, type ResourceKind } from "../permissions.ts";
+import { can, canAnywhere, listAction, me } from "../permissions.ts";
 import { href, namespace, page, PUBLIC, queryParam, updateQuery } from "../router.ts";
 import { NamespaceLabel, namespaceName } from "./namespace.tsx";
 import { Page } from "./page.tsx";
@@ -15,14 +15,17 @@ import { EmptyState, Loading, PermissionDenied } from "./states.tsx";
 
 const MAX_SUGGESTIONS = 6;
 
-const readableNamespaces = (kind: ResourceKind | undefined): string[] =>
-  Object.keys(me.value?.namespaces ?? {}).filter((id) => can("r", { namespace: id, kind }));
+const isReadable = (id: string, entry?: NavigationEntry): boolean =>
+  can(entry?.action ?? listAction(entry?.kind), { namespace: id, kind: entry?.kind });
+
+const readableNamespaces = (entry?: NavigationEntry): string[] =>
+  Object.keys(me.value?.namespaces ?? {}).filter((id) => isReadable(id, entry));
 
 /** Links to the same page in the namespaces that the user can read. */
 function Suggestions({ entry }: { entry: NavigationEntry }): JSX.Element {
   return (
     <>
-      {readableNamespaces(entry.kind)
+      {readableNamespaces(entry)
         .slice(0, MAX_SUGGESTIONS)
         .map((id) => (
           <a key={id} class="button" href={href(entry.page, { ns: id })}>
@@ -60,9 +63,9 @@ export function PageGuard({ children }: { children: ComponentChildren }): JSX.El
   const entry = navigationEntry(page.value);
   const id = namespace.value;
   // A URL without a namespace opens a readable one, unless it names an item of the public namespace.
-  const namesItem = page.value === "config" || page.value === "service";
-  const needsLanding = queryParam("ns") === "" && !namesItem && !can("r", { namespace: PUBLIC });
-  const landing = needsLanding ? (readableNamespaces(entry?.kind)[0] ?? readableNamespaces(undefined)[0]) : undefined;
+  const namesItem = ["config", "service", "rollout", "policy", "restore"].includes(page.value ?? "");
+  const needsLanding = queryParam("ns") === "" && !namesItem && !isReadable(PUBLIC);
+  const landing = needsLanding ? (readableNamespaces(entry)[0] ?? readableNamespaces()[0]) : undefined;
   useEffect(() => {
     if (landing !== undefined) updateQuery({ ns: landing });
   }, [landing]);
@@ -77,11 +80,11 @@ export function PageGuard({ children }: { children: ComponentChildren }): JSX.El
       <UnlistedNamespace entry={entry}>{children}</UnlistedNamespace>
     );
   }
-  if (entry.isAllowed() && (kind === undefined || can("r", { namespace: id, kind }))) return <>{children}</>;
+  if (entry.isAllowed() && (kind === undefined || isReadable(id, entry))) return <>{children}</>;
   const text =
     kind === undefined
       ? t("permissionDeniedText")
-      : canAnywhere("r")
+      : canAnywhere("m")
         ? t(`cannotRead_${kind}`, { name: namespaceName(id) })
         : t("noRolesText");
   return (

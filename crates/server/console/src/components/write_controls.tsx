@@ -17,7 +17,7 @@ export const writeAction = (action: RowAction): RowAction => ({
 interface WriteButtonProps {
   label: string;
   icon?: IconName;
-  variant?: "primary" | "danger-outline" | "small";
+  variant?: "primary" | "danger" | "danger-outline" | "small";
   /** Disables the button and explains why. */
   deniedReason?: string | undefined;
   onClick: (event: MouseEvent) => void;

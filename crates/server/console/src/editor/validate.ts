@@ -12,7 +12,7 @@ const MAX_CHECKED_LENGTH = 256 * 1024;
 const UNCHECKED_TYPES = new Set(["text", "html"]);
 
 export function useSyntaxCheck(
-  { type, content }: { type: string; content: string },
+  { type, content, encryptedDataKey = "" }: { type: string; content: string; encryptedDataKey?: string },
   maxLength = MAX_CHECKED_LENGTH,
 ): SyntaxProblem | undefined {
   const [problem, setProblem] = useState<SyntaxProblem | undefined>(undefined);
@@ -21,7 +21,7 @@ export function useSyntaxCheck(
     const controller = new AbortController();
     const check = () => {
       // A failed check is ignored, so that it never blocks editing.
-      const isUnchecked = UNCHECKED_TYPES.has(type) || content.length > maxLength;
+      const isUnchecked = UNCHECKED_TYPES.has(type) || encryptedDataKey !== "" || content.length > maxLength;
       const found = isUnchecked ? Promise.resolve(undefined) : checkSyntax(type, content, controller.signal);
       found.then(setProblem, () => undefined);
     };
@@ -31,6 +31,6 @@ export function useSyntaxCheck(
       clearTimeout(timer);
       controller.abort();
     };
-  }, [type, content]);
+  }, [type, content, encryptedDataKey]);
   return problem;
 }

@@ -6,10 +6,14 @@ import { COMMON } from "./common.ts";
 import { CONFIGS } from "./configs.ts";
 import { DIAGNOSTICS } from "./diagnostics.ts";
 import { ERRORS } from "./errors.ts";
+import { INTEGRATIONS } from "./integrations.ts";
 import { LOGIN } from "./login.ts";
 import { OPERATIONS } from "./operations.ts";
 import { OVERVIEW } from "./overview.ts";
+import { POLICIES } from "./policies.ts";
+import { PROTECTION } from "./protection.ts";
 import { PUBLISHING } from "./publishing.ts";
+import { ROLLOUTS } from "./rollouts.ts";
 import { SERVICES } from "./services.ts";
 
 const MESSAGES = {
@@ -19,10 +23,14 @@ const MESSAGES = {
   ...CONFIGS,
   ...DIAGNOSTICS,
   ...ERRORS,
+  ...INTEGRATIONS,
   ...LOGIN,
   ...OPERATIONS,
   ...OVERVIEW,
+  ...POLICIES,
+  ...PROTECTION,
   ...PUBLISHING,
+  ...ROLLOUTS,
   ...SERVICES,
 } as const satisfies Record<string, readonly [en: string, zh: string]>;
 

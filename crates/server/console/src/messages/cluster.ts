@@ -58,6 +58,10 @@ export const CLUSTER = {
   alarm_member_rejected: ["A node was rejected as a cluster member.", "有节点被集群拒绝。"],
   alarm_learner_waiting: ["A learner is waiting to become a voter.", "有 Learner 正在等待成为投票节点。"],
   alarm_membership_change_failing: ["A membership change is failing.", "集群成员变更失败。"],
+  alarm_webhook_failing: ["Deliveries to a webhook are failing.", "Webhook 投递持续失败。"],
+  alarm_backup_overdue: ["Scheduled backups are failing or overdue.", "定时备份失败或已逾期。"],
+  alarm_encryption: ["An encryption key is missing, or files cannot be rewritten.", "缺少加密密钥，或无法重写文件。"],
+  alarm_rollout_stalled: ["A rollout is stalled and needs attention.", "有发布单停滞，需要处理。"],
   alarm_connection_limit: ["This node has reached its connection limit.", "当前节点的连接数已达上限。"],
 
   namespacesDescription: [

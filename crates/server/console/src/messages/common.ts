@@ -3,6 +3,7 @@
 export const COMMON = {
   navOverview: ["Overview", "概览"],
   navConfigs: ["Configurations", "配置列表"],
+  navRollouts: ["Rollouts", "发布单"],
   navGray: ["Gray releases", "灰度发布"],
   navListeners: ["Listeners", "监听查询"],
   navChanges: ["Changes", "变更记录"],
@@ -12,6 +13,7 @@ export const COMMON = {
   navNamespaces: ["Namespaces", "命名空间"],
   navCluster: ["Cluster", "集群管理"],
   navBackup: ["Backup", "备份"],
+  navIntegrations: ["Integrations", "集成"],
   navAccess: ["Users and roles", "用户与角色"],
   navTokens: ["API tokens", "API 令牌"],
   navAudit: ["Audit log", "审计日志"],

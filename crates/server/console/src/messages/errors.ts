@@ -88,4 +88,24 @@ export const ERRORS = {
     "本节点无法读取该历史版本，请尝试其他节点。",
   ],
   errorInternal: ["Internal server error: {reason}", "服务器内部错误：{reason}"],
+  errorQuota: ["A limit was reached: {reason}", "已达上限：{reason}"],
+  errorEndpointInUse: [
+    "A webhook uses this endpoint. Delete the webhook first.",
+    "有 Webhook 正在使用此端点，请先删除该 Webhook。",
+  ],
+  errorApprovalRequired: [
+    "The policy requires approval to change {dataId}. Request it from the configuration's page.",
+    "发布策略要求 {dataId} 的变更经过审批。请在该配置的页面提交审批。",
+  ],
+  errorRolloutRequired: [
+    "The policy requires a staged rollout to change {dataId}. Start it from the configuration's page.",
+    "发布策略要求分批发布 {dataId}。请在该配置的页面发起。",
+  ],
+  errorFrozen: ["{dataId} is frozen until {time}.", "{dataId} 处于封网期，至 {time} 结束。"],
+  errorInRollout: [
+    "Rollout #{rollout} is in progress and blocks other changes. Wait for it to complete, or abort it.",
+    "发布单 #{rollout} 正在进行，期间不能提交其他变更。请等待其完成，或将其中止。",
+  ],
+  errorRolloutState: ["The rollout does not allow this action now: {reason}", "发布单当前不允许此操作：{reason}"],
+  errorCursorExpired: ["The events since that point are no longer retained.", "该位置之后的事件已不再保留。"],
 } as const;

@@ -79,16 +79,16 @@ export const OPERATIONS = {
   lockReleased: ["Released lock {name}.", "已释放锁 {name}。"],
 
   backupIntro: [
-    "Download a consistent snapshot of the cluster's data. The cluster keeps serving requests.",
-    "下载集群数据的一致性快照，期间集群正常提供服务。",
+    "Consistent snapshots of the cluster's data, scheduled or downloaded. The cluster keeps serving requests.",
+    "定时保存或下载集群数据的一致性快照，期间集群正常提供服务。",
   ],
   backupDownload: ["Download backup", "下载备份"],
   backupCreating: ["Creating the backup…", "正在创建备份…"],
   backupProgress: ["Downloading {received} of {total}…", "正在下载 {received} / {total}…"],
   backupDone: ["Downloaded {name} ({size}).", "已下载 {name}（{size}）。"],
   backupUnencrypted: [
-    "Backups are not encrypted. They contain all configurations and password hashes, so store them as secrets.",
-    "备份未加密，其中包含全部配置和密码哈希，请按机密数据保管。",
+    "Backups contain all configurations and password hashes. Unless encryption at rest is on, store them as secrets.",
+    "备份包含全部配置和密码哈希。如未启用静态加密，请按机密数据保管。",
   ],
   backupContents: ["Contents", "备份内容"],
   backupIncluded: ["Included", "包含"],

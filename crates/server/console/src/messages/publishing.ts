@@ -218,6 +218,7 @@ export const PUBLISHING = {
   cause_import: ["Import", "导入"],
   cause_clone: ["Clone", "克隆"],
   cause_rollback: ["Rollback", "回滚"],
+  cause_restore: ["Restore", "恢复"],
   currentBadge: ["Current", "当前"],
   compareWith: ["Compare with", "对比"],
   previousVersion: ["Previous version", "上一版本"],
@@ -247,5 +248,23 @@ export const PUBLISHING = {
   undoConflict: [
     "Nothing was changed, because a later change would be lost. To roll back anyway, use the configuration's history.",
     "此后还有其他变更，未执行任何操作。如仍需回滚，请使用该配置的历史版本。",
+  ],
+  grayByLabels: ["Labels", "连接标签"],
+  grayLabels: ["Label expression", "标签表达式"],
+  grayLabelsHint: [
+    "Matches the connection labels of gRPC clients, such as nacos.app.conn.labels=zone=a. HTTP clients never match.",
+    "匹配 gRPC 客户端的连接标签，例如 nacos.app.conn.labels=zone=a。HTTP 客户端不会被匹配。",
+  ],
+  grayLabelsInvalid: [
+    "Write conditions as NAME=VALUE or NAME=VALUE,VALUE, and join them with && or ||.",
+    "条件的格式为“名称=值”或“名称=值,值”，多个条件用 && 或 || 连接。",
+  ],
+  grayForLabels: [
+    "This gray release applies to clients whose labels match {labels}.",
+    "此灰度发布适用于连接标签匹配 {labels} 的客户端。",
+  ],
+  grayLabelsTaken: [
+    "This configuration already has a gray release for this label expression. Edit or stop that release.",
+    "此配置已有使用该标签表达式的灰度发布。请编辑或停止该灰度发布。",
   ],
 } as const;

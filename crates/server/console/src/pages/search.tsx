@@ -9,6 +9,7 @@ import { useQuery, usePagedQuery } from "../hooks/query.ts";
 import { EmptyState } from "../components/states.tsx";
 import { Filters } from "../components/filters.tsx";
 import { Alert } from "../components/alert.tsx";
+import { Badge } from "../components/badge.tsx";
 import { Icon } from "../components/icon.tsx";
 import { LoadState } from "../components/load_state.tsx";
 import { NamespaceLabel, namespaceName } from "../components/namespace.tsx";
@@ -36,10 +37,18 @@ interface ResultLinkProps {
   group: string;
   name: string;
   isService?: boolean;
+  isMasked?: boolean;
   to: string;
 }
 
-function ResultLink({ namespace: ns, group, name, isService = false, to }: ResultLinkProps): JSX.Element {
+function ResultLink({
+  namespace: ns,
+  group,
+  name,
+  isService = false,
+  isMasked = false,
+  to,
+}: ResultLinkProps): JSX.Element {
   return (
     <a class="search-result" href={to}>
       <Icon name={isService ? "service" : "config"} />
@@ -48,6 +57,7 @@ function ResultLink({ namespace: ns, group, name, isService = false, to }: Resul
         <NamespaceLabel id={ns} /> · {group}
         {isService && ` · ${t("searchService")}`}
       </span>
+      {isMasked && <Badge>{t("maskedBadge")}</Badge>}
     </a>
   );
 }
@@ -80,7 +90,13 @@ function Configs({ all }: { all: Match[] }): JSX.Element {
         const next = lines[MAX_LINES_PER_CONFIG];
         return (
           <li key={key}>
-            <ResultLink namespace={ns} group={group} name={dataId} to={href("config", { ns, group, id: dataId })} />
+            <ResultLink
+              namespace={ns}
+              group={group}
+              name={dataId}
+              isMasked={lines.some((it) => it.isMasked)}
+              to={href("config", { ns, group, id: dataId })}
+            />
             {lines.slice(0, MAX_LINES_PER_CONFIG).map((it) => (
               <Line key={it.line} result={it} />
             ))}

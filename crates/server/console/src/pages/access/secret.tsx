@@ -1,4 +1,4 @@
-// Dialog that shows a generated token or password. The server cannot return it again.
+// Dialog that shows a generated token, password or signing secret. The server cannot return it again.
 
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
@@ -10,18 +10,19 @@ import { t } from "../../i18n.ts";
 
 interface Secret {
   title: string;
-  username: string;
+  /** Explains how to use the secret. */
+  usage: string;
   secret: string;
 }
 
-function SecretDialog({ title, username, secret, onClose }: Secret & { onClose: () => void }): JSX.Element {
+function SecretDialog({ title, usage, secret, onClose }: Secret & { onClose: () => void }): JSX.Element {
   // Only the button closes the dialog, so that a stray Escape cannot lose the secret.
   return (
     <Dialog title={title} size="medium">
       <div class="body secret">
         <Alert tone="warn">{t("secretShownOnce")}</Alert>
         <Snippet label={t("secretLabel")} text={secret} />
-        <p class="muted">{t("secretUsage", { name: username })}</p>
+        <p class="muted">{usage}</p>
       </div>
       <footer>
         <button type="button" class="button primary" onClick={onClose}>

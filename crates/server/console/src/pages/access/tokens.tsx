@@ -41,7 +41,8 @@ function CreateTokenDialog({ access, onChange, onClose }: AccessDialogProps): JS
   };
   const create = async () => {
     const { secret } = await changeAccess({ addToken: { name, roles, seconds: Number(days) * DAY_SECONDS } });
-    if (secret !== null) showSecret({ title: t("tokenCreatedTitle", { name }), username: name, secret });
+    if (secret !== null)
+      showSecret({ title: t("tokenCreatedTitle", { name }), usage: t("secretUsage", { name }), secret });
     onChange();
   };
   const isReady = user !== undefined && isLifetimeValid && roles?.length !== 0;

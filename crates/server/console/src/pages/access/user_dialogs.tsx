@@ -66,7 +66,8 @@ export function CreateUserDialog({ access, onChange, onClose }: AccessDialogProp
   const error = access.users.some((it) => it.name === name) ? t("userExists", { name }) : nameError(name);
   const create = async () => {
     const { secret } = await changeAccess({ addUser: { name, password, isAdmin } });
-    if (secret !== null) showSecret({ title: t("generatedPasswordTitle", { name }), username: name, secret });
+    if (secret !== null)
+      showSecret({ title: t("generatedPasswordTitle", { name }), usage: t("secretUsage", { name }), secret });
     showToast(t("userCreated", { name }));
     onChange();
   };
@@ -93,7 +94,8 @@ export function ResetPasswordDialog({
     const { secret } = await changeAccess({ setPassword: { name, password } });
     // The change ends the user's sessions, including this one.
     if (name === currentUser.value && password !== null) await logIn(name, password);
-    if (secret !== null) showSecret({ title: t("generatedPasswordTitle", { name }), username: name, secret });
+    if (secret !== null)
+      showSecret({ title: t("generatedPasswordTitle", { name }), usage: t("secretUsage", { name }), secret });
     showToast(t("passwordReset", { name }));
     onChange();
   };

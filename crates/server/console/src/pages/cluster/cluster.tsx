@@ -1,4 +1,4 @@
-// The cluster page: node roles, replication lag and alarms.
+// The cluster page: node roles, replication lag, alarms, the last backup and encryption keys.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
@@ -15,6 +15,7 @@ import { usePolling, useQuery } from "../../hooks/query.ts";
 import { formatNumber, t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
 import { hasQuorum, isNodeUnreachable } from "../../status.ts";
+import { BackupHealth, EncryptionCard } from "./data_protection.tsx";
 import { Alarms, HealthStats } from "./health.tsx";
 
 const POLL_INTERVAL_MS = 2000;
@@ -105,6 +106,7 @@ export function ClusterPage(): JSX.Element {
               <HealthStats />
               <Stat label={t("raftTerm")} value={term} note={t("raftTermNote")} />
               <Stat label={t("clusterRevision")} value={revision} note={t("clusterRevisionNote")} />
+              {can("r", { area: "backup" }) && <BackupHealth />}
             </div>
             <div class="table-scroll">
               <table aria-label={t("nodeList")}>
@@ -130,6 +132,7 @@ export function ClusterPage(): JSX.Element {
                 </tbody>
               </table>
             </div>
+            {can("r", { area: "state" }) && <EncryptionCard />}
           </>
         )}
       </LoadState>

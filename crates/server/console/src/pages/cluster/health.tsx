@@ -61,6 +61,10 @@ const ALARM_CODES = [
   "learner_waiting",
   "membership_change_failing",
   "connection_limit",
+  "webhook_failing",
+  "backup_overdue",
+  "encryption",
+  "rollout_stalled",
 ] as const;
 
 const OUTAGE_CODES = new Set(["quorum_lost", "no_leader", "disk_failing", "store_failing"]);

@@ -1,4 +1,4 @@
-// The namespaces page: create, edit and delete.
+// The namespaces page: create, edit, freeze and delete, with links to the policy and to a restore.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
@@ -23,6 +23,7 @@ import { qualifiedName } from "../../selection.ts";
 import { navigate, href, namespace, PUBLIC } from "../../router.ts";
 import { formatNumber, t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
+import { FreezeDialog } from "../policy/freeze.tsx";
 
 interface NamespaceDialogProps {
   /** Absent when creating a namespace. */
@@ -132,7 +133,7 @@ function DeleteDialog({ target, onDone, onClose }: NamespaceDialogProps & { targ
   );
 }
 
-type OpenDialog = { kind: "new" } | { kind: "edit" | "remove"; target: Namespace };
+type OpenDialog = { kind: "new" } | { kind: "edit" | "remove" | "freeze"; target: Namespace };
 
 function NamespaceRow({ item, onOpen }: { item: Namespace; onOpen: (dialog: OpenDialog) => void }): JSX.Element {
   const { id, name, configs, description } = item;
@@ -143,6 +144,17 @@ function NamespaceRow({ item, onOpen }: { item: Namespace; onOpen: (dialog: Open
       onSelect: () => onOpen({ kind: "edit", target: item }),
       isHidden: isPublic || !can("a", { namespace: id }),
     }),
+    { label: t("policy"), to: href("policy", { ns: id }), isHidden: !can("m", { namespace: id, kind: "configs" }) },
+    writeAction({
+      label: t("freezeAction"),
+      onSelect: () => onOpen({ kind: "freeze", target: item }),
+      isHidden: !can("a", { namespace: id, kind: "configs" }),
+    }),
+    {
+      label: t("restoreToTime"),
+      to: href("restore", { ns: id }),
+      isHidden: !can("r", { namespace: id, kind: "configs" }) || !can("w", { namespace: id, kind: "configs" }),
+    },
     {
       label: t("namespaceCompare", { name: namespaceName(namespace.value) }),
       to: href("compare", { with: id }),
@@ -168,11 +180,15 @@ function NamespaceRow({ item, onOpen }: { item: Namespace; onOpen: (dialog: Open
         {id}
       </td>
       <td data-label={t("overviewConfigs")}>
-        {can("r", { namespace: id, kind: "configs" }) ? formatNumber(configs) : "–"}
+        {can("m", { namespace: id, kind: "configs" }) ? formatNumber(configs) : "–"}
       </td>
       <td class="grow muted">{description}</td>
       <td class="actions">
-        <RowActions name={name} actions={actions} inline={actions[0]?.isHidden === true ? 0 : 1} />
+        <RowActions
+          name={name}
+          actions={actions}
+          inline={actions.slice(0, 2).filter((it) => it.isHidden !== true).length}
+        />
       </td>
     </tr>
   );
@@ -222,6 +238,7 @@ export function NamespacesPage(): JSX.Element {
       </LoadState>
       {dialog?.kind === "new" && <NamespaceDialog onDone={done} onClose={close} />}
       {dialog?.kind === "edit" && <NamespaceDialog target={dialog.target} onDone={done} onClose={close} />}
+      {dialog?.kind === "freeze" && <FreezeDialog namespace={dialog.target.id} onClose={close} />}
       {dialog?.kind === "remove" && <DeleteDialog target={dialog.target} onDone={done} onClose={close} />}
     </Page>
   );

@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { useMemo, useRef, useState } from "preact/hooks";
 
 import { ApiError, errorMessage, isConflict } from "../../api/client.ts";
-import { applyChanges, checkSyntax, type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
+import { checkSyntax, type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge } from "../../components/badge.tsx";
 import { SyntaxAlert } from "../../components/code.tsx";
@@ -23,7 +23,10 @@ import { getAudience, recipients } from "./delivery.ts";
 import { Recipients } from "./listener_table.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
-import { showUndoToast } from "./undo.tsx";
+import { PublishOptions } from "./publish_options.tsx";
+import { usePublishPlan } from "./publish_plan.ts";
+import { RevealGate } from "./reveal.tsx";
+import { showOutcome } from "./undo.tsx";
 
 interface PendingDraft {
   name: string;
@@ -94,6 +97,10 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
     [versions],
   ).data;
   const audience = useQuery(async (signal) => open && getAudience(open.key, signal), [open?.name]).data;
+  const plan = usePublishPlan(
+    pending.map((it) => it.key),
+    { offers: "all", canStage: pending.every((it) => it.live !== undefined) },
+  );
   const overwrites = (it: PendingDraft) =>
     it.live !== undefined && (it.draft.isOverwriting === true || isOverwriting(it.merge, choicesOf(it)));
 
@@ -115,9 +122,9 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
       const version = versions[at] ?? draft;
       return { key, live, desired: { ...version, others: (current[at] ?? version).others } };
     });
-    const revision = await applyChanges(writes, note);
+    const outcome = await plan.submit(writes, note);
     for (const { name } of pending) setDraft(name, undefined);
-    showUndoToast(t(pending.length === 1 ? "publishedOne" : "publishedMany", batchNames(pending)), revision);
+    showOutcome(t(pending.length === 1 ? "publishedOne" : "publishedMany", batchNames(pending)), outcome);
     onClose();
   };
   const fail = async (cause: unknown) => {
@@ -182,6 +189,7 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
             </div>
           </div>
         )}
+        {open !== undefined && <PublishOptions plan={plan} />}
         {open !== undefined && <NoteField note={note} onInput={setNote} />}
       </div>
       {error !== "" && (
@@ -196,12 +204,12 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
         </button>
         <button
           type="button"
-          class={pending.some(overwrites) || isInvalid ? "button danger" : "button primary"}
-          disabled={isBusy || pending.length === 0 || !isValidNote(note) || !hasQuorum.value}
+          class={pending.some(overwrites) || isInvalid || plan.isEmergency ? "button danger" : "button primary"}
+          disabled={isBusy || pending.length === 0 || !plan.isReady || !isValidNote(note) || !hasQuorum.value}
           // The second click of a double click could confirm a merge that the user has not seen.
           onClick={(event) => event.detail <= 1 && start()}
         >
-          {pending.some(overwrites) ? t("overwrite") : isInvalid ? t("publishAnyway") : usual}
+          {plan.action ?? (pending.some(overwrites) ? t("overwrite") : isInvalid ? t("publishAnyway") : usual)}
         </button>
       </footer>
     </>
@@ -223,7 +231,13 @@ export function BatchDialog({ onClose }: { onClose: () => void }): JSX.Element {
       : t(pending.length === 1 ? "publishTitle" : "publishManyTitle", batchNames(pending));
   return (
     <Dialog title={title} size="large" onClose={onClose}>
-      <LoadState query={query}>{(batch) => <BatchForm initial={batch} onClose={onClose} />}</LoadState>
+      <LoadState query={query}>
+        {(batch) => (
+          <RevealGate keys={batch.pending.filter((it) => it.live !== undefined).map((it) => it.key)}>
+            <BatchForm initial={batch} onClose={onClose} />
+          </RevealGate>
+        )}
+      </LoadState>
     </Dialog>
   );
 }

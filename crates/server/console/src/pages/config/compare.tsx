@@ -4,14 +4,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { isConflict } from "../../api/client.ts";
-import {
-  applyChanges,
-  type ConfigSummary,
-  type ConfigWrite,
-  findAllConfigs,
-  getConfig,
-  MAX_PAGE_SIZE,
-} from "../../api/configs.ts";
+import { type ConfigSummary, type ConfigWrite, findAllConfigs, getConfig, MAX_PAGE_SIZE } from "../../api/configs.ts";
 import { Badge } from "../../components/badge.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
 import { Icon } from "../../components/icon.tsx";
@@ -20,6 +13,7 @@ import { cachedNamespaces, NamespaceLabel, namespaceName, titleOf } from "../../
 import { Page } from "../../components/page.tsx";
 import { EmptyState } from "../../components/states.tsx";
 import { RowCheckbox } from "../../components/virtual_table.tsx";
+import { mapLimited } from "../../concurrency.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
@@ -29,7 +23,9 @@ import { hasQuorum } from "../../status.ts";
 import { viewConfig } from "./live_config.ts";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { MAX_RENDERED_ROWS, type PlannedChange, PlannedChanges } from "./planned_changes.tsx";
-import { ConfigNames, showUndoToast } from "./undo.tsx";
+import { PublishOptions } from "./publish_options.tsx";
+import { usePublishPlan } from "./publish_plan.ts";
+import { ConfigNames, showOutcome } from "./undo.tsx";
 
 interface Difference extends PlannedChange {
   /** The target namespace. */
@@ -63,25 +59,21 @@ async function findDifferences(
       return { before: before?.live, after: after?.live };
     };
     const status = source === undefined ? "targetOnly" : target === undefined ? "sourceOnly" : "different";
-    found.push({ namespace: to, group: row.group, id: row.id, status, load: loadVersions, source, target });
+    const key = { namespace: to, group: row.group, id: row.id };
+    const stored = { key, from: "current", to: "current", toNamespace: from } as const;
+    found.push({ ...key, status, stored, load: loadVersions, source, target });
   }
   return found.toSorted((a, b) => qualifiedName(a).localeCompare(qualifiedName(b)));
 }
 
-const READ_CONCURRENCY = 8;
-
-/** Clones the configs atomically. Fails if a source or target content has changed since the comparison. */
-async function clone(all: Difference[], note: string): Promise<number> {
+/** Returns the writes that clone the configs. Fails if a source or target content has changed since the comparison. */
+function cloneWrites(all: Difference[]): Promise<ConfigWrite[]> {
   const toWrite = async (it: Difference): Promise<ConfigWrite> => {
     const desired = it.source && (await getConfig(it.source));
     if (desired === undefined || desired.md5 !== it.source?.md5) throw new Error(t("cloneConflict"));
     return { key: it, live: it.target, desired };
   };
-  const writes: ConfigWrite[] = [];
-  for (let index = 0; index < all.length; index += READ_CONCURRENCY) {
-    writes.push(...(await Promise.all(all.slice(index, index + READ_CONCURRENCY).map(toWrite))));
-  }
-  return applyChanges(writes, note);
+  return mapLimited(all, toWrite);
 }
 
 interface CloneProps {
@@ -100,10 +92,12 @@ function CloneDialog({ to, onChanged, onClose, ...props }: CloneProps): JSX.Elem
   const [configs] = useState(props.configs);
   const [note, setNote] = useState("");
   const names = { n: configs.length, name: configs[0]?.id ?? "", namespace: namespaceName(to) };
+  const plan = usePublishPlan(configs, { canStage: configs.every((it) => it.target !== undefined) });
   const overwrites = configs.some((it) => it.target !== undefined);
   const submit = async () => {
     try {
-      showUndoToast(t(configs.length === 1 ? "clonedOne" : "clonedMany", names), await clone(configs, note));
+      const outcome = await plan.submit(await cloneWrites(configs), note);
+      showOutcome(t(configs.length === 1 ? "clonedOne" : "clonedMany", names), outcome);
     } catch (cause) {
       throw isConflict(cause) ? new Error(t("cloneConflict"), { cause }) : cause;
     } finally {
@@ -117,15 +111,16 @@ function CloneDialog({ to, onChanged, onClose, ...props }: CloneProps): JSX.Elem
   return (
     <ConfirmDialog
       title={t(configs.length === 1 ? "cloneOneTitle" : "cloneManyTitle", names)}
-      action={t(overwrites ? "cloneAndOverwrite" : "cloneConfigs")}
+      action={plan.action ?? t(overwrites ? "cloneAndOverwrite" : "cloneConfigs")}
       facts={facts}
       size="medium"
-      isDangerous={overwrites}
-      isReady={isValidNote(note)}
+      isDangerous={overwrites || plan.isEmergency}
+      isReady={plan.isReady && isValidNote(note)}
       onDone={submit}
       onClose={onClose}
     >
       <ConfigNames configs={configs} detail={effectOf} />
+      <PublishOptions plan={plan} />
       <NoteField note={note} onInput={setNote} />
     </ConfirmDialog>
   );

@@ -12,10 +12,9 @@ import { author } from "../../display_name.ts";
 import { configDraftKey, draftOf, drafts, fastForward, ifEdited, isSameVersion, setDraft } from "../../drafts.ts";
 import { useSyntaxCheck } from "../../editor/validate.ts";
 import { formatRelativeTime, t } from "../../i18n.ts";
-import { METADATA_FIELDS } from "../../merge/version.ts";
 import { queryParam } from "../../router.ts";
 import { saveFile } from "./links.ts";
-import { fieldLabel } from "./metadata_diff.tsx";
+import { metadataFacts } from "./metadata_diff.tsx";
 
 interface MetadataProps {
   version: ConfigVersion;
@@ -66,11 +65,14 @@ function Editor({
     setDraft(configDraftKey(configKey), live === undefined ? draft : ifEdited(draft));
   };
   const download = () => saveFile(configKey.id, new Blob([now().content], { type: "application/octet-stream" }));
-  const facts = METADATA_FIELDS.map((field) => ({ label: fieldLabel(field), value: shown[field] || "–" }));
   return (
     <div class="panel">
       <div class="config-fields">
-        {mayWrite ? <MetadataFields version={shown} onChange={change} /> : <Facts facts={facts} isInline />}
+        {mayWrite ? (
+          <MetadataFields version={shown} onChange={change} />
+        ) : (
+          <Facts facts={metadataFacts(shown)} isInline />
+        )}
         <div class="inline">
           <CopyButton text={shown.content} />
           <button type="button" class="button small" onClick={download}>

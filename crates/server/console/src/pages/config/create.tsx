@@ -4,11 +4,12 @@ import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
 import { errorMessage, isConflict } from "../../api/client.ts";
-import { applyChanges, FORMATS } from "../../api/configs.ts";
+import { applyChanges, type ConfigKey, FORMATS } from "../../api/configs.ts";
 import { missingPermissionMessage } from "../../api/forbidden.ts";
 import { Alert } from "../../components/alert.tsx";
 import { CodeEditor, waitForEditor } from "../../components/code.tsx";
-import { Facts, namespaceFact } from "../../components/facts.tsx";
+import { ConfirmDialog } from "../../components/dialog.tsx";
+import { configFacts, Facts, namespaceFact } from "../../components/facts.tsx";
 import { Field } from "../../components/field.tsx";
 import { namespaceName } from "../../components/namespace.tsx";
 import { Page } from "../../components/page.tsx";
@@ -23,6 +24,9 @@ import { MetadataFields } from "./content_tab.tsx";
 import { DiscardDialog } from "./discard.tsx";
 import { configHref } from "./links.ts";
 import { isValidNote, NoteField } from "./note_field.tsx";
+import { isProtected, loadProtection } from "./protection.ts";
+import { PublishOptions } from "./publish_options.tsx";
+import { openRollout, type Outcome, type PublishPlan, usePublishPlan } from "./publish_plan.ts";
 
 const EMPTY: Draft = { ...EMPTY_VERSION, type: "yaml" };
 const FORMAT_BY_EXTENSION: Record<string, string> = { yml: "yaml", txt: "text", htm: "html" };
@@ -42,6 +46,31 @@ function draftKeyFromUrl(): string {
   return exists ? named : newDraftKey(namespace.value, queryParam("group") || DEFAULT_GROUP, queryParam("id"));
 }
 
+interface ProtectedDialogProps {
+  configKey: ConfigKey;
+  onSubmit: (plan: PublishPlan) => Promise<void>;
+  onClose: () => void;
+}
+
+/** Asks how to create a config that the namespace's policy protects. */
+function ProtectedDialog({ configKey, onSubmit, onClose }: ProtectedDialogProps): JSX.Element {
+  const plan = usePublishPlan([configKey]);
+  return (
+    <ConfirmDialog
+      title={t("publishTitle", { name: configKey.id, namespace: namespaceName(configKey.namespace) })}
+      action={plan.action ?? t("publish")}
+      facts={configFacts(configKey)}
+      size="medium"
+      isDangerous={plan.isEmergency}
+      isReady={plan.isReady}
+      onDone={() => onSubmit(plan)}
+      onClose={onClose}
+    >
+      <PublishOptions plan={plan} />
+    </ConfirmDialog>
+  );
+}
+
 export function CreateConfigPage(): JSX.Element {
   const id = queryParam("id");
   const [draft] = useState(draftKeyFromUrl);
@@ -54,6 +83,7 @@ export function CreateConfigPage(): JSX.Element {
   const [exists, setExists] = useState(false);
   const [isBusy, setBusy] = useState(false);
   const [isDiscarding, setDiscarding] = useState(false);
+  const [isAsking, setAsking] = useState(false);
   const [note, setNote] = useState("");
   const mayWrite = can("w", { namespace: namespace.value, kind: "configs" });
   const shown = drafts.value[draft] ?? EMPTY;
@@ -93,6 +123,16 @@ export function CreateConfigPage(): JSX.Element {
     else setDiscarding(true);
   };
   const names = { name: id, namespace: namespaceName(key.namespace) };
+  const publish = async (plan?: PublishPlan) => {
+    const sent = drafts.peek()[draft];
+    const writes = [{ key, live: undefined, desired: sent ?? EMPTY }];
+    const outcome: Outcome = plan ? await plan.submit(writes, note) : { revision: await applyChanges(writes, note) };
+    // Keep the draft if the user edited it during the request.
+    if (drafts.peek()[draft] === sent) setDraft(draft, undefined);
+    if (outcome.rollout !== undefined) return openRollout(outcome.rollout);
+    navigate(configHref(key));
+    showToast(t("publishedOne", names));
+  };
   const submit = async (event: Event) => {
     event.preventDefault();
     // Pressing Enter in a text field must not publish.
@@ -101,18 +141,15 @@ export function CreateConfigPage(): JSX.Element {
     setError("");
     setExists(false);
     try {
-      await waitForEditor();
-      const sent = drafts.peek()[draft];
-      await applyChanges([{ key, live: undefined, desired: sent ?? EMPTY }], note);
-      // Keep the draft if the user edited it during the request.
-      if (drafts.peek()[draft] === sent) setDraft(draft, undefined);
-      navigate(configHref(key));
-      showToast(t("publishedOne", names));
+      // If the policy cannot be read, the response to the write explains why.
+      const [needsPlan] = await Promise.all([loadProtection([key]).then(isProtected, () => false), waitForEditor()]);
+      if (needsPlan) setAsking(true);
+      else await publish();
     } catch (cause) {
       setExists(isConflict(cause));
       setError(isConflict(cause) ? t("configExists", { ...names, group: key.group }) : errorMessage(cause));
-      setBusy(false);
     }
+    setBusy(false);
   };
   const actions = (
     <>
@@ -154,6 +191,7 @@ export function CreateConfigPage(): JSX.Element {
         </Alert>
       )}
       {isDiscarding && <DiscardDialog draftKey={draft} onDiscarded={leave} onClose={() => setDiscarding(false)} />}
+      {isAsking && <ProtectedDialog configKey={key} onSubmit={publish} onClose={() => setAsking(false)} />}
       <form id="new-config" class="panel" onSubmit={submit}>
         <div class="config-fields">
           <Field

@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { isConflict } from "../../api/client.ts";
-import { applyChanges, type ConfigKey } from "../../api/configs.ts";
+import type { ConfigKey } from "../../api/configs.ts";
 import { ConfirmDialog } from "../../components/dialog.tsx";
 import { configFacts, namespaceFact } from "../../components/facts.tsx";
 import { namespaceName } from "../../components/namespace.tsx";
@@ -14,7 +14,9 @@ import { namespace } from "../../router.ts";
 import { getAudience } from "./delivery.ts";
 import { Recipients } from "./listener_table.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
-import { ConfigNames, showUndoToast } from "./undo.tsx";
+import { PublishOptions } from "./publish_options.tsx";
+import { usePublishPlan } from "./publish_plan.ts";
+import { ConfigNames, showOutcome } from "./undo.tsx";
 
 function Consequences({ configKey }: { configKey: ConfigKey }): JSX.Element {
   const audience = useQuery((signal) => getAudience(configKey, signal), []).data;
@@ -29,7 +31,7 @@ function Consequences({ configKey }: { configKey: ConfigKey }): JSX.Element {
 }
 
 interface DeleteProps {
-  configs: (ConfigKey & { md5: string })[];
+  configs: (ConfigKey & { md5: string | null })[];
   onDeleted?: () => void;
   onClose: () => void;
 }
@@ -41,14 +43,15 @@ export function DeleteDialog({ onDeleted, onClose, ...props }: DeleteProps): JSX
   const single = configs.length === 1 ? configs[0] : undefined;
   const ns = configs[0]?.namespace ?? namespace.value;
   const names = { n: configs.length, name: single?.id ?? "", namespace: namespaceName(ns) };
+  const plan = usePublishPlan(configs);
   const remove = async () => {
     try {
-      const revision = await applyChanges(
+      const outcome = await plan.submit(
         configs.map((it) => ({ key: it, live: it, desired: undefined })),
         note,
       );
-      onDeleted?.();
-      showUndoToast(t(single ? "deletedOne" : "deletedMany", names), revision);
+      if (outcome.rollout === undefined) onDeleted?.();
+      showOutcome(t(single ? "deletedOne" : "deletedMany", names), outcome);
     } catch (cause) {
       throw isConflict(cause) ? new Error(t("deleteConflict"), { cause }) : cause;
     }
@@ -56,10 +59,11 @@ export function DeleteDialog({ onDeleted, onClose, ...props }: DeleteProps): JSX
   return (
     <ConfirmDialog
       title={t(single ? "deleteOneTitle" : "deleteManyTitle", names)}
-      action={t("remove")}
+      action={plan.isRollout && plan.action ? plan.action : t("remove")}
+      size={plan.choices.length > 1 ? "medium" : "small"}
       facts={single ? configFacts(single) : [namespaceFact(ns)]}
       isDangerous
-      isReady={isValidNote(note)}
+      isReady={plan.isReady && isValidNote(note)}
       onDone={remove}
       onClose={onClose}
     >
@@ -71,6 +75,7 @@ export function DeleteDialog({ onDeleted, onClose, ...props }: DeleteProps): JSX
           <p>{t("deleteManyDetail")}</p>
         </>
       )}
+      <PublishOptions plan={plan} />
       <NoteField note={note} onInput={setNote} />
     </ConfirmDialog>
   );

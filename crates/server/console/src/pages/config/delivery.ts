@@ -16,9 +16,11 @@ export async function getAudience(key: ConfigKey, signal?: AbortSignal): Promise
   return { listeners, releases };
 }
 
-/** Returns the gray release that a listener receives, if any. */
+/** Returns the gray release that a listener receives, if any. A release by labels is recognized by its content. */
 export const releaseFor = (releases: GrayRelease[], listener: Listener): GrayRelease | undefined =>
-  releases.find((it) => selectsClient(it.target, listener));
+  releases.find((it) =>
+    "labels" in it.target ? listener.isCurrent && listener.md5 === it.md5 : selectsClient(it.target, listener),
+  );
 
 const countCurrent = (items: Listener[]): number => items.filter((it) => it.isCurrent).length;
 

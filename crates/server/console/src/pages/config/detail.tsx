@@ -4,6 +4,7 @@ import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
 import type { Config, ConfigKey } from "../../api/configs.ts";
+import type { MaskedVersion } from "../../api/masking.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge } from "../../components/badge.tsx";
 import { type Fact, Facts, namespaceFact } from "../../components/facts.tsx";
@@ -11,13 +12,14 @@ import { LoadState } from "../../components/load_state.tsx";
 import { namespaceName } from "../../components/namespace.tsx";
 import { Page, Tabs } from "../../components/page.tsx";
 import { EmptyState } from "../../components/states.tsx";
-import { showToast } from "../../components/toast.tsx";
+import { showError, showToast } from "../../components/toast.tsx";
 import { author } from "../../display_name.ts";
 import { configDraftKey, draftKey, drafts, setDraft, versionOf } from "../../drafts.ts";
 import { formatDateTime, formatRelativeTime, t } from "../../i18n.ts";
 import { useCan } from "../../permissions.ts";
 import { href, listHref, navigate, page, queryParam, updateQuery } from "../../router.ts";
 import { hasQuorum } from "../../status.ts";
+import { ChangeBanners, useChangeControl } from "./change_banners.tsx";
 import { ContentTab } from "./content_tab.tsx";
 import { DeleteDialog } from "./delete.tsx";
 import { DiscardDialog } from "./discard.tsx";
@@ -25,9 +27,11 @@ import { GrayBanners } from "./gray_banner.tsx";
 import { HistoryTab } from "./history.tsx";
 import { configHref } from "./links.ts";
 import { ListenersTab } from "./listener_table.tsx";
-import { useLiveConfig } from "./live_config.ts";
+import { type ShownConfig, useLiveConfig } from "./live_config.ts";
+import { MaskedContent } from "./masked_content.tsx";
 import { pendingRollback, type Proposal } from "./proposal.ts";
 import { ReviewDialog } from "./publish_review.tsx";
+import { hideSecrets, MaskingNotice, reveal } from "./reveal.tsx";
 
 /** Opens a copy of the config as a new draft, without replacing other drafts of new configs. */
 function duplicate(live: Config): void {
@@ -36,14 +40,14 @@ function duplicate(live: Config): void {
   navigate(href("new", { draft }));
 }
 
-function describe(key: ConfigKey, live: Config | undefined): Fact[] {
+function describe(key: ConfigKey, live: Config | MaskedVersion | undefined): Fact[] {
   const facts = [namespaceFact(key.namespace), { label: t("group"), value: key.group }];
   if (live === undefined) return facts;
   const modified = [formatRelativeTime(live.modified), author(live)].filter((part) => part !== "").join(" · ");
   return [
     ...facts,
     { label: t("modifiedAt"), value: <span title={formatDateTime(live.modified)}>{modified}</span> },
-    { label: "MD5", value: live.md5, isCode: true },
+    ...(live.md5 === null ? [] : [{ label: "MD5", value: live.md5, isCode: true }]),
   ];
 }
 
@@ -112,11 +116,19 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
   const hasDraft = name in drafts.value;
   // Links from release 0.2 name the listeners tab `clients`.
   const requestedTab = queryParam("tab") === "clients" ? "listeners" : queryParam("tab");
-  const tab = TABS.find((it) => it === requestedTab) ?? "content";
-  const live = query.data?.live;
+  const may = useCan(configKey);
+  const tabs = TABS.filter((it) => it !== "listeners" || may("r"));
+  const tab = tabs.find((it) => it === requestedTab) ?? "content";
+  const control = useChangeControl(configKey).data;
+  const { live, masked, masking, isHidden = false } = query.data ?? {};
+  const current = live ?? masked;
+  const isEncrypted = masked?.hasEncryptedDataKey ?? Boolean(live?.encryptedDataKey);
+  const isProtected = Boolean(control?.policy?.approvals) || Boolean(control?.policy?.strategy);
+  const isLocked = control?.rollouts.some((it) => it.state !== "pending") === true;
   const isStale = query.data?.isStale === true || !hasQuorum.value;
-  const isPermitted = useCan(configKey)("w");
+  const isPermitted = may("w");
   const mayWrite = isPermitted && !isStale;
+  const mayEdit = mayWrite && !isEncrypted;
   const leave = () => {
     setDraft(name, undefined);
     navigate(listHref("configs"));
@@ -128,17 +140,17 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
           {t("discardDraft")}
         </button>
       )}
-      {live && mayWrite && !hasDraft && (
-        <>
-          <button type="button" class="button danger-outline" onClick={() => setDialog("delete")}>
-            {t("remove")}
-          </button>
-          <button type="button" class="button" onClick={() => duplicate(live)}>
-            {t("duplicateConfig")}
-          </button>
-        </>
+      {current && mayWrite && !hasDraft && (
+        <button type="button" class="button danger-outline" onClick={() => setDialog("delete")}>
+          {t("remove")}
+        </button>
       )}
-      {live && mayWrite && (
+      {live && mayEdit && !hasDraft && (
+        <button type="button" class="button" onClick={() => duplicate(live)}>
+          {t("duplicateConfig")}
+        </button>
+      )}
+      {current && mayEdit && may("r") && !isProtected && !isLocked && (
         <button type="button" class="button" onClick={() => updateQuery({ do: "gray" })}>
           {t("grayStart")}
         </button>
@@ -156,10 +168,13 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
       )}
     </>
   );
-  const content = () => {
-    if (tab === "history") return <HistoryTab configKey={configKey} live={live} mayWrite={mayWrite} />;
-    if (tab === "listeners") return <ListenersTab configKey={configKey} />;
-    if (live !== undefined || hasDraft) return <ContentTab configKey={configKey} live={live} mayWrite={mayWrite} />;
+  const content = (shown: ShownConfig) => {
+    if (tab === "history") return <HistoryTab configKey={configKey} shown={shown} mayWrite={mayWrite} />;
+    if (tab === "listeners")
+      return <ListenersTab configKey={configKey} stableMd5={(isLocked && current?.md5) || undefined} />;
+    if (masked !== undefined) return <MaskedContent version={masked} />;
+    if (live !== undefined || (hasDraft && !isHidden))
+      return <ContentTab configKey={configKey} live={live} mayWrite={mayEdit} />;
     return (
       <EmptyState
         title={t("configNotFound")}
@@ -183,14 +198,17 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
       badges={
         <>
           {hasDraft && <Badge tone="info">{t("draft")}</Badge>}
-          {live && !isPermitted && <Badge tone="neutral">{t("configReadOnly")}</Badge>}
+          {isProtected && (
+            <Badge tone="neutral">{t(control?.policy?.approvals ? "approvalRequired" : "rolloutRequired")}</Badge>
+          )}
+          {current && !isPermitted && <Badge tone="neutral">{t("configReadOnly")}</Badge>}
         </>
       }
-      description={<Facts facts={describe(configKey, live)} isInline />}
+      description={<Facts facts={describe(configKey, current)} isInline />}
       actions={actions}
       tabs={
         <Tabs
-          tabs={TABS.map((it) => ({ id: it, label: t(it === "listeners" ? "navListeners" : it) }))}
+          tabs={tabs.map((it) => ({ id: it, label: t(it === "listeners" ? "navListeners" : it) }))}
           current={tab}
           keep={{ group, id }}
         />
@@ -203,8 +221,22 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
           {t("possiblyStaleText")}
         </Alert>
       )}
+      {control && <ChangeBanners configKey={configKey} control={control} />}
       {query.data && <GrayBanners configKey={configKey} mayWrite={mayWrite} onChanged={query.refetch} />}
-      {dialog === "delete" && live && <DeleteDialog configs={[live]} onDeleted={leave} onClose={close} />}
+      {masking?.isMasked && tab !== "listeners" && (
+        <MaskingNotice
+          isRevealed={!isHidden}
+          mayReveal={masking.mayReveal}
+          isEditable={mayEdit && tab === "content"}
+          onToggle={() => (isHidden ? void reveal([configKey]).catch(showError) : hideSecrets())}
+        />
+      )}
+      {isEncrypted && isPermitted && tab === "content" && (
+        <Alert tone="neutral" title={t("clientEncryptedTitle")}>
+          {t("clientEncryptedText")}
+        </Alert>
+      )}
+      {dialog === "delete" && current && <DeleteDialog configs={[current]} onDeleted={leave} onClose={close} />}
       {dialog === "discard" && <DiscardDialog draftKey={name} onClose={close} />}
       {queryParam("do") !== "" && isPermitted && (
         <RequestedReview key={queryParam("do")} configKey={configKey} onPublished={query.refetch} />

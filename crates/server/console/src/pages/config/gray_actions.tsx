@@ -21,15 +21,24 @@ import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { METADATA_FIELDS } from "../../merge/version.ts";
 import { viewConfig } from "./live_config.ts";
+import { MaskedOrPlainDiff } from "./masked_diff.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { checkUnchanged, type Proposal } from "./proposal.ts";
+import { PublishOptions } from "./publish_options.tsx";
+import { usePublishPlan } from "./publish_plan.ts";
 import { ReviewDialog } from "./publish_review.tsx";
 import { versionAtGrayStart } from "./versions.ts";
 
 const MAX_NAMED_ADDRESSES = 6;
 
 export function TargetLabel({ target }: { target: GrayTarget }): JSX.Element {
+  if ("labels" in target)
+    return (
+      <span>
+        {t("grayByLabels")} <code>{target.labels}</code>
+      </span>
+    );
   if ("tag" in target)
     return (
       <span>
@@ -85,22 +94,30 @@ interface DialogProps {
   onClose: () => void;
 }
 
-function DiffDialog({ release, onClose }: DialogProps): JSX.Element {
+function PlainDiff({ release, names }: { release: GrayRelease; names: readonly [string, string] }): JSX.Element {
   const query = useQuery((signal) => Promise.all([viewConfig(release, signal), loadGrayVersion(release, signal)]), []);
+  return (
+    <LoadState query={query}>
+      {([{ live }, { content }]) => (
+        <VersionDiff id={release.id} names={names} before={live} after={{ ...(live ?? EMPTY_VERSION), content }} />
+      )}
+    </LoadState>
+  );
+}
+
+function DiffDialog({ release, onClose }: DialogProps): JSX.Element {
+  const names = [t("currentVersion"), t("grayVersion")] as const;
   return (
     <Dialog title={t("grayDiffTitle", { name: release.id })} size="large" onClose={onClose}>
       <div class="body review last">
         <Facts facts={releaseFacts(release)} isInline />
-        <LoadState query={query}>
-          {([{ live }, { content }]) => (
-            <VersionDiff
-              id={release.id}
-              names={[t("currentVersion"), t("grayVersion")]}
-              before={live}
-              after={{ ...(live ?? EMPTY_VERSION), content }}
-            />
-          )}
-        </LoadState>
+        <MaskedOrPlainDiff
+          request={{ key: release, from: "current", to: `gray:${release.name}` }}
+          names={names}
+          hasOnlyContent
+        >
+          <PlainDiff release={release} names={names} />
+        </MaskedOrPlainDiff>
       </div>
     </Dialog>
   );
@@ -109,9 +126,10 @@ function DiffDialog({ release, onClose }: DialogProps): JSX.Element {
 function StopDialog({ release, onStopped, onClose }: DialogProps & { onStopped: () => void }): JSX.Element {
   const [note, setNote] = useState("");
   const names = { name: release.id, namespace: namespaceName(release.namespace) };
+  const plan = usePublishPlan([release], { offers: "direct" });
   const stop = async () => {
     await checkUnchanged(release);
-    await stopGrayRelease(release, note);
+    await stopGrayRelease(release, note, plan.emergency);
     showToast(t("grayStopped", names));
     onStopped();
   };
@@ -121,11 +139,12 @@ function StopDialog({ release, onStopped, onClose }: DialogProps & { onStopped: 
       action={t("grayStop")}
       facts={releaseFacts(release)}
       isDangerous
-      isReady={isValidNote(note)}
+      isReady={plan.isReady && isValidNote(note)}
       onDone={stop}
       onClose={onClose}
     >
       <p>{t("grayStopDetail")}</p>
+      <PublishOptions plan={plan} />
       <NoteField note={note} onInput={setNote} />
     </ConfirmDialog>
   );

@@ -1,4 +1,4 @@
-// Selects the clients of a gray release: by typed or picked IP addresses, or by tag.
+// Selects the clients of a gray release: by typed or picked IP addresses, by tag or by labels.
 
 import type { JSX } from "preact";
 
@@ -10,18 +10,22 @@ import { t } from "../../i18n.ts";
 
 /** The form's text, as typed. */
 export interface TargetInput {
-  kind: "addresses" | "tag";
+  kind: "addresses" | "tag" | "labels";
   addresses: string;
   tag: string;
+  labels: string;
 }
 
 export function targetInputOf(target: GrayTarget = { addresses: [] }): TargetInput {
-  if ("tag" in target) return { kind: "tag", addresses: "", tag: target.tag };
-  return { kind: "addresses", addresses: target.addresses.join(", "), tag: "" };
+  const empty = { addresses: "", tag: "", labels: "" };
+  if ("addresses" in target) return { ...empty, kind: "addresses", addresses: target.addresses.join(", ") };
+  return { ...empty, ...target, kind: "tag" in target ? "tag" : "labels" };
 }
 
 /** Nacos's rule for tags. */
 const TAG = /^[\p{L}\p{N}_.:-]{1,16}$/u;
+/** One condition of a label expression. The server checks the characters and the length. */
+const LABEL_CONDITION = /^[^\s=,&|]+=[^\s=,&|]+(,[^\s=,&|]+)*$/;
 const MAX_NAMED_INVALID = 5;
 
 export interface ParsedTarget {
@@ -31,6 +35,13 @@ export interface ParsedTarget {
 }
 
 export function parseTarget(input: TargetInput, reported: string[]): ParsedTarget {
+  if (input.kind === "labels") {
+    // The server names the release after the expression without whitespace.
+    const labels = input.labels.trim().replace(/\s*(&&|\|\||[=,])\s*/g, "$1");
+    if (labels === "") return {};
+    const isValid = labels.split(/&&|\|\|/).every((it) => LABEL_CONDITION.test(it));
+    return isValid ? { target: { labels } } : { error: t("grayLabelsInvalid") };
+  }
   if (input.kind === "tag") {
     const tag = input.tag.trim();
     if (tag === "") return {};
@@ -46,7 +57,7 @@ interface GrayTargetsProps {
   input: TargetInput;
   error: string | undefined;
   listeners: Listener[];
-  /** Whether a running release is edited. Its kind and tag identify it, so only its addresses can change. */
+  /** Whether a running release is edited. Its tag or expression identifies it, so only its addresses can change. */
   isRunning: boolean;
   onChange: (input: TargetInput) => void;
 }
@@ -97,6 +108,7 @@ export function GrayTargets(props: GrayTargetsProps): JSX.Element {
     </label>
   );
   if (isRunning && input.kind === "tag") return <p>{t("grayForTag", { tag: input.tag })}</p>;
+  if (isRunning && input.kind === "labels") return <p>{t("grayForLabels", { labels: input.labels })}</p>;
   return (
     <div class="gray-targets">
       {!isRunning && (
@@ -104,11 +116,21 @@ export function GrayTargets(props: GrayTargetsProps): JSX.Element {
           <span class="muted">{t("graySelectBy")}</span>
           {option("addresses", t("grayByAddress"))}
           {option("tag", t("tag"))}
+          {option("labels", t("grayByLabels"))}
         </div>
       )}
-      {input.kind === "addresses" ? (
-        <Addresses {...props} />
-      ) : (
+      {input.kind === "addresses" && <Addresses {...props} />}
+      {input.kind === "labels" && (
+        <Field
+          label={t("grayLabels")}
+          value={input.labels}
+          placeholder="zone=a,b&&canary=yes||AppName=orders"
+          hint={t("grayLabelsHint")}
+          error={error}
+          onInput={(labels) => onChange({ ...input, labels })}
+        />
+      )}
+      {input.kind === "tag" && (
         <Field
           label={t("grayTag")}
           value={input.tag}

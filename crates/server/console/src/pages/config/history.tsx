@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
 
-import type { Config, ConfigKey } from "../../api/configs.ts";
+import type { ConfigKey } from "../../api/configs.ts";
 import { type Change, listHistory } from "../../api/history.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Facts } from "../../components/facts.tsx";
@@ -14,10 +14,11 @@ import { versionOf } from "../../drafts.ts";
 import { usePagedQuery, useQuery } from "../../hooks/query.ts";
 import { formatDateTime, formatRelativeTime, t } from "../../i18n.ts";
 import { queryParam, updateQuery } from "../../router.ts";
-import { useConfigEvents } from "./live_config.ts";
+import { type ShownConfig, useConfigEvents } from "./live_config.ts";
+import { ServerDiff } from "./masked_diff.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
 import { reviewRollback } from "./proposal.ts";
-import { versionAt, withEarliest } from "./versions.ts";
+import { versionAt, versionNamesAt, withEarliest } from "./versions.ts";
 
 export function OperationBadges({ change }: { change: Change }): JSX.Element {
   const { operation, isGray, cause } = change;
@@ -105,26 +106,29 @@ function ChangeFacts({ change }: { change: Change }): JSX.Element | null {
 
 interface HistoryProps {
   configKey: ConfigKey;
-  live: Config | undefined;
+  shown: ShownConfig;
   mayWrite: boolean;
 }
 
-export function HistoryTab({ configKey, live, mayWrite }: HistoryProps): JSX.Element {
+export function HistoryTab({ configKey, shown, mayWrite }: HistoryProps): JSX.Element {
+  const { live, isHidden } = shown;
+  const current = live ?? shown.masked;
   const { list, all, isSearching } = useChanges(configKey);
   const newest = all.findIndex((it) => !it.isGray);
   const at = queryParam("v") === "" ? Math.max(0, newest) : indexFromUrl(all, "v");
   const chosen = all[at];
-  const isLive = chosen !== undefined && at === newest && live !== undefined;
+  const isLive = chosen !== undefined && at === newest && current !== undefined;
   const other = indexFromUrl(all, "as") === at ? -1 : indexFromUrl(all, "as");
   const load = async (signal: AbortSignal) => {
+    if (isHidden) return undefined;
     const [version, { after }] = await Promise.all([
       versionAt(configKey, all, at, live, signal),
       versionAt(configKey, all, other, live, signal),
     ]);
     return { before: other < 0 ? version.before : after, after: version.after };
   };
-  const query = useQuery(load, [chosen?.number, at, all[other]?.number, live?.md5, live?.modified]);
-  const comparedLive = queryParam("as") === LIVE && !isLive ? live : undefined;
+  const query = useQuery(load, [chosen?.number, at, all[other]?.number, live?.md5, live?.modified, isHidden]);
+  const comparedLive = queryParam("as") === LIVE && !isLive && current !== undefined;
   const selected = query.data?.after;
   const canRollBack = mayWrite && !isLive && selected !== undefined && chosen?.operation !== "deleted";
   const rollBack = () => {
@@ -137,6 +141,19 @@ export function HistoryTab({ configKey, live, mayWrite }: HistoryProps): JSX.Ele
   const compared = all[other];
   const beforeName = comparedLive ? t("currentVersion") : compared ? versionName(compared) : t("previousVersion");
   const options = all.filter((it) => it !== chosen && it.operation !== "deleted");
+  const maskedDiff = (change: Change) => {
+    const { from, to } = versionNamesAt(all, at);
+    const base = comparedLive ? "current" : compared ? versionNamesAt(all, other).to : from;
+    return (
+      <ServerDiff
+        request={{ key: configKey, from: base, to }}
+        names={[beforeName, versionName(change)]}
+        generation={current?.modified}
+        hasOnlyContent={change.isGray || compared?.isGray === true}
+        hasNoNotice
+      />
+    );
+  };
   const details = (change: Change) => (
     <>
       <ChangeFacts change={change} />
@@ -149,7 +166,7 @@ export function HistoryTab({ configKey, live, mayWrite }: HistoryProps): JSX.Ele
             onChange={(event) => updateQuery({ as: event.currentTarget.value })}
           >
             <option value="">{t("previousVersion")}</option>
-            {!isLive && live !== undefined && <option value={LIVE}>{t("currentVersion")}</option>}
+            {!isLive && current !== undefined && <option value={LIVE}>{t("currentVersion")}</option>}
             {options.map((it) => (
               <option key={it.number} value={String(it.number)}>
                 {it.operation === "earlier"
@@ -165,16 +182,22 @@ export function HistoryTab({ configKey, live, mayWrite }: HistoryProps): JSX.Ele
           </button>
         )}
       </div>
-      <LoadState query={query}>
-        {({ before, after }) => (
-          <VersionDiff
-            id={configKey.id}
-            names={[beforeName, versionName(change)]}
-            before={comparedLive ?? before}
-            after={after}
-          />
-        )}
-      </LoadState>
+      {isHidden ? (
+        maskedDiff(change)
+      ) : (
+        <LoadState query={query}>
+          {(versions) =>
+            versions && (
+              <VersionDiff
+                id={configKey.id}
+                names={[beforeName, versionName(change)]}
+                before={comparedLive ? live : versions.before}
+                after={versions.after}
+              />
+            )
+          }
+        </LoadState>
+      )}
     </>
   );
   return (
@@ -189,7 +212,7 @@ export function HistoryTab({ configKey, live, mayWrite }: HistoryProps): JSX.Ele
                 <Entry
                   key={it.number}
                   change={it}
-                  isCurrent={index === newest && live !== undefined}
+                  isCurrent={index === newest && current !== undefined}
                   isSelected={index === at}
                 />
               ))}

@@ -40,7 +40,13 @@ async function planImport(file: File, namespace: string, signal: AbortSignal): P
       return { before, after: { ...(before ?? EMPTY_VERSION), content } };
     };
     const digest = md5(await read());
-    plans.push({ group, id, load, status: row === undefined ? "new" : row.md5 === digest ? "identical" : "different" });
+    plans.push({
+      group,
+      id,
+      load,
+      existing: row,
+      status: row === undefined ? "new" : row.md5 === digest ? "identical" : "different",
+    });
   }
   return plans.toSorted((a, b) => ORDER.indexOf(a.status) - ORDER.indexOf(b.status));
 }

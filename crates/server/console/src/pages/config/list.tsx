@@ -57,14 +57,17 @@ const quorumDenial = (): string | undefined => (hasQuorum.value ? undefined : t(
 const hasCloneTarget = (): boolean =>
   cachedNamespaces.value.some(({ id }) => id !== namespace.value && can("w", { namespace: id, kind: "configs" }));
 
+/** The server omits the MD5 for a user who may see only the masked view. */
+const mayRead = (row: ConfigSummary): boolean => row.md5 !== null;
+
 function cells(row: ConfigSummary, onDelete: () => void): JSX.Element[] {
   const writes = { isHidden: !row.mayWrite, deniedReason: quorumDenial() };
   const actions = [
     { label: t("history"), to: configHref(row, { tab: "history" }) },
-    { label: t("navListeners"), to: configHref(row, { tab: "listeners" }) },
+    { label: t("navListeners"), to: configHref(row, { tab: "listeners" }), isHidden: !mayRead(row) },
     { label: t("grayStart"), to: configHref(row, { do: "gray" }), ...writes },
-    { label: t("cloneTo"), onSelect: () => openClone([row]), isHidden: !hasCloneTarget() },
-    { label: t("exportConfigs"), onSelect: () => void exportConfigs([row]).catch(showError) },
+    { label: t("cloneTo"), onSelect: () => openClone([row]), isHidden: !mayRead(row) || !hasCloneTarget() },
+    { label: t("exportConfigs"), onSelect: () => void exportConfigs([row]).catch(showError), isHidden: !mayRead(row) },
     { label: t("remove"), onSelect: onDelete, isDanger: true, ...writes },
   ];
   return [
@@ -112,14 +115,16 @@ function SelectionActions({ rows, onDelete }: { rows: ConfigSummary[]; onDelete:
   return (
     <div class="inline config-selection">
       <strong role="status">{t("picked", { n: rows.length })}</strong>
-      {hasCloneTarget() && (
+      {rows.every(mayRead) && hasCloneTarget() && (
         <button type="button" class="button" onClick={() => openClone(rows)}>
           {t("cloneTo")}
         </button>
       )}
-      <button type="button" class="button" onClick={() => void exportConfigs(rows).catch(showError)}>
-        {t("exportSelected")}
-      </button>
+      {rows.every(mayRead) && (
+        <button type="button" class="button" onClick={() => void exportConfigs(rows).catch(showError)}>
+          {t("exportSelected")}
+        </button>
+      )}
       <button
         type="button"
         class="button danger-outline"
@@ -141,7 +146,7 @@ const MAX_SUGGESTED_NAMESPACES = 6;
 function EmptyNamespace({ mayWrite }: { mayWrite: boolean }): JSX.Element {
   useEffect(refreshNamespaces, []);
   const others = cachedNamespaces.value
-    .filter(({ id, configs }) => configs > 0 && id !== namespace.value && can("r", { namespace: id, kind: "configs" }))
+    .filter(({ id, configs }) => configs > 0 && id !== namespace.value && can("m", { namespace: id, kind: "configs" }))
     .toSorted((a, b) => b.configs - a.configs)
     .slice(0, MAX_SUGGESTED_NAMESPACES);
   const text = t(others.length > 0 ? "configsElsewhere" : mayWrite ? "noConfigsText" : "noReadableConfigs");
@@ -182,15 +187,17 @@ export function ConfigsPage(): JSX.Element {
     exportConfigs(isFiltered ? (await findConfigs(filter, 0, MAX_PAGE_SIZE)).items : undefined);
   const actions = (
     <>
-      <button
-        type="button"
-        class="button"
-        disabled={!total || isExportTooLarge}
-        title={isExportTooLarge ? t("exportLimit", { n: MAX_PAGE_SIZE }) : undefined}
-        onClick={() => void exportListed().catch(showError)}
-      >
-        {t(isFiltered ? "exportResults" : "exportAll")}
-      </button>
+      {can("r", { namespace: ns, kind: "configs" }) && (
+        <button
+          type="button"
+          class="button"
+          disabled={!total || isExportTooLarge}
+          title={isExportTooLarge ? t("exportLimit", { n: MAX_PAGE_SIZE }) : undefined}
+          onClick={() => void exportListed().catch(showError)}
+        >
+          {t(isFiltered ? "exportResults" : "exportAll")}
+        </button>
+      )}
       {mayWrite && (
         <>
           <button

@@ -42,7 +42,18 @@ export function ListenerStatus({ listener }: { listener: Listener }): JSX.Elemen
 
 export const protocolName = ({ protocol }: Listener): string => (protocol === "grpc" ? "gRPC" : protocol.toUpperCase());
 
-function Table({ listeners, releases }: Audience): JSX.Element {
+interface ListenersProps {
+  configKey: ConfigKey;
+  /** The MD5 of the current version, if a rollout is serving another one. */
+  stableMd5: string | undefined;
+}
+
+function Table({ listeners, releases, stableMd5 }: Audience & Pick<ListenersProps, "stableMd5">): JSX.Element {
+  const received = (listener: Listener) => {
+    if (releaseFor(releases, listener) !== undefined) return <Badge tone="info">{t("gray")}</Badge>;
+    const isInCohort = stableMd5 !== undefined && listener.isCurrent && listener.md5 !== stableMd5;
+    return isInCohort ? <Badge tone="info">{t("newVersion")}</Badge> : t("currentVersion");
+  };
   const { total, current, items } = listeners;
   if (total === 0) return <EmptyState title={t("noListeners")} text={t("noListenersText")} />;
   const row = ([key, [it, ...same]]: [string, Listener[]]) =>
@@ -57,7 +68,7 @@ function Table({ listeners, releases }: Audience): JSX.Element {
         <td>
           <ListenerStatus listener={it} />
         </td>
-        <td>{releaseFor(releases, it) === undefined ? t("currentVersion") : <Badge tone="info">{t("gray")}</Badge>}</td>
+        <td>{received(it)}</td>
         <td data-label={t("application")}>
           {it.app} {it.tag !== "" && <span class="tag">{it.tag}</span>}
         </td>
@@ -91,14 +102,14 @@ function Table({ listeners, releases }: Audience): JSX.Element {
   );
 }
 
-export function ListenersTab({ configKey }: { configKey: ConfigKey }): JSX.Element {
+export function ListenersTab({ configKey, stableMd5 }: ListenersProps): JSX.Element {
   const query = useQuery((signal) => getAudience(configKey, signal), []);
   usePolling(LISTENER_POLL_MS, query);
   const silentNodes = query.data?.listeners.silentNodes ?? 0;
   return (
     <>
       {silentNodes > 0 && <Alert tone="warn">{t("listenersIncomplete", { n: silentNodes })}</Alert>}
-      <LoadState query={query}>{(audience) => <Table {...audience} />}</LoadState>
+      <LoadState query={query}>{(audience) => <Table {...audience} stableMd5={stableMd5} />}</LoadState>
     </>
   );
 }

@@ -3,9 +3,11 @@
 import { useEffect, useRef } from "preact/hooks";
 
 import { isQuorumError } from "../../api/client.ts";
-import { type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
+import { type Config, type ConfigKey, getConfig, RULES_GROUP } from "../../api/configs.ts";
+import { getMaskedVersion, getMasking, type MaskedVersion, type Masking } from "../../api/masking.ts";
 import { isEventFor, type Query, usePolling, useQuery, useServerEvents } from "../../hooks/query.ts";
 import { hasQuorum } from "../../status.ts";
+import { isRevealed } from "./reveal.tsx";
 
 export interface ConfigView {
   live: Config | undefined;
@@ -32,15 +34,32 @@ export function useConfigEvents(key: ConfigKey, refetch: () => void): void {
 
 const STALE_RETRY_MS = 3000;
 
-/** Fetches a config and keeps it up to date. */
-export function useLiveConfig(key: ConfigKey): Query<ConfigView> {
-  const query = useQuery((signal) => viewConfig(key, signal), []);
+export interface ShownConfig extends ConfigView {
+  masking: Masking;
+  /** Whether the real content was not read. `live` is then `undefined`, and `masked` has the config if it exists. */
+  isHidden: boolean;
+  masked?: MaskedVersion | undefined;
+}
+
+async function showConfig(key: ConfigKey, signal: AbortSignal): Promise<ShownConfig> {
+  const masking = await getMasking(key, signal);
+  if (!masking.isMasked || isRevealed(key)) return { ...(await viewConfig(key, signal)), masking, isHidden: false };
+  const masked = await getMaskedVersion(key, "current", signal);
+  return { live: undefined, isStale: false, masking, isHidden: true, masked };
+}
+
+/** Fetches a config, or its masked view, and keeps it up to date. */
+export function useLiveConfig(key: ConfigKey): Query<ShownConfig> {
+  const query = useQuery((signal) => showConfig(key, signal), []);
+  const maskingRules = { ...key, group: RULES_GROUP, id: "secrets.json" };
   useConfigEvents(key, query.refetch);
+  useServerEvents(query.refetch, ({ configs }) => configs.some((it) => isEventFor(it, maskingRules)));
   usePolling(STALE_RETRY_MS, query, query.data?.isStale === true && hasQuorum.value);
-  const hadQuorum = useRef(hasQuorum.peek());
+  const conditions = `${hasQuorum.value} ${isRevealed(key)}`;
+  const previous = useRef(conditions);
   useEffect(() => {
-    if (hadQuorum.current !== hasQuorum.peek()) query.refetch();
-    hadQuorum.current = hasQuorum.peek();
-  }, [hasQuorum.value]);
+    if (previous.current !== conditions) query.refetch();
+    previous.current = conditions;
+  }, [conditions]);
   return query;
 }

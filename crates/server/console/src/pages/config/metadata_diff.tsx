@@ -2,26 +2,30 @@
 
 import type { JSX } from "preact";
 
-import type { ConfigVersion } from "../../api/configs.ts";
+import type { ConfigMetadata, ConfigVersion } from "../../api/configs.ts";
 import { DiffView } from "../../components/code.tsx";
+import type { Fact } from "../../components/facts.tsx";
 import { t } from "../../i18n.ts";
 import { detectLineEndings } from "../../line_endings.ts";
 import { type Conflict, METADATA_FIELDS } from "../../merge/version.ts";
 
 export const fieldLabel = (field: Conflict["field"]): string => t(field === "type" ? "format" : field);
 
+export const metadataFacts = (metadata: ConfigMetadata): Fact[] =>
+  METADATA_FIELDS.map((field) => ({ label: fieldLabel(field), value: metadata[field] || "–" }));
+
 const endingsLabel = (endings: string): string => (endings === "mixed" ? t("mixedLineEndings") : endings);
 
-interface Versions {
-  before: ConfigVersion | undefined;
-  after: ConfigVersion | undefined;
+interface Versions<T = ConfigVersion> {
+  before: T | undefined;
+  after: T | undefined;
 }
 
 /** Lists the differences that the content diff does not show. */
-export function MetadataDiff({ before, after }: Versions): JSX.Element | null {
+export function MetadataDiff({ before, after }: Versions<ConfigMetadata & { content?: string }>): JSX.Element | null {
   if (before === undefined || after === undefined) return null;
   const rows = METADATA_FIELDS.map((field) => ({ label: fieldLabel(field), from: before[field], to: after[field] }));
-  const [from, to] = [detectLineEndings(before.content), detectLineEndings(after.content)];
+  const [from, to] = [detectLineEndings(before.content ?? ""), detectLineEndings(after.content ?? "")];
   if (from !== "" && to !== "") rows.push({ label: t("lineEndings"), from: endingsLabel(from), to: endingsLabel(to) });
   const changed = rows.filter((row) => row.from !== row.to);
   if (changed.length === 0) return null;

@@ -10,13 +10,16 @@ const MAX_NOTE_LENGTH = 256;
 
 export const isValidNote = (note: string): boolean => Array.from(note.trim()).length <= MAX_NOTE_LENGTH;
 
+export const noteError = (note: string): string | undefined =>
+  isValidNote(note) ? undefined : t("noteTooLong", { n: MAX_NOTE_LENGTH });
+
 export function NoteField({ note, onInput }: { note: string; onInput: (note: string) => void }): JSX.Element {
   return (
     <Field
       label={t("noteOptional")}
       value={note}
       placeholder={t("notePlaceholder")}
-      error={isValidNote(note) ? undefined : t("noteTooLong", { n: MAX_NOTE_LENGTH })}
+      error={noteError(note)}
       // The server rejects control characters, such as a pasted tab.
       onInput={(typed) => onInput(typed.replace(/\p{Cc}/gu, " "))}
     />

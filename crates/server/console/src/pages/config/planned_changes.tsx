@@ -3,14 +3,17 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import type { ConfigVersion } from "../../api/configs.ts";
+import type { ConfigKey, ConfigVersion } from "../../api/configs.ts";
+import type { DiffRequest } from "../../api/masking.ts";
 import { Status } from "../../components/badge.tsx";
 import { Dialog } from "../../components/dialog.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { RowCheckbox } from "../../components/virtual_table.tsx";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
+import { MaskedOrPlainDiff } from "./masked_diff.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
+import { RevealGate } from "./reveal.tsx";
 
 const TONES = {
   new: "good",
@@ -24,18 +27,33 @@ export interface PlannedChange {
   group: string;
   id: string;
   status: keyof typeof TONES;
+  /** The stored versions that are compared. Absent if one side is not stored, as in an import. */
+  stored?: DiffRequest;
+  /** The existing config, whose secrets the diff would show. */
+  existing?: ConfigKey | undefined;
   load: (signal: AbortSignal) => Promise<{ before: ConfigVersion | undefined; after: ConfigVersion | undefined }>;
 }
 
 /** Captions of the existing and incoming sides. */
 type Names = readonly [string, string];
 
-function DiffDialog({ plan, names, onClose }: { plan: PlannedChange; names: Names; onClose: () => void }): JSX.Element {
+function PlainDiff({ plan, names }: { plan: PlannedChange; names: Names }): JSX.Element {
   const query = useQuery(plan.load, []);
+  return <LoadState query={query}>{(versions) => <VersionDiff id={plan.id} names={names} {...versions} />}</LoadState>;
+}
+
+function DiffDialog({ plan, names, onClose }: { plan: PlannedChange; names: Names; onClose: () => void }): JSX.Element {
+  const plain = <PlainDiff plan={plan} names={names} />;
   return (
     <Dialog title={plan.id} size="large" onClose={onClose}>
       <div class="body review last">
-        <LoadState query={query}>{(versions) => <VersionDiff id={plan.id} names={names} {...versions} />}</LoadState>
+        {plan.stored === undefined ? (
+          <RevealGate keys={plan.existing ? [plan.existing] : []}>{plain}</RevealGate>
+        ) : (
+          <MaskedOrPlainDiff request={plan.stored} names={names}>
+            {plain}
+          </MaskedOrPlainDiff>
+        )}
       </div>
     </Dialog>
   );

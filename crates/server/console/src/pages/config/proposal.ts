@@ -2,7 +2,7 @@
 
 import { signal } from "@preact/signals";
 
-import { applyChanges, type Config, type ConfigKey, type ConfigVersion } from "../../api/configs.ts";
+import type { Config, ConfigKey, ConfigVersion } from "../../api/configs.ts";
 import { errorMessage } from "../../api/client.ts";
 import {
   getGrayVersion,
@@ -12,10 +12,12 @@ import {
   publishGrayRelease,
   stopGrayRelease,
 } from "../../api/gray.ts";
+import type { Rollout } from "../../api/rollouts.ts";
 import { configDraftKey, type Draft, draftOf, drafts, fastForward, ifEdited, setDraft } from "../../drafts.ts";
 import { t } from "../../i18n.ts";
 import { navigate } from "../../router.ts";
 import { configHref } from "./links.ts";
+import type { PublishPlan } from "./publish_plan.ts";
 
 export type Proposal =
   /** The user's draft, for all clients or as a gray release. */
@@ -47,22 +49,35 @@ export interface Publication {
   /** `undefined` to publish to all clients. */
   target: GrayTarget | undefined;
   note: string;
+  plan: PublishPlan;
 }
 
-export async function publish({ key, proposal, live, version, target, note }: Publication): Promise<void> {
+/** Publishes the version. Returns the rollout if one was created instead. */
+export async function publish({
+  key,
+  proposal,
+  live,
+  version,
+  target,
+  note,
+  plan,
+}: Publication): Promise<Rollout | undefined> {
   const { release } = proposal;
   if (release !== undefined) await checkUnchanged(release);
   if (target !== undefined) {
     const isTaken = release === undefined && (await getGrayVersion(key, grayName(target))) !== undefined;
+    if (isTaken && "labels" in target) throw new Error(t("grayLabelsTaken"));
     if (isTaken) throw new Error("tag" in target ? t("grayTagTaken", target) : t("grayAddressesTaken"));
     await publishGrayRelease({ key, version, target, replaced: release, note });
-    return;
+    return undefined;
   }
-  await applyChanges([{ key, live, desired: version }], note);
-  if (release === undefined) return;
-  await stopGrayRelease(release, note).catch((cause: unknown) => {
+  const { rollout } = await plan.submit([{ key, live, desired: version }], note);
+  // A gray release keeps running while its promotion waits.
+  if (release === undefined || rollout !== undefined) return rollout;
+  await stopGrayRelease(release, note, plan.emergency).catch((cause: unknown) => {
     throw new Error(t("grayPromotedNotStopped", { reason: errorMessage(cause) }), { cause });
   });
+  return undefined;
 }
 
 /** Removes the published edits from the user's draft. */

@@ -5,7 +5,7 @@ import type { JSX } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 
 import { errorMessage, isConflict } from "../../api/client.ts";
-import { type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
+import { type Config, type ConfigKey, getConfig, RULES_GROUP } from "../../api/configs.ts";
 import { Alert } from "../../components/alert.tsx";
 import { DiffView, SyntaxAlert, waitForEditor } from "../../components/code.tsx";
 import { ConfirmDialog, Dialog } from "../../components/dialog.tsx";
@@ -35,6 +35,10 @@ import { Recipients } from "./listener_table.tsx";
 import { MetadataDiff } from "./metadata_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { type Proposal, publish, reviewRollback, trimDraft } from "./proposal.ts";
+import { isProtected } from "./protection.ts";
+import { PublishOptions } from "./publish_options.tsx";
+import { openRollout, usePublishPlan } from "./publish_plan.ts";
+import { RevealGate } from "./reveal.tsx";
 
 const TEXT = {
   publish: { title: "publishTitle", action: "publish", done: "publishedOne" },
@@ -90,6 +94,10 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
   const shown = result.current();
   const problem = useSyntaxCheck(shown, Infinity);
   const isGray = kind === "startGray" || kind === "editGray";
+  const plan = usePublishPlan([key], {
+    offers: isGray ? "none" : kind === "promote" ? "required" : "all",
+    canStage: live !== undefined && key.group !== RULES_GROUP,
+  });
   const listeners = audience?.listeners.items ?? [];
   const parsed = parseTarget(
     targetInput,
@@ -97,7 +105,8 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
   );
   const target = isGray ? parsed.target : undefined;
   const isTargetMissing = isGray && target === undefined;
-  const notified = audience && !isTargetMissing ? recipients(audience, target) : undefined;
+  const isAudienceKnown = !isTargetMissing && !plan.isRollout && !(target && "labels" in target);
+  const notified = audience && isAudienceKnown ? recipients(audience, target) : undefined;
 
   const submit = async () => {
     await waitForEditor();
@@ -109,12 +118,13 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
     const version = result.current();
     // The fields that the console does not show keep their latest values, unless they are being rolled back.
     const others = kind === "rollback" ? version.others : (now ?? version).others;
-    const publication = { key, proposal, live, version: { ...version, others }, target, note };
-    await publish(publication);
+    const publication = { key, proposal, live, version: { ...version, others }, target, note, plan };
+    const rollout = await publish(publication);
     // Keep the draft if the user edited it during the request.
     if (isSameVersion(result.current(), version)) trimDraft(publication);
     onClose();
     onPublished();
+    if (rollout !== undefined) return openRollout(rollout);
     const undo =
       live && !isGray ? { text: t("undo"), act: () => reviewRollback(key, versionOf(live), version) } : undefined;
     const message = t(TEXT[kind].done, { name: key.id, namespace: namespaceName(key.namespace) });
@@ -131,14 +141,19 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
     submit().catch(fail);
   };
 
+  const edit = (content: string) => {
+    result.edit(content);
+    props.onEdit();
+  };
   const overwrites = result.overwrites && live !== undefined;
   const isRecreating = live === undefined && result.draft.origin !== undefined && !isGray;
-  const usual = t(isRecreating ? "recreate" : TEXT[kind].action);
-  const action = overwrites
-    ? t(isGray ? "grayOverwrite" : "overwrite")
-    : problem === undefined
-      ? usual
-      : t("actAnyway", { action: usual });
+  const usual = plan.action ?? t(isRecreating ? "recreate" : TEXT[kind].action);
+  const action =
+    overwrites && plan.action === undefined
+      ? t(isGray ? "grayOverwrite" : "overwrite")
+      : problem === undefined
+        ? usual
+        : t("actAnyway", { action: usual });
   return (
     <>
       <div class="body review">
@@ -174,12 +189,10 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
           now={() => result.current().content}
           format={shown.type}
           label={t("editorLabel", { name: key.id })}
-          onChange={(content) => {
-            result.edit(content);
-            props.onEdit();
-          }}
+          onChange={shown.encryptedDataKey === "" ? edit : undefined}
         />
         <SyntaxAlert format={shown.type} problem={problem} />
+        <PublishOptions plan={plan} blockedHint={t("grayNeedsRollout")} />
         <NoteField note={note} onInput={setNote} />
       </div>
       {error !== "" && (
@@ -192,15 +205,15 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
         <button type="button" class="button" onClick={onClose}>
           {t("cancel")}
         </button>
-        {kind === "publish" && live !== undefined && (
+        {kind === "publish" && live !== undefined && !isProtected(plan.protection) && (
           <button type="button" class="button" onClick={onStartGray}>
             {t("grayInstead")}
           </button>
         )}
         <button
           type="button"
-          class={overwrites || problem !== undefined ? "button danger" : "button primary"}
-          disabled={isBusy || isTargetMissing || !isValidNote(note) || !hasQuorum.value}
+          class={overwrites || problem !== undefined || plan.isEmergency ? "button danger" : "button primary"}
+          disabled={isBusy || isTargetMissing || !plan.isReady || !isValidNote(note) || !hasQuorum.value}
           // The second click of a double click could confirm a merge that the user has not seen.
           onClick={(event) => event.detail <= 1 && start()}
         >
@@ -211,9 +224,13 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
   );
 }
 
+function LoadedReview(props: ReviewProps & { onEdit: () => void }): JSX.Element {
+  const query = useQuery(async (signal) => ({ live: await getConfig(props.configKey, signal) }), []);
+  return <LoadState query={query}>{({ live }) => <ReviewForm {...props} reviewed={live} />}</LoadState>;
+}
+
 export function ReviewDialog(props: ReviewProps): JSX.Element {
   const { configKey, proposal, onClose } = props;
-  const query = useQuery(async (signal) => ({ live: await getConfig(configKey, signal) }), []);
   const title = t(TEXT[proposal.kind].title, { name: configKey.id, namespace: namespaceName(configKey.namespace) });
   const hasUnsavedEdits = useRef(false);
   const [isDiscarding, setDiscarding] = useState(false);
@@ -222,7 +239,9 @@ export function ReviewDialog(props: ReviewProps): JSX.Element {
   return (
     <>
       <Dialog title={title} size="large" onClose={() => (hasUnsavedEdits.current ? setDiscarding(true) : onClose())}>
-        <LoadState query={query}>{({ live }) => <ReviewForm {...props} reviewed={live} onEdit={noteEdit} />}</LoadState>
+        <RevealGate keys={[configKey]}>
+          <LoadedReview {...props} onEdit={noteEdit} />
+        </RevealGate>
       </Dialog>
       {isDiscarding && (
         <ConfirmDialog

@@ -17,11 +17,16 @@ import { configDraftKey } from "../../drafts.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { href, navigate } from "../../router.ts";
+import { MaskedOrPlainDiff } from "./masked_diff.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
+import { PublishOptions } from "./publish_options.tsx";
+import { openRollout, type Outcome, usePublishPlan } from "./publish_plan.ts";
 
-/** Shows a toast whose Undo button opens the confirmation for a revision. */
-export function showUndoToast(text: string, revision: number): void {
+/** Shows a toast whose Undo button opens the confirmation for the revision, or opens the rollout that was created. */
+export function showOutcome(text: string, outcome: Outcome): void {
+  if (outcome.rollout !== undefined) return openRollout(outcome.rollout);
+  const { revision } = outcome;
   showToast(text, { text: t("undo"), act: () => navigate(href("changes", { undo: String(revision) })) });
 }
 
@@ -55,7 +60,10 @@ const EFFECTS = {
 
 export const undoLabel = (change: Change): string => t(EFFECTS[change.operation].action);
 
-function Preview({ change }: { change: Change }): JSX.Element {
+const previewNames = (change: Change) =>
+  [t("currentVersion"), t(change.operation === "created" ? "operation_deleted" : "versionToPublish")] as const;
+
+function PlainPreview({ change }: { change: Change }): JSX.Element {
   const isDeleting = change.operation === "created";
   const query = useQuery(
     (signal) =>
@@ -65,13 +73,22 @@ function Preview({ change }: { change: Change }): JSX.Element {
       ]),
     [],
   );
-  const names = [t("currentVersion"), t(isDeleting ? "operation_deleted" : "versionToPublish")] as const;
+  return (
+    <LoadState query={query}>
+      {([before, after]) => <VersionDiff id={change.id} names={previewNames(change)} before={before} after={after} />}
+    </LoadState>
+  );
+}
+
+function Preview({ change }: { change: Change }): JSX.Element {
+  const isDeleting = change.operation === "created";
+  const to = isDeleting ? "absent" : (`history:${change.number}` as const);
   return (
     <>
       {isDeleting && <Alert tone="warn">{t("undoDeletes")}</Alert>}
-      <LoadState query={query}>
-        {([before, after]) => <VersionDiff id={change.id} names={names} before={before} after={after} />}
-      </LoadState>
+      <MaskedOrPlainDiff request={{ key: change, from: "current", to }} names={previewNames(change)}>
+        <PlainPreview change={change} />
+      </MaskedOrPlainDiff>
     </>
   );
 }
@@ -98,9 +115,10 @@ function Confirmation({ revision, change, changes, onClose }: UndoProps & { chan
   const single = undone.length === 1 ? undone[0] : undefined;
   const deletions = undone.filter((it) => it.operation === "created").length;
   const names = { n: undone.length, name: single?.id ?? "", namespace: namespaceName(single?.namespace ?? "") };
+  const plan = usePublishPlan(undone, { offers: "direct" });
   const undo = async () => {
     try {
-      await rollBack(isRevision ? { revision } : { history: change.number }, note);
+      await rollBack(isRevision ? { revision } : { history: change.number }, note, plan.emergency);
       showToast(t(single ? EFFECTS[single.operation].done : "undoneMany", names));
     } catch (cause) {
       throw isConflict(cause) ? new Error(t("undoConflict"), { cause }) : cause;
@@ -110,11 +128,17 @@ function Confirmation({ revision, change, changes, onClose }: UndoProps & { chan
   return (
     <ConfirmDialog
       title={t(single ? EFFECTS[single.operation].title : "undoManyTitle", names)}
-      action={single ? undoLabel(single) : t(manyAction, { n: deletions || undone.length })}
+      action={
+        plan.isEmergency
+          ? t("publishEmergency")
+          : single
+            ? undoLabel(single)
+            : t(manyAction, { n: deletions || undone.length })
+      }
       facts={[...(single ? configFacts(single) : []), { label: t("changeRevision"), value: String(revision) }]}
       size={single ? "large" : "medium"}
-      isDangerous={deletions > 0}
-      isReady={isValidNote(note)}
+      isDangerous={deletions > 0 || plan.isEmergency}
+      isReady={plan.isReady && isValidNote(note)}
       onDone={undo}
       onClose={onClose}
     >
@@ -125,6 +149,7 @@ function Confirmation({ revision, change, changes, onClose }: UndoProps & { chan
           {t("undoWholeRevision", { n: changes.length })}
         </label>
       )}
+      <PublishOptions plan={plan} blockedHint={t("undoNeedsRollout")} />
       <NoteField note={note} onInput={setNote} />
     </ConfirmDialog>
   );

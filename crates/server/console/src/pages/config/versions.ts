@@ -4,6 +4,8 @@
 import type { Config, ConfigKey, ConfigVersion } from "../../api/configs.ts";
 import { getGrayVersion, type GrayRelease } from "../../api/gray.ts";
 import { type Change, getHistoryRecord, listHistory } from "../../api/history.ts";
+import type { VersionName } from "../../api/masking.ts";
+import { EMPTY_VERSION } from "../../drafts.ts";
 
 /** Appends an entry for the version before the oldest retained change, if the create record has expired. */
 export function withEarliest(all: Change[], hasMore: boolean): Change[] {
@@ -12,17 +14,40 @@ export function withEarliest(all: Change[], hasMore: boolean): Change[] {
   return [...all, { ...oldest, number: 0, operation: "earlier" }];
 }
 
-/** Returns the version that was live between the change at `index` and the next change that is not a gray release. */
-async function liveAfter(
-  configKey: ConfigKey,
-  all: Change[],
-  index: number,
+/** Names the version that was live between the change at `index` and the next change that is not a gray release. */
+function liveAfter(all: Change[], index: number): VersionName {
+  const next = all.slice(0, index).findLast((it) => !it.isGray);
+  if (next === undefined) return "current";
+  return next.operation === "created" ? "absent" : `history:${next.number}`;
+}
+
+/** Names the versions around a change. The live version precedes a gray release's start and follows its end. */
+export function versionNamesAt(all: Change[], index: number): { from: VersionName; to: VersionName } {
+  const change = all[index];
+  if (change === undefined) return { from: "absent", to: "absent" };
+  const { operation, isGray, grayName } = change;
+  const recorded: VersionName = operation === "earlier" ? "absent" : `history:${change.number}`;
+  const live = liveAfter(all, index);
+  if (operation === "created") return { from: isGray ? live : "absent", to: recorded };
+  if (operation === "deleted") return { from: recorded, to: isGray ? live : "absent" };
+  if (!isGray) return { from: recorded, to: live };
+  const next = all.slice(0, index).findLast((it) => it.grayName === grayName);
+  return { from: recorded, to: next === undefined ? `gray:${grayName ?? ""}` : `history:${next.number}` };
+}
+
+/** Reads the real content of a version. Returns `undefined` if it does not exist. */
+async function readVersion(
+  key: ConfigKey,
+  name: VersionName,
   live: Config | undefined,
   signal?: AbortSignal,
 ): Promise<ConfigVersion | undefined> {
-  const next = all.slice(0, index).findLast((it) => !it.isGray);
-  if (next === undefined) return live;
-  return next.operation === "created" ? undefined : getHistoryRecord(configKey, next.number, signal);
+  if (name === "current") return live;
+  if (name === "absent") return undefined;
+  const id = name.slice(name.indexOf(":") + 1);
+  if (name.startsWith("history:")) return getHistoryRecord(key, Number(id), signal);
+  const gray = await getGrayVersion(key, id, signal);
+  return gray && { ...EMPTY_VERSION, content: gray.content, encryptedDataKey: gray.encryptedDataKey };
 }
 
 /** Returns the version that was live when a gray release started, or `undefined` if there was none or it expired. */
@@ -38,7 +63,7 @@ export async function versionAtGrayStart(
     all.push(...items);
     // Editing or widening a release does not merge later publishes into it, so only its start counts.
     const start = all.findIndex((it) => it.grayName === name && it.operation === "created");
-    if (start >= 0) return liveAfter(release, all, start, live);
+    if (start >= 0) return readVersion(release, liveAfter(all, start), live);
     after = next ?? undefined;
   } while (after !== undefined);
   return undefined;
@@ -50,39 +75,30 @@ export interface Version {
   after: ConfigVersion | undefined;
 }
 
-/** Returns the versions around a gray release change. The live version precedes its start and follows its end. */
-async function grayVersionAt(...[configKey, all, index, live, signal]: Parameters<typeof versionAt>): Promise<Version> {
-  const change = all[index];
-  const next = all.slice(0, index).findLast((it) => it.grayName === change?.grayName);
-  const [formal, recorded, newer] = await Promise.all([
-    liveAfter(configKey, all, index, live, signal),
-    change && getHistoryRecord(configKey, change.number, signal),
-    next === undefined
-      ? getGrayVersion(configKey, change?.grayName ?? "", signal)
-      : getHistoryRecord(configKey, next.number, signal),
-  ]);
-  if (recorded === undefined) return { before: undefined, after: formal };
-  // A gray release holds only content, so take the metadata from the live version.
-  const { content, encryptedDataKey } = newer ?? recorded;
-  const before = { ...(formal ?? recorded), content: recorded.content, encryptedDataKey: recorded.encryptedDataKey };
-  if (change?.operation === "created") return { before: formal, after: before };
-  if (change?.operation === "deleted") return { before, after: formal };
-  return { before, after: { ...before, content, encryptedDataKey } };
-}
-
 export async function versionAt(
-  configKey: ConfigKey,
+  key: ConfigKey,
   all: Change[],
   index: number,
   live: Config | undefined,
   signal: AbortSignal,
 ): Promise<Version> {
-  const change = all[index];
-  if (change === undefined) return { before: undefined, after: undefined };
-  if (change.isGray) return grayVersionAt(configKey, all, index, live, signal);
-  const recorded = change.operation === "earlier" ? undefined : getHistoryRecord(configKey, change.number, signal);
-  if (change.operation === "created") return { before: undefined, after: await recorded };
-  if (change.operation === "deleted") return { before: await recorded, after: undefined };
-  const [before, after] = await Promise.all([recorded, liveAfter(configKey, all, index, live, signal)]);
-  return { before, after };
+  const { from, to } = versionNamesAt(all, index);
+  const isGray = all[index]?.isGray === true;
+  const read = (name: VersionName) => readVersion(key, name, live, signal);
+  const [before, after, formal] = await Promise.all([
+    read(from),
+    read(to),
+    isGray ? read(liveAfter(all, index)) : undefined,
+  ]);
+  if (!isGray) return { before, after };
+  // A gray release holds only content, so take the metadata from the live version.
+  const withMetadata = (version: ConfigVersion | undefined) =>
+    version && {
+      ...(formal ?? before ?? version),
+      content: version.content,
+      encryptedDataKey: version.encryptedDataKey,
+    };
+  // Deleting a config ends its gray releases without a record of their last content.
+  const isUpdate = all[index]?.operation === "updated";
+  return { before: withMetadata(before), after: withMetadata(isUpdate ? (after ?? before) : after) };
 }

@@ -1,4 +1,4 @@
-// The backup page: downloads a backup and explains how to verify and restore it.
+// The backup page: shows scheduled backups, downloads a backup, and explains how to verify and restore it.
 
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
@@ -11,9 +11,10 @@ import { Snippet } from "../../components/copy.tsx";
 import { Facts } from "../../components/facts.tsx";
 import { Card, Page } from "../../components/page.tsx";
 import { WriteButton } from "../../components/write_controls.tsx";
-import { formatNumber, t } from "../../i18n.ts";
+import { formatSize, t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
 import { saveFile } from "../config/links.ts";
+import { ScheduledBackups } from "./scheduled_backups.tsx";
 
 type Download =
   | { stage: "idle" }
@@ -21,13 +22,6 @@ type Download =
   | { stage: "running"; progress?: BackupProgress }
   | { stage: "done"; name: string; bytes: number }
   | { stage: "failed"; error: unknown };
-
-const MIB = 1 << 20;
-
-const formatSize = (bytes: number): string =>
-  bytes < MIB
-    ? `${formatNumber(Math.ceil(bytes / 1024))} KiB`
-    : `${formatNumber(Math.round((10 * bytes) / MIB) / 10)} MiB`;
 
 /** Returns a name with the UTC time, such as `quorate-20261226T113000Z.backup`. */
 const fileName = (): string => `quorate-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}.backup`;
@@ -93,6 +87,7 @@ export function BackupPage(): JSX.Element {
         <Alert tone="good">{t("backupDone", { name, size: formatSize(download.bytes) })}</Alert>
       )}
       {download.stage === "failed" && <Alert tone="bad">{errorMessage(download.error)}</Alert>}
+      <ScheduledBackups />
       <Card title={t("backupContents")}>
         <Facts
           facts={[

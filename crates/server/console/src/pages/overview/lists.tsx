@@ -1,8 +1,9 @@
-// The overview's short lists: unhealthy services, gray releases, recent changes and namespaces.
+// The overview's short lists: unhealthy services, rollouts, gray releases, recent changes and namespaces.
 
 import type { ComponentChildren, JSX } from "preact";
 
 import { getActiveGrayReleases, getRecentChanges, getUnhealthyServices } from "../../api/overview.ts";
+import { listRollouts } from "../../api/rollouts.ts";
 import type { Counts } from "../../api/server.ts";
 import type { ServerEvents } from "../../api/events.ts";
 import { Badge } from "../../components/badge.tsx";
@@ -10,11 +11,13 @@ import { LoadState } from "../../components/load_state.tsx";
 import { NamespaceLabel } from "../../components/namespace.tsx";
 import { Card } from "../../components/page.tsx";
 import { EmptyState } from "../../components/states.tsx";
-import { author } from "../../display_name.ts";
+import { RelativeTime } from "../../components/time.tsx";
+import { author, displayName } from "../../display_name.ts";
 import { type Query, usePolling, useQuery, useServerEvents } from "../../hooks/query.ts";
-import { formatDateTime, formatNumber, formatRelativeTime, t } from "../../i18n.ts";
-import { can, type ResourceKind } from "../../permissions.ts";
+import { formatNumber, t } from "../../i18n.ts";
+import { can, listAction, type ResourceKind } from "../../permissions.ts";
 import { href } from "../../router.ts";
+import { changeSummary, rolloutHref, StateBadge } from "../rollouts/labels.tsx";
 
 /** These queries scan all namespaces, so they are refetched less often than a list page. */
 const MIN_REFETCH_INTERVAL_MS = 3000;
@@ -55,8 +58,8 @@ function Item({ name, to, namespace, detail, children }: ItemProps): JSX.Element
 
 function Time({ ms }: { ms: number }): JSX.Element {
   return (
-    <span class="muted nowrap" title={formatDateTime(ms)}>
-      {formatRelativeTime(ms)}
+    <span class="muted">
+      <RelativeTime ms={ms} />
     </span>
   );
 }
@@ -124,13 +127,13 @@ export function ActiveGrayReleases(): JSX.Element {
             <EmptyState icon="gray" text={t("overviewNoGray")} />
           ) : (
             <ul class="summary-list">
-              {releases.map(({ namespace, group, dataId, name, addresses, tag, time }) => (
+              {releases.map(({ namespace, group, dataId, name, addresses, tag, labels, time }) => (
                 <Item
                   key={JSON.stringify([namespace, group, dataId, name])}
                   name={dataId}
                   to={href("config", { ns: namespace, group, id: dataId })}
                   namespace={namespace}
-                  detail={tag === null ? (addresses ?? []).join(", ") : t("overviewGrayTag", { tag })}
+                  detail={labels ?? (tag === null ? (addresses ?? []).join(", ") : t("overviewGrayTag", { tag }))}
                 >
                   <Time ms={time} />
                 </Item>
@@ -139,6 +142,45 @@ export function ActiveGrayReleases(): JSX.Element {
           )
         }
       </LoadState>
+    </Card>
+  );
+}
+
+const ROLLOUT_POLL_INTERVAL_MS = 15_000;
+const MAX_ROLLOUTS = 6;
+
+/** Lists the rollouts that have not ended. Renders nothing if there are none. */
+export function OpenRollouts(): JSX.Element | null {
+  const query = useLiveQuery(
+    (signal) => listRollouts({ state: "open", limit: MAX_ROLLOUTS }, undefined, signal),
+    "configs",
+  );
+  usePolling(ROLLOUT_POLL_INTERVAL_MS, query);
+  if (!query.data?.items.length) return null;
+  return (
+    <Card
+      title={t("overviewRollouts")}
+      isFlush
+      actions={
+        <a class="link" href={href("rollouts", { all: "1" })}>
+          {t("overviewViewAll")}
+        </a>
+      }
+    >
+      <ul class="summary-list">
+        {query.data.items.map((it) => (
+          <Item
+            key={it.id}
+            name={changeSummary(it)}
+            to={rolloutHref(it)}
+            namespace={it.namespace}
+            detail={[displayName(it.author), it.reason].filter(Boolean).join(" · ")}
+          >
+            <StateBadge rollout={it} />
+            <Time ms={it.created} />
+          </Item>
+        ))}
+      </ul>
     </Card>
   );
 }
@@ -201,7 +243,7 @@ export function NamespaceSummary({ namespaces }: Pick<Counts, "namespaces">): JS
     .slice(0, MAX_NAMESPACES);
   const count = (id: string, kind: ResourceKind, value: number) => (
     <td class="numeric" data-label={t(kind === "configs" ? "overviewConfigs" : "overviewServices")}>
-      {value > 0 || can("r", { namespace: id, kind }) ? (
+      {value > 0 || can(listAction(kind), { namespace: id, kind }) ? (
         <a class="link" href={href(kind, { ns: id })}>
           {formatNumber(value)}
         </a>

@@ -12,7 +12,7 @@ import { t } from "../../i18n.ts";
 import { can, canAnywhere } from "../../permissions.ts";
 import { HealthStats } from "../cluster/health.tsx";
 import { ConnectCard } from "./connect.tsx";
-import { ActiveGrayReleases, NamespaceSummary, RecentChanges, UnhealthyServices } from "./lists.tsx";
+import { ActiveGrayReleases, NamespaceSummary, OpenRollouts, RecentChanges, UnhealthyServices } from "./lists.tsx";
 import { Traffic } from "./traffic.tsx";
 
 /** Counting scans all configs and services. */
@@ -26,7 +26,7 @@ function Resources(): JSX.Element {
     MIN_COUNT_INTERVAL_MS,
   );
   const { data } = counts;
-  const [readsConfigs, readsServices] = [canAnywhere("r", "configs"), canAnywhere("r", "services")];
+  const [readsConfigs, readsServices] = [canAnywhere("m", "configs"), canAnywhere("r", "services")];
   const isEmpty = data?.configs === 0 && data.services === 0;
   const unhealthy = data && data.instances - data.healthyInstances;
   return (
@@ -69,6 +69,7 @@ function Resources(): JSX.Element {
           !isEmpty && (
             <div class="card-grid">
               {readsServices && <UnhealthyServices />}
+              {readsConfigs && <OpenRollouts />}
               {readsConfigs && <ActiveGrayReleases />}
               {readsConfigs && <RecentChanges />}
               <NamespaceSummary namespaces={namespaces} />
@@ -83,7 +84,7 @@ function Resources(): JSX.Element {
 export function OverviewPage(): JSX.Element {
   return (
     <Page title={t("navOverview")} description={t("overviewDescription")}>
-      {canAnywhere("r") ? (
+      {canAnywhere("m") ? (
         <Resources />
       ) : (
         <>

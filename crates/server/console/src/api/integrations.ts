@@ -1,0 +1,89 @@
+// Integration API: the endpoints that gates and webhooks call, and the webhooks.
+
+import { requestJson } from "./client.ts";
+
+export interface Endpoint {
+  name: string;
+  url: string;
+  /** A pattern of the namespaces that may use the endpoint. */
+  namespaces: string;
+  hasAuthorization: boolean;
+  /** Whether the header was encrypted with a cluster secret that the nodes no longer have. */
+  isSecretUnreadable: boolean;
+}
+
+export interface WebhookSettings {
+  endpoint: string;
+  /** Patterns of event types. Empty selects all. */
+  types: string[];
+  namespace: string;
+  group: string;
+  dataId: string;
+}
+
+export interface Webhook extends WebhookSettings {
+  name: string;
+  /** `disabled` follows a 410 response, and `suspended` a restore from a backup. */
+  state: "active" | "failing" | "disabled" | "suspended";
+  lagSeconds: number;
+  lastDeliveryTime: number | null;
+  lastError: string | null;
+  failingSince: number | null;
+  isSecretUnreadable: boolean;
+}
+
+export interface Integrations {
+  endpoints: Endpoint[];
+  webhooks: Webhook[];
+}
+
+type Kind = keyof Integrations;
+
+const pathOf = (kind: Kind, name: string): string => `/quorate/v1/${kind}/${encodeURIComponent(name)}`;
+
+export async function getIntegrations(signal?: AbortSignal): Promise<Integrations> {
+  const list = async <K extends Kind>(kind: K) =>
+    ((await requestJson("GET", `/quorate/v1/${kind}`, { signal })) as Integrations)[kind];
+  const [endpoints, webhooks] = await Promise.all([list("endpoints"), list("webhooks")]);
+  return { endpoints, webhooks };
+}
+
+export interface EndpointSettings extends Pick<Endpoint, "url" | "namespaces"> {
+  authorization: string | undefined;
+  /** Keeps the stored header. The server allows this only if the URL is unchanged. */
+  keepAuthorization: boolean;
+}
+
+export async function saveEndpoint(name: string, json: EndpointSettings): Promise<void> {
+  await requestJson("PUT", pathOf("endpoints", name), { json });
+}
+
+/** Returns the signing secret if the server has just generated it. */
+export const saveWebhook = async (name: string, json: WebhookSettings): Promise<string | undefined> =>
+  ((await requestJson("PUT", pathOf("webhooks", name), { json })) as { secret?: string }).secret;
+
+export async function deleteIntegration(kind: Kind, name: string): Promise<void> {
+  await requestJson("DELETE", pathOf(kind, name));
+}
+
+const act = (name: string, action: string, json: object = {}): Promise<unknown> =>
+  requestJson("POST", `${pathOf("webhooks", name)}/${action}`, { json });
+
+/** Sends a test event. Returns why it was not delivered, or `undefined` if it was. */
+export async function testWebhook(name: string): Promise<string | undefined> {
+  const { isDelivered, error } = (await act(name, "test")) as { isDelivered: boolean; error: string | null };
+  return isDelivered ? undefined : (error ?? "");
+}
+
+/** Generates and returns a new signing secret. */
+export const rotateWebhookSecret = async (name: string): Promise<string> =>
+  ((await act(name, "rotate")) as { secret: string }).secret;
+
+export async function resumeWebhook(name: string): Promise<void> {
+  await act(name, "resume");
+}
+
+/** Skips the next undelivered event, or all of them. */
+export async function skipWebhookEvents(name: string, all: boolean): Promise<void> {
+  await act(name, "skip", { all });
+}

@@ -1,0 +1,140 @@
+// Edits the steps of a staged rollout that uses no named strategy.
+
+import type { JSX } from "preact";
+
+import type { StepSelector, StrategyChoice } from "../../api/rollouts.ts";
+import { addressSpellings, parseAddressList } from "../../client_addresses.ts";
+import { Checkbox } from "../../components/checkbox.tsx";
+import { Icon } from "../../components/icon.tsx";
+import { t } from "../../i18n.ts";
+
+const KINDS = ["count", "percent", "addresses", "labels"] as const;
+const PLACEHOLDERS = { count: "1", percent: "25", addresses: "10.0.0.7, 10.0.0.8", labels: "zone=a&&canary=yes" };
+/** The server's limit. */
+const MAX_STEPS = 10;
+
+/** A step as typed. */
+export interface StepInput {
+  kind: (typeof KINDS)[number];
+  value: string;
+  bake: string;
+  manual: boolean;
+}
+
+export const DEFAULT_STEPS: StepInput[] = [
+  { kind: "count", value: "1", bake: "5m", manual: false },
+  { kind: "percent", value: "100", bake: "5m", manual: false },
+];
+
+function parseSelector({ kind, value }: StepInput): StepSelector | undefined {
+  const text = value.trim();
+  if (kind === "labels") return text === "" ? undefined : { labels: text };
+  if (kind === "addresses") {
+    const { addresses, invalid } = parseAddressList(text, []);
+    return addresses.length === 0 || invalid.length > 0
+      ? undefined
+      : { addresses: addresses.flatMap(addressSpellings) };
+  }
+  if (!/^[1-9]\d{0,8}$/.test(text)) return undefined;
+  return kind === "count" ? { count: Number(text) } : { percent: Number(text) };
+}
+
+/** Returns `undefined` while a step is incomplete. The server checks the ranges and the order. */
+export function parseSteps(inputs: StepInput[]): StrategyChoice | undefined {
+  const steps = inputs.flatMap((it) => {
+    const selector = parseSelector(it);
+    return selector === undefined || it.bake.trim() === ""
+      ? []
+      : [{ ...selector, bake: it.bake.trim(), manual: it.manual }];
+  });
+  return steps.length === inputs.length ? { steps } : undefined;
+}
+
+interface RowProps {
+  step: StepInput;
+  number: number;
+  /** The last step always selects all clients. */
+  isLast: boolean;
+  onChange: (step: StepInput | undefined) => void;
+}
+
+function Row({ step, number, isLast, onChange }: RowProps): JSX.Element {
+  const toKind = (value: string) => KINDS.find((it) => it === value) ?? step.kind;
+  return (
+    <div class="custom-step" role="group" aria-label={t("stepNumber", { n: number })}>
+      <span class="muted">{t("stepNumber", { n: number })}</span>
+      {isLast ? (
+        <span class="custom-step-all">{t("stepAllClients")}</span>
+      ) : (
+        <>
+          <select
+            aria-label={t("graySelectBy")}
+            value={step.kind}
+            onChange={(event) => onChange({ ...step, kind: toKind(event.currentTarget.value), value: "" })}
+          >
+            {KINDS.map((it) => (
+              <option key={it} value={it}>
+                {t(`stepKind_${it}`)}
+              </option>
+            ))}
+          </select>
+          <input
+            aria-label={t(`stepKind_${step.kind}`)}
+            aria-invalid={step.value !== "" && parseSelector(step) === undefined}
+            placeholder={PLACEHOLDERS[step.kind]}
+            spellcheck={false}
+            value={step.value}
+            onInput={(event) => onChange({ ...step, value: event.currentTarget.value })}
+          />
+        </>
+      )}
+      <label class="check nowrap">
+        {t("bakeTime")}
+        <input
+          placeholder="5m"
+          value={step.bake}
+          onInput={(event) => onChange({ ...step, bake: event.currentTarget.value })}
+        />
+      </label>
+      <Checkbox
+        label={t("stepManualOption")}
+        isChecked={step.manual}
+        onChange={(manual) => onChange({ ...step, manual })}
+      />
+      {!isLast && (
+        <button type="button" class="quiet square" aria-label={t("stepRemove")} onClick={() => onChange(undefined)}>
+          <Icon name="close" />
+        </button>
+      )}
+    </div>
+  );
+}
+
+export function CustomSteps({
+  steps,
+  onChange,
+}: {
+  steps: StepInput[];
+  onChange: (steps: StepInput[]) => void;
+}): JSX.Element {
+  const replace = (index: number) => (step: StepInput | undefined) =>
+    onChange(step === undefined ? steps.toSpliced(index, 1) : steps.with(index, step));
+  const add = () => onChange(steps.toSpliced(-1, 0, { kind: "percent", value: "", bake: "5m", manual: false }));
+  return (
+    <div class="custom-steps">
+      {steps.map((step, index) => (
+        <Row
+          key={`${index + 1}`}
+          step={step}
+          number={index + 1}
+          isLast={index === steps.length - 1}
+          onChange={replace(index)}
+        />
+      ))}
+      <button type="button" class="button small" disabled={steps.length >= MAX_STEPS} onClick={add}>
+        <Icon name="plus" />
+        {t("stepAdd")}
+      </button>
+    </div>
+  );
+}

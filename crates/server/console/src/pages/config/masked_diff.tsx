@@ -1,0 +1,101 @@
+// Diffs that the server renders, so that secrets stay masked until the user reveals them.
+
+import type { ComponentChildren, JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { type DiffRequest, getDiff, getMaskedVersion, getMasking, type TextDiff } from "../../api/masking.ts";
+import { DiffView } from "../../components/code.tsx";
+import { LoadState } from "../../components/load_state.tsx";
+import { useQuery } from "../../hooks/query.ts";
+import { t } from "../../i18n.ts";
+import { MetadataDiff } from "./metadata_diff.tsx";
+import { MaskingNotice } from "./reveal.tsx";
+
+/** The format whose highlighting suits the `path = value` lines of a masked view. */
+export const MASKED_FORMAT = "properties";
+
+interface TextDiffViewProps {
+  id: string;
+  type: string;
+  names: readonly [string, string];
+  diff: TextDiff;
+}
+
+export function TextDiffView({ id, type, names, diff }: TextDiffViewProps): JSX.Element {
+  const { before, after, isMasked, isChanged } = diff;
+  return (
+    <>
+      {isChanged && before === after && <p class="muted">{t("maskedChangeHidden")}</p>}
+      <DiffView
+        names={names}
+        before={before ?? ""}
+        after={after ?? ""}
+        format={isMasked ? MASKED_FORMAT : type}
+        label={t("editorLabel", { name: id })}
+      />
+    </>
+  );
+}
+
+interface ServerDiffProps {
+  request: DiffRequest;
+  names: readonly [string, string];
+  /** Changes whenever `current` refers to another version. */
+  generation?: unknown;
+  /** Whether the page already offers to reveal the config. */
+  hasNoNotice?: boolean;
+}
+
+async function loadDiff(request: DiffRequest, isRevealed: boolean, signal: AbortSignal) {
+  const { key, from, to, toNamespace = key.namespace } = request;
+  const [diff, before, after] = await Promise.all([
+    getDiff(request, isRevealed, signal),
+    getMaskedVersion(key, from, signal),
+    getMaskedVersion({ ...key, namespace: toNamespace }, to, signal),
+  ]);
+  return { diff, before, after };
+}
+
+/** Compares two stored versions. Set `hasOnlyContent` for a gray release, which has no metadata of its own. */
+export function ServerDiff(props: ServerDiffProps & { hasOnlyContent?: boolean }): JSX.Element {
+  const { request, names, generation, hasNoNotice = false, hasOnlyContent = false } = props;
+  const [isRevealed, setRevealed] = useState(false);
+  const query = useQuery(
+    (signal) => loadDiff(request, isRevealed, signal),
+    [JSON.stringify(request), isRevealed, generation],
+  );
+  return (
+    <LoadState query={query}>
+      {({ diff, before, after }) => (
+        <>
+          {!hasNoNotice && (diff.isMasked || isRevealed) && (
+            <MaskingNotice
+              isRevealed={isRevealed}
+              mayReveal={diff.mayReveal}
+              onToggle={() => setRevealed(!isRevealed)}
+            />
+          )}
+          {!hasOnlyContent && <MetadataDiff before={before} after={after} />}
+          <TextDiffView id={request.key.id} type={(before ?? after)?.type ?? "text"} names={names} diff={diff} />
+        </>
+      )}
+    </LoadState>
+  );
+}
+
+/** Renders the server's diff if either side is masked, and otherwise its children, which read real content. */
+export function MaskedOrPlainDiff(
+  props: Parameters<typeof ServerDiff>[0] & { children: ComponentChildren },
+): JSX.Element {
+  const { key, toNamespace = key.namespace } = props.request;
+  const namespaces = [...new Set([key.namespace, toNamespace])];
+  const query = useQuery(
+    (signal) => Promise.all(namespaces.map((namespace) => getMasking({ ...key, namespace }, signal))),
+    [],
+  );
+  return (
+    <LoadState query={query}>
+      {(sides) => (sides.some((it) => it.isMasked) ? <ServerDiff {...props} /> : props.children)}
+    </LoadState>
+  );
+}

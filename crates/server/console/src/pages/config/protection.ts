@@ -1,0 +1,64 @@
+// Determines what stands between the user and a direct write of some configs.
+
+import { isNotFound } from "../../api/client.ts";
+import type { ConfigKey } from "../../api/configs.ts";
+import { type Freeze, getPolicy } from "../../api/policy.ts";
+import { listAllRollouts, type Rollout, type Strategy } from "../../api/rollouts.ts";
+import { mapLimited } from "../../concurrency.ts";
+
+/** The strictest requirements among the configs. */
+export interface Protection {
+  approvals: number;
+  strategy: string | undefined;
+  freeze: Freeze | undefined;
+  /** Whether the user may publish all of the configs in an emergency. */
+  canBypass: boolean;
+  /** The strategies to choose from. Empty if the node does not support rollouts. */
+  strategies: Record<string, Strategy>;
+  /** A running or paused rollout, which blocks every other write of its configs. */
+  lockedBy: Rollout | undefined;
+}
+
+export const UNPROTECTED: Protection = {
+  approvals: 0,
+  strategy: undefined,
+  freeze: undefined,
+  canBypass: false,
+  strategies: {},
+  lockedBy: undefined,
+};
+
+export const isProtected = ({ approvals, strategy, freeze }: Protection): boolean =>
+  approvals > 0 || strategy !== undefined || freeze !== undefined;
+
+export const includesConfig = (rollout: Rollout, { namespace, group, id }: ConfigKey): boolean =>
+  rollout.namespace === namespace && rollout.changes.some((it) => it.group === group && it.dataId === id);
+
+async function load(keys: readonly ConfigKey[], signal: AbortSignal | undefined): Promise<Protection> {
+  const namespaces = [...new Set(keys.map((it) => it.namespace))];
+  const [policies, running] = await Promise.all([
+    mapLimited(namespaces, (it) => getPolicy(it, signal)),
+    // A user who cannot list rollouts learns of one from the server's response to the write.
+    listAllRollouts({ state: "running,paused" }, signal).catch(() => []),
+  ]);
+  const governed = keys.filter((it) => policies[namespaces.indexOf(it.namespace)]?.exists);
+  const rules = (await mapLimited(governed, (it) => getPolicy(it, signal))).flatMap((it) => it.key ?? []);
+  return {
+    approvals: Math.max(0, ...rules.map((it) => it.approvals)),
+    strategy: rules.find((it) => it.strategy !== null)?.strategy ?? undefined,
+    freeze: rules.flatMap((it) => it.freeze ?? []).toSorted((a, b) => b.until - a.until)[0],
+    canBypass: rules.every((it) => it.canBypass),
+    strategies: policies[0]?.strategies ?? {},
+    lockedBy: running.find((rollout) => keys.some((key) => includesConfig(rollout, key))),
+  };
+}
+
+export async function loadProtection(keys: readonly ConfigKey[], signal?: AbortSignal): Promise<Protection> {
+  try {
+    return await load(keys, signal);
+  } catch (error) {
+    // During an upgrade, a node of an older release has no policies.
+    if (isNotFound(error)) return UNPROTECTED;
+    throw error;
+  }
+}

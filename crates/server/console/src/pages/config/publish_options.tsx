@@ -1,0 +1,146 @@
+// The form that chooses how a change is published, and explains what the policy requires.
+
+import type { JSX } from "preact";
+import { useId } from "preact/hooks";
+
+import type { Freeze } from "../../api/policy.ts";
+import { Alert } from "../../components/alert.tsx";
+import { Field, SelectField } from "../../components/field.tsx";
+import { TimeField } from "../../components/time.tsx";
+import { formatDateTime, formatList, t } from "../../i18n.ts";
+import { gateName, rolloutHref, rolloutName, StepChain } from "../rollouts/labels.tsx";
+import { CustomSteps } from "./custom_steps.tsx";
+import { noteError } from "./note_field.tsx";
+import { isProtected, type Protection } from "./protection.ts";
+import { CUSTOM_STRATEGY, type PublishMethod, type PublishPlan } from "./publish_plan.ts";
+
+export const freezeTitle = ({ until }: Freeze): string => t("frozenUntil", { time: formatDateTime(until) });
+
+/** Describes the approvals and the strategy that the policy requires. */
+export const requirementText = ({ approvals, strategy }: Protection): string =>
+  [
+    approvals > 0 && t(approvals === 1 ? "needsOneApproval" : "needsApprovals", { n: approvals }),
+    strategy !== undefined && t("needsStrategy", { name: strategy }),
+  ]
+    .filter(Boolean)
+    .join(" ");
+
+function StagedFields({ plan }: { plan: PublishPlan }): JSX.Element {
+  const { protection, input, change, startError } = plan;
+  const names = protection.strategy === undefined ? [...Object.keys(protection.strategies), CUSTOM_STRATEGY] : [];
+  const strategy = Object.hasOwn(protection.strategies, input.strategy)
+    ? protection.strategies[input.strategy]
+    : undefined;
+  const external = strategy?.gates.filter((it) => it.endpoint !== undefined) ?? [];
+  const gates = [t("gate_delivery"), t("gate_clients"), ...external.map(gateName)];
+  return (
+    <>
+      <div class="staged-fields">
+        <SelectField
+          label={t("rolloutStrategy")}
+          value={input.strategy}
+          values={names}
+          named={(it) => (it === CUSTOM_STRATEGY ? t("customSteps") : it)}
+          onChange={(it) => change({ strategy: it })}
+        />
+        <TimeField
+          label={t("startTimeOptional")}
+          value={input.start}
+          error={startError}
+          onInput={(start) => change({ start })}
+        />
+        {strategy !== undefined && <StepChain steps={strategy.steps} />}
+      </div>
+      {input.strategy === CUSTOM_STRATEGY && (
+        <CustomSteps steps={input.steps} onChange={(steps) => change({ steps })} />
+      )}
+      <p class="muted">
+        {t("stagedGates", { list: formatList(gates) })} {external.length === 0 && t("stagedLimits")}
+      </p>
+    </>
+  );
+}
+
+function MethodChoices({ plan }: { plan: PublishPlan }): JSX.Element {
+  const { protection, choices, input, change } = plan;
+  const name = useId();
+  const textKey = (method: PublishMethod) => (method === "now" && protection.approvals > 0 ? "approved" : method);
+  return (
+    <div class="method-choices" role="radiogroup" aria-label={t("publishMethod")}>
+      {choices.map(({ method, deniedReason }) => (
+        <label key={method} class={`method ${method}`}>
+          <input
+            type="radio"
+            name={name}
+            checked={input.method === method}
+            disabled={deniedReason !== undefined}
+            onChange={() => change({ method })}
+          />
+          <strong>{t(`method_${textKey(method)}`)}</strong>
+          <small>{deniedReason ?? t(`methodText_${textKey(method)}`)}</small>
+        </label>
+      ))}
+    </div>
+  );
+}
+
+interface PublishOptionsProps {
+  plan: PublishPlan;
+  /** Tells the user what to do instead, if the dialog cannot create the rollout that the policy requires. */
+  blockedHint?: string;
+}
+
+export function PublishOptions({ plan, blockedHint }: PublishOptionsProps): JSX.Element | null {
+  const { protection, choices, input, change, startError } = plan;
+  const { lockedBy, freeze } = protection;
+  if (lockedBy !== undefined) {
+    return (
+      <Alert
+        tone="warn"
+        actions={
+          <a class="button small" href={rolloutHref(lockedBy)}>
+            {t("viewRollout")}
+          </a>
+        }
+      >
+        {t("lockedByRollout", { name: rolloutName(lockedBy.id) })}
+      </Alert>
+    );
+  }
+  if (choices.length < 2 && !isProtected(protection)) return null;
+  const requirement = requirementText(protection);
+  return (
+    <div class="publish-options">
+      {freeze !== undefined && (
+        <Alert tone="warn" title={freezeTitle(freeze)}>
+          {freeze.reason}
+        </Alert>
+      )}
+      {requirement !== "" && (
+        <Alert tone={input.method === undefined ? "warn" : "info"}>
+          {requirement} {input.method === undefined && blockedHint}
+        </Alert>
+      )}
+      {choices.length > 1 && <MethodChoices plan={plan} />}
+      {input.method === "scheduled" && (
+        <TimeField
+          label={t("startTime")}
+          value={input.start}
+          error={startError}
+          onInput={(start) => change({ start })}
+        />
+      )}
+      {input.method === "staged" && <StagedFields plan={plan} />}
+      {input.method === "emergency" && (
+        <Field
+          label={t("emergencyReason")}
+          value={input.emergencyReason}
+          hint={t("emergencyHint")}
+          error={noteError(input.emergencyReason)}
+          isRequired
+          onInput={(text) => change({ emergencyReason: text.replace(/\p{Cc}/gu, " ") })}
+        />
+      )}
+    </div>
+  );
+}

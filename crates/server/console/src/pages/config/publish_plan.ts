@@ -1,0 +1,180 @@
+// How a dialog publishes its changes: directly, as a rollout or in an emergency, within what the policy allows.
+
+import { useState } from "preact/hooks";
+
+import { isBlockedWrite } from "../../api/client.ts";
+import { applyChanges, type ConfigKey, type ConfigWrite } from "../../api/configs.ts";
+import { awaitsReview, createRollout, type Rollout } from "../../api/rollouts.ts";
+import { showToast } from "../../components/toast.tsx";
+import { configDraftKey } from "../../drafts.ts";
+import { useQuery } from "../../hooks/query.ts";
+import { t } from "../../i18n.ts";
+import { fromLocalInput, isFuture, toLocalInput } from "../../local_time.ts";
+import { md5 } from "../../md5.ts";
+import { navigate } from "../../router.ts";
+import { rolloutHref, rolloutName } from "../rollouts/labels.tsx";
+import { DEFAULT_STEPS, parseSteps, type StepInput } from "./custom_steps.tsx";
+import { isValidNote } from "./note_field.tsx";
+import { isProtected, loadProtection, type Protection, UNPROTECTED } from "./protection.ts";
+
+export type PublishMethod = "now" | "scheduled" | "staged" | "emergency";
+
+const ALL_METHODS = ["now", "scheduled", "staged", "emergency"] as const;
+
+/** What each kind of dialog can do. Without `mayRequest`, it cannot create a rollout. */
+const OFFERS = {
+  /** Always shows the choice. The others show it only for protected configs. */
+  all: { methods: ALL_METHODS, mayRequest: true },
+  required: { methods: ALL_METHODS, mayRequest: true },
+  request: { methods: ["now", "emergency"], mayRequest: true },
+  direct: { methods: ["now", "emergency"], mayRequest: false },
+  none: { methods: ["now"], mayRequest: false },
+} as const;
+
+/** The server's limit. */
+const MAX_STAGED_CONFIGS = 20;
+const HOUR_MS = 3_600_000;
+/** The value of `strategy` that selects the typed steps. */
+export const CUSTOM_STRATEGY = "";
+
+interface PlanOptions {
+  offers?: keyof typeof OFFERS;
+  /** Whether every change updates an existing config. */
+  canStage?: boolean;
+  /** Replaces the policy's number of approvals. */
+  approvals?: number | undefined;
+}
+
+/** The form's state. */
+export interface PlanInput {
+  method: PublishMethod | undefined;
+  /** The start time, as the value of an input. */
+  start: string;
+  strategy: string;
+  steps: StepInput[];
+  emergencyReason: string;
+}
+
+export type Outcome = { revision: number; rollout?: undefined } | { rollout: Rollout };
+
+export interface PublishPlan {
+  protection: Protection;
+  /** The methods to show, and why each cannot be used, if so. */
+  choices: { method: PublishMethod; deniedReason: string | undefined }[];
+  /** The form's state, with defaults filled in. `method` is `undefined` if the write is blocked. */
+  input: PlanInput;
+  change: (part: Partial<PlanInput>) => void;
+  startError: string | undefined;
+  isReady: boolean;
+  isRollout: boolean;
+  isEmergency: boolean;
+  /** The reason for an emergency publish. */
+  emergency: string | undefined;
+  /** The label of the submit button, unless this is an ordinary write. */
+  action: string | undefined;
+  submit: (writes: ConfigWrite[], note: string) => Promise<Outcome>;
+}
+
+function listChoices(keys: readonly ConfigKey[], protection: Protection, options: PlanOptions): PublishPlan["choices"] {
+  const { offers = "required", canStage = false } = options;
+  const { methods, mayRequest } = OFFERS[offers];
+  const needsRollout = protection.approvals > 0 || protection.strategy !== undefined;
+  const mustStage = canStage && protection.strategy !== undefined && t("methodMustStage");
+  const isSpread = keys.some((it) => it.namespace !== keys[0]?.namespace) && t("methodOneNamespace");
+  const reasons: Record<PublishMethod, string | false> = {
+    now: needsRollout
+      ? (!mayRequest && t("methodNeedsRollout")) || isSpread || mustStage
+      : protection.freeze !== undefined && t("methodFrozen"),
+    scheduled: isSpread || mustStage,
+    staged:
+      isSpread ||
+      (!canStage && t("methodOnlyUpdates")) ||
+      (keys.length > MAX_STAGED_CONFIGS && t("methodTooMany", { n: MAX_STAGED_CONFIGS })),
+    emergency: false,
+  };
+  const isShown = (method: PublishMethod) =>
+    method === "emergency"
+      ? isProtected(protection) && protection.canBypass
+      : method === "now" ||
+        isProtected(protection) ||
+        (offers === "all" && Object.keys(protection.strategies).length > 0);
+  return methods
+    .filter((method) => isShown(method) && (method !== "staged" || canStage || offers === "all"))
+    .map((method) => ({ method, deniedReason: reasons[method] || undefined }));
+}
+
+/** Returns the next full hour, or the first minute after a freeze. */
+const suggestedStart = ({ freeze }: Protection): string =>
+  toLocalInput(freeze === undefined ? Math.ceil(Date.now() / HOUR_MS) * HOUR_MS : freeze.until + 59_999);
+
+const ACTIONS = {
+  now: undefined,
+  scheduled: "schedulePublish",
+  staged: "startRollout",
+  emergency: "publishEmergency",
+} as const;
+
+export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions = {}): PublishPlan {
+  const query = useQuery((signal) => loadProtection(keys, signal), [keys.map(configDraftKey).join(" ")]);
+  const [typed, setTyped] = useState<Partial<PlanInput>>({});
+  const [nonce] = useState(() => crypto.getRandomValues(new Uint32Array(4)).join("-"));
+  // The server enforces the policy, so an ordinary write is offered while the policy is unknown.
+  const loaded = query.data ?? UNPROTECTED;
+  const protection = { ...loaded, approvals: options.approvals ?? loaded.approvals };
+  const choices = protection.lockedBy === undefined ? listChoices(keys, protection, options) : [];
+  const allowed = choices.filter((it) => it.deniedReason === undefined).map((it) => it.method);
+  const method = allowed.find((it) => it === typed.method) ?? allowed.find((it) => it !== "emergency");
+  const input: PlanInput = {
+    steps: DEFAULT_STEPS,
+    emergencyReason: "",
+    start: method === "scheduled" ? suggestedStart(protection) : "",
+    ...typed,
+    method,
+    strategy: protection.strategy ?? typed.strategy ?? "standard",
+  };
+  const isTimed = method === "scheduled" || (method === "staged" && input.start !== "");
+  const notBefore = isTimed ? fromLocalInput(input.start) : undefined;
+  const startError = isTimed && !isFuture(notBefore) ? t("startMustBeFuture") : undefined;
+  const chosen = input.strategy === CUSTOM_STRATEGY ? parseSteps(input.steps) : input.strategy;
+  const strategy = method === "staged" ? chosen : undefined;
+  const isEmergency = method === "emergency";
+  const emergency = isEmergency ? input.emergencyReason.trim() : undefined;
+  const isRollout = method !== undefined && !isEmergency && (method !== "now" || isProtected(protection));
+  const label = isRollout && protection.approvals > 0 ? "requestApproval" : method && ACTIONS[method];
+
+  const send = async (writes: ConfigWrite[], reason: string): Promise<Outcome> => {
+    if (!isRollout) return { revision: await applyChanges(writes, reason, emergency) };
+    const request = { writes, strategy, notBefore, reason };
+    // Retrying after a lost response finds the same rollout, unless the user has edited the request.
+    return { rollout: await createRollout(request, md5(nonce + JSON.stringify(request))) };
+  };
+  return {
+    protection,
+    choices,
+    input,
+    // The start time's default depends on the method.
+    change: (part) =>
+      setTyped(({ start, ...rest }) => ({ ...rest, ...(!part.method && start !== undefined && { start }), ...part })),
+    startError,
+    isReady:
+      method !== undefined &&
+      startError === undefined &&
+      (method !== "staged" || strategy !== undefined) &&
+      (emergency === undefined || (emergency !== "" && isValidNote(emergency))),
+    isRollout,
+    isEmergency,
+    emergency,
+    action: label && t(label),
+    submit: (writes, note) =>
+      send(writes, note).catch((error: unknown) => {
+        if (isBlockedWrite(error)) query.refetch();
+        throw error;
+      }),
+  };
+}
+
+/** Opens the page of a rollout that the user has just created. */
+export function openRollout(rollout: Rollout): void {
+  navigate(rolloutHref(rollout));
+  showToast(t(awaitsReview(rollout) ? "approvalRequested" : "rolloutCreated", { name: rolloutName(rollout.id) }));
+}

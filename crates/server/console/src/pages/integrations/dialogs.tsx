@@ -1,0 +1,220 @@
+// The dialogs that create, change and delete endpoints and webhooks.
+
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import {
+  deleteIntegration,
+  type Endpoint,
+  type Integrations,
+  rotateWebhookSecret,
+  saveEndpoint,
+  saveWebhook,
+  skipWebhookEvents,
+  type Webhook,
+} from "../../api/integrations.ts";
+import { Checkbox } from "../../components/checkbox.tsx";
+import { ConfirmDialog, FormDialog } from "../../components/dialog.tsx";
+import type { Fact } from "../../components/facts.tsx";
+import { Field, SelectField } from "../../components/field.tsx";
+import { showToast } from "../../components/toast.tsx";
+import { t } from "../../i18n.ts";
+import { useSecretFlow } from "../access/secret.tsx";
+
+/** The server's rule for names. */
+const NAME = /^[A-Za-z0-9][\w.-]{0,63}$/;
+
+/** Saving under a name that is taken would replace that item. */
+function nameError(name: string, existing: { name: string }[]): string | undefined {
+  if (existing.some((it) => it.name === name)) return t("integrationNameTaken");
+  return name === "" || NAME.test(name) ? undefined : t("integrationNameInvalid");
+}
+
+const nameFacts = (item: { name: string } | undefined): Fact[] =>
+  item ? [{ label: t("name"), value: item.name, isCode: true }] : [];
+
+interface EditProps<T> {
+  /** Absent when creating. */
+  item?: T | undefined;
+  all: Integrations;
+  onClose: () => void;
+}
+
+export function EndpointDialog({ item, onClose, ...props }: EditProps<Endpoint>): JSX.Element {
+  const [existing] = useState(props.all.endpoints);
+  const [name, setName] = useState(item?.name ?? "");
+  const [url, setUrl] = useState(item?.url ?? "");
+  const [namespaces, setNamespaces] = useState(item?.namespaces ?? "");
+  const [authorization, setAuthorization] = useState("");
+  const [wantsStored, setWantsStored] = useState(true);
+  const canKeep = item?.hasAuthorization === true && !item.isSecretUnreadable && url.trim() === item.url;
+  const keepAuthorization = canKeep && wantsStored;
+  const error = item ? undefined : nameError(name, existing);
+  const save = async () => {
+    const header = keepAuthorization ? undefined : authorization.trim() || undefined;
+    await saveEndpoint(name, {
+      url: url.trim(),
+      namespaces: namespaces.trim(),
+      authorization: header,
+      keepAuthorization,
+    });
+    showToast(t("integrationSaved", { name }));
+  };
+  return (
+    <FormDialog
+      title={t(item ? "endpointEdit" : "endpointAdd")}
+      action={t("save")}
+      facts={nameFacts(item)}
+      isReady={error === undefined}
+      onDone={save}
+      onClose={onClose}
+    >
+      {!item && <Field label={t("name")} value={name} error={error} onInput={setName} isRequired isFirst />}
+      <Field label="URL" value={url} placeholder="https://prometheus.example.com" onInput={setUrl} isRequired />
+      <Field
+        label={t("namespaces")}
+        value={namespaces}
+        placeholder="prod-*"
+        hint={t("endpointNamespacesHint")}
+        onInput={setNamespaces}
+        isRequired
+      />
+      {canKeep && <Checkbox label={t("endpointKeepHeader")} isChecked={wantsStored} onChange={setWantsStored} />}
+      {!keepAuthorization && (
+        <Field
+          label={t("endpointHeader")}
+          type="password"
+          autocomplete="new-password"
+          value={authorization}
+          hint={t(item?.hasAuthorization ? "endpointHeaderReplaced" : "endpointHeaderHint")}
+          onInput={setAuthorization}
+        />
+      )}
+    </FormDialog>
+  );
+}
+
+const secretOf = (name: string, secret: string) => ({
+  title: t("webhookSecretTitle", { name }),
+  usage: t("webhookSecretUsage"),
+  secret,
+});
+
+export function WebhookDialog({ item, all, onClose }: EditProps<Webhook>): JSX.Element {
+  const [existing] = useState(all.webhooks);
+  const [name, setName] = useState(item?.name ?? "");
+  const [endpoint, setEndpoint] = useState(item?.endpoint ?? all.endpoints[0]?.name ?? "");
+  const [types, setTypes] = useState(item?.types.join(", ") ?? "");
+  const [keys, setKeys] = useState({
+    namespace: item?.namespace ?? "*",
+    group: item?.group ?? "*",
+    dataId: item?.dataId ?? "*",
+  });
+  const { secretDialog, showSecret, closeForm } = useSecretFlow(onClose);
+  const error = item ? undefined : nameError(name, existing);
+  const save = async () => {
+    const secret = await saveWebhook(name, { endpoint, types: types.split(/[\s,，]+/).filter(Boolean), ...keys });
+    if (secret) showSecret(secretOf(name, secret));
+    else showToast(t("integrationSaved", { name }));
+  };
+  return (
+    secretDialog ?? (
+      <FormDialog
+        title={t(item ? "webhookEdit" : "webhookAdd")}
+        action={t("save")}
+        facts={nameFacts(item)}
+        size="medium"
+        isReady={error === undefined}
+        onDone={save}
+        onClose={closeForm}
+      >
+        {!item && <Field label={t("name")} value={name} error={error} onInput={setName} isRequired isFirst />}
+        <SelectField
+          label={t("endpoint")}
+          value={endpoint}
+          values={all.endpoints.map((it) => it.name)}
+          onChange={setEndpoint}
+        />
+        <Field
+          label={t("webhookEvents")}
+          value={types}
+          placeholder="config.changed, rollout.*, policy.*"
+          hint={t("webhookEventsHint")}
+          onInput={setTypes}
+        />
+        <div class="field-row">
+          {(["namespace", "group", "dataId"] as const).map((field) => (
+            <Field
+              key={field}
+              label={t(field)}
+              value={keys[field]}
+              hint={t("resourceWildcardHint")}
+              isRequired
+              onInput={(text) => setKeys({ ...keys, [field]: text.trim() })}
+            />
+          ))}
+        </div>
+      </FormDialog>
+    )
+  );
+}
+
+interface ConfirmProps {
+  item: { name: string };
+  onClose: () => void;
+}
+
+export function RotateSecretDialog({ item, onClose }: ConfirmProps): JSX.Element {
+  const { secretDialog, showSecret, closeForm } = useSecretFlow(onClose);
+  const rotate = async () => showSecret(secretOf(item.name, await rotateWebhookSecret(item.name)));
+  return (
+    secretDialog ?? (
+      <ConfirmDialog
+        title={t("webhookRotate")}
+        action={t("webhookRotate")}
+        facts={nameFacts(item)}
+        onDone={rotate}
+        onClose={closeForm}
+      >
+        <p>{t("webhookRotateText")}</p>
+      </ConfirmDialog>
+    )
+  );
+}
+
+export function SkipDialog({ item, onClose }: ConfirmProps): JSX.Element {
+  const [isAll, setAll] = useState(false);
+  const action = t(isAll ? "webhookSkipAll" : "webhookSkip");
+  return (
+    <ConfirmDialog
+      title={t("webhookSkip")}
+      action={action}
+      facts={nameFacts(item)}
+      isDangerous
+      onDone={() => skipWebhookEvents(item.name, isAll)}
+      onClose={onClose}
+    >
+      <p>{t("webhookSkipText")}</p>
+      <Checkbox label={t("webhookSkipAll")} isChecked={isAll} onChange={setAll} />
+    </ConfirmDialog>
+  );
+}
+
+export function DeleteDialog({ kind, item, onClose }: ConfirmProps & { kind: keyof Integrations }): JSX.Element {
+  const remove = async () => {
+    await deleteIntegration(kind, item.name);
+    showToast(t("integrationDeleted", item));
+  };
+  return (
+    <ConfirmDialog
+      title={t(`deleteTitle_${kind}`, item)}
+      action={t("remove")}
+      facts={nameFacts(item)}
+      isDangerous
+      onDone={remove}
+      onClose={onClose}
+    >
+      <p>{t(`deleteText_${kind}`)}</p>
+    </ConfirmDialog>
+  );
+}

@@ -1,0 +1,117 @@
+// The page of a namespace's policy.
+
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { isPermissionDenied } from "../../api/client.ts";
+import type { Config } from "../../api/configs.ts";
+import { missingPermissionMessage } from "../../api/forbidden.ts";
+import { getPolicy, parsePolicy, policyKey, type PolicyStatus } from "../../api/policy.ts";
+import { Alert } from "../../components/alert.tsx";
+import { LoadState } from "../../components/load_state.tsx";
+import { namespaceName } from "../../components/namespace.tsx";
+import { Page } from "../../components/page.tsx";
+import { EmptyState } from "../../components/states.tsx";
+import { WriteButton } from "../../components/write_controls.tsx";
+import { usePolling, useQuery } from "../../hooks/query.ts";
+import { t } from "../../i18n.ts";
+import { useCan } from "../../permissions.ts";
+import { href, namespace } from "../../router.ts";
+import { ChangeBanners, useChangeControl } from "../config/change_banners.tsx";
+import { configHref } from "../config/links.ts";
+import { useConfigEvents, viewConfig } from "../config/live_config.ts";
+import { freezeTitle } from "../config/publish_options.tsx";
+import { PolicyEditor } from "./editor.tsx";
+import { FreezeDialog } from "./freeze.tsx";
+import { FreezesCard, RulesCard, StrategiesCard } from "./tables.tsx";
+
+/** A freeze begins and ends without a change event. */
+const POLL_INTERVAL_MS = 30_000;
+
+interface LoadedPolicy {
+  status: PolicyStatus;
+  config: Config | undefined;
+  isReadable: boolean;
+}
+
+async function load(id: string, signal: AbortSignal): Promise<LoadedPolicy> {
+  const status = await getPolicy(id, signal);
+  try {
+    return {
+      status,
+      config: status.exists ? (await viewConfig(policyKey(id), signal)).live : undefined,
+      isReadable: true,
+    };
+  } catch (error) {
+    if (!isPermissionDenied(error)) throw error;
+    return { status, config: undefined, isReadable: false };
+  }
+}
+
+function Summary({ status, config, isReadable }: LoadedPolicy): JSX.Element {
+  const policy = config && parsePolicy(config.content);
+  return (
+    <>
+      {status.freeze !== null && (
+        <Alert tone="warn" title={freezeTitle(status.freeze)}>
+          {status.freeze.reason}
+        </Alert>
+      )}
+      {!status.exists && <EmptyState icon="audit" title={t("noPolicy")} text={t("noPolicyText")} />}
+      {!isReadable && (
+        <Alert tone="neutral">{missingPermissionMessage("r", `${namespace.value}:QUORATE:config/policy.json`)}</Alert>
+      )}
+      {policy !== undefined && <RulesCard policy={policy} />}
+      <div class="card-grid">
+        <StrategiesCard strategies={status.strategies} />
+        {policy !== undefined && <FreezesCard policy={policy} />}
+      </div>
+    </>
+  );
+}
+
+export function PolicyPage(): JSX.Element {
+  const id = namespace.value;
+  const key = policyKey(id);
+  const query = useQuery((signal) => load(id, signal), []);
+  useConfigEvents(key, query.refetch);
+  usePolling(POLL_INTERVAL_MS, query);
+  const control = useChangeControl(key).data;
+  const mayEdit = useCan(key)("a");
+  const [mode, setMode] = useState<"edit" | "freeze" | undefined>(undefined);
+  const close = () => {
+    setMode(undefined);
+    query.refetch();
+  };
+  const { data } = query;
+  if (mode === "edit") return <PolicyEditor namespace={id} base={data?.config} onClose={close} />;
+  const actions = data && (
+    <>
+      {data.config !== undefined && (
+        <a class="button" href={configHref(key, { tab: "history" })}>
+          {t("history")}
+        </a>
+      )}
+      {mayEdit && <WriteButton label={t("freezeAction")} icon="lock" onClick={() => setMode("freeze")} />}
+      {mayEdit && data.isReadable && (
+        <WriteButton
+          label={t(data.status.exists ? "policyEdit" : "policyCreate")}
+          variant="primary"
+          onClick={() => setMode("edit")}
+        />
+      )}
+    </>
+  );
+  return (
+    <Page
+      title={t("policyTitle", { namespace: namespaceName(id) })}
+      breadcrumb={[{ label: t("navNamespaces"), to: href("namespaces") }]}
+      description={t("policyDescription")}
+      actions={actions}
+    >
+      {control && <ChangeBanners configKey={key} control={control} />}
+      <LoadState query={query}>{(loaded) => <Summary {...loaded} />}</LoadState>
+      {mode === "freeze" && <FreezeDialog namespace={id} onClose={close} />}
+    </Page>
+  );
+}

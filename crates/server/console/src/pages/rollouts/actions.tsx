@@ -1,0 +1,106 @@
+// The actions on a rollout. Pause, resume and the abort of a started rollout need no confirmation.
+
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { actOnRollout, type Rollout, type RolloutAction } from "../../api/rollouts.ts";
+import { ConfirmDialog } from "../../components/dialog.tsx";
+import { namespaceFact } from "../../components/facts.tsx";
+import { Field } from "../../components/field.tsx";
+import type { IconName } from "../../components/icon.tsx";
+import { showError, showToast } from "../../components/toast.tsx";
+import { WriteButton } from "../../components/write_controls.tsx";
+import { t } from "../../i18n.ts";
+import { isFuture } from "../../local_time.ts";
+import { isValidNote, noteError } from "../config/note_field.tsx";
+import { changeSummary, rolloutName } from "./labels.tsx";
+
+/** Aborting a rollout that has not started cancels it. */
+type Choice = RolloutAction | "cancel";
+type Confirmed = Exclude<Choice, "pause" | "resume" | "abort">;
+
+interface ButtonSpec {
+  choice: Choice;
+  icon?: IconName;
+  variant?: "primary" | "danger" | "danger-outline";
+}
+
+/** Abort is last, so that it stays in place when the other buttons change. */
+const BUTTONS: ButtonSpec[] = [
+  { choice: "cancel" },
+  { choice: "reject", variant: "danger-outline" },
+  { choice: "approve", icon: "check", variant: "primary" },
+  { choice: "revert", icon: "undo", variant: "danger-outline" },
+  { choice: "promote" },
+  { choice: "pause", icon: "pause" },
+  { choice: "resume", icon: "play", variant: "primary" },
+  { choice: "abort", icon: "undo", variant: "danger" },
+];
+
+function approvalEffect({ approvals, requiredApprovals, notBefore, strategy }: Rollout): string {
+  if (approvals.length + 1 < requiredApprovals) return t("approveNotLast");
+  if (isFuture(notBefore)) return t("approveScheduled");
+  return t(strategy.steps.length > 0 ? "approveStarts" : "approvePublishes");
+}
+
+interface ConfirmationProps {
+  rollout: Rollout;
+  choice: Confirmed;
+  onConfirm: (reason: string) => Promise<void>;
+  onClose: () => void;
+}
+
+function Confirmation({ rollout, choice, onConfirm, onClose }: ConfirmationProps): JSX.Element {
+  const [reason, setReason] = useState("");
+  return (
+    <ConfirmDialog
+      title={t(`confirm_${choice}`, { id: String(rollout.id) })}
+      action={t(`rolloutAction_${choice}`)}
+      facts={[namespaceFact(rollout.namespace), { label: t("dataId"), value: changeSummary(rollout), isCode: true }]}
+      isDangerous={choice !== "approve" && choice !== "promote"}
+      isReady={isValidNote(reason)}
+      onDone={() => onConfirm(reason.trim())}
+      onClose={onClose}
+    >
+      <p>{choice === "approve" ? approvalEffect(rollout) : t(`effect_${choice}`)}</p>
+      <Field
+        label={t("commentOptional")}
+        value={reason}
+        error={noteError(reason)}
+        onInput={(text) => setReason(text.replace(/\p{Cc}/gu, " "))}
+      />
+    </ConfirmDialog>
+  );
+}
+
+export function RolloutActions({ rollout, onChanged }: { rollout: Rollout; onChanged: () => void }): JSX.Element {
+  const [confirming, setConfirming] = useState<Confirmed | undefined>(undefined);
+  const offered = new Set(
+    rollout.actions.map((it): Choice => (it === "abort" && rollout.state === "pending" ? "cancel" : it)),
+  );
+  const perform = async (choice: Choice, reason = "") => {
+    await actOnRollout(rollout.id, choice === "cancel" ? "abort" : choice, reason).finally(onChanged);
+    showToast(t(`rolloutDone_${choice}`, { name: rolloutName(rollout.id) }));
+  };
+  const select = (choice: Choice) => (event: MouseEvent) => {
+    // The second click of a double click could hit the button that has taken this one's place.
+    if (event.detail > 1) return;
+    if (choice === "pause" || choice === "resume" || choice === "abort") perform(choice).catch(showError);
+    else setConfirming(choice);
+  };
+  return (
+    <>
+      {BUTTONS.filter((it) => offered.has(it.choice)).map(({ choice, ...look }) => (
+        <WriteButton key={choice} label={t(`rolloutAction_${choice}`)} {...look} onClick={select(choice)} />
+      ))}
+      {confirming !== undefined && (
+        <Confirmation
+          rollout={rollout}
+          choice={confirming}
+          onConfirm={(reason) => perform(confirming, reason)}
+          onClose={() => setConfirming(undefined)}
+        />
+      )}
+    </>
+  );
+}

@@ -1,0 +1,95 @@
+// The latest results of a rollout's gates.
+
+import type { JSX } from "preact";
+
+import type { GateResult, GateSpec, RolloutDetail } from "../../api/rollouts.ts";
+import { Badge } from "../../components/badge.tsx";
+import { Card } from "../../components/page.tsx";
+import { language, t } from "../../i18n.ts";
+import { gateName } from "./labels.tsx";
+
+const CODES = [
+  "no_listeners",
+  "empty_cohort",
+  "delivering",
+  "delivered",
+  "off",
+  "node_late",
+  "nodes_changed",
+  "too_many_clients",
+  "clients_lost",
+  "both_groups_lost",
+  "clients_suspect",
+  "healthy",
+  "waiting",
+  "ok",
+  "out_of_range",
+  "bad_status",
+  "no_data",
+  "request_failed",
+] as const;
+const TONES = { pass: "good", fail: "bad", unknown: "warn" } as const;
+
+/** Shows the server's measurement, which is in English, after a translation of its code for other languages. */
+export function GateMessage({ result }: { result: GateResult }): JSX.Element {
+  const code = CODES.find((it) => it === result.code);
+  if (language.value === "en" || code === undefined) return <span lang="en">{result.message}</span>;
+  return (
+    <>
+      {t(`gateCode_${code}`)}{" "}
+      <span lang="en" class="cell-note">
+        {result.message}
+      </span>
+    </>
+  );
+}
+
+function condition({ type, maxLossPercent = 0, query = "", min, max }: GateSpec): string {
+  if (type !== "prometheus") return t(`gateRule_${type}`, { n: maxLossPercent });
+  return [typeof min === "number" && `${min} ≤`, query, typeof max === "number" && `≤ ${max}`]
+    .filter(Boolean)
+    .join(" ");
+}
+
+/** The server's default for the `clients` gate. */
+const DEFAULT_CLIENTS_GATE: GateSpec = { type: "clients", maxLossPercent: 10 };
+
+/** Pairs every gate of the strategy, including the two that always run, with its result. */
+function withResults({ strategy, gates, cause }: RolloutDetail): { spec: GateSpec; result: GateResult | undefined }[] {
+  const specs: GateSpec[] = [
+    { type: "delivery" },
+    strategy.gates.find((it) => it.type === "clients") ?? DEFAULT_CLIENTS_GATE,
+    ...strategy.gates.filter((it) => it.type !== "clients"),
+  ];
+  const isOf = (spec: GateSpec) => (it: GateSpec | GateResult) =>
+    it.type === spec.type && (it.endpoint ?? "") === (spec.endpoint ?? "");
+  return specs.map((spec) => {
+    const alike = specs.filter(isOf(spec));
+    // After the end, only the gate that caused it is known. It cannot be told from another gate of the same endpoint.
+    const results = gates?.length ? gates : cause?.gate && alike.length === 1 ? [cause.gate] : [];
+    return { spec, result: results.filter(isOf(spec))[alike.indexOf(spec)] };
+  });
+}
+
+export function GatesCard({ rollout }: { rollout: RolloutDetail }): JSX.Element {
+  return (
+    <Card title={t("rolloutGates")} description={t(`onUnknown_${rollout.strategy.onUnknown}`)} isFlush>
+      <ul class="gate-list">
+        {withResults(rollout).map(({ spec, result }, index) => (
+          <li key={`${index + 1}`}>
+            <div>
+              <strong>{gateName(spec)}</strong>
+              {result !== undefined && (
+                <p>
+                  <GateMessage result={result} />
+                </p>
+              )}
+              <p class={spec.type === "prometheus" ? "cell-note mono" : "cell-note"}>{condition(spec)}</p>
+            </div>
+            {result !== undefined && <Badge tone={TONES[result.verdict]}>{t(`verdict_${result.verdict}`)}</Badge>}
+          </li>
+        ))}
+      </ul>
+    </Card>
+  );
+}

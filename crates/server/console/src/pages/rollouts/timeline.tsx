@@ -1,0 +1,72 @@
+// Who approved a rollout, and what has happened to it.
+
+import type { JSX } from "preact";
+
+import type { Rollout, RolloutDetail, TimelineEntry } from "../../api/rollouts.ts";
+import { Badge, type Tone } from "../../components/badge.tsx";
+import { Icon } from "../../components/icon.tsx";
+import { Card } from "../../components/page.tsx";
+import { RelativeTime } from "../../components/time.tsx";
+import { displayName } from "../../display_name.ts";
+import { formatDateTime, t } from "../../i18n.ts";
+import { STATE_TONES, stepName } from "./labels.tsx";
+
+export function ApprovalsCard({ rollout }: { rollout: Rollout }): JSX.Element {
+  const { approvals, requiredApprovals, state } = rollout;
+  const missing = requiredApprovals - approvals.length;
+  const count = (
+    <Badge tone={missing > 0 ? "neutral" : "good"}>
+      {t("countOf", { n: approvals.length, all: requiredApprovals })}
+    </Badge>
+  );
+  return (
+    <Card title={t("rolloutApprovals")} actions={count}>
+      <ul class="approvals">
+        {approvals.map(({ user, time }) => (
+          <li key={user}>
+            <Icon name="success" />
+            <strong title={user}>{displayName(user)}</strong>
+            <span class="muted">
+              <RelativeTime ms={time} />
+            </span>
+          </li>
+        ))}
+        {missing > 0 && <li class="muted">{t(state === "pending" ? "approvalsMissing" : "approvalsNotGiven")}</li>}
+      </ul>
+    </Card>
+  );
+}
+
+const TONES: Record<TimelineEntry["event"], Tone> = {
+  ...STATE_TONES,
+  pending: "neutral",
+  approved: "good",
+  step: "info",
+  resumed: "info",
+  reverted: "warn",
+};
+
+function title({ event, step }: TimelineEntry, { strategy }: Rollout): string {
+  if (event === "running" || event === "step") {
+    const started = strategy.steps[(step ?? 1) - 1];
+    return t("eventStep", { n: step ?? 1, name: started === undefined ? "" : stepName(started) });
+  }
+  return event === "pending" || event === "approved" || event === "resumed" || event === "reverted"
+    ? t(`rolloutEvent_${event}`)
+    : t(`rolloutState_${event}`);
+}
+
+export function TimelineCard({ rollout }: { rollout: RolloutDetail }): JSX.Element {
+  const entries = rollout.timeline.map((entry, index) => (
+    <li key={`${index + 1}`} class={TONES[entry.event]}>
+      <strong>{title(entry, rollout)}</strong>
+      {entry.message !== "" && <p>{entry.message}</p>}
+      <span class="cell-note">{[formatDateTime(entry.time), displayName(entry.user)].filter(Boolean).join(" · ")}</span>
+    </li>
+  ));
+  return (
+    <Card title={t("rolloutTimeline")}>
+      <ol class="timeline">{entries.toReversed()}</ol>
+    </Card>
+  );
+}

@@ -9,4 +9,5 @@ pub(crate) mod no_missed_change;
 pub(crate) mod own_writes;
 pub(crate) mod phantom;
 pub(crate) mod replicas;
+pub(crate) mod rollouts;
 pub(crate) mod timestamps;

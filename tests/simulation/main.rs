@@ -20,11 +20,23 @@ mod network;
 mod plan;
 mod random;
 mod regression_seeds;
+mod rollouts;
 mod run;
 mod scheduler;
 mod stream;
 mod trace;
 mod world;
+
+/// The server's rollout state machine.
+#[path = "../../crates/server/src/domain/rollout"]
+#[expect(dead_code, reason = "only the server uses some items")]
+mod machine {
+    pub(crate) mod decision;
+    pub(crate) mod effects;
+    pub(crate) mod progress;
+    pub(crate) mod step;
+    pub(crate) mod timing;
+}
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -159,6 +171,17 @@ fn registry_converges_under_instance_churn() {
         let report = run::run(plan::FIRST_CHURN_SEED + seed);
         assert_eq!(report.failure, None, "seed {}", report.seed);
     }
+}
+
+#[test]
+fn rollouts_stay_consistent_under_partitions_and_clock_jumps() {
+    check(plan::FIRST_ROLLOUT_SEED..plan::FIRST_ROLLOUT_SEED + 4, false);
+}
+
+#[test]
+#[ignore = "long: runs additional seeds with rollouts"]
+fn rollouts_stay_consistent_for_extended_seeds() {
+    check(plan::FIRST_ROLLOUT_SEED + 4..plan::FIRST_ROLLOUT_SEED + 40, false);
 }
 
 #[test]

@@ -87,9 +87,11 @@ const RANDOM_FAULTS: [Fault; 18] = [
 /// The first seed whose run includes the churn workload, which registers and deregisters many
 /// instances at once.
 pub(crate) const FIRST_CHURN_SEED: u64 = 1 << 32;
+/// The first seed whose run includes the rollout workload.
+pub(crate) const FIRST_ROLLOUT_SEED: u64 = 7 << 33;
 /// Seed ranges that are reserved for specific faults. Each entry is the first seed of a range and
 /// the only faults that its runs inject.
-const DEDICATED_SEEDS: [(u64, &[Fault]); 6] = [
+const DEDICATED_SEEDS: [(u64, &[Fault]); 7] = [
     (1 << 33, &[Fault::HalfNamed]),
     (2 << 33, &[Fault::FullLeader]),
     (3 << 33, &[Fault::Overruled]),
@@ -99,6 +101,17 @@ const DEDICATED_SEEDS: [(u64, &[Fault]); 6] = [
     ),
     (5 << 33, &[Fault::PausedOutage]),
     (6 << 33, &[Fault::PartialPartition]),
+    (
+        FIRST_ROLLOUT_SEED,
+        &[
+            Fault::ClockJump,
+            Fault::Partition,
+            Fault::Crash,
+            Fault::PowerLoss,
+            Fault::Pause,
+            Fault::Doubled,
+        ],
+    ),
 ];
 
 /// The bit of a seed that turns on encryption at rest and key rotation.

@@ -15,6 +15,8 @@ use crate::invariant::{
     timestamps,
 };
 use crate::locks::{self, Locks};
+use crate::plan::FIRST_ROLLOUT_SEED;
+use crate::rollouts::RolloutWorkload;
 use crate::trace::trace;
 use crate::world::World;
 use crate::{client, encryption, instances, listener, nemesis};
@@ -139,6 +141,9 @@ async fn run_scenario(world: Arc<World>) {
     if world.plan.is_encrypted {
         clients.push(world.spawn(encryption::rotate_keys(Arc::clone(&world))));
     }
+    let rollouts = (world.seed >= FIRST_ROLLOUT_SEED).then(|| RolloutWorkload::start(&world));
+    let (rollouts, users) = rollouts.unzip();
+    clients.extend(users);
     let faults = world.spawn(nemesis::run(Arc::clone(&world)));
     sleep(world.plan.safety_phase).await;
     world.is_over.store(true, Ordering::Relaxed);
@@ -153,6 +158,11 @@ async fn run_scenario(world: Arc<World>) {
         }
     }
     nemesis::heal(&world).await;
+    if let Some(rollouts) = rollouts
+        && converged::wait_for_convergence(&world).await
+    {
+        rollouts.finish().await;
+    }
     finish(&world).await;
     check_periodically.abort();
 }

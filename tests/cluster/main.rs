@@ -21,4 +21,5 @@ mod node;
 mod policy;
 mod raft;
 mod released;
+mod rollouts;
 mod storage;

@@ -1,0 +1,75 @@
+//! Rollouts in a cluster that was restored from a backup, and during an upgrade.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::fixture::{
+    act, config, create, get, now_ms, post, request, start_listeners, start_standalone, updated,
+    wait_for, wait_for_state, with_interval,
+};
+use crate::harness::{Cluster, Options, assert_holds};
+use crate::raft::upgrade::old_binary;
+use crate::storage::backup::{backup, restore};
+
+#[tokio::test]
+async fn restored_cluster_advances_no_rollout_until_resumed() {
+    let mut original = start_standalone("100ms").await;
+    let client = original.client(0);
+    let (key, scheduled) = (config(client, "staged").await, config(client, "scheduled").await);
+    let listeners = start_listeners(&original, &[&key], 3).await;
+    let steps = json!([{"count": 1, "bake": "4s"}, {"percent": 100, "bake": "600ms"}]);
+    let id = create(client, &request(&[&key], json!({"strategy": {"steps": steps}}))).await;
+    wait_for(client, id, |it| it["bakeEnds"].is_u64()).await;
+    let due = now_ms() + 4000;
+    let pending = create(client, &request(&[&scheduled], json!({"notBefore": due}))).await;
+    let cohort = updated(client, &key, 3).await;
+    let home = tempfile::tempdir().unwrap();
+    let file = home.path().join("backup");
+    backup(&original, 0, &file).await.expect_success();
+    original.kill_all();
+    drop(listeners);
+
+    let mut restored = original.prepare_second(&with_interval("100ms"));
+    restore(&file, &restored.nodes()[0].data_dir()).await.expect_success();
+    restored.start_all();
+    restored.wait_ready().await;
+    let client = restored.client(0);
+    assert_eq!(wait_for_state(client, id, "paused").await["cause"]["code"], "restored");
+    // Neither the missing clients nor the passing schedule may have an effect.
+    let is_held = async || {
+        get(client, &format!("/{id}")).await["state"] == "paused"
+            && get(client, &format!("/{pending}")).await["waiting"]["code"] == "restored"
+    };
+    let duration = Duration::from_millis(due.saturating_sub(now_ms()) + 1000);
+    assert_holds("the rollouts wait", duration, is_held).await;
+    assert_eq!(updated(client, &key, 3).await, cohort);
+
+    let _listeners = start_listeners(&restored, &[&key], 3).await;
+    for rollout in [id, pending] {
+        act(client, rollout, "resume").await;
+        wait_for_state(client, rollout, "completed").await;
+    }
+}
+
+#[tokio::test]
+async fn mixed_version_cluster_rejects_rollouts() {
+    let Some(old) = old_binary() else { return };
+    let mut cluster = Cluster::prepare(3, &Options::default()).await;
+    cluster.node(2).set_binary(&old);
+    cluster.start_all();
+    cluster.wait_ready().await;
+    let key = config(cluster.client(0), "app").await;
+    let response = post(cluster.client(0), &request(&[&key], json!({}))).await;
+    assert_eq!(response.header("Quorate-Error"), Some("feature_level"), "{}", response.text());
+    assert!(response.text().contains("requires feature level 9"), "{}", response.text());
+
+    cluster.node(2).stop().await;
+    cluster.node(2).use_current_binary();
+    cluster.node(2).start();
+    cluster.wait_ready().await;
+    cluster.wait_for_feature_level().await;
+    let id = create(cluster.client(2), &request(&[&key], json!({}))).await;
+    wait_for_state(cluster.client(2), id, "completed").await;
+    cluster.wait_converged().await;
+}

@@ -114,3 +114,22 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="QuorateWebhookLagging", webhook="stuck"}', value: 1}
+
+  - name: rollouts
+    interval: 1m
+    input_series:
+      - {series: 'quorate_rollouts_ended_total{job="q", instance="a", outcome="completed"}', values: 0+1x70}
+      - {series: 'quorate_rollouts_ended_total{job="q", instance="a", outcome="rolled_back"}', values: 0x9 1x60}
+      - {series: 'quorate_rollouts{job="q", instance="a", state="paused"}', values: 1x70}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 8m
+        exp_samples: []
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="QuorateRolloutRolledBack"}', value: 1}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 65m
+        exp_samples:
+          - {labels: '{alertname="QuorateRolloutPaused"}', value: 1}

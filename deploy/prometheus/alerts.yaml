@@ -126,6 +126,23 @@ groups:
           summary: "{{ $labels.instance }} still lists {{ $value }} instances that registered through a failed node"
           description: They are removed after 3 minutes unless their clients reconnect. See held_back_percent.
 
+      - alert: QuorateRolloutRolledBack
+        expr: sum by (job) (increase(quorate_rollouts_ended_total{outcome="rolled_back"}[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: a configuration change was rolled back"
+          description: Run `quorate rollout ls --state rolled_back`, then `quorate rollout show ID` to see why.
+
+      - alert: QuorateRolloutPaused
+        expr: max by (job) (quorate_rollouts{state="paused"}) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: a rollout has been paused for an hour"
+          description: >-
+            Its clients have different versions, and its configurations are locked. Run
+            `quorate rollout ls --state paused`, then resume or abort it.
+
       - alert: QuorateWebhookLagging
         expr: max by (job, webhook) (quorate_webhook_lag_seconds) > 900
         for: 1m

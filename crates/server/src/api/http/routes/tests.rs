@@ -126,9 +126,9 @@ fn list_of_routes_is_current() {
 fn console_routes_are_in_openapi() {
     let text = include_str!("../../../../../../docs/openapi.json");
     let described: serde_json::Value = serde_json::from_str(text).unwrap();
-    for route_spec in routes()
-        .filter(|route_spec| matches!(route_spec.route, HandlerId::View(_) | HandlerId::Events))
-    {
+    for route_spec in routes().filter(|route_spec| {
+        matches!(route_spec.route, HandlerId::View(_) | HandlerId::Events | HandlerId::Rollouts(_))
+    }) {
         let method = route_spec.method.as_str().to_lowercase();
         assert!(
             described["paths"][route_spec.path][&method].is_object(),

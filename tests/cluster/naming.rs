@@ -3,5 +3,6 @@
 pub(crate) mod dns;
 mod http_instances;
 mod prometheus_sd;
+mod pushes;
 mod service_discovery;
 mod udp_push;

@@ -18,17 +18,17 @@ const EXPIRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for which a test pauses a node. It is longer than a client waits for a response before it gives
 /// up on that node.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(6);
-const NONE: [u64; 0] = [];
+pub(super) const NONE: [u64; 0] = [];
 
 /// A gRPC naming client.
-struct NamingClient(GrpcClient);
+pub(super) struct NamingClient(pub(super) GrpcClient);
 
 impl NamingClient {
-    async fn connect(cluster: &Cluster, node: usize) -> Self {
+    pub(super) async fn connect(cluster: &Cluster, node: usize) -> Self {
         Self(GrpcClient::set_up(cluster.nodes()[node].grpc()).await.expect("a connection"))
     }
 
-    async fn register(&mut self, service: &str, port: u16) {
+    pub(super) async fn register(&mut self, service: &str, port: u16) {
         let body = json!({"namespace": "public", "groupName": "DEFAULT_GROUP", "serviceName": service,
             "type": "registerInstance", "instance": {"ip": "10.0.0.1", "port": port}});
         let response = self.0.request("InstanceRequest", &body).await.unwrap();
@@ -43,7 +43,7 @@ impl NamingClient {
 
     /// Subscribes, and returns the ports in the response. Asserts that the same list is also
     /// pushed, because a client that reconnects ignores the response.
-    async fn subscribe(&mut self, service: &str) -> Vec<u64> {
+    pub(super) async fn subscribe(&mut self, service: &str) -> Vec<u64> {
         let body = json!({"namespace": "public", "groupName": "DEFAULT_GROUP", "serviceName": service,
             "subscribe": true, "clusters": ""});
         let response = self.0.request("SubscribeServiceRequest", &body).await.unwrap();
@@ -71,7 +71,7 @@ impl NamingClient {
     }
 
     /// Receives pushes until one has exactly these ports. No earlier push may be empty.
-    async fn wait_for_push(&mut self, want: &[u64]) {
+    pub(super) async fn wait_for_push(&mut self, want: &[u64]) {
         let push = async {
             loop {
                 let push = self.0.next_push(NOTIFY).await.expect("a push");
@@ -86,7 +86,7 @@ impl NamingClient {
     }
 }
 
-fn ports(body: &Value) -> Vec<u64> {
+pub(super) fn ports(body: &Value) -> Vec<u64> {
     let hosts = body["serviceInfo"]["hosts"].as_array().expect("hosts");
     hosts.iter().map(|host| host["port"].as_u64().expect("a port")).collect()
 }
@@ -179,29 +179,6 @@ async fn batch_register_accepts_both_request_types() {
         assert!(client.0.request(kind, &body).await.unwrap().is_success());
         assert_eq!(client.ports(service).await.unwrap(), [80, 81], "{kind}");
     }
-}
-
-#[tokio::test]
-async fn large_push_does_not_block_next_push() {
-    let cluster = Cluster::start(1).await;
-    // With a large HTTP/2 window, the subscriber sends no window updates while it reads, so the
-    // server must send every push without being woken by the client.
-    let address = cluster.nodes()[0].grpc();
-    let mut subscriber = NamingClient(GrpcClient::set_up_with_large_window(address).await.unwrap());
-    assert_eq!(subscriber.subscribe("large").await, NONE);
-    assert_eq!(subscriber.subscribe("small").await, NONE);
-    let mut client = NamingClient::connect(&cluster, 0).await;
-    let instances: Vec<_> = (1..=400).map(|port| json!({"ip": "10.0.0.1", "port": port})).collect();
-    let body = json!({"groupName": "DEFAULT_GROUP", "serviceName": "large",
-        "type": "batchRegisterInstance", "instances": instances});
-    assert!(client.0.request("BatchInstanceRequest", &body).await.unwrap().is_success());
-    let large =
-        within("the large list", NOTIFY_TIMEOUT, subscriber.0.next()).await.unwrap().unwrap();
-    assert!(large.text.len() > 100_000 && ports(&large.body).len() == 400);
-    client.register("small", 80).await;
-    let small =
-        within("the small list", NOTIFY_TIMEOUT, subscriber.0.next()).await.unwrap().unwrap();
-    assert_eq!(ports(&small.body), [80]);
 }
 
 #[tokio::test]

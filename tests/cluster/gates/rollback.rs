@@ -122,7 +122,8 @@ async fn check_http_gate(cluster: &Cluster) {
         (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(AtomicU16::new(503)));
     let endpoint =
         json!({"url": format!("http://{}", listener.local_addr().unwrap()), "namespaces": "*"});
-    tokio::spawn(serve_health(listener, Arc::clone(&status)));
+    let mut tasks = JoinSet::new();
+    tasks.spawn(serve_health(listener, Arc::clone(&status)));
     let saved =
         client.put_json("/quorate/v1/endpoints/smoke", &endpoint.to_string()).await.unwrap();
     assert!(saved.status < 300, "{}", saved.text());

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
+use tokio::task::JoinSet;
 
 use super::fleet::{App, AppSpec, GO};
 use crate::clients::{install_once, run};
@@ -129,7 +130,8 @@ async fn prometheus_gate_rolls_back_bad_values_and_pauses_without_values() {
 
     let exporter = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (target, fills_gaps) = (exporter.local_addr().unwrap(), Arc::new(AtomicBool::new(false)));
-    tokio::spawn(export(exporter, Arc::clone(&apps), Arc::clone(&fills_gaps)));
+    let mut tasks = JoinSet::new();
+    tasks.spawn(export(exporter, Arc::clone(&apps), Arc::clone(&fills_gaps)));
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let (mut process, prometheus) =
         start_prometheus(&binary, home.path(), &target.to_string()).await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::report::{GateCode, GateKind, GateResult, GateStatus};
@@ -36,20 +36,21 @@ pub(super) struct ExternalGate {
     result: GateResult,
     bad_in_a_row: u32,
     started_at: Option<Instant>,
-    in_flight: Option<oneshot::Receiver<Measurement>>,
+    /// At most one task.
+    in_flight: JoinSet<Measurement>,
 }
 
 impl ExternalGate {
     pub(super) fn new(kind: GateKind, endpoint: &str) -> Self {
         let waiting = GateResult::new(kind, GateCode::Waiting, "Waiting for the first response.");
         let result = GateResult { endpoint: Some(endpoint.to_owned()), ..waiting };
-        Self { result, bad_in_a_row: 0, started_at: None, in_flight: None }
+        Self { result, bad_in_a_row: 0, started_at: None, in_flight: JoinSet::new() }
     }
 
     /// Returns whether the last measurement is finished and began at least `period` ago.
     pub(super) fn is_due(&mut self, period: Duration) -> bool {
         self.collect();
-        self.in_flight.is_none() && self.started_at.is_none_or(|at| at.elapsed() >= period)
+        self.in_flight.is_empty() && self.started_at.is_none_or(|at| at.elapsed() >= period)
     }
 
     /// Starts a measurement in its own task, if one is due.
@@ -60,14 +61,8 @@ impl ExternalGate {
         if !self.is_due(period) {
             return;
         }
-        let ((mut sender, receiver), measuring) = (oneshot::channel(), measure());
-        (self.started_at, self.in_flight) = (Some(Instant::now()), Some(receiver));
-        tokio::spawn(async move {
-            tokio::select! {
-                measurement = measuring => drop(sender.send(measurement)),
-                () = sender.closed() => {}
-            }
-        });
+        self.started_at = Some(Instant::now());
+        self.in_flight.spawn(measure());
     }
 
     /// Returns the result of the latest finished measurement. While a newer one is in flight, a pass
@@ -75,7 +70,7 @@ impl ExternalGate {
     pub(super) fn result(&mut self) -> GateResult {
         self.collect();
         let mut result = self.result.clone();
-        if self.in_flight.is_some() && result.status == GateStatus::Pass {
+        if !self.in_flight.is_empty() && result.status == GateStatus::Pass {
             (result.status, result.code) = (GateStatus::Unknown, GateCode::Waiting);
             result.message.push_str(" Waiting for the next response.");
         }
@@ -84,16 +79,14 @@ impl ExternalGate {
 
     /// Waits until the measurement in flight is finished. Cancel-safe.
     pub(super) async fn finished(&mut self) {
-        let Some(receiver) = &mut self.in_flight else { return };
-        let measurement = receiver.await;
-        self.record(measurement.unwrap_or_else(|_| canceled()));
+        if let Some(measurement) = self.in_flight.join_next().await {
+            self.record(measurement.unwrap_or_else(|_| canceled()));
+        }
     }
 
     fn collect(&mut self) {
-        match self.in_flight.as_mut().map(oneshot::Receiver::try_recv) {
-            None | Some(Err(TryRecvError::Empty)) => {}
-            Some(Ok(measurement)) => self.record(measurement),
-            Some(Err(TryRecvError::Closed)) => self.record(canceled()),
+        if let Some(measurement) = self.in_flight.try_join_next() {
+            self.record(measurement.unwrap_or_else(|_| canceled()));
         }
     }
 
@@ -113,7 +106,6 @@ impl ExternalGate {
         // JSON cannot represent an infinite value.
         let value = value.filter(|value| value.is_finite());
         self.result = GateResult { endpoint: self.result.endpoint.take(), value, ..result };
-        self.in_flight = None;
     }
 }
 
@@ -157,7 +149,7 @@ mod tests {
         gate.start_if_due(PERIOD, || ready(measure_status(200)));
         gate.finished().await;
         tokio::time::advance(PERIOD).await;
-        let (held, released) = oneshot::channel::<()>();
+        let (held, released) = tokio::sync::oneshot::channel::<()>();
         gate.start_if_due(PERIOD, || async move {
             let _held = held;
             pending().await

@@ -154,7 +154,11 @@ fn check_write_result(
                 Applied::CasMismatch => Outcome::Mismatch(revision),
                 Applied::Absent => Outcome::Absent(revision),
                 Applied::Superseded => Outcome::Unknown,
-                Applied::Exists | Applied::TooManyGrayReleases | Applied::InUse => {
+                Applied::Exists
+                | Applied::TooManyGrayReleases
+                | Applied::InUse
+                | Applied::PolicyChanged
+                | Applied::InRollout => {
                     unreachable!("the simulated clients send no command with this outcome")
                 }
             }

@@ -28,10 +28,13 @@ impl Replica {
         let encoded = encode_command(&command);
         let entry = encode_proposal(ProposalId::default(), Timestamp::at(1), &encoded);
         let proposal = decode_proposal(entry).unwrap();
-        assert_eq!(proposal.command, command);
+        assert_eq!(
+            proposal,
+            Proposal { id: ProposalId::default(), time: Timestamp::at(1), command }
+        );
         let before = self.state.hash();
         let reply = self.state.apply(Revision(self.revision), &proposal).reply;
-        assert!(reply.outcome == Outcome::Done || self.state.hash() == before, "{command:?}");
+        assert!(reply.outcome == Outcome::Done || self.state.hash() == before, "{proposal:?}");
         assert!(self.state.verify_extra_hash());
         (reply.outcome, reply.version)
     }

@@ -166,7 +166,7 @@ fn with_violation<R: WithErrorCode>(response: R, violation: &PolicyViolation) ->
         PolicyViolation::Frozen { key, freeze } => with_key(response, key)
             .with_detail("until", &freeze.until_ms.to_string())
             .with_detail("reason", &freeze.reason),
-        PolicyViolation::ApprovalRequired { key, approvals } => {
+        PolicyViolation::ApprovalRequired { key, approvals, .. } => {
             with_key(response, key).with_detail("approvals", &approvals.to_string())
         }
         PolicyViolation::RolloutRequired { key, strategy } => {

@@ -222,7 +222,8 @@ impl NamespacePolicy {
         if is_freezable && let Some(freeze) = self.active_freeze(now_ms) {
             Err(PolicyViolation::Frozen { key: key.clone(), freeze })
         } else if approvals > 0 {
-            Err(PolicyViolation::ApprovalRequired { key: key.clone(), approvals })
+            let needs_steps = strategy.is_some();
+            Err(PolicyViolation::ApprovalRequired { key: key.clone(), approvals, needs_steps })
         } else if let Some(strategy) = strategy {
             Err(PolicyViolation::RolloutRequired {
                 key: key.clone(),

@@ -21,11 +21,12 @@ pub(crate) enum PolicyViolation {
     Frozen { key: GroupKey, freeze: ActiveFreeze },
     #[error(
         "changes to config {} need {approvals} approval{} under the namespace's policy; request \
-         the change in the console or with `quorate config publish --rollout`",
+         the change in the console or with `quorate config publish --rollout{}`",
         ConfigPath(key),
-        if *approvals == 1 { "" } else { "s" }
+        if *approvals == 1 { "" } else { "s" },
+        if *needs_steps { "" } else { " none" }
     )]
-    ApprovalRequired { key: GroupKey, approvals: u32 },
+    ApprovalRequired { key: GroupKey, approvals: u32, needs_steps: bool },
     #[error(
         "changes to config {} need a rollout with the strategy {strategy:?} under the namespace's \
          policy; start one in the console or with `quorate config publish --rollout`",

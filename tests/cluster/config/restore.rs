@@ -6,8 +6,7 @@ use serde_json::{Value, json};
 
 use crate::auth::authorization::AuthCluster;
 use crate::harness::{
-    Client, Cluster, CommandOutput, Key, ListenEntry, Options, READY_TIMEOUT, quorate,
-    wait_until_eq,
+    Client, Cluster, CommandOutput, Key, ListenEntry, Options, quorate, wait_until_eq,
 };
 
 async fn post(client: &Client, route: &str, body: &Value) -> (u16, Value) {
@@ -83,7 +82,7 @@ async fn deleted_namespace_is_restored_under_one_revision() {
     assert_eq!((&plan["unknown"], &plan["isComplete"]), (&json!([]), &json!(true)));
     let key = Key::new("c7");
     let poll = tokio::spawn(second.poll(&[ListenEntry::absent(&key)], Duration::from_secs(60)));
-    wait_until_eq("a held poll", READY_TIMEOUT, 1, || second.held_polls()).await;
+    wait_until_eq(1, || second.held_polls()).await;
     let (status, result) = post(third, "restore", &batch(&plan)).await;
     assert_eq!((status, &result["changes"]), (200, &json!(500)), "{result}");
     assert_eq!(poll.await.unwrap().unwrap().text(), key.change_line());
@@ -163,7 +162,7 @@ async fn cli_restores_to_time_in_batches_and_respects_scope() {
     change(client, [publish("b", "x", "old"), rules.clone()]).await;
     let time = get(client, "history?limit=1").await["records"][0]["time"].as_i64().unwrap();
     let now = || async { std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() > time as u128 };
-    wait_until_eq("a later time", READY_TIMEOUT, true, now).await;
+    wait_until_eq(true, now).await;
     rules["publish"]["content"] = "new".into();
     change(client, (0..1000).map(|number| remove("a", &number.to_string()))).await;
     change(client, [publish("b", "x", "new"), publish("b", "created", "new"), rules]).await;

@@ -51,7 +51,7 @@ pub(crate) fn list(
             && group.matches(key.group())
             && data_id.matches(key.data_id())
             && matches_name(name, key)
-            && caller.can_list_masked(*key)
+            && caller.can_list_masked(key)
     });
     let active = configs.flat_map(|(key, releases)| {
         let active = releases.iter().filter(|release| is_listed(release));

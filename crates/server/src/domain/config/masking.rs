@@ -150,7 +150,7 @@ fn is_masked(state: &State, key: &GroupKey) -> bool {
 pub(crate) fn patterns(
     node: &Node,
     caller: &Caller,
-    key: GroupKey,
+    key: &GroupKey,
 ) -> Result<Option<SecretPatterns>, Denied> {
     let can = |action| caller.can_on_kind(key.namespace(), ResourceKind::Config, action);
     if !can(Action::Read) && !can(Action::MaskedRead) {

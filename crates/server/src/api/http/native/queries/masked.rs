@@ -124,5 +124,5 @@ pub(super) fn rules(
     let namespace = parameters.namespace()?.unwrap_or_else(NamespaceId::public);
     let key = GroupKey::parse(namespace.as_str(), RULES_GROUP, SECRETS_DATA_ID);
     let key = key.map_err(|reason| bad_request(&format!("invalid namespace: {reason}")))?;
-    Ok(json!(MaskingInfo { rules: masking::patterns(&app.node, caller, key)? }))
+    Ok(json!(MaskingInfo { rules: masking::patterns(&app.node, caller, &key)? }))
 }

@@ -267,9 +267,8 @@ impl Settings {
         let oidc_revalidation_interval =
             reader.duration("issuer_ask_every", 1_000..=86_400_000, 300_000);
         let ldap = reader.ldap(&issuer_authorities);
-        let log = reader
-            .value("log", log::filter)
-            .unwrap_or_else(|| schema::default_value("log").to_owned());
+        let stays_ready = reader.value("ready_without_leader", units::parse_bool);
+        let log = reader.value("log", log::filter);
         let log_format = reader.value("log_format", log::parse_format).unwrap_or(LogFormat::Text);
         Self {
             key_file: reader.key_file(&data_dir),
@@ -292,9 +291,7 @@ impl Settings {
             advertise_grpc,
             peers,
             join_only,
-            ready_without_leader: reader
-                .value("ready_without_leader", units::parse_bool)
-                .unwrap_or(false),
+            ready_without_leader: stays_ready.unwrap_or(false),
             auto_replace,
             auto_replace_after,
             history,
@@ -310,7 +307,7 @@ impl Settings {
             cluster_secret,
             peer_tls,
             other_cluster_secret,
-            log,
+            log: log.unwrap_or_else(|| schema::default_value("log").to_owned()),
             log_format,
             limits: LimitSettings::read(reader),
             raft: RaftSettings::read(reader),

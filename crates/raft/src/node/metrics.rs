@@ -34,7 +34,8 @@ impl NodeMetrics {
 impl Collector for NodeMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), std::fmt::Error> {
         let Some(inner) = self.0.upgrade() else { return Ok(()) };
-        for (name, help, value) in gauge_values(&inner) {
+        let encryption = encryption_gauge_values(&inner);
+        for (name, help, value) in gauge_values(&inner).into_iter().chain(encryption) {
             let gauge = ConstGauge::new(value);
             let metric = encoder.encode_descriptor(name, help, None, gauge.metric_type())?;
             gauge.encode(metric)?;
@@ -157,6 +158,12 @@ fn gauge_values(inner: &NodeState) -> Vec<(&'static str, &'static str, i64)> {
             "1 if this node is ready to serve requests, otherwise 0",
             i64::from(inner.readiness.is_ready() || inner.readiness.is_ready_without_leader()),
         ),
+        ("quorate_problems", "Number of active alarms", int(context.alarms.active().len() as u64)),
+    ]
+}
+
+fn encryption_gauge_values(inner: &NodeState) -> [(&'static str, &'static str, i64); 2] {
+    [
         (
             "quorate_encryption_enabled",
             "1 if the cluster has an active key for encryption at rest, otherwise 0",
@@ -165,8 +172,7 @@ fn gauge_values(inner: &NodeState) -> Vec<(&'static str, &'static str, i64)> {
         (
             "quorate_encryption_files_pending",
             "Files on this node that do not use the active encryption key yet",
-            i64::from(context.replica.keyring.report().progress.pending_files),
+            i64::from(inner.context.replica.keyring.report().progress.pending_files),
         ),
-        ("quorate_problems", "Number of active alarms", int(context.alarms.active().len() as u64)),
     ]
 }

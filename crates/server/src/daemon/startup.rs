@@ -148,11 +148,8 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     if let Some(dns) = dns {
         tasks.spawn(dns::serve(dns, app.clone(), tasks.clone(), stop.clone()));
     }
-    tasks.spawn(stop.clone().run_until_cancelled_owned(health_check::run(
-        Arc::clone(&app.naming),
-        connections,
-        tasks.clone(),
-    )));
+    let health_checks = health_check::run(Arc::clone(&app.naming), connections, tasks.clone());
+    tasks.spawn(stop.clone().run_until_cancelled_owned(health_checks));
     tasks.spawn(stop.clone().run_until_cancelled_owned(metadata_gc::run(Arc::clone(&app.naming))));
     file_reload::spawn(&settings, &expiry, &tasks, &stop);
     tasks.spawn(http::serve(http, app.clone(), stop.clone()));

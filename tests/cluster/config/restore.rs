@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tokio::task::JoinSet;
 
 use crate::auth::authorization::AuthCluster;
 use crate::harness::{
@@ -81,11 +82,12 @@ async fn deleted_namespace_is_restored_under_one_revision() {
     let (_, plan) = post(second, "restore/plan", &request).await;
     assert_eq!((&plan["unknown"], &plan["isComplete"]), (&json!([]), &json!(true)));
     let key = Key::new("c7");
-    let poll = tokio::spawn(second.poll(&[ListenEntry::absent(&key)], Duration::from_secs(60)));
+    let mut polls = JoinSet::new();
+    polls.spawn(second.poll(&[ListenEntry::absent(&key)], Duration::from_secs(60)));
     wait_until_eq(1, || second.held_polls()).await;
     let (status, result) = post(third, "restore", &batch(&plan)).await;
     assert_eq!((status, &result["changes"]), (200, &json!(500)), "{result}");
-    assert_eq!(poll.await.unwrap().unwrap().text(), key.change_line());
+    assert_eq!(polls.join_next().await.unwrap().unwrap().unwrap().text(), key.change_line());
     assert_eq!(second.read(&key).await.as_deref(), Some("c7"));
     let rows = get(first, "configs?namespace=&limit=1000").await["configs"].take();
     let rows = rows.as_array().unwrap();
@@ -161,7 +163,9 @@ async fn cli_restores_to_time_in_batches_and_respects_scope() {
     change(client, (0..1000).map(|number| publish("a", &number.to_string(), "old"))).await;
     change(client, [publish("b", "x", "old"), rules.clone()]).await;
     let time = get(client, "history?limit=1").await["records"][0]["time"].as_i64().unwrap();
-    let now = || async { std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() > time as u128 };
+    let now = || async {
+        std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() > time.unsigned_abs().into()
+    };
     wait_until_eq(true, now).await;
     rules["publish"]["content"] = "new".into();
     change(client, (0..1000).map(|number| remove("a", &number.to_string()))).await;

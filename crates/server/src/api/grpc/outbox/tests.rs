@@ -211,7 +211,7 @@ impl super::PushSource for LargeSource {
     }
 
     fn info(&self, _: &ServiceKey) -> Option<Bytes> {
-        Some(format!("\"{:>99999}\"", self.0?).into())
+        Some(format!("\"{}{:>9}\"", " ".repeat(99_990), self.0?).into())
     }
 }
 

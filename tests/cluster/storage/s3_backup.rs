@@ -102,7 +102,8 @@ impl S3Cluster {
         self.cluster.node(leader).kill();
         self.proxy.set(S3Fault::None);
         assert!(!self.s3.keys().await.contains(&self.key(name)), "{name}");
-        let revision: u64 = name[21..].trim_end_matches(".backup").parse().unwrap();
+        let revision: u64 =
+            name.split_once('-').unwrap().1.trim_end_matches(".backup").parse().unwrap();
         let (next, _, scheduling_delay) = timed(wait_for_backup(self.client(), revision)).await;
         let delay = name_millis(text(&next, "name")) - name_millis(name);
         let delay = Duration::from_millis(delay.try_into().unwrap());

@@ -55,7 +55,8 @@ pub(super) async fn has_overdue_alarm(client: &Client) -> bool {
 
 /// Returns the time in a backup's name, in RFC 3339 format.
 fn name_time(name: &str) -> String {
-    let time = chrono::NaiveDateTime::parse_from_str(&name[..20], "%Y%m%dT%H%M%S%.3fZ").unwrap();
+    let (time, _) = name.split_once('-').unwrap();
+    let time = chrono::NaiveDateTime::parse_from_str(time, "%Y%m%dT%H%M%S%.3fZ").unwrap();
     time.and_utc().to_rfc3339()
 }
 

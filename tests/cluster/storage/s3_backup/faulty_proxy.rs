@@ -103,7 +103,7 @@ async fn relay(
                 }
                 let start = String::from_utf8_lossy(bytes).lines().next().unwrap_or_default().to_owned();
                 if let Some((_, signature)) = start.split_once("X-Amz-Signature=") {
-                    state.lock().signatures.push(signature[..64].to_owned());
+                    state.lock().signatures.push(signature.chars().take(64).collect());
                     (line, sent, received) = (start, 0, 0);
                 }
                 if fault == S3Fault::DeniedDelete && line.starts_with("DELETE ") {

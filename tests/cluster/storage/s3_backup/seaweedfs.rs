@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -36,8 +37,24 @@ pub(super) struct SeaweedFs {
     pub(super) client: Client,
     bucket: Bucket,
     credentials: Credentials,
+    /// The addresses of [`PORT_FLAGS`].
+    addresses: Vec<SocketAddr>,
     _process: Child,
     _home: TempDir,
+}
+
+impl Drop for SeaweedFs {
+    fn drop(&mut self) {
+        // SeaweedFS has no option to move these sockets out of /tmp.
+        for (flag, address) in PORT_FLAGS.iter().zip(&self.addresses) {
+            if let Some(part) = flag.strip_suffix(".port.grpc") {
+                drop(fs::remove_file(format!(
+                    "/tmp/seaweedfs-{part}-grpc-{}.sock",
+                    address.port()
+                )));
+            }
+        }
+    }
 }
 
 impl SeaweedFs {
@@ -77,6 +94,7 @@ impl SeaweedFs {
             client: Client::new(addresses[0]),
             bucket: Bucket::new(endpoint, UrlStyle::Path, BUCKET, "us-east-1").unwrap(),
             credentials: Credentials::new(ACCESS_KEY, SECRET_KEY),
+            addresses,
             _process: process,
             _home: home,
         };

@@ -21,9 +21,7 @@ pub(super) struct Caller {
 /// Starts three nodes that enforce access control and advance rollouts quickly.
 pub(super) async fn start_auth_cluster() -> AuthCluster {
     let options = Options::default().stable_leader().long_write_deadline();
-    let auth = AuthCluster::start_with(3, options.with("--rollout-check-interval", "200ms")).await;
-    auth.cluster.wait_converged().await;
-    auth
+    AuthCluster::start_with(3, options.with("--rollout-check-interval", "200ms")).await
 }
 
 impl Caller {

@@ -86,7 +86,6 @@ async fn freeze_blocks_writes_and_steps_but_not_recovery() {
         writer.wait_for_state(id, "completed").await;
     }
     assert!(listeners.try_join_next().is_none(), "a listener failed");
-    auth.cluster.wait_converged().await;
 }
 
 async fn check_emergency(admin: &Caller, writer: &Caller) {

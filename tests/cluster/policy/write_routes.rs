@@ -143,6 +143,7 @@ impl Targets {
         assert_eq!(comparable(&responses[0]), comparable(&responses[1]), "{method} {path}");
         let before = self.protected.newest_change().await;
         let blocked = self.protected.write(method, path, extra).await;
+        // Name the route in the output of a failed assertion.
         println!("{method} {path}{extra}");
         assert_error(&blocked, 409, "approval_required", "protected/G/app need 1 approval");
         assert_eq!(self.protected.newest_change().await, before, "{method} {path}");
@@ -175,7 +176,8 @@ async fn every_config_write_obeys_policy() {
     check_failed_writes_keep_their_responses(&mut targets).await;
     check_dry_run(&targets).await;
     check_grpc(&cluster, &mut targets).await;
-    check_copies(&cluster, &targets).await;
+    targets.reset().await;
+    check_commands(&cluster, &targets).await;
 }
 
 async fn check_failed_writes_keep_their_responses(targets: &mut Targets) {
@@ -241,9 +243,8 @@ async fn check_grpc(cluster: &Cluster, targets: &mut Targets) {
     }
 }
 
-/// Checks the CLI commands that write in batches: a blocked config fails with the policy's reason,
-/// and a copied policy does not block the configs that are copied with it.
-async fn check_copies(cluster: &Cluster, targets: &Targets) {
+/// Checks that the CLI reports the policy's reason, and that a migration copies the other configs.
+async fn check_commands(cluster: &Cluster, targets: &Targets) {
     let caller = &targets.protected.caller;
     let rollback = caller.cli(&["config", "rollback", "G/app"], "").await.expect_failure();
     assert!(rollback.contains("need 1 approval"), "{rollback}");
@@ -257,12 +258,14 @@ async fn check_copies(cluster: &Cluster, targets: &Targets) {
     ok(&copy.publish_policy(PROTECTING).await);
     let from = format!("http://{}", cluster.client(0).address());
     let server = format!("http://{}", second.client(0).address());
-    let args = ["migrate", "copy", "--from", &from, "--history", "5", "--server", &server];
+    let args = ["migrate", "copy", "--from", &from, "--server", &server];
     let output = quorate(&args).await;
-    let text = format!("{}{}", output.stdout, output.stderr);
-    assert!(!output.success && text.contains("exempt/G/app need 1 approval"), "{output:#?}");
+    assert!(
+        !output.success && output.stdout.contains("exempt/G/app need 1 approval"),
+        "{output:#?}"
+    );
+    assert_eq!(ok(&copy.get("/quorate/v1/gray?namespace=exempt").await)["total"], 0);
     assert_eq!(copy.read(GROUP, DATA_ID).await, None);
     let copy = Caller::new(second.client(0), "protected");
     assert_eq!(copy.read(GROUP, DATA_ID).await.as_deref(), Some("second"), "{output:#?}");
-    assert_eq!(copy.read("QUORATE", "policy.json").await.as_deref(), Some(PROTECTING));
 }

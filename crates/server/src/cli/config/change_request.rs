@@ -12,12 +12,6 @@ use crate::cli::resource_name::ResourceName;
 
 pub(in crate::cli) const CHANGES_PATH: &str = "/quorate/v1/changes";
 
-/// Returns whether a configuration is its namespace's policy. A command that writes in several
-/// batches publishes policies last, because a policy can block the other writes.
-pub(in crate::cli) fn is_policy(group: &str, data_id: &str) -> bool {
-    (group, data_id) == (POLICY_GROUP, POLICY_DATA_ID)
-}
-
 /// The request body. The server rejects unknown fields, so unused ones are omitted.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -51,7 +45,8 @@ impl ConfigChange {
 
     /// Returns whether the change publishes a namespace's policy.
     pub(in crate::cli) fn publishes_policy(&self) -> bool {
-        self.as_publish().is_some_and(|it| is_policy(&it.name.group, &it.name.data_id))
+        self.as_publish()
+            .is_some_and(|it| it.name.group == POLICY_GROUP && it.name.data_id == POLICY_DATA_ID)
     }
 
     pub(super) fn as_publish(&self) -> Option<&ConfigPublish> {

@@ -141,11 +141,8 @@ fn decide<'a>(
     let (mut policies, now_ms) = (BTreeMap::new(), node.date().0);
     for (position, part) in (1..).zip(parts) {
         let namespace = part.key.namespace();
-        let policy = policies.entry(namespace).or_insert_with(|| {
-            // Copy the entry, so that the policy is not parsed under the store's lock.
-            let entry = node.store().with_state(|state| state.policy(namespace).cloned());
-            NamespacePolicy::from_entry(namespace, entry.as_ref())
-        });
+        let policy =
+            policies.entry(namespace).or_insert_with(|| NamespacePolicy::current(node, namespace));
         if !emergency.is_some_and(|emergency| emergency.covers(part.key)) {
             part.check(policy, now_ms).map_err(|violation| OperationError::Policy {
                 part: position,

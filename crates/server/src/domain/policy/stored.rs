@@ -10,6 +10,7 @@ use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::policy::is_policy_key;
 use quorate_core::store::State;
 use quorate_core::time::Revision;
+use quorate_raft::node::Node;
 
 use super::document::PolicyDocument;
 use super::fields::InvalidPolicy;
@@ -90,6 +91,13 @@ impl NamespacePolicy {
     /// Returns a namespace's policy. Without one, the result requires nothing.
     pub(crate) fn load(state: &State, namespace: &str) -> Self {
         Self::from_entry(namespace, state.policy(namespace))
+    }
+
+    /// Like [`Self::load`], for the state that this node has applied.
+    pub(crate) fn current(node: &Node, namespace: &str) -> Self {
+        // Copy the entry, so that the policy is not parsed under the store's lock.
+        let entry = node.store().with_state(|state| state.policy(namespace).cloned());
+        Self::from_entry(namespace, entry.as_ref())
     }
 
     /// Like [`Self::load`], for the policy's config.

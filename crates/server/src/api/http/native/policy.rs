@@ -128,7 +128,7 @@ async fn show(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     })?;
     client.caller.authorize_namespace(namespace.as_str())?;
     await_consistency(&app.node, consistency, app.deadline()).await.map_err(|it| failed(&it))?;
-    let policy = NamespacePolicy::load(&app.node.store().snapshot(), namespace.as_str());
+    let policy = NamespacePolicy::current(&app.node, namespace.as_str());
     let now_ms = app.node.date().0;
     Ok(ok(&PolicyReport::new(namespace.as_str(), &policy, key.as_ref(), &client.caller, now_ms)))
 }
@@ -137,7 +137,7 @@ fn check(app: &App, client: &Client, bytes: &[u8]) -> Result<Response, EarlyResp
     let PolicyDraft { namespace, content } = parse_body(bytes)?;
     let namespace = parse_namespace(&namespace)?;
     client.caller.authorize_namespace(namespace.as_str())?;
-    let current = NamespacePolicy::load(&app.node.store().snapshot(), namespace.as_str());
+    let current = NamespacePolicy::current(&app.node, namespace.as_str());
     Ok(ok(&DraftReport::new(&current, content.as_bytes(), &client.caller, app.node.date().0)))
 }
 

@@ -333,6 +333,7 @@ impl ApplyTask {
                 self.plan_publish(ctx, &mut plan, &input.layout, name, config).await?;
             }
         }
+        // Publish policies last, so that they do not block the later batches of an import.
         plan.changes.sort_by_key(ConfigChange::publishes_policy);
         if prune {
             rows.retain(|name, _| input.layout == Layout::Tree || name.group == self.names.group());

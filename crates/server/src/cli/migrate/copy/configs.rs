@@ -9,9 +9,7 @@ use quorate_core::content::Md5;
 
 use super::{Copier, deleted_in_quorate};
 use crate::api::native_types::config::ConfigSummary;
-use crate::cli::config::change_request::{
-    ConfigChange, ConfigPublish, is_policy, is_up_to_date, publish,
-};
+use crate::cli::config::change_request::{ConfigChange, ConfigPublish, is_up_to_date, publish};
 use crate::cli::config::current::CurrentConfig;
 use crate::cli::config::metadata::FileMetadata;
 use crate::cli::config::transfer::apply::{row_matches, split_batches};
@@ -168,21 +166,14 @@ impl Copier<'_> {
 
     async fn write<'a>(&self, planned: &[PlannedWrite<'a>]) -> Result<Rejections<'a>> {
         let progress = progress_bar("copying configurations", planned.len());
-        // A policy is copied without its earlier versions, each of which could block the next.
-        let (policies, others): (Vec<_>, Vec<_>) =
-            planned.iter().partition(|it| is_policy(&it.name.group, &it.name.name));
-        let (with_history, plain): (Vec<_>, Vec<_>) = others
-            .into_iter()
-            .partition(|it| it.replaced.is_none() && !it.source.versions.is_empty());
+        let (with_history, plain): (Vec<_>, Vec<_>) =
+            planned.iter().partition(|it| it.replaced.is_none() && !it.source.versions.is_empty());
         let absent = CurrentConfig::default();
-        let current_versions = |writes: Vec<&PlannedWrite<'a>>| {
-            let changes = writes.into_iter().map(|it| {
-                let replaced = it.replaced.as_ref().unwrap_or(&absent);
-                (it.name, publish(it.name, &it.source.content, &it.source.metadata, replaced))
-            });
-            changes.collect::<Vec<_>>()
-        };
-        let mut rejections = self.apply(current_versions(plain), Some(&progress)).await?;
+        let changes = plain.iter().map(|it| {
+            let replaced = it.replaced.as_ref().unwrap_or(&absent);
+            (it.name, publish(it.name, &it.source.content, &it.source.metadata, replaced))
+        });
+        let mut rejections = self.apply(changes.collect(), Some(&progress)).await?;
         for batch in with_history.chunks(HISTORY_BATCH) {
             let mut interrupted = Rejections::new();
             for step in 0.. {
@@ -212,7 +203,6 @@ impl Copier<'_> {
             rejections.extend(self.apply(changes, None).await?);
             progress.inc(batch.len() as u64);
         }
-        rejections.extend(self.apply(current_versions(policies), Some(&progress)).await?);
         Ok(rejections)
     }
 

@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::caller::{Caller, GROUP, assert_error, body, ok, start_auth_cluster};
 use crate::auth::authorization::admin_ok;
 use crate::harness::{
-    Client, Cluster, Key, ListenEntry, Options, READY_TIMEOUT, assert_holds, wait_until,
+    Client, Cluster, Key, ListenEntry, Options, READY_TIMEOUT, assert_holds, wait_until, within,
 };
 
 const POLICY: &str = r#"{"rules": [{"group": "dubbo"}, {"group": "G", "freeze": true}]}"#;
@@ -166,6 +168,7 @@ async fn freeze_command_extends_policy_without_approval() {
     }
     assert_eq!(caller.read("QUORATE", "policy.json").await, None);
 
+    let mut events = PolicyEvents::open(&caller.client).await;
     // A freeze ends by the date alone.
     let added =
         ok(&caller.post("freezes", &json!({"namespace": "shop", "durationMs": 3000})).await);
@@ -197,11 +200,12 @@ async fn freeze_command_extends_policy_without_approval() {
     let policy = caller.read("QUORATE", "policy.json").await.unwrap();
     assert!(halves.iter().all(|half| policy.contains(half)), "{policy}");
     assert_error(&caller.publish("app", "x").await, 409, "frozen", "is frozen until");
-    check_concurrent_emergencies(&caller).await;
+    events.expect(r#""type":"policy.frozen""#).await;
+    check_concurrent_emergencies(&caller, &mut events).await;
 }
 
 /// Emergencies compete for the head of the audit log, and each must get its own record and event.
-async fn check_concurrent_emergencies(caller: &Caller) {
+async fn check_concurrent_emergencies(caller: &Caller, events: &mut PolicyEvents) {
     const COUNT: usize = 20;
     let (caller, mut requests) = (Arc::new(caller.clone()), JoinSet::new());
     for index in 0..COUNT {
@@ -213,6 +217,40 @@ async fn check_concurrent_emergencies(caller: &Caller) {
     requests.join_all().await;
     let log = ok(&caller.get("/quorate/v1/audit?action=policy%20emergency&limit=1000").await);
     assert_eq!(log["records"].as_array().map(Vec::len), Some(COUNT), "{log}");
-    let check = ok(&caller.get("/quorate/v1/audit/check").await);
-    assert!(!check.to_string().contains("replicated record"), "{check}");
+    caller.cli(&["audit", "verify"], "").await.expect_success();
+    for index in 0..COUNT {
+        events.expect(&format!(r#""reason":"INC-{index}""#)).await;
+    }
+    assert_eq!(events.text.matches(r#""type":"policy.emergency""#).count(), COUNT);
+}
+
+/// A watch of the policy events, and everything that it has received.
+struct PolicyEvents {
+    stream: TcpStream,
+    text: String,
+}
+
+impl PolicyEvents {
+    async fn open(client: &Client) -> Self {
+        let address = client.address();
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        let request =
+            format!("GET /quorate/v1/watch?types=policy.* HTTP/1.1\r\nHost: {address}\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut events = Self { stream, text: String::new() };
+        events.expect("text/event-stream").await;
+        events
+    }
+
+    /// Reads until the stream contains `text`.
+    async fn expect(&mut self, text: &str) {
+        let read = async {
+            while !self.text.contains(text) {
+                let mut bytes = Vec::with_capacity(64 * 1024);
+                assert_ne!(self.stream.read_buf(&mut bytes).await.unwrap(), 0, "{}", self.text);
+                self.text.push_str(&String::from_utf8_lossy(&bytes));
+            }
+        };
+        within(text, READY_TIMEOUT, read).await;
+    }
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::config::ConfigName;
 use crate::domain::config::restore::past_state::UnknownReason;
-use crate::domain::config::restore::plan::PlannedChange;
+use crate::domain::config::restore::plan::RestoreChange;
 use crate::domain::config::restore::version::RestoredVersion;
 
 /// The body of `POST /quorate/v1/restore/plan`.
@@ -43,7 +43,7 @@ pub(crate) struct RestoreRow {
     #[serde(flatten)]
     pub(crate) name: ConfigName,
     #[serde(flatten)]
-    pub(crate) change: PlannedChange,
+    pub(crate) change: RestoreChange,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]

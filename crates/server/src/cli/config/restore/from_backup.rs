@@ -17,7 +17,7 @@ use crate::cli::output::print_error;
 use crate::cli::resource_name::ResourceName;
 use crate::codec::date::iso8601;
 use crate::domain::config::restore::past_state::{PastState, PastVersion, RestoreTarget};
-use crate::domain::config::restore::plan::{PlannedChange, RestoreScope};
+use crate::domain::config::restore::plan::{RestoreChange, RestoreScope};
 use crate::domain::config::restore::version::RestoredVersion;
 
 /// The versions of a configuration that a restore replaces and writes. `None` means absent.
@@ -139,7 +139,7 @@ impl LoadedPlan {
             None => None,
         };
         let (past, revision) = (entry.as_ref().map(Into::into), row.map_or(0, |row| row.revision));
-        match PlannedChange::between(current.as_ref(), revision, past.as_ref()) {
+        match RestoreChange::between(current.as_ref(), revision, past.as_ref()) {
             Some(change) => {
                 report.changes.push(RestoreRow { name: key.into(), change });
                 self.versions.insert(name, VersionPair { current, past });

@@ -41,7 +41,7 @@ pub(crate) enum RestoreOperation {
 /// One write of a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct PlannedChange {
+pub(crate) struct RestoreChange {
     pub(crate) operation: RestoreOperation,
     /// The config's current revision, or 0 if it does not exist.
     pub(crate) expected_revision: u64,
@@ -53,7 +53,7 @@ pub(crate) struct PlannedChange {
     pub(crate) fields: Vec<String>,
 }
 
-impl PlannedChange {
+impl RestoreChange {
     /// Returns the write that turns `current`, which has `revision`, into `past`, if they differ.
     pub(crate) fn between(
         current: Option<&RestoredVersion>,
@@ -79,7 +79,7 @@ pub(crate) struct RestorePlan {
     pub(crate) current_revision: Revision,
     /// See [`PastState::complete_from`].
     pub(crate) complete_from: Revision,
-    pub(crate) changes: Vec<(GroupKey, PlannedChange)>,
+    pub(crate) changes: Vec<(GroupKey, RestoreChange)>,
     pub(crate) unknown: Vec<(GroupKey, UnknownReason)>,
     /// The configs that did not exist at the target, and are kept.
     pub(crate) created_later: Vec<GroupKey>,
@@ -139,9 +139,9 @@ impl RestorePlan {
         };
         let revision = current.map_or(0, |current| current.modify_revision().0);
         let current = current.map(RestoredVersion::from);
-        match PlannedChange::between(current.as_ref(), revision, past.as_ref()) {
+        match RestoreChange::between(current.as_ref(), revision, past.as_ref()) {
             Some(change) => {
-                self.changes.push((key.clone(), PlannedChange { history_id, ..change }))
+                self.changes.push((key.clone(), RestoreChange { history_id, ..change }))
             }
             None => self.unchanged += 1,
         }

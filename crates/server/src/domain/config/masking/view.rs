@@ -17,7 +17,7 @@ use crate::domain::config::validation::syntax;
 pub(crate) const PLACEHOLDER: &str = "<quorate:masked>";
 
 /// Maximum size of content that is parsed.
-const MAX_CONTENT_BYTES: usize = 2 << 20;
+const MAX_CONTENT_BYTES: usize = 1 << 20;
 /// Maximum size of all paths and values. Every line repeats its path, so a view can be far larger
 /// than its content.
 const MAX_VIEW_BYTES: usize = 16 << 20;

@@ -117,7 +117,12 @@ async fn check_manual_step_and_revert(cluster: &Cluster) {
     let _listeners = start_listeners(cluster, &[&key], 4).await;
     let mut request = request(&[&key], slow_strategy(json!({"count": 2, "manual": true})));
     request["reason"] = "raise the limit".into();
+    request["changes"][0]["publish"]["description"] = "limits".into();
     let id = create(client, &request).await;
+    let metadata =
+        async || get(client, &format!("/{id}?diff=true")).await["changes"][0]["metadata"].take();
+    let described = json!([{"field": "description", "before": "", "after": "limits"}]);
+    assert_eq!(metadata().await, described);
     let paused = wait_for_state(client, id, "paused").await;
     assert_eq!(paused["cause"]["code"], "manual_step");
     assert_eq!(paused["actions"], json!(["resume", "abort", "promote"]));
@@ -141,6 +146,7 @@ async fn check_manual_step_and_revert(cluster: &Cluster) {
     assert!(act(client, id, "revert").await["reverted"].is_object());
     assert_eq!(client.read(&key).await.as_deref(), Some("v1"));
     assert_error(&try_act(client, id, "revert").await, 409, "rollout_state", "already");
+    assert_eq!(metadata().await, described, "the history has both versions");
     let diff = get(client, &format!("/{id}?diff=true")).await["changes"][0]["diff"].take();
     assert_eq!([&diff["before"], &diff["after"]], ["v1", "v2"]);
 }

@@ -20,6 +20,7 @@ use super::response::Received;
 use crate::api::native_types::rollout::{RolloutList, RolloutView};
 use crate::codec::date::iso8601;
 use crate::domain::rollout::actions::RolloutAction;
+use crate::domain::rollout::query::MetadataChange;
 
 impl ListRow for RolloutView {
     type Page = RolloutList<Received<Self>>;
@@ -95,6 +96,9 @@ async fn show(ctx: &CommandContext, id: u64, is_revealed: bool) -> Result<String
             Some(_) => "",
         };
         text.push_str(&escape_control_chars(&format!("\n{operation} {name}{remark}\n")));
+        for MetadataChange { field, before, after } in &change.metadata {
+            text.push_str(&escape_control_chars(&format!("{field}: {before:?} -> {after:?}\n")));
+        }
         if let Some(diff) = &change.diff {
             let before = DiffSide::new("before", diff.before.as_deref().unwrap_or_default());
             let after = DiffSide::new("after", diff.after.as_deref().unwrap_or_default());

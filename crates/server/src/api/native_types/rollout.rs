@@ -7,6 +7,7 @@ use crate::domain::gates::report::{ClientsByVersion, GateResult};
 use crate::domain::rollout::actions::RolloutAction;
 use crate::domain::rollout::decision::WaitReason;
 use crate::domain::rollout::progress::RolloutState;
+use crate::domain::rollout::query::MetadataChange;
 use crate::domain::rollout::record::{PlannedChange, RolloutCause, TimelineEntry, UserAndTime};
 use crate::domain::rollout::strategy::Strategy;
 
@@ -65,6 +66,9 @@ pub(crate) struct RolloutChangeView {
     /// `None` if the diff was not requested, is too large, or a version is no longer stored.
     #[serde(default)]
     pub(crate) diff: Option<ContentDiff>,
+    /// The metadata fields that change. Empty without `diff`.
+    #[serde(default)]
+    pub(crate) metadata: Vec<MetadataChange>,
 }
 
 /// The reason a pending rollout has not started.

@@ -75,6 +75,23 @@ pub(crate) struct ActionContext<'a> {
 }
 
 impl ActionContext<'_> {
+    /// Calls `read` with the caller's view of this node's current state.
+    pub(crate) fn with_current<T>(
+        node: &Node,
+        caller: &Caller,
+        read: impl FnOnce(ActionContext<'_>) -> T,
+    ) -> T {
+        read(ActionContext { node, state: &node.store().snapshot(), caller })
+    }
+
+    /// Returns a rollout. Access is not checked here.
+    ///
+    /// # Errors
+    /// [`RolloutError::NotFound`].
+    pub(crate) fn find(self, id: u64) -> Result<StoredRollout, RolloutError> {
+        StoredRollout::find(self.state, id).ok_or(RolloutError::NotFound(id))
+    }
+
     /// Returns the actions that the caller may take on a rollout now.
     pub(crate) fn available(self, stored: &StoredRollout) -> Vec<RolloutAction> {
         let (keys, source) = (stored.rollout.keys(), WriteSource::default());
@@ -253,7 +270,7 @@ pub(crate) async fn take_action(
     };
     let decide = |state: &State| -> Result<_, RolloutError> {
         let context = ActionContext { node, state, caller };
-        let stored = StoredRollout::find(state, id).ok_or(RolloutError::NotFound(id))?;
+        let stored = context.find(id)?;
         context.authorize(action, &stored.rollout)?;
         let Some(update) = context.plan(action, &stored, source)? else { return Ok((None, None)) };
         let after = update.after.clone();
@@ -285,8 +302,8 @@ async fn inverse_changes(
 ) -> Result<Vec<ChangeItem>, RolloutError> {
     let &ActionRequest { id, action, caller, ref source } = request;
     let state = node.store().snapshot();
-    let stored = StoredRollout::find(&state, id).ok_or(RolloutError::NotFound(id))?;
     let context = ActionContext { node, state: &state, caller };
+    let stored = context.find(id)?;
     context.authorize(action, &stored.rollout)?;
     context.plan(action, &stored, source)?;
     let target = RollbackTarget::Revision(stored.phase_revision);

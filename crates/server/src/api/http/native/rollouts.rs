@@ -24,7 +24,6 @@ use crate::auth::Caller;
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::masking::write_check::authorize_comparisons;
-use crate::domain::error::OperationError;
 use crate::domain::rollout::actions::{ActionContext, ActionRequest, RolloutAction, take_action};
 use crate::domain::rollout::create::{self, Created};
 use crate::domain::rollout::error::RolloutError;
@@ -149,10 +148,9 @@ fn written(
     status: StatusCode,
     id: u64,
 ) -> Result<Response, RolloutError> {
-    let state = app.node.store().snapshot();
-    let stored = StoredRollout::find(&state, id).ok_or(RolloutError::NotFound(id))?;
-    let context = ActionContext { node: &app.node, state: &state, caller: &client.caller };
-    Ok(respond(status, &view::detail(context, &stored)))
+    ActionContext::with_current(&app.node, &client.caller, |context| {
+        Ok(respond(status, &view::detail(context, &context.find(id)?)))
+    })
 }
 
 async fn create(
@@ -173,13 +171,11 @@ async fn create(
     // The request body has config content, which must not reach the audit log.
     let subject = json!({"id": rollout.id, "namespace": rollout.namespace, "dryRun": is_dry_run});
     let mut response = if rollout.id == 0 {
-        let state = app.node.store().snapshot();
-        let context = ActionContext { node: &app.node, state: &state, caller: &client.caller };
         let stored = StoredRollout { rollout, revision: Revision(0), phase_revision: Revision(0) };
-        respond(
-            StatusCode::OK,
-            &RolloutView { actions: Vec::new(), ..view::detail(context, &stored) },
-        )
+        let view = ActionContext::with_current(&app.node, &client.caller, |context| {
+            view::detail(context, &stored)
+        });
+        respond(StatusCode::OK, &RolloutView { actions: Vec::new(), ..view })
     } else {
         written(app, client, if is_new { StatusCode::CREATED } else { StatusCode::OK }, rollout.id)?
     };
@@ -212,13 +208,14 @@ async fn list(app: &App, caller: Caller, parts: &Parts) -> Result<Response, Earl
         (request::filter(&query)?, request::page_size(&query)?)
     };
     let scan = app.scan_blocking(&app.searches, move |app, _| {
-        let state = app.node.store().snapshot();
-        let context = ActionContext { node: &app.node, state: &state, caller: &caller };
-        let found = query::list(&state, &caller, &filter, limit + 1);
-        let rollouts: Vec<_> =
-            found.iter().take(limit).map(|it| view::summary(context, it)).collect();
-        let next = rollouts.last().filter(|_| found.len() > limit).map(|last| last.id.to_string());
-        respond(StatusCode::OK, &RolloutList { rollouts, next })
+        ActionContext::with_current(&app.node, &caller, |context| {
+            let found = query::list(context.state, context.caller, &filter, limit + 1);
+            let rollouts: Vec<_> =
+                found.iter().take(limit).map(|it| view::summary(context, it)).collect();
+            let next =
+                rollouts.last().filter(|_| found.len() > limit).map(|last| last.id.to_string());
+            respond(StatusCode::OK, &RolloutList { rollouts, next })
+        })
     });
     scan.await.map_err(scan_failed)
 }
@@ -229,33 +226,27 @@ async fn show(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
         let query = parse_query(parts)?;
         (request::flag(&query, "diff")?, request::flag(&query, "reveal")?)
     };
-    let mut state = app.node.store().snapshot();
-    let mut found = StoredRollout::find(&state, id);
-    if found.is_none() {
-        // The rollout may have just been created through another node.
-        let barrier = app.node.read_barrier(app.deadline()).await;
-        barrier.map_err(|cause| RolloutError::from(OperationError::Read(cause)))?;
-        state = app.node.store().snapshot();
-        found = StoredRollout::find(&state, id);
-    }
-    let stored = found.ok_or(RolloutError::NotFound(id))?;
     let caller = client.caller.clone();
-    for key in stored.rollout.keys() {
-        caller.authorize_masked(key).map_err(RolloutError::from)?;
-    }
-    let live = app.rollouts.gates(&app.node, &stored.rollout).await;
-    let context = ActionContext { node: &app.node, state: &state, caller: &caller };
-    let mut view =
-        RolloutView { gates: live.gates, clients: live.clients, ..view::detail(context, &stored) };
-    if !has_diff {
-        return Ok(respond(StatusCode::OK, &view));
-    }
+    let rollout = query::find_visible(&app.node, &caller, id, app.deadline()).await?;
+    let live = app.rollouts.gates(&app.node, &rollout).await;
     let actor = client_address::actor(app, client, &parts.headers);
-    let scan = app.scan_blocking(&app.searches, move |app, _| {
-        let context = ActionContext { node: &app.node, state: &state, caller: &caller };
-        let auditor = is_revealed.then(|| RevealAuditor { audit: &app.audit, actor });
-        view::add_diffs(context, &stored, auditor.as_ref(), &mut view)?;
-        Ok(respond(StatusCode::OK, &view))
-    });
-    scan.await.map_err(scan_failed)?
+    let render = move |app: &App| {
+        ActionContext::with_current(&app.node, &caller, |context| -> Result<_, RolloutError> {
+            // The rollout may have advanced while the leader was queried.
+            let stored = context.find(id)?;
+            let mut view = view::detail(context, &stored);
+            if live.step == stored.rollout.progress.step && !view.state.has_ended() {
+                (view.gates, view.clients) = (live.gates, live.clients);
+            }
+            if has_diff {
+                let auditor = is_revealed.then(|| RevealAuditor { audit: &app.audit, actor });
+                view::add_diffs(context, &stored, auditor.as_ref(), &mut view)?;
+            }
+            Ok(respond(StatusCode::OK, &view))
+        })
+    };
+    if !has_diff {
+        return Ok(render(app)?);
+    }
+    Ok(app.scan_blocking(&app.searches, move |app, _| render(app)).await.map_err(scan_failed)??)
 }

@@ -8,7 +8,7 @@ use crate::domain::rollout::actions::ActionContext;
 use crate::domain::rollout::decision::{MAX_ACTIVE, StartDecision, WaitReason};
 use crate::domain::rollout::error::RolloutError;
 use crate::domain::rollout::progress::RolloutState;
-use crate::domain::rollout::query::{self, ChangeVersions};
+use crate::domain::rollout::query;
 use crate::domain::rollout::record::{Approval, PlannedChange, Rollout, UserAndTime};
 use crate::domain::rollout::situation::{required_approvals, start_decision};
 use crate::domain::rollout::storage::StoredRollout;
@@ -25,7 +25,11 @@ pub(super) fn summary(context: ActionContext<'_>, stored: &StoredRollout) -> Rol
     } else {
         rollout.required_approvals
     };
-    let change = |change: &PlannedChange| RolloutChangeView { change: change.clone(), diff: None };
+    let change = |change: &PlannedChange| RolloutChangeView {
+        change: change.clone(),
+        diff: None,
+        metadata: Vec::new(),
+    };
     let approval = |it: &Approval| UserAndTime { user: it.person.name.clone(), time: it.time };
     RolloutView {
         id: rollout.id,
@@ -97,15 +101,17 @@ pub(super) fn add_diffs(
     let versions = stored.rollout.keys().into_iter().zip(query::versions(state, stored));
     let mut bytes = 0;
     for (change, (key, versions)) in view.changes.iter_mut().zip(versions) {
-        let Some(ChangeVersions { before, after }) = versions else { continue };
-        let (before, after) = (before.as_ref(), after.as_ref());
+        let Some(versions) = versions else { continue };
+        let before = versions.before.as_ref().map(|side| &side.version);
+        let after = versions.after.as_ref().map(|side| &side.version);
         let diff: ContentDiff = if let Some(auditor) = auditor {
             masking::reveal_diff(state, auditor, &caller.authorize::<Read, _>(key)?, before, after)
         } else {
             masking::diff(state, caller, &caller.authorize_masked(key)?, before, after)
         };
         bytes += diff.before.iter().chain(&diff.after).map(String::len).sum::<usize>();
-        change.diff = Some(diff);
+        (change.diff, change.metadata) = (Some(diff), versions.metadata_changes());
+        bytes += change.metadata.iter().map(|it| it.before.len() + it.after.len()).sum::<usize>();
         if bytes > MAX_DIFF_BYTES {
             break;
         }

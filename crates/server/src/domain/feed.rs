@@ -4,6 +4,7 @@
 //! - [`cursor`], [`event`]: positions in the feed, and the JSON of an event.
 //! - [`ring`]: the stored rollout and policy events. Config changes come from the history.
 //! - [`filter`], [`reader`]: select events, and read them after a cursor.
+//! - [`watch`]: a client's watch, with its heartbeats and permission checks.
 //! - [`authors`], [`wait`]: look up who made a config change, and wait for new events.
 
 pub(crate) mod authors;
@@ -15,3 +16,4 @@ pub(crate) mod ring;
 #[cfg(test)]
 mod tests;
 pub(crate) mod wait;
+pub(crate) mod watch;

@@ -237,3 +237,31 @@ async fn cursor_expires_with_history_for_watch_and_webhook() {
     let (gap, count) = (&accepted[0], accepted.len());
     assert_eq!((&gap["type"], &gap["expired"], count), (&json!("gap"), &json!(true), 2));
 }
+
+/// A watch that starts at a list's revision must get every change that the list lacks.
+#[tokio::test]
+async fn config_list_reports_exactly_the_revision_that_it_shows() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    let client = cluster.client(0);
+    let write = async |writer: usize| {
+        let mut revisions = Vec::new();
+        for number in 0..100 {
+            revisions.extend(publish(client, &format!("{writer}-{number}"), 1).await);
+        }
+        revisions
+    };
+    let list = async {
+        let mut lists = Vec::new();
+        while lists.last().is_none_or(|(_, total)| *total != json!(400)) {
+            let response = client.get_path("/quorate/v1/configs?limit=1000").await.unwrap();
+            let body: Value = serde_json::from_slice(&response.body).unwrap();
+            lists.push((response.revision(), body["total"].clone()));
+        }
+        lists
+    };
+    let (written, lists) = tokio::join!(futures_util::future::join_all((0..4).map(&write)), list);
+    for (revision, total) in lists {
+        let expected = written.iter().flatten().filter(|it| **it <= revision).count();
+        assert_eq!(total, json!(expected), "at revision {revision}");
+    }
+}

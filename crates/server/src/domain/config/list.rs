@@ -85,6 +85,8 @@ pub(crate) struct CatalogPage {
     pub(crate) rows: Vec<CatalogRow>,
     /// The cursor for the next page, or `None` at the end.
     pub(crate) next: Option<CatalogCursor>,
+    /// The revision of the state that was listed.
+    pub(crate) revision: Revision,
 }
 
 type StoredConfig<'a> = (&'a GroupKey, &'a ConfigEntry);
@@ -157,7 +159,12 @@ fn list_page_in(
             .is_some_and(|all| all.iter().any(|it| super::gray_list::is_listed(it))),
         may_write: caller.can_write(key),
     };
-    CatalogPage { total, rows: configs.into_iter().map(row).collect(), next }
+    CatalogPage {
+        total,
+        rows: configs.into_iter().map(row).collect(),
+        next,
+        revision: state.header().revision,
+    }
 }
 
 /// A page's rows, and the total number of matches if they were counted. One extra row at the end

@@ -114,6 +114,7 @@ where
         Err(rejection) => return *rejection,
     };
     let subject = AuditSubject::from_body(&client, &buffered.bytes);
+    let mut listed_at = None;
     let result = async {
         let parameters = ViewParameters::read(&parts)?;
         parameters.await_freshness(&app).await?;
@@ -141,7 +142,13 @@ where
             ViewRoute::Subscribers => {
                 services::subscribers(&app, &client.caller, &parameters).await
             }
-            ViewRoute::Configs => configs::handle(&app, client.caller, &parameters).await,
+            ViewRoute::Configs => {
+                let page = configs::handle(&app, client.caller, &parameters).await?;
+                // A watch resumes from this header, so it must not include a write that came
+                // during the scan.
+                listed_at = Some(page.revision);
+                Ok(page.body)
+            }
             ViewRoute::Clients => clients::handle(&app, &client.caller, &parameters).await,
             ViewRoute::History => history::handle(&app, client.caller, &parameters).await,
             ViewRoute::GrayList => gray::list(&app, client.caller, &parameters).await,
@@ -163,7 +170,7 @@ where
     let answered = result.await.and_then(|body| respond_within_budget(&app, route, &body));
     let mut response = answered.unwrap_or_else(|rejection| *rejection);
     AuditSubject::attach(subject, &mut response);
-    set_revision(response.headers_mut(), app.node.store().revision());
+    set_revision(response.headers_mut(), listed_at.unwrap_or_else(|| app.node.store().revision()));
     mark_if_stale(&app.node, response.headers_mut());
     response
 }

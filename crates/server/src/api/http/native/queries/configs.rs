@@ -1,5 +1,6 @@
 //! Lists configs with filtering, sorting and pagination.
 
+use quorate_core::time::Revision;
 use serde_json::{Value as Json, json};
 
 use super::{SEPARATOR, ViewParameters, decode_cursor, encode_cursor, invalid_cursor, scan};
@@ -15,11 +16,17 @@ use crate::domain::config::search::{ConfigFilter, NamespaceScope, TextMatcher, c
 /// Default and maximum number of rows per response.
 pub(super) const ROW_LIMITS: (usize, usize) = (100, 1000);
 
+/// A rendered page, and the revision at which it was listed.
+pub(super) struct ListedPage {
+    pub(super) body: Json,
+    pub(super) revision: Revision,
+}
+
 pub(super) async fn handle(
     app: &App,
     caller: Caller,
     parameters: &ViewParameters<'_>,
-) -> Result<Json, EarlyResponse> {
+) -> Result<ListedPage, EarlyResponse> {
     let query = read(parameters)?;
     let page = scan(app, move |app, cancellation| {
         list::list_page(&app.node, &caller, &query, cancellation)
@@ -27,7 +34,8 @@ pub(super) async fn handle(
     .await?;
     let configs = page.rows.into_iter().map(render).collect();
     let next = page.next.as_ref().map(encode_list_cursor);
-    Ok(json!(ConfigList { total: page.total, configs, next }))
+    let body = json!(ConfigList { total: page.total, configs, next });
+    Ok(ListedPage { body, revision: page.revision })
 }
 
 fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, EarlyResponse> {

@@ -166,6 +166,11 @@ pub(crate) fn local_progress(node: &Node) -> NodeProgress {
     }
 }
 
+/// Returns the time of the last log entry that this node has applied, in Unix milliseconds.
+pub(crate) fn last_entry_time(node: &Node) -> u64 {
+    node.store().with_state(|state| state.header().time.0)
+}
+
 /// A member's replication lag. The numbers are `None` if the member did not respond.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]

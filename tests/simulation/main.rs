@@ -78,7 +78,7 @@ fn invariants_hold_for_extended_seeds() {
 
 #[test]
 fn invariants_hold_with_encryption_and_key_rotation() {
-    check(plan::encrypted(1..7), false);
+    check(plan::encrypted(1..5), false);
     let seed = plan::encrypted(3..4).start;
     assert_eq!(run::run(seed).hash, run::run(seed).hash, "seed {seed} is not deterministic");
 }
@@ -86,7 +86,7 @@ fn invariants_hold_with_encryption_and_key_rotation() {
 #[test]
 #[ignore = "long: runs more seeds and the dedicated seeds with encryption"]
 fn invariants_hold_with_encryption_for_extended_seeds() {
-    check(plan::encrypted(7..61), false);
+    check(plan::encrypted(5..61), false);
     for fault in [Fault::HalfNamed, Fault::FullLeader, Fault::Overruled, Fault::LostDisk] {
         check(plan::encrypted(plan::dedicated_seeds(fault)), false);
     }

@@ -46,6 +46,7 @@ const TEMPLATE_HEADER: &str = "\
 
 /// Example values for the settings whose default is absent or derived.
 const EXAMPLES: &[(&str, &str)] = &[
+    ("encryption_key_file", "/etc/quorate/encryption-keys"),
     ("backup_url", "s3://backups/quorate"),
     ("backup_s3_endpoint", "https://s3.eu-west-1.amazonaws.com"),
     ("backup_s3_credentials_file", "/run/secrets/quorate-s3"),

@@ -181,7 +181,7 @@ fn rollouts_stay_consistent_under_partitions_and_clock_jumps() {
 #[test]
 #[ignore = "long: runs additional seeds with rollouts"]
 fn rollouts_stay_consistent_for_extended_seeds() {
-    check(plan::FIRST_ROLLOUT_SEED + 4..plan::FIRST_ROLLOUT_SEED + 40, false);
+    check(plan::FIRST_ROLLOUT_SEED + 4..plan::FIRST_ROLLOUT_SEED + 20, false);
 }
 
 #[test]

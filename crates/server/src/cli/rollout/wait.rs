@@ -62,7 +62,10 @@ impl ProgressPrinter {
         self.last_entry = rollout.timeline.last().cloned();
         let status = format::status(rollout);
         match &self.spinner {
-            Some(spinner) => spinner.set_message(status.clone()),
+            Some(spinner) => {
+                spinner.set_message(status.clone());
+                spinner.tick();
+            }
             // A pause or an end has already been printed as a timeline entry.
             None if rollout.cause.is_some() || rollout.state.has_ended() => {}
             None if status == self.last_status => {}

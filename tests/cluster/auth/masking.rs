@@ -4,6 +4,7 @@ mod cli;
 mod route_sweep;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
 use super::authorization::{AuthCluster, PASSWORD, admin_ok, log_in};
@@ -44,11 +45,12 @@ fn nacos_path(data_id: &str) -> String {
 }
 
 /// A cluster whose namespace `dev` has masking rules, and each of [`CONFIGS`] with an old, a current
-/// and a gray version. The user `dev` has `rw` there. `viewer` has `m` everywhere, and `editor` `mw`.
+/// and a gray version. The user `dev` has `rw` there. `viewer` has `m` everywhere, `editor` `mw`, and `writer` `w`.
 struct MaskedCluster {
     auth: AuthCluster,
     viewer: String,
     editor: String,
+    writer: String,
 }
 
 impl MaskedCluster {
@@ -57,15 +59,15 @@ impl MaskedCluster {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), PASSWORD).unwrap();
         let mut tokens = Vec::new();
-        for (user, actions) in [("viewer", "m"), ("editor", "mw")] {
+        for (user, actions) in [("viewer", "m"), ("editor", "mw"), ("writer", "w")] {
             let file = file.path().to_str().unwrap();
             admin_ok(&auth.cluster, &["user", "add", user, "--password-file", file]).await;
             admin_ok(&auth.cluster, &["role", "grant", user, "*:*:*", actions]).await;
             admin_ok(&auth.cluster, &["role", "bind", user, user]).await;
             tokens.push(log_in(auth.cluster.client(0), user, PASSWORD).await.unwrap());
         }
-        let [viewer, editor] = tokens.try_into().unwrap();
-        let this = Self { auth, viewer, editor };
+        let [viewer, editor, writer] = tokens.try_into().unwrap();
+        let this = Self { auth, viewer, editor, writer };
         assert_eq!(this.publish_rules("nacos", RULES).await.text(), "true");
         for (data_id, template) in CONFIGS {
             for (version, extra) in [("old", ""), ("new", ""), ("gray", "&tag=t")] {
@@ -81,6 +83,7 @@ impl MaskedCluster {
         match user {
             "viewer" => &self.viewer,
             "editor" => &self.editor,
+            "writer" => &self.writer,
             _ => self.auth.token(user),
         }
     }
@@ -142,6 +145,7 @@ async fn masking_protects_views_and_writes_but_not_client_reads() {
     check_masked_view_cannot_be_published(&masked).await;
     check_writer_cannot_test_guesses(&masked).await;
     check_namespace_without_rules(&masked).await;
+    check_write_only_user_keeps_compare_and_set_without_rules(&masked).await;
     check_rules_are_validated(&masked).await;
     check_cipher_config_keeps_its_data_key(&masked).await;
 }
@@ -281,6 +285,18 @@ async fn check_namespace_without_rules(masked: &MaskedCluster) {
     let view = view["content"].as_str().unwrap();
     assert_eq!(masked.publish("editor", &path("open.yaml"), view).await.status, 400);
     assert_eq!(masked.publish("nacos", &path("manual.txt"), view).await.text(), "true");
+}
+
+async fn check_write_only_user_keeps_compare_and_set_without_rules(masked: &MaskedCluster) {
+    let md5 = Md5::compute(b"a").to_string();
+    let headers = [("accessToken", masked.token("writer")), ("casMd5", &md5)];
+    for (namespace, status) in [("public", 200), ("dev", 403)] {
+        let path = format!("/nacos/v1/cs/configs?tenant={namespace}&group=g&dataId=cipher-b");
+        assert_eq!(masked.publish("writer", &path, "a").await.text(), "true");
+        let dry_run = masked.publish("writer", &format!("{path}&dry-run=true"), "b").await;
+        let swap = masked.auth.cluster.client(0).post_form(&path, &headers, "content=b").await;
+        assert_eq!([dry_run.status, swap.unwrap().status], [status; 2], "{namespace}");
+    }
 }
 
 async fn check_rules_are_validated(masked: &MaskedCluster) {

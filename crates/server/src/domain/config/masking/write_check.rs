@@ -10,7 +10,9 @@ use quorate_raft::node::Node;
 
 use super::rules::SecretRules;
 use super::view::PLACEHOLDER;
-use super::{CIPHER_PREFIX, ConfigMasking, ContentVersion, SECRETS_DATA_ID, is_masked};
+use super::{
+    CIPHER_PREFIX, ConfigMasking, ContentVersion, NamespaceSecrets, SECRETS_DATA_ID, is_masked,
+};
 use crate::auth::policy::RULES_GROUP;
 use crate::auth::{Action, Caller, Denied, Read};
 use crate::domain::error::OperationError;
@@ -73,8 +75,9 @@ pub(crate) fn is_client_encrypted(key: &GroupKey, encrypted_data_key: &str) -> b
 }
 
 /// Authorizes a dry run or a compare-and-set. Both test a guess of the stored content without leaving
-/// a trace, and a dry run returns its MD5. They need read permission if the config is masked, or if
-/// the caller has its masked view to build guesses from.
+/// a trace, and a dry run returns its MD5. They need read permission if the namespace has masking
+/// rules, or if the caller has the masked view to build guesses from. A `cipher-` data ID alone does
+/// not count, because write-only clients use compare-and-set on those.
 ///
 /// # Errors
 /// [`Denied`].
@@ -86,7 +89,8 @@ pub(crate) fn authorize_comparison(
     if caller.can(key, Action::Read) {
         return Ok(());
     }
-    if caller.can(key, Action::MaskedRead) || is_masked(&node.store().snapshot(), key) {
+    let secrets = NamespaceSecrets::load(&node.store().snapshot(), key.namespace());
+    if caller.can(key, Action::MaskedRead) || !matches!(secrets, NamespaceSecrets::None) {
         caller.authorize::<Read, _>(key.clone())?;
     }
     Ok(())

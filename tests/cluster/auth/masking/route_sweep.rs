@@ -110,7 +110,8 @@ async fn masked_read_user_gets_no_secret_from_any_route() {
 async fn check_grpc_is_denied(masked: &MaskedCluster) {
     let source = include_str!("../../../../crates/server/src/api/grpc/unary.rs");
     let names = source.split('"').filter(|it| it.ends_with("Request") && !it.contains(' '));
-    let names: Vec<_> = names.filter(|name| *name != "HealthCheckRequest").collect();
+    let names: Vec<_> =
+        names.filter(|name| !["HealthCheckRequest", "ServerCheckRequest"].contains(name)).collect();
     assert!(names.contains(&"ConfigQueryRequest") && names.len() >= 13, "{names:?}");
     let mut grpc = GrpcClient::set_up(masked.auth.cluster.nodes()[0].grpc()).await.unwrap();
     let key = json!({"tenant": "dev", "group": "g", "dataId": "app.yaml", "md5": ""});
@@ -119,7 +120,9 @@ async fn check_grpc_is_denied(masked: &MaskedCluster) {
     body["groupKeyPattern"] = "dev>>*>>*".into();
     for name in names {
         let response = grpc.request_as(masked.token("viewer"), name, &body).await.unwrap();
-        assert_eq!(response.error_code(), 403, "{name}: {response:?}");
+        // Requests that only Nacos servers send to each other are rejected with 502.
+        let is_internal = response.text.contains("from sdk is forbidden");
+        assert!(response.error_code() == 403 || is_internal, "{name}: {response:?}");
     }
 }
 

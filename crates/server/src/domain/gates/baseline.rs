@@ -22,7 +22,7 @@ pub(super) type ClientGroup = BTreeMap<String, Footprint>;
 
 /// The clients at the start of a step. It is replicated, so that a new leader can continue.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Baseline {
+pub(crate) struct StepBaseline {
     /// The clients that the step selects.
     pub(super) cohort: ClientGroup,
     /// The clients that keep the previous content.
@@ -31,7 +31,7 @@ pub(crate) struct Baseline {
     pub(super) processes: BTreeSet<SetId>,
 }
 
-impl Baseline {
+impl StepBaseline {
     /// Divides a sample into the cohort and the control group. Take the sample before the step
     /// begins, or it lacks the clients that exit as soon as they receive the new content.
     pub(crate) fn new(sample: &ClientSample, selects: &AddressFilter<'_>) -> Self {
@@ -64,11 +64,11 @@ mod tests {
     fn baseline_bounds_and_spreads_each_group() {
         let mut sample = ClientSample::of_polls((0..10_000).map(|number| format!("{number:04}")));
         sample.listeners.get_mut("0001").unwrap().labeled_outdated = Some(0);
-        let baseline = Baseline::new(&sample, &|address| address == "0007");
+        let baseline = StepBaseline::new(&sample, &|address| address == "0007");
         assert_eq!(baseline.cohort.keys().collect::<Vec<_>>(), ["0001", "0007"]);
         assert_eq!(baseline.control.len(), 1000);
         assert!(baseline.control.keys().any(|address| address.starts_with("99")));
         let stored = serde_json::to_vec(&baseline).unwrap();
-        assert_eq!(serde_json::from_slice::<Baseline>(&stored).unwrap(), baseline);
+        assert_eq!(serde_json::from_slice::<StepBaseline>(&stored).unwrap(), baseline);
     }
 }

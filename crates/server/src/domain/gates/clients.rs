@@ -11,7 +11,7 @@ use std::time::Duration;
 use quorate_core::naming::registry::node_records::SetId;
 use tokio::time::Instant;
 
-use super::baseline::{Baseline, ClientGroup, Footprint};
+use super::baseline::{ClientGroup, Footprint, StepBaseline};
 use super::instances::MAX_ADDRESSES;
 use super::report::{GateCode, GateKind, GateResult};
 use super::sample::ClientSample;
@@ -90,7 +90,7 @@ pub(super) struct ClientsGate {
 }
 
 impl ClientsGate {
-    pub(super) fn new(max_loss_percent: u8, baseline: &Baseline) -> Self {
+    pub(super) fn new(max_loss_percent: u8, baseline: &StepBaseline) -> Self {
         Self {
             max_loss_percent: max_loss_percent.into(),
             cohort: AddressHistory::for_group(&baseline.cohort),
@@ -203,7 +203,7 @@ mod tests {
     /// Runs the gate with a sample every 5 s. Addresses below `cohort` are in the cohort. Returns
     /// the first letter of each status.
     fn run(baseline: &ClientSample, cohort: u32, samples: &[ClientSample]) -> String {
-        let baseline = Baseline::new(baseline, &|it| it.parse::<u32>().unwrap() < cohort);
+        let baseline = StepBaseline::new(baseline, &|it| it.parse::<u32>().unwrap() < cohort);
         let (mut gate, start) = (ClientsGate::new(10, &baseline), Instant::now());
         let letter = |(sample, tick): (&ClientSample, u32)| {
             let interval = Duration::from_secs(5);

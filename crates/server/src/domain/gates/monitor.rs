@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::baseline::Baseline;
+use super::baseline::StepBaseline;
 use super::clients::ClientsGate;
 use super::delivery;
 use super::external::ExternalGate;
@@ -16,7 +16,7 @@ use super::spec::{DEFAULT_MAX_LOSS_PERCENT, GateSpec};
 #[derive(Debug)]
 pub(crate) struct GateMonitor {
     pub(super) namespace: String,
-    pub(super) baseline: Baseline,
+    pub(super) baseline: StepBaseline,
     pub(super) external: Vec<(GateSpec, ExternalGate)>,
     max_loss_percent: u8,
     clients: ClientsGate,
@@ -25,7 +25,7 @@ pub(crate) struct GateMonitor {
 
 impl GateMonitor {
     /// Creates the monitor for a step of a rollout in `namespace`.
-    pub(crate) fn new(namespace: &str, gates: &[GateSpec], baseline: Baseline) -> Self {
+    pub(crate) fn new(namespace: &str, gates: &[GateSpec], baseline: StepBaseline) -> Self {
         let (mut max_loss_percent, mut external) = (DEFAULT_MAX_LOSS_PERCENT, Vec::new());
         for gate in gates {
             let state = match gate {
@@ -51,7 +51,7 @@ impl GateMonitor {
     }
 
     /// Replaces the addresses to which the placeholders of a pending rollout's queries expand.
-    pub(crate) fn set_planned_baseline(&mut self, baseline: Baseline) {
+    pub(crate) fn set_planned_baseline(&mut self, baseline: StepBaseline) {
         self.baseline = baseline;
     }
 
@@ -64,7 +64,7 @@ impl GateMonitor {
     ) -> GateReport {
         // If the step began with an empty cohort, watch the first clients that join it.
         if self.baseline.cohort.is_empty() {
-            let baseline = Baseline::new(&sample, selects);
+            let baseline = StepBaseline::new(&sample, selects);
             if !baseline.cohort.is_empty() {
                 self.clients = ClientsGate::new(self.max_loss_percent, &baseline);
                 self.baseline = baseline;
@@ -98,7 +98,8 @@ mod tests {
     #[test]
     fn client_that_exits_before_delivery_fails_the_step() {
         let before = ClientSample::of_polls(["canary", "other"]);
-        let mut monitor = GateMonitor::new("", &[], Baseline::new(&before, &|it| it == "canary"));
+        let mut monitor =
+            GateMonitor::new("", &[], StepBaseline::new(&before, &|it| it == "canary"));
         let reports = [(); 3].map(|()| record(&mut monitor, &["other"]));
         assert!(reports.iter().all(|report| !report.is_delivered()));
         assert_eq!(reports[2].status(), GateStatus::Fail);
@@ -107,7 +108,7 @@ mod tests {
 
     #[test]
     fn client_that_joins_an_empty_cohort_is_watched() {
-        let mut monitor = GateMonitor::new("", &[], Baseline::default());
+        let mut monitor = GateMonitor::new("", &[], StepBaseline::default());
         assert_eq!(record(&mut monitor, &["other"]).status(), GateStatus::Unknown);
         assert_eq!(record(&mut monitor, &["canary", "other"]).status(), GateStatus::Pass);
         let reports = [(); 3].map(|()| record(&mut monitor, &["other"]));

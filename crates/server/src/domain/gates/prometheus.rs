@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::baseline::{Baseline, ClientGroup};
+use super::baseline::{ClientGroup, StepBaseline};
 use super::external::Measurement;
 use super::report::GateCode;
 use super::spec::{COHORT, CONTROL};
@@ -16,7 +16,7 @@ pub(super) fn has_placeholders(query: &str) -> bool {
 }
 
 /// Replaces the placeholders in a query with regular expressions for the baseline's addresses.
-pub(super) fn expand(query: &str, baseline: &Baseline) -> String {
+pub(super) fn expand(query: &str, baseline: &StepBaseline) -> String {
     query.replace(COHORT, &pattern(&baseline.cohort)).replace(CONTROL, &pattern(&baseline.control))
 }
 
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn placeholders_expand_to_escaped_addresses() {
         let sample = ClientSample::of_polls(["10.0.0.1", "::1", "x\"}|${control}\\"]);
-        let baseline = Baseline::new(&sample, &|_| true);
+        let baseline = StepBaseline::new(&sample, &|_| true);
         assert_eq!(
             expand(r#"a{i=~"${cohort}:.*"} - a{i=~"${control}"}"#, &baseline),
             r#"a{i=~"(?:10[.]0[.]0[.]1|::1|x.....control..):.*"} - a{i=~".^"}"#

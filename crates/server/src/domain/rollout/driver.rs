@@ -17,7 +17,7 @@ use super::step::cohort_rule;
 use super::storage::{self, StoredRollout};
 use super::update::RolloutUpdate;
 use crate::domain::error::{OperationError, Subject};
-use crate::domain::gates::baseline::Baseline;
+use crate::domain::gates::baseline::StepBaseline;
 use crate::domain::gates::runner::GateRunner;
 use crate::domain::gates::sample::SampleScope;
 use crate::domain::propose::{is_conflict, propose};
@@ -31,7 +31,7 @@ pub(super) struct DecidedTransition {
     pub(super) transition: Transition,
     pub(super) cause: Option<RolloutCause>,
     /// The baseline of a newly selected cohort.
-    pub(super) baseline: Option<Baseline>,
+    pub(super) baseline: Option<StepBaseline>,
 }
 
 impl DecidedTransition {
@@ -69,7 +69,7 @@ impl RolloutDriver {
         state: &State,
         rollout: &Rollout,
         step: usize,
-    ) -> Result<(CohortSelection, Baseline), RolloutError> {
+    ) -> Result<(CohortSelection, StepBaseline), RolloutError> {
         let (id, steps) = (rollout.id, &rollout.strategy.steps);
         let selector = steps.get(step.wrapping_sub(1)).map(|step| &step.selector);
         let selector = selector.ok_or(RolloutError::Unreadable(id))?;
@@ -80,7 +80,7 @@ impl RolloutDriver {
         let rule = cohort_rule(id, steps, step, threshold);
         let selects = |address: &str| rule.selects_address(address);
         let clients = sample.addresses().filter(|it| sample.is_labeled(it) || selects(it)).count();
-        Ok((CohortSelection { threshold, clients }, Baseline::new(&sample, &selects)))
+        Ok((CohortSelection { threshold, clients }, StepBaseline::new(&sample, &selects)))
     }
 
     /// Returns the transition into a rollout's first or next step.

@@ -12,7 +12,7 @@ use quorate_core::time::Revision;
 
 use super::progress::RolloutState;
 use super::record::Rollout;
-use crate::domain::gates::baseline::Baseline;
+use crate::domain::gates::baseline::StepBaseline;
 use crate::domain::kv;
 
 /// Maximum number of retained rollouts that have ended.
@@ -138,7 +138,7 @@ pub(super) fn baseline_key(id: u64) -> KvKey {
 }
 
 /// Returns the baseline of a rollout's current step.
-pub(super) fn baseline(state: &State, id: u64) -> Baseline {
+pub(super) fn baseline(state: &State, id: u64) -> StepBaseline {
     let entry = state.kv_entry(&baseline_key(id));
     entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default()
 }

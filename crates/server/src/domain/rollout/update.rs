@@ -10,7 +10,7 @@ use super::progress::{RolloutState, Transition};
 use super::record::{Rollout, RolloutCause, TimelineEntry};
 use super::storage::{self, RolloutPhase, StoredRollout};
 use crate::domain::feed::ring::{self, NewEvent};
-use crate::domain::gates::baseline::Baseline;
+use crate::domain::gates::baseline::StepBaseline;
 use crate::domain::kv;
 
 /// Maximum length of a rollout's timeline. The oldest entries after the first are dropped.
@@ -24,7 +24,7 @@ pub(super) struct RolloutUpdate<'a> {
     /// The user who makes the change. Empty for the controller.
     user: &'a str,
     event: Option<NewEvent>,
-    pub(super) baseline: Option<Baseline>,
+    pub(super) baseline: Option<StepBaseline>,
 }
 
 /// Appends an entry to a rollout's timeline, and returns the event `rollout.<kind>` for it.
@@ -93,7 +93,7 @@ impl<'a> RolloutUpdate<'a> {
             Transition::Pause(_) => self.announce(state, state, message),
             Transition::Resume { cluster } => {
                 if cluster != before.cluster && progress.state.is_active() {
-                    self.baseline = Some(Baseline::default());
+                    self.baseline = Some(StepBaseline::default());
                 }
                 self.announce("resumed", state, message);
             }

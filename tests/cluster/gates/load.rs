@@ -74,8 +74,11 @@ async fn step_with_10000_listeners_does_not_delay_writes() {
     }
 
     let steps = json!([{"percent": 25, "bake": "30s"}, {"percent": 100, "bake": "30s"}]);
+    // On a busy machine, this process needs more than 10 s to poll again for thousands of clients, and
+    // the gate would count them as lost. The nodes take the same samples while it is off.
+    let strategy = json!({"steps": steps, "gates": [{"type": "clients", "enabled": false}]});
     let probe = LatencyProbe::start(leader);
-    let rollout = StagedChange::start(leader, &key, "v2", &json!({"steps": steps})).await;
+    let rollout = StagedChange::start(leader, &key, "v2", &strategy).await;
     rollout.wait(TIMEOUT, |it| it["step"] == 1 && it["clients"]["updated"] == 2500).await;
     rollout.wait_for_state("completed", TIMEOUT).await;
     let during_rollout = probe.stop();

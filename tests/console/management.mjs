@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 
 import { accessibilityViolations, logIn, open } from "./browser.mjs";
-import { PASSWORD } from "./server.mjs";
+import { PASSWORD, until } from "./server.mjs";
 
 export const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 export const field = (scope, name) => scope.getByLabel(name, { exact: true });
@@ -36,11 +36,30 @@ export async function assertAccessible(page) {
 }
 
 /** Sends a JSON request as the administrator. It must succeed. */
-export async function postJson(server, path, json) {
+export async function sendJson(server, method, path, json) {
   const headers = { Authorization: `Bearer ${await server.logIn()}`, "Content-Type": "application/json" };
-  const response = await fetch(server.address + path, { method: "POST", headers, body: JSON.stringify(json) });
+  const response = await fetch(server.address + path, { method, headers, body: JSON.stringify(json) });
   assert.ok(response.ok, `${path}: ${response.status} ${await response.clone().text()}`);
   return response.json();
+}
+
+export const postJson = (server, path, json) => sendJson(server, "POST", path, json);
+
+/** Waits until all nodes are voters and the cluster accepts the commands of this release. */
+export async function waitForRollouts(server) {
+  const changes = [{ publish: { group: "DEFAULT_GROUP", dataId: "probe", content: "x" } }];
+  await until("the feature level", () => postJson(server, "/quorate/v1/rollouts", { changes, dryRun: true }));
+  const status = async () => JSON.parse(await server.request("GET", "/quorate/v1/status"));
+  await until("all voters", async () => (await status()).reachableVoters === server.addresses.length);
+}
+
+export const createNamespace = (server, id) =>
+  server.request("POST", "/v3/console/core/namespace", { customNamespaceId: id, namespaceName: id });
+
+/** Returns the audit records of one action, from all nodes. */
+export async function auditRecords(server, action) {
+  const { records } = JSON.parse(await server.request("GET", "/quorate/v1/audit", { action }));
+  return records;
 }
 
 export const changeAccess = (server, change) => postJson(server, "/quorate/v1/access", change);
@@ -55,8 +74,8 @@ export async function createUser(server, name, permissions = {}) {
 }
 
 /** Opens a console page as a user from `createUser`. */
-export async function enterAs({ browser, server }, name, path) {
-  const opened = await open(browser, server.address);
+export async function enterAs({ browser, server }, name, path, options) {
+  const opened = await open(browser, server.address, options);
   await opened.page.goto(path);
   await logIn(opened.page, name, PASSWORD);
   return opened;

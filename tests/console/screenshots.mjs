@@ -2,11 +2,15 @@
 //
 //   node tests/console/screenshots.mjs DIRECTORY [NAME-PATTERN] [light,dark,phone,phone-dark,zh]
 
-import { mkdir } from "node:fs/promises";
+import { randomBytes } from "node:crypto";
+import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 
 import { launch, open } from "./browser.mjs";
 import { seed, yaml } from "./seed.mjs";
+import { waitForRollouts } from "./management.mjs";
+import { ROLLOUT_FLAGS, seedRollouts } from "./seed_rollouts.mjs";
 import { NAME, PASSWORD, start } from "./server.mjs";
 
 const DESKTOP = { width: 1360, height: 860 };
@@ -20,10 +24,10 @@ const VARIANTS = {
 };
 const ORDERS = "config?ns=prod&group=DEFAULT_GROUP&id=orders.yaml";
 const LIST_PAGES =
-  "overview configs gray changes services locks namespaces cluster backup access tokens audit help new";
+  "overview configs rollouts gray changes services locks namespaces policy cluster backup integrations access tokens audit help new";
 
 /** Edits the open configuration and opens the review dialog. */
-async function openReview(page) {
+async function openReview(page, app = "orders") {
   await page.locator(".cm-content").click();
   await page.keyboard.press("Control+A");
   await page.locator(".cm-content").evaluate(
@@ -32,14 +36,37 @@ async function openReview(page) {
       clipboardData.setData("text/plain", text);
       element.dispatchEvent(new ClipboardEvent("paste", { clipboardData, bubbles: true, cancelable: true }));
     },
-    yaml("orders", { pool: 50, timeout: "5s" }),
+    yaml(app, { pool: 50, timeout: "5s" }),
   );
   await page.keyboard.press("Control+s");
   await page.locator("dialog .cm-editor").first().waitFor();
 }
 
+/** Opens the review dialog and selects a publish method. */
+const reviewAs = (app, method, strategy) => async (page) => {
+  await openReview(page, app);
+  await page.locator(`.method.${method}`).click();
+  if (strategy !== undefined) await page.locator(".staged-fields select").selectOption(strategy);
+};
+/** Previews a restore to the time before the first update of `orders.yaml`. */
+async function restoreFirstVersions(page) {
+  const history = await server.request("GET", "/quorate/v1/history", {
+    namespace: "prod",
+    group: "DEFAULT_GROUP",
+    dataId: "orders.yaml",
+  });
+  await page.locator(".restore-form select").selectOption("revision");
+  await page.locator(".restore-form .field input").fill(String(JSON.parse(history).records.at(-2).revision - 1));
+  await page.keyboard.press("Enter");
+}
+const openPrimaryAction = (page) => page.locator(".page-actions .primary").click();
+const configPath = (ns, app) => `config?ns=${ns}&group=DEFAULT_GROUP&id=${app}.yaml`;
+
 /** The name, path and optional action of each screenshot. */
 const SHOTS = [
+  ["rollout-running", "rollout?ns=prod&rollout=3"],
+  ["rollout-rolled-back", "rollout?ns=prod&rollout=2"],
+  ["rollout-review", "rollout?ns=prod&rollout=5"],
   ...LIST_PAGES.split(" ").map((name) => [name, `${name}?ns=prod`]),
   ["listeners", "listeners?ns=prod&address=10.0.1.11"],
   ["config", ORDERS],
@@ -54,7 +81,17 @@ const SHOTS = [
   ["search", "search?ns=prod&q=orders"],
   ["configs-empty", "configs"],
   ["unknown-namespace", "configs?ns=prdo"],
+  ["config-rollout", configPath("prod", "gateway")],
+  ["config-frozen", configPath("dev", "orders")],
+  ["config-masked", configPath("staging", "orders")],
+  ["config-masked-history", `${configPath("staging", "orders")}&tab=history`],
+  ["policy-editor", "policy?ns=prod", openPrimaryAction],
+  ["restore", "restore?ns=prod", restoreFirstVersions],
   ["review", ORDERS, openReview],
+  ["review-staged", configPath("prod", "shipping"), reviewAs("shipping", "staged", "careful")],
+  ["review-custom-steps", configPath("prod", "search"), reviewAs("search", "staged", "")],
+  ["review-approval", configPath("prod", "accounts"), reviewAs("accounts", "now")],
+  ["review-emergency", configPath("dev", "payments"), reviewAs("payments", "emergency")],
 ];
 
 const [directory, pattern = "", variants = Object.keys(VARIANTS).join(",")] = process.argv.slice(2);
@@ -87,6 +124,8 @@ async function capture(browser, address, variant) {
       history.pushState(null, "", url);
       dispatchEvent(new PopStateEvent("popstate"));
     }, `/console/${path}`);
+    // Let the previous page unmount, so that the action finds this page's elements.
+    await page.evaluate(() => new Promise(requestAnimationFrame));
     await action?.(page);
     await save(name);
   }
@@ -94,13 +133,21 @@ async function capture(browser, address, variant) {
 }
 
 await mkdir(directory, { recursive: true });
-const [browser, server] = await Promise.all([launch(), start(3)]);
+const home = await mkdtemp(join(tmpdir(), "quorate-screenshots-"));
+await writeFile(join(home, "keys"), `2026-q4 ${randomBytes(32).toString("base64")}\n`, { mode: 0o600 });
+const protection = ["--encryption-key-file", join(home, "keys"), "--backup-url", `file://${home}`];
+const [browser, server] = await Promise.all([launch(), start(3, [], [...ROLLOUT_FLAGS, ...protection])]);
 let stopClients;
+let stopRollouts;
 try {
+  await waitForRollouts(server);
   stopClients = await seed(server);
+  stopRollouts = await seedRollouts(server);
   for (const variant of variants.split(",")) await capture(browser, server.address, variant);
 } finally {
   stopClients?.();
+  await stopRollouts?.();
   await browser.close();
   await server.stop();
+  await rm(home, { recursive: true });
 }

@@ -42,12 +42,12 @@ const SHARED_CONFIGS = [
 ];
 
 /** Logs in, and returns a function that sends a form, or a JSON body if `json` is set, as that user. */
-async function client(address, username) {
+export async function client(address, username) {
   const body = new URLSearchParams({ username, password: PASSWORD });
   const { accessToken } = await (await fetch(`${address}/v3/auth/user/login`, { method: "POST", body })).json();
-  return async (path, params, { headers = {}, json = false, signal } = {}) => {
+  return async (path, params, { headers = {}, json = false, method = "POST", signal } = {}) => {
     const response = await fetch(address + path, {
-      method: "POST",
+      method,
       headers: {
         Authorization: `Bearer ${accessToken}`,
         ...(json && { "Content-Type": "application/json" }),
@@ -57,7 +57,7 @@ async function client(address, username) {
       signal,
     });
     const text = await response.text();
-    if (!response.ok) throw new Error(`POST ${path}: ${response.status} ${text}`);
+    if (!response.ok) throw new Error(`${method} ${path}: ${response.status} ${text}`);
     return text;
   };
 }

@@ -36,7 +36,9 @@ export const BINARY = process.env.QUORATE_BINARY ?? "target/debug/quorate";
 /** Starts one node in its own directory, on ephemeral ports. */
 async function node(data, flags) {
   const listen = ["--http-listen", "--grpc-listen", "--peer-listen"].flatMap((flag) => [flag, "127.0.0.1:0"]);
-  const child = spawn(BINARY, ["serve", "--data-dir", data, ...listen, ...flags], { stdio: ["ignore", "ignore", "inherit"] });
+  const child = spawn(BINARY, ["serve", "--data-dir", data, ...listen, ...flags], {
+    stdio: ["ignore", "ignore", "inherit"],
+  });
   const ended = new Promise((resolve) => child.once("exit", resolve));
   const ports = await until("ports.json", async () => JSON.parse(await readFile(join(data, "ports.json"), "utf8")));
   const address = `http://127.0.0.1:${ports.http}`;
@@ -48,15 +50,15 @@ async function node(data, flags) {
   return { address, peer: `127.0.0.1:${ports.peer}`, pid: child.pid, stop };
 }
 
-/** Starts a cluster from QUORATE_BINARY, or from the debug build by default. */
-export async function start(size = 1, flags = []) {
+/** Starts a cluster from QUORATE_BINARY, or from the debug build by default. `flags` apply to the first node only. */
+export async function start(size = 1, flags = [], sharedFlags = []) {
   const home = await mkdtemp(join(tmpdir(), "quorate-console-"));
   const secret = join(home, "password");
   await writeFile(secret, PASSWORD);
   const clusterSecret = join(home, "cluster-secret");
   await writeFile(clusterSecret, "the secret of the test cluster", { mode: 0o600 });
   const auth = ["--auth", "enforce", "--first-password-file", secret];
-  const shared = ["--probe-networks", "127.0.0.0/8", "--cluster-secret-file", clusterSecret];
+  const shared = ["--probe-networks", "127.0.0.0/8", "--cluster-secret-file", clusterSecret, ...sharedFlags];
   const instances = await Promise.all([instance(), instance()]);
   const first = await node(join(home, "1"), [...auth, ...shared, ...flags]);
   const joining = ["--join-only", "--peers", first.peer, ...shared];

@@ -3,9 +3,9 @@
 import { launch, logIn, open } from "./browser.mjs";
 import { NAME, PASSWORD, start } from "./server.mjs";
 
-/** Starts the browser and servers for one test file. */
-export async function startFixture(size = 1) {
-  const [browser, server] = await Promise.all([launch(), start(size)]);
+/** Starts the browser and servers for one test file. The flags apply to every node. */
+export async function startFixture(size = 1, flags = []) {
+  const [browser, server] = await Promise.all([launch(), start(size, [], flags)]);
   return {
     browser,
     server,
@@ -28,7 +28,8 @@ export async function startFixture(size = 1) {
 }
 
 export const editor = (page, name) => page.getByRole("textbox", { name: `Content of ${name}` });
-export const review = (page) => page.getByRole("dialog", { name: /^(Publish|Roll back|(Start|Edit|Promote) gray release) / });
+export const review = (page) =>
+  page.getByRole("dialog", { name: /^(Publish|Roll back|(Start|Edit|Promote) gray release) / });
 
 /** Replaces the editor's content by pasting. */
 export async function write(page, box, text) {

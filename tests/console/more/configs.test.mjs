@@ -51,6 +51,7 @@ test("restoring a version restores its data key and application", async () => {
   await world.server.publish("cipher-a", "first", of("1"));
   await world.server.publish("cipher-a", "second", of("2"));
   const { page, close } = await world.enter("/console/config?group=DEFAULT_GROUP&id=cipher-a&tab=history");
+  await page.getByRole("button", { name: "Reveal" }).click();
   await page.getByRole("button", { name: /^Revision \d+ Created/ }).click();
   await page.getByRole("button", { name: "Roll back to this version" }).click();
   const dialog = review(page);
@@ -108,7 +109,10 @@ test("a new config's draft keeps its own target", async () => {
   await page.getByRole("button", { name: "Publish" }).click();
   await page.getByText(/^Published \S+ to /).waitFor();
   const params = { dataId: "begun.txt", groupName: "SHOP" };
-  assert.equal(JSON.parse(await world.server.request("GET", "/v3/console/cs/config", params)).data.content, "for begun");
+  assert.equal(
+    JSON.parse(await world.server.request("GET", "/v3/console/cs/config", params)).data.content,
+    "for begun",
+  );
   await close();
 });
 

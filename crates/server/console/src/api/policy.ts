@@ -33,6 +33,8 @@ export interface PolicyStatus {
 
 export const policyKey = (namespace: string): ConfigKey => ({ namespace, group: RULES_GROUP, id: "policy.json" });
 
+export const isPolicyKey = ({ group, id }: ConfigKey): boolean => group === RULES_GROUP && id === "policy.json";
+
 export async function getPolicy(target: string | ConfigKey, signal?: AbortSignal): Promise<PolicyStatus> {
   const params = typeof target === "string" ? { namespace: target } : keyParams(target);
   return (await requestJson("GET", "/quorate/v1/policy", { params, signal })) as PolicyStatus;

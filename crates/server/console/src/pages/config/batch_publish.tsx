@@ -5,6 +5,7 @@ import { useMemo, useRef, useState } from "preact/hooks";
 
 import { ApiError, errorMessage, isConflict } from "../../api/client.ts";
 import { checkSyntax, type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
+import { isPolicyKey } from "../../api/policy.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge } from "../../components/badge.tsx";
 import { SyntaxAlert } from "../../components/code.tsx";
@@ -99,7 +100,7 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
   const audience = useQuery(async (signal) => open && getAudience(open.key, signal), [open?.name]).data;
   const plan = usePublishPlan(
     pending.map((it) => it.key),
-    { offers: "all", canStage: pending.every((it) => it.live !== undefined) },
+    { offers: "all", canStage: pending.every((it) => it.live !== undefined && !isPolicyKey(it.key)) },
   );
   const overwrites = (it: PendingDraft) =>
     it.live !== undefined && (it.draft.isOverwriting === true || isOverwriting(it.merge, choicesOf(it)));

@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 
-import { isBlockedWrite } from "../../api/client.ts";
+import { hasErrorCode, isBlockedWrite } from "../../api/client.ts";
 import { applyChanges, type ConfigKey, type ConfigWrite } from "../../api/configs.ts";
 import { awaitsReview, createRollout, type Rollout } from "../../api/rollouts.ts";
 import { showToast } from "../../components/toast.tsx";
@@ -168,7 +168,9 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
     submit: (writes, note) =>
       send(writes, note).catch((error: unknown) => {
         if (isBlockedWrite(error)) query.refetch();
-        throw error;
+        // A conflict that names no change is not a failed precondition, so the dialog must show its reason.
+        const isOtherConflict = isRollout && hasErrorCode(error, "conflict") && error.part === 0;
+        throw isOtherConflict ? new Error(error.message, { cause: error }) : error;
       }),
   };
 }

@@ -5,7 +5,8 @@ import type { JSX } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 
 import { errorMessage, isConflict } from "../../api/client.ts";
-import { type Config, type ConfigKey, getConfig, RULES_GROUP } from "../../api/configs.ts";
+import { type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
+import { isPolicyKey } from "../../api/policy.ts";
 import { Alert } from "../../components/alert.tsx";
 import { DiffView, SyntaxAlert, waitForEditor } from "../../components/code.tsx";
 import { ConfirmDialog, Dialog } from "../../components/dialog.tsx";
@@ -96,7 +97,7 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
   const isGray = kind === "startGray" || kind === "editGray";
   const plan = usePublishPlan([key], {
     offers: isGray ? "none" : kind === "promote" ? "required" : "all",
-    canStage: live !== undefined && key.group !== RULES_GROUP,
+    canStage: live !== undefined && !isPolicyKey(key),
   });
   const listeners = audience?.listeners.items ?? [];
   const parsed = parseTarget(

@@ -3,12 +3,18 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import { type ConfigKey, getConfig } from "../../api/configs.ts";
+import type { TextDiff } from "../../api/masking.ts";
 import { type ChangeDiff, getRolloutDiff, type Rollout } from "../../api/rollouts.ts";
 import { Badge } from "../../components/badge.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { Card } from "../../components/page.tsx";
+import { showError } from "../../components/toast.tsx";
+import { configDraftKey, drafts, setDraft, versionOf } from "../../drafts.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { formatNumber, t } from "../../i18n.ts";
+import { can } from "../../permissions.ts";
+import { navigate } from "../../router.ts";
 import { configHref } from "../config/links.ts";
 import { TextDiffView } from "../config/masked_diff.tsx";
 import { MaskingNotice } from "../config/reveal.tsx";
@@ -17,17 +23,34 @@ const TONES = { create: "good", update: "neutral", remove: "bad" } as const;
 /** Up to this many diffs are open at first. */
 const MAX_EXPANDED = 5;
 
+/** Opens the content that was rolled back as a draft. Versions published since then are merged at its review. */
+async function editAsDraft(key: ConfigKey, { before, after }: TextDiff): Promise<void> {
+  const live = await getConfig(key);
+  if (live?.encryptedDataKey === "" && before !== null && after !== null) {
+    const version = versionOf(live);
+    setDraft(configDraftKey(key), { ...version, content: after, origin: { ...version, content: before } });
+  }
+  navigate(configHref(key));
+}
+
 function Change({
-  namespace,
+  rollout,
   change,
   isExpanded,
 }: {
-  namespace: string;
+  rollout: Rollout;
   change: ChangeDiff;
   isExpanded: boolean;
 }): JSX.Element {
   const [isOpen, setOpen] = useState(isExpanded);
   const { group, dataId: id, operation, type, diff } = change;
+  const key = { namespace: rollout.namespace, group, id };
+  // A masked view must never become a draft.
+  const isEditable =
+    rollout.state === "rolled_back" &&
+    diff?.isMasked === false &&
+    !(configDraftKey(key) in drafts.value) &&
+    can("w", { namespace: key.namespace, kind: "configs" });
   return (
     <details class="rollout-change" open={isOpen} onToggle={(event) => setOpen(event.currentTarget.open)}>
       <summary>
@@ -41,11 +64,16 @@ function Change({
           ) : (
             <TextDiffView id={id} type={type ?? "text"} names={[t("previousVersion"), t("newVersion")]} diff={diff} />
           )}
-          <p>
-            <a class="link" href={configHref({ namespace, group, id })}>
+          <div class="inline">
+            <a class="button small" href={configHref(key)}>
               {t("openConfig")}
             </a>
-          </p>
+            {isEditable && (
+              <button type="button" class="button small" onClick={() => void editAsDraft(key, diff).catch(showError)}>
+                {t("editAsDraft")}
+              </button>
+            )}
+          </div>
         </div>
       )}
     </details>
@@ -71,7 +99,7 @@ export function ChangesCard({ rollout }: { rollout: Rollout }): JSX.Element {
             {changes.map((it) => (
               <Change
                 key={`${it.group} ${it.dataId}`}
-                namespace={rollout.namespace}
+                rollout={rollout}
                 change={it}
                 isExpanded={count <= MAX_EXPANDED}
               />

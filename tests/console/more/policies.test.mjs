@@ -1,0 +1,207 @@
+// Policies: approvals, required strategies, freezes and emergency publishes.
+
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+
+import { configUrl, confirm, navigateTo, reviewEdit } from "../config_pages.mjs";
+import {
+  assertAccessible,
+  auditRecords,
+  button,
+  createNamespace,
+  createUser,
+  dialog,
+  enterAs,
+  field,
+  selectAction,
+  submit,
+  waitForRollouts,
+} from "../management.mjs";
+import { until } from "../server.mjs";
+import { editor, startFixture, write } from "../user_actions.mjs";
+
+let world;
+let server;
+before(async () => {
+  world = await startFixture(3, ["--rollout-check-interval", "250ms"]);
+  server = world.server;
+  await waitForRollouts(server);
+  await createUser(server, "author", { "*:*:config/*": "rw" });
+  await createUser(server, "reviewer", { "*:*:config/*": "vm" });
+});
+after(() => world?.end());
+
+const AXE = { bypassCSP: true };
+const state = (page, name) => page.locator(".page-title").getByText(name, { exact: true });
+const method = (form, name) => form.getByRole("radio", { name: new RegExp(`^${name}`) });
+const content = async (namespaceId, id = "app.yaml") => (await world.live(id, { namespaceId }))?.content;
+const appUrl = (namespace) => configUrl("app.yaml", `&ns=${namespace}`);
+
+/** Creates a namespace with the config `app.yaml` and, if rules are given, a policy. */
+async function prepare(namespaceId, rules) {
+  await createNamespace(server, namespaceId);
+  await server.publish("app.yaml", "pool: 1\npassword: first-secret\n", { namespaceId, type: "yaml" });
+  if (rules)
+    await server.publish("policy.json", JSON.stringify({ rules }), { namespaceId, groupName: "QUORATE", type: "json" });
+}
+
+test("a protected change is published after a reviewer with only masked read approves it", async () => {
+  await prepare("approved", [{ approvals: 1 }]);
+  const author = await enterAs(world, "author", appUrl("approved"), AXE);
+  await state(author.page, "Approval required").waitFor();
+  const form = await reviewEdit(author.page, "app.yaml", "pool: 2\npassword: second-secret\n");
+  await form.getByText("The policy requires approval by another user.").waitFor();
+  assert.equal(await method(form, "Emergency").count(), 0);
+  await field(form, "Note (optional)").fill("larger pool");
+  await assertAccessible(author.page);
+  await confirm(form, "Request approval");
+  await author.page.getByText("You cannot approve your own change.").waitFor();
+  assert.equal(await button(author.page, "Approve").count(), 0);
+  assert.match(await content("approved"), /pool: 1/);
+
+  const { page, close } = await enterAs(world, "reviewer", "/console/rollouts?ns=approved", AXE);
+  const row = page.getByRole("region", { name: "Awaiting review" }).getByRole("row", { name: "larger pool" });
+  await row.waitFor();
+  await assertAccessible(page);
+  await row.getByRole("link", { name: "Review" }).click();
+  await page.getByText("pool = 2").waitFor();
+  await page.getByText("<quorate:masked> (changed)").waitFor();
+  assert.equal(await page.getByText("-secret").count(), 0);
+  assert.equal(await button(page, "Reveal").count(), 0);
+  await assertAccessible(page);
+  await button(page, "Approve").click();
+  await submit(page.getByRole("dialog", { name: /^Approve rollout/ }), "Approve");
+  await state(author.page, "Completed").waitFor();
+  await author.page.getByRole("region", { name: "Approvals" }).getByText("reviewer").waitFor();
+  assert.match(await content("approved"), /second-secret/);
+  await Promise.all([close(), author.close()]);
+});
+
+test("deleting and creating protected configs request approval, and a rejection changes nothing", async () => {
+  await prepare("rejected", [{ approvals: 1 }]);
+  const { page, close } = await enterAs(world, "author", appUrl("rejected"));
+  await button(page, "Delete").click();
+  await submit(page.getByRole("dialog"), "Request approval");
+  await state(page, "Awaiting review").waitFor();
+  const reviewer = await enterAs(world, "reviewer", page.url());
+  await button(reviewer.page, "Reject").click();
+  await field(reviewer.page, "Comment (optional)").fill("still in use");
+  await submit(reviewer.page.getByRole("dialog"), "Reject");
+  await page.getByRole("region", { name: "Timeline" }).getByText("still in use").waitFor();
+  assert.match(await content("rejected"), /pool: 1/);
+
+  await page.goto("/console/new?ns=rejected&id=new.txt");
+  await write(page, page.getByRole("textbox", { name: "Content" }), "text");
+  await button(page, "Publish").click();
+  await submit(page.getByRole("dialog"), "Request approval");
+  await state(page, "Awaiting review").waitFor();
+  assert.equal(await content("rejected", "new.txt"), undefined);
+  await Promise.all([close(), reviewer.close()]);
+});
+
+test("a required strategy leaves only the staged method", async () => {
+  await prepare("staged", [{ strategy: "standard" }]);
+  const { page, close } = await enterAs(world, "author", appUrl("staged"));
+  const form = await reviewEdit(page, "app.yaml", "pool: 2\n");
+  await button(form, "Start rollout").waitFor();
+  for (const name of ["Now", "Scheduled"]) assert.ok(await method(form, name).isDisabled(), name);
+  await confirm(form, "Start rollout");
+  await page.getByText("Strategy standard").waitFor();
+  await close();
+});
+
+test("a policy that appears during the review is explained instead of reported as a conflict", async () => {
+  await prepare("late");
+  const { page, close } = await enterAs(world, "author", appUrl("late"));
+  const form = await reviewEdit(page, "app.yaml", "pool: 2\n");
+  await method(form, "Now").waitFor();
+  await server.publish("policy.json", '{"rules":[{"approvals":1}]}', { namespaceId: "late", groupName: "QUORATE" });
+  await button(form, "Publish").click();
+  await form.getByText("The policy requires approval to change app.yaml.").waitFor();
+  await confirm(form, "Request approval");
+  await close();
+});
+
+test("a freeze shows a banner and blocks publishing, except in an audited emergency", async () => {
+  await prepare("frozen");
+  const { page, close } = await world.enter("/console/namespaces", AXE);
+  await selectAction(page, "frozen", "Freeze…");
+  const freeze = dialog(page, "Freeze frozen");
+  await field(freeze, "Reason (optional)").fill("holiday sale");
+  await assertAccessible(page);
+  await submit(freeze, "Freeze");
+
+  await page.goto(appUrl("frozen"));
+  await page.getByRole("alert").filter({ hasText: "Frozen until" }).getByText("holiday sale").waitFor();
+  const form = await reviewEdit(page, "app.yaml", "pool: 9\n");
+  await method(form, "Emergency").check();
+  assert.ok(await method(form, "Now").isDisabled());
+  assert.ok(await button(form, "Publish as emergency").isDisabled());
+  await field(form, "Reason for the emergency").fill("checkout is down");
+  await assertAccessible(page);
+  await confirm(form, "Publish as emergency");
+  assert.equal(await content("frozen"), "pool: 9\n");
+  await until("the audit record", async () => (await auditRecords(server, "policy emergency")).length > 0);
+
+  await page.getByRole("link", { name: "View policy" }).click();
+  await button(page, "Edit policy").click();
+  await button(page.getByRole("region", { name: "Freezes" }), "Delete").click();
+  await button(page, "Review and publish").click();
+  await submit(page.getByRole("dialog"), "Publish");
+  await page.getByText("No freezes.").waitFor();
+  await server.publish("app.yaml", "pool: 10\n", { namespaceId: "frozen" });
+  await close();
+});
+
+test("the policy editor names an invalid field, and weakening the policy needs approval", async () => {
+  await prepare("edited");
+  const { page, close } = await world.enter("/console/namespaces", AXE);
+  await page.getByRole("row", { name: "edited" }).getByRole("link", { name: "Policy" }).click();
+  await button(page, "Create policy").click();
+  await write(page, editor(page, "policy.json"), '{"rules": [{"group": "*", "aprovals": 1}]}');
+  await page.getByRole("alert").getByText("rules[0].aprovals").waitFor();
+  assert.ok(await button(page, "Review and publish").isDisabled());
+  await write(page, editor(page, "policy.json"), '{"rules": [{"group": "*"}]}');
+  const approvals = field(page.getByRole("row", { name: "Rule 1" }), "Approvals");
+  await approvals.fill("2");
+  await editor(page, "policy.json").getByText('"approvals": 2').waitFor();
+  await assertAccessible(page);
+  await button(page, "Review and publish").click();
+  await submit(page.getByRole("dialog"), "Publish");
+  await page.getByRole("cell", { name: "2", exact: true }).waitFor();
+  await assertAccessible(page);
+
+  await button(page, "Edit policy").click();
+  await approvals.fill("0");
+  await button(page, "Review and publish").click();
+  await submit(page.getByRole("dialog"), "Request approval");
+  await page.getByRole("region", { name: "Approvals" }).getByText("0 of 2").waitFor();
+  await navigateTo(page, "Overview");
+  await page.getByRole("region", { name: "Open rollouts" }).getByText("policy.json").waitFor();
+  await close();
+});
+
+test("the permission builder grants review, masked read and the integrations area", async () => {
+  const { page, close } = await world.enter("/console/access?tab=roles");
+  const create = async (role, fill) => {
+    await button(page, "Create role").click();
+    const form = dialog(page, "Create role");
+    await field(form, "Role").fill(role);
+    await fill(form);
+    await submit(form, "Create");
+    const { roles } = JSON.parse(await server.request("GET", "/quorate/v1/access"));
+    return roles.find((it) => it.name === role).permissions.map((it) => `${it.resource} ${it.action}`);
+  };
+  const auditors = await create("auditors", async (form) => {
+    await field(form, "Namespace").selectOption("*");
+    await field(form, "Read").uncheck();
+    for (const action of ["Review", "Masked read"]) await field(form, action).check();
+  });
+  assert.deepEqual(auditors, ["*:*:* vm"]);
+  const integrators = await create("integrators", async (form) => {
+    await field(form, "Resource type").selectOption("cluster");
+    await field(form, "Area").selectOption("integrations");
+  });
+  assert.deepEqual(integrators, ["cluster/integrations r"]);
+  await close();
+});

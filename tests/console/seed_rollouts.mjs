@@ -26,9 +26,7 @@ const POLICY = {
         { percent: 50, bake: "5m", manual: true },
         { percent: 100, bake: "10m" },
       ],
-      gates: [
-        { type: "prometheus", endpoint: "prometheus", query: 'max(error_ratio{pod_ip=~"${cohort}"})', max: 0.01 },
-      ],
+      gates: [{ type: "prometheus", endpoint: "metrics", query: 'max(error_ratio{pod_ip=~"${cohort}"})', max: 0.01 }],
     },
   },
 };
@@ -47,7 +45,7 @@ async function startReceiver() {
 async function seedIntegrations(admin, port) {
   const put = (path, body) => admin(`/quorate/v1/${path}`, body, { json: true, method: "PUT" });
   const url = (path) => `http://127.0.0.1:${port}${path}`;
-  await put("endpoints/prometheus", { url: url(""), namespaces: "prod", authorization: "Bearer example" });
+  await put("endpoints/metrics", { url: url(""), namespaces: "prod", authorization: "Bearer example" });
   await put("endpoints/deploy-log", { url: url("/events"), namespaces: "*" });
   await put("endpoints/chat", { url: url("/chat"), namespaces: "*" });
   await put("webhooks/all-changes", { endpoint: "deploy-log" });

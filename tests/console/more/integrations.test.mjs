@@ -92,12 +92,14 @@ test("a webhook is created, tested, shows its lag and last error, and is resumed
   assert.equal(await observer.page.getByRole("main").getByRole("button").count(), 0);
   await observer.close();
 
-  await selectAction(page, "receiver", "Delete");
-  await button(dialog(page, "Delete endpoint receiver?"), "Delete").click();
-  await page.getByText("A webhook uses this endpoint.").waitFor();
+  await button(page, "Actions for receiver").click();
+  assert.ok(await button(page, "Delete").isDisabled());
   await page.keyboard.press("Escape");
   await selectAction(page, "deploys", "Delete");
   await submit(dialog(page, "Delete webhook deploys?"), "Delete");
   await page.getByText("No webhooks.").waitFor();
+  await selectAction(page, "receiver", "Delete");
+  await submit(dialog(page, "Delete endpoint receiver?"), "Delete");
+  await page.getByText("No endpoints.").waitFor();
   await close();
 });

@@ -106,7 +106,7 @@ test("a required strategy leaves only the staged method", async () => {
   await button(form, "Start rollout").waitFor();
   for (const name of ["Now", "Scheduled"]) assert.ok(await method(form, name).isDisabled(), name);
   await confirm(form, "Start rollout");
-  await page.getByText("Strategy standard").waitFor();
+  await page.getByText("Strategy: standard").waitFor();
   await close();
 });
 

@@ -98,7 +98,6 @@ const VARIANTS: Record<string, MessageKey> = {
   "in_use namespace": "errorNamespaceInUse",
   "in_use service": "errorServiceInUse",
   "quota_exceeded size": "errorSizeQuota",
-  "in_use endpoint": "errorEndpointInUse",
   "quota_exceeded group": "errorGroupQuota",
   "quota_exceeded namespace": "errorNamespaceQuota",
 };

@@ -19,7 +19,7 @@ export function Stat({ label, value = "–", total, note, tone }: StatProps): JS
   return (
     <div class="stat" role="group" aria-label={label}>
       <p class="stat-label">{label}</p>
-      <p class="stat-value">
+      <p class={typeof value === "number" ? "stat-value" : "stat-value text"}>
         {typeof value === "number" ? formatNumber(value) : value}
         {total !== undefined && <small> / {formatNumber(total)}</small>}
       </p>

@@ -89,10 +89,6 @@ export const ERRORS = {
   ],
   errorInternal: ["Internal server error: {reason}", "服务器内部错误：{reason}"],
   errorQuota: ["A limit was reached: {reason}", "已达上限：{reason}"],
-  errorEndpointInUse: [
-    "A webhook uses this endpoint. Delete the webhook first.",
-    "有 Webhook 正在使用此端点，请先删除该 Webhook。",
-  ],
   errorApprovalRequired: [
     "The policy requires approval to change {dataId}. Request it from the configuration's page.",
     "发布策略要求 {dataId} 的变更经过审批。请在该配置的页面提交审批。",

@@ -38,6 +38,10 @@ export const INTEGRATIONS = {
     "已保存的请求头将被丢弃。如仍需要，请重新输入。",
   ],
   endpointKeepHeader: ["Keep the stored Authorization header", "保留已保存的 Authorization 请求头"],
+  endpointInUse: [
+    "A webhook uses this endpoint. Delete the webhook first.",
+    "有 Webhook 正在使用此端点，请先删除该 Webhook。",
+  ],
   endpointHeaderStored: ["Header stored", "已保存请求头"],
   deleteTitle_endpoints: ["Delete endpoint {name}?", "删除端点 {name}？"],
   deleteText_endpoints: [
@@ -59,6 +63,7 @@ export const INTEGRATIONS = {
   webhookEdit: ["Edit webhook", "编辑 Webhook"],
   webhookEvents: ["Events", "事件"],
   webhookEventsHint: ["Comma-separated event types. Leave empty for all.", "事件类型，用逗号分隔。留空表示全部。"],
+  webhookAllEvents: ["All events", "所有事件"],
   webhookLag: ["Lag", "延迟"],
   webhookNoLag: ["None", "无"],
   webhookLastDelivery: ["Last delivery", "最近投递"],

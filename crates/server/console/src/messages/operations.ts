@@ -93,13 +93,13 @@ export const OPERATIONS = {
   backupContents: ["Contents", "备份内容"],
   backupIncluded: ["Included", "包含"],
   backupIncludedDetail: [
-    "Namespaces, configurations, history, gray releases, persistent instances, locks, users, roles, API token hashes, identity providers and the auth mode",
-    "命名空间、配置、历史版本、灰度发布、持久化实例、锁、用户、角色、API 令牌哈希、身份提供商和鉴权模式",
+    "Namespaces, configurations, history, gray releases, rollouts, integrations, persistent instances, locks, users, roles, API token hashes, identity providers and the auth mode",
+    "命名空间、配置、历史版本、灰度发布、发布单、集成、持久化实例、锁、用户、角色、API 令牌哈希、身份提供商和鉴权模式",
   ],
   backupExcluded: ["Not included", "不包含"],
   backupExcludedDetail: [
-    "Ephemeral instances, node settings, the cluster secret, TLS keys and each node's audit files",
-    "临时实例、节点设置、集群密钥、TLS 私钥和各节点的审计文件",
+    "Ephemeral instances, node settings, the cluster secret, encryption keys, TLS keys and each node's audit files",
+    "临时实例、节点设置、集群密钥、加密密钥、TLS 私钥和各节点的审计文件",
   ],
   backupRestore: ["Verify and restore", "校验与恢复"],
   backupVerifyStep: ["Verify the downloaded file", "校验下载的文件"],

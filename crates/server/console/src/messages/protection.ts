@@ -47,7 +47,7 @@ export const PROTECTION = {
   ],
   restoreTarget: ["Restore to", "恢复到"],
   restoreTimeInvalid: ["Enter a time in the past.", "请输入过去的时间。"],
-  restoreRevisionHint: ["The Changes page lists revisions.", "版本号见“变更记录”页面。"],
+  restoreRevisionHint: ["See the Changes page.", "见“变更记录”页面。"],
   restorePrune: ["Delete configurations created since then", "删除此后新建的配置"],
   restorePreview: ["Preview", "预览"],
   restorePrompt: [

@@ -60,7 +60,8 @@ async function findDifferences(
     };
     const status = source === undefined ? "targetOnly" : target === undefined ? "sourceOnly" : "different";
     const key = { namespace: to, group: row.group, id: row.id };
-    const stored = { key, from: "current", to: "current", toNamespace: from } as const;
+    const request = { key, from: "current", to: "current", toNamespace: from } as const;
+    const stored = { request, metadata: { before: target, after: source } };
     found.push({ ...key, status, stored, load: loadVersions, source, target });
   }
   return found.toSorted((a, b) => qualifiedName(a).localeCompare(qualifiedName(b)));

@@ -21,7 +21,7 @@ import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { METADATA_FIELDS } from "../../merge/version.ts";
 import { viewConfig } from "./live_config.ts";
-import { MaskedOrPlainDiff } from "./masked_diff.tsx";
+import { MaskedOrPlainDiff, NO_METADATA } from "./masked_diff.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { checkUnchanged, type Proposal } from "./proposal.ts";
@@ -114,7 +114,7 @@ function DiffDialog({ release, onClose }: DialogProps): JSX.Element {
         <MaskedOrPlainDiff
           request={{ key: release, from: "current", to: `gray:${release.name}` }}
           names={names}
-          hasOnlyContent
+          metadata={NO_METADATA}
         >
           <PlainDiff release={release} names={names} />
         </MaskedOrPlainDiff>

@@ -15,7 +15,7 @@ import { usePagedQuery, useQuery } from "../../hooks/query.ts";
 import { formatDateTime, formatRelativeTime, t } from "../../i18n.ts";
 import { queryParam, updateQuery } from "../../router.ts";
 import { type ShownConfig, useConfigEvents } from "./live_config.ts";
-import { ServerDiff } from "./masked_diff.tsx";
+import { NO_METADATA, ServerDiff } from "./masked_diff.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
 import { reviewRollback } from "./proposal.ts";
 import { versionAt, versionNamesAt, withEarliest } from "./versions.ts";
@@ -149,7 +149,7 @@ export function HistoryTab({ configKey, shown, mayWrite }: HistoryProps): JSX.El
         request={{ key: configKey, from: base, to }}
         names={[beforeName, versionName(change)]}
         generation={current?.modified}
-        hasOnlyContent={change.isGray || compared?.isGray === true}
+        metadata={change.isGray || compared?.isGray ? NO_METADATA : undefined}
         hasNoNotice
       />
     );

@@ -3,6 +3,7 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import type { ConfigMetadata } from "../../api/configs.ts";
 import { type DiffRequest, getDiff, getMaskedVersion, getMasking, type TextDiff } from "../../api/masking.ts";
 import { DiffView } from "../../components/code.tsx";
 import { LoadState } from "../../components/load_state.tsx";
@@ -37,31 +38,41 @@ export function TextDiffView({ id, type, names, diff }: TextDiffViewProps): JSX.
   );
 }
 
+export interface MetadataPair {
+  before: ConfigMetadata | undefined;
+  after: ConfigMetadata | undefined;
+}
+
+/** A gray release has no metadata of its own. */
+export const NO_METADATA: MetadataPair = { before: undefined, after: undefined };
+
 interface ServerDiffProps {
   request: DiffRequest;
   names: readonly [string, string];
+  /** If absent, the metadata of both versions is fetched. */
+  metadata?: MetadataPair | undefined;
   /** Changes whenever `current` refers to another version. */
   generation?: unknown;
   /** Whether the page already offers to reveal the config. */
   hasNoNotice?: boolean;
 }
 
-async function loadDiff(request: DiffRequest, isRevealed: boolean, signal: AbortSignal) {
+async function loadDiff({ request, metadata }: ServerDiffProps, isRevealed: boolean, signal: AbortSignal) {
   const { key, from, to, toNamespace = key.namespace } = request;
   const [diff, before, after] = await Promise.all([
     getDiff(request, isRevealed, signal),
-    getMaskedVersion(key, from, signal),
-    getMaskedVersion({ ...key, namespace: toNamespace }, to, signal),
+    metadata ? metadata.before : getMaskedVersion(key, from, signal),
+    metadata ? metadata.after : getMaskedVersion({ ...key, namespace: toNamespace }, to, signal),
   ]);
   return { diff, before, after };
 }
 
-/** Compares two stored versions. Set `hasOnlyContent` for a gray release, which has no metadata of its own. */
-export function ServerDiff(props: ServerDiffProps & { hasOnlyContent?: boolean }): JSX.Element {
-  const { request, names, generation, hasNoNotice = false, hasOnlyContent = false } = props;
+/** Compares two stored versions. */
+export function ServerDiff(props: ServerDiffProps): JSX.Element {
+  const { request, names, generation, hasNoNotice = false } = props;
   const [isRevealed, setRevealed] = useState(false);
   const query = useQuery(
-    (signal) => loadDiff(request, isRevealed, signal),
+    (signal) => loadDiff(props, isRevealed, signal),
     [JSON.stringify(request), isRevealed, generation],
   );
   return (
@@ -75,7 +86,7 @@ export function ServerDiff(props: ServerDiffProps & { hasOnlyContent?: boolean }
               onToggle={() => setRevealed(!isRevealed)}
             />
           )}
-          {!hasOnlyContent && <MetadataDiff before={before} after={after} />}
+          <MetadataDiff before={before} after={after} />
           <TextDiffView id={request.key.id} type={(before ?? after)?.type ?? "text"} names={names} diff={diff} />
         </>
       )}
@@ -84,9 +95,7 @@ export function ServerDiff(props: ServerDiffProps & { hasOnlyContent?: boolean }
 }
 
 /** Renders the server's diff if either side is masked, and otherwise its children, which read real content. */
-export function MaskedOrPlainDiff(
-  props: Parameters<typeof ServerDiff>[0] & { children: ComponentChildren },
-): JSX.Element {
+export function MaskedOrPlainDiff(props: ServerDiffProps & { children: ComponentChildren }): JSX.Element {
   const { key, toNamespace = key.namespace } = props.request;
   const namespaces = [...new Set([key.namespace, toNamespace])];
   const query = useQuery(

@@ -11,7 +11,7 @@ import { LoadState } from "../../components/load_state.tsx";
 import { RowCheckbox } from "../../components/virtual_table.tsx";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
-import { MaskedOrPlainDiff } from "./masked_diff.tsx";
+import { MaskedOrPlainDiff, type MetadataPair } from "./masked_diff.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
 import { RevealGate } from "./reveal.tsx";
 
@@ -28,7 +28,7 @@ export interface PlannedChange {
   id: string;
   status: keyof typeof TONES;
   /** The stored versions that are compared. Absent if one side is not stored, as in an import. */
-  stored?: DiffRequest;
+  stored?: { request: DiffRequest; metadata: MetadataPair };
   /** The existing config, whose secrets the diff would show. */
   existing?: ConfigKey | undefined;
   load: (signal: AbortSignal) => Promise<{ before: ConfigVersion | undefined; after: ConfigVersion | undefined }>;
@@ -50,7 +50,7 @@ function DiffDialog({ plan, names, onClose }: { plan: PlannedChange; names: Name
         {plan.stored === undefined ? (
           <RevealGate keys={plan.existing ? [plan.existing] : []}>{plain}</RevealGate>
         ) : (
-          <MaskedOrPlainDiff request={plan.stored} names={names}>
+          <MaskedOrPlainDiff {...plan.stored} names={names}>
             {plain}
           </MaskedOrPlainDiff>
         )}

@@ -109,6 +109,7 @@ export function PublishOptions({ plan, blockedHint }: PublishOptionsProps): JSX.
   }
   if (choices.length < 2 && !isProtected(protection)) return null;
   const requirement = requirementText(protection);
+  const isBlocked = choices.every((it) => it.deniedReason !== undefined || it.method === "emergency");
   return (
     <div class="publish-options">
       {freeze !== undefined && (
@@ -117,8 +118,8 @@ export function PublishOptions({ plan, blockedHint }: PublishOptionsProps): JSX.
         </Alert>
       )}
       {requirement !== "" && (
-        <Alert tone={input.method === undefined ? "warn" : "info"}>
-          {requirement} {input.method === undefined && blockedHint}
+        <Alert tone={isBlocked ? "warn" : "info"}>
+          {requirement} {isBlocked && blockedHint}
         </Alert>
       )}
       {choices.length > 1 && <MethodChoices plan={plan} />}

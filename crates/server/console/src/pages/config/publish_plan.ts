@@ -107,6 +107,12 @@ function listChoices(keys: readonly ConfigKey[], protection: Protection, options
 const suggestedStart = ({ freeze }: Protection): string =>
   toLocalInput(freeze === undefined ? Math.ceil(Date.now() / HOUR_MS) * HOUR_MS : freeze.until + 59_999);
 
+function checkStart(start: number | undefined, { freeze }: Protection): string | undefined {
+  if (start === undefined || !isFuture(start)) return t("startMustBeFuture");
+  // The rollout would wait for the freeze, and expire if that takes more than an hour.
+  return freeze !== undefined && start < freeze.until ? t("startDuringFreeze") : undefined;
+}
+
 const ACTIONS = {
   now: undefined,
   scheduled: "schedulePublish",
@@ -123,7 +129,8 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
   const protection = { ...loaded, approvals: options.approvals ?? loaded.approvals };
   const choices = protection.lockedBy === undefined ? listChoices(keys, protection, options) : [];
   const allowed = choices.filter((it) => it.deniedReason === undefined).map((it) => it.method);
-  const method = allowed.find((it) => it === typed.method) ?? allowed.find((it) => it !== "emergency");
+  // If the user's choice is no longer allowed, never fall back to another one: it could publish to all clients.
+  const method = allowed.find((it) => (typed.method === undefined ? it !== "emergency" : it === typed.method));
   const input: PlanInput = {
     steps: DEFAULT_STEPS,
     emergencyReason: "",
@@ -134,7 +141,7 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
   };
   const isTimed = method === "scheduled" || (method === "staged" && input.start !== "");
   const notBefore = isTimed ? fromLocalInput(input.start) : undefined;
-  const startError = isTimed && !isFuture(notBefore) ? t("startMustBeFuture") : undefined;
+  const startError = isTimed ? checkStart(notBefore, protection) : undefined;
   const chosen = input.strategy === CUSTOM_STRATEGY ? parseSteps(input.steps) : input.strategy;
   const strategy = method === "staged" ? chosen : undefined;
   const isEmergency = method === "emergency";

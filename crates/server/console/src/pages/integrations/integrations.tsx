@@ -60,6 +60,7 @@ async function sendTest(name: string): Promise<void> {
 
 function WebhookRow({ item, all, open, onClose }: SectionProps & { item: Webhook }): JSX.Element {
   const { name, state, lagSeconds, lastDeliveryTime, lastError } = item;
+  const filter = [item.namespace, item.group, item.dataId];
   const isStopped = state === "disabled" || state === "suspended";
   const actions: RowAction[] = [
     {
@@ -88,8 +89,8 @@ function WebhookRow({ item, all, open, onClose }: SectionProps & { item: Webhook
         <span class="cell-note">→ {item.endpoint}</span>
       </td>
       <td>
-        <span class="mono">{item.types.join(", ") || "*"}</span>
-        <span class="cell-note mono">{[item.namespace, item.group, item.dataId].join(" / ")}</span>
+        {item.types.length === 0 ? t("webhookAllEvents") : <span class="mono">{item.types.join(", ")}</span>}
+        {filter.some((it) => it !== "*") && <span class="cell-note mono">{filter.join(" / ")}</span>}
       </td>
       <td class="grow">
         <Status tone={TONES[state]}>{t(`webhookState_${state}`)}</Status>
@@ -145,6 +146,7 @@ function EndpointRow({ item, all, open, onClose }: SectionProps & { item: Endpoi
     {
       label: t("remove"),
       onSelect: () => open(<DeleteDialog kind="endpoints" item={item} onClose={onClose} />),
+      deniedReason: all.webhooks.some((it) => it.endpoint === item.name) ? t("endpointInUse") : undefined,
       isDanger: true,
     },
   ];

@@ -182,7 +182,7 @@ export function FreezesCard({ policy, onChange }: SectionProps): JSX.Element {
       {freezes.length === 0 ? (
         <EmptyState text={t("noFreezes")} />
       ) : (
-        <ul class="gate-list">
+        <ul class="item-list">
           {freezes.map((it, index) => (
             <li key={`${index + 1}`}>
               <div>
@@ -210,7 +210,7 @@ export function FreezesCard({ policy, onChange }: SectionProps): JSX.Element {
 export function StrategiesCard({ strategies }: { strategies: Record<string, Strategy> }): JSX.Element {
   return (
     <Card title={t("policyStrategies")} description={t("policyStrategiesText")} isFlush>
-      <ul class="gate-list">
+      <ul class="item-list">
         {Object.entries(strategies).map(([name, { steps, gates }]) => (
           <li key={name}>
             <div class="stack">

@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { actOnRollout, type Rollout, type RolloutAction } from "../../api/rollouts.ts";
+import { actOnRollout, awaitsReview, type Rollout, type RolloutAction } from "../../api/rollouts.ts";
 import { ConfirmDialog } from "../../components/dialog.tsx";
 import { namespaceFact } from "../../components/facts.tsx";
 import { Field } from "../../components/field.tsx";
@@ -78,6 +78,7 @@ export function RolloutActions({ rollout, onChanged }: { rollout: Rollout; onCha
   const offered = new Set(
     rollout.actions.map((it): Choice => (it === "abort" && rollout.state === "pending" ? "cancel" : it)),
   );
+  if (!awaitsReview(rollout)) offered.delete("approve");
   const perform = async (choice: Choice, reason = "") => {
     await actOnRollout(rollout.id, choice === "cancel" ? "abort" : choice, reason).finally(onChanged);
     showToast(t(`rolloutDone_${choice}`, { name: rolloutName(rollout.id) }));

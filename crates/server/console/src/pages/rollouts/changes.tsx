@@ -59,10 +59,16 @@ function Change({
       </summary>
       {isOpen && (
         <div class="stack">
+          {diff?.isChanged === false && !diff.isMasked && <p class="muted">{t("contentUnchanged")}</p>}
           {diff === null ? (
             <p class="muted">{t("rolloutContentDropped")}</p>
           ) : (
-            <TextDiffView id={id} type={type ?? "text"} names={[t("previousVersion"), t("newVersion")]} diff={diff} />
+            <TextDiffView
+              id={id}
+              type={type ?? "text"}
+              names={[t(rollout.state === "pending" ? "currentVersion" : "previousVersion"), t("newVersion")]}
+              diff={diff}
+            />
           )}
           <div class="inline">
             <a class="button small" href={configHref(key)}>

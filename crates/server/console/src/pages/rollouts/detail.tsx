@@ -31,7 +31,7 @@ const describe = (rollout: RolloutDetail): Fact[] =>
   ].filter((it) => it.value !== "");
 
 function Details({ rollout }: { rollout: RolloutDetail }): JSX.Element {
-  const { strategy, clients, state, cause, requiredApprovals } = rollout;
+  const { strategy, clients, cause, requiredApprovals } = rollout;
   const isStaged = strategy.steps.length > 0;
   // A reviewer needs the diff first. Once the rollout has started, its progress matters more.
   const hasStarted = rollout.step !== null;
@@ -43,12 +43,8 @@ function Details({ rollout }: { rollout: RolloutDetail }): JSX.Element {
         <div class="rollout-column">
           {!hasStarted && changes}
           {isStaged && <StepsCard key="steps" rollout={rollout} />}
-          {isStaged && (isOpen(rollout) || cause?.gate) && (
-            <div key="measurements" class="rollout-measurements">
-              {clients && state !== "pending" && <ClientsCard rollout={rollout} counts={clients} />}
-              <GatesCard rollout={rollout} />
-            </div>
-          )}
+          {clients && hasStarted && isOpen(rollout) && <ClientsCard key="clients" rollout={rollout} counts={clients} />}
+          {isStaged && (isOpen(rollout) || cause?.gate?.endpoint) && <GatesCard key="gates" rollout={rollout} />}
           {hasStarted && changes}
         </div>
         <div class="rollout-column">

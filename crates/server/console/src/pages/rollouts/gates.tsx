@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 
-import type { GateResult, GateSpec, RolloutDetail } from "../../api/rollouts.ts";
+import { type GateResult, type GateSpec, isOpen, type RolloutDetail } from "../../api/rollouts.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Card } from "../../components/page.tsx";
 import { language, t } from "../../i18n.ts";
@@ -72,19 +72,23 @@ function withResults({ strategy, gates, cause }: RolloutDetail): { spec: GateSpe
 }
 
 export function GatesCard({ rollout }: { rollout: RolloutDetail }): JSX.Element {
+  const rows = withResults(rollout).filter(
+    (it) => it.result !== undefined || isOpen(rollout) || it.spec.endpoint !== undefined,
+  );
   return (
-    <Card title={t("rolloutGates")} description={t(`onUnknown_${rollout.strategy.onUnknown}`)} isFlush>
-      <ul class="gate-list">
-        {withResults(rollout).map(({ spec, result }, index) => (
+    <Card
+      title={t("rolloutGates")}
+      actions={<span class="muted">{t(`onUnknown_${rollout.strategy.onUnknown}`)}</span>}
+      isFlush
+    >
+      <ul class="item-list gates">
+        {rows.map(({ spec, result }, index) => (
           <li key={`${index + 1}`}>
+            <strong>{gateName(spec)}</strong>
             <div>
-              <strong>{gateName(spec)}</strong>
-              {result !== undefined && (
-                <p>
-                  <GateMessage result={result} />
-                </p>
-              )}
-              <p class={spec.type === "prometheus" ? "cell-note mono" : "cell-note"}>{condition(spec)}</p>
+              {result !== undefined && <GateMessage result={result} />}
+              {spec.type === "prometheus" && <span class="cell-note mono">{condition(spec)}</span>}
+              {spec.type !== "prometheus" && result === undefined && <span class="muted">{condition(spec)}</span>}
             </div>
             {result !== undefined && <Badge tone={TONES[result.verdict]}>{t(`verdict_${result.verdict}`)}</Badge>}
           </li>

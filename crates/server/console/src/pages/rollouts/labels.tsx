@@ -50,7 +50,7 @@ export function stepName(step: StepSelector): string {
 }
 
 export const gateName = ({ type, endpoint }: { type: GateSpec["type"]; endpoint?: string | null }): string =>
-  endpoint ? `${t(`gate_${type}`)} · ${endpoint}` : t(`gate_${type}`);
+  endpoint ? `${t(`gate_${type}`)} (${endpoint})` : t(`gate_${type}`);
 
 /** Shows a strategy's steps in one line. */
 export function StepChain({ steps }: { steps: Step[] }): JSX.Element {

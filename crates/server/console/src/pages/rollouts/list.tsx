@@ -45,7 +45,7 @@ function Progress({ rollout }: { rollout: Rollout }): JSX.Element | null {
 }
 
 function Row({ rollout }: { rollout: Rollout }): JSX.Element {
-  const mayReview = rollout.actions.includes("approve");
+  const mayReview = awaitsReview(rollout) && rollout.actions.includes("approve");
   return (
     <tr>
       <td>

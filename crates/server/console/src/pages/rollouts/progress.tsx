@@ -103,26 +103,36 @@ export function ClientsCard({ rollout, counts }: { rollout: RolloutDetail; count
     </a>
   );
   return (
-    <Card title={t("clientsByVersion")} description={t("clientsByAddress", { n: total })} actions={link}>
-      <dl class="client-counts">
-        {groups.map(({ kind, count }) => (
-          <div key={kind}>
-            <dt>
-              <span class={`client ${kind}`} />
-              {t(`clients_${kind}`)}
-            </dt>
-            <dd class="stat-value">
-              {formatNumber(count)} {total > 0 && <small>{Math.round((100 * count) / total)}%</small>}
-            </dd>
-          </div>
-        ))}
-      </dl>
-      <div class={total > MAX_DRAWN_CLIENTS ? "client-map bar" : "client-map"} aria-hidden="true">
-        {groups.map(({ kind, count }) =>
-          total > MAX_DRAWN_CLIENTS
-            ? count > 0 && <span key={kind} class={`client ${kind}`} style={{ flexGrow: String(count) }} />
-            : Array.from({ length: count }, (_, at) => <span key={`${kind} ${at}`} class={`client ${kind}`} />),
-        )}
+    <Card
+      title={t("clientsByVersion")}
+      actions={
+        <>
+          <span class="muted">{t("clientsByAddress")}</span>
+          {link}
+        </>
+      }
+    >
+      <div class="client-versions">
+        <dl class="client-counts">
+          {groups.map(({ kind, count }) => (
+            <div key={kind}>
+              <dt>
+                <span class={`client ${kind}`} />
+                {t(`clients_${kind}`)}
+              </dt>
+              <dd class="stat-value">
+                {formatNumber(count)} {total > 0 && <small>{Math.round((100 * count) / total)}%</small>}
+              </dd>
+            </div>
+          ))}
+        </dl>
+        <div class={total > MAX_DRAWN_CLIENTS ? "client-map bar" : "client-map"} aria-hidden="true">
+          {groups.map(({ kind, count }) =>
+            total > MAX_DRAWN_CLIENTS
+              ? count > 0 && <span key={kind} class={`client ${kind}`} style={{ flexGrow: String(count) }} />
+              : Array.from({ length: count }, (_, at) => <span key={`${kind} ${at}`} class={`client ${kind}`} />),
+          )}
+        </div>
       </div>
     </Card>
   );

@@ -9,7 +9,7 @@ import { Card } from "../../components/page.tsx";
 import { RelativeTime } from "../../components/time.tsx";
 import { displayName } from "../../display_name.ts";
 import { formatDateTime, t } from "../../i18n.ts";
-import { STATE_TONES, stepName } from "./labels.tsx";
+import { gateName, STATE_TONES, stepName } from "./labels.tsx";
 
 export function ApprovalsCard({ rollout }: { rollout: Rollout }): JSX.Element {
   const { approvals, requiredApprovals, state } = rollout;
@@ -56,11 +56,22 @@ function title({ event, step }: TimelineEntry, { strategy }: Rollout): string {
     : t(`rolloutState_${event}`);
 }
 
+/** Returns an entry's message without what the entry already shows. The server's other sentences stay in English. */
+function detail({ event, message, user }: TimelineEntry, { cause }: Rollout): string {
+  if (event === "rolled_back" && cause?.gate) return t("gateFailedShort", { name: gateName(cause.gate) });
+  const [, cohort] = /^Client addresses in the cohort: (\d+)\.$/.exec(message) ?? [];
+  if (cohort !== undefined && (event === "running" || event === "step")) return t("cohortSize", { n: Number(cohort) });
+  const prefix = ["Paused", "Rejected", "Aborted", "Promoted"]
+    .map((verb) => `${verb} by ${user}`)
+    .find((it) => message.startsWith(it));
+  return user === "" || prefix === undefined ? message : message.slice(prefix.length).replace(/^[.:] ?/, "");
+}
+
 export function TimelineCard({ rollout }: { rollout: RolloutDetail }): JSX.Element {
   const entries = rollout.timeline.map((entry, index) => (
     <li key={`${index + 1}`} class={TONES[entry.event]}>
       <strong>{title(entry, rollout)}</strong>
-      {entry.message !== "" && <p>{entry.message}</p>}
+      <p>{detail(entry, rollout)}</p>
       <span class="cell-note">{[formatDateTime(entry.time), displayName(entry.user)].filter(Boolean).join(" · ")}</span>
     </li>
   ));

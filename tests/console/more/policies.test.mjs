@@ -13,6 +13,7 @@ import {
   dialog,
   enterAs,
   field,
+  postJson,
   selectAction,
   submit,
   waitForRollouts,
@@ -49,6 +50,7 @@ test("a protected change is published after a reviewer with only masked read app
   await prepare("approved", [{ approvals: 1 }]);
   const author = await enterAs(world, "author", appUrl("approved"), AXE);
   await state(author.page, "Approval required").waitFor();
+  await field(author.page, "Description").fill("Order database");
   const form = await reviewEdit(author.page, "app.yaml", "pool: 2\npassword: second-secret\n");
   await form.getByText("The policy requires approval by another user.").waitFor();
   assert.equal(await method(form, "Emergency").count(), 0);
@@ -65,6 +67,7 @@ test("a protected change is published after a reviewer with only masked read app
   await assertAccessible(page);
   await row.getByRole("link", { name: "Review" }).click();
   await page.getByText("pool = 2").waitFor();
+  await page.locator("ins").getByText("Order database").waitFor();
   await page.getByText("<quorate:masked> (changed)").waitFor();
   assert.equal(await page.getByText("-secret").count(), 0);
   assert.equal(await button(page, "Reveal").count(), 0);
@@ -119,6 +122,44 @@ test("a policy that appears during the review is explained instead of reported a
   await button(form, "Publish").click();
   await form.getByText("The policy requires approval to change app.yaml.").waitFor();
   await confirm(form, "Request approval");
+  await close();
+});
+
+test("a freeze that starts during the review does not replace the chosen method", async () => {
+  await prepare("sudden");
+  const { page, close } = await enterAs(world, "author", appUrl("sudden"));
+  const form = await reviewEdit(page, "app.yaml", "pool: 2\n");
+  await method(form, "Staged").check();
+  await method(form, "Now").check();
+  await postJson(server, "/quorate/v1/freezes", { namespace: "sudden", durationMs: 3 * 86_400_000 });
+  await button(form, "Publish").click();
+  await form.getByText("Not during a freeze.").waitFor();
+  assert.ok(await button(form, "Publish").isDisabled());
+  await method(form, "Scheduled").check();
+  assert.ok(await button(form, "Schedule").isEnabled());
+  await field(form, "Publish at").fill(new Date(Date.now() + 86_400_000).toISOString().slice(0, 16));
+  await form.getByText("Enter a time after the freeze.").waitFor();
+  await close();
+});
+
+test("several drafts become one request, and undoing a protected change is blocked", async () => {
+  await prepare("batch");
+  await server.publish("other.yaml", "a: 1\n", { namespaceId: "batch", type: "yaml" });
+  await server.publish("other.yaml", "a: 2\n", { namespaceId: "batch", type: "yaml" });
+  await server.publish("policy.json", '{"rules":[{"approvals":1}]}', { namespaceId: "batch", groupName: "QUORATE" });
+  const { page, close } = await enterAs(world, "author", "/console/changes?ns=batch");
+  await button(page.getByRole("row", { name: /other\.yaml.*Updated/ }), "Roll back").click();
+  await page.getByRole("dialog").getByText("To request it, roll back or delete").waitFor();
+  assert.ok(await button(page.getByRole("dialog"), "Roll back").isDisabled());
+  for (const id of ["app.yaml", "other.yaml"]) {
+    await page.goto(configUrl(id, "&ns=batch"));
+    await write(page, editor(page, id), "edited: true\n");
+    await state(page, "Draft").waitFor();
+  }
+  await navigateTo(page, "Changes");
+  await button(page, "Review and publish all 2").click();
+  await submit(page.getByRole("dialog"), "Request approval");
+  await page.getByRole("region", { name: "Changes" }).getByText("edited: true").nth(1).waitFor();
   await close();
 });
 

@@ -145,6 +145,8 @@ export const getRollout = async (id: number, signal?: AbortSignal): Promise<Roll
 export interface ChangeDiff extends RolloutChange {
   /** `null` if a version is no longer stored. */
   diff: TextDiff | null;
+  /** The metadata fields that change, by their names in a publish. */
+  metadata?: { field: string; before: string; after: string }[];
 }
 
 /** Returns the changes with their contents. With `reveal`, they are not masked and the server writes audit records. */

@@ -21,12 +21,8 @@ interface Versions<T = ConfigVersion> {
   after: T | undefined;
 }
 
-/** Lists the differences that the content diff does not show. */
-export function MetadataDiff({ before, after }: Versions<ConfigMetadata & { content?: string }>): JSX.Element | null {
-  if (before === undefined || after === undefined) return null;
-  const rows = METADATA_FIELDS.map((field) => ({ label: fieldLabel(field), from: before[field], to: after[field] }));
-  const [from, to] = [detectLineEndings(before.content ?? ""), detectLineEndings(after.content ?? "")];
-  if (from !== "" && to !== "") rows.push({ label: t("lineEndings"), from: endingsLabel(from), to: endingsLabel(to) });
+/** Lists the values that differ. */
+export function Differences({ rows }: { rows: { label: string; from: string; to: string }[] }): JSX.Element | null {
   const changed = rows.filter((row) => row.from !== row.to);
   if (changed.length === 0) return null;
   return (
@@ -41,6 +37,15 @@ export function MetadataDiff({ before, after }: Versions<ConfigMetadata & { cont
       ))}
     </dl>
   );
+}
+
+/** Lists the differences that the content diff does not show. */
+export function MetadataDiff({ before, after }: Versions<ConfigMetadata & { content?: string }>): JSX.Element | null {
+  if (before === undefined || after === undefined) return null;
+  const rows = METADATA_FIELDS.map((field) => ({ label: fieldLabel(field), from: before[field], to: after[field] }));
+  const [from, to] = [detectLineEndings(before.content ?? ""), detectLineEndings(after.content ?? "")];
+  if (from !== "" && to !== "") rows.push({ label: t("lineEndings"), from: endingsLabel(from), to: endingsLabel(to) });
+  return <Differences rows={rows} />;
 }
 
 /** A read-only comparison of two versions of the config with the Data ID `id`. */

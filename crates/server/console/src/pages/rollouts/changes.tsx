@@ -4,7 +4,6 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { type ConfigKey, getConfig } from "../../api/configs.ts";
-import type { TextDiff } from "../../api/masking.ts";
 import { type ChangeDiff, getRolloutDiff, type Rollout } from "../../api/rollouts.ts";
 import { Badge } from "../../components/badge.tsx";
 import { LoadState } from "../../components/load_state.tsx";
@@ -13,22 +12,40 @@ import { showError } from "../../components/toast.tsx";
 import { configDraftKey, drafts, setDraft, versionOf } from "../../drafts.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { formatNumber, t } from "../../i18n.ts";
+import { METADATA_FIELDS } from "../../merge/version.ts";
 import { can } from "../../permissions.ts";
 import { navigate } from "../../router.ts";
 import { configHref } from "../config/links.ts";
 import { TextDiffView } from "../config/masked_diff.tsx";
+import { Differences, fieldLabel } from "../config/metadata_diff.tsx";
 import { MaskingNotice } from "../config/reveal.tsx";
 
 const TONES = { create: "good", update: "neutral", remove: "bad" } as const;
 /** Up to this many diffs are open at first. */
 const MAX_EXPANDED = 5;
 
-/** Opens the content that was rolled back as a draft. Versions published since then are merged at its review. */
-async function editAsDraft(key: ConfigKey, { before, after }: TextDiff): Promise<void> {
+/** Returns the console's name of a metadata field, or `undefined` if the console does not edit it. */
+const editableField = (field: string) => METADATA_FIELDS.find((it) => it === (field === "app" ? "application" : field));
+
+const metadataRows = ({ metadata = [] }: ChangeDiff) =>
+  metadata.map(({ field, before, after }) => {
+    const known = editableField(field);
+    return { label: known === undefined ? field : fieldLabel(known), from: before, to: after };
+  });
+
+/** Opens the version that was rolled back as a draft. Versions published since then are merged at its review. */
+async function editAsDraft(key: ConfigKey, { diff, metadata = [] }: ChangeDiff): Promise<void> {
   const live = await getConfig(key);
-  if (live?.encryptedDataKey === "" && before !== null && after !== null) {
-    const version = versionOf(live);
-    setDraft(configDraftKey(key), { ...version, content: after, origin: { ...version, content: before } });
+  if (live?.encryptedDataKey === "" && typeof diff?.before === "string" && diff.after !== null) {
+    const [origin, edited] = [
+      { ...versionOf(live), content: diff.before },
+      { ...versionOf(live), content: diff.after },
+    ];
+    for (const { field, before, after } of metadata) {
+      const known = editableField(field);
+      if (known !== undefined) [origin[known], edited[known]] = [before, after];
+    }
+    setDraft(configDraftKey(key), { ...edited, origin });
   }
   navigate(configHref(key));
 }
@@ -49,6 +66,7 @@ function Change({
   const isEditable =
     rollout.state === "rolled_back" &&
     diff?.isMasked === false &&
+    !change.metadata?.some((it) => it.field === "encryptedDataKey") &&
     !(configDraftKey(key) in drafts.value) &&
     can("w", { namespace: key.namespace, kind: "configs" });
   return (
@@ -59,6 +77,7 @@ function Change({
       </summary>
       {isOpen && (
         <div class="stack">
+          <Differences rows={metadataRows(change)} />
           {diff?.isChanged === false && !diff.isMasked && <p class="muted">{t("contentUnchanged")}</p>}
           {diff === null ? (
             <p class="muted">{t("rolloutContentDropped")}</p>
@@ -75,7 +94,7 @@ function Change({
               {t("openConfig")}
             </a>
             {isEditable && (
-              <button type="button" class="button small" onClick={() => void editAsDraft(key, diff).catch(showError)}>
+              <button type="button" class="button small" onClick={() => void editAsDraft(key, change).catch(showError)}>
                 {t("editAsDraft")}
               </button>
             )}

@@ -83,12 +83,7 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
             serde_json::to_vec(&found.await?)
         }
         PeerQuery::RolloutListeners { keys, labels } => {
-            let mut scope = SampleScope { keys: Vec::new(), labels };
-            for (config_key, md5) in keys {
-                let md5 = Md5::parse(&md5).ok_or("invalid MD5 in peer query")?;
-                scope.keys.push((key(config_key)?, md5));
-            }
-            let node = node.clone();
+            let (node, scope) = (node.clone(), SampleScope { keys: parse_versions(keys)?, labels });
             let sample = move || serde_json::to_vec(&local_listeners(&node, &scope));
             tokio::task::spawn_blocking(sample).await?
         }
@@ -143,6 +138,14 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
         }
     };
     Ok(response?)
+}
+
+/// Parses pairs of a config key and an MD5.
+fn parse_versions(pairs: Vec<(String, String)>) -> Result<Vec<(GroupKey, Md5)>, QueryFailure> {
+    let parse = |(key, md5): (String, String)| -> Result<_, QueryFailure> {
+        Ok((GroupKey::from_record(&key)?, Md5::parse(&md5).ok_or("invalid MD5 in peer query")?))
+    };
+    pairs.into_iter().map(parse).collect()
 }
 
 fn load(node: &Node, server: &Server) -> Load {

@@ -71,14 +71,14 @@ async fn check_anonymous_caller_reaches_only_open_routes(auth_cluster: &AuthClus
 /// A query string that names the resources in `dev` with the parameter names of every API version.
 const DEV_RESOURCE_QUERY: &str = "tenant=dev&namespaceId=dev&namespace=dev&customNamespaceId=dev&namespaceName=x\
     &namespaceDesc=x&dataId=marked&group=g&groupName=g&content=y&type=text&nid=1&id=1&ids=1\
-    &serviceName=g%40%40hidden&clusterName=DEFAULT&ip=10.1.2.3&port=80&ephemeral=false&healthy=true\
+    &serviceName=g%40%40unseen&clusterName=DEFAULT&ip=10.1.2.3&port=80&ephemeral=false&healthy=true\
     &metadata=%7B%7D&checkPort=80&useInstancePort4Check=true&healthChecker=%7B%22type%22%3A%22TCP%22%7D\
-    &key=dev%23%23g%40%40hidden&keys=marked%2Bg%2Bdev&search=blur&pageNo=1&pageSize=9";
+    &key=dev%23%23g%40%40unseen&keys=marked%2Bg%2Bdev&search=blur&pageNo=1&pageSize=9";
 
 /// Check 2 in tests/cluster/README.md.
 async fn check_routes_hide_other_tenants(auth_cluster: &AuthCluster) {
     let publish = format!("{}&content=whispered", config_path("dev", "marked"));
-    let instance = "/nacos/v1/ns/instance?serviceName=g%40%40hidden&namespaceId=dev";
+    let instance = "/nacos/v1/ns/instance?serviceName=g%40%40unseen&namespaceId=dev";
     let instance = format!("{instance}&ephemeral=false&ip=10.1.2.3&port=80");
     let namespace = "/nacos/v1/console/namespaces?customNamespaceId=dev&namespaceName=theirs";
     for path in [&*publish, &*instance, namespace] {
@@ -95,7 +95,7 @@ async fn check_routes_hide_other_tenants(auth_cluster: &AuthCluster) {
         // A request that is not denied, such as an empty list or a parameter error, must neither
         // change nor reveal the other tenant's data.
         let is_applied = status < 300 && method != "GET" && required_access != "open";
-        let markers = ["marked", "whispered", "hidden", "10.1.2.3", "theirs"];
+        let markers = ["marked", "whispered", "unseen", "10.1.2.3", "theirs"];
         let is_leaked = markers.into_iter().any(|mark| text.contains(mark));
         assert!(!is_applied && !is_leaked, "{method} {path}: {status} {text}");
     }
@@ -129,7 +129,7 @@ async fn check_paths_are_not_normalized(auth_cluster: &AuthCluster) {
     ] {
         for user in ["", "nacos"] {
             let request_path =
-                format!("{path}?dataId=a&group=g&tenant=dev&serviceName=g%40%40hidden");
+                format!("{path}?dataId=a&group=g&tenant=dev&serviceName=g%40%40unseen");
             let (found, text) = auth_cluster.request_as(user, "GET", &request_path).await;
             assert_eq!(found, status, "{path} by {user:?}: {text}");
         }

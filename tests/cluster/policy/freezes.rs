@@ -59,6 +59,13 @@ async fn freeze_blocks_writes_and_steps_but_not_recovery() {
 
     let freeze = json!({"namespace": "public", "durationMs": 3_600_000, "reason": "annual sale"});
     assert_eq!(writer.post("freezes", &freeze).await.status, 403);
+    // A route that has no dry run must not write instead.
+    let abort = format!("rollouts/{aborted}/abort");
+    let rollout = json!({"changes": change("dry-run")});
+    for (route, body) in [("freezes", &freeze), ("rollouts", &rollout), (&*abort, &json!({}))] {
+        let response = admin.post(&format!("{route}?dry-run=true"), body).await;
+        assert!(response.status == 400 && response.text().contains("dry"), "{response:?}");
+    }
     ok(&admin.post("freezes", &freeze).await);
     for caller in [&writer, &admin] {
         assert_error(&caller.publish("app", "new").await, 409, "frozen", "(annual sale)");

@@ -17,7 +17,9 @@ use serde_json::json;
 use self::report::{DraftReport, PolicyReport};
 use crate::api::http::audit_subject::AuditSubject;
 use crate::api::http::error_code::WithErrorCode;
-use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
+use crate::api::http::nacos::config::publish_options::{
+    InvalidOption, NO_DRY_RUN, freshness, is_dry_run,
+};
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, json as json_response, set_revision,
@@ -147,6 +149,10 @@ async fn freeze(
     parts: &Parts,
     bytes: &[u8],
 ) -> Result<Response, EarlyResponse> {
+    let query = FormParams::parse(parts.uri.query().unwrap_or_default(), Form::None);
+    if !matches!(query.and_then(|params| is_dry_run(&params)), Ok(false)) {
+        return Err(bad_request(&NO_DRY_RUN));
+    }
     let request: FreezeRequest = parse_body(bytes)?;
     let key =
         client.caller.authorize(parse_key(&request.namespace, POLICY_GROUP, POLICY_DATA_ID)?)?;

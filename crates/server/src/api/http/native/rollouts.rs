@@ -14,6 +14,7 @@ use serde_json::json;
 
 use crate::api::http::audit_subject::AuditSubject;
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::nacos::config::publish_options::is_dry_run;
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON, Response, set_revision};
 use crate::api::http::stale_header::mark_if_stale;
@@ -130,9 +131,11 @@ fn parse_id(parts: &Parts) -> Result<u64, RolloutError> {
     id.ok_or_else(|| RolloutError::invalid("id", "must be the number of a rollout"))
 }
 
-/// Rejects `?dryRun=true`, which other routes support, so that it never results in a write.
+/// Rejects `?dry-run`, which other routes support, and `?dryRun=true`, so that neither results in a
+/// write.
 fn reject_dry_run(parts: &Parts) -> Result<(), RolloutError> {
-    if request::flag(&parse_query(parts)?, "dryRun")? {
+    let query = parse_query(parts)?;
+    if is_dry_run(&query) != Ok(false) || request::flag(&query, "dryRun")? {
         return Err(RolloutError::invalid(
             "dryRun",
             "is supported only in the body of POST /rollouts",

@@ -144,6 +144,7 @@ async fn masking_protects_views_and_writes_but_not_client_reads() {
     check_views_and_diffs_are_masked_until_revealed(&masked).await;
     check_masked_view_cannot_be_published(&masked).await;
     check_writer_cannot_test_guesses(&masked).await;
+    check_type_change_does_not_unmask_gray_release(&masked).await;
     check_namespace_without_rules(&masked).await;
     check_write_only_user_keeps_compare_and_set_without_rules(&masked).await;
     check_rules_are_validated(&masked).await;
@@ -266,6 +267,19 @@ async fn check_writer_cannot_test_guesses(masked: &MaskedCluster) {
     }
     assert!(diffs.iter().all(|diff| *diff == diffs[0]), "{diffs:#?}");
     assert!(diffs[0]["after"].as_str().unwrap().contains("(not compared)"), "{diffs:#?}");
+}
+
+async fn check_type_change_does_not_unmask_gray_release(masked: &MaskedCluster) {
+    let publish = async |user: &str, options: &str, content: &str| {
+        let path = format!("{}&{options}", nacos_path("no-extension"));
+        assert_eq!(masked.publish(user, &path, content).await.text(), "true", "{options}");
+    };
+    let route = format!("configs/view?{}&version=gray:tag_t", native_key("no-extension"));
+    publish("dev", "type=yaml", "a: 1").await;
+    publish("dev", "tag=t", &content("secrets:\n  db: @@\n", "gray")).await;
+    assert_eq!(masked.get("editor", &route).await["content"], "secrets = <quorate:masked>\n");
+    publish("editor", "type=properties", "a=1").await;
+    assert_eq!(masked.get("editor", &route).await["content"], "<quorate:masked>\n");
 }
 
 async fn check_namespace_without_rules(masked: &MaskedCluster) {

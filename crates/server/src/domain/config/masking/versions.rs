@@ -1,6 +1,7 @@
 //! Views and diffs of a config's stored versions: the current one, those in its history, and its
 //! gray releases. The functions block.
 
+use quorate_core::content::ContentType;
 use quorate_core::key::GroupKey;
 use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::gray::GrayRelease;
@@ -118,6 +119,11 @@ impl FoundVersion {
             app: gray.app.to_string(),
             ..VersionView::default()
         };
+        // A writer can change the type later. YAML also parses as properties, but without the
+        // nesting that makes a value secret, so only the data ID may then select that format.
+        let is_formal_newer = formal.is_some_and(|it| it.modify_revision() > gray.modify_revision);
+        let is_doubtful = is_formal_newer && content_type == ContentType::Properties;
+        let content_type = if is_doubtful { ContentType::Text } else { content_type };
         let content = ContentVersion { content: gray.content.clone(), content_type };
         Self { content, md5: gray.md5.to_string(), metadata }
     }

@@ -44,7 +44,7 @@ impl Naming {
     /// are notified.
     pub(super) fn record_notification(&self, key: &ServiceKey) -> bool {
         let mut guard = self.list_changes.lock(key);
-        guard.record_notification(&snapshot(&self.node, key))
+        guard.record_notification(&snapshot(&self.node, key), &self.bodies)
     }
 
     /// Returns the current list, or one that was built after `built_after`.

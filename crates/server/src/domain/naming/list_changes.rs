@@ -15,6 +15,7 @@ use quorate_core::naming::{Instance, InstanceId, ServiceKey};
 use tokio::time::Instant;
 
 use super::records::Service;
+use super::service_info::InstanceListCache;
 
 const SHARDS: usize = 64;
 /// Maximum number of tracked services per shard. A full shard is cleared, which costs at most one
@@ -77,14 +78,25 @@ impl ListGuard<'_> {
     }
 
     /// Records the snapshot for a notification. Returns false if every subscriber has this list
-    /// already.
-    pub(super) fn record_notification(&mut self, service: &Service) -> bool {
+    /// already. Otherwise, removes the service's lists from `bodies`.
+    pub(super) fn record_notification(
+        &mut self,
+        service: &Service,
+        bodies: &InstanceListCache,
+    ) -> bool {
         if self.lists.len() >= MAX_SERVICES_PER_SHARD {
             self.lists.clear();
         }
         let fingerprint = Some(fingerprint(self.hasher, service));
         let list = TrackedList { fingerprint, notified_at: Instant::now() };
-        self.lists.insert(service.key.clone(), list).is_none_or(|it| it.fingerprint != fingerprint)
+        let previous = self.lists.insert(service.key.clone(), list);
+        let is_changed = previous.is_none_or(|it| it.fingerprint != fingerprint);
+        if is_changed {
+            // A write reaches the store before the registry's change counter. An older list can
+            // therefore still look current, and the write's own notification will be skipped.
+            bodies.remove(&service.key);
+        }
+        is_changed
     }
 }
 
@@ -107,7 +119,11 @@ fn fingerprint(hasher: &RandomState, service: &Service) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+    use quorate_core::naming::filter::InstanceFilter;
+
     use super::*;
+    use crate::domain::naming::service_info::{CachedBody, ListFormat};
 
     fn service(edit: impl FnOnce(&mut Instance)) -> Service {
         let mut instance = Instance {
@@ -146,22 +162,47 @@ mod tests {
         ];
         for (number, edit) in edits.into_iter().enumerate() {
             let (changes, before) = (ListChanges::default(), service(|_| ()));
-            let mut guard = changes.lock(&before.key);
-            assert!(guard.record_notification(&before));
+            let (mut guard, bodies) = (changes.lock(&before.key), InstanceListCache::default());
+            assert!(guard.record_notification(&before, &bodies));
             guard.record_read(&before);
-            assert!(!guard.record_notification(&Service { changed: 2, refreshed_ms: 2, ..before }));
-            assert!(guard.record_notification(&service(edit)), "edit {number}");
+            assert!(
+                !guard.record_notification(
+                    &Service { changed: 2, refreshed_ms: 2, ..before },
+                    &bodies
+                )
+            );
+            assert!(guard.record_notification(&service(edit), &bodies), "edit {number}");
         }
     }
 
     #[test]
     fn notification_is_needed_after_client_read_transient_list() {
         let (changes, list) = (ListChanges::default(), service(|_| ()));
-        let mut guard = changes.lock(&list.key);
-        assert!(guard.record_notification(&list));
+        let (mut guard, bodies) = (changes.lock(&list.key), InstanceListCache::default());
+        assert!(guard.record_notification(&list, &bodies));
         guard.record_read(&service(|it| it.healthy = false));
         guard.record_read(&list);
-        assert!(guard.record_notification(&list));
-        assert!(!guard.record_notification(&list));
+        assert!(guard.record_notification(&list, &bodies));
+        assert!(!guard.record_notification(&list, &bodies));
+    }
+
+    #[test]
+    fn notification_evicts_older_list_with_same_change_counter() {
+        let (changes, list) = (ListChanges::default(), service(|_| ()));
+        let (mut guard, bodies) = (changes.lock(&list.key), InstanceListCache::default());
+        assert!(guard.record_notification(&list, &bodies));
+        let cached = CachedBody {
+            form: ListFormat::Grpc,
+            filter: InstanceFilter::default(),
+            changed: list.changed,
+            built_at: Instant::now(),
+            cache_millis: 0,
+            body: Bytes::from_static(b"{}"),
+        };
+        bodies.insert(&list.key, cached);
+        assert!(!guard.record_notification(&list, &bodies));
+        assert!(bodies.get(&list.key, |_| true).is_some());
+        assert!(guard.record_notification(&service(|it| it.enabled = false), &bodies));
+        assert!(bodies.get(&list.key, |_| true).is_none());
     }
 }

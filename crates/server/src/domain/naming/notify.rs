@@ -92,13 +92,13 @@ pub(crate) async fn run_notifications(naming: Arc<Naming>) {
         for service in to_notify {
             // A snapshot of a large service takes a while, and there may be thousands of services.
             tokio::task::coop::consume_budget().await;
+            // The previous list is a close enough estimate, and costs no serialization.
+            let bytes = naming.bodies.get(&service, |_| true).map_or(0, |body| body.len());
             if !naming.record_notification(&service) {
                 let until = now + naming.settings.merge_window;
                 windows.open.insert(service, until);
                 continue;
             }
-            // The previous list is a close enough estimate, and costs no serialization.
-            let bytes = naming.bodies.get(&service, |_| true).map_or(0, |body| body.len());
             naming.subscriptions.notify(&service);
             windows.open.insert(service, now + merge_window(naming.settings.merge_window, bytes));
         }

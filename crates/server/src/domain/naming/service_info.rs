@@ -196,6 +196,14 @@ impl InstanceListCache {
             .map(|cached| cached.body.clone())
     }
 
+    /// Removes all lists of a service.
+    pub(super) fn remove(&self, key: &ServiceKey) {
+        let mut cache = self.0.lock();
+        let removed = cache.bodies.remove(key).unwrap_or_default();
+        let bytes: usize = removed.iter().map(|cached| cached.body.len()).sum();
+        cache.bytes = cache.bytes.saturating_sub(bytes);
+    }
+
     pub(super) fn insert(&self, key: &ServiceKey, cached: CachedBody) {
         let mut cache = self.0.lock();
         if cache.bytes > MAX_CACHE_BYTES {

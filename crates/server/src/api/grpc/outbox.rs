@@ -480,7 +480,7 @@ impl Outbox {
                 | PushStage::Acknowledged { .. } => {}
             }
         }
-        let mut is_due = !self.queue.is_empty();
+        let mut is_due = !self.queue.is_empty() || self.large_list_bytes().is_some();
         for fuzzy in self.fuzzy.values_mut() {
             let (late, again) = fuzzy.check_timeouts(now);
             if let Some(id) = late {

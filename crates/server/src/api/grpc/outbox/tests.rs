@@ -241,3 +241,18 @@ fn large_list_is_dropped_after_unsubscribe() {
     assert!(outbox.next_large_list(now, "", &LargeSource(None), 2).is_none());
     assert_eq!((outbox.len(), outbox.large_list_bytes()), (0, None));
 }
+
+#[test]
+fn large_list_wakes_serial_client_after_other_push_times_out() {
+    let mut outbox = Outbox { one_push_at_a_time: true, ..Outbox::default() };
+    let now = Instant::now();
+    outbox.service_changed(&ServiceKey::new("public", "G", "large").unwrap());
+    outbox.changed(&key("a"), TENANT_ABSENT);
+    assert!(body(outbox.next(now, "", &LargeSource(Some("v1")), || 1)).contains("dataId"));
+    assert_eq!(outbox.large_list_bytes(), None);
+    outbox.wait(Waker::noop());
+    let later = now + ACK_TIMEOUT;
+    outbox.check_timeouts(later, later, "", || 0);
+    assert_eq!(outbox.large_list_bytes(), Some(100_001));
+    assert!(outbox.waker.is_none(), "the stream was not woken");
+}

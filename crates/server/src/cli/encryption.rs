@@ -195,7 +195,8 @@ fn describe(status: &EncryptionStatus) -> String {
     if !unused.is_empty() {
         let keys = key_list(&unused, false);
         notes.push_str(&format!(
-            "No node or scheduled backup needs: {keys}. Backups that you saved yourself may.\n"
+            "No node or scheduled backup needs: {keys}. Other backups may: those that you saved \
+             yourself, those at an earlier backup_url, and those from before a restore.\n"
         ));
     }
     text.push_str(&format!("\n{}", output::table(&rows)));

@@ -33,8 +33,8 @@ pub(crate) enum ReviewError {
     #[error("user {0:?} is the author of this change and cannot review it; ask another reviewer")]
     IsAuthor(String),
     #[error(
-        "this change was submitted without a user account, so no reviewer can be shown to differ \
-         from its author; log in as a user and submit it again"
+        "this change was submitted without a user account, so its author is unknown and it cannot \
+         be reviewed; log in as a user and submit it again"
     )]
     UnknownAuthor,
 }

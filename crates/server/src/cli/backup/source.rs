@@ -22,7 +22,7 @@ const HEADING: &str = "Backup storage options";
 /// The flags for reading backups from a destination.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct StorageArgs {
-    /// Cluster whose backups to use, if the destination has those of several
+    /// Cluster whose backups to use, if the destination has backups of several clusters
     #[arg(long, value_name = "ID", help_heading = HEADING)]
     cluster_id: Option<String>,
     /// URL of the S3 service [env: QUORATE_BACKUP_S3_ENDPOINT]

@@ -31,7 +31,7 @@ async fn publish(client: &Client, count: usize, revisions: &mut Vec<u64>) {
     }
 }
 
-/// Makes `changes` changes in `kills + 2` phases: beside a stalled webhook, during an outage of the
+/// Makes `changes` changes in `kills + 2` phases: with a stalled webhook, during an outage of the
 /// receiver, and before each leader kill. Asserts that every event arrives, first in order.
 pub(crate) async fn deliver_through_faults(changes: usize, kills: usize) -> SignedDeliveries {
     let home = tempfile::tempdir().unwrap();

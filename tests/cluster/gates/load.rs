@@ -47,7 +47,7 @@ impl LatencyProbe {
     }
 }
 
-/// Prints the slowest write beside that of a plain publish. For meaningful times, set
+/// Prints the slowest write during a rollout and during a plain publish. For meaningful times, set
 /// `QUORATE_RELEASE_BINARY` to an optimized server.
 #[tokio::test]
 #[ignore = "long: 10,000 listeners and a minute of baking"]

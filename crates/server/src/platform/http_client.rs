@@ -1,4 +1,4 @@
-//! The HTTP client that the server uses for OIDC providers and the CLI uses for Quorate and Nacos.
+//! The HTTP client for OIDC providers, S3, webhooks and rollout gates, and for the CLI.
 //!
 //! The client never follows a redirect and never repeats a request that may have reached the
 //! server. Instance health checks do not use it, because they must connect to exactly the address

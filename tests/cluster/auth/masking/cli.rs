@@ -1,4 +1,4 @@
-//! The CLI masks secrets in its diffs, views and search results, unless it is told to reveal them.
+//! The CLI masks secrets in its diffs, views and search results, unless `--reveal` is passed.
 
 use super::{CONFIGS, MARKER, MaskedCluster, content};
 use crate::harness::{CommandOutput, quorate_with};

@@ -11,8 +11,8 @@ use std::task::{Context, Poll};
 use futures_util::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Total size of the lists that have a turn, per worker thread. This is roughly what a connection
-/// writes before its task yields, and takes less than a millisecond.
+/// Total size of the lists being sent at one time, per worker thread. A connection writes about this
+/// much before its task yields, which takes less than a millisecond.
 const BYTES_PER_WORKER: usize = 512 * 1024;
 
 /// The node's queue of connections that wait for a turn. It has at most one entry per push stream.

@@ -104,7 +104,7 @@ impl FeedFilter {
     }
 }
 
-/// A consumer of the feed: what it asked for, and what it may see.
+/// A consumer of the feed: its filter and its permissions.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FeedConsumer<'a> {
     pub(crate) filter: &'a FeedFilter,

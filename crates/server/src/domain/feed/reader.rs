@@ -37,7 +37,7 @@ pub(crate) struct NextEvent {
 #[derive(Debug)]
 pub(crate) enum FeedStep {
     Event(Box<NextEvent>),
-    /// The reader passed over many events that the consumer does not receive, and more follow.
+    /// The reader skipped many events that the consumer does not receive, and more follow.
     Scanning,
     /// There is no further event up to this revision.
     CaughtUp(Revision),
@@ -48,7 +48,7 @@ pub(crate) enum FeedStep {
 pub(crate) struct FeedReader {
     cluster: u64,
     cursor: FeedCursor,
-    /// Whether the consumer's last event was a gap, so that another would tell it nothing new.
+    /// Whether the consumer's last event was a gap, which makes another gap redundant.
     is_gap_reported: bool,
 }
 

@@ -3,7 +3,7 @@
 //! An address is *degraded* in a sample if it has fewer listeners or fewer healthy instances than in
 //! the baseline. It is *lost* if it was degraded in 3 of the last 6 samples, or if its gRPC
 //! connection was replaced 3 times within 60 samples. The second condition catches a crash loop
-//! whose process is running at most sample times.
+//! in which the process is running whenever a sample is taken.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

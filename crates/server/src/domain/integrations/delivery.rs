@@ -131,7 +131,7 @@ impl Integrations {
 struct DeliveryWorker<'a> {
     integrations: &'a Integrations,
     name: &'a str,
-    /// The revision that created the webhook, which tells it from a later one with the same name.
+    /// The revision that created the webhook, to distinguish it from a later one of that name.
     created: Revision,
     reader: FeedReader,
     delivered_ms: Option<u64>,

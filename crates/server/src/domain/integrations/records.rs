@@ -70,7 +70,7 @@ fn key<T: IntegrationRecord>(name: &str) -> KvKey {
 }
 
 /// Returns the key of the entry that every administrative change writes. It serializes those
-/// changes, so that limits and references hold, and tells a waiting delivery to try again.
+/// changes, so that limits and references hold, and makes a waiting delivery retry.
 pub(super) fn version_key() -> KvKey {
     KvKey::new(Table::Integration, "version")
 }

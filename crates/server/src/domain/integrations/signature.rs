@@ -37,7 +37,7 @@ pub(super) fn sign(keys: &[hmac::Key], id: &str, timestamp: &str, body: &[u8]) -
 mod tests {
     use super::*;
 
-    /// The values are those of the signing test in the reference libraries.
+    /// Uses the test vector of the Standard Webhooks libraries.
     #[test]
     fn signature_matches_reference_vector() {
         let key = parse_secret("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();

@@ -75,7 +75,7 @@ pub(crate) struct Protection<'a> {
     pub(crate) is_freezable: bool,
 }
 
-/// What a policy requires for a change of several configs.
+/// A policy's requirements for a change of several configs.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Requirements {
     /// The highest number of approvals that one of the configs needs.

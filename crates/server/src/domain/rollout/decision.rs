@@ -158,7 +158,7 @@ pub(crate) fn decide_step(
 ) -> StepDecision {
     let is_running = progress.state == RolloutState::Running;
     let is_paused_by_freeze = progress.pause == Some(PauseReason::Freeze);
-    // The clients of the backed-up cluster are not here, so the gates say nothing about them.
+    // After a restore, the original clients may not be connected, so gate results are unreliable.
     if progress.cluster != situation.cluster {
         let must_pause = is_running || is_paused_by_freeze;
         return if must_pause {

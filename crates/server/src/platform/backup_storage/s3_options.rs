@@ -7,7 +7,7 @@ use crate::platform::http_client::Url;
 /// The region that S3-compatible services without regions accept.
 const DEFAULT_REGION: &str = "us-east-1";
 
-/// How to reach an S3 service. Nothing is looked up implicitly.
+/// The connection options for an S3 service. None are discovered implicitly.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct S3Options {
     pub(crate) endpoint: Option<Url>,

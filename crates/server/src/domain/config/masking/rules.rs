@@ -1,4 +1,4 @@
-//! The rules in a namespace's `QUORATE/secrets.json`, which say what is secret.
+//! The rules in a namespace's `QUORATE/secrets.json`, which select the values to mask.
 
 use std::sync::{Arc, LazyLock};
 

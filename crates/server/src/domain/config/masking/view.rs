@@ -44,7 +44,7 @@ pub(crate) enum HiddenReason {
     InvalidRules,
 }
 
-/// Whether a diff may tell that a secret changed.
+/// Whether a diff may show that a secret changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SecretComparison {
     Allowed,
@@ -267,7 +267,7 @@ impl Flattener<'_> {
         match document {
             Value::Null => {}
             Value::Object(_) | Value::Array(_) => self.add_value(String::new(), document, None)?,
-            // Plain text is valid YAML, but no name says whether it is secret.
+            // Plain text is valid YAML, but has no property name to match against the rules.
             Value::Bool(_) | Value::Number(_) | Value::String(_) => {
                 return Err(HiddenReason::Unparsable);
             }

@@ -220,7 +220,7 @@ fn resolve_time(state: &State, target: LogTime, now: LogTime) -> Result<Revision
     let last = state.all_history().rfind(|entry| entry.time <= target).map(|entry| entry.revision);
     let last = last.or((floor.time <= target).then_some(floor.revision));
     let last = last.ok_or(InvalidTarget::BeforeHistory { target, start: floor.time })?;
-    // An entry dated after `now` was written under a wrong clock, so its date says nothing.
+    // An entry dated after `now` was written under a wrong clock, so its date is ignored.
     let is_later = |entry: &&std::sync::Arc<HistoryEntry>| entry.time > target && entry.time <= now;
     let first_later = state.all_history().find(is_later).map(|entry| entry.revision);
     let before = |revision: Revision| Revision(revision.0.saturating_sub(1));

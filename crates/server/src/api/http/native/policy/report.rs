@@ -38,7 +38,7 @@ struct FreezeReport {
     until: u64,
 }
 
-/// What applies to one config.
+/// The policy's requirements for one config.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ProtectionReport<'a> {

@@ -228,7 +228,7 @@ fn write_error(
     if !matches!(failure, OperationError::CasMismatch { .. }) {
         return failed(failure);
     }
-    // Apply does not say which revision differs, but this node has now applied that write.
+    // The reply does not name the conflicting config, but this node has now applied that change.
     match restore::find_conflict(&app.node, expected) {
         Some(conflict) => batch_error(&conflict),
         None => {

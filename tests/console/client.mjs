@@ -28,6 +28,8 @@ export async function listen(server, dataId, ip, { namespace, exitsOn, token } =
   const ended = run().catch((error) => {
     if (!signal.aborted) throw error;
   });
+  // `stop` reports the failure. An unhandled rejection would hide the error that ended the servers.
+  ended.catch(() => undefined);
   return {
     content: () => current.content,
     /** Waits until the client has received this content. */

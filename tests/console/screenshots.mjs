@@ -64,7 +64,7 @@ const configPath = (ns, app) => `config?ns=${ns}&group=DEFAULT_GROUP&id=${app}.y
 
 /** The name, path and optional action of each screenshot. */
 const SHOTS = [
-  ["rollout-running", "rollout?ns=prod&rollout=3"],
+  ["rollout-running", "rollout?ns=prod&rollout=3", (page) => page.locator(".cm-editor").first().waitFor()],
   ["rollout-rolled-back", "rollout?ns=prod&rollout=2"],
   ["rollout-review", "rollout?ns=prod&rollout=5"],
   ...LIST_PAGES.split(" ").map((name) => [name, `${name}?ns=prod`]),

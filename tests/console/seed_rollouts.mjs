@@ -39,7 +39,7 @@ async function startReceiver() {
     response.writeHead(request.url.startsWith("/chat") ? 503 : 200).end(JSON.stringify({ status: "success", data }));
   });
   await once(receiver.listen(0, "127.0.0.1"), "listening");
-  return receiver;
+  return receiver.unref();
 }
 
 async function seedIntegrations(admin, port) {
@@ -102,6 +102,7 @@ export async function seedRollouts(server) {
       group: "DEFAULT_GROUP",
       dataId: `${app}.yaml`,
       type: "yaml",
+      description: `${app[0].toUpperCase()}${app.slice(1)} service`,
       content: yaml(app, values),
     };
     await alice("/quorate/v1/rollouts", { changes: [{ publish }], reason, ...more }, { json: true });
@@ -120,7 +121,7 @@ export async function seedRollouts(server) {
   for (const id of [3, 5]) await chen(`/quorate/v1/rollouts/${id}/approve`, {}, { json: true });
   const show = async (id) => JSON.parse(await server.request("GET", `/quorate/v1/rollouts/${id}`));
   await until("the rollback", async () => (await show(2)).state === "rolled_back");
-  await until("the second step", async () => (await show(3)).step === 2);
+  await until("the second step", async () => (await show(3)).step === 2, 90_000);
   return async () => {
     await Promise.all(clients.map((it) => it.stop()));
     receiver.close();

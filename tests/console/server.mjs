@@ -14,12 +14,12 @@ export const PASSWORD = "S3cret!x";
 const START_MS = 30_000;
 
 /** Polls until the callback returns a result or the timeout expires. */
-export async function until(description, condition) {
-  const end = Date.now() + START_MS;
+export async function until(description, condition, timeoutMs = START_MS) {
+  const end = Date.now() + timeoutMs;
   for (;;) {
     const found = await condition().catch(() => undefined);
     if (found) return found;
-    if (Date.now() > end) throw new Error(`timed out after ${START_MS} ms waiting for ${description}`);
+    if (Date.now() > end) throw new Error(`timed out after ${timeoutMs} ms waiting for ${description}`);
     await pause(50);
   }
 }

@@ -75,6 +75,7 @@ test("a user lands in a readable namespace and is offered only permitted pages",
   assert.deepEqual(await sidebar(page).getByRole("link").allInnerTexts(), [
     "Overview",
     "Configurations",
+    "Rollouts",
     "Gray releases",
     "Listeners",
     "Changes",
@@ -129,7 +130,7 @@ test("on a phone, the drawer opens every page, and each is accessible and fits t
   const menu = page.getByRole("button", { name: "Menu", exact: true });
   await menu.click();
   const names = await sidebar(page).getByRole("link").allInnerTexts();
-  assert.equal(names.length, 14);
+  assert.equal(names.length, 16);
   await page.keyboard.press("Escape");
   for (const name of names) {
     await sidebar(page).waitFor({ state: "hidden" });

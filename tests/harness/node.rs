@@ -245,12 +245,12 @@ impl Node {
         self.child.as_ref().expect("a running node").id()
     }
 
-    /// Returns the process's resident set size in bytes.
+    /// Returns the process's resident memory in bytes, without the pages of its large debug binary.
     pub(crate) fn resident_bytes(&self) -> u64 {
         let id = self.id();
         let status =
             fs::read_to_string(format!("/proc/{id}/status")).expect("the process's status");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
         let pages = line.and_then(|line| line.trim().strip_suffix(" kB"));
         pages.and_then(|kib| kib.parse::<u64>().ok()).expect("its resident size") * 1024
     }

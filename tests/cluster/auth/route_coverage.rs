@@ -19,6 +19,8 @@ pub(crate) fn routes() -> Vec<(String, String, String)> {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         let (path, footnote) = cells[2].trim_start_matches('`').split_once('`').expect("a path");
         let context = if footnote.contains('²') { "" } else { "/nacos" };
+        // A watch never ends unless its cursor is rejected. The `events` tests cover its stream.
+        let path = path.replace("/v1/watch", "/v1/watch?after=invalid");
         (cells[1].to_owned(), format!("{context}{path}"), cells[3].to_owned())
     })
     .collect()

@@ -65,7 +65,7 @@ async fn masked_read_user_gets_no_secret_from_any_route() {
     let (mut masked_routes, mut readable_routes) = (Vec::new(), 0);
     for (data_id, _) in CONFIGS {
         let queries = queries(&masked, data_id).await;
-        for (method, route, _) in routes.iter().filter(|(_, path, _)| path != WATCH) {
+        for (method, route, _) in &routes {
             // A denial does not depend on the content, so one config is enough for those routes.
             let is_first = data_id == CONFIGS[0].0;
             if !is_first && !route.starts_with("/quorate/") {

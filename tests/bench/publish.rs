@@ -16,7 +16,7 @@ const OPEN_LOOP_CLIENTS: usize = 64;
 /// Interval between the checks that all systems are idle before a measurement window. A system can
 /// stay busy for seconds while it removes the instances of disconnected clients.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Total CPU usage, in cores, below which the systems count as idle.
+/// CPU usage per system, in cores, below which the systems count as idle.
 const MAX_IDLE_CORES: f64 = 0.1;
 /// Maximum number of idle checks before continuing anyway.
 const MAX_IDLE_CHECKS: usize = 40;
@@ -109,7 +109,8 @@ pub(crate) fn wait_until_idle(clusters: &[Cluster]) {
     for _ in 0..MAX_IDLE_CHECKS {
         let before = cpu();
         std::thread::sleep(IDLE_CHECK_INTERVAL);
-        if cpu() - before < MAX_IDLE_CORES * IDLE_CHECK_INTERVAL.as_secs_f64() {
+        let cores = (cpu() - before) / IDLE_CHECK_INTERVAL.as_secs_f64();
+        if cores < MAX_IDLE_CORES * clusters.len() as f64 {
             return;
         }
     }

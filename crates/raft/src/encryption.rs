@@ -2,7 +2,7 @@
 //!
 //! - [`keyring`], `cipher`: this node's keys, key derivation and AES-256-GCM.
 //! - `inventory`: finds out which key each file of a data directory uses.
-//! - [`report`]: what a node tells its peers about its keys and files.
+//! - [`report`]: a node's report of its keys and files, for its peers.
 //! - [`rotation`]: changes the cluster's active key.
 //! - `rewriter`: replaces the files that do not use the active key.
 

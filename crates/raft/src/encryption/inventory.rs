@@ -27,7 +27,7 @@ const MAX_DEPTH: usize = 4;
 pub(crate) enum FileRole {
     Segment,
     Snapshot,
-    /// A history file. It also stands for the sled database beside it, which has the same key.
+    /// A history file. It also represents the sled database next to it, which has the same key.
     Store,
     /// A backup that awaits download.
     Backup,

@@ -18,7 +18,7 @@ impl LogHandle {
         self.shared.state.lock().last_index_through(|segment| segment.key() != Some(key))
     }
 
-    /// Asks the writer to start a new segment if the write key has changed, and to delete emptied
+    /// Instructs the writer to start a new segment if the write key has changed, and to delete emptied
     /// segments. It does not start one while the next file is not preallocated, so repeat the
     /// request until [`Self::key`] changes.
     pub(crate) async fn follow_write_key(&self) -> Result<(), LogError> {

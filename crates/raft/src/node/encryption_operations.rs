@@ -20,7 +20,7 @@ impl Node {
         self.inner.rotator.active_key()
     }
 
-    /// Asks every member for its keys and the state of its files.
+    /// Queries every member for its keys and the state of its files.
     pub async fn member_keys(&self) -> Vec<MemberKeys> {
         self.inner.rotator.member_keys().await
     }

@@ -44,7 +44,7 @@ export async function refreshPermissions(): Promise<void> {
   arePermissionsSettled.value = true;
 }
 
-/** Whoever may read a config may also read its masked view. */
+/** Read permission includes the masked view. */
 const includes = (letters: string, action: Action): boolean =>
   letters.includes(action) || (action === "m" && letters.includes("r"));
 

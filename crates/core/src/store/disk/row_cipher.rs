@@ -48,7 +48,7 @@ impl RowCipher {
     }
 
     /// Returns the keys of the directory's history files. They use the same key as sled, so that
-    /// their headers tell which key a directory needs without opening sled, which would write.
+    /// their headers show which key a directory needs without opening sled, which would write.
     pub(super) fn history_keys(&self, keys: &Keys) -> HistoryKeys {
         let key = self.cipher.as_ref().map(|cipher| cipher.header().key.clone());
         HistoryKeys { keys: keys.clone(), key }

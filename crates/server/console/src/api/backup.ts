@@ -75,7 +75,7 @@ export type BackupSchedule = EnabledSchedule | { enabled: false };
 export const getBackupSchedule = async (list: boolean, signal?: AbortSignal): Promise<BackupSchedule> =>
   (await requestJson("GET", "/quorate/v1/backups", { params: { list }, signal })) as BackupSchedule;
 
-/** Asks the leader to take a scheduled backup now. It does not wait for the result. */
+/** Requests an immediate backup from the leader. It does not wait for the result. */
 export async function requestBackup(): Promise<void> {
   await requestJson("POST", "/quorate/v1/backups", { json: {} });
 }

@@ -1,4 +1,4 @@
-// Policy API: what a namespace requires before a config changes, and its freezes.
+// Policy API: a namespace's requirements for config changes, and its freezes.
 
 import { requestJson } from "./client.ts";
 import { type ConfigKey, keyParams, RULES_GROUP } from "./configs.ts";

@@ -70,10 +70,10 @@ export interface Rollout {
   bakeEnds: number | null;
   /** Why the rollout is paused or has ended. */
   cause: { code: string; message: string; gate: GateResult | null } | null;
-  /** What a pending rollout waits for. */
+  /** The reason that a pending rollout has not started. */
   waiting?: { code: string; message: string } | null;
   reverted: { user: string; time: number } | null;
-  /** What the current user may do now. */
+  /** The actions that the current user may take now. */
   actions: RolloutAction[];
 }
 

@@ -153,7 +153,7 @@ pub(super) async fn update(
     update_kv(node, Subject::Backup, deadline, decide).await.map(drop)
 }
 
-/// Asks the leader to take a backup now. Returns the revision of the request.
+/// Requests a backup from the leader. Returns the revision of the request.
 ///
 /// # Errors
 /// The write failed, or its outcome is unknown.

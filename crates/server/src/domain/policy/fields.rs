@@ -139,7 +139,7 @@ impl<'a> PolicyObject<'a> {
         InvalidPolicy::new(format!("{}{separator}{name}", self.path), reason)
     }
 
-    /// Converts an optional field. If `convert` fails, the error says what is `expected`.
+    /// Converts an optional field. If `convert` fails, the error includes `expected`.
     pub(super) fn optional<T>(
         &self,
         name: &str,

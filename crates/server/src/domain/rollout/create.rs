@@ -41,7 +41,7 @@ const SCHEDULED_LIFETIME_MS: u64 = HOUR_MS;
 const LIFETIME_MS: u64 = 7 * 24 * HOUR_MS;
 const MAX_LIFETIME_MS: u64 = 366 * 24 * HOUR_MS;
 
-/// The strategy that a request asks for.
+/// The requested strategy.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum StrategyChoice {
     /// The one that the policy requires, or else no steps.

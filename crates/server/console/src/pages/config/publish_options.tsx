@@ -86,7 +86,7 @@ function MethodChoices({ plan }: { plan: PublishPlan }): JSX.Element {
 
 interface PublishOptionsProps {
   plan: PublishPlan;
-  /** Tells the user what to do instead, if the dialog cannot create the rollout that the policy requires. */
+  /** Describes the alternative if the dialog cannot create the rollout that the policy requires. */
   blockedHint?: string;
 }
 

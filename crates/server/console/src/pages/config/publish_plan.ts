@@ -1,4 +1,4 @@
-// How a dialog publishes its changes: directly, as a rollout or in an emergency, within what the policy allows.
+// The publish methods of a dialog that the policy allows: direct, rollout or emergency.
 
 import { useState } from "preact/hooks";
 
@@ -21,7 +21,7 @@ export type PublishMethod = "now" | "scheduled" | "staged" | "emergency";
 
 const ALL_METHODS = ["now", "scheduled", "staged", "emergency"] as const;
 
-/** What each kind of dialog can do. Without `mayRequest`, it cannot create a rollout. */
+/** The capabilities of a dialog. Without `mayRequest`, it cannot create a rollout. */
 const OFFERS = {
   /** Always shows the choice. The others show it only for protected configs. */
   all: { methods: ALL_METHODS, mayRequest: true },

@@ -65,7 +65,7 @@ function withResults({ strategy, gates, cause }: RolloutDetail): { spec: GateSpe
     it.type === spec.type && (it.endpoint ?? "") === (spec.endpoint ?? "");
   return specs.map((spec) => {
     const alike = specs.filter(isOf(spec));
-    // After the end, only the gate that caused it is known. It cannot be told from another gate of the same endpoint.
+    // After the end, only the gate that caused it is known. Gates with the same endpoint are indistinguishable.
     const results = gates?.length ? gates : cause?.gate && alike.length === 1 ? [cause.gate] : [];
     return { spec, result: results.filter(isOf(spec))[alike.indexOf(spec)] };
   });

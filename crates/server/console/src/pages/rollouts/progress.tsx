@@ -1,4 +1,4 @@
-// How far a staged rollout has come: its steps, and its clients by version.
+// The progress of a staged rollout: its steps, and its clients by version.
 
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";

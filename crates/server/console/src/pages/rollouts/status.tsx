@@ -1,4 +1,4 @@
-// The alert that says why a rollout waits, is paused or has ended.
+// The alert that explains why a rollout waits, is paused or has ended.
 
 import type { JSX } from "preact";
 

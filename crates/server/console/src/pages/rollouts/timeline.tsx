@@ -1,4 +1,4 @@
-// Who approved a rollout, and what has happened to it.
+// A rollout's approvals and timeline.
 
 import type { JSX } from "preact";
 

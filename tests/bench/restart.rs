@@ -2,11 +2,7 @@
 //!
 //! The first round follows a kill immediately after the bulk load, so it replays the most log
 //! entries. Only one cluster runs at a time, and the page cache stays warm.
-//!
-//! The row `sled scan only` is a lower bound for any startup from the on-disk store: it only
-//! iterates over the three databases at once and keeps their values in memory.
 
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use crate::cluster::{Cluster, Kind};
@@ -67,12 +63,6 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             middle(|it| it.rss_mb_per_node),
         ]);
     }
-    if let Some((cluster, _)) = systems.first() {
-        let seconds = format!("{:.2}", scan_stores(cluster)?.as_secs_f64());
-        let mut row = vec!["sled scan only".to_owned(), seconds];
-        row.resize(6, String::new());
-        table.row(row);
-    }
     table.print(&format!(
         "restart: kill -9 of three nodes with {} configs of {} B",
         options.configs, options.config_bytes
@@ -102,25 +92,6 @@ fn measure(cluster: &mut Cluster, round: usize, options: &Options) -> anyhow::Re
     let rss_mb_per_node = cluster.resource_usage()?.rss_bytes as f64 / 1e6 / addresses.len() as f64;
     cluster.kill_all()?;
     Ok(Restart { first_write, all_read, cpu, rss_mb_per_node })
-}
-
-/// Returns the time to read the sled databases of all nodes concurrently. The nodes must be stopped.
-fn scan_stores(cluster: &Cluster) -> anyhow::Result<Duration> {
-    let started = Instant::now();
-    let scan = |dir: PathBuf| {
-        let db = sled::open(dir.join("sled/store"))?;
-        let values = db.iter().values().collect::<sled::Result<Vec<_>>>()?;
-        anyhow::ensure!(!values.is_empty(), "the store in {} is empty", dir.display());
-        Ok(started.elapsed())
-    };
-    std::thread::scope(|scope| {
-        let dirs = (0..cluster.addresses.len()).map(|node| cluster.data_dir(node));
-        let scans: Vec<_> = dirs.map(|dir| scope.spawn(move || scan(dir))).collect();
-        scans.into_iter().try_fold(Duration::ZERO, |longest, scan| {
-            let elapsed = scan.join().map_err(|_| anyhow::anyhow!("the sled scan panicked"))??;
-            Ok(longest.max(elapsed))
-        })
-    })
 }
 
 fn retry(

@@ -1,4 +1,4 @@
-//! Publishes configs while leaders are killed and receivers fail, and checks what a webhook gets.
+//! Publishes configs while leaders are killed and receivers fail, and checks the deliveries.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

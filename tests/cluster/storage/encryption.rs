@@ -28,7 +28,7 @@ async fn encrypted_cluster_writes_no_plaintext_to_any_file() {
     let output = backup(&cluster, 1, &file).await.expect_success();
     assert!(output.contains("key k1") && output.contains("Only the checksums"), "{output}");
 
-    // A node without the active key is rejected, whether it asks to join or is added.
+    // A node without the active key is rejected, whether it requests to join or is added.
     let joining = cluster.add_node(&Options::small_log());
     cluster.node(joining).start();
     let rejection = "the joining node does not have encryption key \"k1\"";

@@ -58,7 +58,7 @@ after(async () => {
   await rm(home, { recursive: true });
 });
 
-/** Records responses, and returns a function that lists the URLs of those that contain the secret or were denied. */
+/** Records responses. The returned function lists the URLs that exposed the secret or were denied. */
 function watchResponses(page) {
   const found = [];
   page.on("requestfinished", (request) => {

@@ -2,7 +2,7 @@
 //! the config `QUORATE/policy.json`.
 //!
 //! - [`document`], [`parser`], [`fields`], [`freeze`]: the policy and its JSON form.
-//! - [`stored`]: a namespace's current policy, and what it requires for a set of keys.
+//! - [`stored`]: a namespace's current policy, and its requirements for a set of keys.
 //! - [`enforce`], [`violation`]: the check that every config write passes, and its errors.
 //! - [`emergency`]: the audited bypass.
 

@@ -80,7 +80,7 @@ fn floor_rises_when_apply_evicts_by_size() {
     assert_eq!((floor.id, floor.revision), (9, Revision(10)));
 }
 
-/// A replica that restarted below level 9 has no record of what was trimmed, like one that ran an
+/// A replica that restarted below level 9 has no record of trimmed entries, like one that ran an
 /// older release. It must reach the same floor and hash as a replica that saw the trim.
 #[test]
 fn floor_starts_at_oldest_entry_on_every_replica_after_upgrade() {

@@ -132,7 +132,7 @@ pub(crate) struct LineMatches {
 }
 
 /// Searches the configs that the caller may see, in key order. With an auditor, searches the stored
-/// content of those that the caller may read, and audits each masked one that matches. Blocking.
+/// content of configs that the caller may read, and audits each masked match. Blocking.
 pub(crate) fn find(
     node: &Node,
     caller: &Caller,

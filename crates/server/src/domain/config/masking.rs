@@ -165,7 +165,7 @@ pub(crate) fn patterns(
     })
 }
 
-/// The audit log, and the caller to whom it attributes reveals.
+/// Records a caller's reveals in the audit log.
 pub(crate) struct RevealAuditor<'a> {
     pub(crate) audit: &'a AuditLog,
     pub(crate) actor: Actor,

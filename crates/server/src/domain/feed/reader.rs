@@ -147,7 +147,7 @@ impl FeedReader {
         let RevisionRecords { writes, stored } = records;
         let received = writes.iter().filter(|entry| consumer.receives_key(&entry.key));
         let changes: Vec<_> = received.map(|entry| EventChange::from(&***entry)).collect();
-        // A consumer of config changes must also learn of those that a rollout or an emergency
+        // A consumer of config changes must also receive the changes that a rollout or an emergency
         // publish made, although their events have another type.
         let is_wanted_change = !changes.is_empty() && consumer.wants_type(CONFIG_CHANGED);
         let cursor = FeedCursor::at(revision);

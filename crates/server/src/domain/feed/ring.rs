@@ -37,7 +37,7 @@ pub(crate) struct NewEvent {
     /// The rollout's ID. A rollout event without one belongs to the rollout that its own
     /// transaction creates.
     pub(crate) rollout: Option<u64>,
-    /// The configs that the event is about. They determine who may read it.
+    /// The affected configs. Reading the event requires permission on them.
     pub(crate) keys: Vec<GroupKey>,
     pub(crate) step: Option<u32>,
     pub(crate) reason: Option<String>,

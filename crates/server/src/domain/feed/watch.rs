@@ -1,4 +1,4 @@
-//! A client's watch of the feed. It reads from the replicated state only when its client asks for
+//! A client's watch of the feed. It reads from the replicated state only when its client requests
 //! the next item, and checks the client's permissions each time.
 
 use std::time::Duration;

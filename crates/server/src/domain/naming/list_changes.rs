@@ -1,8 +1,8 @@
 //! Detects whether a service's instance list has changed since its subscribers were last notified.
 //!
 //! The registry also reports changes that clients cannot see. After a node fails, its clients
-//! register the same instances on other nodes, and pushing each of those changes would multiply
-//! the load at the worst moment.
+//! register the same instances on other nodes, and pushing every registration would multiply
+//! the load during recovery.
 //!
 //! Comparing only at notification time is not enough: a client may have read a list that existed
 //! between two equal ones. Every list that is sent to a client is therefore recorded here.

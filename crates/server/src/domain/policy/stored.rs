@@ -1,4 +1,4 @@
-//! A namespace's stored policy, and what it requires for a change.
+//! A namespace's stored policy, and its requirements for a change.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -158,7 +158,7 @@ impl NamespacePolicy {
         })
     }
 
-    /// Returns what a change of these configs requires at `now_ms`.
+    /// Returns the requirements for changing these configs at `now_ms`.
     ///
     /// # Errors
     /// The stored policy is invalid, or the configs require different strategies.

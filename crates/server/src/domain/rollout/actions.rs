@@ -124,7 +124,7 @@ impl ActionContext<'_> {
     fn authorize(self, action: RolloutAction, rollout: &Rollout) -> Result<(), RolloutError> {
         let (permission, keys) = (self.permission(action, rollout), rollout.keys());
         if permission == Action::Review {
-            // A reviewer must be able to see what is approved.
+            // A reviewer also needs permission to view the changes.
             for key in &keys {
                 self.caller.authorize_masked(key.clone())?;
             }

@@ -52,7 +52,7 @@ interface ProtectedDialogProps {
   onClose: () => void;
 }
 
-/** Asks how to create a config that the namespace's policy protects. */
+/** Dialog for choosing the publish method of a new config that a policy protects. */
 function ProtectedDialog({ configKey, onSubmit, onClose }: ProtectedDialogProps): JSX.Element {
   const plan = usePublishPlan([configKey]);
   return (

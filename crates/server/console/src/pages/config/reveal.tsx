@@ -1,4 +1,4 @@
-// Tracks which masked configs the user has revealed, and asks before a dialog shows their secrets.
+// Tracks which masked configs the user has revealed, and requires confirmation before showing secrets.
 
 import { computed, effect, signal } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";

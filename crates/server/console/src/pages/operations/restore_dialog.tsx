@@ -29,7 +29,7 @@ interface RestoreDialogProps {
 }
 
 export function RestoreDialog({ namespace, target, onChanged, onClose, ...props }: RestoreDialogProps): JSX.Element {
-  // Restore only what was shown when the dialog opened.
+  // Restore only the changes in the preview from which the dialog was opened.
   const [{ changes, unknown, revision, isComplete }] = useState(props.preview);
   const [note, setNote] = useState("");
   const [isAcknowledged, setAcknowledged] = useState(false);

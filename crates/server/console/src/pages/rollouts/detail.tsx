@@ -60,7 +60,7 @@ export function RolloutPage({ id }: { id: number }): JSX.Element {
   const query = useQuery((signal) => getRollout(id, signal), []);
   const rollout = query.data;
   usePolling(POLL_INTERVAL_MS, query, rollout !== undefined && isOpen(rollout));
-  // A later write, or a revert by another user, changes what a completed rollout offers.
+  // A later write, or a revert by another user, changes the available actions of a completed rollout.
   useServerEvents(
     query.refetch,
     ({ configs, again }) => again.length > 0 || configs.some((it) => it.namespace === rollout?.namespace),

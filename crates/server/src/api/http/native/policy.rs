@@ -41,7 +41,7 @@ use crate::domain::policy::stored::NamespacePolicy;
 /// The routes of this module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PolicyRoute {
-    /// `GET /quorate/v1/policy`: reports what a namespace's policy requires.
+    /// `GET /quorate/v1/policy`: reports the requirements of a namespace's policy.
     Show,
     /// `POST /quorate/v1/policy/check`: validates an unpublished policy.
     Check,

@@ -2,10 +2,11 @@
 
 mod access_changes;
 mod audit;
-pub(crate) mod authorization;
+mod authorization;
 mod cli_input;
 mod console_session;
 mod denials;
+pub(crate) mod fixture;
 mod information_disclosure;
 mod login_limits;
 mod masking;

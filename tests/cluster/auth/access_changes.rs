@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use super::authorization::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path};
+use super::fixture::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path};
 use crate::harness::{Cluster, Options, READY_TIMEOUT, wait_until};
 use crate::raft::cluster_secret::secret_file;
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
-use super::authorization::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path, log_in};
+use super::fixture::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path, log_in};
 use crate::harness::{READY_TIMEOUT, wait_until};
 
 /// Returns the user, action, resource and outcome of each audit record.

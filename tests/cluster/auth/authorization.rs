@@ -1,123 +1,13 @@
-//! Authentication and authorization with access control enforced, and the shared fixture for such
-//! tests.
-//!
-//! Long file: it holds both the fixture and the basic tests of it.
+//! Authentication and authorization with access control enforced.
 
 use std::net::Ipv4Addr;
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
-use crate::harness::{
-    Client, Cluster, CommandOutput, GrpcClient, Options, READY_TIMEOUT, quorate, wait_until, within,
+use super::fixture::{
+    AuthCluster, FORBIDDEN, PASSWORD, UNAUTHENTICATED, admin_command, admin_ok, config_path, log_in,
 };
-
-/// The error messages for an unauthenticated caller and for a caller without permission.
-pub(crate) const UNAUTHENTICATED: &str =
-    "Code: 401, Message: User not found! Please check user exist or password is right!.";
-pub(crate) const FORBIDDEN: &str = "Code: 403, Message: authorization failed!.";
-pub(crate) const PASSWORD: &str = "S3cret!x";
-pub(crate) const SECRET: &str = "a secret of all nodes";
-
-/// A cluster with access control enforced. `nacos` is an administrator, `dev` can read and write
-/// the namespace `dev`, and `one` can read a single config in `prod`.
-pub(crate) struct AuthCluster {
-    pub(crate) cluster: Cluster,
-    tokens: Vec<(&'static str, String)>,
-    /// Holds the cluster secret file.
-    _home: TempDir,
-}
-
-pub(crate) async fn admin_ok(cluster: &Cluster, args: &[&str]) -> String {
-    admin_command(cluster, args).await.expect_success()
-}
-
-pub(crate) async fn admin_command(cluster: &Cluster, args: &[&str]) -> CommandOutput {
-    let server = format!("http://{}", cluster.client(0).address());
-    let data = cluster.nodes()[0].data_dir();
-    let (group, rest) = args.split_first().expect("words");
-    let connect_args = [*group, "--server", &server, "--data-dir", data.to_str().expect("a text")];
-    quorate(&[&connect_args, rest].concat()).await
-}
-
-pub(crate) async fn log_in(client: &Client, name: &str, password: &str) -> Option<String> {
-    let path = format!("/nacos/v1/auth/users/login?username={name}&password={password}");
-    let response = client.call("POST", &path).await.expect("an answer");
-    let body: Value = serde_json::from_str(response.text()).ok()?;
-    Some(body["accessToken"].as_str()?.to_owned())
-}
-
-impl AuthCluster {
-    pub(crate) async fn start(count: usize) -> Self {
-        Self::start_with(count, Options::default()).await
-    }
-
-    pub(crate) async fn start_with(count: usize, options: Options) -> Self {
-        let home = tempfile::tempdir().expect("a directory");
-        let options = Self::options(&home, options);
-        Self::from_cluster(Cluster::start_with(count, &options).await, home).await
-    }
-
-    /// Adds the flags that enforce access control, and writes the cluster secret into `home`.
-    pub(crate) fn options(home: &TempDir, options: Options) -> Options {
-        let secret = home.path().join("secret");
-        std::fs::write(&secret, SECRET).expect("a file");
-        let secret = secret.to_str().expect("a text");
-        options.with("--auth", "enforce").with("--cluster-secret-file", secret)
-    }
-
-    /// Creates the test users, roles and configs in a new cluster.
-    pub(crate) async fn from_cluster(cluster: Cluster, home: TempDir) -> Self {
-        let file = home.path().join("password");
-        std::fs::write(&file, PASSWORD).expect("a file");
-        let file = file.to_str().expect("a text");
-        admin_ok(&cluster, &["user", "add", "nacos", "--admin", "--password-file", file]).await;
-        for (user, role, resource, actions) in [
-            ("dev", "developer", "dev:*:*", "rw"),
-            ("one", "reader", "prod:orders:config/app.yml", "r"),
-        ] {
-            admin_ok(&cluster, &["user", "add", user, "--password-file", file]).await;
-            admin_ok(&cluster, &["role", "grant", role, resource, actions]).await;
-            admin_ok(&cluster, &["role", "bind", role, user]).await;
-        }
-        let mut tokens = vec![("", String::new())];
-        for user in ["nacos", "dev", "one"] {
-            let token = log_in(cluster.client(0), user, PASSWORD).await;
-            tokens.push((user, token.expect("a token")));
-        }
-        let this = Self { cluster, tokens, _home: home };
-        for (namespace, data_id) in [("prod", "app.yml"), ("prod", "other"), ("dev", "a")] {
-            let path = config_path(namespace, data_id);
-            assert_eq!(this.request_as("nacos", "POST", &format!("{path}&content=x")).await.0, 200);
-        }
-        this
-    }
-
-    pub(crate) fn token(&self, user: &str) -> &str {
-        &self.tokens.iter().find(|(name, _)| *name == user).expect("a user").1
-    }
-
-    /// Sends a request as `user`, and returns the status and body.
-    pub(crate) async fn request_as(&self, user: &str, method: &str, path: &str) -> (u16, String) {
-        let token = self.token(user);
-        let headers = [("accessToken", token)];
-        let headers = if token.is_empty() { &[][..] } else { &headers };
-        let response = self.cluster.client(0).call_with(method, path, headers).await;
-        let response = response.expect("an answer");
-        // Export responses are binary.
-        (response.status, String::from_utf8_lossy(&response.body).into_owned())
-    }
-
-    pub(crate) async fn assert_denied(&self, user: &str, method: &str, path: &str, reason: &str) {
-        let (status, text) = self.request_as(user, method, path).await;
-        assert!(status == 403 && text.contains(reason), "{user} {method} {path}: {status} {text}");
-    }
-}
-
-pub(crate) fn config_path(namespace: &str, data_id: &str) -> String {
-    let group = if namespace == "prod" { "orders" } else { "g" };
-    format!("/nacos/v1/cs/configs?dataId={data_id}&group={group}&tenant={namespace}")
-}
+use crate::harness::{Cluster, GrpcClient, Options, READY_TIMEOUT, wait_until, within};
 
 /// Covers the HTTP APIs. A separate test in this file covers gRPC.
 /// Checks 5, 12, 14 and 15 in tests/cluster/README.md.

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::authorization::{
+use super::fixture::{
     AuthCluster, FORBIDDEN, PASSWORD, SECRET, admin_command, admin_ok, config_path, log_in,
 };
 use crate::harness::{Cluster, Options, quorate_with};

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::authorization::{AuthCluster, PASSWORD, admin_ok, config_path};
+use super::fixture::{AuthCluster, PASSWORD, admin_ok, config_path};
 use super::oidc_login::MockProvider;
 use crate::harness::{Client, Options, READY_TIMEOUT, TestResponse, wait_until, wait_until_eq};
 

@@ -2,9 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::authorization::{
-    AuthCluster, FORBIDDEN, SECRET, UNAUTHENTICATED, admin_ok, config_path,
-};
+use super::fixture::{AuthCluster, FORBIDDEN, SECRET, UNAUTHENTICATED, admin_ok, config_path};
 use crate::harness::{Cluster, TestResponse, quorate};
 
 /// Sends a request that must be denied, and returns its `quorate-denied` header and its error message.

@@ -4,8 +4,8 @@ use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
 
-use super::authorization::{AuthCluster, FORBIDDEN, admin_ok, config_path};
-use crate::cli::migrate::{MigrationFixture, call, start_follow, stop_follow};
+use super::fixture::{AuthCluster, FORBIDDEN, admin_ok, config_path};
+use crate::cli::migrate_fixture::{MigrationFixture, call, start_follow, stop_follow};
 use crate::harness::{
     Cluster, GrpcClient, Key, Options, READY_TIMEOUT, payload, wait_until, wait_until_eq,
 };

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
-use super::authorization::{AuthCluster, PASSWORD, UNAUTHENTICATED, admin_ok, config_path};
+use super::fixture::{AuthCluster, PASSWORD, UNAUTHENTICATED, admin_ok, config_path};
 use crate::harness::{Client, READY_TIMEOUT, TestResponse, wait_until, within};
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
-use super::authorization::{AuthCluster, PASSWORD, admin_ok, log_in};
+use super::fixture::{AuthCluster, PASSWORD, admin_ok, log_in};
 use crate::harness::{GrpcClient, TestResponse};
 
 /// The text that every secret contains.

@@ -19,7 +19,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 
-use super::authorization::{AuthCluster, PASSWORD, admin_ok, config_path, log_in};
+use super::fixture::{AuthCluster, PASSWORD, admin_ok, config_path, log_in};
 use crate::harness::{Cluster, Options};
 
 /// A bcrypt hash of Nacos's default password, `nacos`.
@@ -268,11 +268,9 @@ async fn import_from_quorate_disables_users() {
     let wrong = home.path().join("wrong");
     std::fs::write(&wrong, "wrong").unwrap();
     let flags = ["--from", &url, "--user", "nacos", "--password-file", wrong.to_str().unwrap()];
-    let refused = crate::auth::authorization::admin_command(
-        &to,
-        &[&["access", "import"], &flags[..]].concat(),
-    )
-    .await;
+    let refused =
+        crate::auth::fixture::admin_command(&to, &[&["access", "import"], &flags[..]].concat())
+            .await;
     assert!(refused.expect_failure().contains("403"));
 }
 

@@ -18,7 +18,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 
-use super::authorization::{AuthCluster, admin_ok, config_path};
+use super::fixture::{AuthCluster, admin_ok, config_path};
 use super::oidc_tokens::Signer;
 use crate::harness::{GrpcClient, Options, READY_TIMEOUT, wait_until, within};
 

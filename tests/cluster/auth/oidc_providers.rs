@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::authorization::{AuthCluster, admin_command, admin_ok, config_path};
+use super::fixture::{AuthCluster, admin_command, admin_ok, config_path};
 use super::oidc_login::{
     MockProvider, begin_login, finish_login, log_in, read_status, wait_until_denied,
 };

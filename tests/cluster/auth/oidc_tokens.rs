@@ -33,7 +33,7 @@ use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::TaskTracker;
 
-use super::authorization::{AuthCluster, FORBIDDEN, admin_command, admin_ok, config_path};
+use super::fixture::{AuthCluster, FORBIDDEN, admin_command, admin_ok, config_path};
 use crate::harness::{GrpcClient, Options, READY_TIMEOUT, within};
 
 /// An issuer's signing key.

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::authorization::{
+use super::fixture::{
     AuthCluster, FORBIDDEN, PASSWORD, UNAUTHENTICATED, admin_command, admin_ok, config_path, log_in,
 };
 use crate::harness::{GrpcClient, READY_TIMEOUT, quorate_with, wait_until, within};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::authorization::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path, log_in};
+use super::fixture::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path, log_in};
 use crate::harness::{Client, Cluster, GrpcClient, Options, READY_TIMEOUT, wait_until, within};
 
 /// Waits until the server closes the connection.

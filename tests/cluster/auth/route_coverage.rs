@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::authorization::{AuthCluster, FORBIDDEN, UNAUTHENTICATED, config_path};
+use super::fixture::{AuthCluster, FORBIDDEN, UNAUTHENTICATED, config_path};
 use crate::harness::{READY_TIMEOUT, within};
 
 /// Returns the method, path and required access of each route in `docs/routes.md`.

@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use super::authorization::{
+use super::fixture::{
     AuthCluster, FORBIDDEN, PASSWORD, SECRET, admin_command, admin_ok, config_path, log_in,
 };
 use super::route_coverage::{routes, with_query};

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use super::authorization::{AuthCluster, FORBIDDEN, admin_ok, config_path};
+use super::fixture::{AuthCluster, FORBIDDEN, admin_ok, config_path};
 use crate::harness::{Cluster, GrpcClient, Options, READY_TIMEOUT, wait_until, within};
 use crate::naming::dns::{dns_address, encode_query, query_udp};
 

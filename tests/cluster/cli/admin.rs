@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use crate::auth::authorization::{AuthCluster, PASSWORD, SECRET, admin_ok};
+use crate::auth::fixture::{AuthCluster, PASSWORD, SECRET, admin_ok};
 use crate::harness::{
     Cluster, CommandOutput, Key, Options, READY_TIMEOUT, cluster_command, cluster_status, quorate,
     quorate_with, wait_until,

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::Value;
 
-use super::migrate::start_mock_server;
+use super::migrate_fixture::start_mock_server;
 use crate::harness::{Cluster, CommandOutput, quorate_with};
 
 /// A node and a CLI user with an empty home directory.

@@ -8,7 +8,7 @@ use std::net::TcpListener;
 
 use serde_json::{Value, json};
 
-use crate::auth::authorization::AuthCluster;
+use crate::auth::fixture::AuthCluster;
 use crate::harness::{Cluster, CommandOutput, Options, READY_TIMEOUT, quorate_with, wait_until};
 
 /// Runs the CLI against one node, in an empty home directory.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::migrate::{MigrationFixture, start_mock_server};
+use super::migrate_fixture::{MigrationFixture, start_mock_server};
 use crate::harness::{Client, Key};
 
 #[tokio::test]

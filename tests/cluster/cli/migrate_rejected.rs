@@ -1,6 +1,6 @@
 //! `quorate migrate follow` with configs that one cluster rejects.
 
-use super::migrate::{MigrationFixture, call, start_follow, stop_follow};
+use super::migrate_fixture::{MigrationFixture, call, start_follow, stop_follow};
 use crate::harness::{Client, READY_TIMEOUT, wait_until};
 
 fn config(name: &str) -> String {

@@ -20,7 +20,7 @@ use tokio::net::TcpListener;
 use tokio::process::Child;
 use tokio_util::task::TaskTracker;
 
-use super::migrate::{MigrationFixture, call, follow_command, stop_follow};
+use super::migrate_fixture::{MigrationFixture, call, follow_command, stop_follow};
 use crate::harness::{Client, READY_TIMEOUT, wait_until, within};
 
 const INSTANCE: &str = "/nacos/v1/ns/instance?serviceName=db&ip=127.0.0.1&ephemeral=false&port=";

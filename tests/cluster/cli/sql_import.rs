@@ -5,7 +5,7 @@ use std::io::Write;
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
-use crate::auth::authorization::{admin_command, admin_ok};
+use crate::auth::fixture::{admin_command, admin_ok};
 use crate::harness::{Cluster, CommandOutput, Options};
 
 const SEED: &str = "INSERT INTO `config_info` (data_id, group_id, content, gmt_create) \

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::auth::authorization::AuthCluster;
+use crate::auth::fixture::AuthCluster;
 use crate::harness::{
     Client, Cluster, CommandOutput, Key, ListenEntry, Options, quorate, wait_until_eq,
 };

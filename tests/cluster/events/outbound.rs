@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use serde_json::json;
 
 use super::get;
-use crate::auth::authorization::{admin_command, admin_ok};
+use crate::auth::fixture::{admin_command, admin_ok};
 use crate::harness::{
     Cluster, Key, Options, RECEIVER_BODY, ReceiverMode, WebhookReceiver, wait_until_eq,
 };

@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::process::Command;
 
-use crate::auth::authorization::{AuthCluster, admin_ok, config_path};
+use crate::auth::fixture::{AuthCluster, admin_ok, config_path};
 use crate::harness::{
     Client, Cluster, Key, Options, QUORATE, READY_TIMEOUT, ReadConsistency, ReceiverMode,
     StagedChange, WebhookReceiver, clear_quorate_env, quorate, wait_until, wait_until_eq, within,

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::get;
-use crate::auth::authorization::{admin_command, admin_ok};
+use crate::auth::fixture::{admin_command, admin_ok};
 use crate::harness::{
     Client, Cluster, Key, Options, READY_TIMEOUT, ReceivedEvent, ReceiverMode, WebhookReceiver,
     assert_holds, deliver_through_faults, wait_until, wait_until_eq,

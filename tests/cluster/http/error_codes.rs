@@ -1,6 +1,6 @@
 //! The `Quorate-Error` and `Quorate-Error-Details` response headers.
 
-use crate::auth::authorization::AuthCluster;
+use crate::auth::fixture::AuthCluster;
 use crate::harness::TestResponse;
 
 const CONFIG: &str = "/v3/console/cs/config?groupName=g&namespaceId=";

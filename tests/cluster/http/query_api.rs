@@ -10,7 +10,7 @@ mod status;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::auth::authorization::{AuthCluster, FORBIDDEN, UNAUTHENTICATED};
+use crate::auth::fixture::{AuthCluster, FORBIDDEN, UNAUTHENTICATED};
 use crate::harness::{READY_TIMEOUT, wait_until};
 
 impl AuthCluster {
@@ -213,7 +213,7 @@ async fn check_clients(auth_cluster: &AuthCluster) {
 }
 
 async fn check_history(auth_cluster: &AuthCluster) {
-    let path = crate::auth::authorization::config_path("dev", "a");
+    let path = crate::auth::fixture::config_path("dev", "a");
     assert_eq!(auth_cluster.request_as("dev", "DELETE", &path).await.0, 200);
     let all = auth_cluster.get_json("dev", 0, "history").await;
     assert_eq!(column(&all, "records", "operation"), ["remove", "update", "create", "create"]);

@@ -13,7 +13,7 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Endpoint;
 use tonic_prost::ProstCodec;
 
-use crate::auth::authorization::{AuthCluster, config_path};
+use crate::auth::fixture::{AuthCluster, config_path};
 use crate::harness::{
     Cluster, GrpcClient, Key, Options, READY_TIMEOUT, TestResponse, payload, wait_until, within,
 };

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::auth::authorization::{AuthCluster, admin_ok, config_path};
+use crate::auth::fixture::{AuthCluster, admin_ok, config_path};
 use crate::harness::{Cluster, GrpcClient, Options, READY_TIMEOUT, wait_until_eq, within};
 
 const ACCESS: &str = "/quorate/v1/access";

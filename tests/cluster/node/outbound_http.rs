@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 
-use crate::auth::authorization::{AuthCluster, admin_ok, config_path};
+use crate::auth::fixture::{AuthCluster, admin_ok, config_path};
 use crate::auth::oidc_tokens::{MockIssuer, Signer, get_with_bearer};
 use crate::harness::{Cluster, Options, quorate, quorate_with};
 

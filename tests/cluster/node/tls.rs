@@ -23,7 +23,7 @@ use tokio_rustls::client::TlsStream;
 use tonic::codegen::Service;
 use tonic::transport::Endpoint;
 
-use crate::auth::authorization::UNAUTHENTICATED;
+use crate::auth::fixture::UNAUTHENTICATED;
 use crate::harness::{
     Cluster, GrpcClient, Key, Options, READY_TIMEOUT, quorate, wait_until, within,
 };

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::caller::{Caller, GROUP, assert_error, body, ok, start_auth_cluster};
-use crate::auth::authorization::{AuthCluster, admin_command, admin_ok};
+use crate::auth::fixture::{AuthCluster, admin_command, admin_ok};
 use crate::auth::oidc_tokens::{MockIssuer, Signer, with_claim};
 
 const POLICY: &str = r#"{"rules": [{"group": "dubbo"}, {"group": "G", "approvals": 2}]}"#;

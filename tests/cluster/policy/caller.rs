@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::auth::authorization::{AuthCluster, PASSWORD, admin_ok, log_in};
+use crate::auth::fixture::{AuthCluster, PASSWORD, admin_ok, log_in};
 use crate::harness::{
     Client, CommandOutput, Options, READY_TIMEOUT, TestResponse, quorate_with, wait_until,
 };

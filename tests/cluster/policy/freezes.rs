@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::caller::{Caller, GROUP, assert_error, body, ok, start_auth_cluster};
-use crate::auth::authorization::admin_ok;
+use crate::auth::fixture::admin_ok;
 use crate::harness::{
     Client, Cluster, Key, ListenEntry, Options, READY_TIMEOUT, assert_holds, wait_until, within,
 };

@@ -8,7 +8,7 @@ use quorate_raft::membership::FEATURE_LEVEL;
 use serde_json::Value;
 
 use super::cluster_secret::secret_file;
-use crate::auth::authorization::{PASSWORD, admin_ok, log_in};
+use crate::auth::fixture::{PASSWORD, admin_ok, log_in};
 use crate::harness::{
     Client, Cluster, GrpcClient, Key, Options, READY_TIMEOUT, Writers, cluster_command,
     cluster_status, quorate, wait_until,

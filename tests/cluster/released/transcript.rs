@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use crate::auth::authorization::admin_command;
+use crate::auth::fixture::admin_command;
 use crate::harness::{Client, Cluster};
 
 /// Fields with a fixed set of values that scripts match on. Their values are always compared, not

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use tokio::net::TcpStream;
 
-use crate::auth::authorization::{AuthCluster, config_path};
+use crate::auth::fixture::{AuthCluster, config_path};
 use crate::harness::{Client, Cluster, Key, Node, Options, READY_TIMEOUT, quorate, wait_until};
 
 /// A file descriptor limit far below any system default.

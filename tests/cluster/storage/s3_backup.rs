@@ -18,7 +18,7 @@ use super::scheduled_backup::{
     ANCIENT, OTHER_CLUSTER, backup_command, has_overdue_alarm, json_output, name_millis, report,
     text, wait_for_backup,
 };
-use crate::auth::authorization::admin_ok;
+use crate::auth::fixture::admin_ok;
 use crate::harness::{
     Client, Cluster, Key, Options, READY_TIMEOUT, TestRng, cluster_status, quorate, quorate_with,
     timed, wait_until, wait_until_eq,

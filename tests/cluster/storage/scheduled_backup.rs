@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::auth::authorization::{AuthCluster, FORBIDDEN, admin_ok};
+use crate::auth::fixture::{AuthCluster, FORBIDDEN, admin_ok};
 use crate::harness::{
     Client, Cluster, CommandOutput, Key, Options, READY_TIMEOUT, cluster_status, quorate, timed,
     wait_until, wait_until_eq,

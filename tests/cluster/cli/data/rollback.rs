@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::Cli;
-use crate::auth::authorization::{AuthCluster, admin_ok};
+use crate::auth::fixture::{AuthCluster, admin_ok};
 use crate::harness::Cluster;
 
 /// Writes `content` to each `NAMESPACE/GROUP/DATA-ID` in one revision, and returns that revision.

@@ -8,7 +8,7 @@ use super::{
     Follow, LOGIN, NAMESPACES, assert_both, assert_contents, config, content, full_pass, publish,
     publish_beta, with_faults,
 };
-use crate::cli::migrate::{MigrationFixture, call};
+use crate::cli::migrate_fixture::{MigrationFixture, call};
 use crate::harness::{Client, READY_TIMEOUT, quorate_with, within};
 
 #[tokio::test]

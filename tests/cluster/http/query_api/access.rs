@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::column;
-use crate::auth::authorization::{AuthCluster, admin_ok};
+use crate::auth::fixture::{AuthCluster, admin_ok};
 
 #[tokio::test]
 async fn me_and_lock_list_follow_permissions() {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use super::column;
-use crate::auth::authorization::{AuthCluster, FORBIDDEN};
+use crate::auth::fixture::{AuthCluster, FORBIDDEN};
 use crate::harness::{Cluster, GrpcClient, Key, READY_TIMEOUT, wait_until, within};
 
 fn md5(content: &str) -> String {

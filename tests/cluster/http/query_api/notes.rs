@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::column;
-use crate::auth::authorization::AuthCluster;
+use crate::auth::fixture::AuthCluster;
 use crate::harness::{Cluster, GrpcClient, Key, Options, READY_TIMEOUT, wait_until};
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::column;
-use crate::auth::authorization::{AuthCluster, FORBIDDEN};
+use crate::auth::fixture::{AuthCluster, FORBIDDEN};
 use crate::harness::{READY_TIMEOUT, wait_until};
 
 async fn status_with(auth_cluster: &AuthCluster, at: usize, reachable: u64) -> Value {

@@ -7,6 +7,7 @@
 //! cache, so a request that arrives after a change is applied is authorized against that change.
 //!
 //! - [`caller`], [`authorized`], [`policy`]: the caller, its authorized keys and the permission rules.
+//! - [`ai`]: permissions on MCP servers, agents and their endpoints.
 //! - [`settings`], [`mode`]: the node's settings and the effective auth mode.
 //! - [`authenticate`], [`reauthorize`]: create a caller, and update it after a permission change.
 //! - [`session`], [`session_lookup`], [`session_store`]: the identity and permissions of a credential.
@@ -16,6 +17,7 @@
 //! - [`cache`], [`connection_cache`]: caches of authenticated callers.
 //! - [`denial_reason`], [`denial_summary`], [`last_used`]: reasons for a denial, recent denials and last use.
 
+mod ai;
 mod authenticate;
 mod authorized;
 mod cache;
@@ -53,6 +55,7 @@ use parking_lot::RwLock;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
+pub(crate) use self::ai::{AGENT_ENDPOINTS_GROUP, AiName, MCP_ENDPOINTS_GROUP};
 pub(crate) use self::authorized::{
     ActionMarker, Administer, Allowed, Masked, Read, Resource, Review, Write,
 };

@@ -6,9 +6,11 @@
 //! - [`schema`]: the list of settings, with their defaults.
 //! - [`file`](mod@file), [`reader`], [`source_names`]: read the values and record where each was
 //!   set.
-//! - [`value_parsers`], [`endpoint`], [`units`], [`log`], [`secret`], [`proxies`], [`backup`], [`ldap`], [`oidc`]: parse the
-//!   values. [`error`] lists the reasons for rejecting one.
+//! - [`value_parsers`], [`endpoint`], [`units`], [`log`], [`secret`], [`proxies`], [`ai`],
+//!   [`backup`], [`ldap`], [`oidc`]: parse the values.
+//!   [`error`] lists the reasons for rejecting one.
 
+mod ai;
 mod backup;
 mod encryption;
 pub(crate) mod endpoint;
@@ -33,6 +35,7 @@ use ipnet::IpNet;
 use quorate_raft::node::history_retention::HistoryRetention;
 use rustls::pki_types::CertificateDer;
 
+pub(crate) use self::ai::AiSettings;
 pub(crate) use self::backup::BackupSettings;
 use self::endpoint::Endpoint;
 pub(crate) use self::proxies::ProxyHeader;
@@ -42,7 +45,7 @@ use self::schema::RawSettings;
 pub(crate) use self::secret::ClusterSecret;
 pub(crate) use self::source_names::SettingNames;
 use self::value_parsers::{
-    JoinOnly, auth_mode, context_path, data_directory, dns_address, join_only, password_file,
+    JoinOnly, auth_mode, context_path, data_directory, join_only, optional_address, password_file,
     peer_list,
 };
 pub(crate) use self::value_parsers::{duration, probe_timeout};
@@ -101,6 +104,7 @@ pub(crate) struct Settings {
     pub(crate) key_file: Option<KeyFile>,
     /// Scheduled backups. `None` disables them.
     pub(crate) backup: Option<BackupSettings>,
+    pub(crate) ai: AiSettings,
     /// Auth mode of a new cluster. With `None`, access control is enforced if a client listener is
     /// on a non-loopback address.
     pub(crate) auth: Option<AuthMode>,
@@ -233,13 +237,15 @@ impl Settings {
         let peer_tls = reader.peer_tls(cluster_secret.is_some());
         let is_single = peers.is_empty() && join_only == JoinOnly::No;
         let (peer_listen, is_standalone) = reader.peer_listen(&peer_base, is_single);
-        let dns_listen = reader.value("dns_listen", dns_address).flatten();
+        let dns_listen = reader.value("dns_listen", optional_address).flatten();
+        let ai = reader.ai();
         let mut listeners = vec![
             ("http_listen", &http_listen),
             ("grpc_listen", &grpc_listen),
             ("peer_listen", &peer_listen),
         ];
         listeners.extend(dns_listen.as_ref().map(|dns| ("dns_listen", dns)));
+        listeners.extend(ai.registry.as_ref().map(|it| ("mcp_registry_listen", &it.listen)));
         reader.reject_collisions(&listeners);
         let advertise = reader.advertise(&peer_listen);
         let advertise_http = reader.client_address("advertise_http", &http_listen, &advertise);
@@ -295,6 +301,7 @@ impl Settings {
             auto_replace,
             auto_replace_after,
             history,
+            ai,
             auth,
             first_password_file,
             token_ttl,

@@ -5,6 +5,7 @@
 //! its streams, and the state is removed when it closes. [`driver`] drives one connection over
 //! [`http2`].
 
+mod ai_support;
 mod client_admin;
 mod config;
 mod connection;

@@ -6,6 +6,7 @@
 //!
 //! [`nacos`] has the handlers of the Nacos API, and [`native`] those of `/quorate/v1`.
 
+mod ai_support;
 mod audit_hook;
 mod audit_subject;
 mod auth;

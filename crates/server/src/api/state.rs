@@ -25,7 +25,7 @@ use crate::domain::scan_cancellation::{CancelGuard, Cancellation};
 use crate::domain::traffic_history::TrafficSeries;
 use crate::platform::memory_budget::Budget;
 use crate::platform::tls::Tls;
-use crate::settings::{BackupSettings, ProxyHeader};
+use crate::settings::{AiSettings, BackupSettings, ProxyHeader};
 use crate::telemetry::metrics::Metrics;
 
 /// Maximum number of concurrent searches, as in Nacos (`nacos.config.search.max_capacity`).
@@ -121,6 +121,7 @@ pub(crate) struct AppState {
     pub(crate) rollouts: Arc<RolloutStatus>,
     /// The settings of scheduled backups, if they are enabled on this node.
     pub(crate) backup: Option<BackupSettings>,
+    pub(crate) ai_settings: AiSettings,
     /// The secrets that authenticate operators on other hosts.
     pub(crate) cluster_secrets: Vec<String>,
     /// Limits concurrent searches, each of which scans all configs.
@@ -163,6 +164,7 @@ pub(crate) struct AppParts {
     /// The networks that requests to endpoints may connect to.
     pub(crate) outbound_networks: Vec<IpNet>,
     pub(crate) backup: Option<BackupSettings>,
+    pub(crate) ai_settings: AiSettings,
 }
 
 impl App {
@@ -176,6 +178,7 @@ impl App {
         let AppParts {
             node,
             backup,
+            ai_settings,
             limits,
             http,
             metrics,
@@ -206,6 +209,7 @@ impl App {
             shared: Arc::new(AppState {
                 node,
                 backup,
+                ai_settings,
                 limits,
                 http,
                 metrics,

@@ -53,6 +53,10 @@ pub(crate) enum RequiredAccess {
     MaskedList,
     /// Permission for the action on at least one key. Each requested key is authorized later.
     Keys(Action),
+    /// Like [`Self::List`], for a list of MCP servers or agents.
+    AiList,
+    /// Like [`Self::Keys`], for an MCP server or agent.
+    Ai(Action),
     /// Permission for the action in an administrative area of the cluster.
     Area(Area, Action),
 }
@@ -61,11 +65,17 @@ impl RequiredAccess {
     /// Returns whether the route modifies state.
     pub(crate) const fn is_write(self) -> bool {
         match self {
-            Self::Public | Self::List | Self::MaskedList => false,
-            Self::Authenticated(action) | Self::Keys(action) | Self::Area(_, action) => {
-                !matches!(action, Action::Read | Action::MaskedRead)
-            }
+            Self::Public | Self::List | Self::MaskedList | Self::AiList => false,
+            Self::Authenticated(action)
+            | Self::Keys(action)
+            | Self::Ai(action)
+            | Self::Area(_, action) => !matches!(action, Action::Read | Action::MaskedRead),
         }
+    }
+
+    /// Returns whether the route belongs to the AI registry, which a setting can disable.
+    pub(crate) const fn is_ai(self) -> bool {
+        matches!(self, Self::AiList | Self::Ai(_))
     }
 }
 
@@ -210,25 +220,34 @@ impl Caller {
             RequiredAccess::Authenticated(action) => {
                 (!context.session.user.is_empty(), "*", action)
             }
-            RequiredAccess::List => (permissions.allows_any(Action::Read), "*", Action::Read),
+            RequiredAccess::List | RequiredAccess::AiList => {
+                (permissions.allows_any(Action::Read), "*", Action::Read)
+            }
             RequiredAccess::MaskedList | RequiredAccess::Keys(Action::MaskedRead) => {
                 let mut actions = [Action::Read, Action::MaskedRead].into_iter();
                 (actions.any(|action| permissions.allows_any(action)), "*", Action::Read)
             }
-            RequiredAccess::Keys(action) => (permissions.allows_any(action), "*", action),
+            RequiredAccess::Keys(action) | RequiredAccess::Ai(action) => {
+                (permissions.allows_any(action), "*", action)
+            }
             RequiredAccess::Area(area, action) => {
                 (permissions.allows_area(area, action), area.name(), action)
             }
         };
         if is_allowed {
             self.has_permission = true;
-        } else if context.is_enforced || !matches!(required, RequiredAccess::Keys(_)) {
+        } else if context.is_enforced
+            || !matches!(required, RequiredAccess::Keys(_) | RequiredAccess::Ai(_))
+        {
             let missing = match required {
                 RequiredAccess::Public | RequiredAccess::Authenticated(_) => {
                     MissingPermission::Authentication
                 }
                 RequiredAccess::List | RequiredAccess::MaskedList | RequiredAccess::Keys(_) => {
                     MissingPermission::AnyResource(action)
+                }
+                RequiredAccess::AiList | RequiredAccess::Ai(_) => {
+                    MissingPermission::UnnamedAi(action)
                 }
                 RequiredAccess::Area(area, _) => MissingPermission::Area(action, area),
             };
@@ -379,7 +398,7 @@ impl Caller {
         self.permissions().is_none_or(|permissions| permissions.allows_any_in(action, namespace))
     }
 
-    /// Like [`Self::can_in_namespace`], but for only one kind of key: config, service or lock.
+    /// Like [`Self::can_in_namespace`], but for only one kind of key.
     pub(crate) fn can_on_kind(&self, namespace: &str, kind: ResourceKind, action: Action) -> bool {
         self.permissions().is_none_or(|it| it.allows_kind_in(action, kind, namespace))
     }

@@ -13,10 +13,13 @@ pub(super) enum MissingPermission {
     Authentication,
     /// The route needs the action on at least one resource.
     AnyResource(Action),
-    /// The action on one config, service or lock.
+    /// The action on one config, service, lock, MCP server or agent.
     Resource(Action, DeniedResource),
     /// The action on a config whose name the caller did not send and must not learn.
     UnnamedConfig(Action),
+    /// The action on an MCP server that the caller knows only by its ID, or on any MCP server or
+    /// agent.
+    UnnamedAi(Action),
     Area(Action, Area),
     /// Any permission in the namespace.
     NamespaceAccess(String),
@@ -24,7 +27,7 @@ pub(super) enum MissingPermission {
     PasswordChange,
 }
 
-/// The key of a denied config, service or lock.
+/// The key of a denied resource.
 #[derive(Debug, Clone)]
 pub(super) struct DeniedResource {
     /// The namespace and group, separated by a colon.
@@ -51,14 +54,11 @@ impl MissingPermission {
     pub(super) fn required_grant(&self) -> Option<RequiredGrant> {
         let (action, resource) = match self {
             Self::Authentication | Self::PasswordChange => return None,
-            Self::AnyResource(action) | Self::UnnamedConfig(action) => (*action, None),
+            Self::AnyResource(action) | Self::UnnamedConfig(action) | Self::UnnamedAi(action) => {
+                (*action, None)
+            }
             Self::Resource(action, DeniedResource { scope, kind, name }) => {
-                let kind = match kind {
-                    ResourceKind::Config => "config",
-                    ResourceKind::Naming => "naming",
-                    ResourceKind::Lock => "lock",
-                };
-                (*action, Some(format!("{scope}:{kind}/{name}")))
+                (*action, Some(format!("{scope}:{}/{name}", kind.name())))
             }
             Self::Area(action, area) => (*action, Some(format!("cluster/{}", area.name()))),
             Self::NamespaceAccess(id) => (Action::Read, Some(format!("{id}:*:*"))),
@@ -80,11 +80,15 @@ impl fmt::Display for MissingPermission {
                     ResourceKind::Config => ("config", format!("{scope}:{name}")),
                     ResourceKind::Naming => ("service", format!("{scope}:{name}")),
                     ResourceKind::Lock => ("lock", name.clone()),
+                    ResourceKind::Ai => ("MCP server or agent", format!("{scope}:{name}")),
                 };
                 write!(f, "{} permission on {kind} {name:?}", action.as_str())
             }
             Self::UnnamedConfig(action) => {
                 write!(f, "{} permission on one of the affected configs", action.as_str())
+            }
+            Self::UnnamedAi(action) => {
+                write!(f, "{} permission on the requested MCP servers or agents", action.as_str())
             }
             Self::Area(_, Area::Access) => f.write_str(
                 "administrator privileges, which are required to view or change access control",
@@ -111,7 +115,11 @@ pub(super) struct DenialReason {
 impl DenialReason {
     /// Removes the resource name.
     pub(super) fn redact(&mut self) {
-        if let MissingPermission::Resource(action, ..) = self.missing {
+        if let MissingPermission::Resource(action, DeniedResource { kind: ResourceKind::Ai, .. }) =
+            self.missing
+        {
+            self.missing = MissingPermission::UnnamedAi(action);
+        } else if let MissingPermission::Resource(action, ..) = self.missing {
             // Report `Write` instead of `Administer`, which would reveal that the config is in the
             // reserved group.
             let action = if action == Action::Administer { Action::Write } else { action };

@@ -1,5 +1,5 @@
 //! Permission matching. A resource is either a cluster area or a Nacos-style pattern,
-//! `<namespace>:<group>:<config|naming|lock>/<name>`, in which `*` matches any characters.
+//! `<namespace>:<group>:<config|naming|lock|ai>/<name>`, in which `*` matches any characters.
 //!
 //! Nacos treats patterns as regular expressions. Here, a pattern with regular expression syntax
 //! grants nothing.
@@ -79,14 +79,19 @@ pub(crate) enum ResourceKind {
     Config,
     Naming,
     Lock,
+    /// An MCP server or A2A agent.
+    Ai,
 }
 
 impl ResourceKind {
-    const fn name(self) -> &'static str {
+    const ALL: [Self; 4] = [Self::Config, Self::Naming, Self::Lock, Self::Ai];
+
+    pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Config => "config",
             Self::Naming => "naming",
             Self::Lock => "lock",
+            Self::Ai => "ai",
         }
     }
 }
@@ -99,6 +104,8 @@ pub(crate) const RULES_GROUP: &str = "QUORATE";
 pub(crate) const MIGRATION_DATA_ID: &str = "migration.json";
 /// The group of every lock. Locks are always in the public namespace.
 pub(crate) const LOCK_GROUP: &str = "*";
+/// The group of every MCP server and agent, as in Nacos.
+const AI_GROUP: &str = "DEFAULT_GROUP";
 
 /// The path of a key, which permission patterns are matched against.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,7 +116,12 @@ pub(crate) struct ResourcePath<'a> {
     pub(crate) name: &'a str,
 }
 
-impl ResourcePath<'_> {
+impl<'a> ResourcePath<'a> {
+    /// Returns the path of an MCP server or agent.
+    pub(crate) const fn ai(namespace: &'a str, name: &'a str) -> Self {
+        Self { namespace, group: AI_GROUP, kind: ResourceKind::Ai, name }
+    }
+
     /// Returns the action that a permission must grant for `action` on this resource.
     pub(crate) fn required_action(self, action: Action) -> Action {
         if self.kind != ResourceKind::Config || self.group != RULES_GROUP {
@@ -238,7 +250,7 @@ impl Glob {
 struct ResourcePattern {
     namespace: Glob,
     group: Glob,
-    /// The kind of key that the pattern matches. `None` matches configs, services and locks.
+    /// The kind of key that the pattern matches. `None` matches every kind.
     kind: Option<ResourceKind>,
     name: Glob,
 }
@@ -253,8 +265,7 @@ impl ResourcePattern {
         let (group, kind, name) = match rest.split_once('/') {
             Some((head, name)) => {
                 let (group, kind) = head.rsplit_once(':')?;
-                let all = [ResourceKind::Config, ResourceKind::Naming, ResourceKind::Lock];
-                let named = all.into_iter().find(|known| known.name() == kind);
+                let named = ResourceKind::ALL.into_iter().find(|known| known.name() == kind);
                 (group, if kind == "*" { None } else { Some(named?) }, name)
             }
             None => {
@@ -281,7 +292,9 @@ impl ResourcePattern {
 pub(crate) fn is_valid_resource(resource: &str) -> bool {
     resource == "*"
         || !Area::named(resource).is_empty()
-        || ResourcePattern::parse(resource).is_some() && !is_unmatchable_lock(resource)
+        || ResourcePattern::parse(resource).is_some()
+            && !is_unmatchable_lock(resource)
+            && !is_unmatchable_ai(resource)
 }
 
 /// Returns whether a resource names locks in a namespace or group that no lock has.
@@ -290,6 +303,12 @@ pub(crate) fn is_unmatchable_lock(resource: &str) -> bool {
         pattern.kind == Some(ResourceKind::Lock)
             && !(pattern.namespace.matches(PUBLIC_NAMESPACE) && pattern.group.matches(LOCK_GROUP))
     })
+}
+
+/// Returns whether a resource names MCP servers and agents in a group that none of them has.
+pub(crate) fn is_unmatchable_ai(resource: &str) -> bool {
+    ResourcePattern::parse(resource)
+        .is_some_and(|it| it.kind == Some(ResourceKind::Ai) && !it.group.matches(AI_GROUP))
 }
 
 type Grant = (ResourcePattern, Actions);
@@ -311,7 +330,7 @@ pub(crate) struct PermissionSet {
     /// Grants with a wildcard in the namespace.
     others: Vec<Grant>,
     areas: BTreeMap<Area, Actions>,
-    /// The actions that are granted on at least one config, service or lock pattern.
+    /// The actions that are granted on at least one pattern.
     some: Actions,
 }
 
@@ -420,8 +439,7 @@ impl PermissionSet {
 
     /// Returns whether an action is granted on at least one key of a namespace.
     pub(crate) fn allows_any_in(&self, action: Action, namespace: &str) -> bool {
-        let kinds = [ResourceKind::Config, ResourceKind::Naming, ResourceKind::Lock];
-        kinds.into_iter().any(|kind| self.allows_kind_in(action, kind, namespace))
+        ResourceKind::ALL.into_iter().any(|kind| self.allows_kind_in(action, kind, namespace))
     }
 
     /// Returns whether an action is granted on at least one key of this kind in a namespace.

@@ -128,6 +128,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         limits: limits(&settings, limiter),
         http: http_settings(&settings),
         backup: settings.backup.clone(),
+        ai_settings: settings.ai.clone(),
         auth: auth_settings(&settings, &node, &metrics).await,
         metrics,
         rollouts: RolloutStatus::register(&mut registry),

@@ -109,7 +109,7 @@ pub(super) fn context_path(text: &str) -> Result<String, ValueError> {
     Ok(if names.is_empty() { String::new() } else { format!("/{names}") })
 }
 
-/// Parses the DNS listen address, or `none`.
-pub(super) fn dns_address(text: &str) -> Result<Option<Endpoint>, EndpointError> {
+/// Parses a listen address, or `none`.
+pub(super) fn optional_address(text: &str) -> Result<Option<Endpoint>, EndpointError> {
     if text == "none" { Ok(None) } else { Endpoint::parse(text).map(Some) }
 }

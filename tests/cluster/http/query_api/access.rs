@@ -9,7 +9,7 @@ use crate::auth::fixture::{AuthCluster, admin_ok};
 async fn me_and_lock_list_follow_permissions() {
     let auth_cluster = AuthCluster::start(1).await;
     let me = auth_cluster.get_json("one", 0, "me").await;
-    let in_prod = json!({"configs": "r", "services": "", "isAdministered": false});
+    let in_prod = json!({"configs": "r", "services": "", "ai": "", "isAdministered": false});
     assert_eq!(json!([me["permissions"], me["locks"]]), json!([{"prod": in_prod}, ""]));
     let me = auth_cluster.get_json("nacos", 0, "me").await;
     assert_eq!(me["permissions"]["dev"]["isAdministered"], true);

@@ -20,6 +20,8 @@ export type ErrorCode =
   | "overloaded"
   | "rate_limited"
   | "feature_level"
+  | "feature_disabled"
+  | "not_supported"
   | "unavailable"
   | "conflict"
   | "not_found"

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::Server;
 use super::connection::{Connection, RevokedResource};
 use super::connection_services::ConnectionServices;
-use crate::auth::{Allowed, Caller, Read, Write};
+use crate::auth::{Allowed, Caller, Read};
 use crate::domain::naming::instances;
 use crate::domain::naming::subscribe::ServiceListener;
 
@@ -64,7 +64,7 @@ pub(super) fn push_first_lists(connection: &Connection, now: Instant) {
 /// unauthenticated client is forced to reconnect instead, and keeps its instances meanwhile.
 pub(super) fn reauthorize(server: &Server, connection: &Connection, caller: &Caller) {
     connection.with_services(|services| {
-        let is_revoked = services.published.iter().any(|service| !caller.can_write(service))
+        let is_revoked = services.published.iter().any(|service| !caller.can_register(service))
             || services.subscribed.keys().any(|service| !caller.can_list(service));
         if is_revoked && caller.is_unauthenticated() {
             connection.force_reconnect();
@@ -72,7 +72,7 @@ pub(super) fn reauthorize(server: &Server, connection: &Connection, caller: &Cal
         }
         let ConnectionServices { published, subscribed, fresh } = services;
         published.retain(|service| {
-            let is_allowed = caller.is_still_allowed::<Write>(service);
+            let is_allowed = caller.is_still_registrable(service);
             if !is_allowed {
                 connection.record_revoked(RevokedResource::Instances(service.clone()));
                 let service = Allowed::unchecked(service.clone());

@@ -10,6 +10,7 @@ use quorate_core::model::gray::ClientLabels;
 use quorate_core::naming::ServiceKey;
 use tokio::time::Instant;
 
+use super::ai_support::ability_table;
 use super::connection::{Connection, Setup};
 use super::connection_services::ConnectionServices;
 use super::handler_context::truncate;
@@ -124,9 +125,7 @@ impl PushStream {
         }
         // Queue at most one `SetupAckRequest`, so that repeated setups cannot grow the queue.
         if negotiates && self.own.is_empty() {
-            // List unsupported abilities as `false`. If a key is absent, the Java SDK 3.2 sends
-            // such requests anyway, receives an error and marks the whole connection unhealthy.
-            let abilities = br#"{"supportPersistentInstanceByGrpc":true,"fuzzyWatch":true,"lock":true,"mcp":false,"agent":false}"#;
+            let abilities = ability_table(&self.server.app.ai_settings);
             let object = JsonObject::request(None).raw("abilityTable", abilities);
             let object = object.text("module", "internal");
             self.own.push_back(push("SetupAckRequest", self.server.ip(), object));

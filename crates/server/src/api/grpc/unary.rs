@@ -12,7 +12,7 @@ use super::handler_context::{HandlerOutput, RequestContext};
 use super::http2::Message;
 use super::outbox::topic::Module;
 use super::payload::{GrpcError, JsonObject, Payload, encode_response, parts};
-use super::{Server, fuzzy_watch, lock, naming};
+use super::{Server, ai_support, fuzzy_watch, lock, naming};
 use crate::api::rate_limit::RATE_LIMITED;
 use crate::auth::{Action, AuthState, AuthUnavailable, Caller, Credentials, RequiredAccess};
 use crate::codec::lenient_json::{JsonError, JsonFields};
@@ -178,7 +178,8 @@ pub(super) async fn handle_unary(
         return encode_response("ServerCheckResponse", object.flag("success", true));
     }
     let Some(kind) = RequestKind::find(name) else {
-        return GrpcError::new(302, "RequestHandler Not Found").error_response();
+        return ai_support::unsupported_response(name)
+            .unwrap_or_else(|| GrpcError::new(302, "RequestHandler Not Found").error_response());
     };
     if connection.setup().is_none() && !Box::pin(connection.wait_for_setup()).await {
         // The normal error code for a connection without a setup is 301, but the Python and Go SDKs
@@ -191,6 +192,9 @@ pub(super) async fn handle_unary(
         return GrpcError::new(code, "Connection is unregistered.").error_response();
     }
     let reject = |output| serialize_response(server, kind, Ok(output), BudgetPermit::default());
+    if kind.required_access().is_ai() && !server.app.ai_settings.is_enabled {
+        return reject(error_output(kind, ai_support::disabled())).await;
+    }
     let (rates, is_counted) =
         (&server.app.rate_limiter, kind.required_access() != RequiredAccess::Public);
     if is_counted && !rates.allows_address(connection.peer.ip()) {

@@ -29,6 +29,7 @@ pub(super) fn is_audited(route_spec: &RouteSpec) -> bool {
         _ if route_spec.route == HandlerId::Cluster(ClusterRoute::RotateKey) => true,
         RequiredAccess::Area(area, action) => area != Area::Access && action != Action::Read,
         RequiredAccess::Keys(Action::Administer | Action::Review) => true,
+        RequiredAccess::Ai(action) => action == Action::Write,
         RequiredAccess::Keys(Action::Write) => {
             route_spec.route == HandlerId::View(ViewRoute::ChangeInstances)
                 || matches!(route_spec.route, HandlerId::Rollouts(_))
@@ -38,6 +39,7 @@ pub(super) fn is_audited(route_spec: &RouteSpec) -> bool {
         | RequiredAccess::Public
         | RequiredAccess::Authenticated(_)
         | RequiredAccess::List
+        | RequiredAccess::AiList
         | RequiredAccess::MaskedList => false,
     }
 }

@@ -16,7 +16,7 @@ use super::response::{
 use super::response_future::ResponseFuture;
 use super::routes::handler_id::HandlerId;
 use super::routes::{self, RouteSpec};
-use super::{client_address, console, console_path, context_path, health};
+use super::{ai_support, client_address, console, console_path, context_path, health};
 use crate::api::state::App;
 use crate::auth::LastCaller;
 
@@ -74,13 +74,17 @@ fn find_route<B>(request: &Request<B>) -> &'static RouteSpec {
     }
 }
 
-/// Returns an error if the node cannot serve data yet, or if the request is a cross-site write.
+/// Returns an error if the route is disabled, if the node cannot serve data yet, or if the request
+/// is a cross-site write.
 fn reject_early<B>(
     app: &App,
     peer: IpAddr,
     spec: &RouteSpec,
     request: &Request<B>,
 ) -> Option<Response> {
+    if spec.required_access.is_ai() && !app.ai_settings.is_enabled {
+        return Some(ai_support::disabled(request.uri().path()));
+    }
     if spec.route.serves_data() && !app.node.may_serve() {
         return Some(health::cluster_conflict());
     }

@@ -54,6 +54,8 @@ error_codes! {
     Overloaded = "overloaded",
     RateLimited = "rate_limited",
     FeatureLevel = "feature_level",
+    FeatureDisabled = "feature_disabled",
+    NotSupported = "not_supported",
     Unavailable = "unavailable",
     Conflict = "conflict",
     NotFound = "not_found",

@@ -194,20 +194,24 @@ pub(crate) struct CallerInfo {
     pub(crate) areas: Map<String, Value>,
     /// The actions permitted on at least one resource of each visible namespace.
     pub(crate) namespaces: Map<String, Value>,
-    /// The permitted actions on the config or service that the request names.
+    /// The permitted actions on the config, service, MCP server or agent that the request names.
     pub(crate) key: Option<String>,
     /// The permissions in each visible namespace, by resource type.
     pub(crate) permissions: BTreeMap<String, NamespacePermissions>,
     /// The actions permitted on at least one lock.
     pub(crate) locks: String,
+    /// Whether this node serves MCP servers and agents.
+    pub(crate) ai_registry: bool,
 }
 
-/// The actions permitted on at least one config, and on at least one service, of a namespace.
+/// The actions permitted on at least one resource of each type in a namespace.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct NamespacePermissions {
     pub(crate) configs: String,
     pub(crate) services: String,
+    /// The actions on MCP servers and agents.
+    pub(crate) ai: String,
     /// Whether the caller may administer the whole namespace.
     pub(crate) is_administered: bool,
 }

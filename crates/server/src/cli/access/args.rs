@@ -12,7 +12,7 @@ use crate::api::native_types::access::AccessChange;
 use crate::auth::records::AuthMode;
 use crate::settings::duration;
 
-const RESOURCE_HELP: &str = "NAMESPACE:GROUP:TYPE/NAME, where TYPE is config, naming or lock and * is \
+const RESOURCE_HELP: &str = "NAMESPACE:GROUP:TYPE/NAME, where TYPE is config, naming, lock or ai and * is \
     a wildcard; or cluster/AREA";
 const ACTIONS_HELP: &str =
     "Any of r (read), w (write), a (administer), v (review) and m (masked read), such as rw";

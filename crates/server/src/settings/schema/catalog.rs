@@ -14,6 +14,7 @@ pub(crate) enum Section {
     Logging,
     Limits,
     Naming,
+    Ai,
     Compatibility,
     Raft,
 }
@@ -31,6 +32,7 @@ impl Section {
             Self::Logging => "Logging",
             Self::Limits => "Limits",
             Self::Naming => "Service discovery",
+            Self::Ai => "AI registry",
             Self::Compatibility => "Nacos compatibility",
             Self::Raft => "Raft",
         }
@@ -379,6 +381,25 @@ settings! {
              exceed this percentage of the service, a network fault is more likely, so they are \
              kept for 3 minutes and counted in quorate_naming_held_back. 100 disables the \
              protection.";
+    }
+    Ai {
+        "ai_registry" "ai-registry" "QUORATE_AI_REGISTRY" "" "true"
+            "Serve the registry of MCP servers and A2A agents. With false, the node does not \
+             advertise it to clients, its routes return status 404, and the console hides its \
+             pages. Stored servers and agents remain. Use the same value on every node.";
+        "mcp_promote_releases" "mcp-promote-releases" "QUORATE_MCP_PROMOTE_RELEASES" "" "false"
+            "Make every MCP server version that is released over gRPC the latest version. Use it \
+             for clients that never set is_latest, such as nacos-mcp-wrapper-python. Use the same \
+             value on every node.";
+        "mcp_registry_listen" "mcp-registry-listen" "QUORATE_MCP_REGISTRY_LISTEN" "HOST:PORT" "none"
+            "Address of the read-only MCP Registry API. It serves the MCP servers of \
+             mcp_registry_namespaces without authentication, and uses the TLS settings of the \
+             HTTP port."
+            nacos "nacos.ai.mcp.registry.enabled";
+        "mcp_registry_namespaces" "mcp-registry-namespaces" "QUORATE_MCP_REGISTRY_NAMESPACES"
+            "NAMESPACE,..." "none"
+            "IDs of the namespaces that the MCP Registry API publishes. Required with \
+             mcp_registry_listen.";
     }
     Compatibility {
         "context_path" "context-path" "QUORATE_CONTEXT_PATH" "PATH" "/nacos"

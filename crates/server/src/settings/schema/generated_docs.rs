@@ -55,6 +55,8 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("backup_s3_ca_file", "/etc/quorate/s3-ca.pem"),
     ("grpc_listen", "127.0.0.1:9848"),
     ("dns_listen", "127.0.0.1:8600"),
+    ("mcp_registry_listen", "127.0.0.1:9080"),
+    ("mcp_registry_namespaces", "public"),
     ("advertise_http", "node-1:8848"),
     ("advertise_grpc", "node-1:9848"),
     ("trusted_proxies", "10.0.0.0/8,192.168.1.7"),

@@ -32,7 +32,7 @@ impl RevokedResource {
         match self {
             Self::Watch(key) => caller.can_list(key),
             Self::Subscription(service) => caller.can_list(service),
-            Self::Instances(service) => caller.can_write(service),
+            Self::Instances(service) => caller.can_register(service),
         }
     }
 }

@@ -24,7 +24,7 @@ use crate::api::native_types::access::{
 };
 use crate::api::state::App;
 use crate::audit::Actor;
-use crate::auth::policy::{is_unmatchable_lock, is_valid_resource};
+use crate::auth::policy::{is_unmatchable_ai, is_unmatchable_lock, is_valid_resource};
 use crate::auth::records::{AuthMode, Issuer, Permission, Role};
 use crate::auth::{AuthState, AuthUnavailable, DenialSummary, RECENT_MS};
 use crate::codec::date::iso8601;
@@ -294,12 +294,18 @@ async fn grant(
     permission: &Permission,
 ) -> Result<Vec<String>, AccessChangeError> {
     let resource = &permission.resource;
+    if is_unmatchable_ai(resource) {
+        return Err(AccessChangeError::Invalid(format!(
+            "resource {resource} can never match an MCP server or agent: their group is always \
+             DEFAULT_GROUP; use NAMESPACE:*:ai/NAME"
+        )));
+    }
     // A lock resource that can match no lock is also invalid, but is left to `roles::grant`, which
     // has a more specific message.
     if !is_valid_resource(resource) && !is_unmatchable_lock(resource) {
         return Err(AccessChangeError::Invalid(format!(
             "invalid resource {resource}: expected NAMESPACE:GROUP:TYPE/NAME, where TYPE is \
-             config, naming or lock and * matches any characters, or cluster/AREA"
+             config, naming, lock or ai and * matches any characters, or cluster/AREA"
         )));
     }
     roles::grant(transaction, role, permission).await?;

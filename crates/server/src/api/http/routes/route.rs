@@ -88,6 +88,9 @@ pub(super) const MASKED_READ: RequiredAccess = RequiredAccess::Keys(Action::Mask
 pub(super) const READ: RequiredAccess = RequiredAccess::Keys(Action::Read);
 pub(super) const WRITE: RequiredAccess = RequiredAccess::Keys(Action::Write);
 pub(super) const ADMINISTER: RequiredAccess = RequiredAccess::Keys(Action::Administer);
+pub(super) const AI_LIST: RequiredAccess = RequiredAccess::AiList;
+pub(super) const AI_READ: RequiredAccess = RequiredAccess::Ai(Action::Read);
+pub(super) const AI_WRITE: RequiredAccess = RequiredAccess::Ai(Action::Write);
 
 pub(super) const fn read(area: Area) -> RequiredAccess {
     RequiredAccess::Area(area, Action::Read)

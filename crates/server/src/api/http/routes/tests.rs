@@ -32,7 +32,7 @@ The Access column shows what the caller needs when [access control](security/rba
 | `rows` | Read permission on at least one resource. The response lists only what the caller can read. |
 | `masked-rows` | Like `rows`, but [masked read](security/secret-masking.md) permission also lists a config |
 | `masked` | Read or masked read permission on the config in the request |
-| `read`, `write`, `administer` | That permission on the config, service, lock or namespace in the request |
+| `read`, `write`, `administer` | That permission on the config, service, lock, MCP server, agent or namespace in the request |
 | `AREA read`, `AREA write` | That permission on `cluster/AREA`. The `access` area is for administrators only. |
 
 A denied request receives 403. Its `Quorate-Denied` response header names the caller and the missing permission, in
@@ -41,8 +41,8 @@ one percent-encoded sentence. Routes that make changes also reject cross-site br
 Error responses have a stable [error code](reference/error-codes.md). The console's pages, and its requests to
 `/quorate/v1` and `/v3`, are also served [below a path prefix](deployment/load-balancers.md#serve-the-console-under-a-path-prefix).
 
-If a route has a setting and that setting is `false`, the route returns 410. The last column is the value of the
-`operation` label of `quorate_requests_total`.
+If a route has a setting and that setting is `false`, the route returns 410, or 404 for `ai_registry`. The last column
+is the value of the `operation` label of `quorate_requests_total`.
 
 | Method | Path | Access | Setting | API | Metric label |
 |---|---|---|---|---|---|
@@ -71,7 +71,9 @@ fn render_routes() -> String {
         };
         let path = if path.is_empty() { "/" } else { path };
         let query = selector.map(|(name, value)| format!("?{name}={value}")).unwrap_or_default();
-        let (required, switch) = (access_label(*required), switch.map_or("", |(by, _)| by.key()));
+        let switch =
+            if required.is_ai() { "ai_registry" } else { switch.map_or("", |(by, _)| by.key()) };
+        let required = access_label(*required);
         let (generation, _) = name_and_paths(*generation);
         text.push_str(&format!(
             "| {method} | `{path}{query}`{location} | {required} | {switch} | {generation} | {counted:?} |\n"
@@ -86,10 +88,10 @@ fn access_label(required: RequiredAccess) -> String {
         RequiredAccess::Public => "open".to_owned(),
         RequiredAccess::Authenticated(Action::Read) => "known".to_owned(),
         RequiredAccess::Authenticated(_) => "own".to_owned(),
-        RequiredAccess::List => "rows".to_owned(),
+        RequiredAccess::List | RequiredAccess::AiList => "rows".to_owned(),
         RequiredAccess::MaskedList => "masked-rows".to_owned(),
         RequiredAccess::Keys(Action::MaskedRead) => "masked".to_owned(),
-        RequiredAccess::Keys(of_key) => action(of_key).to_owned(),
+        RequiredAccess::Keys(of_key) | RequiredAccess::Ai(of_key) => action(of_key).to_owned(),
         RequiredAccess::Area(area, of_area) => format!("{} {}", area.name(), action(of_area)),
     }
 }

@@ -10,7 +10,7 @@ use crate::api::http::client_address;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::access::{CallerInfo, NamespacePermissions};
 use crate::api::state::App;
-use crate::auth::{Action, Area, AuthState, Caller, Resource, ResourceKind};
+use crate::auth::{Action, Area, AuthState, Caller, Resource, ResourceKind, ResourcePath};
 use crate::domain::namespace;
 use crate::domain::resource_counts::{self, Counts, NamespaceCounts};
 
@@ -77,6 +77,7 @@ pub(super) fn handle(
     let by_type = |id: &String| NamespacePermissions {
         configs: on_kind(id, ResourceKind::Config),
         services: on_kind(id, ResourceKind::Naming),
+        ai: on_kind(id, ResourceKind::Ai),
         is_administered: principal.administers(id),
     };
     let permissions = namespaces.keys().map(|id| (id.clone(), by_type(id))).collect();
@@ -89,6 +90,7 @@ pub(super) fn handle(
         key: key_permissions(principal, parameters)?,
         permissions,
         locks: on_kind(PUBLIC_NAMESPACE, ResourceKind::Lock),
+        ai_registry: app.ai_settings.is_enabled,
     }))
 }
 
@@ -98,13 +100,18 @@ fn permitted_actions(principal: &Caller, key: &impl Resource) -> String {
     })
 }
 
-/// Returns the permitted actions on the config or service in the request, if it names one.
+/// Returns the permitted actions on the resource in the request, if it names one.
 fn key_permissions(
     principal: &Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Option<String>, EarlyResponse> {
     if let Some(key) = parameters.service()? {
         return Ok(Some(permitted_actions(principal, &key)));
+    }
+    if let Some(name) = parameters.text("ai")? {
+        let namespace = parameters.text("namespace")?;
+        let namespace = namespace.as_deref().map_or(PUBLIC_NAMESPACE, str::trim);
+        return Ok(Some(permitted_actions(principal, &ResourcePath::ai(namespace, &name))));
     }
     let has_key = parameters.text("dataId")?.is_some();
     has_key.then(|| parameters.key().map(|key| permitted_actions(principal, &key))).transpose()

@@ -4,6 +4,7 @@
 mod access;
 mod gray_and_listeners;
 mod notes;
+mod revision_header;
 mod services;
 mod status;
 

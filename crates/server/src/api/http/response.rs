@@ -126,6 +126,11 @@ pub(crate) fn set_revision(headers: &mut HeaderMap, revision: Revision) {
     headers.insert(&REVISION, HeaderValue::from(revision.0));
 }
 
+/// Like [`set_revision`], but keeps the revision that a query has set from the state that it read.
+pub(crate) fn set_default_revision(headers: &mut HeaderMap, revision: Revision) {
+    headers.entry(&REVISION).or_insert_with(|| HeaderValue::from(revision.0));
+}
+
 /// Converts a string to a header value. Returns an empty value if the string is not valid in a
 /// header.
 pub(crate) fn value(text: impl Into<Bytes>) -> HeaderValue {

@@ -8,7 +8,6 @@ use std::ops::Range;
 use quorate_core::content::ContentType;
 use quorate_core::key::{GroupKey, KeyBounds, NamespaceId};
 use quorate_core::store::State;
-use quorate_raft::node::Node;
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::masking::{ContentVersion, NamespaceSecrets, RevealAuditor};
@@ -134,16 +133,6 @@ pub(crate) struct LineMatches {
 /// Searches the configs that the caller may see, in key order. With an auditor, searches the stored
 /// content of configs that the caller may read, and audits each masked match. Blocking.
 pub(crate) fn find(
-    node: &Node,
-    caller: &Caller,
-    query: &LineQuery,
-    auditor: Option<&RevealAuditor<'_>>,
-    cancellation: &Cancellation,
-) -> LineMatches {
-    find_in(&node.store().snapshot(), caller, query, auditor, cancellation)
-}
-
-fn find_in(
     state: &State,
     caller: &Caller,
     query: &LineQuery,
@@ -268,7 +257,7 @@ mod tests {
         let guard = CancelGuard::default();
         let mut find = |cancellation: &Cancellation, after: Option<GroupKey>| {
             query.after = after;
-            let found = find_in(&state, &Caller::unrestricted(), &query, None, cancellation);
+            let found = find(&state, &Caller::unrestricted(), &query, None, cancellation);
             let names = found.matches.iter().map(|it| it.key.data_id().to_owned());
             (names.collect::<String>(), found.next)
         };

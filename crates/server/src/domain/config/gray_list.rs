@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::gray::GrayRelease;
-use quorate_raft::node::Node;
+use quorate_core::store::State;
 
 use super::search::{TextMatcher, matches_name};
 use crate::auth::{Allowed, Caller, Read};
@@ -39,13 +39,12 @@ pub(super) fn is_listed(release: &GrayRelease) -> bool {
 /// Returns the active gray releases that the caller may read, ordered by config. The gray releases
 /// of one config are in the order in which they are matched against a client.
 pub(crate) fn list(
-    node: &Node,
+    state: &State,
     caller: &Caller,
     filter: &GrayFilter,
     cancellation: &Cancellation,
 ) -> ListSlice<ActiveGray> {
     let GrayFilter { namespace, group, data_id, name, skip, limit } = filter;
-    let state = node.store().snapshot();
     let configs = cancellation.until_canceled(state.all_gray_releases()).filter(|(key, _)| {
         namespace.as_ref().is_none_or(|namespace| namespace.as_str() == key.namespace())
             && group.matches(key.group())
@@ -61,8 +60,8 @@ pub(crate) fn list(
 }
 
 /// Returns a config's gray release with this name, if it is active.
-pub(crate) fn get(node: &Node, key: &Allowed<Read, GroupKey>, name: &str) -> Option<ActiveGray> {
-    let releases = node.store().published_versions(key).releases?;
+pub(crate) fn get(state: &State, key: &Allowed<Read, GroupKey>, name: &str) -> Option<ActiveGray> {
+    let releases = state.gray_releases(key)?;
     let release = releases.get(name).filter(|release| is_listed(release))?;
     Some(ActiveGray { key: GroupKey::clone(key), release: Arc::clone(release) })
 }

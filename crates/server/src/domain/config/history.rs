@@ -78,7 +78,7 @@ impl RecordSummary {
 /// Returns one page of history entries, newest first, and the next cursor. A page can have fewer
 /// than `limit` entries if the scan reaches its entry or byte limit.
 pub(crate) fn scan_page(
-    node: &Node,
+    state: &State,
     caller: &Caller,
     filter: &HistoryFilter,
     cancellation: &Cancellation,
@@ -88,13 +88,12 @@ pub(crate) fn scan_page(
     const MAX_SCAN_ENTRIES_AND_BYTES: (usize, usize) = (50_000, 32 << 20);
     let HistoryFilter { namespace, group, data_id, name, is_removed, revision, before, limit } =
         filter;
-    let state = node.store().snapshot();
     let is_match = |entry: &HistoryEntry| {
         namespace.as_ref().is_none_or(|it| it.as_str() == entry.key.namespace())
             && group.matches(entry.key.group())
             && data_id.matches(entry.key.data_id())
             && matches_name(name, &entry.key)
-            && (!is_removed || is_last_removal(&state, entry))
+            && (!is_removed || is_last_removal(state, entry))
             && revision.is_none_or(|revision| entry.revision.0 == revision)
             && caller.can_list_masked(&entry.key)
     };

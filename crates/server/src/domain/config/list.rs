@@ -10,7 +10,6 @@ use quorate_core::key::{GroupKey, KeyBounds, NamespaceId};
 use quorate_core::model::config::{ConfigEntry, StoredMetadata};
 use quorate_core::store::State;
 use quorate_core::time::{LogTime, Revision};
-use quorate_raft::node::Node;
 
 use super::masking::ContentDigest;
 use super::search::{ConfigFilter, NamespaceScope, matches_name};
@@ -85,8 +84,6 @@ pub(crate) struct CatalogPage {
     pub(crate) rows: Vec<CatalogRow>,
     /// The cursor for the next page, or `None` at the end.
     pub(crate) next: Option<CatalogCursor>,
-    /// The revision of the state that was listed.
-    pub(crate) revision: Revision,
 }
 
 type StoredConfig<'a> = (&'a GroupKey, &'a ConfigEntry);
@@ -120,15 +117,6 @@ impl CatalogFilter {
 
 /// Returns one page of the matching configs whose masked view the caller may see.
 pub(crate) fn list_page(
-    node: &Node,
-    caller: &Caller,
-    query: &CatalogFilter,
-    cancellation: &Cancellation,
-) -> CatalogPage {
-    list_page_in(&node.store().snapshot(), caller, query, cancellation)
-}
-
-fn list_page_in(
     state: &State,
     caller: &Caller,
     query: &CatalogFilter,
@@ -159,12 +147,7 @@ fn list_page_in(
             .is_some_and(|all| all.iter().any(|it| super::gray_list::is_listed(it))),
         may_write: caller.can_write(key),
     };
-    CatalogPage {
-        total,
-        rows: configs.into_iter().map(row).collect(),
-        next,
-        revision: state.header().revision,
-    }
+    CatalogPage { total, rows: configs.into_iter().map(row).collect(), next }
 }
 
 /// A page's rows, and the total number of matches if they were counted. One extra row at the end
@@ -308,7 +291,7 @@ mod tests {
                 CatalogFilter { filter, name, sort, is_descending, after, skip: 0, limit: 2 };
             let mut seen = Vec::new();
             loop {
-                let page = list_page_in(&state, &Caller::unrestricted(), &query, &cancellation);
+                let page = list_page(&state, &Caller::unrestricted(), &query, &cancellation);
                 let count = expected.split(' ').count();
                 assert_eq!(page.total, query.after.is_none().then_some(count));
                 seen.extend(page.rows.iter().map(|row| row.key.as_str().replace('\u{2}', "/")));
@@ -324,7 +307,7 @@ mod tests {
                 name = query.name
             );
             let passed = CatalogFilter { skip: 2, limit: 1, after: None, ..query };
-            let page = list_page_in(&state, &Caller::unrestricted(), &passed, &cancellation);
+            let page = list_page(&state, &Caller::unrestricted(), &passed, &cancellation);
             let third = expected.split(' ').nth(2);
             let actual = page.rows.first().map(|row| row.key.as_str().replace('\u{2}', "/"));
             assert_eq!(actual.as_deref(), third);

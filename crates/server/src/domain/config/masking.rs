@@ -21,7 +21,6 @@ use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
 use quorate_core::model::config::ConfigEntry;
 use quorate_core::store::State;
-use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
 use self::rules::{SecretPatterns, SecretRules};
@@ -148,7 +147,7 @@ fn is_masked(state: &State, key: &GroupKey) -> bool {
 /// # Errors
 /// [`Denied`] if the caller can see no config of the namespace.
 pub(crate) fn patterns(
-    node: &Node,
+    state: &State,
     caller: &Caller,
     key: &GroupKey,
 ) -> Result<Option<SecretPatterns>, Denied> {
@@ -156,7 +155,7 @@ pub(crate) fn patterns(
     if !can(Action::Read) && !can(Action::MaskedRead) {
         caller.authorize_masked(key.clone())?;
     }
-    Ok(match NamespaceSecrets::load(&node.store().snapshot(), key.namespace()) {
+    Ok(match NamespaceSecrets::load(state, key.namespace()) {
         NamespaceSecrets::None => None,
         NamespaceSecrets::Rules(rules) => Some(rules.patterns().clone()),
         NamespaceSecrets::Invalid => {

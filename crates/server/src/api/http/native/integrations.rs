@@ -104,6 +104,8 @@ where
     };
     // The name follows `/quorate/v1/endpoints/` or `/quorate/v1/webhooks/`.
     let name = path.split('/').nth(4).unwrap_or_default();
+    // The revision of a query must not be ahead of its result.
+    let read_at = parts.method.is_safe().then(|| app.node.store().revision());
     let mut response = match execute(&app, &client, route, name, &buffered.bytes).await {
         Ok(IntegrationReply { body, audited }) => {
             let mut response = json_response(StatusCode::OK, &PLAIN_JSON, &body);
@@ -113,7 +115,7 @@ where
         }
         Err(error) => error_response(&error),
     };
-    set_revision(response.headers_mut(), app.node.store().revision());
+    set_revision(response.headers_mut(), read_at.unwrap_or_else(|| app.node.store().revision()));
     response
 }
 

@@ -22,7 +22,7 @@ use crate::api::http::nacos::config::publish_options::{
 };
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
-    EarlyResponse, PLAIN_JSON, Response, json as json_response, set_revision,
+    EarlyResponse, PLAIN_JSON, Response, json as json_response, set_default_revision, set_revision,
 };
 use crate::api::http::stale_header::mark_if_stale;
 use crate::api::http::{body, client_address};
@@ -80,7 +80,7 @@ where
     };
     let mut response = result.unwrap_or_else(|rejection| *rejection);
     AuditSubject::attach(subject, &mut response);
-    set_revision(response.headers_mut(), app.node.store().revision());
+    set_default_revision(response.headers_mut(), app.node.store().revision());
     mark_if_stale(&app.node, response.headers_mut());
     response
 }
@@ -130,9 +130,13 @@ async fn show(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     })?;
     client.caller.authorize_namespace(namespace.as_str())?;
     await_consistency(&app.node, consistency, app.deadline()).await.map_err(|it| failed(&it))?;
-    let policy = NamespacePolicy::current(&app.node, namespace.as_str());
-    let now_ms = app.node.date().0;
-    Ok(ok(&PolicyReport::new(namespace.as_str(), &policy, key.as_ref(), &client.caller, now_ms)))
+    let (state, now_ms) = (app.node.store().snapshot(), app.node.date().0);
+    let policy = NamespacePolicy::load(&state, namespace.as_str());
+    let report =
+        PolicyReport::new(namespace.as_str(), &policy, key.as_ref(), &client.caller, now_ms);
+    let mut response = ok(&report);
+    set_revision(response.headers_mut(), state.header().revision);
+    Ok(response)
 }
 
 fn check(app: &App, client: &Client, bytes: &[u8]) -> Result<Response, EarlyResponse> {

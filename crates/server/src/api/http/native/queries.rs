@@ -114,19 +114,25 @@ where
         Err(rejection) => return *rejection,
     };
     let subject = AuditSubject::from_body(&client, &buffered.bytes);
-    let mut listed_at = None;
+    let mut read_at = None;
     let result = async {
         let parameters = ViewParameters::read(&parts)?;
         parameters.await_freshness(&app).await?;
+        // Queries of configs read this snapshot, so that their header is exact: a watch that starts
+        // there misses no change, and a read with that `min-revision` returns nothing older. Other
+        // queries read later, so their header is never ahead of their rows.
+        let state = app.node.store().snapshot();
+        let is_read = parts.method.is_safe() || route == ViewRoute::RestorePlan;
+        read_at = is_read.then_some(state.header().revision);
         let actor = || client_address::actor(&app, &client, &parts.headers);
         match route {
             ViewRoute::Version => {
-                masked::view(&app, client.caller.clone(), actor(), &parameters).await
+                masked::view(&app, state, client.caller.clone(), actor(), &parameters).await
             }
             ViewRoute::Diff => {
-                masked::diff(&app, client.caller.clone(), actor(), &parameters).await
+                masked::diff(&app, state, client.caller.clone(), actor(), &parameters).await
             }
-            ViewRoute::Masking => masked::rules(&app, &client.caller, &parameters),
+            ViewRoute::Masking => masked::rules(&state, &client.caller, &parameters),
             ViewRoute::RestorePlan => restore::plan(&app, client.caller, &buffered.bytes).await,
             ViewRoute::Restore => {
                 restore::apply(&app, &client, &parts, &parameters, buffered).await
@@ -142,17 +148,11 @@ where
             ViewRoute::Subscribers => {
                 services::subscribers(&app, &client.caller, &parameters).await
             }
-            ViewRoute::Configs => {
-                let page = configs::handle(&app, client.caller, &parameters).await?;
-                // A watch resumes from this header, so it must not include a write that came
-                // during the scan.
-                listed_at = Some(page.revision);
-                Ok(page.body)
-            }
+            ViewRoute::Configs => configs::handle(&app, state, client.caller, &parameters).await,
             ViewRoute::Clients => clients::handle(&app, &client.caller, &parameters).await,
-            ViewRoute::History => history::handle(&app, client.caller, &parameters).await,
-            ViewRoute::GrayList => gray::list(&app, client.caller, &parameters).await,
-            ViewRoute::GrayContent => gray::get(&app, &client.caller, &parameters),
+            ViewRoute::History => history::handle(&app, state, client.caller, &parameters).await,
+            ViewRoute::GrayList => gray::list(&app, state, client.caller, &parameters).await,
+            ViewRoute::GrayContent => gray::get(&state, &client.caller, &parameters),
             ViewRoute::StartGray => {
                 gray_changes::start(&app, &client, &parts, &parameters, buffered).await
             }
@@ -163,14 +163,14 @@ where
             ViewRoute::Replication => Ok(status::replication(&app).await),
             ViewRoute::Series => Ok(status::series(&app)),
             ViewRoute::Search => {
-                search::handle(&app, client.caller.clone(), actor(), &parameters).await
+                search::handle(&app, state, client.caller.clone(), actor(), &parameters).await
             }
         }
     };
     let answered = result.await.and_then(|body| respond_within_budget(&app, route, &body));
     let mut response = answered.unwrap_or_else(|rejection| *rejection);
     AuditSubject::attach(subject, &mut response);
-    set_revision(response.headers_mut(), listed_at.unwrap_or_else(|| app.node.store().revision()));
+    set_revision(response.headers_mut(), read_at.unwrap_or_else(|| app.node.store().revision()));
     mark_if_stale(&app.node, response.headers_mut());
     response
 }

@@ -16,7 +16,9 @@ use crate::api::http::audit_subject::AuditSubject;
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::nacos::config::publish_options::is_dry_run;
 use crate::api::http::request_sender::Client;
-use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON, Response, set_revision};
+use crate::api::http::response::{
+    self, EarlyResponse, PLAIN_JSON, Response, set_default_revision, set_revision,
+};
 use crate::api::http::stale_header::mark_if_stale;
 use crate::api::http::{body, client_address};
 use crate::api::native_types::rollout::{RolloutList, RolloutView};
@@ -66,7 +68,7 @@ where
         RolloutRoute::Act(action) => act(&app, &client, action, &parts, &buffered.bytes).await,
     };
     let mut response = result.unwrap_or_else(|response| *response);
-    set_revision(response.headers_mut(), app.node.store().revision());
+    set_default_revision(response.headers_mut(), app.node.store().revision());
     mark_if_stale(&app.node, response.headers_mut());
     response
 }
@@ -205,6 +207,13 @@ async fn act(
     Ok(response)
 }
 
+/// Returns the response to a query, with the revision of the state that it read.
+fn queried(context: ActionContext<'_>, body: &impl Serialize) -> Response {
+    let mut response = respond(StatusCode::OK, body);
+    set_revision(response.headers_mut(), context.state.header().revision);
+    response
+}
+
 async fn list(app: &App, caller: Caller, parts: &Parts) -> Result<Response, EarlyResponse> {
     let (filter, limit) = {
         let query = parse_query(parts)?;
@@ -217,7 +226,7 @@ async fn list(app: &App, caller: Caller, parts: &Parts) -> Result<Response, Earl
                 found.iter().take(limit).map(|it| view::summary(context, it)).collect();
             let next =
                 rollouts.last().filter(|_| found.len() > limit).map(|last| last.id.to_string());
-            respond(StatusCode::OK, &RolloutList { rollouts, next })
+            queried(context, &RolloutList { rollouts, next })
         })
     });
     scan.await.map_err(scan_failed)
@@ -245,7 +254,7 @@ async fn show(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
                 let auditor = is_revealed.then(|| RevealAuditor { audit: &app.audit, actor });
                 view::add_diffs(context, &stored, auditor.as_ref(), &mut view)?;
             }
-            Ok(respond(StatusCode::OK, &view))
+            Ok(queried(context, &view))
         })
     };
     if !has_diff {

@@ -7,7 +7,6 @@ use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::gray::GrayRelease;
 use quorate_core::model::history::HistoryPayload;
 use quorate_core::store::State;
-use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
 use super::view::HiddenReason;
@@ -164,14 +163,14 @@ fn find(
 
 /// Returns a version as the caller may see it without revealing secrets.
 pub(crate) fn view(
-    node: &Node,
+    state: &State,
     caller: &Caller,
     key: &Allowed<Masked, GroupKey>,
     selector: &VersionSelector,
 ) -> Result<VersionView, VersionError> {
-    let (state, key) = (node.store().snapshot(), &**key);
-    let found = find(&state, key, selector)?.ok_or_else(|| VersionError::NoConfig(key.clone()))?;
-    let secrets = NamespaceSecrets::load(&state, key.namespace());
+    let key = &**key;
+    let found = find(state, key, selector)?.ok_or_else(|| VersionError::NoConfig(key.clone()))?;
+    let secrets = NamespaceSecrets::load(state, key.namespace());
     let Some(masking) = secrets.masking_for(caller, key) else { return Ok(found.into_unmasked()) };
     let masked = masking.view(key.data_id(), &found.content);
     let may_reveal = caller.can(key, Action::Read);
@@ -187,14 +186,14 @@ pub(crate) fn view(
 
 /// Returns the stored content of a version, and audits the reveal.
 pub(crate) fn reveal(
-    node: &Node,
+    state: &State,
     auditor: &RevealAuditor<'_>,
     key: &Allowed<Read, GroupKey>,
     selector: &VersionSelector,
 ) -> Result<VersionView, VersionError> {
-    let (state, key) = (node.store().snapshot(), &**key);
-    let found = find(&state, key, selector)?.ok_or_else(|| VersionError::NoConfig(key.clone()))?;
-    auditor.record(&state, key);
+    let key = &**key;
+    let found = find(state, key, selector)?.ok_or_else(|| VersionError::NoConfig(key.clone()))?;
+    auditor.record(state, key);
     Ok(found.into_unmasked())
 }
 
@@ -212,30 +211,28 @@ impl<A> SelectedVersion<A> {
 
 /// Compares two versions as the caller may see them without revealing secrets.
 pub(crate) fn compare(
-    node: &Node,
+    state: &State,
     caller: &Caller,
     [before, after]: &[SelectedVersion<Masked>; 2],
 ) -> Result<ContentDiff, VersionError> {
-    let state = node.store().snapshot();
-    let (old, new) = (before.content(&state)?, after.content(&state)?);
+    let (old, new) = (before.content(state)?, after.content(state)?);
     if before.key == after.key {
-        return Ok(diff(&state, caller, &before.key, old.as_ref(), new.as_ref()));
+        return Ok(diff(state, caller, &before.key, old.as_ref(), new.as_ref()));
     }
     let before = AllowedVersion { key: &before.key, version: old.as_ref() };
     let after = AllowedVersion { key: &after.key, version: new.as_ref() };
-    Ok(diff_configs(&state, caller, &before, &after))
+    Ok(diff_configs(state, caller, &before, &after))
 }
 
 /// Compares the stored content of two versions, and audits the reveal.
 pub(crate) fn compare_revealed(
-    node: &Node,
+    state: &State,
     auditor: &RevealAuditor<'_>,
     [before, after]: &[SelectedVersion<Read>; 2],
 ) -> Result<ContentDiff, VersionError> {
-    let state = node.store().snapshot();
-    let (old, new) = (before.content(&state)?, after.content(&state)?);
+    let (old, new) = (before.content(state)?, after.content(state)?);
     if before.key != after.key {
-        auditor.record(&state, &after.key);
+        auditor.record(state, &after.key);
     }
-    Ok(reveal_diff(&state, auditor, &before.key, old.as_ref(), new.as_ref()))
+    Ok(reveal_diff(state, auditor, &before.key, old.as_ref(), new.as_ref()))
 }

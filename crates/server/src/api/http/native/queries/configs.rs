@@ -1,6 +1,6 @@
 //! Lists configs with filtering, sorting and pagination.
 
-use quorate_core::time::Revision;
+use quorate_core::store::State;
 use serde_json::{Value as Json, json};
 
 use super::{SEPARATOR, ViewParameters, decode_cursor, encode_cursor, invalid_cursor, scan};
@@ -16,26 +16,19 @@ use crate::domain::config::search::{ConfigFilter, NamespaceScope, TextMatcher, c
 /// Default and maximum number of rows per response.
 pub(super) const ROW_LIMITS: (usize, usize) = (100, 1000);
 
-/// A rendered page, and the revision at which it was listed.
-pub(super) struct ListedPage {
-    pub(super) body: Json,
-    pub(super) revision: Revision,
-}
-
 pub(super) async fn handle(
     app: &App,
+    state: State,
     caller: Caller,
     parameters: &ViewParameters<'_>,
-) -> Result<ListedPage, EarlyResponse> {
+) -> Result<Json, EarlyResponse> {
     let query = read(parameters)?;
-    let page = scan(app, move |app, cancellation| {
-        list::list_page(&app.node, &caller, &query, cancellation)
-    })
-    .await?;
+    let page =
+        scan(app, move |_, cancellation| list::list_page(&state, &caller, &query, cancellation))
+            .await?;
     let configs = page.rows.into_iter().map(render).collect();
     let next = page.next.as_ref().map(encode_list_cursor);
-    let body = json!(ConfigList { total: page.total, configs, next });
-    Ok(ListedPage { body, revision: page.revision })
+    Ok(json!(ConfigList { total: page.total, configs, next }))
 }
 
 fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, EarlyResponse> {

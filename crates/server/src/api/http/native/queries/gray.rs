@@ -2,6 +2,7 @@
 
 use hyper::StatusCode;
 use quorate_core::model::gray::GrayRule;
+use quorate_core::store::State;
 use serde_json::{Value, json};
 
 use super::{ViewParameters, bad_request, error_response, scan};
@@ -22,6 +23,7 @@ const MAX_LIMIT: usize = 200;
 
 pub(super) async fn list(
     app: &App,
+    state: State,
     caller: Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Value, EarlyResponse> {
@@ -33,22 +35,22 @@ pub(super) async fn list(
         skip: parameters.position()?,
         limit: parameters.number("limit", DEFAULT_LIMIT, MAX_LIMIT)?,
     };
-    let ListSlice { total, items, next } = scan(app, move |app, cancellation| {
-        gray_list::list(&app.node, &caller, &filter, cancellation).map(|it| row(&caller, &it))
+    let ListSlice { total, items, next } = scan(app, move |_, cancellation| {
+        gray_list::list(&state, &caller, &filter, cancellation).map(|it| row(&caller, &it))
     })
     .await?;
     Ok(json!(GrayPage { total, releases: items, next: next.map(|next| next.to_string()) }))
 }
 
 pub(super) fn get(
-    app: &App,
+    state: &State,
     caller: &Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Value, EarlyResponse> {
     let key = caller.authorize(parameters.key()?)?;
     let name = parameters.text("name")?;
     let name = name.ok_or_else(|| bad_request("the name parameter is required"))?;
-    let gray = gray_list::get(&app.node, &key, &name).ok_or_else(|| {
+    let gray = gray_list::get(state, &key, &name).ok_or_else(|| {
         let text = format!("config {} has no active gray release named {name:?}", *key);
         error_response(StatusCode::NOT_FOUND, &text)
     })?;

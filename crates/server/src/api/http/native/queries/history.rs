@@ -2,6 +2,7 @@
 
 use quorate_core::command::Cause;
 use quorate_core::model::history::Operation;
+use quorate_core::store::State;
 use serde_json::{Value, json};
 
 use super::{ViewParameters, bad_request, invalid_cursor, scan};
@@ -17,6 +18,7 @@ const DEFAULT_AND_MAX_LIMIT: (usize, usize) = (50, 200);
 
 pub(super) async fn handle(
     app: &App,
+    state: State,
     caller: Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Value, EarlyResponse> {
@@ -36,8 +38,8 @@ pub(super) async fn handle(
         before: before.map(|text| text.parse().map_err(|_| invalid_cursor())).transpose()?,
         limit: parameters.number("limit", DEFAULT_AND_MAX_LIMIT.0, DEFAULT_AND_MAX_LIMIT.1)?,
     };
-    let (records, next) = scan(app, move |app, cancellation| {
-        history::scan_page(&app.node, &caller, &filter, cancellation)
+    let (records, next) = scan(app, move |_, cancellation| {
+        history::scan_page(&state, &caller, &filter, cancellation)
     })
     .await?;
     // `total` is the number of changes that the revision made. A client that receives fewer entries

@@ -2,6 +2,7 @@
 
 use hyper::StatusCode;
 use quorate_core::key::{GroupKey, NamespaceId};
+use quorate_core::store::State;
 use serde_json::{Value, json};
 
 use super::{ViewParameters, bad_request, error_response, failed, scan};
@@ -57,6 +58,7 @@ fn version_error(error: VersionError) -> EarlyResponse {
 
 pub(super) async fn view(
     app: &App,
+    state: State,
     caller: Caller,
     actor: Actor,
     parameters: &ViewParameters<'_>,
@@ -70,18 +72,19 @@ pub(super) async fn view(
         let key = caller.authorize(key)?;
         scan(app, move |app, _| {
             let auditor = RevealAuditor { audit: &app.audit, actor };
-            versions::reveal(&app.node, &auditor, &key, &selector)
+            versions::reveal(&state, &auditor, &key, &selector)
         })
         .await?
     } else {
         let key = caller.authorize_masked(key)?;
-        scan(app, move |app, _| versions::view(&app.node, &caller, &key, &selector)).await?
+        scan(app, move |_, _| versions::view(&state, &caller, &key, &selector)).await?
     };
     Ok(json!(ConfigView { name, version: version.map_err(version_error)?, may_write }))
 }
 
 pub(super) async fn diff(
     app: &App,
+    state: State,
     caller: Caller,
     actor: Actor,
     parameters: &ViewParameters<'_>,
@@ -99,7 +102,7 @@ pub(super) async fn diff(
         ];
         scan(app, move |app, _| {
             let auditor = RevealAuditor { audit: &app.audit, actor };
-            versions::compare_revealed(&app.node, &auditor, &sides)
+            versions::compare_revealed(&state, &auditor, &sides)
         })
         .await?
     } else {
@@ -108,21 +111,21 @@ pub(super) async fn diff(
             SelectedVersion { key: caller.authorize_masked(second)?, selector: to },
         ];
         if is_empty {
-            versions::compare(&app.node, &caller, &sides)
+            versions::compare(&state, &caller, &sides)
         } else {
-            scan(app, move |app, _| versions::compare(&app.node, &caller, &sides)).await?
+            scan(app, move |_, _| versions::compare(&state, &caller, &sides)).await?
         }
     };
     Ok(json!(diff.map_err(version_error)?))
 }
 
 pub(super) fn rules(
-    app: &App,
+    state: &State,
     caller: &Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Value, EarlyResponse> {
     let namespace = parameters.namespace()?.unwrap_or_else(NamespaceId::public);
     let key = GroupKey::parse(namespace.as_str(), RULES_GROUP, SECRETS_DATA_ID);
     let key = key.map_err(|reason| bad_request(&format!("invalid namespace: {reason}")))?;
-    Ok(json!(MaskingInfo { rules: masking::patterns(&app.node, caller, &key)? }))
+    Ok(json!(MaskingInfo { rules: masking::patterns(state, caller, &key)? }))
 }

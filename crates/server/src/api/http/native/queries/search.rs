@@ -1,5 +1,6 @@
 //! Searches data IDs and config content.
 
+use quorate_core::store::State;
 use serde_json::{Value, json};
 
 use super::{ViewParameters, bad_request, encode_cursor, scan};
@@ -18,6 +19,7 @@ const LINE_LIMITS: (usize, usize) = (5, 100);
 
 pub(super) async fn handle(
     app: &App,
+    state: State,
     caller: Caller,
     actor: Actor,
     parameters: &ViewParameters<'_>,
@@ -34,7 +36,7 @@ pub(super) async fn handle(
     let is_reveal = parameters.is_reveal()?;
     let found = scan(app, move |app, cancellation| {
         let auditor = is_reveal.then(|| RevealAuditor { audit: &app.audit, actor });
-        content_search::find(&app.node, &caller, &query, auditor.as_ref(), cancellation)
+        content_search::find(&state, &caller, &query, auditor.as_ref(), cancellation)
     })
     .await?;
     let matches = found.matches.into_iter().map(render).collect();

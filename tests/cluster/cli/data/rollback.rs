@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::Cli;
 use crate::auth::fixture::{AuthCluster, admin_ok};
-use crate::harness::Cluster;
+use crate::harness::{Cluster, Key};
 
 /// Writes `content` to each `NAMESPACE/GROUP/DATA-ID` in one revision, and returns that revision.
 async fn apply(cli: &Cli, names: &[&str], content: &str) -> u64 {
@@ -176,4 +176,33 @@ async fn rollback_on_terminal_does_only_what_was_confirmed() {
     let (success, output) = on_terminal(&cli, "config rollback a --yes", async {}, "n\n").await;
     assert!(success && !output.contains("[y/N]"), "{output}");
     assert_eq!(cli.ok("config get a").await, "3");
+}
+
+#[tokio::test]
+async fn version_at_revision_distinguishes_trimmed_from_absent() {
+    let cluster = Cluster::start(1).await;
+    cluster.wait_for_feature_level().await;
+    let (cli, client) = (Cli::new(&cluster), cluster.client(0));
+    let (recreated, quiet) = (Key::new("recreated"), Key::new("quiet"));
+    let first = client.publish(&recreated, "first").await.acknowledged();
+    client.remove(&recreated).await.acknowledged();
+    let quiet_at = client.publish(&quiet, "quiet").await.acknowledged();
+    // A config retains 100 entries. The oldest of `recreated` becomes its second creation, and
+    // `quiet` keeps only those of its gray release.
+    let gray = "/nacos/v1/cs/configs?group=G&dataId=quiet&tag=blue&content=";
+    for number in 0..100 {
+        client.publish(&recreated, &number.to_string()).await.acknowledged();
+        assert_eq!(client.call("POST", &format!("{gray}{number}")).await.unwrap().text(), "true");
+    }
+    for command in ["get G/recreated --revision", "rollback G/recreated --to-revision"] {
+        cli.fails(&format!("config {command} {first}"), "part of its history was trimmed").await;
+    }
+    assert_eq!(cli.ok(&format!("config get G/quiet --revision {quiet_at}")).await, "quiet");
+
+    let before = cli.publish("unrelated", "x").await;
+    cli.publish("G/new", "x").await;
+    let absent = cli.run(&format!("config get G/new --revision {before}"), "").await;
+    let absent = absent.expect_failure();
+    assert!(absent.contains("did not exist") && !absent.contains("trimmed"), "{absent}");
+    cli.fails("config get G/new --revision 99999", "the latest revision is").await;
 }

@@ -75,6 +75,26 @@ pub(crate) struct HistoryList<R = HistoryRow> {
     /// The number of changes in the requested revision. Servers before 0.3.0 omit it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) revision_changes: Option<u64>,
+    /// The result of the `at` parameter. Older servers ignore that parameter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) version_at: Option<VersionAt>,
+}
+
+/// The location of the version that a config had at a revision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "status", rename_all = "lowercase", rename_all_fields = "camelCase")]
+pub(crate) enum VersionAt {
+    /// The config has not been written since.
+    Current,
+    Stored {
+        history_id: u64,
+    },
+    /// The config did not exist.
+    Absent,
+    /// The history no longer shows whether the config existed, or with which content.
+    Trimmed,
+    /// The history entry is corrupt on this node.
+    Unreadable,
 }
 
 /// A history entry. The fields that cannot be read from a corrupt record are null.

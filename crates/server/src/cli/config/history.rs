@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::current::CurrentConfig;
 use super::masked_diff::{LocalSide, StoredSide};
 use super::{ContentSource, DiffTarget, text_file};
-use crate::api::native_types::config::{HistoryOperation, HistoryRow};
+use crate::api::native_types::config::{HistoryList, HistoryOperation, HistoryRow, VersionAt};
 use crate::cli::command_context::CommandContext;
 use crate::cli::exit_code::CommandOutput;
 use crate::cli::output::{or_dash, plain_text, row, table, truncation_note};
@@ -86,6 +86,41 @@ pub(super) async fn entry_at(
     name: &ResourceName,
     revision: u64,
 ) -> Result<Option<HistoryRow>> {
+    let path = format!("/quorate/v1/history?{}&at={revision}&limit=1", name.query("dataId"));
+    let Some(version) = ctx.server.get_json::<HistoryList>(&path).await?.version_at else {
+        return infer_entry_at(ctx, name, revision).await;
+    };
+    let trimmed = || {
+        anyhow!(
+            "cannot read {name} at revision {revision}: that part of its history was trimmed. \
+             Use `quorate config restore --from` with a backup"
+        )
+    };
+    match version {
+        VersionAt::Current => Ok(None),
+        VersionAt::Stored { history_id } => {
+            let entry = all_entries(ctx, name).await?.into_iter().find(|it| it.id == history_id);
+            entry.map(Some).ok_or_else(trimmed)
+        }
+        VersionAt::Absent => {
+            // A name without any history is probably mistyped, and gets the error for that.
+            entries(ctx, name).await?;
+            bail!("{name} did not exist at revision {revision}")
+        }
+        VersionAt::Trimmed => Err(trimmed()),
+        VersionAt::Unreadable => bail!(
+            "cannot read {name} at revision {revision}: its history is corrupt on this node. Try \
+             another node"
+        ),
+    }
+}
+
+/// Like [`entry_at`], for a server that does not locate the version itself.
+async fn infer_entry_at(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    revision: u64,
+) -> Result<Option<HistoryRow>> {
     let latest = ctx.server.get("/quorate/v1/events").await?.revision;
     if let Some(latest) = latest.filter(|latest| revision > *latest) {
         bail!("revision {revision} does not exist: the latest revision is {latest}");
@@ -96,7 +131,12 @@ pub(super) async fn entry_at(
     let absent = || anyhow!("{name} did not exist at revision {revision}");
     match (next, previous) {
         (_, Some(previous)) if previous.operation == HistoryOperation::Remove => Err(absent()),
-        (Some(next), _) if next.operation == HistoryOperation::Create => Err(absent()),
+        // The entries of an earlier configuration with this name may have been trimmed.
+        (Some(next), _) if next.operation == HistoryOperation::Create => Err(anyhow!(
+            "{}, or its history before revision {} was trimmed",
+            absent(),
+            next.revision
+        )),
         (Some(next), None) => Err(anyhow!(
             "cannot read {name} at revision {revision}: its retained history starts at revision {}",
             next.revision

@@ -1,16 +1,21 @@
 //! Lists the history of all configurations.
 
 use quorate_core::command::Cause;
+use quorate_core::key::GroupKey;
 use quorate_core::model::history::Operation;
 use quorate_core::store::State;
+use quorate_core::time::Revision;
 use serde_json::{Value, json};
 
 use super::{ViewParameters, bad_request, invalid_cursor, scan};
 use crate::api::http::response::EarlyResponse;
-use crate::api::native_types::config::{HistoryList, HistoryOperation, HistoryRow};
+use crate::api::native_types::config::{HistoryList, HistoryOperation, HistoryRow, VersionAt};
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::domain::config::history::{self, HistoryFilter, LoadedEntry};
+use crate::domain::config::restore::past_state::{
+    InvalidTarget, PastState, PastVersion, RestoreTarget, UnknownReason,
+};
 use crate::domain::config::search::TextMatcher;
 
 /// The default and the maximum number of entries per response.
@@ -26,8 +31,16 @@ pub(super) async fn handle(
         Ok::<_, EarlyResponse>(TextMatcher::like(&parameters.text(name)?.unwrap_or_default()))
     };
     let before = parameters.text("after")?;
-    let revision = parameters.text("revision")?.map(|text| text.trim().parse()).transpose();
-    let revision = revision.map_err(|_| bad_request("revision must be a non-negative integer"))?;
+    let parse_revision = |name| {
+        let revision = parameters.text(name)?.map(|text| text.trim().parse::<u64>()).transpose();
+        revision.map_err(|_| bad_request(&format!("{name} must be a non-negative integer")))
+    };
+    let revision = parse_revision("revision")?;
+    let at = match parse_revision("at")? {
+        // As with the entries, a config that the caller may not see is omitted.
+        Some(at) => Some((parameters.key()?, at)).filter(|(key, _)| caller.can_list_masked(key)),
+        None => None,
+    };
     let filter = HistoryFilter {
         revision,
         namespace: parameters.namespace()?,
@@ -38,8 +51,9 @@ pub(super) async fn handle(
         before: before.map(|text| text.parse().map_err(|_| invalid_cursor())).transpose()?,
         limit: parameters.number("limit", DEFAULT_AND_MAX_LIMIT.0, DEFAULT_AND_MAX_LIMIT.1)?,
     };
-    let (records, next) = scan(app, move |_, cancellation| {
-        history::scan_page(&state, &caller, &filter, cancellation)
+    let ((records, next), version_at) = scan(app, move |_, cancellation| {
+        let version_at = at.map(|(key, at)| locate_version(&state, &key, Revision(at)));
+        (history::scan_page(&state, &caller, &filter, cancellation), version_at)
     })
     .await?;
     // `total` is the number of changes that the revision made. A client that receives fewer entries
@@ -49,7 +63,20 @@ pub(super) async fn handle(
         records: records.iter().map(to_row).collect(),
         next: next.map(|id| id.to_string()),
         revision_changes: total.filter(|total| revision.is_some() && *total > 0).map(u64::from),
+        version_at: version_at.transpose().map_err(|reason| bad_request(&reason.to_string()))?,
     }))
+}
+
+/// Locates a version by the same rules as a point-in-time restore. Blocking.
+fn locate_version(state: &State, key: &GroupKey, at: Revision) -> Result<VersionAt, InvalidTarget> {
+    let past = PastState::new(state, RestoreTarget::Revision(at), state.header().time)?;
+    Ok(match past.version(key) {
+        PastVersion::Current(_) => VersionAt::Current,
+        PastVersion::Stored { history_id, .. } => VersionAt::Stored { history_id },
+        PastVersion::Absent => VersionAt::Absent,
+        PastVersion::Unknown(UnknownReason::Trimmed) => VersionAt::Trimmed,
+        PastVersion::Unknown(UnknownReason::Unreadable) => VersionAt::Unreadable,
+    })
 }
 
 /// Formats an entry as a row. Fields that cannot be read from a corrupt record are null.

@@ -1,10 +1,13 @@
 //! Tests of `quorate config rollback`.
 
 use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
 
 use super::Cli;
 use crate::auth::fixture::{AuthCluster, admin_ok};
-use crate::harness::{Cluster, Key};
+use crate::harness::{Client, Cluster, Key};
 
 /// Writes `content` to each `NAMESPACE/GROUP/DATA-ID` in one revision, and returns that revision.
 async fn apply(cli: &Cli, names: &[&str], content: &str) -> u64 {
@@ -112,6 +115,55 @@ async fn to_revision_restores_what_get_prints() {
     assert_eq!(cli.run("config rollback --id 1 --to-revision 1", "").await.code, Some(2));
 }
 
+/// Forwards connections to a node, and publishes `concurrent` to `key` just before each rollback.
+async fn publish_before_rollback(listener: TcpListener, node: Client, key: Key) {
+    let mut connections = JoinSet::new();
+    loop {
+        let (client, _) = listener.accept().await.unwrap();
+        let server = TcpStream::connect(node.address()).await.unwrap();
+        let (mut requests, mut to_client) = client.into_split();
+        let (mut responses, mut to_server) = server.into_split();
+        connections
+            .spawn(async move { drop(tokio::io::copy(&mut responses, &mut to_client).await) });
+        let (node, key) = (node.clone(), key.clone());
+        connections.spawn(async move {
+            let mut bytes = vec![0; 16 << 10];
+            while let Ok(length @ 1..) = requests.read(&mut bytes).await {
+                if bytes[..length].starts_with(b"POST /quorate/v1/changes/rollback") {
+                    node.publish(&key, "concurrent").await.acknowledged();
+                }
+                to_server.write_all(&bytes[..length]).await.unwrap();
+            }
+        });
+    }
+}
+
+#[tokio::test]
+async fn to_revision_keeps_concurrent_change_unless_forced() {
+    let cluster = Cluster::start(1).await;
+    let (client, key) = (cluster.client(0), Key::new("a"));
+    let first = client.publish(&key, "1").await.acknowledged();
+    client.publish(&key, "2").await.acknowledged();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = format!("http://{}", listener.local_addr().unwrap());
+    let cli = Cli { server, ..Cli::new(&cluster) };
+    let mut proxy = JoinSet::new();
+    proxy.spawn(publish_before_rollback(listener, client.clone(), key.clone()));
+
+    let line = format!("config rollback G/a --to-revision {first}");
+    cli.fails(&line, "changed afterward").await;
+    assert_eq!(client.read(&key).await.as_deref(), Some("concurrent"));
+    client.remove(&key).await.acknowledged();
+    cli.fails(&line, "changed afterward").await;
+    assert_eq!(client.read(&key).await.as_deref(), Some("concurrent"));
+    cli.ok(&format!("{line} --force")).await;
+    assert_eq!(client.read(&key).await.as_deref(), Some("1"));
+
+    let whole = json!({"revision": first, "force": true, "expectedRevision": 1}).to_string();
+    let response = client.post_json("/quorate/v1/changes/rollback", &whole).await.unwrap();
+    assert!(response.status == 400 && response.text().contains("requires history"), "{response:?}");
+}
+
 #[tokio::test]
 async fn rollback_never_shows_incomplete_plan() {
     let auth_cluster = AuthCluster::start(1).await;
@@ -131,8 +183,6 @@ async fn rollback_never_shows_incomplete_plan() {
 #[cfg(target_os = "linux")]
 async fn on_terminal(cli: &Cli, line: &str, meanwhile: impl Future, reply: &str) -> (bool, String) {
     use std::process::Stdio;
-
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use crate::harness::{QUORATE, clear_quorate_env};
 

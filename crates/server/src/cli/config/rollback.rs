@@ -14,9 +14,10 @@ use super::edit::prompt_choice;
 use super::explain_note;
 use super::metadata::FileMetadata;
 use crate::api::native_types::config::ChangesResult;
+use crate::cli::client::ApiResponse;
 use crate::cli::command_context::CommandContext;
 use crate::cli::output::{escape_control_chars, plain_text, pluralize, print_error, row, table};
-use crate::cli::response::{Received, error_status, parse_response};
+use crate::cli::response::{ErrorDetails, Received, error_status, parse_response};
 use crate::cli::seen_namespaces;
 
 /// The change to revert, or the version to restore.
@@ -47,6 +48,7 @@ pub(crate) struct RollbackTask {
 
 /// The body of `POST /quorate/v1/changes/rollback`.
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct RollbackBody<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     revision: Option<u64>,
@@ -57,6 +59,22 @@ struct RollbackBody<'a> {
     note: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     emergency: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expected_revision: Option<u64>,
+}
+
+impl RollbackBody<'_> {
+    async fn send(mut self, ctx: &CommandContext) -> Result<ApiResponse> {
+        const PATH: &str = "/quorate/v1/changes/rollback";
+        let response = ctx.server.post(PATH, &self).await?;
+        let message = ErrorDetails::parse(&response.body).into_message().unwrap_or_default();
+        if response.status != 400 || !message.starts_with("unknown field `expectedRevision`") {
+            return Ok(response);
+        }
+        print_error("warning: this server is too old to detect a change made during the rollback");
+        self.expected_revision = None;
+        ctx.server.post(PATH, &self).await
+    }
 }
 
 /// The explanation that an error gives when the server returns only some of a revision's history
@@ -185,8 +203,12 @@ impl RollbackTask {
                 (None, plan.steps.first().map(|step| step.entry.id), self.restores())
             }
         };
-        let request = RollbackBody { revision, history, force, note, emergency };
-        let response = ctx.server.post("/quorate/v1/changes/rollback", &request).await?;
+        // The server restores a version only with `force`, which turns its conflict check off.
+        let is_checked = matches!(self.target, RollbackSelector::Version { .. }) && !self.is_forced;
+        let current = plan.steps.first().and_then(|step| step.current.as_ref());
+        let expected_revision = is_checked.then(|| current.map_or(0, |current| current.revision));
+        let request = RollbackBody { revision, history, force, note, emergency, expected_revision };
+        let response = request.send(ctx).await?;
         let result = parse_response(&response).map_err(anyhow::Error::from).map_err(|error| {
             match error_status(&error) {
                 Some(404) => anyhow!(not_found(&plan.subject)),

@@ -234,6 +234,31 @@ pub(crate) async fn build_rollback(
     items.await.unwrap_or(Err(OperationError::History))
 }
 
+/// Makes the publishes of a forced rollback conditional: each config must have `revision`, or be
+/// absent if that is `None`.
+///
+/// # Errors
+/// [`OperationError::CasMismatch`] if a config has another revision.
+pub(crate) fn require_revision(
+    node: &Node,
+    items: &mut [ChangeItem],
+    revision: Option<Revision>,
+) -> Result<(), OperationError> {
+    let state = node.store().snapshot();
+    for (part, item) in (1..).zip(items) {
+        let ChangeItem::Publish(publish) = item else { continue };
+        let current = state.config(&publish.key);
+        if current.map(ConfigEntry::modify_revision) != revision {
+            return Err(OperationError::CasMismatch { part });
+        }
+        // Apply compares the MD5 instead of the revision, because that works at every feature level.
+        publish.expected = current.map(|current| ExpectedMd5::Digest(current.md5()));
+        publish.presence =
+            if current.is_some() { Presence::MustExist } else { Presence::MustNotExist };
+    }
+    Ok(())
+}
+
 /// Checks that the content to restore fits in one Raft log entry, before any of it is read from
 /// disk.
 fn check_size(
@@ -296,6 +321,8 @@ fn inverse(
     }
     let presence = match record.operation {
         Operation::Delete if mode == UndoMode::IfUnchanged => Presence::MustNotExist,
+        // An expected MD5 alone does not fail after a concurrent deletion.
+        Operation::Insert | Operation::Update if expected.is_some() => Presence::MustExist,
         Operation::Insert | Operation::Update | Operation::Delete => Presence::Any,
     };
     let content = stored.content();

@@ -115,12 +115,14 @@ enum Existence {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct RollbackRequest {
     revision: Option<u64>,
     history: Option<u64>,
     #[serde(default)]
     force: bool,
+    /// The config's current revision, or 0 if it must not exist.
+    expected_revision: Option<u64>,
     #[serde(default)]
     user: String,
     note: Option<String>,
@@ -380,6 +382,9 @@ async fn rollback(
         (None, Some(id)) => RollbackTarget::Record(id),
         _ => return Err(bad("specify exactly one of revision and history")),
     };
+    if request.expected_revision.is_some() && !(request.force && request.history.is_some()) {
+        return Err(bad("expectedRevision requires history and force"));
+    }
     let (user, note) = (caller.author_name(Some(request.user)), read_note(request.note.as_deref()));
     let write_source = WriteSource { user, ip, note };
     let target = match undo {
@@ -395,6 +400,10 @@ async fn rollback(
             return error_response(StatusCode::NOT_FOUND, 0, &text);
         }
         if let OperationError::CasMismatch { part } = failure {
+            if request.expected_revision.is_some() {
+                let text = "the config does not have expectedRevision; read it again";
+                return error_response(StatusCode::CONFLICT, part, text);
+            }
             let effect = match undo {
                 RollbackTarget::Revision(_) => "overwrite the later change",
                 RollbackTarget::Record(_) => "restore the content that this entry shows",
@@ -408,7 +417,11 @@ async fn rollback(
     let records = atomic_changes::find(node, undo, deadline).await.map_err(to_response)?;
     let records = caller.authorize_all(records).map_err(Denied::redacted)?;
     let undone = atomic_changes::build_rollback(node, undo, records, request.force, &write_source);
-    let items = undone.await.map_err(to_response)?;
+    let mut items = undone.await.map_err(to_response)?;
+    if let Some(expected) = request.expected_revision {
+        let expected = (expected > 0).then_some(Revision(expected));
+        atomic_changes::require_revision(node, &mut items, expected).map_err(to_response)?;
+    }
     let (count, items) = (items.len(), caller.authorize_all(items).map_err(Denied::redacted)?);
     let keys = items.iter().map(ChangeItem::key);
     let emergency = emergency::authorize(caller, actor, request.emergency.as_deref(), keys)?;

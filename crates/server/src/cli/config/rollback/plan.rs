@@ -55,7 +55,7 @@ impl RollbackAction {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct CurrentVersion {
     pub(super) md5: String,
-    revision: u64,
+    pub(super) revision: u64,
 }
 
 impl RollbackPlan {

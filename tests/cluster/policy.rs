@@ -6,4 +6,5 @@ mod caller;
 mod freezes;
 mod invalid_policies;
 mod lagging_follower;
+mod requests;
 mod write_routes;

@@ -171,7 +171,7 @@ fn with_violation<R: WithErrorCode>(response: R, violation: &PolicyViolation) ->
         PolicyViolation::ApprovalRequired { key, approvals, .. } => {
             with_key(response, key).with_detail("approvals", &approvals.to_string())
         }
-        PolicyViolation::RolloutRequired { key, strategy } => {
+        PolicyViolation::RolloutRequired { key, strategy, .. } => {
             with_key(response, key).with_detail("strategy", strategy)
         }
         PolicyViolation::InvalidStoredPolicy { namespace, .. } => {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::command::{
-    ChangeItem, Command, ExpectedPolicy, GrayChange, Outcome, Reply, Transaction,
+    Cause, ChangeItem, Command, ExpectedPolicy, GrayChange, Outcome, Reply, Transaction,
 };
 use quorate_core::key::GroupKey;
 use quorate_core::model::policy::is_policy_key;
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::emergency::Emergency;
 use super::stored::NamespacePolicy;
-use super::violation::PolicyViolation;
+use super::violation::{DirectWrite, PolicyViolation};
 use crate::domain::error::{OperationError, Subject};
 use crate::domain::propose::{check_level, is_conflict, reply_to_result};
 
@@ -34,17 +34,17 @@ struct WrittenPart<'a> {
 #[derive(Clone, Copy)]
 enum PartKind<'a> {
     /// A publish of this formal content.
-    Publish(&'a [u8]),
+    Publish(&'a [u8], Cause),
+    Remove(Cause),
     GrayPublish,
-    /// The removal of a config or a gray release.
-    Remove,
+    GrayRemove,
 }
 
 impl<'a> From<&'a ChangeItem> for WrittenPart<'a> {
     fn from(item: &'a ChangeItem) -> Self {
         let kind = match item {
-            ChangeItem::Publish(publish) => PartKind::Publish(&publish.content),
-            ChangeItem::Remove(_) => PartKind::Remove,
+            ChangeItem::Publish(publish) => PartKind::Publish(&publish.content, publish.cause),
+            ChangeItem::Remove(remove) => PartKind::Remove(remove.cause),
         };
         Self { key: item.key(), kind }
     }
@@ -55,7 +55,7 @@ impl<'a> From<&'a GrayChange> for WrittenPart<'a> {
         match change {
             GrayChange::Publish(publish) => Self { key: &publish.key, kind: PartKind::GrayPublish },
             GrayChange::SetRule { key, .. } => Self { key, kind: PartKind::GrayPublish },
-            GrayChange::Remove(remove) => Self { key: &remove.key, kind: PartKind::Remove },
+            GrayChange::Remove(remove) => Self { key: &remove.key, kind: PartKind::GrayRemove },
         }
     }
 }
@@ -64,10 +64,10 @@ impl<'a> From<&'a GrayChange> for WrittenPart<'a> {
 fn parts(command: &Command) -> impl Iterator<Item = WrittenPart<'_>> {
     let (mut single, mut changes, mut grays) = (None, &[][..], &[][..]);
     match command {
-        Command::Publish(it) => single = Some((&it.key, PartKind::Publish(&it.content))),
-        Command::Remove(it) => single = Some((&it.key, PartKind::Remove)),
+        Command::Publish(it) => single = Some((&it.key, PartKind::Publish(&it.content, it.cause))),
+        Command::Remove(it) => single = Some((&it.key, PartKind::Remove(it.cause))),
         Command::PublishGray(it) => single = Some((&it.key, PartKind::GrayPublish)),
-        Command::RemoveGray(it) => single = Some((&it.key, PartKind::Remove)),
+        Command::RemoveGray(it) => single = Some((&it.key, PartKind::GrayRemove)),
         Command::Changes(items) => changes = items,
         Command::Transaction(it) => (changes, grays) = (&it.changes, &it.grays),
         Command::RaiseLevel { .. }
@@ -111,21 +111,44 @@ impl WrittenPart<'_> {
     /// Returns whether the part publishes a policy. That requires a transaction, so that a cluster
     /// in which some member would not enforce the policy rejects it.
     fn publishes_policy(self) -> bool {
-        !matches!(self.kind, PartKind::Remove) && is_policy_key(self.key)
+        matches!(self.kind, PartKind::Publish(..) | PartKind::GrayPublish)
+            && is_policy_key(self.key)
     }
 
-    fn check(self, policy: &NamespacePolicy, now_ms: u64) -> Result<(), PolicyViolation> {
+    fn classify(self, node: &Node) -> DirectWrite {
+        let exists = || node.store().with_state(|state| state.config(self.key).is_some());
+        match self.kind {
+            PartKind::Publish(_, Cause::Restore) | PartKind::Remove(Cause::Restore) => {
+                DirectWrite::Restore
+            }
+            PartKind::Publish(..) if exists() => DirectWrite::Update,
+            PartKind::Publish(..) => DirectWrite::Create,
+            PartKind::Remove(_) => DirectWrite::Remove,
+            PartKind::GrayPublish => DirectWrite::StartGray,
+            PartKind::GrayRemove => DirectWrite::StopGray,
+        }
+    }
+
+    fn check(
+        self,
+        node: &Node,
+        policy: &NamespacePolicy,
+        now_ms: u64,
+    ) -> Result<(), PolicyViolation> {
         match self.kind {
             PartKind::GrayPublish if is_policy_key(self.key) => {
                 Err(PolicyViolation::GrayPolicy { namespace: self.key.namespace().to_owned() })
             }
-            PartKind::Publish(content)
+            PartKind::Publish(content, _)
                 if is_policy_key(self.key) && policy.approvals_to_publish(content, now_ms) == 0 =>
             {
                 Ok(())
             }
-            PartKind::Publish(_) | PartKind::GrayPublish | PartKind::Remove => {
-                policy.check_direct_write(self.key, now_ms)
+            PartKind::Publish(..)
+            | PartKind::Remove(_)
+            | PartKind::GrayPublish
+            | PartKind::GrayRemove => {
+                policy.check_direct_write(self.key, self.classify(node), now_ms)
             }
         }
     }
@@ -144,7 +167,7 @@ fn decide<'a>(
         let policy =
             policies.entry(namespace).or_insert_with(|| NamespacePolicy::current(node, namespace));
         if !emergency.is_some_and(|emergency| emergency.covers(part.key)) {
-            part.check(policy, now_ms).map_err(|violation| OperationError::Policy {
+            part.check(node, policy, now_ms).map_err(|violation| OperationError::Policy {
                 part: position,
                 violation: Box::new(violation),
             })?;

@@ -16,7 +16,7 @@ use super::document::PolicyDocument;
 use super::fields::InvalidPolicy;
 use super::freeze::{self, ActiveFreeze};
 use super::parser::{built_in_strategies, parse_stored};
-use super::violation::PolicyViolation;
+use super::violation::{DirectWrite, PolicyViolation};
 use crate::auth::policy::{MIGRATION_DATA_ID, RULES_GROUP};
 use crate::domain::rollout::strategy::Strategy;
 
@@ -224,6 +224,7 @@ impl NamespacePolicy {
     pub(crate) fn check_direct_write(
         &self,
         key: &GroupKey,
+        write: DirectWrite,
         now_ms: u64,
     ) -> Result<(), PolicyViolation> {
         let Protection { approvals, strategy, is_freezable, rule: _ } = self.protection(key)?;
@@ -231,11 +232,17 @@ impl NamespacePolicy {
             Err(PolicyViolation::Frozen { key: key.clone(), freeze })
         } else if approvals > 0 {
             let needs_steps = strategy.is_some();
-            Err(PolicyViolation::ApprovalRequired { key: key.clone(), approvals, needs_steps })
+            Err(PolicyViolation::ApprovalRequired {
+                key: key.clone(),
+                approvals,
+                needs_steps,
+                write,
+            })
         } else if let Some(strategy) = strategy {
             Err(PolicyViolation::RolloutRequired {
                 key: key.clone(),
                 strategy: strategy.to_owned(),
+                write,
             })
         } else {
             Ok(())
@@ -296,10 +303,13 @@ mod tests {
     #[test]
     fn invalid_stored_policy_blocks_everything_but_its_repair() {
         let policy = policy("rules: []");
-        let blocked = policy.check_direct_write(&key("G/a"), 0);
+        let blocked = policy.check_direct_write(&key("G/a"), DirectWrite::Update, 0);
         assert!(matches!(blocked, Err(PolicyViolation::InvalidStoredPolicy { .. })), "{blocked:?}");
         assert!(policy.freeze(&[key("G/a")], 0).is_err());
-        assert_eq!(policy.check_direct_write(&key("QUORATE/policy.json"), 0), Ok(()));
+        assert_eq!(
+            policy.check_direct_write(&key("QUORATE/policy.json"), DirectWrite::Update, 0),
+            Ok(())
+        );
     }
 
     #[test]

@@ -20,19 +20,19 @@ pub(crate) enum PolicyViolation {
     )]
     Frozen { key: GroupKey, freeze: ActiveFreeze },
     #[error(
-        "changes to config {} need {approvals} approval{} under the namespace's policy; request \
-         the change in the console or with `quorate config publish --rollout{}`",
+        "changes to config {} need {approvals} approval{} under the namespace's policy; {}",
         ConfigPath(key),
         if *approvals == 1 { "" } else { "s" },
-        if *needs_steps { "" } else { " none" }
+        write.next_step(*needs_steps)
     )]
-    ApprovalRequired { key: GroupKey, approvals: u32, needs_steps: bool },
+    ApprovalRequired { key: GroupKey, approvals: u32, needs_steps: bool, write: DirectWrite },
     #[error(
-        "changes to config {} need a rollout with the strategy {strategy:?} under the namespace's \
-         policy; start one in the console or with `quorate config publish --rollout`",
-        ConfigPath(key)
+        "changes to config {} need a rollout under the namespace's policy, with the strategy \
+         {strategy:?} for updates; {}",
+        ConfigPath(key),
+        write.next_step(true)
     )]
-    RolloutRequired { key: GroupKey, strategy: String },
+    RolloutRequired { key: GroupKey, strategy: String, write: DirectWrite },
     #[error(
         "changes in namespace {namespace:?} are blocked because its policy is invalid ({cause}); \
          have an administrator correct or delete the config {namespace}/QUORATE/policy.json"
@@ -58,6 +58,43 @@ pub(crate) enum PolicyViolation {
          has \"freeze\": true; add that to a rule first"
     )]
     NothingToFreeze { namespace: String },
+}
+
+/// The kind of write that a policy checks. It determines the next step in the error message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DirectWrite {
+    Create,
+    Update,
+    Remove,
+    /// Any write of a point-in-time restore.
+    Restore,
+    StartGray,
+    StopGray,
+}
+
+impl DirectWrite {
+    /// `needs_steps` is whether the policy requires a strategy, which applies only to updates.
+    const fn next_step(self, needs_steps: bool) -> &'static str {
+        match self {
+            Self::Update if needs_steps => {
+                "request the change in the console or with `quorate config publish --rollout`"
+            }
+            Self::Create | Self::Update => {
+                "request the change in the console or with `quorate config publish --rollout none`"
+            }
+            Self::Remove => {
+                "request the deletion in the console or with `quorate config delete --rollout none`"
+            }
+            Self::Restore => "request the restore with `quorate config restore --request-approval`",
+            Self::StartGray => {
+                "use a staged rollout instead of a gray release: `quorate config publish --rollout`"
+            }
+            Self::StopGray => {
+                "have an administrator stop the gray release with `quorate config gray stop \
+                 --emergency REASON`"
+            }
+        }
+    }
 }
 
 /// Displays a key as the CLI names it: `NAMESPACE/GROUP/DATA-ID`.

@@ -12,6 +12,7 @@ use crate::domain::policy::fields::InvalidPolicy;
 use crate::domain::policy::freeze::ActiveFreeze;
 use crate::domain::policy::parser::parse_new;
 use crate::domain::policy::stored::{NamespacePolicy, Protection};
+use crate::domain::policy::violation::DirectWrite;
 use crate::domain::rollout::strategy::Strategy;
 
 /// The response of `GET /quorate/v1/policy`.
@@ -73,7 +74,9 @@ impl<'a> PolicyReport<'a> {
                 strategy,
                 freeze_applies: is_freezable,
                 freeze: freeze().filter(|_| is_freezable),
-                is_direct_write_allowed: policy.check_direct_write(key, now_ms).is_ok(),
+                is_direct_write_allowed: policy
+                    .check_direct_write(key, DirectWrite::Update, now_ms)
+                    .is_ok(),
                 can_bypass: caller.can(key, Action::Administer) && caller.can_write(key),
             }
         });

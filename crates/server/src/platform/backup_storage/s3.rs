@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream;
 use hyper::{Method, StatusCode};
-use rusty_s3::actions::ListObjectsV2;
+use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
 use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -97,8 +97,8 @@ impl S3Storage {
             }
             let response = self.send(Method::GET, action.sign(SIGNATURE_LIFETIME)).await?;
             let body = self.limit_stall(response.body(MAX_PAGE_BYTES)).await?;
-            let page = ListObjectsV2::parse_response(&String::from_utf8_lossy(&body))
-                .map_err(|_| StorageFailure::NotListing)?;
+            let page =
+                parse_page(&String::from_utf8_lossy(&body)).ok_or(StorageFailure::NotListing)?;
             listing.files.extend(page.contents.iter().filter_map(|object| {
                 Some(ListedFile { name: child(&object.key)?, size_bytes: object.size.unwrap_or(0) })
             }));
@@ -245,6 +245,15 @@ fn request<'a>(method: Method, url: Url) -> HttpRequest<'a> {
     HttpRequest { method, url, headers: Vec::new(), body: Bytes::new(), timeout: TRANSFER_TIMEOUT }
 }
 
+/// Parses one page of a listing. `rusty_s3` requires Amazon's XML namespace, but Google Cloud Storage
+/// uses another and some services use none, so the root element's attributes are replaced.
+fn parse_page(body: &str) -> Option<ListObjectsV2Response> {
+    const ROOT: &str = r#"<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">"#;
+    let (_, content) = body.split_once("<ListBucketResult")?.1.split_once('>')?;
+    let as_sent = ListObjectsV2::parse_response(body);
+    as_sent.or_else(|_| ListObjectsV2::parse_response(&format!("{ROOT}{content}"))).ok()
+}
+
 fn tls_config(options: &S3Options) -> Result<rustls::ClientConfig, StorageFailure> {
     let trusted = options.ca_file.as_deref().map(authorities).transpose();
     let trusted = trusted.map_err(|error| StorageFailure::Tls(error.reason))?;
@@ -267,6 +276,27 @@ fn rejection(status: StatusCode, body: &str, credentials: &Credentials) -> Stora
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn listing_parses_in_any_xml_namespace() {
+        for attributes in [
+            r#" xmlns="http://s3.amazonaws.com/doc/2006-03-01/""#,
+            " xmlns='http://doc.s3.amazonaws.com/2006-03-01'",
+            "",
+        ] {
+            let body = format!(
+                "<?xml version='1.0' encoding='UTF-8'?>\n<ListBucketResult{attributes}>\
+                 <IsTruncated>true</IsTruncated><NextContinuationToken>t</NextContinuationToken>\
+                 <Contents><Key>a</Key><Generation>1</Generation><Size>7</Size></Contents>\
+                 <CommonPrefixes><Prefix>b/</Prefix></CommonPrefixes></ListBucketResult>"
+            );
+            let page = parse_page(&body).expect(attributes);
+            assert_eq!((&*page.contents[0].key, page.contents[0].size), ("a", Some(7)));
+            assert_eq!(page.common_prefixes[0].prefix, "b/");
+            assert_eq!(page.next_continuation_token.as_deref(), Some("t"));
+        }
+        assert!(parse_page("<html><body>Welcome</body></html>").is_none());
+    }
 
     #[test]
     fn rejection_keeps_only_error_code() {

@@ -37,11 +37,19 @@ impl S3Options {
     pub(super) fn region(&self) -> &str {
         let from_endpoint = || {
             let host = self.endpoint.as_ref()?.host_str()?;
-            let (service, _) = host.split_once(".amazonaws.com")?;
-            Some(service.rsplit_once('.')?.1)
+            let (service, _) = host.rsplit_once(".amazonaws.com")?;
+            // The region follows a label such as `s3` or `s3-fips`, or is part of it in the legacy
+            // form `s3-REGION`. Other AWS hosts, such as load balancers, are not Amazon S3.
+            let labels = service.split('.').skip_while(|it| *it != "s3" && !it.starts_with("s3-"));
+            labels.map(|it| it.strip_prefix("s3-").unwrap_or(it)).find(|it| is_region(it))
         };
         self.region.as_deref().or_else(from_endpoint).unwrap_or(DEFAULT_REGION)
     }
+}
+
+/// Returns whether a host name's label has the form of `eu-west-1` or `us-gov-west-1`.
+fn is_region(label: &str) -> bool {
+    label.matches('-').count() >= 2 && label.ends_with(|it: char| it.is_ascii_digit())
 }
 
 /// Parses the URL of an S3 service.
@@ -80,6 +88,11 @@ mod tests {
             ("https://s3.eu-west-1.amazonaws.com", None, "eu-west-1"),
             ("https://s3.dualstack.cn-north-1.amazonaws.com.cn", None, "cn-north-1"),
             ("https://s3.amazonaws.com", None, "us-east-1"),
+            ("https://s3-eu-west-1.amazonaws.com", None, "eu-west-1"),
+            ("https://s3-fips.us-gov-west-1.amazonaws.com", None, "us-gov-west-1"),
+            ("https://bucket.vpce-1a2b-3c4.s3.eu-west-1.vpce.amazonaws.com", None, "eu-west-1"),
+            ("https://s3-external-1.amazonaws.com", None, "us-east-1"),
+            ("http://minio-12.eu-west-1.elb.amazonaws.com", None, "us-east-1"),
             ("http://minio.storage:9000", None, "us-east-1"),
             ("https://s3.eu-west-1.amazonaws.com", Some("auto"), "auto"),
         ] {

@@ -148,6 +148,8 @@ async fn trimmed_config_is_unknown_online_and_restored_from_backup() {
     );
     assert!(cli(client, &from_backup).await.expect_success().ends_with("no changes\n"));
 
+    let directory = format!("config restore -n public --from {}", home.path().display());
+    assert!(cli(client, &directory).await.expect_failure().contains("add --to"));
     let late = format!("config restore -n public --from {backup} --to 2099-01-01T00:00Z");
     assert!(cli(client, &late).await.expect_failure().contains("Use a later backup"));
     cli(client, &format!("config restore --all --from {backup}")).await.expect_success();

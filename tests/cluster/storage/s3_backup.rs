@@ -259,6 +259,47 @@ impl S3Cluster {
     }
 }
 
+#[tokio::test]
+#[ignore = "long: starts an S3 server"]
+async fn config_restore_reads_backups_from_s3() {
+    let Some(s3) = SeaweedFs::start().await else { return };
+    let home = tempfile::tempdir().unwrap();
+    let endpoint = format!("http://{}", s3.client.address());
+    let credentials = write_credentials(&home, SECRET_KEY);
+    let options = Options::default()
+        .long_write_deadline()
+        .with("--backup-url", url())
+        .with("--backup-s3-endpoint", &endpoint)
+        .with("--backup-s3-credentials-file", &credentials)
+        .switch("--backup-allow-plaintext");
+    let cluster = Cluster::start_standalone(&options).await;
+    cluster.wait_for_feature_level().await;
+    let (client, key) = (cluster.client(0), Key::new("app"));
+    let target = client.publish(&key, "wanted").await.acknowledged().to_string();
+    client.publish(&key, "in the backup").await.acknowledged();
+    let backup = json_output(backup_command(client, &["now", "--json"]).await);
+    // A config retains 100 history entries, so only the backup still has the first two versions.
+    for number in 0..101 {
+        client.publish(&key, &number.to_string()).await.acknowledged();
+    }
+
+    let server = format!("http://{}", client.address());
+    let command = ["config", "restore", "-n", "public", "--server", &server];
+    let flags = ["--s3-endpoint", &endpoint, "--s3-credentials-file", &credentials];
+    let temporary = tempfile::tempdir().unwrap();
+    let variables = [("TMPDIR", temporary.path().to_str().unwrap())];
+    let restore = async |args: &[&str]| {
+        quorate_with(&[&command[..], &flags, args].concat(), &variables, "").await
+    };
+    assert!(restore(&["--to", &target]).await.expect_failure().contains("history lacks"));
+    assert!(restore(&["--from", &url()]).await.expect_failure().contains("add --to"));
+    restore(&["--from", &url(), "--to", &target]).await.expect_success();
+    assert_eq!(client.read(&key).await.as_deref(), Some("wanted"));
+    restore(&["--from", text(&backup, "url")]).await.expect_success();
+    assert_eq!(client.read(&key).await.as_deref(), Some("in the backup"));
+    assert_eq!(fs::read_dir(temporary.path()).unwrap().count(), 0);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s3_backups_survive_faults_and_restore_to_recorded_hash() {
     let Some(mut s3_cluster) = S3Cluster::start().await else { return };

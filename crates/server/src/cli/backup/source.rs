@@ -166,6 +166,14 @@ fn locate(from: &str) -> Result<StorageLocation> {
     Ok(StorageLocation::Directory(path))
 }
 
+/// A destination that was given without a rule for choosing one of its backups.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{0} is not a backup file: to choose one of the scheduled backups in it, add --latest or \
+     --before TIME"
+)]
+pub(in crate::cli) struct NoBackupChosen(String);
+
 /// Returns the backup that `from` names or, if it names a destination, the one that `choice` selects.
 pub(in crate::cli) async fn fetch(
     from: &str,
@@ -183,10 +191,7 @@ pub(in crate::cli) async fn fetch(
             bail!("{from} is a single backup: remove --latest or --before")
         }
         (true, _) => from.to_owned(),
-        (false, BackupChoice::Named) => bail!(
-            "{from} is not a backup file: to choose one of the scheduled backups in it, add \
-             --latest or --before TIME"
-        ),
+        (false, BackupChoice::Named) => bail!(NoBackupChosen(from.to_owned())),
         (false, _) => choose(from, &list(from, storage).await?, choice)?,
     };
     let location = locate(&name)?;

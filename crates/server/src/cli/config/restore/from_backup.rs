@@ -10,7 +10,7 @@ use quorate_core::time::LogTime;
 use super::args::ConfigRestoreArgs;
 use crate::api::native_types::config::ConfigSummary;
 use crate::api::native_types::restore::{RestorePlanReport, RestoreRow, UnknownRow};
-use crate::cli::backup::source::{BackupChoice, fetch};
+use crate::cli::backup::source::{BackupChoice, NoBackupChosen, fetch};
 use crate::cli::command_context::CommandContext;
 use crate::cli::config::current::CurrentConfig;
 use crate::cli::output::print_error;
@@ -44,7 +44,13 @@ pub(super) async fn plan(
         Some(RestoreTarget::Revision(revision)) => BackupChoice::FirstFromRevision(revision.0),
         None => BackupChoice::Named,
     };
-    let backup = fetch(from, choice, &args.storage).await?;
+    let backup = match fetch(from, choice, &args.storage).await {
+        // This command has neither --latest nor --before.
+        Err(error) if error.is::<NoBackupChosen>() => bail!(
+            "{from} is not a backup file: to choose one of the scheduled backups in it, add --to"
+        ),
+        fetched => fetched?,
+    };
     let state = quorate_raft::admin::restore::read(backup.path(), &args.key_file.load()?)?;
     let header = state.header();
     print_error(&format!("reading {}, which ends at revision {}", backup.name(), header.revision));

@@ -6,4 +6,5 @@ mod cli;
 mod cohort;
 mod failover;
 mod fixture;
+mod limits;
 mod restore;

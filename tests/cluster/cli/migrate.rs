@@ -378,6 +378,19 @@ async fn verify_fails_until_hidden_data_is_copied() {
 }
 
 #[tokio::test]
+async fn plan_warns_about_cipher_configs() {
+    let migration = MigrationFixture::new().await;
+    for data_id in ["cipher-aes-db", "not-cipher-db"] {
+        migration.old.client(0).publish(&Key::new(data_id), "x").await.acknowledged();
+    }
+    let text = migration.run("plan FROM").await.expect_success();
+    assert!(text.contains("  public/G/cipher-aes-db may be encrypted"), "{text}");
+    let report = migration.run("plan FROM --json").await.expect_success();
+    let warnings = serde_json::from_str::<Value>(&report).unwrap()["warnings"].to_string();
+    assert!(warnings.contains("cipher-aes-db") && !warnings.contains("not-cipher"), "{warnings}");
+}
+
+#[tokio::test]
 async fn plan_lists_names_that_quorate_rejects() {
     let migration = MigrationFixture::new().await;
     let dump = migration.new.nodes()[0].data_dir().join("configs.tsv");

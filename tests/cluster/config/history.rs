@@ -330,3 +330,35 @@ async fn corrupt_history_record_is_reported_and_repaired_on_restart() {
     let body: Value = serde_json::from_str(response.text()).unwrap();
     assert_eq!(body["data"]["content"].as_str().unwrap().as_bytes(), OLD);
 }
+
+/// Nacos also erases these fields. The history keeps them.
+#[tokio::test]
+async fn overwriting_clone_erases_metadata_until_rolled_back() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    cluster.wait_for_feature_level().await;
+    let client = cluster.client(0);
+    let path = |name: &str| format!("/nacos/v1/cs/configs?group=G&dataId={name}");
+    let shown = async |name: &str| -> Value {
+        let response = client.get_path(&format!("{}&show=all", path(name))).await.unwrap();
+        serde_json::from_str(response.text()).unwrap()
+    };
+    for name in ["source", "target"] {
+        let fields = ["content", "config_tags", "use", "effect", "schema"];
+        let query = fields.map(|field| format!("&{field}={name}")).concat();
+        assert_eq!(client.call("POST", &(path(name) + &query)).await.unwrap().text(), "true");
+    }
+    let target = async || {
+        let target = shown("target").await;
+        ["content", "configTags", "use", "effect", "schema"]
+            .map(|field| target[field].as_str().unwrap_or_default().to_owned())
+    };
+    let clone = "/v3/console/cs/config/clone?targetNamespaceId=public&policy=OVERWRITE";
+    let items = json!([{"cfgId": shown("source").await["id"], "dataId": "target"}]);
+    assert_eq!(change(&cluster, clone, &items).await.1["data"]["succCount"], 1);
+    assert_eq!(target().await, ["source", "target", "", "", ""]);
+
+    let records = history(&cluster, 0, &Key::new("target")).await;
+    let id: u64 = records[0]["id"].as_str().unwrap().parse().unwrap();
+    assert_eq!(change(&cluster, ROLLBACK, &json!({"history": id})).await.0, 200);
+    assert_eq!(target().await, ["target"; 5]);
+}

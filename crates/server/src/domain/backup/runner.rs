@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_core::model::kv::OPERATIONS_LEVEL;
+use quorate_core::store::State;
+use quorate_core::time::Revision;
 use quorate_raft::admin::backup::{BackupError, OpenBackup};
 use quorate_raft::node::Node;
 use tokio::time::{Instant, sleep};
@@ -101,6 +103,12 @@ async fn take_backups(node: &Node, settings: &BackupSettings) {
     }
 }
 
+/// Returns the time until which a backup of `revision` has every config change. Changes continue
+/// while a snapshot is written, and a restore to a time chooses its backup by this value.
+fn current_until(state: &State, revision: Revision, now: u64) -> u64 {
+    state.history_after(revision).next().map_or(now, |missing| missing.time.0.min(now))
+}
+
 impl BackupRunner<'_> {
     async fn attempt(&self) {
         let attempt = BackupAttempt {
@@ -139,7 +147,9 @@ impl BackupRunner<'_> {
         let OpenBackup { file, info, state_hash } =
             self.node.open_backup(Instant::now() + RAFT_TIMEOUT).await?;
         let key_id = info.header.key.as_ref().map(|key| key.id.to_string());
-        let name = BackupName { time: clock::unix_ms(), revision: info.header.revision.0, key_id };
+        let (revision, now) = (info.header.revision, clock::unix_ms());
+        let time = current_until(&self.node.store().snapshot(), revision, now);
+        let name = BackupName { time, revision: revision.0, key_id };
         let is_s3 = matches!(location, StorageLocation::S3 { .. });
         if is_s3 && name.key_id.is_none() && !allows_plaintext {
             return Err(AttemptError::Plaintext);
@@ -195,5 +205,40 @@ impl BackupRunner<'_> {
             tracing::debug!(%error, "cannot write the backup status; retrying");
             sleep(RAFT_TIMEOUT).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::command::{
+        Cause, Command, ConfigMetadata, Presence, Proposal, ProposalId, Publish, WriteSource,
+    };
+    use quorate_core::content::{ContentType, Md5};
+    use quorate_core::key::GroupKey;
+    use quorate_core::time::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn backup_time_ends_at_first_change_that_it_lacks() {
+        let mut state = State::default();
+        let raise = Command::RaiseLevel { level: OPERATIONS_LEVEL };
+        let publish = Command::Publish(Publish {
+            key: GroupKey::parse("public", "G", "a").unwrap(),
+            content: "x".into(),
+            md5: Md5::compute(b"x"),
+            content_type: ContentType::Text,
+            metadata: ConfigMetadata::default(),
+            source: WriteSource::default(),
+            expected: None,
+            presence: Presence::Any,
+            cause: Cause::Publish,
+        });
+        for (at, command) in (1..).zip([raise, publish.clone(), publish]) {
+            let time = Timestamp::at(at * 1000);
+            state.apply(Revision(at), &Proposal { id: ProposalId::default(), time, command });
+        }
+        assert_eq!(current_until(&state, Revision(2), 5000), 3000);
+        assert_eq!(current_until(&state, Revision(3), 5000), 5000);
     }
 }

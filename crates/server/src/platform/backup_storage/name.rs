@@ -22,7 +22,7 @@ pub(crate) fn is_cluster_directory(name: &str) -> bool {
 /// The file name of a backup. Names are ordered by time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BackupName {
-    /// Unix time in milliseconds. The backup contains no later write.
+    /// Unix time in milliseconds. The backup contains the config changes before it, and no later write.
     pub(crate) time: u64,
     pub(crate) revision: u64,
     /// The encryption key, or `None` if the backup is not encrypted.

@@ -3,7 +3,9 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, TestResponse, wait_until};
+use crate::harness::{
+    Cluster, Key, Options, READY_TIMEOUT, TestResponse, wait_until, wait_until_eq,
+};
 use crate::raft::snapshot_catch_up::write_until_purged;
 
 /// Returns a key's history records from one node, newest first.
@@ -240,10 +242,11 @@ fn short_log() -> Options {
 #[tokio::test]
 async fn memory_does_not_grow_with_history() {
     const KIB: usize = 2048;
-    const MAX_BYTES: u64 = 100 * 1024 * 1024;
+    /// A fifth of the history, so the test also fails if only part of it stays in memory.
+    const MAX_GROWTH_BYTES: u64 = 40 * 1024 * 1024;
     let mut cluster = Cluster::start_standalone(&short_log()).await;
     cluster.wait_for_feature_level().await;
-    let key = Key::new("large");
+    let (key, empty) = (Key::new("large"), cluster.nodes()[0].resident_bytes());
     for number in 0..120 {
         cluster.client(0).publish(&key, &version(number, KIB)).await.acknowledged();
     }
@@ -252,8 +255,9 @@ async fn memory_does_not_grow_with_history() {
         let counted = cluster.client(0).metric("quorate_history_bytes").await.unwrap();
         assert!(counted > 200.0 * 1024.0 * 1024.0, "{counted} bytes of history");
         // The allocator releases temporary memory after a short delay.
-        wait_until("memory use below half the history size", READY_TIMEOUT, async || {
-            (cluster.nodes()[0].resident_bytes() < MAX_BYTES).then_some(())
+        wait_until_eq(None, async || {
+            let growth = cluster.nodes()[0].resident_bytes().saturating_sub(empty);
+            (growth >= MAX_GROWTH_BYTES).then(|| format!("{stage}: grew by {} MiB", growth >> 20))
         })
         .await;
         cluster.node(0).kill();

@@ -145,7 +145,9 @@ async fn grpc_matches_vectors() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/conformance/vectors");
     let text = fs::read_to_string(directory.join("grpc.json")).expect("a vector file");
     let vectors: Vec<Vector> = serde_json::from_str(&text).expect("vectors");
-    let cluster = Cluster::start_standalone(&Options::default()).await;
+    // The vectors have the ability table of a node without the AI registry.
+    let cluster =
+        Cluster::start_standalone(&Options::default().switch("--ai-registry=false")).await;
     let address = cluster.nodes()[0].grpc();
     let (mut running, mut failed) = (JoinSet::new(), 0);
     for vector in vectors {

@@ -71,3 +71,39 @@ fn namespace_ids(text: &str) -> Result<BTreeSet<NamespaceId>, ValueError> {
     let invalid = |id| ValueError::unexpected(id, "a namespace ID, without wildcards");
     ids.map(|id| NamespaceId::parse(id).map_err(|_| invalid(id))).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::settings::schema::RawSettings;
+    use crate::settings::{Settings, SettingsErrors};
+
+    fn settings(flags: &[(&str, &str)]) -> Result<Settings, SettingsErrors> {
+        let flag = |key| flags.iter().find(|it| it.0 == key).map(|it| it.1.to_owned());
+        Settings::from_raw(RawSettings::collect(|setting| flag(setting.key), |_| None, None))
+    }
+
+    #[test]
+    fn ai_registry_is_enabled_and_registry_api_is_disabled_by_default() {
+        let ai = settings(&[]).unwrap().ai;
+        assert!(ai.is_enabled && !ai.promotes_releases && ai.registry.is_none());
+    }
+
+    #[test]
+    fn registry_api_requires_namespaces_and_ai_registry() {
+        let listen = (super::LISTEN, "127.0.0.1:9080");
+        let namespaces = (super::NAMESPACES, "prod, public,prod");
+        assert_eq!(
+            settings(&[listen, namespaces]).unwrap().ai.registry.unwrap().namespaces.len(),
+            2
+        );
+        for (flags, expected) in [
+            (&[listen][..], "--mcp-registry-namespaces: required with mcp_registry_listen"),
+            (&[listen, (super::NAMESPACES, "*")], "\"*\": expected a namespace ID"),
+            (&[listen, namespaces, (super::ENABLED, "false")], "requires the AI registry"),
+            (&[(super::LISTEN, "127.0.0.1:8848"), namespaces], "already used by http_listen"),
+        ] {
+            let SettingsErrors(errors) = settings(flags).unwrap_err();
+            assert!(errors.len() == 1 && errors[0].contains(expected), "{errors:?}");
+        }
+    }
+}

@@ -7,6 +7,7 @@ use crate::settings::AiSettings;
 
 /// Nacos's error code for an ability that the server lacks.
 const NOT_IMPLEMENTED: u64 = 501;
+const REMOTE_DISCOVERY: &str = "the remote agent discovery requests of Nacos 3.3";
 
 /// Returns the `abilityTable` of a `SetupAckRequest`. Unsupported abilities are `false` rather than
 /// absent, because the Java SDK 3.2 treats an absent key as supported.
@@ -29,6 +30,15 @@ pub(super) fn disabled() -> GrpcError {
 pub(super) fn unsupported_response(request: &str) -> Option<Message> {
     let (response, feature) = match request {
         "QueryPromptRequest" => ("QueryPromptResponse", "prompts"),
+        // A client sends these only if it ignores the ability `radV1`.
+        "AgentSearchRpcRequest" => ("AgentSearchResponse", REMOTE_DISCOVERY),
+        "AgentDiscoveryRpcRequest" => ("AgentDiscoveryResponse", REMOTE_DISCOVERY),
+        "AgentPublishRpcRequest" => ("AgentPublishRpcResponse", REMOTE_DISCOVERY),
+        "AgentSubscribeRpcRequest" => ("AgentSubscribeRpcResponse", REMOTE_DISCOVERY),
+        "AgentUnsubscribeRpcRequest" => ("AgentUnsubscribeRpcResponse", REMOTE_DISCOVERY),
+        "AgentEndpointRegisterRpcRequest" | "AgentEndpointDeregisterRpcRequest" => {
+            ("AgentEndpointOperationResponse", REMOTE_DISCOVERY)
+        }
         _ => return None,
     };
     let error = GrpcError::new(NOT_IMPLEMENTED, AiSettings::unsupported(feature));

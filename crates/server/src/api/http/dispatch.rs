@@ -20,7 +20,7 @@ use super::response::{
 use super::response_future::ResponseFuture;
 use super::routes::handler_id::HandlerId;
 use super::routes::{self, RouteSpec, deprecated};
-use super::{body, console, console_path, context_path, health, response_budget};
+use super::{ai_support, body, console, console_path, context_path, health, response_budget};
 use crate::api::state::App;
 
 /// Calls the handler for a request that passed the route's authorization check.
@@ -112,6 +112,12 @@ where
         HandlerId::Session(route) => {
             respond_later(app, spec, session::handle(app.clone(), client, route, parts, body))
         }
+        HandlerId::Unknown => match ai_support::unsupported_feature(parts.uri.path()) {
+            Some(feature) => {
+                respond_later(app, spec, ai_support::unsupported(app.clone(), feature, body))
+            }
+            None => respond_now(app, spec, serve_immediate(app, &client, spec.route, &parts)),
+        },
         HandlerId::Readiness(_)
         | HandlerId::Liveness(_)
         | HandlerId::ServerState(_)
@@ -123,8 +129,7 @@ where
         | HandlerId::RaftLeader
         | HandlerId::RaftPeer
         | HandlerId::Metrics
-        | HandlerId::WrongMethod
-        | HandlerId::Unknown => {
+        | HandlerId::WrongMethod => {
             respond_now(app, spec, serve_immediate(app, &client, spec.route, &parts))
         }
         HandlerId::RaftDatum => {

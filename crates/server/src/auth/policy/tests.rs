@@ -6,8 +6,7 @@ fn resource_path(text: &str) -> ResourcePath<'_> {
     let mut parts = text.splitn(4, [':', '/']);
     let mut next = || parts.next().unwrap();
     let (namespace, group, kind) = (next(), next(), next());
-    let all = [ResourceKind::Config, ResourceKind::Naming, ResourceKind::Lock];
-    let kind = all.into_iter().find(|known| known.name() == kind).unwrap();
+    let kind = ResourceKind::ALL.into_iter().find(|known| known.name() == kind).unwrap();
     ResourcePath { namespace, group, kind, name: next() }
 }
 
@@ -112,4 +111,33 @@ fn lock_resource_is_valid_only_if_it_can_match() {
         assert_eq!(is_unmatchable_lock(resource), !expected, "{resource}");
     }
     assert!(is_valid_resource("dev:G:*"));
+}
+
+#[test]
+fn ai_names_match_as_in_nacos() {
+    let server = ResourcePath::ai("dev", "com.example/weather");
+    for (resource, expected) in [
+        ("dev:DEFAULT_GROUP:ai/com.example/weather", true),
+        ("dev:*:ai/com.example/*", true),
+        ("*:*:ai/*", true),
+        ("dev:DEFAULT_GROUP:*", true),
+        ("dev:*:*", true),
+        ("*", true),
+        ("dev:*:ai/com.example", false),
+        ("prod:*:ai/*", false),
+        ("dev:orders:*", false),
+        ("dev:*:config/*", false),
+        ("dev:*:naming/*", false),
+    ] {
+        let mut permissions = PermissionSet::default();
+        permissions.grant(resource, "r");
+        assert!(is_valid_resource(resource), "{resource}");
+        assert_eq!(permissions.allows(Action::Read, server), expected, "{resource}");
+    }
+    assert!(is_unmatchable_ai("dev:orders:ai/*") && !is_valid_resource("dev:orders:ai/*"));
+    let mut permissions = PermissionSet::default();
+    permissions.grant("*:*:ai/*", "rw");
+    for other in ["dev:DEFAULT_GROUP:config/a", "dev:mcp-endpoints:naming/a", "public:*:lock/a"] {
+        assert!(!permissions.allows(Action::Read, resource_path(other)), "{other}");
+    }
 }

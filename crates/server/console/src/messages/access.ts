@@ -123,6 +123,8 @@ export const ACCESS = {
   resourceType_all: ["Everything in a namespace", "命名空间中的全部资源"],
   resourceType_config: ["Configurations", "配置"],
   resourceType_naming: ["Services", "服务"],
+  resourceType_ai: ["MCP servers and agents", "MCP 服务与智能体"],
+  resourceAiName: ["MCP server or agent name", "MCP 服务或智能体名称"],
   resourceType_lock: ["Locks", "锁"],
   resourceType_cluster: ["Cluster operations", "集群运维"],
   resourceType_custom: ["Custom pattern", "自定义表达式"],

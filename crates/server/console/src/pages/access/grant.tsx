@@ -11,6 +11,7 @@ import { Facts } from "../../components/facts.tsx";
 import { Field, SelectField } from "../../components/field.tsx";
 import { cachedNamespaces, namespaceTitle } from "../../components/namespace.tsx";
 import { formatList, t } from "../../i18n.ts";
+import { me } from "../../permissions.ts";
 import { type AccessDialogProps, applyChanges, nameError } from "./changes.tsx";
 import { ACTIONS } from "./permissions.tsx";
 import {
@@ -39,14 +40,16 @@ function ResourceFields({
     onChange({ ...form, [field]: value });
   const toType = (value: string) => RESOURCE_TYPES.find((it) => it === value) ?? type;
   const toArea = (value: string) => AREAS.find((it) => it === value) ?? form.area;
-  const isNamespaced = type === "all" || type === "config" || type === "naming";
-  const nameLabel = { config: t("dataId"), naming: t("serviceName"), lock: t("lockName") };
+  const hasGroup = type === "all" || type === "config" || type === "naming";
+  const isNamespaced = hasGroup || type === "ai";
+  const types = RESOURCE_TYPES.filter((it) => it !== "ai" || me.value?.aiRegistry === true);
+  const nameLabel = { config: t("dataId"), naming: t("serviceName"), ai: t("resourceAiName"), lock: t("lockName") };
   return (
     <>
       <SelectField
         label={t("resourceType")}
         value={type}
-        values={RESOURCE_TYPES}
+        values={types}
         named={(value) => t(`resourceType_${toType(value)}`)}
         onChange={(value) => onChange({ ...form, type: toType(value) })}
       />
@@ -61,7 +64,7 @@ function ResourceFields({
       )}
       {(isNamespaced || type === "lock") && (
         <div class="field-row">
-          {isNamespaced && (
+          {hasGroup && (
             <Field label={t("group")} value={form.group} onInput={set("group")} hint={t("resourceWildcardHint")} />
           )}
           {type !== "all" && (

@@ -19,7 +19,7 @@ export const AREAS = [
 ] as const;
 type GrantableArea = (typeof AREAS)[number];
 
-export const RESOURCE_TYPES = ["all", "config", "naming", "lock", "cluster", "custom"] as const;
+export const RESOURCE_TYPES = ["all", "config", "naming", "ai", "lock", "cluster", "custom"] as const;
 export type ResourceType = (typeof RESOURCE_TYPES)[number];
 
 /** The fields of the permission builder. `type` determines which of the others apply. */
@@ -52,6 +52,8 @@ export function buildResource(form: ResourceForm): string {
       return `cluster/${form.area}`;
     case "lock":
       return name && `${PUBLIC}:*:lock/${name}`;
+    case "ai":
+      return form.namespace && name && `${form.namespace}:*:ai/${name}`;
     case "all":
       return form.namespace && group && `${form.namespace}:${group}:*`;
     case "config":

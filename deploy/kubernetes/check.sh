@@ -110,7 +110,7 @@ check 'chart: with network policy' renders policy "${SECRET[@]}" --set networkPo
 check 'chart: with network policy = both plain files' \
   manifests_match "$scratch/policy.yaml" quorate.yaml network-policy.yaml
 reused_values() {
-  render reused "${SECRET[@]}" --set upgrade=null,tls=null,backup=null,ingress=null,podMonitor=null,prometheusRule=null &&
+  render reused "${SECRET[@]}" --set upgrade=null,tls=null,backup=null,ingress=null,mcpRegistry=null,podMonitor=null,prometheusRule=null &&
     diff "$scratch/reused.yaml" "$scratch/default.yaml"
 }
 check 'chart: the values of chart 0.2 give the default rendering' reused_values
@@ -130,6 +130,7 @@ storage: {size: 50Gi, className: fast}
 resources: {requests: {cpu: "2", memory: 4Gi}, limits: {memory: 4Gi}}
 service: {type: LoadBalancer, annotations: {example.invalid/internal: "true"}}
 networkPolicy: {enabled: true}
+mcpRegistry: {namespaces: [approved, public]}
 scaleDown: {job: always}
 podAnnotations: {prometheus.io/scrape: "true"}
 nodeSelector: {disk: ssd}
@@ -149,6 +150,9 @@ check 'chart: three initial members with five replicas' \
 check 'chart: TLS switches the probes to HTTPS' contains 'voter=true", port: http, scheme: HTTPS' all
 check 'chart: TLS switches the scale-down job to HTTPS' contains '--server=https://quorate.default.svc:8848$' all
 check 'chart: S3 credentials are mounted' contains 'mountPath: /run/secrets/quorate-s3,' all
+check 'chart: the MCP Registry API gets its namespaces' contains 'value: "approved,public"$' all
+check 'chart: the MCP Registry API has its own Service' contains 'name: quorate-mcp-registry$' all
+check 'chart: the network policy admits the MCP Registry API' contains 'protocol: TCP, port: mcp-registry' all
 check 'chart: with a backup volume' renders claim "${SECRET[@]}" --set backup.existingClaim=shared
 check 'chart: backups go to that volume' contains 'value: file:///backups$' claim
 check 'chart: with monitoring' render monitoring "${SECRET[@]}" --set podMonitor.enabled=true,prometheusRule.enabled=true
@@ -178,6 +182,8 @@ must_reject 'required TLS with plaintext probes' 'tls.existingSecret' "${SECRET[
 must_reject 'two certificates' 'cannot be combined' "${SECRET[@]}" --set tls.existingSecret=a,settings.tls_key_file=b
 must_reject 'S3 without credentials' 'backup.existingSecret' "${SECRET[@]}" --set backup.url=s3://a,backup.s3Endpoint=http://b
 must_reject 'two backup destinations' 'not both' "${SECRET[@]}" --set backup.url=s3://a,backup.existingClaim=b
+must_reject 'the MCP Registry API without the AI registry' 'requires the AI registry' "${SECRET[@]}" \
+  --set 'mcpRegistry.namespaces={public},settings.ai_registry=false'
 must_reject 'an unknown value' 'replica' "${SECRET[@]}" --set replica=3
 release=$(printf 'a%.0s' {1..45})
 must_reject 'a long name' 'longer than 40' "${SECRET[@]}"

@@ -52,6 +52,11 @@ service:
   type: ClusterIP
   annotations: {}
 
+# The read-only MCP Registry API, on port 9080 of the Service NAME-mcp-registry. It has no authentication.
+mcpRegistry:
+  # IDs of the Quorate namespaces whose MCP servers are published. An empty list disables the API.
+  namespaces: []
+
 podDisruptionBudget:
   enabled: true
 

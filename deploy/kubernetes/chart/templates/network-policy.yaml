@@ -20,4 +20,7 @@ spec:
     - ports:
         - {protocol: TCP, port: http}
         - {protocol: TCP, port: grpc}
+        {{- if .Values.mcpRegistry.namespaces }}
+        - {protocol: TCP, port: mcp-registry}
+        {{- end }}
 {{- end }}

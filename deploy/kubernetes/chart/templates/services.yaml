@@ -35,3 +35,18 @@ spec:
     - {name: http, port: 8848, targetPort: http}
     # Nacos clients expect gRPC at the HTTP port + 1000.
     - {name: grpc, port: 9848, targetPort: grpc}
+{{- if .Values.mcpRegistry.namespaces }}
+---
+# The MCP Registry API has no authentication, so a client Service of type LoadBalancer must not expose it.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "quorate.name" . }}-mcp-registry
+  labels:
+    {{- include "quorate.labels" . | nindent 4 }}
+spec:
+  selector:
+    {{- include "quorate.selector" . | nindent 4 }}
+  ports:
+    - {name: mcp-registry, port: 9080, targetPort: mcp-registry}
+{{- end }}

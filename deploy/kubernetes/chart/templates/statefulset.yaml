@@ -140,10 +140,22 @@ spec:
             {{- if .Values.backup | values | compact }}
             {{- include "quorate.backupEnv" . | nindent 12 }}
             {{- end }}
+            {{- with .Values.mcpRegistry.namespaces }}
+            {{- if eq (toString $.Values.settings.ai_registry) "false" }}
+            {{- fail "mcpRegistry.namespaces: requires the AI registry; remove settings.ai_registry" }}
+            {{- end }}
+            - name: QUORATE_MCP_REGISTRY_LISTEN
+              value: {{ printf "%s:9080" $.Values.listenHost | quote }}
+            - name: QUORATE_MCP_REGISTRY_NAMESPACES
+              value: {{ join "," . | quote }}
+            {{- end }}
           ports:
             - {name: http, containerPort: 8848}
             - {name: grpc, containerPort: 9848}
             - {name: peer, containerPort: 7848}
+            {{- if .Values.mcpRegistry.namespaces }}
+            - {name: mcp-registry, containerPort: 9080}
+            {{- end }}
           # Allows up to 10 minutes to open a large data directory.
           startupProbe:
             {{- include "quorate.probe" (dict "root" . "check" "liveness") | nindent 12 }}

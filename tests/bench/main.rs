@@ -22,6 +22,7 @@ mod grpc;
 mod http;
 mod large_service;
 mod load;
+mod mcp_lookup;
 mod measure;
 mod naming;
 mod nodes;
@@ -96,6 +97,9 @@ fn main() -> anyhow::Result<()> {
     }
     if all || scenario == Scenario::Naming {
         naming::run(&options)?;
+    }
+    if all || scenario == Scenario::McpLookup {
+        mcp_lookup::run(&options)?;
     }
     if all || scenario == Scenario::Start {
         start::run(&options)?;

@@ -27,6 +27,8 @@ pub(crate) enum Scenario {
     Grpc,
     /// Service registrations, heartbeats, instance lists and subscriber pushes.
     Naming,
+    /// Lookups of MCP servers by name in registries of several sizes, compared with config reads.
+    McpLookup,
     /// Time from process start to the first correct read, and memory usage afterward.
     Start,
     /// Publishes while snapshots of a large state are built.
@@ -68,7 +70,7 @@ pub(crate) struct Options {
     /// Number of windows per system and workload. The median is printed.
     #[arg(long, default_value_t = 3)]
     pub(crate) rounds: usize,
-    /// For `compare`, `grpc`, `naming` and `rights`: run only the workloads whose name contains this text,
+    /// For `compare`, `grpc`, `naming`, `mcp-lookup` and `rights`: run only the workloads whose name contains this text,
     /// such as "register, gRPC". "fan-out", "listeners", "reach" and "memory" select the additional
     /// tables.
     #[arg(long)]
@@ -134,6 +136,9 @@ pub(crate) struct Options {
     /// Duration of the idle CPU measurement, in seconds.
     #[arg(long, default_value_t = 10.0)]
     idle_seconds: f64,
+    /// Numbers of registered servers that `mcp-lookup` compares.
+    #[arg(long, value_delimiter = ',', default_values_t = [1000, 10_000])]
+    pub(crate) mcp_servers: Vec<u64>,
     /// Number of configs that `start` and `restart` load.
     #[arg(long, default_value_t = 100_000)]
     pub(crate) configs: u64,

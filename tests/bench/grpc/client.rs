@@ -103,7 +103,7 @@ impl GrpcClient {
         Self::connect_module(address, "naming").await
     }
 
-    async fn connect_module(address: SocketAddr, module: &str) -> anyhow::Result<Self> {
+    pub(crate) async fn connect_module(address: SocketAddr, module: &str) -> anyhow::Result<Self> {
         let setup = r#"{"clientVersion":"Bench:v1","abilityTable":{},
             "labels":{"source":"sdk","module":"MODULE","AppName":"bench"}}"#;
         let setup = message("ConnectionSetupRequest", setup.replace("MODULE", module), "");
@@ -156,6 +156,21 @@ impl GrpcClient {
         let (length, md5) = self.request("ConfigQueryRequest", body).await?;
         ensure!(length == Some(size), "{length:?} bytes");
         Ok(md5)
+    }
+
+    /// Queries the latest version of an MCP server, and returns 200 or the error code.
+    pub(crate) async fn query_mcp_server(&mut self, name: &str) -> anyhow::Result<u16> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Codes {
+            result_code: u16,
+            error_code: Option<u16>,
+        }
+        let body = format!(r#"{{"namespaceId":"public","mcpName":"{name}"}}"#);
+        let request = message("QueryMcpServerRequest", body, &self.token);
+        let (_, response) = read(self.connection.unary(&request).await?)?;
+        let Codes { result_code, error_code } = serde_json::from_slice(&response)?;
+        Ok(error_code.filter(|_| result_code != 200).unwrap_or(result_code))
     }
 
     /// Listens to a config with the given client MD5.

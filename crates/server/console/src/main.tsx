@@ -18,6 +18,7 @@ import "./styles/configs.css";
 import "./styles/manage.css";
 import "./styles/publishing.css";
 import "./styles/rollouts.css";
+import "./styles/ai_registry.css";
 
 // The browser resolves the icon's relative URL again after each navigation.
 const icon = document.querySelector<HTMLLinkElement>("link[rel=icon]");

@@ -2,7 +2,7 @@
 
 import type { IconName } from "./components/icon.tsx";
 import type { MessageKey } from "./i18n.ts";
-import { type Action, type Area, can, canAnywhere, me, type ResourceKind } from "./permissions.ts";
+import { type Action, type Area, can, canAnywhere, hasAiRegistry, me, type ResourceKind } from "./permissions.ts";
 import type { PageName } from "./router.ts";
 
 export interface NavigationEntry {
@@ -26,6 +26,7 @@ interface NavigationGroup {
 const always = (): boolean => true;
 const readsConfigs = (): boolean => canAnywhere("r", "configs");
 const listsConfigs = (): boolean => canAnywhere("m", "configs");
+export const readsAiRegistry = (): boolean => hasAiRegistry() && canAnywhere("r", "ai");
 const readsArea = (area: Area) => (): boolean => can("r", { area });
 
 export const NAVIGATION: readonly NavigationGroup[] = [
@@ -77,6 +78,27 @@ export const NAVIGATION: readonly NavigationGroup[] = [
     ],
   },
   {
+    label: "navGroupAi",
+    entries: [
+      {
+        page: "mcp-servers",
+        label: "navMcpServers",
+        icon: "tool",
+        subpages: ["mcp-server"],
+        kind: "ai",
+        isAllowed: readsAiRegistry,
+      },
+      {
+        page: "agents",
+        label: "navAgents",
+        icon: "agent",
+        subpages: ["agent"],
+        kind: "ai",
+        isAllowed: readsAiRegistry,
+      },
+    ],
+  },
+  {
     label: "navGroupOperations",
     entries: [
       {
@@ -101,8 +123,9 @@ export const NAVIGATION: readonly NavigationGroup[] = [
   },
 ];
 
-/** Returns the sidebar entry that a page belongs to. */
+/** Returns the sidebar entry that a page belongs to. The pages of a disabled feature have none. */
 export function navigationEntry(page: PageName | undefined): NavigationEntry | undefined {
   if (page === undefined) return undefined;
-  return NAVIGATION.flatMap(({ entries }) => entries).find((it) => it.page === page || it.subpages?.includes(page));
+  const entries = NAVIGATION.flatMap((it) => it.entries).filter((it) => it.kind !== "ai" || hasAiRegistry());
+  return entries.find((it) => it.page === page || it.subpages?.includes(page));
 }

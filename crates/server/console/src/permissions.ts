@@ -8,7 +8,7 @@ import { onSessionEvent } from "./session.ts";
 
 /** Read, write, admin or masked read. */
 export type Action = "r" | "w" | "a" | "m";
-export type ResourceKind = "configs" | "services";
+export type ResourceKind = "configs" | "services" | "ai";
 export type Area =
   | "members"
   | "state"
@@ -49,7 +49,8 @@ const includes = (letters: string, action: Action): boolean =>
   letters.includes(action) || (action === "m" && letters.includes("r"));
 
 /** Returns the action that lists resources of a kind. A list of configs needs only masked read. */
-export const listAction = (kind: ResourceKind | undefined): Action => (kind === "services" ? "r" : "m");
+export const listAction = (kind: ResourceKind | undefined): Action =>
+  kind === "services" || kind === "ai" ? "r" : "m";
 
 /** Returns whether the action is allowed in a cluster area, or on at least one key of a namespace. True if unknown. */
 export function can(action: Action, resource: Resource): boolean {
@@ -68,10 +69,13 @@ export function canAnywhere(action: Action, kind?: ResourceKind): boolean {
   return Object.keys(me.value.namespaces).some((namespace) => can(action, { namespace, kind }));
 }
 
-/** Returns a permission check for one config or service. It uses the namespace's permissions until the key's load. */
+/** Returns whether the node serves MCP servers and agents. True if unknown. */
+export const hasAiRegistry = (): boolean => me.value === undefined || me.value.aiRegistry === true;
+
+/** Returns a permission check for one resource. It uses the namespace's permissions until the key's load. */
 export function useCan(key: ResourceKey): (action: Action) => boolean {
   const query = useQuery((abort) => getMe(key, abort), [JSON.stringify(key), me.value]);
-  const kind = "id" in key ? "configs" : "services";
+  const kind = "id" in key ? "configs" : "ai" in key ? "ai" : "services";
   const letters = query.data?.key;
   return (action) =>
     typeof letters === "string" ? includes(letters, action) : can(action, { namespace: key.namespace, kind });

@@ -14,6 +14,10 @@ export const PAGES = [
   "new",
   "services",
   "service",
+  "mcp-servers",
+  "mcp-server",
+  "agents",
+  "agent",
   "rollouts",
   "rollout",
   "gray",
@@ -66,8 +70,9 @@ export function href(to: PageName, query: QueryParams = {}): string {
 
 /** The last URL of each list page, including its filters. */
 const lastListUrls: Partial<Record<PageName, { namespace: string; address: string }>> = {};
+const LIST_PAGES: ReadonlySet<PageName> = new Set(["configs", "services", "mcp-servers", "agents"]);
 effect(() => {
-  if (page.value !== "configs" && page.value !== "services") return;
+  if (page.value === undefined || !LIST_PAGES.has(page.value)) return;
   lastListUrls[page.value] = {
     namespace: namespace.value,
     address: currentUrl.value.pathname + currentUrl.value.search,

@@ -17,10 +17,12 @@ import { GrayReleasesPage } from "./pages/config/gray_releases.tsx";
 import { ListenersPage } from "./pages/config/listeners.tsx";
 import { HelpPage } from "./pages/overview/help.tsx";
 import { OverviewPage } from "./pages/overview/overview.tsx";
+import { hasAiRegistry } from "./permissions.ts";
 import { href, namespace, page, queryParam } from "./router.ts";
 
 // The pages that an operator needs during an outage, such as Overview and Cluster, stay in the main script.
 const administration = () => import("./pages/administration.ts");
+const ai = () => import("./pages/ai.ts");
 const discovery = () => import("./pages/discovery.ts");
 const rollouts = () => import("./pages/rollouts.ts");
 
@@ -33,14 +35,31 @@ const NamespacesPage = lazy(async () => (await administration()).NamespacesPage)
 const PolicyPage = lazy(async () => (await administration()).PolicyPage);
 const RestorePage = lazy(async () => (await administration()).RestorePage);
 const TokensPage = lazy(async () => (await administration()).TokensPage);
+const AgentPage = lazy(async () => (await ai()).AgentPage);
+const AgentsPage = lazy(async () => (await ai()).AgentsPage);
+const McpServerPage = lazy(async () => (await ai()).McpServerPage);
+const McpServersPage = lazy(async () => (await ai()).McpServersPage);
 const RolloutPage = lazy(async () => (await rollouts()).RolloutPage);
 const RolloutsPage = lazy(async () => (await rollouts()).RolloutsPage);
 const ServicePage = lazy(async () => (await discovery()).ServicePage);
 const ServicesPage = lazy(async () => (await discovery()).ServicesPage);
 
+function NotFoundPage(): JSX.Element {
+  return (
+    <Page title={t("pageNotFound")}>
+      <EmptyState icon="search" text={location.pathname}>
+        <a class="button" href={href("overview")}>
+          {t("goTo", { name: t("navOverview") })}
+        </a>
+      </EmptyState>
+    </Page>
+  );
+}
+
 export function CurrentPage(): JSX.Element {
   const key = { namespace: namespace.value, group: queryParam("group"), id: queryParam("id") };
   const service = { namespace: key.namespace, group: key.group, name: queryParam("name") };
+  const aiKey = { namespace: key.namespace, name: service.name };
   switch (page.value) {
     case "configs":
       return <ConfigsPage />;
@@ -52,6 +71,14 @@ export function CurrentPage(): JSX.Element {
       return <ServicesPage />;
     case "service":
       return <ServicePage key={JSON.stringify(service)} serviceKey={service} />;
+    case "mcp-servers":
+      return hasAiRegistry() ? <McpServersPage key={namespace.value} /> : <NotFoundPage />;
+    case "mcp-server":
+      return hasAiRegistry() ? <McpServerPage key={JSON.stringify(aiKey)} itemKey={aiKey} /> : <NotFoundPage />;
+    case "agents":
+      return hasAiRegistry() ? <AgentsPage key={namespace.value} /> : <NotFoundPage />;
+    case "agent":
+      return hasAiRegistry() ? <AgentPage key={JSON.stringify(aiKey)} itemKey={aiKey} /> : <NotFoundPage />;
     case "changes":
       return <ChangesPage />;
     case "compare":
@@ -91,14 +118,6 @@ export function CurrentPage(): JSX.Element {
     case "help":
       return <HelpPage />;
     case undefined:
-      return (
-        <Page title={t("pageNotFound")}>
-          <EmptyState icon="search" text={location.pathname}>
-            <a class="button" href={href("overview")}>
-              {t("goTo", { name: t("navOverview") })}
-            </a>
-          </EmptyState>
-        </Page>
-      );
+      return <NotFoundPage />;
   }
 }

@@ -63,6 +63,8 @@ const MESSAGES: Record<ErrorCode, MessageKey> = {
   overloaded: "errorOverloaded",
   rate_limited: "errorRateLimited",
   feature_level: "errorFeatureLevel",
+  feature_disabled: "errorFeatureDisabled",
+  not_supported: "errorNotSupported",
   unavailable: "errorUnavailable",
   conflict: "errorConflict",
   not_found: "errorNotFound",

@@ -119,17 +119,26 @@ export interface Me {
   areas: Record<string, string>;
   namespaces: Record<string, string>;
   /** Actions allowed on at least one config or service, by namespace. */
-  permissions?: Record<string, { configs: string; services: string; isAdministered: boolean }>;
+  permissions?: Record<string, { configs: string; services: string; ai?: string; isAdministered: boolean }>;
   locks?: string;
-  /** Actions allowed on the requested config or service. */
+  /** Whether the node serves MCP servers and agents. Absent on older nodes. */
+  aiRegistry?: boolean;
+  /** Actions allowed on the requested resource. */
   key: string | null;
 }
 
-/** The key of a config or a service. */
-export type ResourceKey = { namespace: string; group: string } & ({ id: string } | { name: string });
+/** The key of a config or a service, or the name of an MCP server or an agent. */
+export type ResourceKey = { namespace: string } & (
+  { group: string; id: string } | { group: string; name: string } | { ai: string }
+);
+
+function resourceParams(key: ResourceKey): Record<string, string> {
+  if ("ai" in key) return key;
+  const { namespace, group } = key;
+  return { namespace, group, ...("id" in key ? { dataId: key.id } : { service: key.name }) };
+}
 
 export async function getMe(resource?: ResourceKey, signal?: AbortSignal): Promise<Me> {
-  const named = resource && ("id" in resource ? { dataId: resource.id } : { service: resource.name });
-  const params = { namespace: resource?.namespace, group: resource?.group, ...named };
+  const params = resource === undefined ? {} : resourceParams(resource);
   return (await requestJson("GET", "/quorate/v1/me", { params, signal })) as Me;
 }

@@ -14,6 +14,7 @@ import { Page } from "./page.tsx";
 import { EmptyState, Loading, PermissionDenied } from "./states.tsx";
 
 const MAX_SUGGESTIONS = 6;
+const ITEM_PAGES = new Set(["config", "service", "mcp-server", "agent", "rollout", "policy", "restore"]);
 
 const isReadable = (id: string, entry?: NavigationEntry): boolean =>
   can(entry?.action ?? listAction(entry?.kind), { namespace: id, kind: entry?.kind });
@@ -63,7 +64,7 @@ export function PageGuard({ children }: { children: ComponentChildren }): JSX.El
   const entry = navigationEntry(page.value);
   const id = namespace.value;
   // A URL without a namespace opens a readable one, unless it names an item of the public namespace.
-  const namesItem = ["config", "service", "rollout", "policy", "restore"].includes(page.value ?? "");
+  const namesItem = ITEM_PAGES.has(page.value ?? "");
   const needsLanding = queryParam("ns") === "" && !namesItem && !isReadable(PUBLIC);
   const landing = needsLanding ? (readableNamespaces(entry)[0] ?? readableNamespaces()[0]) : undefined;
   useEffect(() => {

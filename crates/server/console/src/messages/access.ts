@@ -123,8 +123,8 @@ export const ACCESS = {
   resourceType_all: ["Everything in a namespace", "命名空间中的全部资源"],
   resourceType_config: ["Configurations", "配置"],
   resourceType_naming: ["Services", "服务"],
-  resourceType_ai: ["MCP servers and agents", "MCP 服务与智能体"],
-  resourceAiName: ["MCP server or agent name", "MCP 服务或智能体名称"],
+  resourceType_ai: ["MCP servers and agents", "MCP Server 与 Agent"],
+  resourceAiName: ["MCP server or agent name", "MCP Server 或 Agent 名称"],
   resourceType_lock: ["Locks", "锁"],
   resourceType_cluster: ["Cluster operations", "集群运维"],
   resourceType_custom: ["Custom pattern", "自定义表达式"],
@@ -321,5 +321,8 @@ export const ACCESS = {
   ],
   authModeIntro: ["Applies to all nodes, without a restart.", "对所有节点生效，无需重启。"],
   noTokensOf: ["{name} has no API tokens", "{name} 没有 API 令牌"],
-  roleBuiltIn: ["This built-in role cannot be deleted. Revoke its permissions instead.", "内置角色无法删除，可撤销其权限。"],
+  roleBuiltIn: [
+    "This built-in role cannot be deleted. Revoke its permissions instead.",
+    "内置角色无法删除，可撤销其权限。",
+  ],
 } as const;

@@ -1,6 +1,7 @@
 // All messages in both languages. A missing translation is a type error. `{name}` is a placeholder.
 
 import { ACCESS } from "./access.ts";
+import { AI_REGISTRY } from "./ai_registry.ts";
 import { CLUSTER } from "./cluster.ts";
 import { COMMON } from "./common.ts";
 import { CONFIGS } from "./configs.ts";
@@ -8,6 +9,7 @@ import { DIAGNOSTICS } from "./diagnostics.ts";
 import { ERRORS } from "./errors.ts";
 import { INTEGRATIONS } from "./integrations.ts";
 import { LOGIN } from "./login.ts";
+import { MCP } from "./mcp.ts";
 import { OPERATIONS } from "./operations.ts";
 import { OVERVIEW } from "./overview.ts";
 import { POLICIES } from "./policies.ts";
@@ -18,6 +20,7 @@ import { SERVICES } from "./services.ts";
 
 const MESSAGES = {
   ...ACCESS,
+  ...AI_REGISTRY,
   ...CLUSTER,
   ...COMMON,
   ...CONFIGS,
@@ -25,6 +28,7 @@ const MESSAGES = {
   ...ERRORS,
   ...INTEGRATIONS,
   ...LOGIN,
+  ...MCP,
   ...OPERATIONS,
   ...OVERVIEW,
   ...POLICIES,

@@ -10,6 +10,8 @@ export const COMMON = {
   navCompare: ["Compare", "配置对比"],
   navServices: ["Services", "服务列表"],
   navLocks: ["Locks", "分布式锁"],
+  navMcpServers: ["MCP servers", "MCP 列表"],
+  navAgents: ["Agents", "Agent 列表"],
   navNamespaces: ["Namespaces", "命名空间"],
   navCluster: ["Cluster", "集群管理"],
   navBackup: ["Backup", "备份"],
@@ -19,6 +21,7 @@ export const COMMON = {
   navAudit: ["Audit log", "审计日志"],
   navGroupConfig: ["Configuration", "配置管理"],
   navGroupDiscovery: ["Discovery", "服务管理"],
+  navGroupAi: ["AI registry", "AI 注册中心"],
   navGroupOperations: ["Operations", "运维"],
   navGroupSecurity: ["Security", "权限控制"],
   navMain: ["Main", "主导航"],
@@ -43,6 +46,10 @@ export const COMMON = {
   ],
   cannotRead_configs: ["You cannot read configurations in namespace {name}.", "你无权查看命名空间 {name} 中的配置。"],
   cannotRead_services: ["You cannot read services in namespace {name}.", "你无权查看命名空间 {name} 中的服务。"],
+  cannotRead_ai: [
+    "You cannot read MCP servers or agents in namespace {name}.",
+    "你无权查看命名空间 {name} 中的 MCP Server 和 Agent。",
+  ],
   namespaceNotFound: ["Namespace not found", "命名空间不存在"],
   namespaceNotFoundText: [
     "No namespace has the ID “{id}”. Check the link, or open another namespace.",

@@ -87,6 +87,8 @@ export const ERRORS = {
     "This node cannot read the history entry. Try another node.",
     "本节点无法读取该历史版本，请尝试其他节点。",
   ],
+  errorFeatureDisabled: ["This feature is turned off on this node: {reason}", "此节点已关闭该功能：{reason}"],
+  errorNotSupported: ["This operation is not supported: {reason}", "不支持此操作：{reason}"],
   errorInternal: ["Internal server error: {reason}", "服务器内部错误：{reason}"],
   errorQuota: ["A limit was reached: {reason}", "已达上限：{reason}"],
   errorApprovalRequired: [

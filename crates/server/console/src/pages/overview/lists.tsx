@@ -19,13 +19,15 @@ import { can, listAction, type ResourceKind } from "../../permissions.ts";
 import { href } from "../../router.ts";
 import { changeSummary, rolloutHref, StateBadge } from "../rollouts/labels.tsx";
 
+type CountedKind = Exclude<ResourceKind, "ai">;
+
 /** These queries scan all namespaces, so they are refetched less often than a list page. */
 const MIN_REFETCH_INTERVAL_MS = 3000;
 /** Keeps relative times current. */
 const HISTORY_POLL_INTERVAL_MS = 60_000;
 const MAX_NAMESPACES = 6;
 
-function useLiveQuery<T>(fetcher: (signal: AbortSignal) => Promise<T>, kind: ResourceKind): Query<T> {
+function useLiveQuery<T>(fetcher: (signal: AbortSignal) => Promise<T>, kind: CountedKind): Query<T> {
   const query = useQuery(fetcher, []);
   const isRelevant = (events: ServerEvents) => events[kind].length > 0 || events.again.includes(kind);
   useServerEvents(query.refetch, isRelevant, MIN_REFETCH_INTERVAL_MS);
@@ -241,7 +243,7 @@ export function NamespaceSummary({ namespaces }: Pick<Counts, "namespaces">): JS
   const largest = namespaces
     .toSorted((a, b) => b.configs + b.services - a.configs - a.services)
     .slice(0, MAX_NAMESPACES);
-  const count = (id: string, kind: ResourceKind, value: number) => (
+  const count = (id: string, kind: CountedKind, value: number) => (
     <td class="numeric" data-label={t(kind === "configs" ? "overviewConfigs" : "overviewServices")}>
       {value > 0 || can(listAction(kind), { namespace: id, kind }) ? (
         <a class="link" href={href(kind, { ns: id })}>

@@ -5,11 +5,13 @@ import type { JSX } from "preact";
 import { getCounts } from "../../api/server.ts";
 import { Alert } from "../../components/alert.tsx";
 import { LoadState } from "../../components/load_state.tsx";
-import { Page } from "../../components/page.tsx";
+import { Card, Page } from "../../components/page.tsx";
 import { Stat } from "../../components/stat.tsx";
 import { useQuery, useServerEvents } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
+import { readsAiRegistry } from "../../navigation.ts";
 import { can, canAnywhere } from "../../permissions.ts";
+import { href } from "../../router.ts";
 import { HealthStats } from "../cluster/health.tsx";
 import { ConnectCard } from "./connect.tsx";
 import { ActiveGrayReleases, NamespaceSummary, OpenRollouts, RecentChanges, UnhealthyServices } from "./lists.tsx";
@@ -81,14 +83,31 @@ function Resources(): JSX.Element {
   );
 }
 
+/** Leads a user who can read only MCP servers and agents to their pages. */
+function AiRegistryLinks(): JSX.Element {
+  return (
+    <Card title={t("navGroupAi")}>
+      <div class="inline">
+        <a class="button" href={href("mcp-servers")}>
+          {t("navMcpServers")}
+        </a>
+        <a class="button" href={href("agents")}>
+          {t("navAgents")}
+        </a>
+      </div>
+    </Card>
+  );
+}
+
 export function OverviewPage(): JSX.Element {
+  const readsOnlyAi = readsAiRegistry() && !canAnywhere("m", "configs") && !canAnywhere("r", "services");
   return (
     <Page title={t("navOverview")} description={t("overviewDescription")}>
-      {canAnywhere("m") ? (
+      {canAnywhere("m") && !readsOnlyAi ? (
         <Resources />
       ) : (
         <>
-          <Alert>{t("noRolesText")}</Alert>
+          {readsOnlyAi ? <AiRegistryLinks /> : <Alert>{t("noRolesText")}</Alert>}
           <div class="stats">
             <HealthStats />
           </div>

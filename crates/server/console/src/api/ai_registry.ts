@@ -1,0 +1,50 @@
+// The parts of the AI registry API that MCP servers and agents share.
+
+import { asObject, asText, type JsonObject, parseExact } from "../json.ts";
+import { request } from "./client.ts";
+
+/** Identifies an MCP server or an agent. */
+export interface AiKey {
+  namespace: string;
+  name: string;
+}
+
+export interface AiVersion {
+  version: string;
+  /** `undefined` if the stored date is missing or malformed. */
+  releasedMs: number | undefined;
+  isLatest: boolean;
+}
+
+export const toVersion = (version: unknown, date: unknown, isLatest: unknown): AiVersion => ({
+  version: asText(version),
+  releasedMs: Date.parse(asText(date)) || undefined,
+  isLatest: isLatest === true,
+});
+
+export interface WirePage {
+  totalCount: number;
+  pageItems: JsonObject[];
+  /** Stored indexes that the server cannot use. */
+  ignored?: { dataId: string; reason: string }[];
+}
+
+/** Returns the paging parameters of a substring search. `page` is 0-based. */
+export const pageParams = (page: number, size: number) => ({ search: "blur", pageNo: page + 1, pageSize: size });
+
+export interface ReadOptions {
+  signal?: AbortSignal;
+  /** Waits for all earlier writes. Set it when the result will be written back. */
+  isConsistent?: boolean;
+}
+
+/** Fetches a document without changing its numbers. */
+export async function getDocument(
+  path: string,
+  params: Record<string, string | undefined>,
+  { signal, isConsistent = false }: ReadOptions,
+): Promise<JsonObject> {
+  const consistency = isConsistent ? "linearizable" : undefined;
+  const response = await request("GET", path, { params: { ...params, consistency }, signal });
+  return asObject(asObject(parseExact(await response.text()))["data"]);
+}

@@ -1,0 +1,136 @@
+// The dialog that creates an agent or releases a new version from an agent card.
+
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import {
+  type Agent,
+  createAgent,
+  getAgent,
+  putAgentVersion,
+  REGISTRATION_TYPES,
+  toRegistrationType,
+} from "../../api/agents.ts";
+import { isAlreadyExists } from "../../api/client.ts";
+import { Checkbox } from "../../components/checkbox.tsx";
+import { FormDialog } from "../../components/dialog.tsx";
+import { namespaceFact } from "../../components/facts.tsx";
+import { Field, SelectField } from "../../components/field.tsx";
+import { showToast } from "../../components/toast.tsx";
+import { t } from "../../i18n.ts";
+import { asObjects, asText, type JsonObject, omit } from "../../json.ts";
+import { href, navigate } from "../../router.ts";
+import { JsonField, useJsonInput } from "./json_field.tsx";
+import { newVersionError, versionFacts } from "./versions.tsx";
+
+const TEMPLATE = {
+  description: "",
+  supportedInterfaces: [{ url: "", protocolBinding: "JSONRPC", protocolVersion: "1.0" }],
+  capabilities: { streaming: false },
+  defaultInputModes: ["text/plain"],
+  defaultOutputModes: ["text/plain"],
+  skills: [],
+};
+
+/** The A2A 0.3 fields that the server derives from `supportedInterfaces`, and so would ignore edits of. */
+const DERIVED_FIELDS = ["url", "preferredTransport", "protocolVersion", "additionalInterfaces"];
+
+/** Returns the part of a card that a new version starts from. A signature covers the old version only. */
+const editableCard = (card: JsonObject): JsonObject => ({
+  ...omit(card, ["name", "version", "signatures", ...DERIVED_FIELDS]),
+  supportedInterfaces: asObjects(card["supportedInterfaces"]).map((it) => omit(it, ["transport"])),
+});
+
+interface AgentFormDialogProps {
+  namespace: string;
+  /** The version that fills the form. Absent for a new agent. */
+  agent?: Agent;
+  onClose: () => void;
+}
+
+export function AgentFormDialog({ namespace, agent, onClose }: AgentFormDialogProps): JSX.Element {
+  // The page keeps refetching the agent while the dialog is open.
+  const [base] = useState(agent);
+  const [typedName, setName] = useState("");
+  const [typedVersion, setVersion] = useState("");
+  const [registrationType, setRegistrationType] = useState(base?.registrationType ?? "URL");
+  const [makesLatest, setMakesLatest] = useState(true);
+  const input = useJsonInput(base === undefined ? TEMPLATE : editableCard(base.card));
+
+  // A pasted card brings its own name and version.
+  const pasted = { name: asText(input.value?.["name"]), version: asText(input.value?.["version"]) };
+  const name = base?.name ?? (typedName.trim() || pasted.name);
+  const version = typedVersion.trim() || pasted.version;
+  const mismatch = (["name", "version"] as const).find((it) => ![{ name, version }[it], ""].includes(pasted[it]));
+  const nameError = /^[ -~]{0,64}$/.test(name) ? undefined : t("agentNameRule");
+  const versionError = newVersionError(version, agent?.versions);
+  const isValid = input.value !== undefined && [mismatch, nameError, versionError].every((it) => it === undefined);
+
+  const save = async () => {
+    const write = { namespace, card: { ...input.value, name, version }, registrationType };
+    if (base === undefined) {
+      await createAgent(write).catch((error: unknown) => {
+        throw isAlreadyExists(error) ? new Error(t("aiNameExists", { name })) : error;
+      });
+    } else {
+      // The route replaces an existing version.
+      const error = newVersionError(version, (await getAgent(base, "", { isConsistent: true })).versions);
+      if (error !== undefined) throw new Error(error);
+      await putAgentVersion(write, makesLatest);
+    }
+    navigate(href("agent", { ns: namespace, name, version: base && version }));
+    showToast(t("aiVersionReleased", { name, version }));
+  };
+  return (
+    <FormDialog
+      title={base === undefined ? t("agentCreate") : t("aiNewVersionTitle", { name })}
+      action={t(base === undefined ? "create" : "aiRelease")}
+      size="medium"
+      facts={base === undefined ? [namespaceFact(namespace)] : versionFacts(base)}
+      isReady={name !== "" && version !== "" && isValid}
+      onDone={save}
+      onClose={onClose}
+    >
+      <div class="field-row">
+        {base === undefined && (
+          <Field
+            label={t("name")}
+            value={typedName}
+            onInput={setName}
+            placeholder={pasted.name}
+            error={nameError}
+            isFirst
+          />
+        )}
+        <Field
+          label={t("aiVersion")}
+          value={typedVersion}
+          onInput={setVersion}
+          placeholder={pasted.version}
+          hint={base && t("aiBasedOn", { version: base.version })}
+          error={versionError}
+          isFirst={base !== undefined}
+        />
+        <SelectField
+          label={t("agentType")}
+          value={registrationType}
+          values={REGISTRATION_TYPES}
+          named={(it) => t(`agentType_${toRegistrationType(it)}`)}
+          onChange={(it) => setRegistrationType(toRegistrationType(it))}
+        />
+      </div>
+      <p class="muted">{t(`agentTypeHint_${registrationType}`)}</p>
+      {base !== undefined && <Checkbox label={t("aiMakeLatest")} isChecked={makesLatest} onChange={setMakesLatest} />}
+      <JsonField
+        label={t("agentCard")}
+        input={input}
+        hint={t("agentCardHint")}
+        error={
+          mismatch &&
+          t("agentCardMismatch", { field: mismatch, value: pasted[mismatch], expected: { name, version }[mismatch] })
+        }
+        rows={14}
+      />
+    </FormDialog>
+  );
+}

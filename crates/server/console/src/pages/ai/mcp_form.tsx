@@ -1,0 +1,205 @@
+// The dialog that creates an MCP server, releases a new version or edits a version.
+
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { isAlreadyExists } from "../../api/client.ts";
+import {
+  changeMcpVersion,
+  type McpServer,
+  type McpSpecification,
+  type McpWrite,
+  writeMcpServer,
+} from "../../api/mcp.ts";
+import { Checkbox } from "../../components/checkbox.tsx";
+import { FormDialog } from "../../components/dialog.tsx";
+import { namespaceFact } from "../../components/facts.tsx";
+import { Field, SelectField, TextAreaField } from "../../components/field.tsx";
+import { showToast } from "../../components/toast.tsx";
+import { t } from "../../i18n.ts";
+import { asObject, asText, type JsonObject, omit } from "../../json.ts";
+import { href, navigate } from "../../router.ts";
+import { JsonField, useJsonInput } from "./json_field.tsx";
+import {
+  EndpointFields,
+  initialEndpoint,
+  isEndpointComplete,
+  toEndpointSpecification,
+} from "./mcp_endpoint_fields.tsx";
+import { newVersionError, versionFacts } from "./versions.tsx";
+
+const PROTOCOLS = ["mcp-streamable", "mcp-sse", "stdio", "http", "dubbo"];
+/** The protocols that a gateway can offer for a backend. */
+const FRONT_PROTOCOLS = ["mcp-streamable", "mcp-sse"];
+const isConverted = (protocol: string): boolean => protocol === "http" || protocol === "dubbo";
+
+/** The fields of the server specification that have their own input or action. */
+const FORM_FIELDS = ["id", "name", "description", "protocol", "frontProtocol", "enabled", "localServerConfig"];
+
+const COMMAND_EXAMPLE = '{ "command": "npx", "args": ["-y", "weather-mcp"] }';
+const TOOLS_EXAMPLE = '{ "tools": [{ "name": "forecast", "description": "…", "inputSchema": { "type": "object" } }] }';
+const RESOURCES_EXAMPLE = '{ "resources": [{ "name": "cities", "uri": "weather://cities" }] }';
+
+/** Returns the fields of the server specification that are edited as JSON. */
+function otherFields(server: JsonObject): JsonObject | undefined {
+  const remote = omit(asObject(server["remoteServerConfig"]), ["serviceRef", "exportPath"]);
+  const others = {
+    ...omit(server, [...FORM_FIELDS, "remoteServerConfig"]),
+    ...(Object.keys(remote).length > 0 && { remoteServerConfig: remote }),
+  };
+  return Object.keys(others).length > 0 ? others : undefined;
+}
+
+interface McpFormDialogProps {
+  mode?: McpWrite["mode"];
+  namespace: string;
+  /** The version that fills the form. Absent for a new server. */
+  server?: McpServer;
+  onDone?: () => void;
+  onClose: () => void;
+}
+
+export function McpFormDialog({
+  mode = "create",
+  namespace,
+  server,
+  onDone,
+  onClose,
+}: McpFormDialogProps): JSX.Element {
+  // The page keeps refetching the server while the dialog is open.
+  const [base] = useState(server);
+  const stored = base?.specification.server ?? {};
+  const storedRemote = asObject(stored["remoteServerConfig"]);
+  const storedFront = asText(stored["frontProtocol"]);
+  const [typedName, setName] = useState(base?.name ?? "");
+  const [typedVersion, setVersion] = useState({ create: "1.0.0", release: "", edit: base?.version ?? "" }[mode]);
+  const [description, setDescription] = useState(asText(stored["description"]));
+  const [protocol, setProtocol] = useState(asText(stored["protocol"]) || "mcp-streamable");
+  const [frontProtocol, setFrontProtocol] = useState(FRONT_PROTOCOLS.includes(storedFront) ? storedFront : "mcp-sse");
+  const [path, setPath] = useState(base === undefined ? "/mcp" : asText(storedRemote["exportPath"]));
+  const [initial] = useState(() => initialEndpoint(base, mode === "edit"));
+  const [endpointForm, setEndpointForm] = useState(initial);
+  const [makesLatest, setMakesLatest] = useState(mode === "release");
+  const command = useJsonInput(stored["localServerConfig"]);
+  const tools = useJsonInput(base?.specification.tools);
+  const resources = useJsonInput(base?.specification.resources);
+  const others = useJsonInput(otherFields(stored));
+
+  const [name, version] = [typedName.trim(), typedVersion.trim()];
+  const isLocal = protocol === "stdio";
+  const nameError = mode !== "create" || /^[\w./-]{0,128}$/.test(name) ? undefined : t("mcpNameRule");
+  const versionError = mode === "edit" ? undefined : newVersionError(version, server?.versions);
+  const misplaced = FORM_FIELDS.find((it) => others.value?.[it] !== undefined);
+  const isValid =
+    [nameError, versionError, misplaced, tools.error, resources.error, others.error].every((it) => it === undefined) &&
+    (isLocal ? command.error === undefined : isEndpointComplete(endpointForm));
+
+  const buildSpecification = (): McpSpecification => {
+    const isSameProtocol = protocol === stored["protocol"];
+    const remote = { ...asObject(others.value?.["remoteServerConfig"]), exportPath: path.trim() };
+    const serviceRef = endpointForm.source === "keep" ? storedRemote["serviceRef"] : undefined;
+    return {
+      server: {
+        ...others.value,
+        id: stored["id"],
+        enabled: stored["enabled"],
+        description,
+        protocol,
+        frontProtocol: isConverted(protocol) ? frontProtocol : (isSameProtocol && storedFront) || protocol,
+        localServerConfig: isLocal || isSameProtocol ? command.value : undefined,
+        ...(!isLocal && { remoteServerConfig: { ...remote, serviceRef } }),
+      },
+      tools: tools.value,
+      resources: resources.value,
+    };
+  };
+  const save = async () => {
+    const key = { namespace, name };
+    const specification = buildSpecification();
+    const endpoint = isLocal ? undefined : toEndpointSpecification(endpointForm, key, version);
+    if (mode === "edit") {
+      const replace = (current: McpSpecification) => {
+        if (JSON.stringify(current) !== JSON.stringify(base?.specification)) throw new Error(t("mcpChangedMeanwhile"));
+        return specification;
+      };
+      await changeMcpVersion(key, version, replace, { endpoint }).finally(onDone);
+    } else {
+      await writeMcpServer({ mode, ...key, version, specification, endpoint, makesLatest }).catch((error: unknown) => {
+        if (!isAlreadyExists(error)) throw error;
+        throw new Error(mode === "create" ? t("aiNameExists", { name }) : t("aiVersionExists", { version }));
+      });
+      navigate(href("mcp-server", { ns: namespace, name, version: mode === "create" ? "" : version }));
+    }
+    showToast(t(mode === "edit" ? "aiVersionSaved" : "aiVersionReleased", { name, version }));
+  };
+  return (
+    <FormDialog
+      title={mode === "create" ? t("mcpCreate") : t(mode === "edit" ? "mcpEditTitle" : "aiNewVersionTitle", { name })}
+      action={t(({ create: "create", release: "aiRelease", edit: "save" } as const)[mode])}
+      size="medium"
+      facts={
+        base === undefined ? [namespaceFact(namespace)] : versionFacts(base, mode === "edit" ? version : undefined)
+      }
+      isReady={name !== "" && version !== "" && isValid}
+      onDone={save}
+      onClose={onClose}
+    >
+      {mode !== "edit" && (
+        <div class="field-row">
+          {mode === "create" && (
+            <Field label={t("name")} value={typedName} onInput={setName} error={nameError} isRequired isFirst />
+          )}
+          <Field
+            label={t("aiVersion")}
+            value={typedVersion}
+            onInput={setVersion}
+            hint={base && t("aiBasedOn", { version: base.version })}
+            error={versionError}
+            isRequired
+            isFirst={mode === "release"}
+          />
+        </div>
+      )}
+      {mode === "release" && <Checkbox label={t("aiMakeLatest")} isChecked={makesLatest} onChange={setMakesLatest} />}
+      <TextAreaField label={t("description")} value={description} onInput={setDescription} rows={2} />
+      <div class="field-row">
+        <SelectField label={t("aiProtocol")} value={protocol} values={PROTOCOLS} onChange={setProtocol} />
+        {isConverted(protocol) && (
+          <SelectField
+            label={t("mcpFrontProtocol")}
+            value={frontProtocol}
+            values={FRONT_PROTOCOLS}
+            onChange={setFrontProtocol}
+          />
+        )}
+        {!isLocal && <Field label={t("mcpPath")} value={path} onInput={setPath} />}
+      </div>
+      {isLocal ? (
+        <JsonField
+          label={t("mcpCommand")}
+          input={command}
+          hint={t("mcpCommandHint")}
+          placeholder={COMMAND_EXAMPLE}
+          rows={4}
+        />
+      ) : (
+        <EndpointFields form={endpointForm} canKeep={initial.source === "keep"} onChange={setEndpointForm} />
+      )}
+      <JsonField label={t("mcpTools")} input={tools} hint={t("mcpToolsHint")} placeholder={TOOLS_EXAMPLE} rows={7} />
+      <JsonField
+        label={t("mcpResources")}
+        input={resources}
+        hint={t("mcpResourcesHint")}
+        placeholder={RESOURCES_EXAMPLE}
+        rows={3}
+      />
+      <JsonField
+        label={t("mcpOtherFields")}
+        input={others}
+        hint={t("mcpOtherFieldsHint")}
+        error={misplaced && t("mcpMisplacedField", { name: misplaced })}
+        rows={3}
+      />
+    </FormDialog>
+  );
+}

@@ -7,6 +7,7 @@ import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
+import { seedAiRegistry } from "./ai_registry.mjs";
 import { launch, open } from "./browser.mjs";
 import { seed, yaml } from "./seed.mjs";
 import { waitForRollouts } from "./management.mjs";
@@ -23,8 +24,9 @@ const VARIANTS = {
   zh: { viewport: DESKTOP, locale: "zh-CN" },
 };
 const ORDERS = "config?ns=prod&group=DEFAULT_GROUP&id=orders.yaml";
+const ORDERS_MCP = "mcp-server?ns=prod&name=orders";
 const LIST_PAGES =
-  "overview configs rollouts gray changes services locks namespaces policy cluster backup integrations access tokens audit help new";
+  "overview configs rollouts gray changes services mcp-servers agents locks namespaces policy cluster backup integrations access tokens audit help new";
 
 /** Edits the open configuration and opens the review dialog. */
 async function openReview(page, app = "orders") {
@@ -78,6 +80,16 @@ const SHOTS = [
   ["service-unhealthy", "service?ns=prod&group=DEFAULT_GROUP&name=legacy-billing"],
   ["service-settings", "service?ns=prod&group=DEFAULT_GROUP&name=legacy-billing&tab=settings"],
   ...["roles", "providers", "mode"].map((tab) => [`access-${tab}`, `access?tab=${tab}`]),
+  ...["tools", "resources", "connection", "versions", "compare", "specification"].map((tab) => [
+    `mcp-${tab}`,
+    `${ORDERS_MCP}&tab=${tab}`,
+  ]),
+  ["mcp-create", "mcp-servers?ns=prod", openPrimaryAction],
+  ["mcp-new-version", ORDERS_MCP, openPrimaryAction],
+  ["mcp-empty", "mcp-servers"],
+  ["mcp-edit-tool", ORDERS_MCP, (page) => page.locator(".card .button").first().click()],
+  ...["skills", "endpoints", "versions", "card"].map((tab) => [`agent-${tab}`, `agent?ns=prod&name=support&tab=${tab}`]),
+  ["agent-create", "agents?ns=prod", openPrimaryAction],
   ["search", "search?ns=prod&q=orders"],
   ["configs-empty", "configs"],
   ["unknown-namespace", "configs?ns=prdo"],
@@ -142,6 +154,7 @@ let stopRollouts;
 try {
   await waitForRollouts(server);
   stopClients = await seed(server);
+  await seedAiRegistry(server);
   stopRollouts = await seedRollouts(server);
   for (const variant of variants.split(",")) await capture(browser, server.address, variant);
 } finally {

@@ -130,7 +130,7 @@ test("on a phone, the drawer opens every page, and each is accessible and fits t
   const menu = page.getByRole("button", { name: "Menu", exact: true });
   await menu.click();
   const names = await sidebar(page).getByRole("link").allInnerTexts();
-  assert.equal(names.length, 16);
+  assert.equal(names.length, 18);
   await page.keyboard.press("Escape");
   for (const name of names) {
     await sidebar(page).waitFor({ state: "hidden" });

@@ -1,4 +1,4 @@
-// Cases for 3.x clients only: fuzzy watch of services and configs, and locks.
+// Cases for 3.x clients only: fuzzy watch of services and configs, agent queries and locks.
 
 import com.alibaba.nacos.api.NacosFactory;
 import com.alibaba.nacos.api.ai.AiFactory;
@@ -145,10 +145,10 @@ public class NewerClient {
     ConfigClient.assertEqual(true, taken.poll(15, TimeUnit.SECONDS));
   }
 
-  /** The client must fail an agent request locally, because the server does not offer the feature. */
+  /** A query for an unknown agent must fail with 404 and leave the connection usable. */
   static void agents(String servers) throws Exception {
     AiService client = AiFactory.createAiService(ConfigClient.properties(servers));
-    // A request that reached the server would break the connection and change the second error.
+    // An untyped error would break the connection and change the second error.
     for (int attempt = 0; attempt < 2; attempt++) {
       int code = 0;
       try {
@@ -158,14 +158,14 @@ public class NewerClient {
       } catch (NacosRuntimeException error) {
         code = error.getErrCode();
       }
-      ConfigClient.assertEqual(NacosException.SERVER_NOT_IMPLEMENTED, code);
+      ConfigClient.assertEqual(NacosException.NOT_FOUND, code);
     }
   }
 
   public static void run(String servers) {
     check("fuzzy watch of configurations", () -> configs(servers));
     check("fuzzy watch of services", () -> services(servers));
-    check("agent requests are reported as unsupported", () -> agents(servers));
+    check("an unknown agent is reported as not found", () -> agents(servers));
     check("locks", () -> locking(servers));
     check("reentrant and blocking locks", () -> waiting(servers));
   }

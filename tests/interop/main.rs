@@ -8,6 +8,7 @@
 
 #![cfg(test)]
 
+mod ai_registry;
 mod clients;
 mod endpoint;
 #[path = "../harness/harness.rs"]

@@ -37,7 +37,13 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     (
         "domain administration",
-        &["domain::access", "domain::gates", "domain::resource_counts", "domain::rollout"],
+        &[
+            "domain::access",
+            "domain::ai",
+            "domain::gates",
+            "domain::resource_counts",
+            "domain::rollout",
+        ],
     ),
     ("domain format tests", &["domain::released_queries", "domain::released_records"]),
     ("api basics", &["api"]),

@@ -2,6 +2,7 @@
 //! typed result or an error.
 //!
 //! - [`config`], [`naming`], [`namespace`], [`lock`]: the data that clients read and write.
+//! - [`ai`]: MCP servers and A2A agents.
 //! - [`gates`]: the checks that decide whether a rollout advances.
 //! - [`backup`], [`encryption`]: scheduled backups and encryption at rest.
 //! - [`rollout`]: approved, scheduled and staged changes.
@@ -14,6 +15,7 @@
 //!   KV records, cancellation of scans, and queries to other nodes.
 
 pub(crate) mod access;
+pub(crate) mod ai;
 pub(crate) mod backup;
 pub(crate) mod cluster_health;
 pub(crate) mod config;

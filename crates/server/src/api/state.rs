@@ -16,6 +16,7 @@ use super::rate_limit::RateLimiters;
 use crate::audit::{Actor, AuditLog};
 use crate::auth::{self, Auth, AuthState};
 use crate::domain::access::transaction::AccessTransaction;
+use crate::domain::ai::registry::AiRegistry;
 use crate::domain::config::poll_switches::SwitchCache;
 use crate::domain::config::read_tracker::ReadTracker;
 use crate::domain::integrations::Integrations;
@@ -117,6 +118,7 @@ pub(crate) struct AppState {
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) self_ip: Box<str>,
     pub(crate) naming: Arc<Naming>,
+    pub(crate) ai: AiRegistry,
     pub(crate) integrations: Arc<Integrations>,
     pub(crate) rollouts: Arc<RolloutStatus>,
     /// The settings of scheduled backups, if they are enabled on this node.
@@ -207,6 +209,7 @@ impl App {
 
         Self {
             shared: Arc::new(AppState {
+                ai: AiRegistry::new(node.clone()),
                 node,
                 backup,
                 ai_settings,

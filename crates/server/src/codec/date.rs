@@ -50,6 +50,11 @@ pub(crate) fn iso8601(unix_ms: u64) -> String {
     utc(unix_ms).to_rfc3339_opts(SecondsFormat::Millis, false)
 }
 
+/// Formats a time as in the release dates of the AI registry: `2023-11-14T22:13:20Z`.
+pub(crate) fn iso8601_seconds(unix_ms: u64) -> String {
+    utc(unix_ms).to_rfc3339_opts(SecondsFormat::Secs, true)
+}
+
 /// Formats a time for file names: `20231114221320`.
 pub(crate) fn compact(unix_ms: u64) -> String {
     utc(unix_ms).format("%Y%m%d%H%M%S").to_string()

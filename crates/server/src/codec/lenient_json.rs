@@ -132,6 +132,11 @@ impl JsonFields {
         self.all().rfind(|(field_name, _)| *field_name == name.as_bytes()).map(|(_, value)| value)
     }
 
+    /// Returns a field's JSON without copying it, or `None` if it is absent or null.
+    pub(crate) fn raw(&self, name: &str) -> Option<Bytes> {
+        self.find(name).filter(|value| *value != b"null").map(|value| self.json.slice_ref(value))
+    }
+
     /// Returns a string field, or `None` if it is absent or null.
     pub(crate) fn text(&self, name: &str) -> Result<Option<String>, JsonError> {
         Ok(self.borrowed(name)?.map(Cow::into_owned))
@@ -214,7 +219,7 @@ pub(crate) fn fuzz(bytes: &[u8]) {
     let Ok(fields) = JsonFields::parse(&Bytes::copy_from_slice(bytes)) else { return };
     for (name, _) in fields.all().take(8) {
         let name = String::from_utf8_lossy(name);
-        drop((fields.text(&name), fields.flag(&name, true), fields.list(&name)));
+        drop((fields.text(&name), fields.flag(&name, true), fields.list(&name), fields.raw(&name)));
         for inner in fields.objects(&name).unwrap_or_default() {
             inner.texts().for_each(drop);
         }

@@ -1,0 +1,18 @@
+//! The AI registry: MCP servers and A2A agents. They are stored as ordinary configs in Nacos's
+//! layout, and their endpoints are instances in the naming registry.
+//!
+//! - [`mcp`]: the operations on MCP servers. [`name_index`]: their IDs by name.
+//! - [`registry`], [`changes`]: atomic writes of several documents.
+//! - [`documents`], [`listing`], [`instances`]: JSON documents, list queries and endpoints.
+//! - [`tool_diff`]: the differences between the tools of two versions.
+//! - [`error`]: the error type, with Nacos's codes.
+
+pub(crate) mod changes;
+pub(crate) mod documents;
+pub(crate) mod error;
+pub(crate) mod instances;
+pub(crate) mod listing;
+pub(crate) mod mcp;
+mod name_index;
+pub(crate) mod registry;
+pub(crate) mod tool_diff;

@@ -1,0 +1,16 @@
+//! Operations on MCP servers.
+//!
+//! - [`query`], [`list`]: reads. [`save`], [`delete`]: writes.
+//! - [`specification`]: validation of what a client sends.
+//! - [`layout`], [`model`]: the keys and contents of the stored documents.
+//! - [`remote`], [`direct`]: references to services, and fixed endpoints.
+
+pub(crate) mod delete;
+mod direct;
+pub(super) mod layout;
+pub(crate) mod list;
+pub(crate) mod model;
+pub(crate) mod query;
+mod remote;
+pub(crate) mod save;
+pub(crate) mod specification;

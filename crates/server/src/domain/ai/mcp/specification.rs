@@ -1,0 +1,314 @@
+//! Parses and validates the specifications of an MCP server version that a client sends.
+//!
+//! The types of the fields that the SDKs know are checked, because one value of another type would
+//! make every client fail to read the server. Unknown fields are kept.
+
+use bytes::Bytes;
+use quorate_core::key::NamespaceId;
+use quorate_core::naming::{Instance, Metadata, ServiceKey};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::layout::is_uuid;
+use super::model::{DETAIL_FIELDS, MAX_NAME_CHARS, RESOURCES_REF, TOOLS_REF, is_stdio, normalize};
+use super::remote::ServiceRef;
+use crate::auth::AiName;
+use crate::domain::ai::documents::{JsonMap, check_version, encode, parse_object, shortened};
+use crate::domain::ai::error::AiError;
+use crate::domain::ai::instances;
+use crate::platform::blocking::{LARGE_BYTES, off_thread};
+
+/// Maximum size of a server without its tools and resources. Every query parses it.
+const MAX_SERVER_BYTES: usize = 256 << 10;
+const MAX_TOOLS: usize = 10_000;
+
+/// The text that the Python maintainer SDK sends for a parameter that is not set.
+pub(crate) const PYTHON_NONE: &str = "None";
+
+const SERVER: &str = "serverSpecification";
+const TOOLS: &str = "toolSpecification";
+const RESOURCES: &str = "resourceSpecification";
+const ENDPOINT: &str = "endpointSpecification";
+
+/// The JSON type of a known field.
+#[derive(Clone, Copy)]
+enum FieldType {
+    Text,
+    Flag,
+    Object,
+    Objects,
+}
+
+impl FieldType {
+    /// Returns a description of the type if a value does not have it. Null means absent.
+    fn mismatch(self, value: &Value) -> Option<&'static str> {
+        let (fits, expected) = match self {
+            Self::Text => (value.is_string(), "a string"),
+            Self::Flag => (value.is_boolean(), "true or false"),
+            Self::Object => (value.is_object(), "an object"),
+            Self::Objects => {
+                let fits = value.as_array().is_some_and(|it| it.iter().all(Value::is_object));
+                (fits, "a list of objects")
+            }
+        };
+        (!fits && !value.is_null()).then_some(expected)
+    }
+}
+
+type KnownFields = &'static [(&'static str, FieldType)];
+
+const SERVER_FIELDS: KnownFields = &[
+    ("id", FieldType::Text),
+    ("name", FieldType::Text),
+    ("protocol", FieldType::Text),
+    ("frontProtocol", FieldType::Text),
+    ("description", FieldType::Text),
+    ("websiteUrl", FieldType::Text),
+    ("version", FieldType::Text),
+    ("status", FieldType::Text),
+    ("enabled", FieldType::Flag),
+    ("repository", FieldType::Object),
+    ("versionDetail", FieldType::Object),
+    ("remoteServerConfig", FieldType::Object),
+    ("localServerConfig", FieldType::Object),
+    ("packages", FieldType::Objects),
+    ("icons", FieldType::Objects),
+];
+const VERSION_FIELDS: KnownFields = &[("version", FieldType::Text), ("is_latest", FieldType::Flag)];
+const TOOL_SPECIFICATION_FIELDS: KnownFields = &[
+    ("tools", FieldType::Objects),
+    ("toolsMeta", FieldType::Object),
+    ("securitySchemes", FieldType::Objects),
+    ("extensions", FieldType::Object),
+    ("specificationType", FieldType::Text),
+    ("encryptData", FieldType::Object),
+];
+const TOOL_FIELDS: KnownFields = &[
+    ("description", FieldType::Text),
+    ("inputSchema", FieldType::Object),
+    ("outputSchema", FieldType::Object),
+    ("_meta", FieldType::Object),
+    ("annotations", FieldType::Object),
+];
+const TOOL_META_FIELDS: KnownFields = &[
+    ("enabled", FieldType::Flag),
+    ("invokeContext", FieldType::Object),
+    ("templates", FieldType::Object),
+];
+const RESOURCE_FIELDS: KnownFields = &[
+    ("resources", FieldType::Objects),
+    ("resourceTemplates", FieldType::Objects),
+    ("extensions", FieldType::Object),
+    ("specificationType", FieldType::Text),
+    ("encryptData", FieldType::Object),
+];
+const ENDPOINT_FIELDS: KnownFields = &[("type", FieldType::Text), ("data", FieldType::Object)];
+
+fn check_types(path: &str, object: &JsonMap, known: KnownFields) -> Result<(), AiError> {
+    for (field, kind) in known {
+        if let Some(expected) = object.get(*field).and_then(|value| kind.mismatch(value)) {
+            return Err(AiError::Invalid(format!("`{path}.{field}` must be {expected}")));
+        }
+    }
+    Ok(())
+}
+
+/// Returns a string field, unless it is blank.
+fn text<'a>(object: &'a JsonMap, field: &str) -> Option<&'a str> {
+    object.get(field)?.as_str().filter(|text| !text.trim().is_empty())
+}
+
+fn missing(path: &str) -> AiError {
+    AiError::Missing(format!("Required parameter `{path}` not present"))
+}
+
+/// The backend endpoints that a client specifies.
+#[derive(Debug)]
+pub(super) enum EndpointTarget {
+    /// The instances of a service.
+    Service(ServiceKey),
+    /// A fixed address.
+    Direct(Instance),
+}
+
+/// A valid `endpointSpecification`.
+#[derive(Debug)]
+pub(super) struct EndpointSpecification {
+    pub(super) target: EndpointTarget,
+    pub(super) transport_protocol: Option<String>,
+}
+
+/// The JSON texts of a request that writes a version.
+#[derive(Debug)]
+pub(crate) struct SentSpecifications {
+    pub(crate) namespace: NamespaceId,
+    /// The name to use if the server specification has none.
+    pub(crate) default_name: Option<String>,
+    pub(crate) server: Option<Bytes>,
+    pub(crate) tools: Option<Bytes>,
+    pub(crate) resources: Option<Bytes>,
+    pub(crate) endpoint: Option<Bytes>,
+}
+
+/// A valid version of an MCP server.
+#[derive(Debug)]
+pub(crate) struct McpSpecification {
+    pub(crate) name: AiName,
+    pub(crate) version: String,
+    /// Whether `versionDetail.is_latest` is set.
+    pub(crate) is_latest: bool,
+    pub(super) id: Option<String>,
+    /// The server without the fields that a query adds.
+    pub(super) server: JsonMap,
+    pub(super) tools: Option<Bytes>,
+    pub(super) resources: Option<Bytes>,
+    pub(super) endpoint: Option<EndpointSpecification>,
+}
+
+impl SentSpecifications {
+    /// Parses and validates the specifications, on a blocking thread if they are large.
+    ///
+    /// # Errors
+    /// [`AiError::Missing`], [`AiError::Invalid`] or [`AiError::TooLarge`], with the field's name.
+    pub(crate) async fn parse(self) -> Result<McpSpecification, AiError> {
+        let parts = [&self.server, &self.tools, &self.resources, &self.endpoint];
+        let bytes: usize = parts.into_iter().flatten().map(Bytes::len).sum();
+        let parsed = off_thread(bytes > LARGE_BYTES, move || self.parse_blocking()).await;
+        parsed.map_err(|_| AiError::Invalid("cannot parse the specifications".to_owned()))?
+    }
+
+    fn parse_blocking(self) -> Result<McpSpecification, AiError> {
+        let Self { namespace, default_name, server, tools, resources, endpoint } = self;
+        let mut server = parse_object(SERVER, &server.ok_or_else(|| missing(SERVER))?)?;
+        check_types(SERVER, &server, SERVER_FIELDS)?;
+        let name = text(&server, "name").map(str::to_owned).or(default_name);
+        let name = name.ok_or_else(|| missing("serverSpecification.name"))?;
+        let detail = server.get("versionDetail").and_then(Value::as_object);
+        if let Some(detail) = detail {
+            check_types("serverSpecification.versionDetail", detail, VERSION_FIELDS)?;
+        }
+        let is_latest = detail.and_then(|it| it.get("is_latest")?.as_bool()).unwrap_or(false);
+        let version = detail.and_then(|it| text(it, "version")).or(text(&server, "version"));
+        let version =
+            version.ok_or_else(|| missing("serverSpecification.versionDetail.version"))?;
+        let (version, id) = (version.to_owned(), text(&server, "id").map(str::to_owned));
+        check_version(&version)?;
+        if version == PYTHON_NONE {
+            let text =
+                format!("invalid version \"{version}\": in a request, it means all versions");
+            return Err(AiError::Invalid(text));
+        }
+        // A reference from a client could name the tools of a server that it may not read.
+        let computed = [TOOLS_REF, RESOURCES_REF, "namespaceId"];
+        for field in DETAIL_FIELDS.into_iter().chain(computed) {
+            server.shift_remove(field);
+        }
+        normalize(&mut server);
+        if encode(&server).len() > MAX_SERVER_BYTES {
+            let text = format!("`{SERVER}` exceeds the limit of {MAX_SERVER_BYTES} bytes");
+            return Err(AiError::TooLarge(text));
+        }
+        let endpoint = endpoint.filter(|_| !is_stdio(&server));
+        let endpoint = endpoint.map(|json| parse_endpoint(&namespace, &json)).transpose()?;
+        Ok(McpSpecification {
+            name: AiName::new(namespace, &name),
+            version,
+            is_latest,
+            id,
+            server,
+            tools: tools.as_deref().map(parse_tools).transpose()?,
+            resources: resources.as_deref().map(parse_resources).transpose()?,
+            endpoint: endpoint.flatten(),
+        })
+    }
+}
+
+impl McpSpecification {
+    /// Checks the name and ID of a new server. Existing servers may have others, because their
+    /// documents can be written directly.
+    pub(super) fn check_new(&self) -> Result<(), AiError> {
+        let name = self.name.name();
+        let is_legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.' | '/');
+        if name.len() > MAX_NAME_CHARS || !name.chars().all(is_legal) {
+            return Err(AiError::Invalid(format!(
+                "invalid MCP server name \"{}\": use 1 to {MAX_NAME_CHARS} letters, digits, _ - . \
+                 and /",
+                shortened(name)
+            )));
+        }
+        if self.id.as_deref().is_some_and(|id| !is_uuid(id)) {
+            let text = "`serverSpecification.id` must be a UUID; omit it to have one assigned";
+            return Err(AiError::Invalid(text.to_owned()));
+        }
+        Ok(())
+    }
+}
+
+fn parse_tools(json: &[u8]) -> Result<Bytes, AiError> {
+    let mut specification = parse_object(TOOLS, json)?;
+    check_types(TOOLS, &specification, TOOL_SPECIFICATION_FIELDS)?;
+    let tools = specification.get("tools").and_then(Value::as_array);
+    if tools.is_some_and(|tools| tools.len() > MAX_TOOLS) {
+        let text = format!("`{TOOLS}` has too many tools; the limit is {MAX_TOOLS}");
+        return Err(AiError::TooLarge(text));
+    }
+    for (position, tool) in tools.into_iter().flatten().filter_map(Value::as_object).enumerate() {
+        let path = format!("{TOOLS}.tools[{position}]");
+        text(tool, "name").ok_or_else(|| missing(&format!("{path}.name")))?;
+        check_types(&path, tool, TOOL_FIELDS)?;
+    }
+    let metas = specification.get("toolsMeta").and_then(Value::as_object);
+    for (tool, meta) in metas.into_iter().flatten() {
+        let path = format!("{TOOLS}.toolsMeta.{}", shortened(tool));
+        let invalid = || AiError::Invalid(format!("`{path}` must be an object"));
+        check_types(&path, meta.as_object().ok_or_else(invalid)?, TOOL_META_FIELDS)?;
+    }
+    specification.retain(|_, value| !value.is_null());
+    specification.entry("tools").or_insert_with(|| Value::Array(Vec::new()));
+    specification.entry("toolsMeta").or_insert_with(|| JsonMap::new().into());
+    specification.entry("securitySchemes").or_insert_with(|| Value::Array(Vec::new()));
+    Ok(encode(&specification))
+}
+
+fn parse_resources(json: &[u8]) -> Result<Bytes, AiError> {
+    let mut specification = parse_object(RESOURCES, json)?;
+    check_types(RESOURCES, &specification, RESOURCE_FIELDS)?;
+    specification.retain(|_, value| !value.is_null());
+    for field in ["resources", "resourceTemplates"] {
+        specification.entry(field).or_insert_with(|| Value::Array(Vec::new()));
+    }
+    Ok(encode(&specification))
+}
+
+/// Parses an endpoint specification. Clients send an empty one to mean none.
+fn parse_endpoint(
+    namespace: &NamespaceId,
+    json: &[u8],
+) -> Result<Option<EndpointSpecification>, AiError> {
+    let specification = parse_object(ENDPOINT, json)?;
+    check_types(ENDPOINT, &specification, ENDPOINT_FIELDS)?;
+    let data = specification.get("data").and_then(Value::as_object).cloned().unwrap_or_default();
+    check_types("endpointSpecification.data", &data, &[("transportProtocol", FieldType::Text)])?;
+    let transport_protocol = text(&data, "transportProtocol").map(str::to_owned);
+    let target = match text(&specification, "type").map(str::to_ascii_uppercase).as_deref() {
+        None if data.is_empty() => return Ok(None),
+        Some("REF") => {
+            let reference = ServiceRef::deserialize(Value::Object(data)).map_err(|_| {
+                AiError::Invalid(format!("the values in `{ENDPOINT}.data` must be strings"))
+            })?;
+            EndpointTarget::Service(reference.key(namespace)?)
+        }
+        Some("DIRECT") => {
+            let address = text(&data, "address");
+            let address = address.ok_or_else(|| missing("endpointSpecification.data.address"))?;
+            let port = data.get("port").filter(|port| !port.is_null());
+            let port = port.ok_or_else(|| missing("endpointSpecification.data.port"))?;
+            let port = port.as_str().map_or_else(|| port.to_string(), str::to_owned);
+            EndpointTarget::Direct(instances::parse(address, &port, Metadata::default())?)
+        }
+        None | Some(_) => {
+            return Err(AiError::Invalid(format!("`{ENDPOINT}.type` must be REF or DIRECT")));
+        }
+    };
+    Ok(Some(EndpointSpecification { target, transport_protocol }))
+}

@@ -1,0 +1,97 @@
+//! A node's state for the AI registry, and the read-modify-write loop of all its writes.
+
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use quorate_core::store::State;
+use quorate_raft::node::Node;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::changes::{AiWrite, ConditionalChanges, DocumentChanges};
+use super::error::AiError;
+use super::name_index::NameIndex;
+use crate::auth::AiName;
+use crate::domain::error::OperationError;
+use crate::domain::propose::is_conflict;
+
+/// Number of write queues. Each name belongs to one.
+const WRITE_QUEUES: usize = 256;
+/// Maximum pause before a retry. It is short, because each node has only one writer per name.
+const MAX_BACKOFF_MS: u64 = 32;
+/// Minimum time that a proposal may take, so that a write that has queued for most of its timeout
+/// does not end with an unknown outcome.
+const MIN_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The AI registry of one node.
+pub(crate) struct AiRegistry {
+    pub(crate) node: Node,
+    pub(super) mcp_names: NameIndex,
+    /// Each queue admits one write at a time. Concurrent writes of one name conflict, so only one
+    /// of them could commit in each round.
+    write_queues: Box<[Semaphore]>,
+    hasher: RandomState,
+}
+
+impl AiRegistry {
+    pub(crate) fn new(node: Node) -> Self {
+        let write_queues = (0..WRITE_QUEUES).map(|_| Semaphore::new(1)).collect();
+        Self { node, mcp_names: NameIndex::default(), write_queues, hasher: RandomState::new() }
+    }
+
+    /// Atomically commits the changes that `decide` derives from the state, which includes every
+    /// write acknowledged before this call. If another write changes one of the same documents
+    /// first, `decide` runs again.
+    ///
+    /// # Errors
+    /// Those of `decide`, [`AiError::Contended`] at the deadline, and [`AiError::Failed`], which
+    /// indicates whether the write may have been applied.
+    pub(crate) async fn write<T>(
+        &self,
+        write: AiWrite<'_>,
+        mut decide: impl FnMut(&State) -> Result<(DocumentChanges, T), AiError>,
+    ) -> Result<T, AiError> {
+        let attempt = || {
+            let state = self.node.store().snapshot();
+            let (changes, output) = decide(&state)?;
+            Ok((changes.prepare(&state, write), output))
+        };
+        self.write_conditional(write, attempt).await
+    }
+
+    /// Like [`Self::write`], for an operation that reads the state itself.
+    pub(super) async fn write_conditional<T>(
+        &self,
+        write: AiWrite<'_>,
+        mut attempt: impl FnMut() -> Result<(ConditionalChanges, T), AiError>,
+    ) -> Result<T, AiError> {
+        let AiWrite { name, deadline, source: _ } = write;
+        let contended = || AiError::Contended(name.name().to_owned());
+        self.node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+        let _turn = self.wait_for_turn(name, deadline).await.ok_or_else(contended)?;
+        let mut backoff_ms = 1;
+        loop {
+            let (changes, output) = attempt()?;
+            let commit_by = deadline.max(Instant::now() + MIN_COMMIT_TIMEOUT);
+            match changes.commit(&self.node, commit_by).await {
+                Ok(()) => return Ok(output),
+                // A rejection is reported after this node has applied it, so the next attempt sees
+                // the conflicting write.
+                Err(failure) if is_conflict(&failure) => {}
+                Err(failure) => return Err(failure.into()),
+            }
+            if Instant::now() >= deadline {
+                return Err(contended());
+            }
+            let jitter_ms = self.hasher.hash_one(Instant::now()) % backoff_ms;
+            sleep(Duration::from_millis(jitter_ms)).await;
+            backoff_ms = (backoff_ms * 2).min(MAX_BACKOFF_MS);
+        }
+    }
+
+    async fn wait_for_turn(&self, name: &AiName, deadline: Instant) -> Option<SemaphorePermit<'_>> {
+        let hash = self.hasher.hash_one((name.namespace(), name.name()));
+        let queue = self.write_queues.get(usize::try_from(hash % WRITE_QUEUES as u64).ok()?)?;
+        timeout_at(deadline, queue.acquire()).await.ok()?.ok()
+    }
+}

@@ -5,6 +5,8 @@
 //! its streams, and the state is removed when it closes. [`driver`] drives one connection over
 //! [`http2`].
 
+mod ai;
+mod ai_request;
 mod ai_support;
 mod client_admin;
 mod config;
@@ -15,6 +17,7 @@ mod fuzzy_watch;
 mod handler_context;
 mod http2;
 mod lock;
+mod mcp;
 mod message_reader;
 mod naming;
 mod naming_lifecycle;

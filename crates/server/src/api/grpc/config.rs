@@ -253,7 +253,7 @@ fn read_publish(
 /// Returns the user, address and note to store with a change. The audit log shows the address, so
 /// the one that the client reports is used only while access control is off. Otherwise the
 /// connection's peer address is used.
-fn write_source(
+pub(super) fn write_source(
     connection: &Connection,
     caller: &Caller,
     user: Option<String>,

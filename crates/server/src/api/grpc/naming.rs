@@ -188,7 +188,7 @@ async fn deregister(
 
 /// Replaces the connection's instances of a service, deregistering those that are not listed. Holds
 /// the connection's `services` lock, so that a concurrent close leaves nothing behind.
-async fn publish(
+pub(super) async fn publish(
     server: &Server,
     connection: &Arc<Connection>,
     key: &Allowed<Write, ServiceKey>,

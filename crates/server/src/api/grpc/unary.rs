@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::ai::AiRequestKind;
 use super::config::{self, ConfigQuery};
 use super::connection::Connection;
 use super::handler_context::{HandlerOutput, RequestContext};
@@ -40,6 +41,7 @@ enum RequestKind {
     ServiceList,
     Lock,
     NamingFuzzyWatch,
+    Ai(AiRequestKind),
 }
 
 impl RequestKind {
@@ -59,7 +61,7 @@ impl RequestKind {
             "ServiceListRequest" => Self::ServiceList,
             "LockOperationRequest" => Self::Lock,
             "NamingFuzzyWatchRequest" => Self::NamingFuzzyWatch,
-            _ => return None,
+            _ => Self::Ai(AiRequestKind::find(name)?),
         })
     }
 
@@ -67,6 +69,7 @@ impl RequestKind {
     const fn required_access(self) -> RequiredAccess {
         match self {
             Self::Health => RequiredAccess::Public,
+            Self::Ai(kind) => kind.required_access(),
             Self::ConfigQuery | Self::ConfigListen | Self::Subscribe | Self::ServiceQuery => {
                 RequiredAccess::Keys(Action::Read)
             }
@@ -98,6 +101,7 @@ impl RequestKind {
             Self::ServiceList => "ServiceListResponse",
             Self::Lock => "LockOperationResponse",
             Self::NamingFuzzyWatch => "NamingFuzzyWatchResponse",
+            Self::Ai(kind) => kind.response(),
         }
     }
 }
@@ -228,6 +232,10 @@ pub(super) async fn handle_unary(
             connection.touch();
             handle(context, kind, fields).await
         }
+        Err(_) if kind.required_access().is_ai() => {
+            let error = GrpcError::new(400, "the request is not a valid JSON object");
+            reject(error_output(kind, error)).await
+        }
         Err(reason) => serialize_response(server, kind, Err(reason), BudgetPermit::default()).await,
     }
 }
@@ -237,7 +245,7 @@ pub(super) async fn handle_unary(
 async fn respond_large(context: RequestContext<'_>, query: ConfigQuery, bytes: usize) -> Message {
     let RequestContext { server, connection, caller: _ } = context;
     let Some(permit) = server.app.responses.reserve(bytes, server.app.deadline()).await else {
-        return overloaded();
+        return overloaded(RequestKind::ConfigQuery);
     };
     let (node, connection) = (server.app.node.clone(), Arc::clone(connection));
     let respond = move || query.respond(&node, &connection, query.find(&node, &connection));
@@ -245,8 +253,15 @@ async fn respond_large(context: RequestContext<'_>, query: ConfigQuery, bytes: u
     serialize_response(server, RequestKind::ConfigQuery, output, permit).await
 }
 
-fn overloaded() -> Message {
-    GrpcError::new(503, "too many large responses in flight, try again later").error_response()
+fn overloaded(kind: RequestKind) -> Message {
+    let error = GrpcError::new(503, "too many large responses in flight, try again later");
+    if kind.required_access().is_ai() {
+        return encode_response(
+            kind.response(),
+            error_output(kind, error).body.flag("success", false),
+        );
+    }
+    error.error_response()
 }
 
 /// Encodes a handler's result. `permit` is the memory already reserved for the response.
@@ -269,7 +284,7 @@ async fn serialize_response(
             let (is_success, bytes) = (outcome.is_ok(), body.own_bytes());
             let is_counted = bytes <= COUNTED_BYTES || !permit.is_empty();
             if !is_counted && !server.app.responses.try_reserve(&mut permit, bytes) {
-                return overloaded();
+                return overloaded(kind);
             }
             let message = encode_response(kind.response(), body.flag("success", is_success));
             if permit.is_empty() {
@@ -319,6 +334,7 @@ async fn handle(context: RequestContext<'_>, kind: RequestKind, fields: JsonFiel
         RequestKind::Subscribe => Box::pin(naming::subscribe(context, &fields)).await,
         RequestKind::ServiceQuery => Box::pin(naming::query(context, &fields)).await,
         RequestKind::ServiceList => Box::pin(naming::list(context, &fields)).await,
+        RequestKind::Ai(kind) => Ok(Box::pin(kind.handle(context, &fields)).await),
         RequestKind::Lock => Box::pin(lock::operate(context, &fields)).await,
     };
     serialize_response(server, kind, output, BudgetPermit::default()).await

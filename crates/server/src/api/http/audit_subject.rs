@@ -72,6 +72,10 @@ impl AuditSubject {
         client.is_audited.then(|| describe_body(bytes)).flatten().map(Self)
     }
 
+    pub(super) const fn from_text(text: String) -> Self {
+        Self(text)
+    }
+
     pub(super) fn attach(subject: Option<Self>, response: &mut Response) {
         if let Some(subject) = subject {
             response.extensions_mut().insert(subject);

@@ -8,7 +8,7 @@ use hyper::{Method, Request, StatusCode};
 
 use super::error_code::WithErrorCode;
 use super::nacos::config::{v1, v3};
-use super::nacos::{admin, cluster_nodes, legacy_raft, login, naming, prometheus_sd, users};
+use super::nacos::{admin, cluster_nodes, legacy_raft, login, mcp, naming, prometheus_sd, users};
 use super::native::{
     access, audit, changes, cluster, integrations, locks, oidc_login, policy, queries, rollouts,
     session, watch,
@@ -58,6 +58,9 @@ where
         }
         HandlerId::Changes(route) => {
             respond_later(app, spec, changes::handle(app.clone(), client, route, parts, body))
+        }
+        HandlerId::Mcp(route) => {
+            respond_later(app, spec, mcp::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Policy(route) => {
             respond_later(app, spec, policy::handle(app.clone(), client, route, parts, body))
@@ -209,6 +212,7 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::Listen
         | HandlerId::ConfigAdmin(_)
         | HandlerId::GetV3
+        | HandlerId::Mcp(_)
         | HandlerId::Changes(_)
         | HandlerId::Rollouts(_)
         | HandlerId::Policy(_)

@@ -7,6 +7,7 @@ mod configs;
 pub(super) mod deprecated;
 pub(super) mod handler_id;
 mod integrations;
+mod mcp;
 mod naming;
 mod rollouts;
 mod route;
@@ -27,9 +28,16 @@ use crate::codec::form::{Form, FormParams};
 pub(super) const DEFAULT_CONTEXT_PATH: &str = "/nacos";
 
 fn routes() -> impl Iterator<Item = &'static RouteSpec> {
-    [client_and_cluster::TABLE, configs::TABLE, integrations::TABLE, naming::TABLE, rollouts::TABLE]
-        .into_iter()
-        .flatten()
+    [
+        client_and_cluster::TABLE,
+        configs::TABLE,
+        integrations::TABLE,
+        mcp::TABLE,
+        naming::TABLE,
+        rollouts::TABLE,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// The route table's rows that share one path.

@@ -5,6 +5,7 @@ use crate::api::http::health::ProbeFormat;
 use crate::api::http::nacos::admin::ConfigRoute;
 use crate::api::http::nacos::cluster_nodes::MembersRoute;
 use crate::api::http::nacos::envelope::ApiVersion;
+use crate::api::http::nacos::mcp::McpRoute;
 use crate::api::http::nacos::naming::{NamingOperation, NamingRoute};
 use crate::api::http::nacos::users::UsersRoute;
 use crate::api::http::native::access::AccessRoute;
@@ -36,6 +37,8 @@ pub(crate) enum HandlerId {
     GetV3,
     /// Service discovery.
     Naming(NamingRoute),
+    /// Nacos's routes for MCP servers.
+    Mcp(McpRoute),
     /// Atomic changes to several configs.
     Changes(ChangesRoute),
     /// Approved, scheduled and staged changes.
@@ -110,6 +113,7 @@ impl HandlerId {
             | Self::Listen
             | Self::Naming(_)
             | Self::ConfigAdmin(_)
+            | Self::Mcp(_)
             | Self::Changes(_)
             | Self::Rollouts(_)
             | Self::Policy(_)

@@ -1,0 +1,105 @@
+//! The parts that MCP and agent requests share: their fields, their errors, and the endpoints that
+//! they register on the connection.
+
+use quorate_core::command::WriteSource;
+use quorate_core::key::NamespaceId;
+use quorate_core::naming::{Instance, ServiceKey};
+
+use super::connection_services::RegisteredEndpoints;
+use super::handler_context::{HandlerOutput, RequestContext};
+use super::payload::{GrpcError, JsonObject};
+use super::{config, naming};
+use crate::api::params::NAMESPACE;
+use crate::auth::{AiName, Allowed, Write};
+use crate::codec::lenient_json::JsonFields;
+use crate::domain::ai::error::AiError;
+use crate::domain::naming::instances::{self, StaleOverrides};
+
+impl From<AiError> for GrpcError {
+    fn from(error: AiError) -> Self {
+        Self::new(error.grpc_code(), error.client_message())
+    }
+}
+
+/// Renders a handler's result. `more` adds the fields of a successful response.
+pub(super) fn output<T>(
+    result: Result<T, GrpcError>,
+    more: impl FnOnce(JsonObject, T) -> JsonObject,
+) -> HandlerOutput {
+    match result {
+        Ok(value) => {
+            HandlerOutput { outcome: Ok(()), body: more(JsonObject::response(&Ok(())), value) }
+        }
+        Err(GrpcError { error, message, result: _ }) => {
+            // Naming errors have a result code that would make them an `ErrorResponse`.
+            let outcome = Err(GrpcError::new(error, message));
+            HandlerOutput { body: JsonObject::response(&outcome), outcome }
+        }
+    }
+}
+
+/// Returns a string field, or `None` if it is absent or blank.
+pub(super) fn text(fields: &JsonFields, name: &str) -> Result<Option<String>, GrpcError> {
+    let invalid = |_| GrpcError::new(400, format!("`{name}` must be a string"));
+    Ok(fields.text(name).map_err(invalid)?.filter(|text| !text.trim().is_empty()))
+}
+
+pub(super) fn required(fields: &JsonFields, name: &str) -> Result<String, GrpcError> {
+    let missing = || GrpcError::new(400, format!("Required parameter `{name}` not present"));
+    text(fields, name)?.ok_or_else(missing)
+}
+
+/// Returns the request's namespace. Blank means `public`.
+pub(super) fn namespace(fields: &JsonFields) -> Result<NamespaceId, GrpcError> {
+    let namespace = text(fields, "namespaceId")?.unwrap_or_default();
+    NAMESPACE.check(&namespace).map_err(|it| GrpcError::new(400, it.explained().to_string()))?;
+    NamespaceId::parse_or_public(&namespace).map_err(|it| GrpcError::new(400, it.to_string()))
+}
+
+/// Returns the author to record with a change.
+pub(super) fn author(context: RequestContext<'_>) -> WriteSource {
+    config::write_source(context.connection, context.caller, None, None)
+}
+
+/// Replaces the connection's endpoints in a service. They end with the connection.
+pub(super) async fn register_endpoints(
+    context: RequestContext<'_>,
+    name: &Allowed<Write, AiName>,
+    service: ServiceKey,
+    instances: Box<[Instance]>,
+) -> Result<(), GrpcError> {
+    let RequestContext { server, connection, caller } = context;
+    let service = name.authorize_service(caller, service)?;
+    naming::publish(server, connection, &service, instances.clone()).await?;
+    let endpoints = RegisteredEndpoints { name: AiName::clone(name), service, instances };
+    connection.with_services(|services| services.record_endpoints(endpoints));
+    Ok(())
+}
+
+/// Deregisters the connection's endpoints of a name from each service in which `select` matches one
+/// of them. It works even if the version has been deleted since the registration.
+pub(super) async fn deregister_endpoints(
+    context: RequestContext<'_>,
+    name: &Allowed<Write, AiName>,
+    select: impl Fn(&ServiceKey, &Instance) -> bool,
+) {
+    let RequestContext { server, connection, caller: _ } = context;
+    let node = &server.app.node;
+    let removed = connection.with_services(|services| {
+        let selected = services.endpoints.extract_if(|service, it| {
+            it.name == **name && it.instances.iter().any(|instance| select(service, instance))
+        });
+        let mut removed = Vec::new();
+        for (key, RegisteredEndpoints { service, .. }) in selected {
+            let overrides = StaleOverrides::dropped_by(node, &key, &connection.client, &[]);
+            instances::deregister(node, &service, &connection.client, None);
+            services.published.remove(&key);
+            removed.push((service, overrides));
+        }
+        removed
+    });
+    let deadline = server.app.deadline();
+    for (service, overrides) in removed.unwrap_or_default() {
+        overrides.remove(node, &service, deadline).await;
+    }
+}

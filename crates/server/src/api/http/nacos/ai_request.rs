@@ -1,0 +1,197 @@
+//! The parts that the MCP and agent routes share: their parameters, their errors and their audit
+//! records.
+
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use hyper::body::Body;
+use hyper::http::request::Parts;
+use quorate_core::command::WriteSource;
+use quorate_core::key::NamespaceId;
+use quorate_core::time::Revision;
+
+use super::config::publish_options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
+use super::envelope::{ApiError, ApiVersion, ResultCode};
+use crate::api::http::audit_subject::AuditSubject;
+use crate::api::http::body::{self, BufferedBody};
+use crate::api::http::client_address;
+use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::request_sender::Client;
+use crate::api::http::response::{Response, malformed, set_revision};
+use crate::api::http::stale_header::mark_if_stale;
+use crate::api::params::NAMESPACE;
+use crate::api::state::App;
+use crate::auth::AiName;
+use crate::codec::boolean;
+use crate::codec::form::FormParams;
+use crate::domain::ai::documents::shortened;
+use crate::domain::ai::error::AiError;
+use crate::domain::ai::listing::{NameFilter, PageRequest};
+use crate::domain::config::{await_consistency, read_note};
+
+const DEFAULT_PAGE_SIZE: usize = 100;
+const MAX_PAGE_SIZE: usize = 500;
+const VERSION_EXISTS: ResultCode = ResultCode(50002, "MCP server version has existed");
+
+impl From<AiError> for ApiError {
+    fn from(error: AiError) -> Self {
+        let (status, text) = (error.status(), error.to_string());
+        let render = |code| Self::Status(status, code, text).render(ApiVersion::Admin);
+        let response = match error {
+            AiError::Denied(denied) => return denied.into(),
+            AiError::Failed(failure) => return failure.into(),
+            AiError::Missing(_) => render(ResultCode::MISSING),
+            AiError::Invalid(_) => render(ResultCode::INVALID),
+            AiError::TooLarge(_) => render(ResultCode::INVALID).with_code(ApiErrorCode::TooLarge),
+            AiError::NotFound(part, _) => {
+                let (code, message) = part.code_and_message();
+                let response = render(ResultCode(code, message)).with_code(ApiErrorCode::NotFound);
+                response.with_detail("kind", part.as_str())
+            }
+            AiError::NameExists(_) => {
+                render(ResultCode::CONFLICT).with_code(ApiErrorCode::AlreadyExists)
+            }
+            AiError::VersionExists(_) => {
+                render(VERSION_EXISTS).with_code(ApiErrorCode::AlreadyExists)
+            }
+            AiError::Malformed { .. } => {
+                render(ResultCode::SERVER).with_code(ApiErrorCode::InvalidContent)
+            }
+            AiError::Contended(_) => render(ResultCode::SERVER).with_code(ApiErrorCode::Overloaded),
+        };
+        Self::Rendered(Box::new(response))
+    }
+}
+
+/// A request to the AI registry with its buffered body.
+pub(crate) struct AiRequest {
+    pub(crate) app: App,
+    pub(in crate::api::http) client: Client,
+    parts: Parts,
+    body: BufferedBody,
+    audit_subject: OnceLock<AuditSubject>,
+}
+
+/// Reads a request, calls `run` with it, and finishes the response.
+pub(in crate::api::http) async fn serve<B>(
+    app: App,
+    client: Client,
+    parts: Parts,
+    body: B,
+    run: impl AsyncFnOnce(&AiRequest) -> Result<Response, ApiError>,
+) -> Response
+where
+    B: Body<Data = Bytes> + Unpin,
+{
+    let body = match body::read(&app, body, parts.uri.path()).await {
+        Ok(body) => body,
+        Err(rejection) => return *rejection,
+    };
+    let request = AiRequest { app, client, parts, body, audit_subject: OnceLock::new() };
+    let prepared = request.prepare().await;
+    let read_from = request.app.node.store().revision();
+    let result = match prepared {
+        Ok(()) => run(&request).await,
+        Err(error) => Err(error),
+    };
+    request.finish(result, read_from)
+}
+
+impl AiRequest {
+    /// Applies the options that all routes have.
+    async fn prepare(&self) -> Result<(), ApiError> {
+        if !self.parts.method.is_safe() {
+            let is_dry = is_dry_run(&self.params()?).map_err(malformed)?;
+            return if is_dry { Err(ApiError::invalid(NO_DRY_RUN)) } else { Ok(()) };
+        }
+        let freshness = publish_options::freshness(&self.params()?);
+        let freshness = freshness.map_err(|reason| match reason {
+            InvalidOption::Malformed(reason) => ApiError::from(malformed(reason)),
+            InvalidOption::Value(text) => ApiError::invalid(text),
+        })?;
+        Ok(await_consistency(&self.app.node, freshness, self.app.deadline()).await?)
+    }
+
+    /// Adds the headers. The revision of a read is one that its result includes, and that of a
+    /// write is one that includes the write.
+    fn finish(self, result: Result<Response, ApiError>, read_from: Revision) -> Response {
+        let mut response = result.unwrap_or_else(|error| error.render(ApiVersion::Admin));
+        if self.parts.method.is_safe() {
+            mark_if_stale(&self.app.node, response.headers_mut());
+            set_revision(response.headers_mut(), read_from);
+        } else {
+            set_revision(response.headers_mut(), self.app.node.store().revision());
+        }
+        AuditSubject::attach(self.audit_subject.into_inner(), &mut response);
+        response
+    }
+
+    fn params(&self) -> Result<FormParams<'_>, ApiError> {
+        let query = self.parts.uri.query().unwrap_or_default();
+        let form = body::form(&self.parts.headers, &self.body.bytes);
+        Ok(FormParams::parse(query, form).map_err(malformed)?)
+    }
+
+    /// Returns a parameter, or `None` if it is absent or blank.
+    pub(crate) fn text(&self, name: &str) -> Result<Option<String>, ApiError> {
+        let value = self.params()?.first(name).map_err(malformed)?;
+        Ok(value.filter(|value| !value.trim().is_empty()).map(|value| value.into_owned()))
+    }
+
+    pub(crate) fn required(&self, name: &str) -> Result<String, ApiError> {
+        self.text(name)?.ok_or_else(|| {
+            ApiError::missing(format!("Required parameter '{name}' type String is not present"))
+        })
+    }
+
+    pub(crate) fn flag(&self, name: &str, default: bool) -> Result<bool, ApiError> {
+        let Some(text) = self.text(name)? else { return Ok(default) };
+        let invalid = || ApiError::invalid(format!("`{name}` must be true or false"));
+        boolean::parse(text.trim()).ok_or_else(invalid)
+    }
+
+    /// Returns the request's namespace. Blank means `public`.
+    pub(crate) fn namespace(&self) -> Result<NamespaceId, ApiError> {
+        let namespace = self.text("namespaceId")?.unwrap_or_default();
+        NAMESPACE.check(&namespace).map_err(|reason| reason.explained())?;
+        NamespaceId::parse_or_public(&namespace).map_err(|it| ApiError::invalid(it.to_string()))
+    }
+
+    pub(crate) fn page(&self) -> Result<PageRequest, ApiError> {
+        let positive = |name: &str, default: usize| {
+            let Some(text) = self.text(name)? else { return Ok(default) };
+            let invalid = || ApiError::invalid(format!("`{name}` must be a positive integer"));
+            text.trim().parse().ok().filter(|number: &usize| *number > 0).ok_or_else(invalid)
+        };
+        let size = positive("pageSize", DEFAULT_PAGE_SIZE)?.min(MAX_PAGE_SIZE);
+        Ok(PageRequest { number: positive("pageNo", 1)?, size })
+    }
+
+    /// Returns the filter of a list. `parameter` holds the name to search for.
+    pub(crate) fn name_filter(&self, parameter: &str) -> Result<NameFilter, ApiError> {
+        let is_blur = match self.text("search")?.map(|it| it.to_ascii_lowercase()).as_deref() {
+            None | Some("accurate") => false,
+            Some("blur") => true,
+            Some(_) => return Err(ApiError::invalid("`search` must be accurate or blur")),
+        };
+        Ok(NameFilter::new(self.text(parameter)?, is_blur))
+    }
+
+    /// Returns the author to record with a change.
+    pub(crate) fn write_source(&self) -> Result<WriteSource, ApiError> {
+        let username = self.text("username")?.filter(|_| self.client.is_username_author());
+        let user = self.client.caller.author_name(self.text("srcUser")?.or(username));
+        let ip = client_address::author_address(&self.client, &self.parts.headers);
+        Ok(WriteSource { user, ip, note: read_note(self.text("note")?.as_deref()) })
+    }
+
+    /// Names the resource in the request's audit record.
+    pub(crate) fn audit(&self, name: &AiName, version: Option<&str>) {
+        self.audit_subject.get_or_init(|| {
+            let version = version.map(|it| format!(" version={}", shortened(it)));
+            let (namespace, name) = (name.namespace(), shortened(name.name()));
+            let version = version.unwrap_or_default();
+            AuditSubject::from_text(format!("namespaceId={namespace} name={name}{version}"))
+        });
+    }
+}

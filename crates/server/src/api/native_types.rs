@@ -10,6 +10,7 @@ pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod encryption;
+pub(crate) mod mcp;
 pub(crate) mod policy;
 pub(crate) mod restore;
 pub(crate) mod rollout;

@@ -9,6 +9,7 @@ use hyper::{Method, Request, StatusCode};
 use super::error_code::WithErrorCode;
 use super::nacos::config::{v1, v3};
 use super::nacos::{admin, cluster_nodes, legacy_raft, login, mcp, naming, prometheus_sd, users};
+use super::native::mcp as native_mcp;
 use super::native::{
     access, audit, changes, cluster, integrations, locks, oidc_login, policy, queries, rollouts,
     session, watch,
@@ -61,6 +62,9 @@ where
         }
         HandlerId::Mcp(route) => {
             respond_later(app, spec, mcp::handle(app.clone(), client, route, parts, body))
+        }
+        HandlerId::NativeMcp(route) => {
+            respond_later(app, spec, native_mcp::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Policy(route) => {
             respond_later(app, spec, policy::handle(app.clone(), client, route, parts, body))
@@ -216,6 +220,7 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::Changes(_)
         | HandlerId::Rollouts(_)
         | HandlerId::Policy(_)
+        | HandlerId::NativeMcp(_)
         | HandlerId::Locks(_)
         | HandlerId::Targets
         | HandlerId::Naming(_)

@@ -6,6 +6,7 @@
 //! - [`policy`], [`emergency`]: namespace policies, freezes and the emergency bypass.
 //! - [`access`], [`oidc_login`], [`audit`]: access control, OIDC login and the audit log.
 //! - [`watch`], [`integrations`]: the event stream, endpoints and webhooks.
+//! - [`mcp`]: tool diffs and small updates of MCP servers.
 //! - [`cluster`]: status, membership and backups.
 
 pub(super) mod access;
@@ -15,6 +16,7 @@ pub(super) mod cluster;
 mod emergency;
 pub(super) mod integrations;
 pub(super) mod locks;
+pub(super) mod mcp;
 pub(crate) mod oidc_login;
 pub(super) mod policy;
 pub(super) mod queries;

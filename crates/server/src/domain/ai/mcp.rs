@@ -1,6 +1,6 @@
 //! Operations on MCP servers.
 //!
-//! - [`query`], [`list`]: reads. [`save`], [`delete`]: writes.
+//! - [`query`], [`list`]: reads. [`save`], [`update`], [`delete`]: writes.
 //! - [`specification`]: validation of what a client sends.
 //! - [`layout`], [`model`]: the keys and contents of the stored documents.
 //! - [`remote`], [`direct`]: references to services, and fixed endpoints.
@@ -14,3 +14,4 @@ pub(crate) mod query;
 mod remote;
 pub(crate) mod save;
 pub(crate) mod specification;
+pub(crate) mod update;

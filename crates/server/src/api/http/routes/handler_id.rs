@@ -14,6 +14,7 @@ use crate::api::http::native::changes::ChangesRoute;
 use crate::api::http::native::cluster::ClusterRoute;
 use crate::api::http::native::integrations::IntegrationRoute;
 use crate::api::http::native::locks::LockRoute;
+use crate::api::http::native::mcp::NativeMcpRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
 use crate::api::http::native::policy::PolicyRoute;
 use crate::api::http::native::queries::ViewRoute;
@@ -41,6 +42,8 @@ pub(crate) enum HandlerId {
     Mcp(McpRoute),
     /// Atomic changes to several configs.
     Changes(ChangesRoute),
+    /// Quorate's routes for MCP servers.
+    NativeMcp(NativeMcpRoute),
     /// Approved, scheduled and staged changes.
     Rollouts(RolloutRoute),
     /// Namespace policies and freezes.
@@ -117,6 +120,7 @@ impl HandlerId {
             | Self::Changes(_)
             | Self::Rollouts(_)
             | Self::Policy(_)
+            | Self::NativeMcp(_)
             | Self::Events
             | Self::Watch
             | Self::Integrations(_)

@@ -1,0 +1,35 @@
+//! The bodies of the MCP routes.
+
+use serde::{Deserialize, Serialize};
+
+/// The body of `POST /quorate/v1/mcp/update`.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct McpUpdateRequest {
+    #[serde(default)]
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+    /// The version to change, by default the latest.
+    pub(crate) version: Option<String>,
+    pub(crate) action: McpUpdateAction,
+    /// The tool to enable or disable, instead of the whole version.
+    pub(crate) tool: Option<String>,
+    pub(crate) note: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum McpUpdateAction {
+    SetLatest,
+    Enable,
+    Disable,
+}
+
+/// The version that an update changed.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct McpUpdateResult {
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+    pub(crate) version: String,
+}

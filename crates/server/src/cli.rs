@@ -5,6 +5,7 @@
 //! - Data: [`config`], [`rollout`], [`service`] and [`namespace`], which [`data_command`] dispatches. They share
 //!   [`data_args`], [`command_context`], [`paging`], [`watch_loop`], [`resource_name`],
 //!   [`seen_namespaces`] and [`namespace_check`].
+//! - AI registry: [`mcp`], which is also a data command. [`ai_registry`] has its shared parts.
 //! - Administration: [`cluster`], [`backup`], [`encryption`], [`health`], [`access`], [`audit`] and [`session`].
 //! - [`integrations`]: endpoints, webhooks and `quorate watch`.
 //! - [`kubernetes`]: the upgrade hooks of the Helm chart.
@@ -16,6 +17,7 @@
 //!   arguments, and [`argument_rewrite`] rewrites the arguments before parsing.
 
 pub(crate) mod access;
+mod ai_registry;
 mod args;
 mod argument_rewrite;
 mod audit;
@@ -33,6 +35,7 @@ mod integrations;
 mod key_file_args;
 mod kubernetes;
 mod lenient_serde;
+mod mcp;
 pub(crate) mod migrate;
 mod nacos_client;
 mod namespace;
@@ -79,6 +82,7 @@ use self::health::args::HealthArgs;
 use self::integrations::IntegrationTask;
 use self::integrations::args::{EndpointCommand, WatchArgs, WebhookCommand};
 use self::kubernetes::{KubernetesAction, KubernetesCommand};
+use self::mcp::args::McpArgs;
 use self::migrate::MigrateTask;
 use self::migrate::args::MigrateCommand;
 use self::output::args::json_help;
@@ -116,6 +120,9 @@ enum RootCommand {
     /// Manage services and their instances
     #[command(aliases = ["services", "svc"], mut_arg("json", json_help(DATA_JSON_HELP)))]
     Service(RemoteArgs<ScopedArgs<Nested<ServiceCommand>>>),
+    /// Manage MCP servers and their tools
+    #[command(mut_arg("json", json_help(DATA_JSON_HELP)))]
+    Mcp(RemoteArgs<McpArgs>),
     /// Manage namespaces
     #[command(aliases = ["namespaces", "ns"], mut_arg("json", json_help(DATA_JSON_HELP)))]
     Namespace(RemoteArgs<NamespaceArgs>),
@@ -243,6 +250,7 @@ impl RootCommand {
             Self::Serve(args) => Invocation::Serve(args.settings(env)),
             Self::Config(args) => Invocation::Data(args.task(env, data::config)?),
             Self::Service(args) => Invocation::Data(args.task(env, data::service)?),
+            Self::Mcp(args) => Invocation::Data(args.task(env, data::mcp)?),
             Self::Namespace(args) => Invocation::Data(args.task(env, data::namespace)?),
             Self::Apply(args) => Invocation::Data(args.task(env, data::apply)?),
             Self::Rollout(args) => Invocation::Data(args.task(env, data::rollout)?),

@@ -6,7 +6,7 @@ pub(super) mod content_args;
 pub(super) mod current;
 pub(super) mod diff;
 mod directory;
-mod edit;
+pub(super) mod edit;
 pub(super) mod gray;
 mod history;
 mod import_formats;

@@ -1,4 +1,4 @@
-//! Dispatches `quorate config`, `rollout`, `service`, `namespace` and `apply`.
+//! Dispatches `quorate config`, `rollout`, `service`, `mcp`, `namespace` and `apply`.
 
 pub(super) mod args;
 
@@ -14,6 +14,7 @@ use super::config::restore::ConfigRestoreTask;
 use super::config::rollback::RollbackTask;
 use super::config::{ConfigTask, DiffTarget, text_file, transfer};
 use super::exit_code::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code};
+use super::mcp::args::McpCommand;
 use super::namespace::args::NamespaceTask;
 use super::namespace_check;
 use super::rollout::args::RolloutCommand;
@@ -28,6 +29,7 @@ pub(crate) enum DataCommand {
     Gray(GrayTask),
     Rollout(RolloutCommand),
     Service(ServiceTask),
+    Mcp(Box<McpCommand>),
     Namespace(NamespaceTask),
     Transfer(transfer::TransferTask),
 }
@@ -37,6 +39,9 @@ impl DataCommand {
     fn reads_input(&self) -> bool {
         if let Self::Config(ConfigTask::Publish(task)) = self {
             return text_file::is_stdin(&task.source.file);
+        }
+        if let Self::Mcp(command) = self {
+            return command.reads_input();
         }
         matches!(self,
             Self::Config(ConfigTask::Diff { target: DiffTarget::File(source), .. })
@@ -52,6 +57,7 @@ impl DataCommand {
             Self::Gray(task) => task.perform(ctx).await.map(CommandOutput::from),
             Self::Rollout(command) => command.perform(ctx).await,
             Self::Service(task) => task.perform(ctx).await,
+            Self::Mcp(command) => command.perform(ctx).await,
             Self::Namespace(task) => task.perform(ctx).await.map(CommandOutput::from),
             Self::Transfer(task) => task.perform(ctx).await,
         }
@@ -77,9 +83,10 @@ pub(crate) struct DataTask {
 
 impl DataTask {
     /// Runs the command and prints the result. Exits with 0 on success and 1 on failure, except that
-    /// `config diff` follows `diff`: 0 if equal, 1 if different, 2 on error.
+    /// `config diff` and `mcp diff` follow `diff`: 1 for a difference, and 2 on error.
     pub(crate) fn run(self) -> ExitCode {
-        let is_comparison = matches!(self.command, DataCommand::Config(ConfigTask::Diff { .. }));
+        let is_comparison = matches!(self.command, DataCommand::Config(ConfigTask::Diff { .. }))
+            || matches!(&self.command, DataCommand::Mcp(it) if matches!(**it, McpCommand::Diff(_)));
         run_command_with_code(
             self.perform(),
             if is_comparison { EXIT_COMPARISON_ERROR } else { EXIT_FAILURE },

@@ -87,7 +87,7 @@ impl EditBuffer {
 
 /// Prompts on stderr and returns the first letter of the reply. An empty reply selects the first letter
 /// of `allowed`, and a letter that is not in `allowed` counts as `n`.
-pub(super) fn prompt_choice(question: &str, allowed: &str) -> Result<char> {
+pub(in crate::cli) fn prompt_choice(question: &str, allowed: &str) -> Result<char> {
     let mut out = std::io::stderr().lock();
     // Ignore a write error, because the user can still reply if stderr is closed.
     drop(write!(out, "{question} ").and_then(|()| out.flush()));

@@ -11,6 +11,7 @@ use crate::cli::config::publishing::PublishTask;
 use crate::cli::config::restore::ConfigRestoreTask;
 use crate::cli::config::transfer::args::ApplyArgs;
 use crate::cli::data_args::{GroupFlag, NamespaceFlag, NoteFlag};
+use crate::cli::mcp::args::McpArgs;
 use crate::cli::namespace::args::NamespaceTask;
 use crate::cli::output::args::OUTPUT_ORDER;
 use crate::cli::rollout::args::RolloutCommand;
@@ -135,6 +136,10 @@ pub(in crate::cli) fn service(
 ) -> DataTask {
     let command = DataCommand::Service(scoped.args.command.task(&scoped.group, flags));
     task(command, scoped.namespace, flags)
+}
+
+pub(in crate::cli) fn mcp(args: McpArgs, flags: &ClientFlags<'_>) -> DataTask {
+    task(DataCommand::Mcp(Box::new(args.command)), args.namespace, flags)
 }
 
 pub(in crate::cli) fn namespace(args: NamespaceArgs, flags: &ClientFlags<'_>) -> DataTask {

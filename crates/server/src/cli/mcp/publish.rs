@@ -1,0 +1,171 @@
+//! `quorate mcp publish`: builds the specifications of a version from files, and sends them.
+
+use std::path::Path;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use serde::de::IgnoredAny;
+use serde_json::{Map, Value, json};
+
+use super::NACOS_PATH;
+use super::args::McpPublishArgs;
+use crate::cli::ai_registry::{namespace, read_json_object, registry_data};
+use crate::cli::client::ApiResponse;
+use crate::cli::command_context::CommandContext;
+use crate::cli::config::text_file::label;
+use crate::cli::data_args::parameter;
+use crate::cli::output::escape_control_chars;
+use crate::cli::resource_name::ResourceName;
+use crate::cli::seen_namespaces;
+use crate::platform::http_client::Url;
+
+/// A version as the admin API takes it.
+struct McpDraft {
+    name: String,
+    version: String,
+    server: Map<String, Value>,
+    tools: Option<Value>,
+    resources: Option<Value>,
+    endpoint: Option<Value>,
+}
+
+pub(super) async fn run(ctx: &CommandContext, args: McpPublishArgs) -> Result<String> {
+    let namespace = namespace(ctx);
+    let McpDraft { name, version, server, tools, resources, endpoint } = draft(&args, namespace)?;
+    seen_namespaces::note(namespace);
+    let form = [
+        ("namespaceId", Some(namespace.to_owned())),
+        ("serverSpecification", Some(Value::Object(server).to_string())),
+        ("toolSpecification", tools.map(|it| it.to_string())),
+        ("resourceSpecification", resources.map(|it| it.to_string())),
+        ("endpointSpecification", endpoint.map(|it| it.to_string())),
+        ("note", args.note.reason),
+    ];
+    let form: String = form.into_iter().map(|(name, value)| parameter(name, value)).collect();
+    let update = format!("{form}latest={}&overwrite={}", args.latest, args.overwrite);
+    let mut response = ctx.server.put_form(NACOS_PATH, update.clone()).await?;
+    let mut is_created = false;
+    if response.error_code.as_deref() == Some("not_found") {
+        response = ctx.server.post_form(NACOS_PATH, form).await?;
+        is_created = response.status == 200;
+        if response.status == 409 {
+            // Another client may have created the server in the meantime.
+            let retried = ctx.server.put_form(NACOS_PATH, update).await?;
+            response = if retried.status == 404 { response } else { retried };
+        }
+    }
+    let subject = format!("version {version} of MCP server {name}");
+    if let Err(error) = registry_data::<IgnoredAny>(&response) {
+        bail!("cannot publish {subject}: {error:#}{}", advice(&response, args.overwrite));
+    }
+    let message = if is_created || args.latest {
+        format!("published {subject} as the latest version\n")
+    } else {
+        format!("published {subject}; the latest version is unchanged\n")
+    };
+    let result =
+        json!({"namespace": namespace, "name": name, "version": version, "isCreated": is_created});
+    Ok(ctx.format_result(&result, escape_control_chars(&message)))
+}
+
+/// Names the flags that correspond to the parameters in the server's error message.
+fn advice(response: &ApiResponse, is_overwriting: bool) -> &'static str {
+    let body = String::from_utf8_lossy(&response.body);
+    if response.status == 400 && body.contains("endpointSpecification") {
+        ". A remote server needs --url or --service"
+    } else if response.error_code.as_deref() == Some("already_exists") && !is_overwriting {
+        ". Choose another --version, or pass --overwrite"
+    } else {
+        ""
+    }
+}
+
+fn draft(args: &McpPublishArgs, namespace: &str) -> Result<McpDraft> {
+    ensure!(args.stdin_count() < 2, "only one file can be read from standard input");
+    let read = |path: &Path| read_json_object(path, args.encoding.as_deref());
+    let mut server = read(&args.file)?;
+    // The output of `get --json` includes the tools and resources.
+    let mut part = |field: &str, file: Option<&Path>| -> Result<Option<Value>> {
+        let embedded = server.shift_remove(field).filter(|value| !value.is_null());
+        Ok(file.map(read).transpose()?.map(Value::Object).or(embedded))
+    };
+    let tools = part("toolSpec", args.tools.as_deref())?;
+    let resources = part("resourceSpec", args.resources.as_deref())?;
+    if let (Some(path), Some(tools)) = (&args.tools, &tools) {
+        check_tools(tools).with_context(|| label(path))?;
+    }
+    let file = label(&args.file);
+    ensure!(
+        !server.contains_key("tools"),
+        "{file} has the field \"tools\", which clients would ignore: pass the tools with --tools"
+    );
+    let text = |value: Option<&Value>| value.and_then(Value::as_str).map(str::to_owned);
+    let name =
+        text(server.get("name")).with_context(|| format!("{file} has no \"name\" string"))?;
+    let version = (args.version.clone())
+        .or_else(|| text(server.get("versionDetail").and_then(|detail| detail.get("version"))))
+        .or_else(|| text(server.get("version")))
+        .with_context(|| format!("{file} has no \"version\" string: add one, or pass --version"))?;
+    if let Some(other) = text(server.get("version")).filter(|_| args.version.is_none()) {
+        ensure!(
+            other == version,
+            "{file} has the version {other:?}, but {version:?} in \"versionDetail\": pass --version"
+        );
+    }
+    server.insert("version".to_owned(), json!(version));
+    server.insert("versionDetail".to_owned(), json!({"version": version}));
+    let endpoint = match (&args.url, &args.service) {
+        (Some(url), _) => Some(fixed_endpoint(url, &mut server)?),
+        (None, Some(service)) => {
+            let ResourceName { namespace, group, name } =
+                ResourceName::parse_service(service, namespace)?;
+            let data = json!({"namespaceId": namespace, "groupName": group, "serviceName": name});
+            Some(json!({"type": "REF", "data": data}))
+        }
+        (None, None) => None,
+    };
+    ensure!(
+        endpoint.is_none() || text(server.get("protocol")).as_deref() != Some("stdio"),
+        "a server with the protocol stdio has no endpoints: omit --url and --service"
+    );
+    Ok(McpDraft { name, version, server, tools, resources, endpoint })
+}
+
+/// Rejects the files that the server would store as a version with missing tools.
+fn check_tools(tools: &Value) -> Result<()> {
+    ensure!(
+        tools.get("tools").is_some() || tools.get("encryptData").is_some(),
+        "expected an object with a \"tools\" array; from a JSON-RPC response, pass only its \"result\""
+    );
+    ensure!(
+        tools.get("nextCursor").is_none_or(Value::is_null),
+        "the file has only one page of the tools: add the other pages and remove \"nextCursor\""
+    );
+    Ok(())
+}
+
+/// Returns the endpoint specification for `--url`, and stores the URL's path in `server`.
+fn fixed_endpoint(text: &str, server: &mut Map<String, Value>) -> Result<Value> {
+    let invalid = || {
+        "invalid --url: expected http://HOST[:PORT][/PATH] or https://..., without credentials, a \
+         query or a fragment"
+    };
+    let url = Url::parse(text).ok().filter(|url| {
+        matches!(url.scheme(), "http" | "https")
+            && url.username().is_empty()
+            && [url.password(), url.query(), url.fragment()] == [None; 3]
+    });
+    let url = url.with_context(invalid)?;
+    let (host, port) = url.host_str().zip(url.port_or_known_default()).with_context(invalid)?;
+    if url.path() != "/" {
+        let remote = server.entry("remoteServerConfig").or_insert(Value::Null);
+        if remote.is_null() {
+            *remote = json!({});
+        }
+        let remote = remote.as_object_mut().context("\"remoteServerConfig\" must be an object")?;
+        remote.insert("exportPath".to_owned(), json!(url.path()));
+    }
+    let address = host.trim_matches(['[', ']']);
+    let data =
+        json!({"address": address, "port": port.to_string(), "transportProtocol": url.scheme()});
+    Ok(json!({"type": "DIRECT", "data": data}))
+}

@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::markdown::{Page, all_pages, repository_root};
@@ -33,10 +34,10 @@ start_node() {
 }
 "#;
 
-/// Returns the page's commands as one script.
-fn script(page: &Page) -> String {
+/// Returns a page's commands as one script.
+fn script(lines: Vec<String>) -> String {
     let mut script = PRELUDE.to_owned();
-    for line in page.shell_lines() {
+    for line in lines {
         let line = line.replace("cargo run --release --", "quorate");
         if BUILD_COMMANDS.contains(&line.as_str()) {
             let is_script = line.starts_with("deploy/");
@@ -58,6 +59,11 @@ fn script(page: &Page) -> String {
 /// Runs the page and then `check`, and returns their standard output. Returns `None` if this
 /// machine does not allow network namespaces.
 fn run(page: &str, check: &str) -> Option<String> {
+    run_lines(page, Page::read(page).shell_lines(), check)
+}
+
+/// Like [`run`], for a selection of the page's commands.
+fn run_lines(page: &str, lines: Vec<String>, check: &str) -> Option<String> {
     let in_namespace = || {
         let mut command = Command::new("timeout");
         command.args(["120", "unshare", "--map-root-user", "--net"]);
@@ -75,7 +81,7 @@ fn run(page: &str, check: &str) -> Option<String> {
     symlink(repository_root().join("examples"), directory.path().join("examples")).unwrap();
     let path = format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap());
     let mut command = in_namespace();
-    command.args(["bash", "-xc", &(script(&Page::read(page)) + check)]);
+    command.args(["bash", "-xc", &(script(lines) + check)]);
     command.env_clear().env("PATH", path).env("HOME", directory.path());
     let output = command.current_dir(directory.path()).output().unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -119,6 +125,64 @@ fn rollback_example_stops_the_change_after_one_application() {
     assert_eq!(output.matches("running with \"pool_size: 10\"").count(), 5, "{output}");
     assert_eq!(output.matches("cannot parse \"pool_size: ten\"").count(), 1, "{output}");
     assert!(output.ends_with("app.yaml is still: pool_size: 10\n"), "{output}");
+}
+
+const AI_GUIDE: &str = "docs/guides/ai-registry.md";
+
+/// Returns the outputs that the AI registry guide shows: the tool call and the diff.
+fn ai_guide_outputs() -> [String; 2] {
+    let blocks = Page::read(AI_GUIDE).blocks.into_iter().filter(|block| block.language == "text");
+    blocks.map(|block| block.text).collect::<Vec<_>>().try_into().unwrap()
+}
+
+#[test]
+fn ai_registry_guide_publishes_compares_and_promotes() {
+    let mut lines = Page::read(AI_GUIDE).shell_lines();
+    lines.retain(|line| !line.contains("venv") && !line.contains("calculator"));
+    let Some(output) = run_lines(AI_GUIDE, lines, "quorate mcp get weather") else { return };
+    let [_, diff] = ai_guide_outputs();
+    for expected in [&diff, "2.0.0 (latest)", "http://127.0.0.1:8002/mcp"] {
+        assert!(output.contains(expected), "{expected:?} is not in:\n{output}");
+    }
+}
+
+/// Installs the Python packages of the MCP example, and returns the virtual environment.
+fn install_mcp_example() -> Option<PathBuf> {
+    let venv = Path::new(env!("CARGO_TARGET_TMPDIR")).join("mcp-example-venv");
+    let mut create = Command::new("python3");
+    create.args(["-m", "venv"]).arg(&venv);
+    let mut install = Command::new(venv.join("bin/pip"));
+    install.args(["install", "--quiet", "--requirement", "examples/mcp/requirements.txt"]);
+    for command in [&mut create, &mut install] {
+        let output = command.current_dir(repository_root()).output();
+        if !output.as_ref().is_ok_and(|output| output.status.success()) {
+            println!("SKIP the MCP example: cannot install its Python packages: {output:?}");
+            return None;
+        }
+    }
+    Some(venv)
+}
+
+#[test]
+#[ignore = "long: installs Python packages"]
+fn ai_registry_guide_calls_a_tool() {
+    // The guide's commands run without a network, so the packages are installed in advance.
+    let Some(venv) = install_mcp_example() else { return };
+    let adapt = |line: String| match line.as_str() {
+        "python3 -m venv venv" => format!("ln -s '{}' venv", venv.display()),
+        "venv/bin/python examples/mcp/server.py" => format!(
+            "{line} >&2 &
+             app=$!
+             trap 'kill $app || true; stop_node' EXIT
+             until curl -s -o /dev/null http://127.0.0.1:8000/; do kill -0 $app; sleep 0.2; done"
+        ),
+        _ => line,
+    };
+    let lines = Page::read(AI_GUIDE).shell_lines().into_iter().map(adapt).collect();
+    let Some(output) = run_lines(AI_GUIDE, lines, "") else { return };
+    for expected in ai_guide_outputs() {
+        assert!(output.contains(&expected), "{expected:?} is not in:\n{output}");
+    }
 }
 
 #[test]

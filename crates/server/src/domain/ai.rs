@@ -2,11 +2,13 @@
 //! layout, and their endpoints are instances in the naming registry.
 //!
 //! - [`mcp`]: the operations on MCP servers. [`name_index`]: their IDs by name.
+//! - [`agent`]: the operations on A2A agents.
 //! - [`registry`], [`changes`]: atomic writes of several documents.
 //! - [`documents`], [`listing`], [`instances`]: JSON documents, list queries and endpoints.
 //! - [`tool_diff`]: the differences between the tools of two versions.
 //! - [`error`]: the error type, with Nacos's codes.
 
+pub(crate) mod agent;
 pub(crate) mod changes;
 pub(crate) mod documents;
 pub(crate) mod error;

@@ -5,6 +5,7 @@
 //! its streams, and the state is removed when it closes. [`driver`] drives one connection over
 //! [`http2`].
 
+mod agent;
 mod ai;
 mod ai_request;
 mod ai_support;

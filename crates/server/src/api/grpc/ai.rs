@@ -2,7 +2,7 @@
 //! because the SDKs reconnect after an `ErrorResponse`.
 
 use super::handler_context::{HandlerOutput, RequestContext};
-use super::mcp;
+use super::{agent, mcp};
 use crate::auth::{Action, RequiredAccess};
 use crate::codec::lenient_json::JsonFields;
 
@@ -12,6 +12,10 @@ pub(super) enum AiRequestKind {
     QueryMcp,
     ReleaseMcp,
     McpEndpoint,
+    QueryAgent,
+    ReleaseAgent,
+    AgentEndpoint,
+    AgentEndpoints,
 }
 
 impl AiRequestKind {
@@ -20,6 +24,10 @@ impl AiRequestKind {
             "QueryMcpServerRequest" => Self::QueryMcp,
             "ReleaseMcpServerRequest" => Self::ReleaseMcp,
             "McpServerEndpointRequest" => Self::McpEndpoint,
+            "QueryAgentCardRequest" => Self::QueryAgent,
+            "ReleaseAgentCardRequest" => Self::ReleaseAgent,
+            "AgentEndpointRequest" => Self::AgentEndpoint,
+            "BatchAgentEndpointRequest" => Self::AgentEndpoints,
             _ => return None,
         })
     }
@@ -27,8 +35,12 @@ impl AiRequestKind {
     /// Returns the permission that is checked before any field is read.
     pub(super) const fn required_access(self) -> RequiredAccess {
         match self {
-            Self::QueryMcp => RequiredAccess::Ai(Action::Read),
-            Self::ReleaseMcp | Self::McpEndpoint => RequiredAccess::Ai(Action::Write),
+            Self::QueryMcp | Self::QueryAgent => RequiredAccess::Ai(Action::Read),
+            Self::ReleaseMcp
+            | Self::McpEndpoint
+            | Self::ReleaseAgent
+            | Self::AgentEndpoint
+            | Self::AgentEndpoints => RequiredAccess::Ai(Action::Write),
         }
     }
 
@@ -37,6 +49,9 @@ impl AiRequestKind {
             Self::QueryMcp => "QueryMcpServerResponse",
             Self::ReleaseMcp => "ReleaseMcpServerResponse",
             Self::McpEndpoint => "McpServerEndpointResponse",
+            Self::QueryAgent => "QueryAgentCardResponse",
+            Self::ReleaseAgent => "ReleaseAgentCardResponse",
+            Self::AgentEndpoint | Self::AgentEndpoints => "AgentEndpointResponse",
         }
     }
 
@@ -49,6 +64,10 @@ impl AiRequestKind {
             Self::QueryMcp => mcp::query(context, fields).await,
             Self::ReleaseMcp => Box::pin(mcp::release(context, fields)).await,
             Self::McpEndpoint => Box::pin(mcp::endpoint(context, fields)).await,
+            Self::QueryAgent => Box::pin(agent::query(context, fields)).await,
+            Self::ReleaseAgent => Box::pin(agent::release(context, fields)).await,
+            Self::AgentEndpoint => Box::pin(agent::endpoint(context, fields)).await,
+            Self::AgentEndpoints => Box::pin(agent::batch_endpoints(context, fields)).await,
         }
     }
 }

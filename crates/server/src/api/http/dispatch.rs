@@ -8,11 +8,13 @@ use hyper::{Method, Request, StatusCode};
 
 use super::error_code::WithErrorCode;
 use super::nacos::config::{v1, v3};
-use super::nacos::{admin, cluster_nodes, legacy_raft, login, mcp, naming, prometheus_sd, users};
+use super::nacos::{
+    admin, agent, cluster_nodes, legacy_raft, login, mcp, naming, prometheus_sd, users,
+};
 use super::native::mcp as native_mcp;
 use super::native::{
-    access, audit, changes, cluster, integrations, locks, oidc_login, policy, queries, rollouts,
-    session, watch,
+    access, agent_endpoints, audit, changes, cluster, integrations, locks, oidc_login, policy,
+    queries, rollouts, session, watch,
 };
 use super::request_sender::Client;
 use super::response::{
@@ -59,6 +61,12 @@ where
         }
         HandlerId::Changes(route) => {
             respond_later(app, spec, changes::handle(app.clone(), client, route, parts, body))
+        }
+        HandlerId::Agents(route) => {
+            respond_later(app, spec, agent::handle(app.clone(), client, route, parts, body))
+        }
+        HandlerId::AgentEndpoints => {
+            respond_later(app, spec, agent_endpoints::handle(app.clone(), client.caller, parts))
         }
         HandlerId::Mcp(route) => {
             respond_later(app, spec, mcp::handle(app.clone(), client, route, parts, body))
@@ -216,6 +224,8 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::Listen
         | HandlerId::ConfigAdmin(_)
         | HandlerId::GetV3
+        | HandlerId::Agents(_)
+        | HandlerId::AgentEndpoints
         | HandlerId::Mcp(_)
         | HandlerId::Changes(_)
         | HandlerId::Rollouts(_)

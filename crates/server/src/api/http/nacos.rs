@@ -2,13 +2,14 @@
 //!
 //! - [`config`], [`naming`]: configurations and service discovery.
 //! - [`admin`]: administration of configurations and namespaces.
-//! - [`mcp`], [`ai_request`]: the AI registry.
+//! - [`mcp`], [`agent`], [`ai_request`]: the AI registry.
 //! - [`login`], [`users`]: logins, users, roles and permissions.
 //! - [`cluster_nodes`], [`legacy_raft`], [`raft_ops`]: cluster status and Raft operations.
 //! - [`prometheus_sd`]: service discovery for Prometheus.
 //! - [`param_check`], [`envelope`]: parameter validation and the response formats.
 
 pub(super) mod admin;
+pub(super) mod agent;
 pub(super) mod ai_request;
 pub(super) mod cluster_nodes;
 pub(super) mod config;

@@ -6,10 +6,11 @@
 //! - [`policy`], [`emergency`]: namespace policies, freezes and the emergency bypass.
 //! - [`access`], [`oidc_login`], [`audit`]: access control, OIDC login and the audit log.
 //! - [`watch`], [`integrations`]: the event stream, endpoints and webhooks.
-//! - [`mcp`]: tool diffs and small updates of MCP servers.
+//! - [`mcp`]: tool diffs and small updates of MCP servers. [`agent_endpoints`]: an agent's live endpoints.
 //! - [`cluster`]: status, membership and backups.
 
 pub(super) mod access;
+pub(super) mod agent_endpoints;
 pub(super) mod audit;
 pub(super) mod changes;
 pub(super) mod cluster;

@@ -2,6 +2,7 @@
 //! header, required permissions, request metrics, the settings that disable routes, and
 //! docs/routes.md.
 
+mod agents;
 mod client_and_cluster;
 mod configs;
 pub(super) mod deprecated;
@@ -33,6 +34,7 @@ fn routes() -> impl Iterator<Item = &'static RouteSpec> {
         configs::TABLE,
         integrations::TABLE,
         mcp::TABLE,
+        agents::TABLE,
         naming::TABLE,
         rollouts::TABLE,
     ]

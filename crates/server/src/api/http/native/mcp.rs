@@ -96,11 +96,11 @@ fn error_response(status: StatusCode, text: &str) -> Response {
     json_response(status, &PLAIN_JSON, &json!({"error": text}))
 }
 
-fn bad_request(reason: &dyn Display) -> EarlyResponse {
+pub(super) fn bad_request(reason: &dyn Display) -> EarlyResponse {
     Box::new(error_response(StatusCode::BAD_REQUEST, &shortened(&reason.to_string())))
 }
 
-fn failed(error: AiError) -> EarlyResponse {
+pub(super) fn failed(error: AiError) -> EarlyResponse {
     let response = error_response(error.status(), &error.client_message());
     Box::new(match error {
         AiError::Denied(denied) => return denied.into(),

@@ -3,6 +3,7 @@
 
 use crate::api::http::health::ProbeFormat;
 use crate::api::http::nacos::admin::ConfigRoute;
+use crate::api::http::nacos::agent::AgentRoute;
 use crate::api::http::nacos::cluster_nodes::MembersRoute;
 use crate::api::http::nacos::envelope::ApiVersion;
 use crate::api::http::nacos::mcp::McpRoute;
@@ -40,6 +41,10 @@ pub(crate) enum HandlerId {
     Naming(NamingRoute),
     /// Nacos's routes for MCP servers.
     Mcp(McpRoute),
+    /// Nacos's routes for A2A agents.
+    Agents(AgentRoute),
+    /// `GET /quorate/v1/agent-cards/endpoints`: lists an agent's live endpoints.
+    AgentEndpoints,
     /// Atomic changes to several configs.
     Changes(ChangesRoute),
     /// Quorate's routes for MCP servers.
@@ -117,6 +122,8 @@ impl HandlerId {
             | Self::Naming(_)
             | Self::ConfigAdmin(_)
             | Self::Mcp(_)
+            | Self::Agents(_)
+            | Self::AgentEndpoints
             | Self::Changes(_)
             | Self::Rollouts(_)
             | Self::Policy(_)

@@ -5,7 +5,7 @@
 //! - Data: [`config`], [`rollout`], [`service`] and [`namespace`], which [`data_command`] dispatches. They share
 //!   [`data_args`], [`command_context`], [`paging`], [`watch_loop`], [`resource_name`],
 //!   [`seen_namespaces`] and [`namespace_check`].
-//! - AI registry: [`mcp`], which is also a data command. [`ai_registry`] has its shared parts.
+//! - AI registry: [`mcp`] and [`agent_card`], which are also data commands and share [`ai_registry`].
 //! - Administration: [`cluster`], [`backup`], [`encryption`], [`health`], [`access`], [`audit`] and [`session`].
 //! - [`integrations`]: endpoints, webhooks and `quorate watch`.
 //! - [`kubernetes`]: the upgrade hooks of the Helm chart.
@@ -17,6 +17,7 @@
 //!   arguments, and [`argument_rewrite`] rewrites the arguments before parsing.
 
 pub(crate) mod access;
+mod agent_card;
 mod ai_registry;
 mod args;
 mod argument_rewrite;
@@ -64,6 +65,7 @@ use self::access::AccessTask;
 use self::access::args::tokens_and_issuers::{IssuerCommand, TokenCommand};
 use self::access::args::{AuthCommand, RoleCommand, UserCommand};
 use self::access::import::args::AccessImportCommand;
+use self::agent_card::args::AgentCardArgs;
 use self::args::{Nested, RemoteArgs};
 use self::audit::args::AuditArgs;
 use self::backup::FileTask;
@@ -123,6 +125,9 @@ enum RootCommand {
     /// Manage MCP servers and their tools
     #[command(mut_arg("json", json_help(DATA_JSON_HELP)))]
     Mcp(RemoteArgs<McpArgs>),
+    /// Manage the cards of A2A agents
+    #[command(alias = "agent-cards", mut_arg("json", json_help(DATA_JSON_HELP)))]
+    AgentCard(RemoteArgs<AgentCardArgs>),
     /// Manage namespaces
     #[command(aliases = ["namespaces", "ns"], mut_arg("json", json_help(DATA_JSON_HELP)))]
     Namespace(RemoteArgs<NamespaceArgs>),
@@ -251,6 +256,7 @@ impl RootCommand {
             Self::Config(args) => Invocation::Data(args.task(env, data::config)?),
             Self::Service(args) => Invocation::Data(args.task(env, data::service)?),
             Self::Mcp(args) => Invocation::Data(args.task(env, data::mcp)?),
+            Self::AgentCard(args) => Invocation::Data(args.task(env, data::agent_card)?),
             Self::Namespace(args) => Invocation::Data(args.task(env, data::namespace)?),
             Self::Apply(args) => Invocation::Data(args.task(env, data::apply)?),
             Self::Rollout(args) => Invocation::Data(args.task(env, data::rollout)?),

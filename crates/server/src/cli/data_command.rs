@@ -1,4 +1,4 @@
-//! Dispatches `quorate config`, `rollout`, `service`, `mcp`, `namespace` and `apply`.
+//! Dispatches `quorate config`, `rollout`, `service`, `mcp`, `agent-card`, `namespace` and `apply`.
 
 pub(super) mod args;
 
@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 
+use super::agent_card::args::AgentCardCommand;
 use super::client::{ApiClient, ConnectOptions};
 use super::command_context::CommandContext;
 use super::config::gray::{GrayAction, GrayTask};
@@ -30,6 +31,7 @@ pub(crate) enum DataCommand {
     Rollout(RolloutCommand),
     Service(ServiceTask),
     Mcp(Box<McpCommand>),
+    AgentCard(AgentCardCommand),
     Namespace(NamespaceTask),
     Transfer(transfer::TransferTask),
 }
@@ -39,6 +41,9 @@ impl DataCommand {
     fn reads_input(&self) -> bool {
         if let Self::Config(ConfigTask::Publish(task)) = self {
             return text_file::is_stdin(&task.source.file);
+        }
+        if let Self::AgentCard(command) = self {
+            return command.reads_input();
         }
         if let Self::Mcp(command) = self {
             return command.reads_input();
@@ -58,6 +63,7 @@ impl DataCommand {
             Self::Rollout(command) => command.perform(ctx).await,
             Self::Service(task) => task.perform(ctx).await,
             Self::Mcp(command) => command.perform(ctx).await,
+            Self::AgentCard(command) => command.perform(ctx).await.map(CommandOutput::from),
             Self::Namespace(task) => task.perform(ctx).await.map(CommandOutput::from),
             Self::Transfer(task) => task.perform(ctx).await,
         }

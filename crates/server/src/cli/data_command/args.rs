@@ -3,6 +3,7 @@
 use clap::Args;
 
 use super::{DataCommand, DataTask};
+use crate::cli::agent_card::args::AgentCardArgs;
 use crate::cli::args::Nested;
 use crate::cli::client::args::ClientFlags;
 use crate::cli::config::ConfigTask;
@@ -140,6 +141,10 @@ pub(in crate::cli) fn service(
 
 pub(in crate::cli) fn mcp(args: McpArgs, flags: &ClientFlags<'_>) -> DataTask {
     task(DataCommand::Mcp(Box::new(args.command)), args.namespace, flags)
+}
+
+pub(in crate::cli) fn agent_card(args: AgentCardArgs, flags: &ClientFlags<'_>) -> DataTask {
+    task(DataCommand::AgentCard(args.command), args.namespace, flags)
 }
 
 pub(in crate::cli) fn namespace(args: NamespaceArgs, flags: &ClientFlags<'_>) -> DataTask {

@@ -1,0 +1,98 @@
+//! Arguments of `quorate agent-card`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use crate::cli::ai_registry::parse_version;
+use crate::cli::config::text_file;
+use crate::cli::data_args::{LimitFlag, NamespaceFlag};
+
+#[derive(Debug, Clone, Args)]
+#[command(mut_arg("namespace", |flag| flag.help("Namespace ID [env: QUORATE_NAMESPACE] [default: public]")))]
+pub(in crate::cli) struct AgentCardArgs {
+    #[command(flatten)]
+    pub(in crate::cli) namespace: NamespaceFlag,
+    #[command(subcommand)]
+    pub(in crate::cli) command: AgentCardCommand,
+}
+
+#[derive(Debug, Clone, Subcommand)]
+pub(crate) enum AgentCardCommand {
+    /// List agents
+    #[command(visible_alias = "ls")]
+    List {
+        /// Text that the name must contain
+        text: Option<String>,
+        #[command(flatten)]
+        limit: LimitFlag,
+    },
+    /// Print an agent's card as clients receive it
+    #[command(visible_alias = "show", alias = "describe")]
+    Get {
+        /// Name of the agent
+        name: String,
+        /// Version [default: the latest]
+        #[arg(long, value_parser = parse_version)]
+        version: Option<String>,
+        /// Print the published addresses instead of the live endpoints
+        #[arg(long)]
+        stored: bool,
+    },
+    /// List the versions of an agent
+    Versions {
+        /// Name of the agent
+        name: String,
+    },
+    /// Publish a card of A2A 0.3 or 1.0, creating the agent if needed
+    Publish(AgentPublishArgs),
+    /// Delete an agent, or one of its versions
+    #[command(visible_aliases = ["rm", "remove"], alias = "del")]
+    #[command(after_help = "Asks for confirmation if standard input is a terminal.")]
+    Delete(AgentDeleteArgs),
+}
+
+impl AgentCardCommand {
+    /// Returns true if the command reads a card from standard input.
+    pub(in crate::cli) fn reads_input(&self) -> bool {
+        matches!(self, Self::Publish(args) if text_file::is_stdin(&args.file))
+    }
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AgentPublishArgs {
+    /// JSON file with the card, which names the agent and the version; - reads standard input
+    #[arg(default_value = "-")]
+    pub(super) file: PathBuf,
+    /// Source of the addresses that clients get: the card's URLs, or live endpoints [default: the
+    /// file's registrationType, else the agent's, else url]
+    #[arg(long = "type", value_name = "TYPE", value_parser = ["url", "service"], ignore_case = true)]
+    pub(super) registration_type: Option<String>,
+    /// Make this version the latest; an agent's first version always is
+    #[arg(long)]
+    pub(super) latest: bool,
+    /// Replace the version if it exists
+    #[arg(long)]
+    pub(super) overwrite: bool,
+    /// Encoding of the file, such as gbk [default: UTF-8, or UTF-16 with a byte order mark]
+    #[arg(long, value_name = "NAME")]
+    pub(super) encoding: Option<String>,
+    /// Reason for the change, shown in the history; one line of up to 256 characters
+    #[arg(long, value_name = "TEXT")]
+    pub(super) note: Option<String>,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AgentDeleteArgs {
+    /// Name of the agent
+    pub(super) name: String,
+    /// Version to delete [default: all versions]
+    #[arg(long, value_parser = parse_version)]
+    pub(super) version: Option<String>,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    pub(super) yes: bool,
+    /// Reason for the change, shown in the history; one line of up to 256 characters
+    #[arg(long, value_name = "TEXT")]
+    pub(super) note: Option<String>,
+}

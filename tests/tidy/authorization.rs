@@ -20,6 +20,7 @@ const BY_SERVER: &[(&str, usize, &str)] = &[
         "instances and subscriptions that are removed with their connection",
     ),
     ("api/http/nacos/config/v1/listen.rs", 1, "the request has no key"),
+    ("domain/ai/catalog.rs", 1, "the namespaces that an operator has published to everyone"),
     ("domain/naming/udp_push.rs", 1, "a subscription that the caller was authorized to make"),
     ("domain/config/listeners.rs", 1, "a peer query about a key that is already authorized"),
     ("domain/naming/services.rs", 1, "only the services that are visible to the caller"),

@@ -5,6 +5,7 @@
 //! and is the only way to get a header timeout and a connection limit.
 //!
 //! [`nacos`] has the handlers of the Nacos API, and [`native`] those of `/quorate/v1`.
+//! [`mcp_registry`] is a separate server on its own port.
 
 mod ai_support;
 mod audit_hook;
@@ -24,6 +25,7 @@ mod entry;
 mod error_code;
 mod forwarded;
 mod health;
+pub(crate) mod mcp_registry;
 mod nacos;
 mod native;
 mod parse_errors;

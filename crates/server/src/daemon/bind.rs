@@ -23,6 +23,7 @@ pub(crate) struct Listeners {
     pub(crate) grpc: TcpListener,
     pub(crate) peer: TcpListener,
     pub(crate) dns: Option<DnsSockets>,
+    pub(crate) mcp_registry: Option<TcpListener>,
 }
 
 impl Listeners {
@@ -39,11 +40,18 @@ impl Listeners {
             None => Ok(None),
         };
         let dns_listen = node_settings.dns_listen.as_ref().unwrap_or(&node_settings.http_listen);
+        let registry_listen = node_settings.ai.registry.as_ref().map(|registry| &registry.listen);
+        let mcp_registry = match registry_listen {
+            Some(endpoint) => listen(endpoint).await.map(Some),
+            None => Ok(None),
+        };
+        let registry_listen = registry_listen.unwrap_or(&node_settings.http_listen);
         let results = [
             ("http_listen", &node_settings.http_listen, http.as_ref().err()),
             ("grpc_listen", &node_settings.grpc_listen, grpc.as_ref().err()),
             ("peer_listen", &node_settings.peer_listen, peer.as_ref().err()),
             ("dns_listen", dns_listen, dns.as_ref().err()),
+            ("mcp_registry_listen", registry_listen, mcp_registry.as_ref().err()),
         ];
         let reason: Vec<_> = results
             .into_iter()
@@ -51,8 +59,10 @@ impl Listeners {
                 Some(bind_error(&node_settings.names, key, endpoint, error?))
             })
             .collect();
-        match (http, grpc, peer, dns) {
-            (Ok(http), Ok(grpc), Ok(peer), Ok(dns)) => Ok(Self { http, grpc, peer, dns }),
+        match (http, grpc, peer, dns, mcp_registry) {
+            (Ok(http), Ok(grpc), Ok(peer), Ok(dns), Ok(mcp_registry)) => {
+                Ok(Self { http, grpc, peer, dns, mcp_registry })
+            }
             _ => Err(anyhow::anyhow!("cannot bind listen addresses:\n{}", reason.join("\n"))),
         }
     }

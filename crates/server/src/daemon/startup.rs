@@ -60,6 +60,7 @@ impl Listeners {
             grpc: port(&self.grpc)?,
             peer: port(&self.peer)?,
             dns: self.dns.as_ref().map(|dns| port(&dns.tcp)).transpose()?,
+            mcp_registry: self.mcp_registry.as_ref().map(port).transpose()?,
             http_address: local_probe_address(self.http.local_addr()?).to_string(),
         })
     }
@@ -81,6 +82,8 @@ struct Ports {
     peer: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     dns: Option<u16>,
+    #[serde(rename = "mcpRegistry", skip_serializing_if = "Option::is_none")]
+    mcp_registry: Option<u16>,
     /// The address at which a local probe reaches the HTTP listener.
     #[serde(rename = "httpAddress")]
     http_address: String,
@@ -108,7 +111,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     let local_member = member(&settings, &ports);
     let raft_settings =
         node_settings(&settings, local_member.clone(), command(&ports.http_address), max_polls)?;
-    let Listeners { http, grpc, peer, dns } = listeners;
+    let Listeners { http, grpc, peer, dns, mcp_registry } = listeners;
     let at = (http.local_addr()?, grpc.local_addr()?, peer.local_addr()?);
     let node = Node::start(raft_settings, peer.into_std()?, limiter.clone(), &mut registry).await?;
     if let Err(error) = bind::check_reachable(&settings, &node).await {
@@ -148,6 +151,9 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     spawn_background_tasks(&app, &tasks, &stop);
     if let Some(dns) = dns {
         tasks.spawn(dns::serve(dns, app.clone(), tasks.clone(), stop.clone()));
+    }
+    if let Some(listener) = mcp_registry {
+        tasks.spawn(http::mcp_registry::serve(listener, app.clone(), tasks.clone(), stop.clone()));
     }
     let health_checks = health_check::run(Arc::clone(&app.naming), connections, tasks.clone());
     tasks.spawn(stop.clone().run_until_cancelled_owned(health_checks));
@@ -352,7 +358,11 @@ fn naming_settings(settings: &Settings, ports: &Ports) -> naming_state::NamingSe
         health_check_policy: HealthCheckPolicy {
             networks: settings.probe_networks.clone(),
             is_on_loopback: !settings.is_exposed(),
-            own_ports: [ports.http, ports.grpc, ports.peer].into_iter().chain(ports.dns).collect(),
+            own_ports: [ports.http, ports.grpc, ports.peer]
+                .into_iter()
+                .chain(ports.dns)
+                .chain(ports.mcp_registry)
+                .collect(),
         },
     }
 }

@@ -6,9 +6,11 @@
 //! - [`registry`], [`changes`]: atomic writes of several documents.
 //! - [`documents`], [`listing`], [`instances`]: JSON documents, list queries and endpoints.
 //! - [`tool_diff`]: the differences between the tools of two versions.
+//! - [`catalog`]: the servers in the format of the official MCP Registry API.
 //! - [`error`]: the error type, with Nacos's codes.
 
 pub(crate) mod agent;
+pub(crate) mod catalog;
 pub(crate) mod changes;
 pub(crate) mod documents;
 pub(crate) mod error;

@@ -1,0 +1,68 @@
+//! Tests of catalog names and of the removal of secrets. tests/cluster/ai covers whole entries.
+
+use serde_json::json;
+
+use super::input::{CatalogInput, has_url_credential};
+use super::name::{catalog_name, is_valid};
+
+#[test]
+fn catalog_name_has_official_format() {
+    let (long_namespace, long_name) = ("n".repeat(128), "s".repeat(128));
+    let shortened = format!("{}/{long_name}", "n".repeat(71));
+    for (namespace, name, expected) in [
+        ("prod", "com.example/weather", "com.example/weather"),
+        ("prod", "my_weather", "prod/my_weather"),
+        ("team_a:1", "weather", "team-a-1/weather"),
+        ("prod", "a/b/c", "prod/a-b-c"),
+        ("prod", "my_org/weather", "prod/my_org-weather"),
+        ("prod", "/", "prod/-"),
+        ("prod", "天气", "prod/--"),
+        (&long_namespace, &long_name, &shortened),
+    ] {
+        assert_eq!(catalog_name(namespace, name), expected);
+        assert!(is_valid(expected), "{expected}");
+    }
+}
+
+#[test]
+fn secret_values_are_removed_from_inputs() {
+    type Convert = fn(CatalogInput) -> Option<CatalogInput>;
+    let (header, variable, argument): (Convert, Convert, Convert) = (
+        CatalogInput::into_header,
+        CatalogInput::into_environment_variable,
+        CatalogInput::into_argument,
+    );
+    for (convert, input, is_published) in [
+        (header, json!({"name": "X-Region", "value": "marked", "isSecret": false}), true),
+        (header, json!({"name": "X-Region", "value": "marked"}), false),
+        (header, json!({"name": "Authorization", "value": "marked", "isSecret": false}), false),
+        (header, json!({"name": "X", "value": "Bearer {marked}"}), false),
+        (header, json!({"name": "X", "value": "marked {t}", "variables": {"t": {}}}), false),
+        (header, json!({"name": "X", "value": "{t}", "variables": {"t": {"default": "marked"}}}), false),
+        (variable, json!({"name": "REGION", "default": "marked"}), true),
+        (variable, json!({"name": "REGION", "default": "marked", "is_secret": true}), false),
+        (variable, json!({"name": "API_KEY", "choices": ["marked"]}), false),
+        (variable, json!({"name": "DATABASE", "value": "postgres://a:marked@db/x"}), false),
+        (variable, json!({"name": "A", "variables": {"token": {"value": "marked"}}}), false),
+        (argument, json!({"type": "named", "name": "--port", "value": "marked"}), true),
+        (argument, json!({"type": "named", "name": "--token", "value": "marked"}), false),
+        (argument, json!({"type": "positional", "value": "marked", "isSecret": true}), false),
+    ] {
+        let converted = convert(serde_json::from_value(input.clone()).unwrap()).unwrap();
+        let text = serde_json::to_string(&converted).unwrap();
+        assert_eq!(text.contains("marked"), is_published, "{input}");
+    }
+}
+
+#[test]
+fn url_credentials_are_detected() {
+    for (url, expected) in [
+        ("https://user:password@example.com/a", true),
+        ("https://example.com/sse?a=1&apiKey=x", true),
+        ("https://example.com/sse?a=1&apiKey={apiKey}", false),
+        ("https://example.com/@scope/keyboard", false),
+        ("@scope/package", false),
+    ] {
+        assert_eq!(has_url_credential(url), expected, "{url}");
+    }
+}

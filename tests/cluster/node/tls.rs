@@ -89,7 +89,7 @@ impl Service<Uri> for GrpcTlsConnector {
 }
 
 /// Sends a GET request over `stream`, and returns the raw response.
-async fn http_get<S: AsyncReadExt + AsyncWriteExt + Unpin>(
+pub(crate) async fn http_get<S: AsyncReadExt + AsyncWriteExt + Unpin>(
     mut stream: S,
     path: &str,
 ) -> Result<String> {
@@ -103,13 +103,13 @@ async fn http_get<S: AsyncReadExt + AsyncWriteExt + Unpin>(
 const HEALTH: &str = "/nacos/v1/console/health/liveness";
 
 /// Opens a plaintext connection from a source address that the node does not treat as local.
-async fn connect_plaintext_remote(to: SocketAddr) -> TcpStream {
+pub(crate) async fn connect_plaintext_remote(to: SocketAddr) -> TcpStream {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.6:0".parse().unwrap()).unwrap();
     socket.connect(to).await.unwrap()
 }
 
-fn with_certificate() -> Options {
+pub(crate) fn with_certificate() -> Options {
     Options::default()
         .with("--tls-certificate-file", text(&fixture("server.pem")))
         .with("--tls-key-file", text(&fixture("server.key")))

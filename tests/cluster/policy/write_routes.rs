@@ -13,10 +13,12 @@ const PROTECTING: &str = r#"{"rules": [{"group": "G", "approvals": 1}]}"#;
 const EXEMPTING: &str = r#"{"rules": [{"group": "G"}, {"approvals": 1, "freeze": true}]}"#;
 
 /// Returns whether a write route changes something other than configs, or is one of the ways to
-/// change a protected config that the other policy tests cover.
+/// change a protected config that the other policy tests cover. tests/cluster/ai/policy.rs covers
+/// the AI registry.
 fn is_exempt(method: &str, path: &str) -> bool {
     let prefixes = ["locks/", "services/", "rollouts", "freezes"];
     path.contains("/ns/")
+        || path.contains("/ai/")
         || prefixes.iter().any(|prefix| path.starts_with(&format!("/quorate/v1/{prefix}")))
         || path.contains("/namespace") && method == "PUT"
 }

@@ -174,6 +174,10 @@ async fn check_author_cannot_write_other_names(registry: &Registry) {
             assert!((400..500).contains(&response.status), "{method} {path}: {response:?}");
         }
     }
+    let update = json!({"namespace": "dev", "name": HIDDEN, "action": "disable"}).to_string();
+    let (client, headers) = (registry.auth.cluster.client(0), [("accessToken", author)]);
+    let response = client.send_bytes("POST", "/quorate/v1/mcp/update", &headers, update.into());
+    assert_eq!(response.await.unwrap().status, 403);
     let delete = format!("{MCP}?namespaceId=dev&mcpName=weather&mcpId={hidden_id}");
     assert_ne!(registry.call(author, "DELETE", &delete).await.status, 200);
     registry.auth.cluster.wait_converged().await;

@@ -15,6 +15,10 @@ async fn every_ai_write_obeys_policy() {
         let server = parameter("serverSpecification", &server(name, version, "mcp-sse"));
         let (card, endpoint) = (parameter("agentCard", &card(name, version)), direct_endpoint(7001));
         let query = format!("mcpName={name}&agentName={name}&{server}&{card}&{endpoint}");
+        if path.starts_with("/quorate/") {
+            let update = json!({"name": name, "action": "disable"});
+            return client.post_json(path, &update.to_string()).await.unwrap();
+        }
         client.call(method, &with_query(path, &query)).await.unwrap()
     };
     for path in [MCP, A2A] {
@@ -25,10 +29,11 @@ async fn every_ai_write_obeys_policy() {
     assert_eq!(client.call("POST", &policy).await.unwrap().text(), "true");
 
     let mut writes = routes();
-    writes.retain(|(_, path, access)| path.contains("/ai/") && access == "write");
-    assert!(writes.len() >= 12, "{writes:?}");
+    let is_ai = |path: &str| path.contains("/ai/") || path.starts_with("/quorate/v1/mcp/");
+    writes.retain(|(_, path, access)| is_ai(path) && access == "write");
+    assert!(writes.len() >= 13, "{writes:?}");
     for (method, path, _) in writes {
-        let name = if method == "POST" { "new" } else { "old" };
+        let name = if method == "POST" && path.contains("/ai/") { "new" } else { "old" };
         let response = send(&method, &path, name, "2").await;
         let error = (response.status, response.header("quorate-error"));
         assert_eq!(error, (409, Some("approval_required")), "{method} {path}: {response:?}");

@@ -16,7 +16,7 @@ const EXEMPTING: &str = r#"{"rules": [{"group": "G"}, {"approvals": 1, "freeze":
 /// change a protected config that the other policy tests cover. tests/cluster/ai/policy.rs covers
 /// the AI registry.
 fn is_exempt(method: &str, path: &str) -> bool {
-    let prefixes = ["locks/", "services/", "rollouts", "freezes"];
+    let prefixes = ["locks/", "services/", "rollouts", "freezes", "mcp/"];
     path.contains("/ns/")
         || path.contains("/ai/")
         || prefixes.iter().any(|prefix| path.starts_with(&format!("/quorate/v1/{prefix}")))

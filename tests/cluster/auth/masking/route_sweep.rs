@@ -108,11 +108,14 @@ async fn masked_read_user_gets_no_secret_from_any_route() {
 }
 
 async fn check_grpc_is_denied(masked: &MaskedCluster) {
-    let source = include_str!("../../../../crates/server/src/api/grpc/unary.rs");
+    let source = concat!(
+        include_str!("../../../../crates/server/src/api/grpc/unary.rs"),
+        include_str!("../../../../crates/server/src/api/grpc/ai.rs"),
+    );
     let names = source.split('"').filter(|it| it.ends_with("Request") && !it.contains(' '));
     let names: Vec<_> =
         names.filter(|name| !["HealthCheckRequest", "ServerCheckRequest"].contains(name)).collect();
-    assert!(names.contains(&"ConfigQueryRequest") && names.len() >= 13, "{names:?}");
+    assert!(names.contains(&"ConfigQueryRequest") && names.len() >= 20, "{names:?}");
     let mut grpc = GrpcClient::set_up(masked.auth.cluster.nodes()[0].grpc()).await.unwrap();
     let key = json!({"tenant": "dev", "group": "g", "dataId": "app.yaml", "md5": ""});
     let mut body = key.clone();

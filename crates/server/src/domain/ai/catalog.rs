@@ -117,7 +117,10 @@ pub(crate) struct Catalog<'a> {
 
 impl<'a> Catalog<'a> {
     /// Collects the server names of `namespaces`. It reads no document.
-    pub(crate) fn new(ai: &'a AiRegistry, namespaces: impl Iterator<Item = &'a NamespaceId>) -> Self {
+    pub(crate) fn new(
+        ai: &'a AiRegistry,
+        namespaces: impl Iterator<Item = &'a NamespaceId>,
+    ) -> Self {
         let mut sources: Vec<AiName> =
             namespaces.flat_map(|namespace| query::names(ai, namespace)).collect();
         // Names without a slash come first, so that `prod/weather` in any namespace cannot displace
@@ -227,8 +230,8 @@ impl<'a> Catalog<'a> {
             let entry = self.entry(&version).ok().flatten().filter(|entry| query.selects(entry));
             let is_full = page.entries.len() >= query.limit || bytes >= MAX_PAGE_BYTES;
             if is_full && entry.is_some() || count == MAX_READ_VERSIONS {
-                page.next_cursor = last
-                    .map(|CatalogVersion { name, version, .. }| format!("{name}:{version}"));
+                page.next_cursor =
+                    last.map(|CatalogVersion { name, version, .. }| format!("{name}:{version}"));
                 break;
             }
             if let Some(entry) = entry {

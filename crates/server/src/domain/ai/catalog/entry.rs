@@ -60,7 +60,8 @@ impl CatalogEntry {
             "packages": reader.many("packages", CatalogPackage::checked),
             "remotes": reader.remotes(detail),
         });
-        let identify = |it: &AiName| json!({"namespace": it.namespace().as_str(), "name": it.name()});
+        let identify =
+            |it: &AiName| json!({"namespace": it.namespace().as_str(), "name": it.name()});
         let mut entry = json!({
             "server": server,
             "_meta": {
@@ -142,9 +143,10 @@ impl<'a> CatalogFieldReader<'a> {
         if endpoints.len() > MAX_REMOTES {
             self.omitted.push(format!("{field}[{MAX_REMOTES}..]"));
         }
-        let remotes = endpoints.iter().take(MAX_REMOTES).enumerate().filter_map(|(at, endpoint)| {
-            self.keep(|| format!("{field}[{at}]"), CatalogTransport::remote(kind, endpoint))
-        });
+        let remotes =
+            endpoints.iter().take(MAX_REMOTES).enumerate().filter_map(|(at, endpoint)| {
+                self.keep(|| format!("{field}[{at}]"), CatalogTransport::remote(kind, endpoint))
+            });
         non_empty(remotes.collect())
     }
 }

@@ -38,7 +38,11 @@ fn secret_values_are_removed_from_inputs() {
         (header, json!({"name": "Authorization", "value": "marked", "isSecret": false}), false),
         (header, json!({"name": "X", "value": "Bearer {marked}"}), false),
         (header, json!({"name": "X", "value": "marked {t}", "variables": {"t": {}}}), false),
-        (header, json!({"name": "X", "value": "{t}", "variables": {"t": {"default": "marked"}}}), false),
+        (
+            header,
+            json!({"name": "X", "value": "{t}", "variables": {"t": {"default": "marked"}}}),
+            false,
+        ),
         (variable, json!({"name": "REGION", "default": "marked"}), true),
         (variable, json!({"name": "REGION", "default": "marked", "is_secret": true}), false),
         (variable, json!({"name": "API_KEY", "choices": ["marked"]}), false),

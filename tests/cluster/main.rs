@@ -1,7 +1,7 @@
 //! Black-box tests of the `quorate` binary. They run real processes, and kill, pause, corrupt and
 //! restart them.
 //!
-//! The tests are grouped by subject: [`raft`], [`storage`], [`auth`], [`config`], [`naming`], [`http`],
+//! The tests are grouped by subject: [`ai`], [`raft`], [`storage`], [`auth`], [`config`], [`naming`], [`http`],
 //! [`events`], [`gates`], [`grpc`], [`cli`], [`node`], [`policy`] and [`released`].
 
 #![cfg(test)]
@@ -9,6 +9,7 @@
 #[path = "../harness/harness.rs"]
 mod harness;
 
+mod ai;
 mod auth;
 mod cli;
 mod config;

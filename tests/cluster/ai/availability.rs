@@ -34,7 +34,8 @@ async fn disabled_registry_rejects_requests_and_keeps_data() {
     assert_eq!([&abilities["mcp"], &abilities["agent"]], [false, false]);
     assert_ne!(abilities["agentCardV1"], true);
     for (kind, expected) in GRPC_REQUESTS {
-        let response = grpc.request(kind, &grpc_body(kind, "public", "weather", "1")).await.unwrap();
+        let response =
+            grpc.request(kind, &grpc_body(kind, "public", "weather", "1")).await.unwrap();
         assert_eq!((&*response.kind, response.error_code()), (expected, 501), "{response:?}");
         assert!(response.text.contains("set ai_registry to true"), "{response:?}");
     }

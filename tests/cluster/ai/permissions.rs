@@ -210,7 +210,8 @@ async fn check_no_route_shows_or_changes_other_data(registry: &Registry) {
         let is_applied = response.status < 300 && method != "GET" && access != "open";
         assert!(!is_applied && !shows(&response), "{method} {path}: {response:?}");
         if method == "GET" {
-            readable += usize::from(shows(&registry.call(registry.auth.token("dev"), "GET", &path).await));
+            readable +=
+                usize::from(shows(&registry.call(registry.auth.token("dev"), "GET", &path).await));
         }
     }
     assert!(readable > 20, "only {readable} routes show this data to a permitted user");
@@ -227,9 +228,11 @@ async fn check_other_permissions_and_router_headers(registry: &Registry) {
 
     // nacos-mcp-router sends the password in headers, and writes the detail back in a form.
     let client = registry.auth.cluster.client(0);
-    for (user, password, statuses) in
-        [("author", PASSWORD, [200, 200]), ("viewer", PASSWORD, [200, 403]), ("author", "x", [403; 2])]
-    {
+    for (user, password, statuses) in [
+        ("author", PASSWORD, [200, 200]),
+        ("viewer", PASSWORD, [200, 403]),
+        ("author", "x", [403; 2]),
+    ] {
         let form = ("Content-Type", "application/x-www-form-urlencoded");
         let headers = [("userName", user), ("password", password), form];
         let read = client.get_with(&path, &headers).await.unwrap();
@@ -247,7 +250,8 @@ async fn check_permission_is_explained(registry: &Registry) {
         response.header("quorate-error-details"),
         Some("action=read&resource=dev%3ADEFAULT_GROUP%3Aai%2Fother")
     );
-    let me = registry.call(&registry.author, "GET", "/quorate/v1/me?namespace=dev&ai=weather").await;
+    let me =
+        registry.call(&registry.author, "GET", "/quorate/v1/me?namespace=dev&ai=weather").await;
     let me: Value = serde_json::from_slice(&me.body).unwrap();
     let expected = json!({"configs": "", "services": "", "ai": "rw", "isAdministered": false});
     assert_eq!(me["permissions"]["dev"], expected);
@@ -264,9 +268,7 @@ async fn check_references_need_naming_permission(registry: &Registry) {
     let remote = |version| server("weather", version, "mcp-sse");
     let direct = format!("{}&{}", server_path("dev", &remote("direct")), direct_endpoint(7004));
     registry.ok(author, "PUT", &direct).await;
-    let reference = |namespace, group, name| {
-        json!({"namespaceId": namespace, "groupName": group, "serviceName": name})
-    };
+    let reference = |namespace, group, name| json!({"namespaceId": namespace, "groupName": group, "serviceName": name});
     let with_backend = |data: &Value| {
         let endpoint = parameter("endpointSpecification", &json!({"type": "REF", "data": data}));
         format!("{}&{endpoint}", server_path("dev", &remote("ref")))
@@ -304,7 +306,8 @@ async fn check_references_need_naming_permission(registry: &Registry) {
 
     // Revoking `naming/` removes only the endpoint that depends on it.
     for (kind, _) in GRPC_REQUESTS.into_iter().filter(|(kind, _)| !kind.starts_with("Query")) {
-        let response = request(&mut grpc, author, kind, &grpc_body(kind, "dev", "weather", "live")).await;
+        let response =
+            request(&mut grpc, author, kind, &grpc_body(kind, "dev", "weather", "live")).await;
         assert!(response.is_success(), "{kind}: {response:?}");
     }
     registry.change_role("revoke", "dev:*:naming/orders", "w").await;

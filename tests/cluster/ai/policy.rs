@@ -13,7 +13,8 @@ async fn every_ai_write_obeys_policy() {
     let client = cluster.client(0);
     let send = async |method: &str, path: &str, name: &str, version: &str| {
         let server = parameter("serverSpecification", &server(name, version, "mcp-sse"));
-        let (card, endpoint) = (parameter("agentCard", &card(name, version)), direct_endpoint(7001));
+        let (card, endpoint) =
+            (parameter("agentCard", &card(name, version)), direct_endpoint(7001));
         let query = format!("mcpName={name}&agentName={name}&{server}&{card}&{endpoint}");
         if path.starts_with("/quorate/") {
             let update = json!({"name": name, "action": "disable"});

@@ -99,7 +99,9 @@ async fn write(auth: &AuthCluster, method: &str, path: &str) {
 
 async fn populate(auth: &AuthCluster) {
     let endpoint = direct_endpoint(7001);
-    for (method, version, latest) in [("POST", "1.9", true), ("PUT", "1.10", true), ("PUT", "2", false)] {
+    for (method, version, latest) in
+        [("POST", "1.9", true), ("PUT", "1.10", true), ("PUT", "2", false)]
+    {
         let path = server_path("public", &weather(version));
         write(auth, method, &format!("{path}&{endpoint}&latest={latest}")).await;
     }

@@ -64,7 +64,8 @@ pub(super) const GRPC_REQUESTS: [(&str, &str); 7] = [
 /// Returns a body that is valid for the gRPC request type `kind`.
 pub(super) fn grpc_body(kind: &str, namespace: &str, name: &str, version: &str) -> Value {
     let endpoint = json!({"address": "127.0.0.1", "port": 7001, "version": version});
-    let action = if kind.starts_with("Batch") { "batchRegisterEndpoint" } else { "registerEndpoint" };
+    let action =
+        if kind.starts_with("Batch") { "batchRegisterEndpoint" } else { "registerEndpoint" };
     json!({"namespaceId": namespace, "mcpName": name, "agentName": name, "version": version,
         "serverSpecification": server(name, version, "mcp-sse"), "agentCard": card(name, version),
         "type": action, "address": "127.0.0.1", "port": 7001,

@@ -15,7 +15,8 @@ fn long_name() -> String {
 }
 
 async fn populate(client: &Client) {
-    call(client, "POST", "/v3/console/core/namespace?customNamespaceId=dev&namespaceName=dev").await;
+    call(client, "POST", "/v3/console/core/namespace?customNamespaceId=dev&namespaceName=dev")
+        .await;
     let tools = json!({"tools": [{"name": "forecast", "inputSchema": {"type": "object"}}]});
     let tools = parameter("toolSpecification", &tools);
     for (method, version, latest) in [("POST", "1", true), ("PUT", "2", false)] {

@@ -17,7 +17,7 @@ use crate::harness::{
 use crate::storage::corruption::files_under;
 
 /// More than the socket buffers and HTTP/2 windows of a paused process can hold.
-const BUFFERED_BYTES: usize = 24 * 1024 * 1024;
+pub(crate) const BUFFERED_BYTES: usize = 24 * 1024 * 1024;
 
 /// Publishes at least `bytes` bytes, and continues until the node has taken a snapshot and purged
 /// its log beyond `index`. Also waits for a snapshot that is still being built.

@@ -1,0 +1,17 @@
+//! The AI registry: MCP servers and A2A agents.
+
+mod availability;
+mod fixture;
+mod mcp_command;
+mod mcp_concurrency;
+mod mcp_endpoints;
+mod mcp_limits;
+mod mcp_model;
+mod mcp_native;
+mod mcp_storage;
+mod mcp_versions;
+mod permissions;
+mod policy;
+mod registry_api;
+mod samples;
+mod transfer;

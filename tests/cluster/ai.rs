@@ -1,5 +1,6 @@
 //! The AI registry: MCP servers and A2A agents.
 
+mod agents;
 mod availability;
 mod fixture;
 mod mcp_command;

@@ -11,6 +11,7 @@ mod mcp_model;
 mod mcp_native;
 mod mcp_storage;
 mod mcp_versions;
+mod nacos_documents;
 mod permissions;
 mod policy;
 mod registry_api;

@@ -242,8 +242,8 @@ fn short_log() -> Options {
 #[tokio::test]
 async fn memory_does_not_grow_with_history() {
     const KIB: usize = 2048;
-    /// A fifth of the history, so the test also fails if only part of it stays in memory.
-    const MAX_GROWTH_BYTES: u64 = 40 * 1024 * 1024;
+    /// A debug build grows by 6 to 13 MiB for 200 MiB of history.
+    const MAX_GROWTH_BYTES: u64 = 30 * 1024 * 1024;
     let mut cluster = Cluster::start_standalone(&short_log()).await;
     cluster.wait_for_feature_level().await;
     let (key, empty) = (Key::new("large"), cluster.nodes()[0].resident_bytes());

@@ -8,7 +8,7 @@ mod view;
 use anyhow::Result;
 use serde_json::json;
 
-use self::args::{McpCommand, McpSwitchArgs, McpVersionArgs};
+use self::args::{McpCommand, McpListArgs, McpSwitchArgs, McpVersionArgs};
 use self::view::{McpDetailView, McpListRow};
 use super::ai_registry::{confirm_deletion, list_pages, namespace, registry_data, registry_json};
 use super::command_context::CommandContext;
@@ -26,7 +26,7 @@ const NACOS_PATH: &str = "/v3/console/ai/mcp";
 impl McpCommand {
     pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let text = match self {
-            Self::List { text, limit } => {
+            Self::List(McpListArgs { text, limit }) => {
                 let (namespace, name) = (encoded(namespace(ctx)), parameter("mcpName", text));
                 let path = format!("{NACOS_PATH}/list?namespaceId={namespace}&search=blur&{name}");
                 let RowList { rows, is_truncated } =

@@ -21,12 +21,7 @@ pub(in crate::cli) struct McpArgs {
 pub(crate) enum McpCommand {
     /// List MCP servers
     #[command(visible_alias = "ls")]
-    List {
-        /// Text that the name must contain
-        text: Option<String>,
-        #[command(flatten)]
-        limit: LimitFlag,
-    },
+    List(McpListArgs),
     /// Show a version of an MCP server and its live endpoints
     #[command(visible_alias = "show", alias = "describe")]
     Get(McpVersionArgs),
@@ -79,6 +74,14 @@ impl McpCommand {
     pub(in crate::cli) fn reads_input(&self) -> bool {
         matches!(self, Self::Publish(args) if args.stdin_count() > 0)
     }
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct McpListArgs {
+    /// Text that the name must contain
+    pub(super) text: Option<String>,
+    #[command(flatten)]
+    pub(super) limit: LimitFlag,
 }
 
 #[derive(Debug, Clone, Args)]

@@ -159,7 +159,6 @@ impl StoredSpecification {
 /// One version of a server, with its live endpoints.
 #[derive(Debug, Clone)]
 pub(crate) struct McpDetail {
-    pub(crate) id: String,
     pub(crate) version: String,
     pub(crate) is_latest: bool,
     /// The server's fields, including its ID, name and version.

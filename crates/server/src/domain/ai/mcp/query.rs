@@ -238,7 +238,6 @@ pub(crate) fn get_by_id(
     ]);
     let LiveEndpoints { backend, frontend } = remote.endpoints(&ai.node, name.namespace());
     Ok(McpDetail {
-        id: stored.id,
         version: detail.version,
         is_latest: detail.is_latest,
         server,

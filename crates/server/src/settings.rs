@@ -239,11 +239,8 @@ impl Settings {
         let (peer_listen, is_standalone) = reader.peer_listen(&peer_base, is_single);
         let dns_listen = reader.value("dns_listen", optional_address).flatten();
         let ai = reader.ai();
-        let mut listeners = vec![
-            ("http_listen", &http_listen),
-            ("grpc_listen", &grpc_listen),
-            ("peer_listen", &peer_listen),
-        ];
+        let mut listeners = vec![("http_listen", &http_listen), ("grpc_listen", &grpc_listen)];
+        listeners.push(("peer_listen", &peer_listen));
         listeners.extend(dns_listen.as_ref().map(|dns| ("dns_listen", dns)));
         listeners.extend(ai.registry.as_ref().map(|it| ("mcp_registry_listen", &it.listen)));
         reader.reject_collisions(&listeners);

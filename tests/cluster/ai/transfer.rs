@@ -105,5 +105,5 @@ async fn access_import_understands_ai_permissions() {
     let report = admin_ok(&cluster, &command.iter().map(String::as_str).collect::<Vec<_>>()).await;
     assert!(report.contains("dev:orders:ai/a r: grants nothing"), "{report}");
     assert!(!report.contains(":*:ai/*"), "{report}");
-    assert!(run(&cluster, &["role", "list"]).await.contains(":*:ai/*"));
+    assert!(admin_ok(&cluster, &["role", "list"]).await.contains(":*:ai/*"));
 }

@@ -155,9 +155,6 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     if let Some(listener) = mcp_registry {
         tasks.spawn(http::mcp_registry::serve(listener, app.clone(), tasks.clone(), stop.clone()));
     }
-    let health_checks = health_check::run(Arc::clone(&app.naming), connections, tasks.clone());
-    tasks.spawn(stop.clone().run_until_cancelled_owned(health_checks));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(metadata_gc::run(Arc::clone(&app.naming))));
     file_reload::spawn(&settings, &expiry, &tasks, &stop);
     tasks.spawn(http::serve(http, app.clone(), stop.clone()));
     tasks.spawn(grpc::serve(grpc, server, stop.clone()));
@@ -199,6 +196,10 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
 
 /// Starts the maintenance and notification tasks, which run until `stop` is canceled.
 fn spawn_background_tasks(app: &App, tasks: &TaskTracker, stop: &CancellationToken) {
+    let connections = app.connection_limiter().client_limit();
+    let health_checks = health_check::run(Arc::clone(&app.naming), connections, tasks.clone());
+    tasks.spawn(stop.clone().run_until_cancelled_owned(health_checks));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(metadata_gc::run(Arc::clone(&app.naming))));
     tasks.spawn(
         stop.clone()
             .run_until_cancelled_owned(naming_state::run_maintenance(Arc::clone(&app.naming))),

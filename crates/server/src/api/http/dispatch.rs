@@ -27,6 +27,7 @@ use super::{ai_support, body, console, console_path, context_path, health, respo
 use crate::api::state::App;
 
 /// Calls the handler for a request that passed the route's authorization check.
+#[expect(clippy::too_many_lines, reason = "one arm for each handler")]
 pub(super) fn serve<B>(
     app: &App,
     client: Client,

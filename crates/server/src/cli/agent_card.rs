@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
-use self::args::{AgentCardCommand, AgentDeleteArgs, AgentPublishArgs};
+use self::args::{AgentCardCommand, AgentDeleteArgs, AgentListArgs, AgentPublishArgs};
 use super::ai_registry::{
     confirm_deletion, list_pages, namespace, read_json_object, registry_data,
 };
@@ -68,7 +68,7 @@ struct CardFileInterface {
 impl AgentCardCommand {
     pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
         match self {
-            Self::List { text, limit } => {
+            Self::List(AgentListArgs { text, limit }) => {
                 let (namespace, name) = (encoded(namespace(ctx)), parameter("agentName", text));
                 let path = format!("{PATH}/list?namespaceId={namespace}&search=blur&{name}");
                 let RowList { rows, is_truncated } = list_pages(ctx, &path, limit.rows).await?;

@@ -21,12 +21,7 @@ pub(in crate::cli) struct AgentCardArgs {
 pub(crate) enum AgentCardCommand {
     /// List agents
     #[command(visible_alias = "ls")]
-    List {
-        /// Text that the name must contain
-        text: Option<String>,
-        #[command(flatten)]
-        limit: LimitFlag,
-    },
+    List(AgentListArgs),
     /// Print an agent's card as clients receive it
     #[command(visible_alias = "show", alias = "describe")]
     Get {
@@ -57,6 +52,14 @@ impl AgentCardCommand {
     pub(in crate::cli) fn reads_input(&self) -> bool {
         matches!(self, Self::Publish(args) if text_file::is_stdin(&args.file))
     }
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AgentListArgs {
+    /// Text that the name must contain
+    pub(super) text: Option<String>,
+    #[command(flatten)]
+    pub(super) limit: LimitFlag,
 }
 
 #[derive(Debug, Clone, Args)]

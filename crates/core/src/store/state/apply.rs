@@ -108,7 +108,11 @@ impl State {
         parts: u32,
         prepared_configs: &mut PreparedConfigs,
     ) -> Applied {
-        let before = self.configs.get(&publish.key).cloned();
+        // Reuse the existing key, so that its string stays shared.
+        let (key, before) = match self.configs.get_key_value(&publish.key) {
+            Some((key, before)) => (key.clone(), Some(before.clone())),
+            None => (publish.key.clone(), None),
+        };
         let time = self.header.time;
         let (entry, reply) =
             config::publish(before.as_ref(), publish, prepared_configs, revision, time);
@@ -116,9 +120,12 @@ impl State {
             return Applied { reply, ..Applied::default() };
         };
         let changed = before.as_ref().map(ConfigEntry::md5) != Some(entry.md5());
-        self.subtract_config_hash(&publish.key);
-        self.config_hash = self.config_hash.wrapping_add(entry.digest(&publish.key));
-        let key = self.insert(&publish.key, entry.clone());
+        self.config_hash = self.config_hash.wrapping_add(entry.digest(&key));
+        self.configs.insert(key.clone(), entry.clone());
+        match &before {
+            Some(before) => self.config_hash = self.config_hash.wrapping_sub(before.digest(&key)),
+            None => self.index_policy(&key),
+        }
         let md5 = Some(entry.md5());
         let mut applied = Applied { reply, ..Applied::default() };
         let is_restored = match publish.cause {
@@ -141,28 +148,16 @@ impl State {
         applied
     }
 
-    /// Inserts a config. Reuses the existing key, so that its string stays shared.
-    fn insert(&mut self, key: &GroupKey, entry: ConfigEntry) -> GroupKey {
-        if let Some((existing, _)) = self.configs.get_key_value(key) {
-            let existing = existing.clone();
-            self.configs.insert(existing.clone(), entry);
-            return existing;
-        }
-        self.configs.insert(key.clone(), entry);
-        self.index_policy(key);
-        key.clone()
-    }
-
     fn remove(&mut self, revision: Revision, remove: &Remove, parts: u32) -> Applied {
         let before = self.configs.get(&remove.key);
         if let Some(outcome) = config::check_preconditions(before, remove.expected, remove.presence)
         {
             return rejection(revision, outcome);
         }
-        self.subtract_config_hash(&remove.key);
         let Some(entry) = self.configs.remove(&remove.key) else {
             return rejection(revision, Outcome::Absent);
         };
+        self.config_hash = self.config_hash.wrapping_sub(entry.digest(&remove.key));
         self.index_policy(&remove.key);
         let mut applied = Applied {
             reply: Reply { revision, version: entry.version(), outcome: Outcome::Done },
@@ -211,12 +206,6 @@ impl State {
         true
     }
 
-    fn subtract_config_hash(&mut self, key: &GroupKey) {
-        if let Some(entry) = self.configs.get(key) {
-            self.config_hash = self.config_hash.wrapping_sub(entry.digest(key));
-        }
-    }
-
     /// Adds a history entry and evicts those over the limits. Does nothing below feature level 3,
     /// or for the gray release of a rollout, whose record has its own timeline.
     fn record_history(
@@ -247,8 +236,9 @@ impl State {
         self.extra.add(record.digest());
         applied.changes.push(RowChange::History(record.id, Some(Arc::clone(&record))));
         let key = record.key.clone();
-        self.history_index.add(record);
-        while let Some(removed) = self.history_index.evict_one(&key, history::MAX_BYTES) {
+        let has_too_many = self.history_index.add(record) > history::MAX_VERSIONS;
+        let key = has_too_many.then_some(&key);
+        while let Some(removed) = self.history_index.evict_one(key, history::MAX_BYTES) {
             self.extra.subtract(removed.digest());
             applied.changes.push(RowChange::History(removed.id, None));
         }

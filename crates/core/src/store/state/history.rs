@@ -130,8 +130,9 @@ impl HistoryIndex {
         self.bytes
     }
 
-    /// Appends an entry. Its ID must be one more than [`Self::last_id`].
-    pub(super) fn add(&mut self, record: Arc<HistoryEntry>) {
+    /// Appends an entry. Its ID must be one more than [`Self::last_id`]. Returns the number of
+    /// entries that its config now has.
+    pub(super) fn add(&mut self, record: Arc<HistoryEntry>) -> usize {
         self.last_id = record.id;
         self.bytes += record.weight();
         self.apply_bytes += record.apply_weight();
@@ -139,17 +140,18 @@ impl HistoryIndex {
         ids.push_back(record.id);
         self.over_limit.on_added(&record.key, ids.len());
         self.by_id.insert(record.id, record);
+        ids.len()
     }
 
     /// Evicts and returns one entry: the oldest of `key` if that config has too many, or else the
-    /// oldest overall if the history exceeds `max_bytes`. Call it repeatedly after adding an entry
-    /// for `key`.
+    /// oldest overall if the history exceeds `max_bytes`. Call it repeatedly after adding an entry.
     pub(super) fn evict_one(
         &mut self,
-        key: &GroupKey,
+        key: Option<&GroupKey>,
         max_bytes: u64,
     ) -> Option<Arc<HistoryEntry>> {
-        let key_ids = self.by_key.get(key).filter(|ids| ids.len() > MAX_VERSIONS);
+        let key_ids =
+            key.and_then(|key| self.by_key.get(key)).filter(|ids| ids.len() > MAX_VERSIONS);
         if let Some(oldest) = key_ids.and_then(|ids| ids.front().copied()) {
             return self.remove(oldest);
         }
@@ -191,13 +193,16 @@ impl HistoryIndex {
     /// Inserts an entry loaded from disk. Entries may come in any order.
     pub(super) fn insert_loaded(&mut self, mut record: HistoryEntry) -> Arc<HistoryEntry> {
         // Share one key string among all entries of a config.
-        if let Some((existing, _)) = self.by_key.get_key_value(&record.key) {
+        let count = if let Some((existing, ids)) = self.by_key.get_key_value_mut(&record.key) {
             record.key = existing.clone();
-        }
-        let ids = Arc::make_mut(self.by_key.entry(record.key.clone()).or_default());
-        let index = ids.partition_point(|id| *id < record.id);
-        ids.insert(index, record.id);
-        self.over_limit.on_added(&record.key, ids.len());
+            let ids = Arc::make_mut(ids);
+            ids.insert(ids.partition_point(|id| *id < record.id), record.id);
+            ids.len()
+        } else {
+            self.by_key.insert(record.key.clone(), Arc::new([record.id].into()));
+            1
+        };
+        self.over_limit.on_added(&record.key, count);
         self.bytes += record.weight();
         self.apply_bytes += record.apply_weight();
         let record = Arc::new(record);

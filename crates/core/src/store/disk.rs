@@ -53,13 +53,16 @@ pub struct DiskOptions {
     pub queue_batches: usize,
     /// Maximum size of the queued rows, in bytes.
     pub queue_bytes: u64,
-    /// Time that the writer thread waits for more batches, so that it can merge them into one
-    /// write.
+    /// Time that the writer thread waits for more batches before it processes them.
     pub linger: Duration,
-    /// Once the unwritten batches reach this many bytes, they are written without further waiting.
+    /// Maximum time for which changes are merged before they go to sled, while batches keep
+    /// arriving. After a crash, Raft replays them from the log.
+    pub merge_time: Duration,
+    /// Once the queued batches or the merged changes reach this many bytes, they are written
+    /// without further waiting.
     pub merge_bytes: u64,
-    /// Once the merged batches change this many sled keys, they are written at once. This bounds memory:
-    /// sled holds a copy of each key's tree node until the write ends.
+    /// Once the merged batches change this many sled keys, they are written at once. This bounds
+    /// memory: sled holds a copy of each key's tree node until the write ends.
     pub merge_keys: usize,
     /// Size at which a history file is closed and the next one is started. Compaction works on
     /// whole files.
@@ -75,8 +78,9 @@ impl Default for DiskOptions {
             queue_batches: 4096,
             queue_bytes: 16 * 1024 * 1024,
             linger: Duration::from_millis(500),
+            merge_time: Duration::from_secs(4),
             merge_bytes: 8 * 1024 * 1024,
-            merge_keys: 4096,
+            merge_keys: 16 * 1024,
             history_file_bytes: 32 * 1024 * 1024,
             keys: Keys::default(),
         }
@@ -116,7 +120,7 @@ pub struct Batch {
 /// The backlog of submitted batches that are not yet written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Backlog {
-    /// The number of batches.
+    /// The number of queued batches.
     pub batches: u64,
     /// The number of row changes.
     pub entries: u64,
@@ -301,6 +305,14 @@ impl DiskStore {
         response.await.unwrap_or(Err(DiskError::Closed))
     }
 
+    /// Makes the writer thread write all previously submitted batches without further delay. Does
+    /// not wait for the write.
+    pub async fn write_soon(&self) {
+        if let Some(permit) = self.shared.queue.reserve(Backlog::default()).await {
+            self.shared.queue.push(Message::Write(permit));
+        }
+    }
+
     /// Queues a rebuild of the directory from `store`. Use it after installing a snapshot, after
     /// moving an unusable directory aside, and to resume from a suspension.
     ///
@@ -327,10 +339,15 @@ impl DiskStore {
         self.shared.is_suspended()
     }
 
-    /// Returns the backlog of unwritten batches.
+    /// Returns the backlog of queued batches and merged changes.
     #[must_use]
     pub fn backlog(&self) -> Backlog {
-        self.shared.queue.backlog()
+        let (queued, merged) = (self.shared.queue.backlog(), *self.shared.merged.lock());
+        Backlog {
+            batches: queued.batches,
+            entries: queued.entries + merged.entries,
+            bytes: queued.bytes + merged.bytes,
+        }
     }
 
     /// Returns the log index of the last written batch, which may not be durable yet.

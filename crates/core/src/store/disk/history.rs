@@ -96,28 +96,45 @@ fn open_file(path: &Path, number: u32, keys: &Keys) -> Result<Arc<HistoryFile>, 
     Ok(Arc::new(HistoryFile::open(file, number, path, keys)?))
 }
 
-/// Loads the history entries as of log index `applied`. Their payloads stay on disk.
+/// Loads the history entries as of log index `applied`, sorted by ID. Their payloads stay on disk.
+///
+/// Up to half of the records are garbage, so a first pass finds the live ones and only those are
+/// decoded.
 pub(super) fn read(
     dir: &Path,
     applied: Option<u64>,
     keys: &Keys,
-) -> Result<BTreeMap<u64, HistoryEntry>, StorageError> {
-    let mut live = BTreeMap::new();
+) -> Result<Vec<HistoryEntry>, StorageError> {
+    let mut records = Vec::new();
     for (number, path) in files(dir)? {
         let mut reader = RecordReader::open(open_file(&path, number, keys)?, 0, applied);
-        while let Some((FileRecord { id, row, .. }, location)) = reader.next()? {
-            if row.is_empty() {
-                live.remove(&id);
-            } else {
-                let row = location.file.decrypt(id, row, &path)?;
-                live.insert(id, HistoryEntry::on_disk(&history::decode(row)?, location));
-            }
+        while let Some(record) = reader.next()? {
+            records.push(record);
         }
         if reader.needs_truncation()? {
             break;
         }
     }
-    Ok(live)
+    // The sort is stable, so an ID's last record in the files comes first. That record is its
+    // newest copy or its tombstone.
+    records.reverse();
+    records.sort_by_key(|record| std::cmp::Reverse(record.id));
+    records.dedup_by_key(|record| record.id);
+    let mut live: Vec<_> = records.into_iter().filter_map(|record| record.location).collect();
+    live.sort_by_key(|location| (location.file.number, location.offset));
+    let mut entries = Vec::with_capacity(live.len());
+    for run in live.chunk_by(RecordLocation::shares_read_with) {
+        let Some(first) = run.first() else { continue };
+        let path = file_path(dir, first.file.number);
+        for (location, raw) in run.iter().zip(RecordLocation::read_all(run)?) {
+            let FileRecord { id, row, .. } =
+                FileRecord::decode(&raw).ok_or(StorageError::Malformed("history part"))?;
+            let record = history::decode(location.file.decrypt(id, row, &path)?)?;
+            entries.push(HistoryEntry::on_disk(&record, location.clone()));
+        }
+    }
+    entries.sort_by_key(|entry| entry.id);
+    Ok(entries)
 }
 
 impl HistoryFiles {
@@ -281,6 +298,11 @@ impl HistoryFiles {
             }
         }
         existing.try_for_each(|removed| self.remove(removed, index))
+    }
+
+    /// Returns whether enough records are buffered for one write.
+    pub(super) fn is_buffer_full(&self) -> bool {
+        self.newest.is_buffer_full()
     }
 
     /// Writes the buffered records and releases their payloads from memory.

@@ -9,44 +9,44 @@ use bytes::Bytes;
 
 use super::row_cipher::RowCipher;
 use super::rows::{self, Body, EntryValue, FORMAT_KEY, HEADER_KEY, HeaderRow, Totals};
-use super::scan::Scan;
+use super::scan::{Scan, Slices};
 use super::sled_tree::{decode_applied_index, open_db, read_header};
 use super::{DiskOptions, StorageError, history};
 use crate::store::{State, StateBuilder};
 
-/// Minimum and maximum number of bytes copied out of sled each time that it is opened (one slice).
-const SLICE_BYTES: (u64, u64) = (8 * 1024 * 1024, 64 * 1024 * 1024);
-/// Number of slices in which a directory is read, unless `SLICE_BYTES` limits their size.
-const SLICES: u64 = 16;
+/// Minimum number of bytes read from sled each time that it is opened (one slice).
+const MIN_SLICE_BYTES: u64 = 8 * 1024 * 1024;
+/// A large directory is read in slices of at least this fraction of its size.
+const MIN_SLICE_FRACTION: u64 = 8;
 
 /// Loads the state from a directory.
 pub(super) fn read(dir: &Path, options: &DiskOptions) -> Result<State, StorageError> {
-    let (min_bytes, max_bytes) = SLICE_BYTES;
-    let slice = fs::metadata(dir.join("db"))?.len() / SLICES;
-    read_sliced(dir, options, slice.clamp(min_bytes, max_bytes))
+    // About a third of sled's file is garbage.
+    let unread_bytes = fs::metadata(dir.join("db"))?.len() / 3 * 2;
+    let min_bytes = MIN_SLICE_BYTES.max(unread_bytes / MIN_SLICE_FRACTION);
+    read_sliced(dir, options, Slices { unread_bytes, min_bytes })
 }
 
 pub(super) fn read_sliced(
     dir: &Path,
     options: &DiskOptions,
-    slice: u64,
+    slices: Slices,
 ) -> Result<State, StorageError> {
     let db = open_db(dir, options)?;
     let HeaderRow { totals: expected, header } = read_header(&db)?;
     let cipher = RowCipher::open(&db, dir, &options.keys)?;
-    drop(db);
     let applied = decode_applied_index(&header)?;
     let mut builder = StateBuilder::default();
     thread::scope(|scope| {
         let history = thread::Builder::new()
             .name("store-history".to_owned())
             .spawn_scoped(scope, || history::read(dir, applied, &options.keys))?;
-        let scan = Scan::start(scope, dir, options, slice)?;
+        let scan = Scan::start(scope, db, dir, options, slices)?;
         if read_rows(scan, dir, &cipher, &mut builder)? != expected {
             return Err(StorageError::Malformed("totals"));
         }
         let history = history.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-        for entry in history.into_values() {
+        for entry in history {
             builder.history(entry);
         }
         Ok(())
@@ -62,9 +62,7 @@ fn read_rows(
     builder: &mut StateBuilder,
 ) -> Result<Totals, StorageError> {
     let mut totals = Totals::default();
-    let mut key = Vec::new();
-    while let Some((found, value)) = scan.next()? {
-        found.clone_into(&mut key);
+    while let Some((key, value)) = scan.next()? {
         if *key == *FORMAT_KEY || *key == *HEADER_KEY || cipher.is_metadata(&key) {
             continue;
         }
@@ -73,9 +71,12 @@ fn read_rows(
             // escaped key and leave this entry stale, so fail and let the store be rebuilt.
             return Err(StorageError::UnescapedKey);
         }
-        let EntryValue { crc, body } = EntryValue::decode(value)?;
+        let EntryValue { crc, body } = EntryValue::decode(&value)?;
         let row = match body {
-            Body::Inline(row) => Bytes::copy_from_slice(row),
+            Body::Inline(row) => {
+                let start = value.len() - row.len();
+                Bytes::from_owner(value).slice(start..)
+            }
             Body::Chunked { length, chunks } => join_chunks(&mut scan, &key, length, chunks)?,
         };
         if crc != rows::entry_crc(&key, &row) {
@@ -101,7 +102,7 @@ fn join_chunks(
         if *key != *rows::chunk_key(entry, index) {
             return Err(StorageError::Malformed("chunk"));
         }
-        row.extend_from_slice(value);
+        row.extend_from_slice(&value);
     }
     if u32::try_from(row.len()) != Ok(length) {
         return Err(StorageError::Malformed("chunk length"));

@@ -1,38 +1,25 @@
-//! Merges submitted batches, so that each key is written once.
+//! Merges changes to sled, so that each key is written once.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::queue::QueuePermit;
-use super::{Batch, change_bytes, rows};
+use super::{change_bytes, rows};
 use crate::store::RowChange;
 
-/// Several batches merged into one: the last change to each sled key, and the last state header.
+/// The last change to each sled key, and the last state header.
 #[derive(Default)]
 pub(super) struct MergedBatch {
     changes: BTreeMap<Vec<u8>, RowChange>,
-    /// The number of changes that go to sled rather than to the history files.
-    pub(super) sled_keys: usize,
-    pub(super) header: Option<Bytes>,
-    pub(super) bytes: u64,
-    permits: Vec<QueuePermit>,
+    header: Option<Bytes>,
+    bytes: u64,
 }
 
 impl MergedBatch {
-    pub(super) fn add(&mut self, batch: Batch, permit: QueuePermit) {
-        batch.changes.into_iter().for_each(|change| self.put(change));
-        self.set_header(batch.header);
-        self.permits.push(permit);
-    }
-
     pub(super) fn put(&mut self, change: RowChange) {
         self.bytes = self.bytes.saturating_add(change_bytes(&change));
-        let key = rows::key_for_change(&change);
-        let is_history = matches!(change, RowChange::History(..));
-        match self.changes.insert(key, change) {
-            Some(before) => self.bytes = self.bytes.saturating_sub(change_bytes(&before)),
-            None => self.sled_keys += usize::from(!is_history),
+        if let Some(before) = self.changes.insert(rows::key_for_change(&change), change) {
+            self.bytes = self.bytes.saturating_sub(change_bytes(&before));
         }
     }
 
@@ -40,6 +27,15 @@ impl MergedBatch {
     /// change.
     pub(super) fn set_header(&mut self, header: Bytes) {
         self.header = Some(header);
+    }
+
+    /// Returns whether there is nothing to write, not even a state header.
+    pub(super) const fn is_empty(&self) -> bool {
+        self.header.is_none()
+    }
+
+    pub(super) fn keys(&self) -> usize {
+        self.changes.len()
     }
 
     pub(super) const fn bytes(&self) -> u64 {

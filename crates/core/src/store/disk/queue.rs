@@ -14,6 +14,7 @@ use crate::store::Store;
 /// A request to the writer thread. Requests are handled in order.
 pub(super) enum Message {
     Batch(Batch, QueuePermit),
+    Write(QueuePermit),
     Sync(oneshot::Sender<Result<Option<u64>, DiskError>>, QueuePermit),
     Rebuild(Arc<Store>, QueuePermit),
     Close(oneshot::Sender<()>),

@@ -1,105 +1,121 @@
-//! Reads all sled entries in key order, on a thread that stays one step ahead of the reader.
+//! Reads all sled entries in key order, on a thread that stays ahead of the reader.
 //!
-//! The scan copies one range of entries (a slice) at a time, and closes sled after each
-//! slice. Closing frees sled's cache, which evicts nothing until a cache shard has had
-//! 64 accesses, regardless of its capacity. A single scan touches each page once, so it would keep
-//! the entire directory in memory.
+//! sled's cache evicts nothing until a cache shard has had 64 accesses, regardless of its capacity.
+//! A scan touches each page once, so the cache can grow to 16,384 pages, or about 1 GB. The scan
+//! therefore closes sled after each range of entries (a slice). Opening a large database is slow,
+//! so each slice covers half of the unread data. The cache and the state that was built so far then
+//! stay within the size of the complete state.
 
-use std::ops::{Bound, Range};
+use std::ops::Bound;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
+use sled::IVec;
+
 use super::sled_tree::{catch_sled_panic, open_db};
 use super::{DiskOptions, StorageError};
 
-/// A key and its value.
-type Pair<'a> = (&'a [u8], &'a [u8]);
+/// Bytes of entries that are passed to the reader at once. They fit in a CPU cache.
+const GROUP_BYTES: usize = 128 * 1024;
+/// Maximum number of groups that wait for the reader.
+const QUEUED_GROUPS: usize = 16;
 
-/// A range of consecutive sled entries, copied into one buffer.
-#[derive(Default)]
-struct Slice {
-    bytes: Vec<u8>,
-    /// The ranges of each key and value within `bytes`.
-    entries: Vec<(Range<usize>, Range<usize>)>,
-    is_last: bool,
+/// A key and its value.
+pub(super) type Entry = (IVec, IVec);
+/// Consecutive entries, or the error that ended the scan.
+type Group = Result<Vec<Entry>, StorageError>;
+
+/// The sizes of the slices of one scan.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Slices {
+    /// An estimate of the bytes that have not been read yet.
+    pub(super) unread_bytes: u64,
+    pub(super) min_bytes: u64,
 }
 
-impl Slice {
-    fn put(&mut self, bytes: &[u8]) -> Range<usize> {
-        let begin = self.bytes.len();
-        self.bytes.extend_from_slice(bytes);
-        begin..self.bytes.len()
+impl Slices {
+    /// Returns the size of the next slice.
+    fn take(&mut self) -> u64 {
+        self.unread_bytes /= 2;
+        self.unread_bytes.max(self.min_bytes)
     }
+}
 
-    fn get(&self, index: usize) -> Option<Pair<'_>> {
-        let (key, value) = self.entries.get(index)?;
-        Some((self.bytes.get(key.clone())?, self.bytes.get(value.clone())?))
-    }
-
-    /// Replaces the contents with about `max_bytes` of the entries that follow the key `last`, and
-    /// advances `last`.
-    fn fill(&mut self, db: &sled::Db, last: &mut Vec<u8>, max_bytes: u64) -> sled::Result<()> {
-        self.bytes.clear();
-        self.entries.clear();
-        for entry in db.range::<Vec<u8>, _>((Bound::Excluded(last.clone()), Bound::Unbounded)) {
-            let (key, value) = entry?;
-            let ranges = (self.put(&key), self.put(&value));
-            self.entries.push(ranges);
-            if self.bytes.len() as u64 >= max_bytes {
-                *last = key.to_vec();
-                return Ok(());
+/// Sends about `max_bytes` of the entries that follow the key `after`. Returns the last key sent,
+/// or `None` if no entry remains or the reader has stopped.
+fn send_slice(
+    db: &sled::Db,
+    after: IVec,
+    max_bytes: u64,
+    groups: &SyncSender<Group>,
+) -> Result<Option<IVec>, StorageError> {
+    let (mut group, mut group_bytes, mut slice_bytes) = (Vec::new(), 0, 0);
+    let mut last = None;
+    for entry in db.range((Bound::Excluded(after), Bound::Unbounded)) {
+        let (key, value) = entry?;
+        let bytes = key.len() + value.len();
+        group_bytes += bytes;
+        slice_bytes += bytes as u64;
+        last = (slice_bytes >= max_bytes).then(|| key.clone());
+        group.push((key, value));
+        if last.is_some() {
+            break;
+        }
+        if group_bytes >= GROUP_BYTES {
+            group_bytes = 0;
+            let next = Vec::with_capacity(group.len());
+            if groups.send(Ok(std::mem::replace(&mut group, next))).is_err() {
+                return Ok(None);
             }
         }
-        self.is_last = true;
-        Ok(())
     }
+    let is_received = groups.send(Ok(group)).is_ok();
+    Ok(last.filter(|_| is_received))
 }
 
 /// A cursor over all sled entries. Dropping it stops the scanning thread.
-///
-/// Two buffers alternate between the threads. Reusing them avoids a page fault for every 4 KiB.
 pub(super) struct Scan {
-    filled: Receiver<Result<Slice, StorageError>>,
-    emptied: SyncSender<Slice>,
-    current: Slice,
-    next: usize,
+    groups: Receiver<Group>,
+    current: std::vec::IntoIter<Entry>,
 }
 
 impl Scan {
+    /// Starts scanning `db`, the open database in `dir`.
     pub(super) fn start<'scope>(
         scope: &'scope thread::Scope<'scope, '_>,
+        db: sled::Db,
         dir: &'scope Path,
         options: &'scope DiskOptions,
-        slice_bytes: u64,
+        mut slices: Slices,
     ) -> Result<Self, StorageError> {
-        let (emptied, buffers) = sync_channel(2);
-        let (slices, filled) = sync_channel(2);
+        let (sender, groups) = sync_channel(QUEUED_GROUPS);
         let scan = move || {
-            // The empty key sorts first and is unused.
-            let mut last = Vec::new();
-            for mut slice in std::iter::once(Slice::default()).chain(buffers) {
-                let read = catch_sled_panic(|| {
-                    Ok(slice.fill(&open_db(dir, options)?, &mut last, slice_bytes)?)
-                });
-                let is_finished = read.is_err() || slice.is_last;
-                if slices.send(read.map(|()| slice)).is_err() || is_finished {
-                    break;
+            let scanned = catch_sled_panic(|| {
+                // The empty key sorts first and is unused.
+                let (mut db, mut after) = (db, IVec::default());
+                while let Some(last) = send_slice(&db, after, slices.take(), &sender)? {
+                    drop(db);
+                    (db, after) = (open_db(dir, options)?, last);
                 }
+                Ok(())
+            });
+            if let Err(error) = scanned {
+                // Sending fails only if the reader has already stopped with its own error.
+                drop(sender.send(Err(error)));
             }
         };
         thread::Builder::new().name("store-scan".to_owned()).spawn_scoped(scope, scan)?;
-        Ok(Self { filled, emptied, current: Slice::default(), next: 0 })
+        Ok(Self { groups, current: Vec::new().into_iter() })
     }
 
-    pub(super) fn next(&mut self) -> Result<Option<Pair<'_>>, StorageError> {
-        if self.next == self.current.entries.len() && !self.current.is_last {
-            // Sending fails if the thread has already read the last slice.
-            drop(self.emptied.send(std::mem::take(&mut self.current)));
-            self.current = self.filled.recv().map_err(std::io::Error::other)??;
-            self.next = 0;
+    pub(super) fn next(&mut self) -> Result<Option<Entry>, StorageError> {
+        loop {
+            if let Some(entry) = self.current.next() {
+                return Ok(Some(entry));
+            }
+            let Ok(group) = self.groups.recv() else { return Ok(None) };
+            self.current = group?.into_iter();
         }
-        self.next += 1;
-        Ok(self.current.get(self.next - 1))
     }
 }

@@ -12,7 +12,7 @@ use super::history::{HistoryFiles, HistoryKeys};
 use super::merged_batch::MergedBatch;
 use super::row_cipher::RowCipher;
 use super::rows::{self, ENCRYPTED_FORMAT, FORMAT, FORMAT_KEY, HEADER_KEY, HeaderRow, Totals};
-use super::{DiskOptions, StorageError, directory};
+use super::{Batch, DiskOptions, StorageError, directory};
 use crate::store::{HistoryEntry, RowChange, State};
 use crate::{failpoint, proto};
 
@@ -110,20 +110,41 @@ impl SledTree {
         self.applied
     }
 
+    /// Buffers the history changes of a batch, and merges its other changes into `pending`.
+    pub(super) fn merge(
+        &mut self,
+        batch: Batch,
+        pending: &mut MergedBatch,
+    ) -> Result<(), StorageError> {
+        let index = decode_applied_index(&batch.header)?.unwrap_or_default();
+        for change in batch.changes {
+            if let RowChange::History(id, value) = &change {
+                match value {
+                    Some(history_entry) => self.history_files.put(history_entry, index)?,
+                    None => self.history_files.remove(*id, index)?,
+                }
+            } else {
+                pending.put(change);
+            }
+        }
+        pending.set_header(batch.header);
+        if self.history_files.is_buffer_full() { self.write_history() } else { Ok(()) }
+    }
+
+    /// Writes the buffered history records. They may be ahead of sled.
+    pub(super) fn write_history(&mut self) -> Result<(), StorageError> {
+        let before = self.history_files.bytes();
+        self.history_files.commit()?;
+        self.history_growth += self.history_files.bytes() - before;
+        Ok(())
+    }
+
     /// Writes the merged changes and the resulting state header in one atomic sled batch.
     pub(super) fn write(&mut self, pending: &MergedBatch) -> Result<(), StorageError> {
         let mut batch = sled::Batch::default();
         let mut totals = self.totals;
         let applied = decode_applied_index(pending.header())?;
         for (entry, change) in pending.changes() {
-            if let RowChange::History(id, value) = change {
-                let index = applied.unwrap_or_default();
-                match value {
-                    Some(history_entry) => self.history_files.put(history_entry, index)?,
-                    None => self.history_files.remove(*id, index)?,
-                }
-                continue;
-            }
             // The write loads the same tree node, so reading the old value costs no extra I/O.
             let old = self.db.get(entry)?;
             let (_, row) = rows::encode_change(change);
@@ -133,9 +154,7 @@ impl SledTree {
         self.cipher.put_metadata(&mut batch);
         batch.insert(HEADER_KEY, HeaderRow::encode(totals, pending.header()));
         // Write the history records first, because the state header in the sled batch counts them.
-        let before = self.history_files.bytes();
-        self.history_files.commit()?;
-        self.history_growth += self.history_files.bytes() - before;
+        self.write_history()?;
         self.db.apply_batch(batch)?;
         (self.totals, self.applied) = (totals, applied);
         Ok(())
@@ -191,21 +210,22 @@ impl SledTree {
     }
 
     /// Runs one compaction step: frees part of an unlinked file, or copies about `max_bytes` bytes.
-    pub(super) fn compact_step(&mut self, max_bytes: u64) -> Result<(), StorageError> {
-        let is_freed = self.history_files.reclaim_step()?;
-        if !is_freed
+    /// Returns true if the oldest history file is ready for [`Self::drop_oldest_history`].
+    pub(super) fn compact_step(&mut self, max_bytes: u64) -> Result<bool, StorageError> {
+        Ok(!self.history_files.reclaim_step()?
             && self.history_files.bytes() > self.history_files.compaction_threshold()
-            && self.history_files.compact_oldest(max_bytes)?
-        {
-            // Make sled's latest state header durable before deleting the file. After a crash, an
-            // older one would expect history entries that only the deleted file held.
-            self.db.flush()?;
-            self.log.sync_data()?;
-            self.history_files.sync()?;
-            failpoint::point("history-durable");
-            self.history_files.drop_oldest()?;
-        }
-        Ok(())
+            && self.history_files.compact_oldest(max_bytes)?)
+    }
+
+    /// Deletes the oldest history file. All merged changes must have been written to sled.
+    pub(super) fn drop_oldest_history(&mut self) -> Result<(), StorageError> {
+        // Make sled's latest state header durable before deleting the file. After a crash, an older
+        // one would expect history entries that only the deleted file held.
+        self.db.flush()?;
+        self.log.sync_data()?;
+        self.history_files.sync()?;
+        failpoint::point("history-durable");
+        self.history_files.drop_oldest()
     }
 
     /// Makes everything written so far durable.

@@ -6,6 +6,7 @@ mod compaction;
 mod corruption;
 mod encryption;
 mod history;
+mod merging;
 mod zero_bytes;
 
 use std::fs;
@@ -18,6 +19,7 @@ use proptest::prelude::*;
 
 use super::fixtures::{BatchSource, assert_same, command, key, noise, publish, remove};
 use super::rebuild::write_diff;
+use super::scan::Slices;
 use super::sled_tree::{SledTree, catch_sled_panic};
 use super::{DiskError, DiskOptions, DiskStore, LoadResult, directory, load};
 use crate::command::Command;
@@ -166,8 +168,9 @@ fn scan_resumes_at_slice_boundary() {
     let source = run(async { write_commands(&dir, (0..60).map(nth_command).collect()).await });
     // These sizes make the scan reopen sled after every key, within a chunked row, and between
     // rows.
-    for slice in [1, 5_000, 6_144, 40_000] {
-        assert_same(&load::read_sliced(&dir, &options(), slice).unwrap(), &source.state());
+    for (unread_bytes, min_bytes) in [(0, 1), (0, 5_000), (0, 6_144), (400_000, 40_000)] {
+        let slices = Slices { unread_bytes, min_bytes };
+        assert_same(&load::read_sliced(&dir, &options(), slices).unwrap(), &source.state());
     }
 }
 
@@ -326,7 +329,7 @@ async fn queue_is_bounded_by_count_and_bytes() {
         // Every tenth batch is larger than the queue.
         let length = if number % 10 == 0 { 20_000 } else { 700 };
         disk.submit(source.step(publish(number, noise(number.into(), length)))).await;
-        let lag = disk.backlog();
+        let lag = disk.shared.queue.backlog();
         assert!(lag.batches <= 4, "{lag:?}");
         assert!(lag.bytes < 26_000, "{lag:?}");
     }

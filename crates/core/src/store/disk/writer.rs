@@ -1,5 +1,7 @@
-//! The writer thread of the on-disk store. It merges the submitted batches and writes them to sled
-//! in one atomic batch, together with the state header that records the last applied log entry.
+//! The writer thread of the on-disk store. It appends each batch's history to the history files,
+//! and merges its other changes. Those go to sled in one atomic batch, together with the state
+//! header that records the last applied log entry. Under load, that happens every few seconds, so a
+//! key that changes often is written once.
 //!
 //! A sled error is never returned to apply. Instead, the thread suspends the store: it logs the
 //! error, closes sled, and discards all batches until a rebuild is requested.
@@ -8,15 +10,15 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::history::HistoryFiles;
 use super::merged_batch::MergedBatch;
-use super::queue::{Message, QueuePermit};
+use super::queue::Message;
 use super::rebuild::{rebuild, write_diff};
 use super::sled_tree::{CompactionNeed, SledTree, catch_sled_panic, decode_applied_index};
 use super::writer_state::{NO_INDEX, WriterShared};
-use super::{Batch, DiskError, DiskOptions, StorageError, directory};
+use super::{Backlog, Batch, DiskError, DiskOptions, StorageError, directory};
 use crate::failpoint;
 use crate::store::{HistoryEntry, Store};
 
@@ -36,6 +38,8 @@ pub(super) struct DiskWriter {
     /// Messages taken from the queue but not yet handled.
     inbox: VecDeque<Message>,
     pending: MergedBatch,
+    /// The time at which the first of the `pending` changes was merged.
+    pending_since: Option<Instant>,
     tree: Option<SledTree>,
     /// The last log index that the latest rebuild wrote. Batches up to this index may still arrive,
     /// and are skipped because their changes are already on disk.
@@ -52,7 +56,16 @@ impl Drop for DiskWriter {
 impl DiskWriter {
     pub(super) fn new(dir: PathBuf, options: DiskOptions, shared: Arc<WriterShared>) -> Self {
         let (inbox, pending) = Default::default();
-        Self { dir, options, shared, inbox, pending, tree: None, rebuilt_index: None }
+        Self {
+            dir,
+            options,
+            shared,
+            inbox,
+            pending,
+            pending_since: None,
+            tree: None,
+            rebuilt_index: None,
+        }
     }
 
     /// Runs until the queue is closed and empty, then flushes and closes sled.
@@ -64,20 +77,26 @@ impl DiskWriter {
             self.inbox = messages;
             while let Some(message) = self.inbox.pop_front() {
                 match message {
-                    Message::Batch(batch, permit) => self.merge(batch, permit),
-                    Message::Sync(reply, _ticket) => {
+                    Message::Batch(batch, _permit) => self.merge(batch),
+                    Message::Write(_permit) => self.write(),
+                    Message::Sync(reply, _permit) => {
                         self.write();
                         if reply.send(self.sync()).is_err() {
                             tracing::debug!("on-disk store sync finished after its caller left");
                         }
                     }
-                    Message::Rebuild(store, _ticket) => self.rebuild(&store),
+                    Message::Rebuild(store, _permit) => self.rebuild(&store),
                     Message::Close(reply) => closing.push(reply),
                 }
             }
-            self.write();
+            let merge_time = self.options.merge_time;
+            if is_idle || self.pending_since.is_some_and(|since| since.elapsed() >= merge_time) {
+                self.write();
+            }
+            self.with_tree(|tree, _| tree.write_history());
             self.compact_history(is_idle);
         }
+        self.write();
         if self.tree.is_some()
             && let Err(error) = self.sync()
         {
@@ -125,38 +144,55 @@ impl DiskWriter {
         self.shared.written.store(applied.unwrap_or(NO_INDEX), Ordering::Release);
     }
 
-    fn merge(&mut self, batch: Batch, permit: QueuePermit) {
+    /// Runs `operation` on the open store and the pending changes. Suspends the store if it fails.
+    fn with_tree<T>(
+        &mut self,
+        operation: impl FnOnce(&mut SledTree, &mut MergedBatch) -> Result<T, StorageError>,
+    ) -> Option<T> {
+        let tree = self.tree.as_mut()?;
+        let result = catch_sled_panic(|| {
+            #[cfg(test)]
+            if self.shared.inject_disk_full.load(Ordering::Acquire) {
+                return Err(std::io::Error::from(std::io::ErrorKind::StorageFull).into());
+            }
+            operation(tree, &mut self.pending)
+        });
+        self.report_pending();
+        result.map_err(|fault| self.suspend(&fault)).ok()
+    }
+
+    fn report_pending(&self) {
+        let (entries, bytes) = (self.pending.keys() as u64, self.pending.bytes());
+        *self.shared.merged.lock() = Backlog { batches: 0, entries, bytes };
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "the time only schedules writes")]
+    fn merge(&mut self, batch: Batch) {
         if self.tree.is_none() || self.is_already_written(&batch) {
             return;
         }
-        self.pending.add(batch, permit);
-        if self.pending.bytes >= self.options.merge_bytes
-            || self.pending.sled_keys >= self.options.merge_keys
+        self.pending_since.get_or_insert_with(Instant::now);
+        self.with_tree(|tree, pending| tree.merge(batch, pending));
+        if self.pending.bytes() >= self.options.merge_bytes
+            || self.pending.keys() >= self.options.merge_keys
         {
             self.write();
         }
     }
 
+    /// Writes the pending changes to sled.
     fn write(&mut self) {
-        let pending = std::mem::take(&mut self.pending);
-        let Some(tree) = &mut self.tree else { return };
-        if pending.header.is_none() {
+        self.pending_since = None;
+        if self.pending.is_empty() {
             return;
         }
-        let written = catch_sled_panic(|| {
-            #[cfg(test)]
-            if self.shared.inject_disk_full.load(Ordering::Acquire) {
-                return Err(std::io::Error::from(std::io::ErrorKind::StorageFull).into());
-            }
-            tree.write(&pending)
+        let written = self.with_tree(|tree, pending| {
+            tree.write(&std::mem::take(pending))?;
+            Ok(tree.applied())
         });
-        match written {
-            Ok(()) => {
-                failpoint::point("store-batch-written");
-                let applied = tree.applied();
-                self.set_written_index(applied);
-            }
-            Err(fault) => self.suspend(&fault),
+        if let Some(applied) = written {
+            failpoint::point("store-batch-written");
+            self.set_written_index(applied);
         }
     }
 
@@ -186,11 +222,13 @@ impl DiskWriter {
                 "on-disk store suspended; the node continues from memory and the Raft log"
             );
         }
-        self.pending = MergedBatch::default();
         self.close();
     }
 
+    /// Drops the pending changes and closes sled.
     fn close(&mut self) {
+        (self.pending, self.pending_since) = Default::default();
+        self.report_pending();
         let tree = self.tree.take();
         if let Err(fault) = catch_sled_panic(|| {
             drop(tree);
@@ -213,7 +251,6 @@ impl DiskWriter {
     /// rebuild, so that apply never waits for the queue. No change is lost, because the last step
     /// writes the difference between the rebuilt state and the current one.
     fn rebuild(&mut self, store: &Store) {
-        self.pending = MergedBatch::default();
         self.close();
         self.shared.queue.drop_batches();
         self.inbox.retain(|message| !matches!(message, Message::Batch(..)));
@@ -229,11 +266,11 @@ impl DiskWriter {
         self.rebuilt_index = self.tree.as_ref().and_then(SledTree::applied);
     }
 
-    /// Returns how long to wait for a batch before running compaction, or `None` if no compaction
-    /// is needed.
+    /// Returns how long to wait for a batch before writing to sled or compacting, or `None` if
+    /// neither is needed.
     fn idle_timeout(&self) -> Option<Duration> {
-        let tree = self.tree.as_ref()?;
-        (tree.compaction_need() != CompactionNeed::NotNeeded).then_some(IDLE_TIMEOUT)
+        let needs_compaction = self.tree.as_ref()?.compaction_need() != CompactionNeed::NotNeeded;
+        (needs_compaction || !self.pending.is_empty()).then_some(IDLE_TIMEOUT)
     }
 
     /// Runs one step of history file compaction if one is needed. The step copies more bytes the
@@ -251,8 +288,9 @@ impl DiskWriter {
             CompactionNeed::Due => is_idle || is_turn,
             CompactionNeed::Overdue => true,
         };
-        if should_compact && let Err(fault) = catch_sled_panic(|| tree.compact_step(copied)) {
-            self.suspend(&fault);
+        if should_compact && self.with_tree(|tree, _| tree.compact_step(copied)) == Some(true) {
+            self.write();
+            self.with_tree(|tree, _| tree.drop_oldest_history());
         }
     }
 }

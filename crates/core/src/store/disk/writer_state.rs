@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::DiskOptions;
 use super::queue::Queue;
+use super::{Backlog, DiskOptions};
 
 /// The value of [`WriterShared::written`] before anything is written.
 pub(super) const NO_INDEX: u64 = u64::MAX;
@@ -15,6 +15,8 @@ pub(super) struct WriterShared {
     pub(super) queue: Queue,
     pub(super) suspended: AtomicBool,
     pub(super) written: AtomicU64,
+    /// The changes that have left the queue and wait to be written to sled.
+    pub(super) merged: Mutex<Backlog>,
     /// This node's position among the voters, and the number of voters. The voters take turns
     /// compacting their history files, and these values determine when it is this node's turn.
     pub(super) compaction_turn: Mutex<(u64, u64)>,
@@ -32,6 +34,7 @@ impl WriterShared {
             queue: Queue::new(options),
             suspended: AtomicBool::new(false),
             written: AtomicU64::new(NO_INDEX),
+            merged: Mutex::default(),
             compaction_turn: Mutex::new((0, 1)),
             #[cfg(test)]
             inject_disk_full: AtomicBool::new(false),

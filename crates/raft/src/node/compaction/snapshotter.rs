@@ -65,6 +65,8 @@ impl Snapshotter {
             ));
         };
         if self.replica.snapshots.verified() < Some(at) {
+            // After a crash, an on-disk store that is behind the snapshot would be rebuilt.
+            self.replica.disk.write_soon().await;
             build(self.tasks.host(), Arc::clone(&self.replica.snapshots), state.clone()).await?;
             self.raft.trigger().snapshot().await.map_err(io::Error::other)?;
             // Wait until Raft has registered the snapshot, which it does asynchronously, so that

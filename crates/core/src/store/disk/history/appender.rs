@@ -11,7 +11,7 @@ use crate::encryption::FileKind;
 use crate::file_io::retry_on_fd_exhaustion;
 use crate::store::HistoryEntry;
 
-/// Buffer size at which records are written out during a rebuild or while a snapshot is loaded.
+/// Buffer size at which records are written out.
 const BUFFER_BYTES: usize = 1024 * 1024;
 /// Bytes written between fsyncs of a history file. Syncing more at once would stall the Raft log's
 /// fsyncs.
@@ -115,7 +115,9 @@ impl HistoryAppender {
         self.file.file.write_all_at(&self.buffer, self.end)?;
         let written = self.buffer.len() as u64;
         self.end += written;
-        self.buffer = Vec::new();
+        self.buffer.clear();
+        // Keep the allocation only under load, when the next records follow immediately.
+        self.buffer.shrink_to(if written < BUFFER_BYTES as u64 { 0 } else { 2 * BUFFER_BYTES });
         for (entry, location) in std::mem::take(&mut self.pending) {
             entry.set_location(location);
         }

@@ -3,7 +3,7 @@
 //! record with an empty row is a tombstone.
 
 use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -24,6 +24,8 @@ const MAGIC_BYTES: u64 = 8;
 const HEADER_BYTES: usize = 4 + 4 + 8 + 8;
 /// Maximum row size: enough for the largest content and its metadata.
 const MAX_ROW_BYTES: u32 = 64 * 1024 * 1024;
+/// Size of the reads that load a file. It fits in a CPU cache.
+const READ_BYTES: usize = 128 * 1024;
 
 /// The encryption of new history files.
 #[derive(Debug, Clone, Default)]
@@ -117,6 +119,27 @@ impl RecordLocation {
         let mut record = vec![0; self.bytes as usize];
         self.file.file.read_exact_at(&mut record, self.offset)?;
         Ok(record.into())
+    }
+
+    /// Returns whether both records start in the same block of one file.
+    pub(super) fn shares_read_with(&self, other: &Self) -> bool {
+        let block = |it: &Self| (it.file.number, it.offset / READ_BYTES as u64);
+        block(self) == block(other)
+    }
+
+    /// Returns the raw bytes of several records of one file, sorted by offset, with a single read.
+    pub(super) fn read_all(locations: &[Self]) -> io::Result<Vec<Bytes>> {
+        let (Some(first), Some(last)) = (locations.first(), locations.last()) else {
+            return Ok(Vec::new());
+        };
+        let position = |offset: u64| usize::try_from(offset - first.offset).unwrap_or(usize::MAX);
+        let mut block = vec![0; position(last.end())];
+        first.file.file.read_exact_at(&mut block, first.offset)?;
+        let block = Bytes::from(block);
+        Ok(locations
+            .iter()
+            .map(|it| block.slice(position(it.offset)..position(it.end())))
+            .collect())
     }
 
     /// Validates and decrypts the raw bytes of this record, which belongs to history entry `id`.
@@ -222,6 +245,13 @@ impl Read for OffsetReader {
     }
 }
 
+/// A record that passed its checksum.
+pub(super) struct ScannedRecord {
+    pub(super) id: u64,
+    /// The record's location, or `None` for a tombstone.
+    pub(super) location: Option<RecordLocation>,
+}
+
 /// Reads a history file's records in order. Stops at the first record above log index `applied`, at
 /// a torn record, or at the end of the file.
 pub(super) struct RecordReader {
@@ -238,31 +268,40 @@ impl RecordReader {
         // Offset 0 marks a file without a valid header: it yields no records and needs truncation.
         let offset = if file.first_record > 0 { offset.max(file.first_record) } else { 0 };
         let reader = OffsetReader { file: Arc::clone(&file), offset };
-        let source = BufReader::with_capacity(1024 * 1024, reader);
+        let source = BufReader::with_capacity(READ_BYTES, reader);
         Self { file, source, offset, applied }
     }
 
-    pub(super) fn next(&mut self) -> Result<Option<(FileRecord, RecordLocation)>, StorageError> {
+    pub(super) fn next(&mut self) -> io::Result<Option<ScannedRecord>> {
         let mut header = [0; HEADER_BYTES];
         if self.offset < MAGIC_BYTES || !is_complete(self.source.read_exact(&mut header))? {
             return Ok(None);
         }
-        let HistoryRecordHeader { length, index, .. } = HistoryRecordHeader::decode(header);
+        let HistoryRecordHeader { crc, length, index, id } = HistoryRecordHeader::decode(header);
         if length > MAX_ROW_BYTES || Some(index) > self.applied {
             return Ok(None);
         }
-        let mut record = vec![0; HEADER_BYTES + length as usize];
-        let (first, row) = record.split_at_mut(HEADER_BYTES);
-        first.copy_from_slice(&header);
-        if !is_complete(self.source.read_exact(row))? {
+        let [_, _, _, _, covered @ ..] = header;
+        let mut computed = crc32c::crc32c(&covered);
+        let mut remaining = length as usize;
+        while remaining > 0 {
+            let buffered = self.source.fill_buf()?;
+            let part = buffered.get(..remaining).unwrap_or(buffered);
+            if part.is_empty() {
+                return Ok(None);
+            }
+            computed = crc32c::crc32c_append(computed, part);
+            let read = part.len();
+            self.source.consume(read);
+            remaining -= read;
+        }
+        if computed != crc {
             return Ok(None);
         }
-        let bytes =
-            u32::try_from(record.len()).map_err(|_| StorageError::Malformed("history part"))?;
-        let Some(record) = FileRecord::decode(&record.into()) else { return Ok(None) };
+        let bytes = u32::try_from(HEADER_BYTES).unwrap_or(u32::MAX) + length;
         let location = RecordLocation { file: Arc::clone(&self.file), offset: self.offset, bytes };
         self.offset = location.end();
-        Ok(Some((record, location)))
+        Ok(Some(ScannedRecord { id, location: (length > 0).then_some(location) }))
     }
 
     /// Returns whether the file has no magic number or has data after the last record read.

@@ -25,12 +25,12 @@ fn content(entry: &HistoryEntry) -> Vec<u8> {
 
 fn found(dir: &Path, applied: u64) -> String {
     let found = read(dir, Some(applied), &Keys::default()).unwrap();
-    found.values().map(|entry| String::from_utf8(content(entry)).unwrap()).collect()
+    found.iter().map(|entry| String::from_utf8(content(entry)).unwrap()).collect()
 }
 
 fn reopened(dir: &Path, file_bytes: u64, applied: u64) -> HistoryFiles {
     let records =
-        read(dir, Some(applied), &Keys::default()).unwrap().into_values().map(Arc::new).collect();
+        read(dir, Some(applied), &Keys::default()).unwrap().into_iter().map(Arc::new).collect();
     HistoryFiles::open(dir, file_bytes, Some(applied), records, HistoryKeys::default()).unwrap()
 }
 

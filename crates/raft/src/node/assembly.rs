@@ -16,7 +16,7 @@ use super::history_retention::HistoryTrimmer;
 use super::notifications::Notifications;
 use super::readiness::Readiness;
 use super::settings::NodeSettings;
-use super::startup::election::elect_if_only_voter;
+use super::startup::election::EarlyElection;
 use crate::admin::backup::BackupDir;
 use crate::encryption::rewriter::{Rewriter, RewriterParts};
 use crate::encryption::rotation::KeyRotator;
@@ -185,11 +185,11 @@ pub(super) struct ClusterTasks {
 
 impl ClusterTasks {
     pub(super) fn spawn(self, context: &NodeContext, runtime: &Handle) {
-        let NodeContext { raft, peers, leadership, tasks, .. } = context;
+        let NodeContext { leadership, tasks, .. } = context;
         tasks.spawn(runtime, Arc::clone(leadership).track(Arc::clone(tasks)));
         tasks.spawn(runtime, self.heartbeats.run());
         tasks.spawn(runtime, Arc::new(self.latency).run());
-        tasks.spawn(runtime, elect_if_only_voter(raft.clone(), Arc::clone(peers)));
+        tasks.spawn(runtime, EarlyElection::new(context).run());
         tasks.spawn(runtime, self.eligibility.run());
         tasks.spawn(runtime, self.bootstrapper.run());
         tasks.spawn(runtime, self.prober.run(self.conflicts));

@@ -1,15 +1,80 @@
-//! Shortens the startup of a single-voter cluster.
+//! Starts an election early when no leader can exist, which shortens the startup of a cluster.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use openraft::rt::WatchReceiver as _;
+
+use crate::membership::current_leader::Leadership;
+use crate::membership::handshake_results::PeerStatuses;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Raft;
+use crate::node::tasks::NodeTasks;
 use crate::peer::pool::PeerPool;
 
-/// Starts an election immediately if this node is the only voter.
-pub(crate) async fn elect_if_only_voter(raft: Raft, peers: Arc<PeerPool>) {
-    let mut voters = peers.members().into_iter().filter(|it| it.is_voter);
-    let is_alone = voters.next().is_some_and(|it| it.id == peers.id) && voters.next().is_none();
-    if is_alone && raft.trigger().elect(false).await.is_err() {
-        tracing::warn!("Raft stopped before it could start an election");
+/// Interval at which the results of the first handshakes are checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The task that runs once after a node has started.
+pub(crate) struct EarlyElection {
+    raft: Raft,
+    peers: Arc<PeerPool>,
+    statuses: Arc<PeerStatuses>,
+    leadership: Arc<Leadership>,
+    tasks: Arc<NodeTasks>,
+}
+
+impl EarlyElection {
+    pub(crate) fn new(context: &NodeContext) -> Self {
+        Self {
+            raft: context.raft.clone(),
+            peers: Arc::clone(&context.peers),
+            statuses: Arc::clone(&context.peer_statuses),
+            leadership: Arc::clone(&context.leadership),
+            tasks: Arc::clone(&context.tasks),
+        }
+    }
+
+    /// Starts an election immediately if this node is the only voter. Otherwise, starts one if a
+    /// majority is running and has no leader, as after a restart of all nodes.
+    pub(crate) async fn run(self) {
+        let voters = self.peers.members().into_iter().filter(|it| it.is_voter);
+        let mut voters: Vec<_> = voters.map(|it| it.id).collect();
+        voters.sort_unstable();
+        let Ok(position) = voters.binary_search(&self.peers.id) else { return };
+        let is_alone = voters.len() == 1;
+        if !is_alone && !self.await_turn(position, voters.len()).await {
+            return;
+        }
+        // With a pre-vote, the election cannot disturb a leader that this node has not seen yet.
+        if self.raft.trigger().elect(!is_alone).await.is_err() {
+            tracing::warn!("Raft stopped before it could start an election");
+        }
+    }
+
+    /// Waits for a majority without a leader, and then for a delay that differs between voters, so
+    /// that they do not split the vote. Returns false if Raft's own timer is due first, or if an
+    /// election has started.
+    async fn await_turn(&self, position: usize, voters: usize) -> bool {
+        let timeout = self.peers.timing().election_min;
+        let term = || self.raft.metrics().borrow_watched().current_term;
+        let (first_term, started) = (term(), tokio::time::Instant::now());
+        while self.waiting_voters() < voters / 2 {
+            if started.elapsed() >= timeout || !self.tasks.sleep(CHECK_INTERVAL).await {
+                return false;
+            }
+        }
+        let delay = timeout / 8 * u32::try_from(position).unwrap_or(0);
+        self.tasks.sleep(delay).await && term() == first_term && !self.leadership.has_had_contact()
+    }
+
+    /// Returns the number of other voters that respond but are not ready.
+    fn waiting_voters(&self) -> usize {
+        let others = self.peers.others().into_iter().filter(|it| it.is_voter);
+        let statuses =
+            others.map(|it| self.statuses.get(&self.peers.address_of(it.id, &it.member.peer)));
+        statuses
+            .filter(|it| it.is_reachable && it.peer_info.as_ref().is_some_and(|it| !it.is_ready))
+            .count()
     }
 }

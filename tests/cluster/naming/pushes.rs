@@ -77,3 +77,19 @@ async fn unchanged_list_is_not_pushed_when_client_reconnects() {
     before.register("s", 81).await;
     subscriber.wait_for_push(&[80, 81]).await;
 }
+
+#[tokio::test]
+async fn unchanged_list_is_not_pushed_to_subscriber_that_joined_after_last_change() {
+    let cluster = Cluster::start(1).await;
+    let mut before = NamingClient::connect(&cluster, 0).await;
+    before.register("s", 80).await;
+    let mut subscriber = NamingClient::connect(&cluster, 0).await;
+    assert_eq!(subscriber.subscribe("s").await, [80]);
+    subscriber.wait_for_push(&[80]).await;
+    let mut after = NamingClient::connect(&cluster, 0).await;
+    after.register("s", 80).await;
+    // As in the previous test, this asserts that no push precedes the new subscription's first one.
+    assert_eq!(subscriber.subscribe("other").await, NONE);
+    before.register("s", 81).await;
+    subscriber.wait_for_push(&[80, 81]).await;
+}

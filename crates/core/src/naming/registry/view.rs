@@ -144,6 +144,18 @@ impl Registry {
             .map_or(contents.last_absent_change, |service| service.changed)
     }
 
+    /// Returns the current [`ServiceView::refreshed_ms`] of a service, or `None` if its last change
+    /// is no longer `changed`.
+    #[must_use]
+    pub fn refreshed_ms_if_unchanged(&self, service: &ServiceKey, changed: u64) -> Option<u64> {
+        let contents = self.read();
+        let now_ms = contents.now_us() / 1000;
+        match contents.services.get(service) {
+            Some(current) => (current.changed == changed).then(|| current.refreshed_ms.max(now_ms)),
+            None => (contents.last_absent_change == changed).then_some(now_ms),
+        }
+    }
+
     /// Returns the superseded clients of a service: those whose every instance address was later
     /// registered by another client, even if that client has since deregistered it.
     #[must_use]

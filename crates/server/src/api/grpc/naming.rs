@@ -285,6 +285,9 @@ pub(super) async fn subscribe(context: RequestContext<'_>, fields: &JsonFields) 
     let result = || {
         check::clusters(&clusters).map_err(invalid)?;
         let key = caller.authorize(sent_service.key()?)?;
+        if subscribes {
+            naming.prepare_subscription(&key);
+        }
         let registered = connection.with_services(|services| {
             if !subscribes {
                 services.subscribed.remove(&*key);

@@ -196,6 +196,7 @@ mod tests {
             filter: InstanceFilter::default(),
             changed: list.changed,
             built_at: Instant::now(),
+            stamped_at: Instant::now(),
             cache_millis: 0,
             body: Bytes::from_static(b"{}"),
         };

@@ -160,13 +160,27 @@ pub(super) fn write(
     serde_json::to_vec(&info).map(Bytes::from).unwrap_or_default()
 }
 
-#[derive(Debug)]
+/// Returns a copy of a serialized list with another `lastRefTime`, or `None` if it has no such
+/// field.
+pub(super) fn with_timestamp(body: &[u8], refreshed_ms: u64) -> Option<Bytes> {
+    const FIELD: &[u8] = br#"],"lastRefTime":"#;
+    // Only constants and booleans follow the field, so the last match is never in a client's text.
+    let tail = body.strip_suffix(b"}")?;
+    let start = tail.windows(FIELD.len()).rposition(|window| window == FIELD)? + FIELD.len();
+    let (before, rest) = body.split_at_checked(start)?;
+    let after = rest.get(rest.iter().position(|byte| !byte.is_ascii_digit())?..)?;
+    Some([before, refreshed_ms.to_string().as_bytes(), after].concat().into())
+}
+
+#[derive(Debug, Clone)]
 pub(super) struct CachedBody {
     pub(super) form: ListFormat,
     pub(super) filter: InstanceFilter,
     /// The registry's change counter when the body was built.
     pub(super) changed: u64,
     pub(super) built_at: Instant,
+    /// The time at which the body's `lastRefTime` was set.
+    pub(super) stamped_at: Instant,
     pub(super) cache_millis: u64,
     pub(super) body: Bytes,
 }
@@ -188,12 +202,16 @@ impl InstanceListCache {
         predicate: impl Fn(&CachedBody) -> bool,
     ) -> Option<Bytes> {
         let cache = self.0.lock();
-        cache
-            .bodies
-            .get(key)?
-            .iter()
-            .find(|cached| predicate(cached))
-            .map(|cached| cached.body.clone())
+        Some(cache.bodies.get(key)?.iter().find(|cached| predicate(cached))?.body.clone())
+    }
+
+    /// Like [`Self::get`], but returns the complete cache entry.
+    pub(super) fn entry(
+        &self,
+        key: &ServiceKey,
+        predicate: impl Fn(&CachedBody) -> bool,
+    ) -> Option<CachedBody> {
+        self.0.lock().bodies.get(key)?.iter().find(|cached| predicate(cached)).cloned()
     }
 
     /// Removes all lists of a service.
@@ -227,5 +245,43 @@ impl InstanceListCache {
             *bytes += cached.body.len();
             entries.push(cached);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::naming::InstanceId;
+
+    use super::*;
+
+    #[test]
+    fn with_timestamp_equals_rebuilt_list_despite_lookalike_metadata() {
+        let instance = Instance {
+            ip: "127.0.0.1".into(),
+            port: 80,
+            cluster: None,
+            weight: 1.0,
+            enabled: true,
+            healthy: true,
+            metadata: [("lastRefTime", r#"],"lastRefTime":7}"#)].into_iter().collect(),
+            id: InstanceId::Simple,
+        };
+        let list = |form, refreshed_ms| {
+            let service = Service {
+                key: ServiceKey::new("public", "G", "orders").unwrap(),
+                changed: 1,
+                refreshed_ms,
+                settings: None,
+                instances: vec![instance.clone()],
+                is_ephemeral: true,
+                exists: true,
+            };
+            write(&service, form, &InstanceFilter::default(), 10_000)
+        };
+        use ListFormat::{Grpc, Hosts, Http, Legacy, LegacyUdp, Udp};
+        for form in [Http, Grpc, Legacy, Udp, LegacyUdp] {
+            assert_eq!(with_timestamp(&list(form, 999), 1000), Some(list(form, 1000)), "{form:?}");
+        }
+        assert_eq!(with_timestamp(&list(Hosts, 999), 1000), None);
     }
 }

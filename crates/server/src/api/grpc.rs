@@ -5,6 +5,7 @@
 //! its streams, and the state is removed when it closes. [`driver`] drives one connection over
 //! [`http2`].
 
+mod admission;
 mod agent;
 mod ai;
 mod ai_request;
@@ -44,6 +45,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::admission::{AcceptPacer, Admission, Connecting};
 use self::connection::{Connection, Setup, SetupResult};
 use self::driver::ConnectionDriver;
 use self::fuzzy_watch::FuzzyPatterns;
@@ -98,6 +100,13 @@ pub(crate) struct GrpcState {
     connection_numbers: AtomicU64,
     push_ids: AtomicU64,
     push_scheduler: PushScheduler,
+    admission: Admission<Connection>,
+}
+
+impl Connecting for Connection {
+    fn is_established(&self) -> bool {
+        self.setup().is_some()
+    }
 }
 
 impl Deref for Server {
@@ -186,6 +195,7 @@ impl Server {
     }
 
     pub(crate) fn new(app: App, limits: ConnectionLimits) -> Self {
+        let workers = std::thread::available_parallelism().map_or(1, usize::from);
         Self(Arc::new(GrpcState {
             app,
             connections: Mutex::default(),
@@ -197,9 +207,8 @@ impl Server {
             limits,
             connection_numbers: AtomicU64::new(0),
             push_ids: AtomicU64::new(0),
-            push_scheduler: PushScheduler::new(
-                std::thread::available_parallelism().map_or(1, usize::from),
-            ),
+            push_scheduler: PushScheduler::new(workers),
+            admission: Admission::new(workers),
         }))
     }
 }
@@ -214,9 +223,14 @@ pub(crate) async fn serve(listener: TcpListener, server: Server, stop: Cancellat
         tasks.spawn(stop.clone().run_until_cancelled_owned(feed));
     }
     let local_port = listener.local_addr().map_or(0, |address| address.port());
+    let mut pacer = AcceptPacer::default();
     loop {
+        let next = async {
+            pacer.wait(&server.admission, &listener).await;
+            accept(&listener).await
+        };
         let (stream, peer) = tokio::select! {
-            accepted = accept(&listener) => accepted,
+            accepted = next => accepted,
             () = stop.cancelled() => break,
         };
         let is_free = server.connections.lock().len() < server.limits.connections;
@@ -247,7 +261,9 @@ async fn run_connection(guard: ConnectionGuard, stream: TcpStream, stop: Cancell
     drop(stream.set_nodelay(true));
     let Some(tls) = &guard.server.app.http.tls else { return serve_stream(guard, stream).await };
     let metrics = &guard.server.app.metrics;
-    let received = tls.accept(stream, guard.connection.peer.ip(), Protocol::Grpc, metrics);
+    let on_handshake = || guard.server.admission.add(&guard.connection);
+    let peer = guard.connection.peer.ip();
+    let received = tls.accept(stream, peer, Protocol::Grpc, metrics, on_handshake);
     match stop.run_until_cancelled(received).await {
         Some(Ok(AcceptedStream::Plain(stream))) => serve_stream(guard, stream).await,
         Some(Ok(AcceptedStream::Tls(stream))) => Box::pin(serve_stream(guard, stream)).await,

@@ -9,11 +9,10 @@ use quorate_raft::types::{Member, NodeId};
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
 use crate::api::dns::DnsSockets;
+use crate::platform::fd_limit::LISTEN_BACKLOG;
 use crate::settings::endpoint::Endpoint;
 use crate::settings::{SettingNames, Settings};
 
-/// Accept queue length, sized for many clients that reconnect at once.
-const BACKLOG: u32 = 4096;
 /// Maximum time that startup waits for the Raft membership before it skips the reachability check.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -157,7 +156,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
-    socket.listen(BACKLOG)
+    socket.listen(LISTEN_BACKLOG)
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use quorate_raft::node::connection_limit::ConnectionLimiter;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+/// Accept queue length of a listener, sized for many clients that reconnect at once.
+pub(crate) const LISTEN_BACKLOG: u32 = 4096;
 /// File descriptors reserved for the log, the store, snapshots, listeners and outgoing connections.
 const RESERVED_FILES: u64 = 384;
 /// Number of connections reserved for other Quorate nodes.

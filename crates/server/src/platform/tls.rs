@@ -60,9 +60,10 @@ struct Acceptors {
 
 impl Acceptors {
     fn new(content: &TlsFiles) -> Result<Self, TlsFileError> {
-        let acceptor =
-            |protocol| content.server_config(protocol).map(|config| Arc::new(config).into());
-        Ok(Self { http: acceptor(b"http/1.1")?, grpc: acceptor(b"h2")? })
+        let (http, mut grpc) = (content.server_config(b"http/1.1")?, content.server_config(b"h2")?);
+        // A gRPC client reconnects to another node or process, which cannot resume its session.
+        grpc.send_tls13_tickets = 0;
+        Ok(Self { http: Arc::new(http).into(), grpc: Arc::new(grpc).into() })
     }
 }
 
@@ -92,7 +93,8 @@ impl Tls {
         Ok(Self { files, is_required, acceptors, handshakes })
     }
 
-    /// Waits for a connection's first byte, and performs the handshake if it starts TLS.
+    /// Waits for a connection's first byte, and performs the handshake if it starts TLS. Calls
+    /// `on_handshake` before the handshake.
     ///
     /// # Errors
     /// The client times out or disconnects, or the handshake fails.
@@ -102,6 +104,7 @@ impl Tls {
         peer: IpAddr,
         protocol: Protocol,
         metrics: &Metrics,
+        on_handshake: impl FnOnce(),
     ) -> io::Result<AcceptedStream> {
         let mut first = [0];
         timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first)).await??;
@@ -118,6 +121,7 @@ impl Tls {
                 AcceptedStream::PlaintextRejected(stream)
             });
         }
+        on_handshake();
         let acceptor = match protocol {
             Protocol::Http => self.acceptors.read().http.clone(),
             Protocol::Grpc => self.acceptors.read().grpc.clone(),

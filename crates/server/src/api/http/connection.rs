@@ -154,7 +154,8 @@ async fn accept_all(
                 let tracker = connections;
                 let (tls, connections, stop) = (Arc::clone(tls), connections.clone(), stop.clone());
                 let receive = async move {
-                    let received = tls.accept(stream, peer.ip(), Protocol::Http, &open.metrics);
+                    let received =
+                        tls.accept(stream, peer.ip(), Protocol::Http, &open.metrics, || ());
                     // Serve the connection in a new task, so that this task's memory for the TLS
                     // handshake is freed.
                     match stop.run_until_cancelled(received).await {

@@ -9,7 +9,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, ParsedCertificate};
 use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{CipherSuite, ClientConfig, RootCertStore, ServerConfig};
 
 use super::key_type::UnsupportedKey;
 use super::pem::{self, PemError};
@@ -282,7 +282,12 @@ impl TlsFiles {
     /// # Errors
     /// A file is invalid, or the key does not match the certificate.
     pub(crate) fn server_config(&self, protocol: &[u8]) -> Result<ServerConfig, TlsFileError> {
-        let provider = Arc::new(default_provider());
+        let mut provider = default_provider();
+        // Prefer the TLS 1.3 suite whose hash, SHA-256, most CPUs compute in hardware.
+        provider
+            .cipher_suites
+            .sort_by_key(|it| it.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+        let provider = Arc::new(provider);
         let certified_key = SingleCertAndKey::from(self.certified_key()?);
         let clients: Arc<dyn ClientCertVerifier> = match &self.authorities {
             None => Arc::new(NoClientAuth),
@@ -301,6 +306,7 @@ impl TlsFiles {
             .with_client_cert_verifier(clients)
             .with_cert_resolver(Arc::new(certified_key));
         tls_config.alpn_protocols = vec![protocol.to_vec()];
+        tls_config.ignore_client_order = true;
         Ok(tls_config)
     }
 }

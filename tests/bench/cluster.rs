@@ -12,7 +12,7 @@ use crate::http::{config_path, data_id};
 use crate::measure::ResourceUsage;
 use crate::options::Options;
 use crate::process::{self, Launch, Server};
-use crate::{control, etcd, http, nodes, rnacos, wait};
+use crate::{control, etcd, http, log_baseline, nodes, rnacos, wait};
 
 /// A key that only the readiness checks write.
 const PROBE_KEY: u64 = 99_999_999;
@@ -40,6 +40,8 @@ pub(crate) enum Kind {
     Echo,
     /// Baseline: one `send` call per held long poll.
     Sends,
+    /// Baseline: three processes that replicate and fsync request bodies, and do nothing else.
+    LogOnly,
 }
 
 impl Kind {
@@ -52,6 +54,7 @@ impl Kind {
             Self::Nacos => "nacos",
             Self::Echo => "echo",
             Self::Sends => "sends",
+            Self::LogOnly => "log-only",
         }
     }
 
@@ -66,7 +69,7 @@ impl Kind {
         match self {
             Self::Quorate | Self::Baseline => Some("quorate_log_fsyncs_total"),
             Self::Etcd => Some("etcd_disk_wal_fsync_duration_seconds_count"),
-            Self::Rnacos | Self::Nacos | Self::Echo | Self::Sends => None,
+            Self::Rnacos | Self::Nacos | Self::Echo | Self::Sends | Self::LogOnly => None,
         }
     }
 }
@@ -108,6 +111,7 @@ impl Cluster {
             }
             Kind::Etcd => etcd::launches(count, directory.path())?,
             Kind::Rnacos => rnacos::launches(count, directory.path())?,
+            Kind::LogOnly => log_baseline::launches(directory.path())?,
             Kind::Nacos => (vec![options.nacos.context("--nacos is not set")?], Vec::new()),
             Kind::Echo | Kind::Sends => {
                 (Vec::new(), vec![baseline_launch(kind, directory.path())?])
@@ -185,7 +189,7 @@ impl Cluster {
     pub(crate) fn write(&self, address: SocketAddr, key: u64, content: &str) -> bool {
         match self.kind {
             Kind::Etcd => etcd::put_once(address, &data_id(key), content).is_ok(),
-            Kind::Quorate | Kind::Baseline | Kind::Rnacos | Kind::Nacos => {
+            Kind::Quorate | Kind::Baseline | Kind::Rnacos | Kind::Nacos | Kind::LogOnly => {
                 control::publish(address, &data_id(key), content)
             }
             Kind::Echo | Kind::Sends => true,

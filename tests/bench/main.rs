@@ -3,7 +3,7 @@
 //! `cargo bench -p quorate-server --bench bench -- SCENARIO` starts the servers, alternates the
 //! load between them and prints the median of several rounds. The baselines are another Quorate
 //! binary (`--baseline`), Nacos (`--nacos`), etcd (if installed), r-nacos (`RNACOS_BIN`), a bare
-//! hyper server and a loop of `send` calls. A missed target is printed but does not fail the run,
+//! hyper server, a minimal replicated log and a loop of `send` calls. A missed target is printed but does not fail the run,
 //! because the machine may have been busy.
 #![expect(clippy::print_stdout, reason = "the benchmark prints its results to stdout")]
 
@@ -22,6 +22,7 @@ mod grpc;
 mod http;
 mod large_service;
 mod load;
+mod log_baseline;
 mod mcp_lookup;
 mod measure;
 mod naming;
@@ -67,6 +68,9 @@ fn main() -> anyhow::Result<()> {
     }
     if scenario == Scenario::Sends {
         return send_baseline::serve();
+    }
+    if scenario == Scenario::LogOnly {
+        return log_baseline::serve(&options.log_baseline);
     }
     let limit = process::raise_open_files()?;
     let mut options = options;

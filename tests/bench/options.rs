@@ -49,6 +49,9 @@ pub(crate) enum Scenario {
     /// Runs the `send` loop baseline server. Used internally by the benchmark.
     #[value(hide = true)]
     Sends,
+    /// Runs the replicated log baseline server. Used internally by the benchmark.
+    #[value(hide = true)]
+    LogOnly,
 }
 
 /// Benchmarks Quorate and its baselines in alternating rounds and prints the medians.
@@ -161,6 +164,19 @@ pub(crate) struct Options {
     pub(crate) large_service: LargeServiceOptions,
     #[command(flatten)]
     pub(crate) reconnect: ReconnectOptions,
+    #[command(flatten)]
+    pub(crate) log_baseline: LogBaselineOptions,
+}
+
+/// Options that the benchmark passes to a process of the replicated log baseline.
+#[derive(Args)]
+pub(crate) struct LogBaselineOptions {
+    #[arg(long, hide = true)]
+    pub(crate) log_file: Option<PathBuf>,
+    #[arg(long, hide = true)]
+    pub(crate) log_http: Option<SocketAddr>,
+    #[arg(long, hide = true)]
+    pub(crate) log_leader: Option<SocketAddr>,
 }
 
 /// Options of the `large-service` scenario.

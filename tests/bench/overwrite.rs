@@ -17,7 +17,7 @@ const MAX_LATENCY_MS: f64 = 150.0;
 
 /// Runs the load on each system in turn for `seconds` per round and prints one table.
 pub(crate) fn run(options: &Options, seconds: f64) -> anyhow::Result<()> {
-    let clusters = start_systems(&[Kind::Quorate, Kind::Etcd], 3, options);
+    let clusters = start_systems(&[Kind::Quorate, Kind::Etcd, Kind::LogOnly], 3, options);
     let clients = options.clients.iter().copied().max().unwrap_or(1);
     let mut table = Table::new(&[
         "load", "system", "ops/s", "p50 ms", "p99 ms", "p99.9 ms", "max ms", "errors",

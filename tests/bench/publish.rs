@@ -1,4 +1,5 @@
-//! The `publish` scenario: writes spread over three nodes, compared with etcd and r-nacos.
+//! The `publish` scenario: writes spread over three nodes, compared with etcd, r-nacos and a
+//! minimal replicated log.
 
 use std::time::Duration;
 
@@ -45,7 +46,12 @@ impl Load {
         let target = |etcd, rnacos| match baseline {
             Kind::Etcd => Some(etcd),
             Kind::Rnacos => Some(rnacos),
-            Kind::Quorate | Kind::Baseline | Kind::Nacos | Kind::Echo | Kind::Sends => None,
+            Kind::Quorate
+            | Kind::Baseline
+            | Kind::Nacos
+            | Kind::Echo
+            | Kind::Sends
+            | Kind::LogOnly => None,
         };
         match (self.size, self.clients, self.rate) {
             (128, 1, None) => target(0.8, 0.6),
@@ -63,7 +69,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     if let Some(seconds) = options.overwrite {
         return overwrite::run(options, seconds);
     }
-    let mut clusters = start_systems(&[Kind::Quorate, Kind::Etcd, Kind::Rnacos], 3, options);
+    let mut clusters =
+        start_systems(&[Kind::Quorate, Kind::Etcd, Kind::Rnacos, Kind::LogOnly], 3, options);
     let mut table = Table::new(&LOAD_HEADER);
     for load in loads(options) {
         report::progress(&format!("publish, {}", load.name()));

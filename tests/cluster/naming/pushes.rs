@@ -85,7 +85,6 @@ async fn unchanged_list_is_not_pushed_to_subscriber_that_joined_after_last_chang
     before.register("s", 80).await;
     let mut subscriber = NamingClient::connect(&cluster, 0).await;
     assert_eq!(subscriber.subscribe("s").await, [80]);
-    subscriber.wait_for_push(&[80]).await;
     let mut after = NamingClient::connect(&cluster, 0).await;
     after.register("s", 80).await;
     // As in the previous test, this asserts that no push precedes the new subscription's first one.

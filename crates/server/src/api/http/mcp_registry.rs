@@ -71,7 +71,7 @@ async fn serve_connection(
         debug!(%error, "failed to set TCP_USER_TIMEOUT");
     }
     let accepted = match &app.http.tls {
-        Some(tls) => tls.accept(stream, peer, Protocol::Http, &app.metrics).await,
+        Some(tls) => tls.accept(stream, peer, Protocol::Http, &app.metrics, || ()).await,
         None => Ok(AcceptedStream::Plain(stream)),
     };
     match accepted {

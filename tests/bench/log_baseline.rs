@@ -4,6 +4,7 @@
 //! followers in batches, and a request is acknowledged once two processes have fsynced it. Nothing
 //! is parsed, checksummed, stored or applied, and there are no elections. No replicated store can
 //! be much faster on the same machine.
+#![expect(clippy::disallowed_methods, reason = "the tasks run until the process is killed")]
 
 use std::convert::Infallible;
 use std::fs::File;

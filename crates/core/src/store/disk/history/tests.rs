@@ -128,13 +128,13 @@ fn compaction_deletes_oldest_files_and_keeps_live_entries() {
     }
     assert!(history_files.older.front().unwrap().0.number > 5);
     let loaded = read(temp_dir.path(), Some(99), &Keys::default()).unwrap();
-    assert!(loaded.keys().copied().eq([1].into_iter().chain(51..=60)));
+    assert!(loaded.iter().map(|entry| entry.id).eq([1].into_iter().chain(51..=60)));
     // Removed entries must stay readable too, because a state snapshot may still hold them.
     for (entry, want) in records.iter().zip(&contents) {
         assert!(content(entry) == *want, "{}", entry.id);
     }
     let want = |id: u64| &contents[usize::try_from(id).unwrap() - 1];
-    assert!(loaded.values().all(|entry| content(entry) == *want(entry.id)));
+    assert!(loaded.iter().all(|entry| content(entry) == *want(entry.id)));
     // `records` holds the last references to the deleted files, so their space can be freed only
     // after it is dropped.
     let unlinked = history_files.unlinked.len();
@@ -216,7 +216,7 @@ proptest! {
             states.push(now);
         }
         let loaded = read(dir, Some(states.len() as u64), &Keys::default()).unwrap();
-        prop_assert!(loaded.keys().eq(states.last().unwrap()));
-        prop_assert!(loaded.values().all(|entry| content(entry) == b"0123456789"));
+        prop_assert!(loaded.iter().map(|entry| &entry.id).eq(states.last().unwrap()));
+        prop_assert!(loaded.iter().all(|entry| content(entry) == b"0123456789"));
     }
 }

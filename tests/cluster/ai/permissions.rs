@@ -46,7 +46,7 @@ impl Registry {
             this.ok(this.admin(), "POST", &card_path(namespace, &card(name, "1"))).await;
         }
         this.ids = [ids[0].clone(), ids[1].clone()];
-        this.auth.cluster.wait_converged().await;
+        this.auth.wait_applied().await;
         this
     }
 
@@ -180,7 +180,7 @@ async fn check_author_cannot_write_other_names(registry: &Registry) {
     assert_eq!(response.await.unwrap().status, 403);
     let delete = format!("{MCP}?namespaceId=dev&mcpName=weather&mcpId={hidden_id}");
     assert_ne!(registry.call(author, "DELETE", &delete).await.status, 200);
-    registry.auth.cluster.wait_converged().await;
+    registry.auth.wait_applied().await;
     for path in [format!("{MCP}/list?namespaceId=dev"), format!("{A2A}/list?namespaceId=dev")] {
         let page = registry.ok(registry.admin(), "GET", &path).await;
         for item in [&page["pageItems"][0], &page["pageItems"][1]] {

@@ -122,7 +122,7 @@ async fn populate(auth: &AuthCluster) {
         let extra = if server["protocol"] == "stdio" { "" } else { &endpoint };
         write(auth, "POST", &format!("{}&{extra}", server_path(namespace, &server))).await;
     }
-    auth.cluster.wait_converged().await;
+    auth.wait_applied().await;
 }
 
 const ALL: [&str; 6] = [
@@ -268,7 +268,7 @@ async fn check_paging(auth: &AuthCluster, clients: &[Client]) {
             for name in ["a.example/one", "a.example/two"] {
                 write(auth, "POST", &server_path("public", &server(name, "1", "stdio"))).await;
             }
-            auth.cluster.wait_converged().await;
+            auth.wait_applied().await;
         }
     }
     assert_eq!(seen, ALL);

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::harness::{Client, Cluster, CommandOutput, Options, quorate};
+use crate::harness::{Client, Cluster, CommandOutput, Options, READY_TIMEOUT, quorate, wait_until};
 
 /// The error messages for an unauthenticated caller and for a caller without permission.
 pub(crate) const UNAUTHENTICATED: &str =
@@ -99,6 +99,17 @@ impl AuthCluster {
         let response = response.expect("an answer");
         // Export responses are binary.
         (response.status, String::from_utf8_lossy(&response.body).into_owned())
+    }
+
+    /// Waits until every node has applied all acknowledged writes.
+    pub(crate) async fn wait_applied(&self) {
+        let (path, headers) =
+            ("/quorate/v1/me?consistency=linearizable", [("accessToken", self.token("nacos"))]);
+        for client in self.cluster.clients() {
+            let read =
+                async || client.get_with(path, &headers).await.ok().filter(|it| it.status == 200);
+            wait_until("a linearizable read", READY_TIMEOUT, read).await;
+        }
     }
 
     pub(crate) async fn assert_denied(&self, user: &str, method: &str, path: &str, reason: &str) {

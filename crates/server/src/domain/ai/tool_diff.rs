@@ -32,6 +32,12 @@ use self::schema::compare_schemas;
 /// Maximum number of changes that a diff lists. Further changes still count for the impact.
 const MAX_CHANGES: usize = 1000;
 
+/// The work units of a diff, which runs on a blocking thread.
+const MAX_WORK_UNITS: usize = 2_000_000;
+
+/// The work units of a summary, which runs on a request thread.
+const MAX_SUMMARY_WORK_UNITS: usize = 20_000;
+
 /// The name under which changes that belong to no single tool are reported.
 const ALL_TOOLS: &str = "*";
 
@@ -50,7 +56,7 @@ pub(crate) struct ToolsDiff {
 impl ToolsDiff {
     /// Returns a phrase such as "1 tool added, 0 removed, 2 changed (breaking)", or `None` if the
     /// tools are equal.
-    pub(crate) fn summary(&self) -> Option<String> {
+    fn summary(&self) -> Option<String> {
         let [added, removed, changed] =
             [ToolStatus::Added, ToolStatus::Removed, ToolStatus::Changed]
                 .map(|status| self.tools.iter().filter(|tool| tool.status == status).count());
@@ -94,10 +100,20 @@ impl NamedTool<'_> {
 
 /// Compares two tool specifications. `null` is a specification without tools.
 pub(crate) fn compare_tools(before: &Value, after: &Value) -> ToolsDiff {
+    compare_within(before, after, WorkBudget::new(MAX_WORK_UNITS))
+}
+
+/// Describes the differences in one phrase, or returns `None` if there are none. The work limit is
+/// low, so the impact of changes to large schemas is unknown.
+pub(crate) fn summarize_changes(before: &Value, after: &Value) -> Option<String> {
+    compare_within(before, after, WorkBudget::new(MAX_SUMMARY_WORK_UNITS)).summary()
+}
+
+fn compare_within(before: &Value, after: &Value, budget: WorkBudget) -> ToolsDiff {
     let (old_tools, new_tools) = (tools_by_name(before), tools_by_name(after));
     let names: BTreeSet<&str> = old_tools.keys().chain(new_tools.keys()).copied().collect();
     let absent = NamedTool::default();
-    let mut comparison = ToolComparison { budget: WorkBudget::default(), listed: 0 };
+    let mut comparison = ToolComparison { budget, listed: 0 };
     let mut tools: Vec<_> =
         comparison.changed(ALL_TOOLS, specification_changes(before, after)).into_iter().collect();
     for name in names {

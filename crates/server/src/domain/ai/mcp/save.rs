@@ -17,7 +17,7 @@ use crate::domain::ai::changes::{AiWrite, DocumentChanges};
 use crate::domain::ai::documents::{JsonMap, MAX_VERSIONS, encode, shortened, timestamp};
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::registry::AiRegistry;
-use crate::domain::ai::tool_diff::compare_tools;
+use crate::domain::ai::tool_diff::summarize_changes;
 use crate::platform::blocking::LARGE_BYTES;
 
 /// The options of an update.
@@ -196,7 +196,7 @@ impl SavePlan<'_> {
             let parse = |json: Option<&[u8]>| {
                 json.map_or(Some(Value::Null), |json| serde_json::from_slice(json).ok())
             };
-            compare_tools(&parse(stored.as_deref())?, &parse(tools.as_deref())?).summary()
+            summarize_changes(&parse(stored.as_deref())?, &parse(tools.as_deref())?)
         };
         let difference = difference().map(|summary| format!(" with other tools: {summary}"));
         AiError::VersionExists(format!(

@@ -6,9 +6,7 @@ use std::collections::BTreeSet;
 use percent_encoding::percent_decode_str;
 use serde_json::{Number, Value};
 
-/// The work that one diff may do. A unit is one JSON value, or [`BYTES_PER_UNIT`] bytes of text.
-const MAX_WORK_UNITS: usize = 2_000_000;
-
+/// A unit of work is one JSON value, or this many bytes of text.
 const BYTES_PER_UNIT: usize = 16;
 
 /// A limit that stopped a comparison.
@@ -22,14 +20,20 @@ pub(super) enum DiffLimit {
     Variants,
 }
 
-/// The work that a diff has done. References let a small schema describe an exponentially large one.
-#[derive(Default)]
-pub(super) struct WorkBudget(Cell<usize>);
+/// The work that a diff may do. References let a small schema describe an exponentially large one.
+pub(super) struct WorkBudget {
+    used: Cell<usize>,
+    limit: usize,
+}
 
 impl WorkBudget {
+    pub(super) const fn new(limit: usize) -> Self {
+        Self { used: Cell::new(0), limit }
+    }
+
     pub(super) fn charge(&self, units: usize) -> Result<(), DiffLimit> {
-        self.0.set(self.0.get().saturating_add(units));
-        if self.0.get() > MAX_WORK_UNITS { Err(DiffLimit::Work) } else { Ok(()) }
+        self.used.set(self.used.get().saturating_add(units));
+        if self.used.get() > self.limit { Err(DiffLimit::Work) } else { Ok(()) }
     }
 
     pub(super) fn charge_text(&self, text: &str) -> Result<(), DiffLimit> {

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::ChangeImpact::{Breaking, Compatible, Unknown};
 use super::change::MAX_EXCERPT_CHARS;
-use super::{ChangeImpact, MAX_CHANGES, ToolsDiff, compare_tools};
+use super::{ChangeImpact, MAX_CHANGES, ToolsDiff, compare_tools, summarize_changes};
 
 fn tool(field: &str, value: &Value) -> Value {
     json!({"tools": [{"name": "t", field: value}]})
@@ -321,4 +321,12 @@ fn changes_beyond_the_limit_still_count() {
     let lines = lines(&diff);
     assert_eq!((diff.impact, lines.len()), (Breaking, MAX_CHANGES + 1));
     assert_eq!(lines[MAX_CHANGES], " limit_reached breaking");
+}
+
+#[test]
+fn summary_gives_up_before_a_full_diff_does() {
+    let link = |next| json!({"allOf": vec![next; 10]});
+    let [old, new] = ["string", "integer"].map(|last| tool("inputSchema", &chain(4, link, last)));
+    assert_eq!(compare_tools(&old, &new).impact, Breaking);
+    assert!(summarize_changes(&old, &new).unwrap().ends_with("1 changed (unknown)"));
 }

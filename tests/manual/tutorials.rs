@@ -170,8 +170,10 @@ fn ai_registry_guide_calls_a_tool() {
     let Some(venv) = install_mcp_example() else { return };
     let adapt = |line: String| match line.as_str() {
         "python3 -m venv venv" => format!("ln -s '{}' venv", venv.display()),
+        // The Python SDK does not connect unless the host has an address other than 127.x.
         "venv/bin/python examples/mcp/server.py" => format!(
-            "{line} >&2 &
+            "ip address add 192.0.2.1/32 dev lo
+             {line} >&2 &
              app=$!
              trap 'kill $app || true; stop_node' EXIT
              until curl -s -o /dev/null http://127.0.0.1:8000/; do kill -0 $app; sleep 0.2; done"

@@ -27,7 +27,8 @@ use crate::file_io::slow_delete;
 use crate::store::State;
 
 fn options() -> DiskOptions {
-    DiskOptions { linger: Duration::from_millis(2), ..DiskOptions::default() }
+    let (linger, merge_time) = (Duration::from_millis(2), Duration::from_millis(10));
+    DiskOptions { linger, merge_time, ..DiskOptions::default() }
 }
 
 fn load(dir: &Path) -> State {

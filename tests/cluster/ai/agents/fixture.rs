@@ -2,6 +2,7 @@
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
+use tokio::task::JoinSet;
 
 use crate::harness::{Client, Cluster, GrpcClient, GrpcMessage, TestResponse};
 
@@ -133,12 +134,20 @@ impl AgentAdmin {
 pub(super) struct AgentConnection {
     grpc: GrpcClient,
     token: String,
+    /// The task that responds to the server's liveness checks. Dropping the set stops it.
+    _responder: JoinSet<()>,
 }
 
 impl AgentConnection {
     pub(super) async fn open(cluster: &Cluster, node: usize) -> Self {
-        let grpc = GrpcClient::set_up(cluster.nodes()[node].grpc()).await.unwrap();
-        Self { grpc, token: String::new() }
+        let mut stream = GrpcClient::set_up(cluster.nodes()[node].grpc()).await.unwrap();
+        let (grpc, mut responder) = (stream.share_connection(), JoinSet::new());
+        responder.spawn(async move {
+            while let Ok(Some(push)) = stream.next().await {
+                drop(stream.acknowledge(&push).await);
+            }
+        });
+        Self { grpc, token: String::new(), _responder: responder }
     }
 
     pub(super) fn with_token(self, token: &str) -> Self {

@@ -7,11 +7,11 @@ use super::fixture::{
     column, data, endpoint,
 };
 use crate::auth::fixture::{AuthCluster, admin_ok};
-use crate::harness::wait_until_eq;
+use crate::harness::{Options, wait_until_eq};
 
 #[tokio::test]
 async fn agent_permission_covers_only_its_own_name() {
-    let auth = AuthCluster::start(1).await;
+    let auth = AuthCluster::start_with(1, Options::default().long_write_deadline()).await;
     let cluster = &auth.cluster;
     for (name, actions) in
         [("a", "rw"), ("readable", "r"), ("settings", "rw"), ("____:b_049", "rw")]
@@ -21,10 +21,10 @@ async fn agent_permission_covers_only_its_own_name() {
     }
     let admin = AgentAdmin::new(cluster, 0).with_token(auth.token("nacos"));
     let user = AgentAdmin::new(cluster, 0).with_token(auth.token("one"));
-    let mut grpc = AgentConnection::open(cluster, 0).await.with_token(auth.token("one"));
     for (name, version) in [("a-b", "c"), ("readable", "1"), ("b1", "1")] {
         data(&admin.create(&card(name, version)).await);
     }
+    let mut grpc = AgentConnection::open(cluster, 0).await.with_token(auth.token("one"));
     grpc.release(&card("a", "1"), false).await;
 
     check_denials(&user, &mut grpc).await;

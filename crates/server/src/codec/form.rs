@@ -50,6 +50,15 @@ struct Pair<'a> {
     coding: Coding,
 }
 
+impl<'a> Pair<'a> {
+    fn decoded(&self) -> Result<Cow<'a, str>, FormError> {
+        match self.coding {
+            Coding::Percent => decode(self.value),
+            Coding::Plain => text(self.value),
+        }
+    }
+}
+
 /// The parameters of a request. Query parameters precede form parameters.
 #[derive(Debug)]
 pub(crate) struct FormParams<'a> {
@@ -85,10 +94,13 @@ impl<'a> FormParams<'a> {
 
     /// Returns all values of a parameter, decoding them lazily.
     pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = Result<Cow<'a, str>, FormError>> {
-        self.pairs.iter().filter(move |pair| pair.name == name).map(|pair| match pair.coding {
-            Coding::Percent => decode(pair.value),
-            Coding::Plain => text(pair.value),
-        })
+        self.pairs.iter().filter(move |pair| pair.name == name).map(Pair::decoded)
+    }
+
+    /// Returns all names and decoded values, in order.
+    pub(crate) fn decode_all(&self) -> Vec<(String, Result<String, FormError>)> {
+        let owned = |pair: &Pair<'_>| (pair.name.to_string(), pair.decoded().map(Cow::into_owned));
+        self.pairs.iter().map(owned).collect()
     }
 
     /// Returns all values of a parameter joined with commas, or `None` if it is absent.

@@ -13,7 +13,7 @@ use quorate_core::time::Revision;
 use super::config::publish_options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
 use super::envelope::{ApiError, ApiVersion, ResultCode};
 use crate::api::http::audit_subject::AuditSubject;
-use crate::api::http::body::{self, BufferedBody};
+use crate::api::http::body;
 use crate::api::http::client_address;
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::request_sender::Client;
@@ -23,11 +23,12 @@ use crate::api::params::NAMESPACE;
 use crate::api::state::App;
 use crate::auth::AiName;
 use crate::codec::boolean;
-use crate::codec::form::FormParams;
+use crate::codec::form::{FormError, FormParams};
 use crate::domain::ai::documents::shortened;
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::listing::{NameFilter, PageRequest};
-use crate::domain::config::{await_consistency, read_note};
+use crate::domain::config::{Consistency, await_consistency, read_note};
+use crate::platform::blocking::LARGE_BYTES;
 
 const DEFAULT_PAGE_SIZE: usize = 100;
 const MAX_PAGE_SIZE: usize = 500;
@@ -63,12 +64,38 @@ impl From<AiError> for ApiError {
     }
 }
 
-/// A request to the AI registry with its buffered body.
+/// A request's parameters. They are decoded once, because a form can have megabytes of tools.
+struct AiParams {
+    values: Vec<(String, Result<String, FormError>)>,
+    /// The consistency of a read. A write catches up with the leader by itself.
+    consistency: Consistency,
+}
+
+impl AiParams {
+    fn parse(parts: &Parts, bytes: &[u8]) -> Result<Self, ApiError> {
+        let query = parts.uri.query().unwrap_or_default();
+        let params =
+            FormParams::parse(query, body::form(&parts.headers, bytes)).map_err(malformed)?;
+        let consistency = if parts.method.is_safe() {
+            publish_options::freshness(&params).map_err(|reason| match reason {
+                InvalidOption::Malformed(reason) => ApiError::from(malformed(reason)),
+                InvalidOption::Value(text) => ApiError::invalid(text),
+            })?
+        } else if is_dry_run(&params).map_err(malformed)? {
+            return Err(ApiError::invalid(NO_DRY_RUN));
+        } else {
+            Consistency::Local
+        };
+        Ok(Self { values: params.decode_all(), consistency })
+    }
+}
+
+/// A request to the AI registry.
 pub(crate) struct AiRequest {
     pub(crate) app: App,
     pub(in crate::api::http) client: Client,
     parts: Parts,
-    body: BufferedBody,
+    params: AiParams,
     audit_subject: OnceLock<AuditSubject>,
 }
 
@@ -87,31 +114,27 @@ where
         Ok(body) => body,
         Err(rejection) => return *rejection,
     };
-    let request = AiRequest { app, client, parts, body, audit_subject: OnceLock::new() };
-    let prepared = request.prepare().await;
+    let bytes = body.bytes.clone();
+    let _permit = body.into_permit();
+    let parsed = body::off_thread(bytes.len() > LARGE_BYTES, move || {
+        let params = AiParams::parse(&parts, &bytes);
+        Ok((params.map_err(|error| Box::new(error.render(ApiVersion::Admin)))?, parts))
+    });
+    let (params, parts) = match parsed.await {
+        Ok(parsed) => parsed,
+        Err(rejection) => return *rejection,
+    };
+    let prepared = await_consistency(&app.node, params.consistency, app.deadline()).await;
+    let request = AiRequest { app, client, parts, params, audit_subject: OnceLock::new() };
     let read_from = request.app.node.store().revision();
     let result = match prepared {
         Ok(()) => run(&request).await,
-        Err(error) => Err(error),
+        Err(failure) => Err(failure.into()),
     };
     request.finish(result, read_from)
 }
 
 impl AiRequest {
-    /// Applies the options that all routes have.
-    async fn prepare(&self) -> Result<(), ApiError> {
-        if !self.parts.method.is_safe() {
-            let is_dry = is_dry_run(&self.params()?).map_err(malformed)?;
-            return if is_dry { Err(ApiError::invalid(NO_DRY_RUN)) } else { Ok(()) };
-        }
-        let freshness = publish_options::freshness(&self.params()?);
-        let freshness = freshness.map_err(|reason| match reason {
-            InvalidOption::Malformed(reason) => ApiError::from(malformed(reason)),
-            InvalidOption::Value(text) => ApiError::invalid(text),
-        })?;
-        Ok(await_consistency(&self.app.node, freshness, self.app.deadline()).await?)
-    }
-
     /// Adds the headers. The revision of a read is one that its result includes, and that of a
     /// write is one that includes the write.
     fn finish(self, result: Result<Response, ApiError>, read_from: Revision) -> Response {
@@ -126,16 +149,11 @@ impl AiRequest {
         response
     }
 
-    fn params(&self) -> Result<FormParams<'_>, ApiError> {
-        let query = self.parts.uri.query().unwrap_or_default();
-        let form = body::form(&self.parts.headers, &self.body.bytes);
-        Ok(FormParams::parse(query, form).map_err(malformed)?)
-    }
-
     /// Returns a parameter, or `None` if it is absent or blank.
     pub(crate) fn text(&self, name: &str) -> Result<Option<String>, ApiError> {
-        let value = self.params()?.first(name).map_err(malformed)?;
-        Ok(value.filter(|value| !value.trim().is_empty()).map(|value| value.into_owned()))
+        let value = self.params.values.iter().find(|(other, _)| other == name);
+        let value = value.map(|(_, value)| value.clone()).transpose().map_err(malformed)?;
+        Ok(value.filter(|value| !value.trim().is_empty()))
     }
 
     pub(crate) fn required(&self, name: &str) -> Result<String, ApiError> {

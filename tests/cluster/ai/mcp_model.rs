@@ -97,10 +97,6 @@ impl RegistryModel {
 async fn random_operations_match_model() {
     let cluster = start_cluster().await;
     let (mut rng, mut model) = (TestRng::new("MCP model"), RegistryModel::default());
-    let mut connections = Vec::new();
-    for at in 0..3 {
-        connections.push(McpConnection::open(&cluster, at).await);
-    }
     for step in 7000..7150 {
         // Some names and versions are prefixes of others.
         let name = ["a", "a-1", "b"][rng.below(3)];
@@ -118,7 +114,8 @@ async fn random_operations_match_model() {
             body["toolSpecification"] = tools(&step.to_string());
             (body["endpointSpecification"], body["latest"]) = (direct(step), is_latest.into());
             let status = if method == "release" {
-                let code = connections[at].request(RELEASE, &body).await.error_code();
+                let mut connection = McpConnection::open(&cluster, at).await;
+                let code = connection.request(RELEASE, &body).await.error_code();
                 if code == 0 { 200 } else { u16::try_from(code).unwrap() }
             } else {
                 admin.write(method, &body).await.status

@@ -154,6 +154,8 @@ async fn name_index_follows_installed_snapshot() {
     let applied = async || client.state().await.unwrap().applied_index.unwrap();
     write_until_purged(client, applied().await, BUFFERED_BYTES).await;
     data(&McpAdmin::new(&cluster, leader).call("DELETE", "?mcpName=old").await);
+    // The server closes a connection that is idle and does not respond to its checks.
+    let mut connection = McpConnection::open(&cluster, leader).await;
     connection.release(&release_body("new", "1", "stdio", false)).await;
     write_until_purged(client, applied().await, 0).await;
     cluster.nodes()[follower].signal("CONT");

@@ -42,7 +42,11 @@ async fn cli(cluster: &Cluster, args: &[&str]) -> String {
 /// Starts a cluster that enforces authorization, and gives `command` the administrator's password.
 async fn start_enforcing_cluster(home: &TempDir, command: &mut Command) -> Cluster {
     command.env("CLIENT_USER", "nacos").env("CLIENT_PASSWORD", "nacos");
-    let cluster = Cluster::start_with(3, &enforcing_options(home.path()).stable_leader()).await;
+    let secret = home.path().join("secret");
+    std::fs::write(&secret, "the secret of the test cluster").unwrap();
+    let options = enforcing_options(home.path()).stable_leader().long_write_deadline();
+    let options = options.with("--cluster-secret-file", secret.to_str().unwrap());
+    let cluster = Cluster::start_with(3, &options).await;
     wait_until("the feature level of this release", READY_TIMEOUT, async || {
         let status = cli(&cluster, &["cluster", "status", "--json"]).await;
         let status: Value = serde_json::from_str(&status).unwrap();

@@ -32,6 +32,8 @@ from v2.nacos.ai.model.mcp.mcp import (
 from v2.nacos.ai.nacos_ai_service import NacosAIService
 
 NODES = sys.argv[1:]
+# Shorter than the Rust test's timeout, so that the output shows where a case was waiting.
+CASE_TIMEOUT_SECONDS = 180
 MCP_PATH = "/v3/admin/ai/mcp"
 # The address of registered endpoints. Nothing connects to it.
 ENDPOINT_IP = "127.0.0.9"
@@ -49,7 +51,7 @@ def run(*cases: Callable[[], Awaitable[None]]) -> NoReturn:
     async def main() -> None:
         for case in cases:
             try:
-                await case()
+                await asyncio.wait_for(case(), CASE_TIMEOUT_SECONDS)
                 report(case.__name__)
             except Exception as error:  # report any failure as a result  # noqa: BLE001
                 report(case.__name__, error)

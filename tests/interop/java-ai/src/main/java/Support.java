@@ -93,12 +93,17 @@ class Support {
     assertEqual(connection, connectionId(client));
   }
 
-  /** Returns the ID of the client's gRPC connection, which must be healthy. The SDK keeps it private. */
+  /** Returns the ID of the client's gRPC connection, which must be healthy. */
   private static String connectionId(AiService client) throws Exception {
-    Object grpc = field(client.getClass(), client, "grpcClient");
-    RpcClient rpc = (RpcClient) field(grpc.getClass(), grpc, "rpcClient");
+    RpcClient rpc = rpcClient(client);
     assertEqual(true, rpc.isRunning());
     return ((Connection) field(RpcClient.class, rpc, "currentConnection")).getConnectionId();
+  }
+
+  /** Uses reflection, because the SDK does not expose the state of its connection. */
+  private static RpcClient rpcClient(AiService client) throws Exception {
+    Object grpc = field(client.getClass(), client, "grpcClient");
+    return (RpcClient) field(grpc.getClass(), grpc, "rpcClient");
   }
 
   private static Object field(Class<?> type, Object owner, String name) throws Exception {
@@ -112,7 +117,12 @@ class Support {
     Properties properties = new Properties();
     properties.put("serverAddr", nodes[node]);
     properties.put("namespace", namespace);
-    return AiFactory.createAiService(properties);
+    // The default of 3 s is too short for a large request on a busy machine.
+    properties.put("nacosAiRequestTimeout", "15000");
+    AiService client = AiFactory.createAiService(properties);
+    // If the first attempts time out, the client connects in the background.
+    awaitValue(true, () -> rpcClient(client).isRunning());
+    return client;
   }
 
   static McpServerBasicInfo server(String name, String version, String protocol, boolean isLatest) {

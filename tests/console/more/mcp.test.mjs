@@ -141,7 +141,11 @@ test("edits keep unknown fields, large numbers, the endpoint and the latest vers
   assert.ok((await mcpText(server, "edited", { version: "1" })).includes(schema));
   await selectAction(page, "edited", "Enable");
   await submit(dialog(page, "Enable version 1?"), "Enable");
-  assert.equal((await getMcp(server, "edited", { version: "1" })).enabled, true);
+  await button(card(page, "constructor"), "Edit").click();
+  await field(toolForm, "Enabled").check();
+  await submit(toolForm, "Save");
+  const restored = await getMcp(server, "edited", { version: "1" });
+  assert.deepEqual([restored.enabled, restored.toolSpec.toolsMeta], [true, { constructor: { enabled: true } }]);
   await close();
 });
 

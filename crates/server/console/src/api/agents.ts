@@ -104,9 +104,15 @@ export async function createAgent(write: AgentWrite): Promise<void> {
   await requestData("POST", PATH, { params: cardParams(write) });
 }
 
-/** Adds or replaces a version. */
-export async function putAgentVersion(write: AgentWrite, makesLatest: boolean): Promise<void> {
-  await requestData("PUT", PATH, { params: { ...cardParams(write), setAsLatest: makesLatest } });
+/** Adds a version. Fails if it exists. */
+export async function releaseAgentVersion(write: AgentWrite, makesLatest: boolean): Promise<void> {
+  await requestData("PUT", PATH, { params: { ...cardParams(write), setAsLatest: makesLatest, overwrite: false } });
+}
+
+/** Makes a version the latest. The only route for this writes the card again. */
+export async function setLatestAgentVersion(key: AiKey, version: string): Promise<void> {
+  const current = await getAgent(key, version, { isConsistent: true });
+  await requestData("PUT", PATH, { params: { ...cardParams(current), setAsLatest: true } });
 }
 
 /** Deletes one version, or the agent with all its versions. */

@@ -157,11 +157,21 @@ export async function changeMcpVersion(
   key: AiKey,
   version: string,
   change: (current: McpSpecification) => McpSpecification,
-  more: Partial<Pick<McpWrite, "endpoint" | "makesLatest">> = {},
+  endpoint?: EndpointSpecification,
 ): Promise<void> {
   const { namespace, name, specification: current } = await getMcpServer(key, version, { isConsistent: true });
   const specification = change(current);
-  await writeMcpServer({ mode: "edit", namespace, name, version, specification, makesLatest: false, ...more });
+  await writeMcpServer({ mode: "edit", namespace, name, version, specification, endpoint, makesLatest: false });
+}
+
+/** Promotes, enables or disables a version atomically. With `tool`, enables or disables only that tool. */
+export async function updateMcpVersion(
+  { namespace, name }: AiKey,
+  version: string,
+  action: "set_latest" | "enable" | "disable",
+  tool?: string,
+): Promise<void> {
+  await requestJson("POST", "/quorate/v1/mcp/update", { json: { namespace, name, version, action, tool } });
 }
 
 /** Deletes one version, or the server with all its versions. */

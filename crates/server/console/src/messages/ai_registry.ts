@@ -89,6 +89,7 @@ export const AI_REGISTRY = {
   agentNotFound: ["Agent not found", "Agent 不存在"],
   agentCreate: ["Create agent", "创建 Agent"],
   agentNameRule: ["Use at most 64 printable ASCII characters.", "最多 64 个可打印的 ASCII 字符。"],
+  agentVersionRule: ["An agent's version cannot contain a colon.", "Agent 的版本号不能包含冒号。"],
   agentCard: ["Agent card", "Agent Card"],
   agentCardHint: [
     "Fill in the URL, or paste a complete card of A2A 0.3 or 1.0.",

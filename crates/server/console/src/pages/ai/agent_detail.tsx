@@ -9,7 +9,7 @@ import {
   deleteAgent,
   getAgent,
   listAgentEndpoints,
-  putAgentVersion,
+  setLatestAgentVersion,
 } from "../../api/agents.ts";
 import type { AiKey } from "../../api/ai_registry.ts";
 import { Snippet } from "../../components/copy.tsx";
@@ -193,8 +193,6 @@ export function AgentPage({ itemKey }: { itemKey: AiKey }): JSX.Element {
       tabs: TABS.map((id) => ({ id, label: t(`agentTab_${id}`), count: counts[id] })),
     };
   };
-  const promote = async (other: string) =>
-    putAgentVersion(await getAgent(itemKey, other, { isConsistent: true }), true);
   const onClose = () => setDialog(undefined);
   const common = { onDone: query.refetch, onClose };
   return (
@@ -232,7 +230,7 @@ export function AgentPage({ itemKey }: { itemKey: AiKey }): JSX.Element {
             <SetLatestDialog
               item={agent}
               version={dialog.version}
-              promote={() => promote(dialog.version)}
+              promote={() => setLatestAgentVersion(itemKey, dialog.version)}
               {...common}
             />
           )}

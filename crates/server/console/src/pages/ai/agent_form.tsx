@@ -6,8 +6,7 @@ import { useState } from "preact/hooks";
 import {
   type Agent,
   createAgent,
-  getAgent,
-  putAgentVersion,
+  releaseAgentVersion,
   REGISTRATION_TYPES,
   toRegistrationType,
 } from "../../api/agents.ts";
@@ -63,21 +62,17 @@ export function AgentFormDialog({ namespace, agent, onClose }: AgentFormDialogPr
   const version = typedVersion.trim() || pasted.version;
   const mismatch = (["name", "version"] as const).find((it) => ![{ name, version }[it], ""].includes(pasted[it]));
   const nameError = /^[ -~]{0,64}$/.test(name) ? undefined : t("agentNameRule");
-  const versionError = newVersionError(version, agent?.versions);
+  const versionError = version.includes(":") ? t("agentVersionRule") : newVersionError(version, agent?.versions);
   const isValid = input.value !== undefined && [mismatch, nameError, versionError].every((it) => it === undefined);
 
   const save = async () => {
     const write = { namespace, card: { ...input.value, name, version }, registrationType };
-    if (base === undefined) {
-      await createAgent(write).catch((error: unknown) => {
-        throw isAlreadyExists(error) ? new Error(t("aiNameExists", { name })) : error;
-      });
-    } else {
-      // The route replaces an existing version.
-      const error = newVersionError(version, (await getAgent(base, "", { isConsistent: true })).versions);
-      if (error !== undefined) throw new Error(error);
-      await putAgentVersion(write, makesLatest);
-    }
+    await (base === undefined ? createAgent(write) : releaseAgentVersion(write, makesLatest)).catch(
+      (error: unknown) => {
+        if (!isAlreadyExists(error)) throw error;
+        throw new Error(base === undefined ? t("aiNameExists", { name }) : t("aiVersionExists", { version }));
+      },
+    );
     navigate(href("agent", { ns: namespace, name, version: base && version }));
     showToast(t("aiVersionReleased", { name, version }));
   };

@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import type { AiKey } from "../../api/ai_registry.ts";
-import { changeMcpVersion, deleteMcpServer, getMcpServer, MCP_INDEX_GROUP, type McpServer } from "../../api/mcp.ts";
+import { deleteMcpServer, getMcpServer, MCP_INDEX_GROUP, type McpServer, updateMcpVersion } from "../../api/mcp.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Snippet } from "../../components/copy.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
@@ -61,7 +61,7 @@ function Dialogs({ dialog, server, onDone, onClose }: DialogsProps): JSX.Element
       );
     case "latest": {
       const { version } = dialog;
-      const promote = () => changeMcpVersion(server, version, (it) => it, { makesLatest: true });
+      const promote = () => updateMcpVersion(server, version, "set_latest");
       return (
         <SetLatestDialog item={server} version={version} promote={promote} {...common}>
           {latest === undefined ? undefined : <ImpactWarning server={server} from={latest} to={version} />}
@@ -71,9 +71,8 @@ function Dialogs({ dialog, server, onDone, onClose }: DialogsProps): JSX.Element
     case "enable":
     case "disable": {
       const { kind, version } = dialog;
-      const enabled = kind === "enable";
       const confirm = async () => {
-        await changeMcpVersion(server, version, (it) => ({ ...it, server: { ...it.server, enabled } }));
+        await updateMcpVersion(server, version, kind);
         onDone();
         showToast(t(`mcpDone_${kind}`, { name: server.name, version }));
       };
@@ -82,7 +81,7 @@ function Dialogs({ dialog, server, onDone, onClose }: DialogsProps): JSX.Element
           title={t(`mcpTitle_${kind}`, { version })}
           action={t(`mcpAction_${kind}`)}
           facts={versionFacts(server, version)}
-          isDangerous={!enabled}
+          isDangerous={kind === "disable"}
           onDone={confirm}
           onClose={onClose}
         >

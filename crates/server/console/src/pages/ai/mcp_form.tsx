@@ -122,7 +122,7 @@ export function McpFormDialog({
         if (JSON.stringify(current) !== JSON.stringify(base?.specification)) throw new Error(t("mcpChangedMeanwhile"));
         return specification;
       };
-      await changeMcpVersion(key, version, replace, { endpoint }).finally(onDone);
+      await changeMcpVersion(key, version, replace, endpoint).finally(onDone);
     } else {
       await writeMcpServer({ mode, ...key, version, specification, endpoint, makesLatest }).catch((error: unknown) => {
         if (!isAlreadyExists(error)) throw error;

@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { changeMcpVersion, type McpServer, type McpSpecification } from "../../api/mcp.ts";
+import { changeMcpVersion, type McpServer, type McpSpecification, updateMcpVersion } from "../../api/mcp.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge } from "../../components/badge.tsx";
 import { Checkbox } from "../../components/checkbox.tsx";
@@ -41,19 +41,13 @@ export const listTools = ({ tools }: McpSpecification): Tool[] =>
     definition,
   }));
 
-/** Applies only the fields in which `after` differs from `before`. Fails if another edit conflicts with them. */
+/** Replaces a tool's description, and its status if the user changed it. Fails if another edit changed the former. */
 function editTool(current: McpSpecification, before: Tool, after: Tool): McpSpecification {
   const { name, description, isEnabled } = after;
   const stored = listTools(current).find((it) => it.name === name);
-  const isDescribed = description !== before.description;
-  if (stored === undefined || (isDescribed && stored.description !== before.description)) {
-    throw new Error(t("mcpChangedMeanwhile"));
-  }
-  const tools = { ...current.tools };
-  if (isDescribed) {
-    const describe = (it: unknown) => (isObject(it) && it["name"] === name ? { ...it, description } : it);
-    tools["tools"] = asArray(tools["tools"]).map(describe);
-  }
+  if (stored?.description !== before.description) throw new Error(t("mcpChangedMeanwhile"));
+  const describe = (it: unknown) => (isObject(it) && it["name"] === name ? { ...it, description } : it);
+  const tools: Record<string, unknown> = { ...current.tools, tools: asArray(current.tools?.["tools"]).map(describe) };
   if (isEnabled !== before.isEnabled) {
     tools["toolsMeta"] = { ...asObject(tools["toolsMeta"]), [name]: { ...toolMeta(tools, name), enabled: isEnabled } };
   }
@@ -74,7 +68,11 @@ function EditToolDialog({ server, tool, onDone, onClose }: EditToolDialogProps):
   const [isEnabled, setEnabled] = useState(tool.isEnabled);
   const save = async () => {
     const edited = { ...tool, description, isEnabled };
-    await changeMcpVersion(server, version, (current) => editTool(current, tool, edited)).finally(onDone);
+    const write =
+      description === tool.description
+        ? updateMcpVersion(server, version, isEnabled ? "enable" : "disable", tool.name)
+        : changeMcpVersion(server, version, (current) => editTool(current, tool, edited));
+    await write.finally(onDone);
     showToast(t("mcpToolSaved", { name: tool.name }));
   };
   return (

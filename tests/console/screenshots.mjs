@@ -154,7 +154,8 @@ let stopRollouts;
 try {
   await waitForRollouts(server);
   stopClients = await seed(server);
-  await seedAiRegistry(server);
+  // The registry's documents would crowd the configuration list and the recent changes.
+  if (SHOTS.some(([name]) => isWanted(name) && /^(mcp|agent)/.test(name))) await seedAiRegistry(server);
   stopRollouts = await seedRollouts(server);
   for (const variant of variants.split(",")) await capture(browser, server.address, variant);
 } finally {

@@ -39,6 +39,16 @@ test("an agent is created from a pasted card, gets a new version and is deleted"
   await page.getByText("No agents in public").waitFor();
   await button(page, "Create agent").click();
   const form = dialog(page, "Create agent");
+  await field(form, "Name").fill("Typed");
+  await field(form, "Version").fill("1");
+  const template = await field(form, "Agent card").inputValue();
+  await field(form, "Agent card").fill(template.replace('"url": ""', '"url": "https://typed.example/"'));
+  await submit(form, "Create");
+  assert.equal((await getAgent(server, "Typed")).url, "https://typed.example/");
+  await selectAction(page, "Typed", "Delete version");
+  await assertConfirmation(dialog(page, "Delete version 1?"), "Delete version", ["No version remains"]);
+  await submit(dialog(page, "Delete version 1?"), "Delete version");
+  await button(page, "Create agent").click();
   await field(form, "Agent card").fill(JSON.stringify(agentCard(name, "1.0", { skills, vendor: "kept" })));
   await field(form, "Name").fill("Other");
   await form.getByText(`The card's name is “${name}”.`).waitFor();
@@ -137,6 +147,7 @@ test("a user with only ai/ permissions reads and edits the permitted names", asy
   await page.goto("/console/agent?ns=team&name=readable&tab=endpoints");
   await page.getByText("No live endpoints").waitFor();
   await page.goto("/console/agents?ns=public");
+  await page.getByRole("alert").getByRole("link", { name: "team" }).click();
   await page.getByText("1 agent").waitFor();
   await close();
 });

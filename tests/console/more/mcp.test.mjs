@@ -41,7 +41,9 @@ test("a server is created, shows its endpoint and gets a staged version", async 
   await page.getByText("No MCP servers in public").waitFor();
   await button(page, "Create MCP server").click();
   const form = dialog(page, "Create MCP server");
-  await field(form, "Name").fill("com.example/shop");
+  await form.waitFor();
+  await page.keyboard.type("com.example/shop");
+  assert.equal(await field(form, "Name").inputValue(), "com.example/shop");
   await field(form, "Host").fill("127.0.0.1");
   await field(form, "Port").fill(String(port));
   await field(form, "Tools").fill('{"tools": [');

@@ -105,7 +105,7 @@ export function McpFormDialog({
         enabled: stored["enabled"],
         description,
         protocol,
-        frontProtocol: isConverted(protocol) ? frontProtocol : (isSameProtocol && storedFront) || protocol,
+        frontProtocol: isConverted(protocol) ? frontProtocol : isSameProtocol ? stored["frontProtocol"] : protocol,
         localServerConfig: isLocal || isSameProtocol ? command.value : undefined,
         ...(!isLocal && { remoteServerConfig: { ...remote, serviceRef } }),
       },

@@ -42,6 +42,8 @@ export function Field(props: FieldProps): JSX.Element {
         required={isRequired}
         // Focus the form's first field when it mounts.
         ref={isFirst ? focusOnce : null}
+        // A dialog opens after its fields have mounted, and would focus its close button.
+        autofocus={isFirst}
         spellcheck={false}
         autocomplete={autocomplete ?? "off"}
         aria-invalid={error !== undefined}

@@ -12,7 +12,7 @@ use crate::harness::{GrpcClient, GrpcMessage, READY_TIMEOUT, TestResponse, wait_
 
 const OWN: &str = "dev:*:ai/weather";
 /// The name of a server and an agent on which no test user has an `ai/` permission.
-const HIDDEN: &str = "classified";
+const HIDDEN: &str = "concealed";
 
 /// Three nodes with the servers and agents `weather` and [`HIDDEN`] in `dev`, and `weather` in
 /// `prod`. The user `viewer` has `r` on [`OWN`], and `author` has `rw`.
@@ -192,7 +192,7 @@ async fn check_author_cannot_write_other_names(registry: &Registry) {
 /// Sweeps the route table with requests for the hidden name, and for its config and service.
 async fn check_no_route_shows_or_changes_other_data(registry: &Registry) {
     let service = "/nacos/v1/ns/instance?namespaceId=dev&serviceName=agent@@unseen";
-    let service = format!("{service}&ip=127.0.0.1&port=7002&ephemeral=false");
+    let service = format!("{service}&ip=127.7.0.2&port=7002&ephemeral=false");
     assert_eq!(registry.call(registry.admin(), "POST", &service).await.status, 200);
     let query = format!(
         "tenant=dev&namespaceId=dev&namespace=dev&group=agent&groupName=agent&dataId={HIDDEN}\
@@ -204,7 +204,7 @@ async fn check_no_route_shows_or_changes_other_data(registry: &Registry) {
         let path = with_query(&path, &query);
         let shows = |response: &TestResponse| {
             let text = String::from_utf8_lossy(&response.body);
-            response.status == 200 && (text.contains(HIDDEN) || text.contains("7002"))
+            response.status == 200 && (text.contains(HIDDEN) || text.contains("127.7.0.2"))
         };
         let response = registry.call(&registry.author, &method, &path).await;
         let is_applied = response.status < 300 && method != "GET" && access != "open";
@@ -277,7 +277,7 @@ async fn check_references_need_naming_permission(registry: &Registry) {
     for other in [
         reference("dev", "DEFAULT_GROUP", "orders"),
         reference("dev", "DEFAULT_GROUP", "weather"),
-        reference("dev", "mcp-endpoints", "classified::1"),
+        reference("dev", "mcp-endpoints", "concealed::1"),
     ] {
         registry.denied(author, "PUT", &with_backend(&other)).await;
         let mut frontend = remote("ref");

@@ -13,6 +13,7 @@
 //! - [`feed`], [`integrations`]: the events of watches and webhooks, and outbound requests.
 //! - [`error`], [`propose`], [`kv`], [`scan_cancellation`], [`peer_query`]: the error type, replicated writes,
 //!   KV records, cancellation of scans, and queries to other nodes.
+//! - [`query_snapshot`]: the state that one query reads.
 
 pub(crate) mod access;
 pub(crate) mod ai;
@@ -32,6 +33,7 @@ pub(crate) mod naming;
 pub(crate) mod peer_query;
 pub(crate) mod policy;
 pub(crate) mod propose;
+pub(crate) mod query_snapshot;
 #[cfg(test)]
 mod released_queries;
 #[cfg(test)]

@@ -13,6 +13,7 @@ use regex::bytes::{Regex, RegexBuilder};
 use super::masking::{ContentVersion, NamespaceSecrets, RevealAuditor};
 use crate::auth::{Action, Caller};
 use crate::codec::line_column::{count_line_endings, is_line_ending};
+use crate::domain::query_snapshot::QuerySnapshot;
 use crate::domain::scan_cancellation::Cancellation;
 
 /// Maximum bytes scanned per call, which takes tens of milliseconds.
@@ -133,7 +134,7 @@ pub(crate) struct LineMatches {
 /// Searches the configs that the caller may see, in key order. With an auditor, searches the stored
 /// content of configs that the caller may read, and audits each masked match. Blocking.
 pub(crate) fn find(
-    state: &State,
+    QuerySnapshot { state }: &QuerySnapshot,
     caller: &Caller,
     query: &LineQuery,
     auditor: Option<&RevealAuditor<'_>>,
@@ -257,7 +258,13 @@ mod tests {
         let guard = CancelGuard::default();
         let mut find = |cancellation: &Cancellation, after: Option<GroupKey>| {
             query.after = after;
-            let found = find(&state, &Caller::unrestricted(), &query, None, cancellation);
+            let found = find(
+                &QuerySnapshot { state: state.clone() },
+                &Caller::unrestricted(),
+                &query,
+                None,
+                cancellation,
+            );
             let names = found.matches.iter().map(|it| it.key.data_id().to_owned());
             (names.collect::<String>(), found.next)
         };

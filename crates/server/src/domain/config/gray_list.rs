@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::gray::GrayRelease;
-use quorate_core::store::State;
 
 use super::search::{TextMatcher, matches_name};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::ListSlice;
+use crate::domain::query_snapshot::QuerySnapshot;
 use crate::domain::scan_cancellation::Cancellation;
 
 /// Selects one page of the gray releases.
@@ -39,7 +39,7 @@ pub(super) fn is_listed(release: &GrayRelease) -> bool {
 /// Returns the active gray releases that the caller may read, ordered by config. The gray releases
 /// of one config are in the order in which they are matched against a client.
 pub(crate) fn list(
-    state: &State,
+    QuerySnapshot { state }: &QuerySnapshot,
     caller: &Caller,
     filter: &GrayFilter,
     cancellation: &Cancellation,
@@ -60,7 +60,11 @@ pub(crate) fn list(
 }
 
 /// Returns a config's gray release with this name, if it is active.
-pub(crate) fn get(state: &State, key: &Allowed<Read, GroupKey>, name: &str) -> Option<ActiveGray> {
+pub(crate) fn get(
+    QuerySnapshot { state }: &QuerySnapshot,
+    key: &Allowed<Read, GroupKey>,
+    name: &str,
+) -> Option<ActiveGray> {
     let releases = state.gray_releases(key)?;
     let release = releases.get(name).filter(|release| is_listed(release))?;
     Some(ActiveGray { key: GroupKey::clone(key), release: Arc::clone(release) })

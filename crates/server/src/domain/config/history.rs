@@ -16,6 +16,7 @@ use super::search::{TextMatcher, matches_name};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::Page;
 use crate::domain::error::OperationError;
+use crate::domain::query_snapshot::QuerySnapshot;
 use crate::domain::scan_cancellation::Cancellation;
 
 /// Returns one page of a configuration's history, newest first.
@@ -78,7 +79,7 @@ impl RecordSummary {
 /// Returns one page of history entries, newest first, and the next cursor. A page can have fewer
 /// than `limit` entries if the scan reaches its entry or byte limit.
 pub(crate) fn scan_page(
-    state: &State,
+    QuerySnapshot { state }: &QuerySnapshot,
     caller: &Caller,
     filter: &HistoryFilter,
     cancellation: &Cancellation,

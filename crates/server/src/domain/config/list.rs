@@ -14,6 +14,7 @@ use quorate_core::time::{LogTime, Revision};
 use super::masking::ContentDigest;
 use super::search::{ConfigFilter, NamespaceScope, matches_name};
 use crate::auth::Caller;
+use crate::domain::query_snapshot::QuerySnapshot;
 use crate::domain::scan_cancellation::Cancellation;
 
 /// The sort order. Ties are ordered by key.
@@ -117,7 +118,7 @@ impl CatalogFilter {
 
 /// Returns one page of the matching configs whose masked view the caller may see.
 pub(crate) fn list_page(
-    state: &State,
+    QuerySnapshot { state }: &QuerySnapshot,
     caller: &Caller,
     query: &CatalogFilter,
     cancellation: &Cancellation,
@@ -291,7 +292,12 @@ mod tests {
                 CatalogFilter { filter, name, sort, is_descending, after, skip: 0, limit: 2 };
             let mut seen = Vec::new();
             loop {
-                let page = list_page(&state, &Caller::unrestricted(), &query, &cancellation);
+                let page = list_page(
+                    &QuerySnapshot { state: state.clone() },
+                    &Caller::unrestricted(),
+                    &query,
+                    &cancellation,
+                );
                 let count = expected.split(' ').count();
                 assert_eq!(page.total, query.after.is_none().then_some(count));
                 seen.extend(page.rows.iter().map(|row| row.key.as_str().replace('\u{2}', "/")));
@@ -307,7 +313,12 @@ mod tests {
                 name = query.name
             );
             let passed = CatalogFilter { skip: 2, limit: 1, after: None, ..query };
-            let page = list_page(&state, &Caller::unrestricted(), &passed, &cancellation);
+            let page = list_page(
+                &QuerySnapshot { state: state.clone() },
+                &Caller::unrestricted(),
+                &passed,
+                &cancellation,
+            );
             let third = expected.split(' ').nth(2);
             let actual = page.rows.first().map(|row| row.key.as_str().replace('\u{2}', "/"));
             assert_eq!(actual.as_deref(), third);

@@ -28,6 +28,7 @@ use self::view::{HiddenReason, MaskedView, SecretComparison};
 use crate::audit::{Actor, AuditEvent, AuditLog, Outcome};
 use crate::auth::policy::RULES_GROUP;
 use crate::auth::{Action, Allowed, Caller, Denied, Masked, Read, Resource, ResourceKind};
+use crate::domain::query_snapshot::QuerySnapshot;
 
 /// The data ID of the config that holds a namespace's masking rules.
 pub(crate) const SECRETS_DATA_ID: &str = "secrets.json";
@@ -147,7 +148,7 @@ fn is_masked(state: &State, key: &GroupKey) -> bool {
 /// # Errors
 /// [`Denied`] if the caller can see no config of the namespace.
 pub(crate) fn patterns(
-    state: &State,
+    QuerySnapshot { state }: &QuerySnapshot,
     caller: &Caller,
     key: &GroupKey,
 ) -> Result<Option<SecretPatterns>, Denied> {

@@ -18,6 +18,7 @@ use super::freeze::{self, ActiveFreeze};
 use super::parser::{built_in_strategies, parse_stored};
 use super::violation::{DirectWrite, PolicyViolation};
 use crate::auth::policy::{MIGRATION_DATA_ID, RULES_GROUP};
+use crate::domain::query_snapshot::QuerySnapshot;
 use crate::domain::rollout::strategy::Strategy;
 
 /// Maximum number of namespaces whose parsed policy is cached. At the limit the cache is cleared.
@@ -98,6 +99,11 @@ impl NamespacePolicy {
         // Copy the entry, so that the policy is not parsed under the store's lock.
         let entry = node.store().with_state(|state| state.policy(namespace).cloned());
         Self::from_entry(namespace, entry.as_ref())
+    }
+
+    /// Like [`Self::load`], for the state that a query reads.
+    pub(crate) fn at(snapshot: &QuerySnapshot, namespace: &str) -> Self {
+        Self::load(&snapshot.state, namespace)
     }
 
     /// Like [`Self::load`], for the policy's config.

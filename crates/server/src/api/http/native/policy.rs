@@ -37,6 +37,7 @@ use crate::domain::error::OperationError;
 use crate::domain::policy::fields::InvalidPolicy;
 use crate::domain::policy::parser::parse_time;
 use crate::domain::policy::stored::NamespacePolicy;
+use crate::domain::query_snapshot::QuerySnapshot;
 
 /// The routes of this module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -130,12 +131,12 @@ async fn show(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     })?;
     client.caller.authorize_namespace(namespace.as_str())?;
     await_consistency(&app.node, consistency, app.deadline()).await.map_err(|it| failed(&it))?;
-    let (state, now_ms) = (app.node.store().snapshot(), app.node.date().0);
-    let policy = NamespacePolicy::load(&state, namespace.as_str());
+    let (state, now_ms) = (QuerySnapshot::take(&app.node), app.node.date().0);
+    let policy = NamespacePolicy::at(&state, namespace.as_str());
     let report =
         PolicyReport::new(namespace.as_str(), &policy, key.as_ref(), &client.caller, now_ms);
     let mut response = ok(&report);
-    set_revision(response.headers_mut(), state.header().revision);
+    set_revision(response.headers_mut(), state.revision());
     Ok(response)
 }
 

@@ -40,6 +40,7 @@ use crate::api::state::{App, ScanError};
 use crate::codec::form::{Form, FormError, FormParams};
 use crate::domain::config::await_consistency;
 use crate::domain::error::OperationError;
+use crate::domain::query_snapshot::QuerySnapshot;
 use crate::domain::scan_cancellation::Cancellation;
 use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
 
@@ -121,9 +122,9 @@ where
         // Queries of configs read this snapshot, so that their header is exact: a watch that starts
         // there misses no change, and a read with that `min-revision` returns nothing older. Other
         // queries read later, so their header is never ahead of their rows.
-        let state = app.node.store().snapshot();
+        let state = QuerySnapshot::take(&app.node);
         let is_read = parts.method.is_safe() || route == ViewRoute::RestorePlan;
-        read_at = is_read.then_some(state.header().revision);
+        read_at = is_read.then_some(state.revision());
         let actor = || client_address::actor(&app, &client, &parts.headers);
         match route {
             ViewRoute::Version => {

@@ -17,6 +17,7 @@ use super::{
 use crate::auth::{Action, Allowed, Caller, Masked, Read};
 use crate::domain::config::history;
 use crate::domain::error::OperationError;
+use crate::domain::query_snapshot::QuerySnapshot;
 
 /// The name of one version of a config.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -163,7 +164,7 @@ fn find(
 
 /// Returns a version as the caller may see it without revealing secrets.
 pub(crate) fn view(
-    state: &State,
+    QuerySnapshot { state }: &QuerySnapshot,
     caller: &Caller,
     key: &Allowed<Masked, GroupKey>,
     selector: &VersionSelector,
@@ -186,7 +187,7 @@ pub(crate) fn view(
 
 /// Returns the stored content of a version, and audits the reveal.
 pub(crate) fn reveal(
-    state: &State,
+    QuerySnapshot { state }: &QuerySnapshot,
     auditor: &RevealAuditor<'_>,
     key: &Allowed<Read, GroupKey>,
     selector: &VersionSelector,
@@ -211,7 +212,7 @@ impl<A> SelectedVersion<A> {
 
 /// Compares two versions as the caller may see them without revealing secrets.
 pub(crate) fn compare(
-    state: &State,
+    QuerySnapshot { state }: &QuerySnapshot,
     caller: &Caller,
     [before, after]: &[SelectedVersion<Masked>; 2],
 ) -> Result<ContentDiff, VersionError> {
@@ -226,7 +227,7 @@ pub(crate) fn compare(
 
 /// Compares the stored content of two versions, and audits the reveal.
 pub(crate) fn compare_revealed(
-    state: &State,
+    QuerySnapshot { state }: &QuerySnapshot,
     auditor: &RevealAuditor<'_>,
     [before, after]: &[SelectedVersion<Read>; 2],
 ) -> Result<ContentDiff, VersionError> {

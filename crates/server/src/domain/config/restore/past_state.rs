@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::date::iso8601;
 use crate::domain::config::history;
+use crate::domain::query_snapshot::QuerySnapshot;
 
 /// The least amount by which `quorate restore` raises the revision by default.
 const MIN_CLUSTER_RESTORE_BUMP: u64 = 1_000_000_000;
@@ -178,6 +179,18 @@ impl<'a> PastState<'a> {
             || oldest.is_some_and(|oldest| oldest.revision <= self.revision)
             || is_below_limits()
     }
+}
+
+/// Returns one config's version at a revision. Access is not checked here. Blocking.
+///
+/// # Errors
+/// [`InvalidTarget`].
+pub(crate) fn version_at(
+    QuerySnapshot { state }: &QuerySnapshot,
+    key: &GroupKey,
+    revision: Revision,
+) -> Result<PastVersion, InvalidTarget> {
+    Ok(PastState::new(state, RestoreTarget::Revision(revision), state.header().time)?.version(key))
 }
 
 /// Returns the revision after which the IDs of the history entries are consecutive.

@@ -1,6 +1,5 @@
 //! Lists configs with filtering, sorting and pagination.
 
-use quorate_core::store::State;
 use serde_json::{Value as Json, json};
 
 use super::{SEPARATOR, ViewParameters, decode_cursor, encode_cursor, invalid_cursor, scan};
@@ -12,13 +11,14 @@ use crate::domain::config::list::{
     self, CatalogCursor, CatalogFilter, CatalogRow, Sort, SortValue,
 };
 use crate::domain::config::search::{ConfigFilter, NamespaceScope, TextMatcher, config_id};
+use crate::domain::query_snapshot::QuerySnapshot;
 
 /// Default and maximum number of rows per response.
 pub(super) const ROW_LIMITS: (usize, usize) = (100, 1000);
 
 pub(super) async fn handle(
     app: &App,
-    state: State,
+    state: QuerySnapshot,
     caller: Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Json, EarlyResponse> {

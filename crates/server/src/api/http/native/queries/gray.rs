@@ -2,7 +2,6 @@
 
 use hyper::StatusCode;
 use quorate_core::model::gray::GrayRule;
-use quorate_core::store::State;
 use serde_json::{Value, json};
 
 use super::{ViewParameters, bad_request, error_response, scan};
@@ -14,6 +13,7 @@ use crate::domain::ListSlice;
 use crate::domain::config::gray_list::{self, ActiveGray, GrayFilter};
 use crate::domain::config::masking::ContentDigest;
 use crate::domain::config::search::TextMatcher;
+use crate::domain::query_snapshot::QuerySnapshot;
 
 /// Default number of releases per response.
 const DEFAULT_LIMIT: usize = 50;
@@ -23,7 +23,7 @@ const MAX_LIMIT: usize = 200;
 
 pub(super) async fn list(
     app: &App,
-    state: State,
+    state: QuerySnapshot,
     caller: Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Value, EarlyResponse> {
@@ -43,7 +43,7 @@ pub(super) async fn list(
 }
 
 pub(super) fn get(
-    state: &State,
+    state: &QuerySnapshot,
     caller: &Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Value, EarlyResponse> {

@@ -1,9 +1,7 @@
 //! Lists the history of all configurations.
 
 use quorate_core::command::Cause;
-use quorate_core::key::GroupKey;
 use quorate_core::model::history::Operation;
-use quorate_core::store::State;
 use quorate_core::time::Revision;
 use serde_json::{Value, json};
 
@@ -13,17 +11,16 @@ use crate::api::native_types::config::{HistoryList, HistoryOperation, HistoryRow
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::domain::config::history::{self, HistoryFilter, LoadedEntry};
-use crate::domain::config::restore::past_state::{
-    InvalidTarget, PastState, PastVersion, RestoreTarget, UnknownReason,
-};
+use crate::domain::config::restore::past_state::{PastVersion, UnknownReason, version_at};
 use crate::domain::config::search::TextMatcher;
+use crate::domain::query_snapshot::QuerySnapshot;
 
 /// The default and the maximum number of entries per response.
 const DEFAULT_AND_MAX_LIMIT: (usize, usize) = (50, 200);
 
 pub(super) async fn handle(
     app: &App,
-    state: State,
+    state: QuerySnapshot,
     caller: Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Value, EarlyResponse> {
@@ -51,9 +48,10 @@ pub(super) async fn handle(
         before: before.map(|text| text.parse().map_err(|_| invalid_cursor())).transpose()?,
         limit: parameters.number("limit", DEFAULT_AND_MAX_LIMIT.0, DEFAULT_AND_MAX_LIMIT.1)?,
     };
-    let ((records, next), version_at) = scan(app, move |_, cancellation| {
-        let version_at = at.map(|(key, at)| locate_version(&state, &key, Revision(at)));
-        (history::scan_page(&state, &caller, &filter, cancellation), version_at)
+    let ((records, next), located) = scan(app, move |_, cancellation| {
+        let located =
+            at.map(|(key, at)| version_at(&state, &key, Revision(at)).map(|it| to_location(&it)));
+        (history::scan_page(&state, &caller, &filter, cancellation), located)
     })
     .await?;
     // `total` is the number of changes that the revision made. A client that receives fewer entries
@@ -63,20 +61,19 @@ pub(super) async fn handle(
         records: records.iter().map(to_row).collect(),
         next: next.map(|id| id.to_string()),
         revision_changes: total.filter(|total| revision.is_some() && *total > 0).map(u64::from),
-        version_at: version_at.transpose().map_err(|reason| bad_request(&reason.to_string()))?,
+        version_at: located.transpose().map_err(|reason| bad_request(&reason.to_string()))?,
     }))
 }
 
-/// Locates a version by the same rules as a point-in-time restore. Blocking.
-fn locate_version(state: &State, key: &GroupKey, at: Revision) -> Result<VersionAt, InvalidTarget> {
-    let past = PastState::new(state, RestoreTarget::Revision(at), state.header().time)?;
-    Ok(match past.version(key) {
+/// Keeps only the location of a version, because the caller may lack permission for its content.
+const fn to_location(version: &PastVersion) -> VersionAt {
+    match version {
         PastVersion::Current(_) => VersionAt::Current,
-        PastVersion::Stored { history_id, .. } => VersionAt::Stored { history_id },
+        PastVersion::Stored { history_id, .. } => VersionAt::Stored { history_id: *history_id },
         PastVersion::Absent => VersionAt::Absent,
         PastVersion::Unknown(UnknownReason::Trimmed) => VersionAt::Trimmed,
         PastVersion::Unknown(UnknownReason::Unreadable) => VersionAt::Unreadable,
-    })
+    }
 }
 
 /// Formats an entry as a row. Fields that cannot be read from a corrupt record are null.

@@ -2,7 +2,6 @@
 
 use hyper::StatusCode;
 use quorate_core::key::{GroupKey, NamespaceId};
-use quorate_core::store::State;
 use serde_json::{Value, json};
 
 use super::{ViewParameters, bad_request, error_response, failed, scan};
@@ -17,6 +16,7 @@ use crate::domain::config::masking::versions::{
     self, SelectedVersion, VersionError, VersionSelector,
 };
 use crate::domain::config::masking::{self, RevealAuditor, SECRETS_DATA_ID};
+use crate::domain::query_snapshot::QuerySnapshot;
 
 impl ViewParameters<'_> {
     /// Returns whether the request has `reveal=true`.
@@ -58,7 +58,7 @@ fn version_error(error: VersionError) -> EarlyResponse {
 
 pub(super) async fn view(
     app: &App,
-    state: State,
+    state: QuerySnapshot,
     caller: Caller,
     actor: Actor,
     parameters: &ViewParameters<'_>,
@@ -84,7 +84,7 @@ pub(super) async fn view(
 
 pub(super) async fn diff(
     app: &App,
-    state: State,
+    state: QuerySnapshot,
     caller: Caller,
     actor: Actor,
     parameters: &ViewParameters<'_>,
@@ -120,7 +120,7 @@ pub(super) async fn diff(
 }
 
 pub(super) fn rules(
-    state: &State,
+    state: &QuerySnapshot,
     caller: &Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Value, EarlyResponse> {

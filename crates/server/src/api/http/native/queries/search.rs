@@ -1,6 +1,5 @@
 //! Searches data IDs and config content.
 
-use quorate_core::store::State;
 use serde_json::{Value, json};
 
 use super::{ViewParameters, bad_request, encode_cursor, scan};
@@ -11,6 +10,7 @@ use crate::audit::Actor;
 use crate::auth::Caller;
 use crate::domain::config::content_search::{self, LineMatch, LineQuery, MatchedLine, Needle};
 use crate::domain::config::masking::RevealAuditor;
+use crate::domain::query_snapshot::QuerySnapshot;
 
 /// Default and maximum number of matches per response. `LINE_LIMITS` is the default and maximum
 /// number of matching lines per config.
@@ -19,7 +19,7 @@ const LINE_LIMITS: (usize, usize) = (5, 100);
 
 pub(super) async fn handle(
     app: &App,
-    state: State,
+    state: QuerySnapshot,
     caller: Caller,
     actor: Actor,
     parameters: &ViewParameters<'_>,

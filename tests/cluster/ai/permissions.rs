@@ -199,21 +199,30 @@ async fn check_no_route_shows_or_changes_other_data(registry: &Registry) {
          &name={HIDDEN}&mcpName={HIDDEN}&agentName={HIDDEN}&from=1&content=x&search=blur\
          &serviceName=agent@@unseen&ip=127.0.0.1&port=7003&pageNo=1&pageSize=9"
     );
-    let mut readable = 0;
-    for (method, path, access) in routes() {
+    // Some v1 routes report an error with status 200, so compare the data instead of statuses.
+    let stored = async || {
+        let history = "/quorate/v1/history?namespace=dev&limit=1";
+        let history = registry.call(registry.admin(), "GET", history).await;
+        assert_eq!(history.status, 200, "{history:?}");
+        let mut history: Value = serde_json::from_slice(&history.body).unwrap();
+        assert!(history["records"][0].is_object(), "{history}");
+        (history["records"].take(), registry.instances("agent@@unseen").await)
+    };
+    let (before, mut readable) = (stored().await, 0);
+    for (method, path, _) in routes() {
         let path = with_query(&path, &query);
         let shows = |response: &TestResponse| {
             let text = String::from_utf8_lossy(&response.body);
             response.status == 200 && (text.contains(HIDDEN) || text.contains("127.7.0.2"))
         };
         let response = registry.call(&registry.author, &method, &path).await;
-        let is_applied = response.status < 300 && method != "GET" && access != "open";
-        assert!(!is_applied && !shows(&response), "{method} {path}: {response:?}");
+        assert!(!shows(&response), "{method} {path}: {response:?}");
         if method == "GET" {
             readable +=
                 usize::from(shows(&registry.call(registry.auth.token("dev"), "GET", &path).await));
         }
     }
+    assert_eq!(stored().await, before);
     assert!(readable > 20, "only {readable} routes show this data to a permitted user");
     let own_config = "/nacos/v1/cs/configs?tenant=dev&group=agent&dataId=weather";
     registry.denied(&registry.author, "GET", own_config).await;

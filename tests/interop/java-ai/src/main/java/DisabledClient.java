@@ -4,7 +4,7 @@ import com.alibaba.nacos.api.ai.AiService;
 
 public class DisabledClient extends Support {
   /** Part of the SDK's own error message, which shows that it sent no request. */
-  static final String LOCAL_ERROR = "version is too low";
+  static final String LOCAL_ERROR = "Request Nacos server does not support";
 
   public static void main(String[] arguments) {
     nodes = arguments;

@@ -7,7 +7,6 @@ use std::ops::Range;
 
 use quorate_core::content::ContentType;
 use quorate_core::key::{GroupKey, KeyBounds, NamespaceId};
-use quorate_core::store::State;
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::masking::{ContentVersion, NamespaceSecrets, RevealAuditor};
@@ -194,6 +193,7 @@ mod tests {
         Cause, Command, ConfigMetadata, Presence, Proposal, ProposalId, Publish, WriteSource,
     };
     use quorate_core::content::Md5;
+    use quorate_core::store::State;
     use quorate_core::time::{Revision, Timestamp};
 
     use super::*;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use openraft::rt::WatchReceiver as _;
 
+use crate::log::{LogHandle, SpaceLevel};
 use crate::membership::current_leader::Leadership;
 use crate::membership::handshake_results::PeerStatuses;
 use crate::node::base_parts::NodeContext;
@@ -15,9 +16,10 @@ use crate::peer::pool::PeerPool;
 /// Interval at which the results of the first handshakes are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The task that runs once after a node has started.
+/// The startup task that triggers an early election.
 pub(crate) struct EarlyElection {
     raft: Raft,
+    log: LogHandle,
     peers: Arc<PeerPool>,
     statuses: Arc<PeerStatuses>,
     leadership: Arc<Leadership>,
@@ -28,6 +30,7 @@ impl EarlyElection {
     pub(crate) fn new(context: &NodeContext) -> Self {
         Self {
             raft: context.raft.clone(),
+            log: context.log.clone(),
             peers: Arc::clone(&context.peers),
             statuses: Arc::clone(&context.peer_statuses),
             leadership: Arc::clone(&context.leadership),
@@ -53,8 +56,8 @@ impl EarlyElection {
     }
 
     /// Waits for a majority without a leader, and then for a delay that differs between voters, so
-    /// that they do not split the vote. Returns false if Raft's own timer is due first, or if an
-    /// election has started.
+    /// that they do not split the vote. Returns false if Raft's own timer is due first, if an
+    /// election has started, or if this node has too little disk space to lead.
     async fn await_turn(&self, position: usize, voters: usize) -> bool {
         let timeout = self.peers.timing().election_min;
         let term = || self.raft.metrics().borrow_watched().current_term;
@@ -65,7 +68,10 @@ impl EarlyElection {
             }
         }
         let delay = timeout / 8 * u32::try_from(position).unwrap_or(0);
-        self.tasks.sleep(delay).await && term() == first_term && !self.leadership.has_had_contact()
+        self.tasks.sleep(delay).await
+            && term() == first_term
+            && !self.leadership.has_had_contact()
+            && self.log.space() == SpaceLevel::Enough
     }
 
     /// Returns the number of other voters that respond but are not ready.

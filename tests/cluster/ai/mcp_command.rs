@@ -109,6 +109,12 @@ async fn check_publish(cli: &McpCli) {
     let printed = cli.ok(&["get", NAME, "--json"]).await;
     cli.run(&["publish", "--overwrite"], &printed).await.expect_success();
     assert_eq!(cli.ok(&["get", NAME, "--json"]).await, printed);
+    // A URL without a path also replaces the file's path.
+    let moved = ["publish", "--overwrite", "--url", "http://127.0.0.1:9000/"];
+    cli.run(&moved, &printed).await.expect_success();
+    let shown = cli.ok(&["get", NAME]).await;
+    assert!(shown.contains("http://127.0.0.1:9000") && !shown.contains("9000/mcp"), "{shown}");
+    cli.run(&["publish", "--overwrite"], &printed).await.expect_success();
 }
 
 async fn check_invalid_input(cli: &McpCli) {

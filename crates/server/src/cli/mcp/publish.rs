@@ -163,6 +163,8 @@ fn fixed_endpoint(text: &str, server: &mut Map<String, Value>) -> Result<Value> 
         }
         let remote = remote.as_object_mut().context("\"remoteServerConfig\" must be an object")?;
         remote.insert("exportPath".to_owned(), json!(url.path()));
+    } else if let Some(Value::Object(remote)) = server.get_mut("remoteServerConfig") {
+        remote.shift_remove("exportPath");
     }
     let address = host.trim_matches(['[', ']']);
     let data =

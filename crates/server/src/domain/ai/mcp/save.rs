@@ -250,8 +250,9 @@ impl SavePlan<'_> {
     fn authorize_references(&self, remote: &RemoteConfig) -> Result<(), AiError> {
         let name = &self.specification.name;
         let mut services = remote.services(name.namespace());
-        services.retain(|service| !name.owns(service));
-        if services.is_empty() || self.caller.is_unrestricted() {
+        // Finding the stored references reads every version, so do it only if it can matter.
+        services.retain(|service| !name.owns(service) && !self.caller.can_list(service));
+        if services.is_empty() {
             return Ok(());
         }
         let approved = self.lookup.referenced_services(|_, _| false);

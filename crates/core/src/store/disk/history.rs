@@ -247,8 +247,7 @@ impl HistoryFiles {
 
     /// Buffers a tombstone for history entry `id`, marked with Raft log index `index`.
     pub(super) fn remove(&mut self, id: u64, index: u64) -> Result<(), StorageError> {
-        // An entry that never reached these files needs no tombstone. That happens if it was added
-        // and removed within one merged batch.
+        // An entry that never reached these files needs no tombstone.
         if let Some(removed) = self.live.remove(&id) {
             self.live_bytes -= u64::from(removed.bytes);
             self.newest.put_tombstone(id, index)?;

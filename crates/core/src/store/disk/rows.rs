@@ -70,8 +70,7 @@ fn gray_key(key: &GroupKey, name: &str) -> Vec<u8> {
     text_key(&[b"g", key.as_str().as_bytes(), b"\x02", name.as_bytes()])
 }
 
-/// Returns the key that identifies a history entry within a merged batch. It is never written to
-/// sled.
+/// Returns the key of a history entry. It is never written to sled.
 fn history_key(id: u64) -> Vec<u8> {
     [b"i".as_slice(), &id.to_be_bytes()].concat()
 }

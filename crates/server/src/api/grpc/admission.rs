@@ -1,11 +1,11 @@
 //! Slows the acceptance of TLS connections to the rate at which clients finish connecting.
 //!
 //! After an outage, thousands of clients connect at once, and each gives up after 3 s. If all are
-//! accepted, most time out after their handshake was paid for, and their retries then use most of
-//! the CPU. The listener therefore pauses while too many connections are between their first byte
-//! and their setup request. If that lasts, it also shortens its accept queue. The kernel then drops
-//! further SYN packets, which costs both sides almost nothing, and no connection grows stale in the
-//! queue.
+//! accepted, most time out after the server has completed their handshake, and their retries then
+//! use most of the CPU. The listener therefore pauses while too many connections are between their
+//! first byte and their setup request. If that lasts, it also shortens its accept queue. The kernel
+//! then drops further SYN packets, which costs both sides almost nothing, and no connection grows
+//! stale in the queue.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -22,9 +22,9 @@ const GROUP_BYTES: usize = 128 * 1024;
 const QUEUED_GROUPS: usize = 16;
 
 /// A key and its value.
-pub(super) type Entry = (IVec, IVec);
+pub(super) type SledEntry = (IVec, IVec);
 /// Consecutive entries, or the error that ended the scan.
-type Group = Result<Vec<Entry>, StorageError>;
+type Group = Result<Vec<SledEntry>, StorageError>;
 
 /// The sizes of the slices of one scan.
 #[derive(Debug, Clone, Copy)]
@@ -77,7 +77,7 @@ fn send_slice(
 /// A cursor over all sled entries. Dropping it stops the scanning thread.
 pub(super) struct Scan {
     groups: Receiver<Group>,
-    current: std::vec::IntoIter<Entry>,
+    current: std::vec::IntoIter<SledEntry>,
 }
 
 impl Scan {
@@ -109,7 +109,7 @@ impl Scan {
         Ok(Self { groups, current: Vec::new().into_iter() })
     }
 
-    pub(super) fn next(&mut self) -> Result<Option<Entry>, StorageError> {
+    pub(super) fn next(&mut self) -> Result<Option<SledEntry>, StorageError> {
         loop {
             if let Some(entry) = self.current.next() {
                 return Ok(Some(entry));

@@ -64,6 +64,9 @@ async fn invalid_specifications_get_typed_errors_and_write_nothing() {
         assert!(response.text.len() < 600, "{path}: the error repeats the input");
         let response = admin.write("POST", &body).await;
         assert!(matches!(codes(&response), (400, 10000 | 20002)), "{path}: {response:?}");
+        if path.starts_with("serverSpecification.versionDetail") {
+            assert_eq!(codes(&response), (400, 20002), "{path}");
+        }
         assert!(response.text().contains(expected), "{path}: {response:?}");
     }
     let deep = format!(r#"{{"serverSpecification":{}{}}}"#, "[".repeat(99_999), "]".repeat(99_999));

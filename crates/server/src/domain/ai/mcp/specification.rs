@@ -189,8 +189,9 @@ impl SentSpecifications {
         }
         let is_latest = detail.and_then(|it| it.get("is_latest")?.as_bool()).unwrap_or(false);
         let version = detail.and_then(|it| text(it, "version")).or(text(&server, "version"));
-        let version =
-            version.ok_or_else(|| missing("serverSpecification.versionDetail.version"))?;
+        // Nacos reports a missing version as an invalid parameter.
+        let message = "`serverSpecification.versionDetail.version` is required";
+        let version = version.ok_or_else(|| AiError::Invalid(message.to_owned()))?;
         let (version, id) = (version.to_owned(), text(&server, "id").map(str::to_owned));
         check_version(&version)?;
         if version == PYTHON_NONE {

@@ -11,10 +11,20 @@ use super::fixture::{
 };
 use crate::harness::{Cluster, GrpcMessage, Options, READY_TIMEOUT, wait_until};
 
-/// Sends the releases at the same time, spread over the nodes.
+const MAX_ATTEMPTS: usize = 6;
+
+/// Sends the releases at the same time, spread over the nodes. The writes of one name commit in
+/// turn, so on a slow machine some wait past their deadline. Those are sent again, as their error
+/// advises.
 async fn release_concurrently(cluster: &Cluster, bodies: Vec<Value>) -> Vec<GrpcMessage> {
     let connections = join_all((0..bodies.len()).map(|at| McpConnection::open(cluster, at % 3)));
     let release = |(mut connection, body): (McpConnection, Value)| async move {
+        for _ in 1..MAX_ATTEMPTS {
+            let response = connection.request(RELEASE, &body).await;
+            if !response.text.contains("nothing was written, try again") {
+                return response;
+            }
+        }
         connection.request(RELEASE, &body).await
     };
     join_all(connections.await.into_iter().zip(bodies).map(release)).await

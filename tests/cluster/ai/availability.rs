@@ -1,4 +1,4 @@
-//! The abilities, settings and errors that tell a client which parts of the AI registry it can use.
+//! The abilities, settings and errors that show which parts of the AI registry are available.
 
 use serde_json::{Value, json};
 

@@ -118,7 +118,7 @@ impl AiError {
         }
     }
 
-    /// Returns the message for the client. It says so if the outcome of a write is unknown.
+    /// Returns the message for the client. It reports an unknown write outcome as such.
     pub(crate) fn client_message(&self) -> String {
         let message =
             if let Self::Failed(failure) = self { failure.client_message() } else { None };

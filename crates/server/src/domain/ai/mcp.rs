@@ -1,7 +1,7 @@
 //! Operations on MCP servers.
 //!
 //! - [`query`], [`list`]: reads. [`save`], [`update`], [`delete`]: writes.
-//! - [`specification`]: validation of what a client sends.
+//! - [`specification`]: validation of a client's specifications.
 //! - [`layout`], [`model`]: the keys and contents of the stored documents.
 //! - [`remote`], [`direct`]: references to services, and fixed endpoints.
 

@@ -12,7 +12,7 @@ use crate::domain::ai::documents::{self, MAX_VERSIONS};
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::registry::AiRegistry;
 
-/// What a release does about an existing agent or version.
+/// The behavior of a release if the agent or version already exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AgentReleaseMode {
     /// Create the agent. Fail if it exists.

@@ -136,7 +136,7 @@ impl<'a> SchemaComparison<'a> {
         let new = self.flatten(self.documents.after, pair.new)?;
         let [mut old_classes, mut new_classes] = [&old, &new].map(|it| ClassSet::accepted_by(it));
         let mut common = old_classes.intersection(new_classes);
-        // The arguments of a tool are always an object, whether or not the schema says so.
+        // The arguments of a tool are always an object, even if the schema omits the type.
         if pair.depth == 0 && self.part == ToolPart::Input && common.contains(ValueClass::Object) {
             common = ClassSet::only(ValueClass::Object);
             (old_classes, new_classes) = (common, common);

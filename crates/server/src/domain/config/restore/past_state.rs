@@ -20,6 +20,8 @@ use crate::domain::query_snapshot::QuerySnapshot;
 
 /// The least amount by which `quorate restore` raises the revision by default.
 const MIN_CLUSTER_RESTORE_BUMP: u64 = 1_000_000_000;
+/// The highest revision at which a new cluster is expected to start its history.
+const MAX_BOOTSTRAP_REVISION: Revision = Revision(100);
 
 /// The moment to restore to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -190,7 +192,19 @@ pub(crate) fn version_at(
     key: &GroupKey,
     revision: Revision,
 ) -> Result<PastVersion, InvalidTarget> {
-    Ok(PastState::new(state, RestoreTarget::Revision(revision), state.header().time)?.version(key))
+    let version_at = |revision| {
+        let past = PastState::new(state, RestoreTarget::Revision(revision), state.header().time);
+        past.map(|past| past.version(key))
+    };
+    // The history of a new cluster starts a few revisions after its bootstrap. Nothing was trimmed
+    // from those revisions.
+    let floor = state.history_floor();
+    let is_bootstrap =
+        floor.id == 0 && revision < floor.revision && floor.revision <= MAX_BOOTSTRAP_REVISION;
+    if is_bootstrap && version_at(floor.revision)? == PastVersion::Absent {
+        return Ok(PastVersion::Absent);
+    }
+    version_at(revision)
 }
 
 /// Returns the revision after which the IDs of the history entries are consecutive.

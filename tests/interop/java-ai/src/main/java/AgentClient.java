@@ -58,6 +58,10 @@ public class AgentClient extends Support {
       }
     });
     assertEqual("1.0.0", events.poll(TIMEOUT_SECONDS, TimeUnit.SECONDS));
+    // The SDK can deliver the first card twice: directly, and through its event queue. Its first
+    // poll is 10 s later, so an event before that is not a change.
+    String repeated = events.poll(3, TimeUnit.SECONDS);
+    assertEqual("1.0.0", repeated == null ? "1.0.0" : repeated);
     writer.releaseAgentCard(card(NAME, "2.0.0"));
     assertEqual(null, events.poll(QUIET_SECONDS, TimeUnit.SECONDS));
     writer.releaseAgentCard(card(NAME, "3.0.0"), "SERVICE", true);

@@ -286,6 +286,12 @@ impl Node {
         signal(name, [self]);
     }
 
+    /// Returns whether the started process has exited. [`Self::wait_exit`] returns its status.
+    pub(crate) fn has_exited(&mut self) -> bool {
+        let child = self.child.as_mut().expect("a started node");
+        child.try_wait().expect("a child of this process").is_some()
+    }
+
     /// Waits for the process to exit on its own.
     pub(crate) async fn wait_exit(&mut self, deadline: Duration) -> ExitStatus {
         let mut child = self.child.take().expect("a running node");

@@ -1,5 +1,6 @@
 //! Enabling encryption and rotating its key under write load, with a crash at each stage.
 
+use std::future::ready;
 use std::os::unix::process::ExitStatusExt;
 
 use serde_json::json;
@@ -8,13 +9,13 @@ use super::fixtures::{
     KeyFiles, MARKER, REWRITE_TIMEOUT, assert_history_is_readable, files_with_marker,
     publish_markers, rotate, status, wait_until_complete,
 };
-use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, Writers, wait_until_eq};
+use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, Writers, wait_until, wait_until_eq};
 use crate::storage::backup::backup;
 
 const SIGABRT: i32 = 6;
 
 /// One failpoint for each of three nodes. Only the first may come before the node's turn, so that
-/// all three learn of the new key before the quorum is lost.
+/// all three normally learn of the new key before the quorum is lost.
 type CrashPoints = [&'static str; 3];
 
 const STAGES: [CrashPoints; 4] = [
@@ -34,7 +35,12 @@ async fn rotate_with_crashes(cluster: &mut Cluster, key: &str, points: CrashPoin
         cluster.wait_ready().await;
     }
     rotate(cluster, key).await.expect_success();
-    for at in (0..3).rev() {
+    // Restart the nodes as they crash. A slow node needs a quorum to learn of the new key.
+    let mut remaining = vec![0, 1, 2];
+    while !remaining.is_empty() {
+        let crashed = || ready(remaining.iter().position(|at| cluster.node(*at).has_exited()));
+        let position = wait_until("a node to crash", REWRITE_TIMEOUT, crashed).await;
+        let at = remaining.remove(position);
         let exit = cluster.node(at).wait_exit(REWRITE_TIMEOUT).await;
         assert_eq!(exit.signal(), Some(SIGABRT), "{exit}");
         cluster.node(at).crash_at(None);

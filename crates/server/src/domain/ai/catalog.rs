@@ -49,12 +49,12 @@ pub(crate) enum CatalogError {
 /// The last version of a page. It is a key rather than an offset, so that a change to other servers
 /// neither repeats nor skips an entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct CatalogCursor {
+pub(crate) struct McpCatalogCursor {
     name: String,
     version: String,
 }
 
-impl CatalogCursor {
+impl McpCatalogCursor {
     /// Parses `NAME:VERSION`. A catalog name has no colon.
     ///
     /// # Errors
@@ -69,7 +69,7 @@ impl CatalogCursor {
 /// The position, size and filters of a page.
 #[derive(Debug)]
 pub(crate) struct CatalogQuery {
-    pub(crate) cursor: Option<CatalogCursor>,
+    pub(crate) cursor: Option<McpCatalogCursor>,
     pub(crate) limit: usize,
     /// A lowercase substring of the name.
     pub(crate) search: String,
@@ -89,7 +89,7 @@ impl CatalogQuery {
 
 /// One page of entries.
 #[derive(Debug, Default)]
-pub(crate) struct CatalogPage {
+pub(crate) struct McpCatalogPage {
     pub(crate) entries: Vec<Box<RawValue>>,
     /// `None` on the last page.
     pub(crate) next_cursor: Option<String>,
@@ -110,12 +110,12 @@ struct CatalogVersion<'a> {
 }
 
 /// The published servers, by catalog name.
-pub(crate) struct Catalog<'a> {
+pub(crate) struct McpCatalog<'a> {
     ai: &'a AiRegistry,
     servers: BTreeMap<String, CatalogServer>,
 }
 
-impl<'a> Catalog<'a> {
+impl<'a> McpCatalog<'a> {
     /// Collects the server names of `namespaces`. It reads no document.
     pub(crate) fn new(
         ai: &'a AiRegistry,
@@ -140,7 +140,7 @@ impl<'a> Catalog<'a> {
     }
 
     /// Lists versions in the byte order of their names and versions.
-    pub(crate) fn list(&self, query: &CatalogQuery, cancellation: &Cancellation) -> CatalogPage {
+    pub(crate) fn list(&self, query: &CatalogQuery, cancellation: &Cancellation) -> McpCatalogPage {
         let cursor = query.cursor.as_ref();
         let start = cursor.map_or(Bound::Unbounded, |it| Bound::Included(it.name.as_str()));
         let servers = self.servers.range::<str, _>((start, Bound::Unbounded));
@@ -165,7 +165,7 @@ impl<'a> Catalog<'a> {
         &self,
         name: &str,
         query: &CatalogQuery,
-    ) -> Result<CatalogPage, CatalogError> {
+    ) -> Result<McpCatalogPage, CatalogError> {
         let server = self.server(name)?;
         let mut versions = select_versions(&self.index(name, server)?, query);
         if let Some(cursor) = &query.cursor {
@@ -224,8 +224,8 @@ impl<'a> Catalog<'a> {
         &self,
         versions: impl Iterator<Item = CatalogVersion<'v>>,
         query: &CatalogQuery,
-    ) -> CatalogPage {
-        let (mut page, mut bytes, mut last) = (CatalogPage::default(), 0, None);
+    ) -> McpCatalogPage {
+        let (mut page, mut bytes, mut last) = (McpCatalogPage::default(), 0, None);
         for (count, version) in versions.enumerate() {
             let entry = self.entry(&version).ok().flatten().filter(|entry| query.selects(entry));
             let is_full = page.entries.len() >= query.limit || bytes >= MAX_PAGE_BYTES;

@@ -21,7 +21,9 @@ use crate::api::http::{client_address, forwarded};
 use crate::api::rate_limit::RATE_LIMITED;
 use crate::api::state::{App, ScanError};
 use crate::codec::form::{Form, FormParams};
-use crate::domain::ai::catalog::{Catalog, CatalogCursor, CatalogError, CatalogPage, CatalogQuery};
+use crate::domain::ai::catalog::{
+    CatalogError, CatalogQuery, McpCatalog, McpCatalogCursor, McpCatalogPage,
+};
 use crate::domain::scan_cancellation::Cancellation;
 use crate::telemetry::metrics::Operation;
 
@@ -54,7 +56,7 @@ enum McpRegistryError {
     #[error(transparent)]
     Scan(#[from] ScanError),
     #[error(transparent)]
-    Catalog(#[from] CatalogError),
+    McpCatalog(#[from] CatalogError),
 }
 
 #[derive(Serialize)]
@@ -66,11 +68,11 @@ impl McpRegistryError {
     fn render(&self) -> Response {
         let (status, code) = match self {
             Self::NoRoute
-            | Self::Catalog(CatalogError::NoServer(_) | CatalogError::NoVersion { .. }) => {
+            | Self::McpCatalog(CatalogError::NoServer(_) | CatalogError::NoVersion { .. }) => {
                 (StatusCode::NOT_FOUND, ApiErrorCode::NotFound)
             }
             Self::ReadOnly => (StatusCode::NOT_IMPLEMENTED, ApiErrorCode::NotSupported),
-            Self::Parameter { .. } | Self::Catalog(CatalogError::InvalidCursor) => {
+            Self::Parameter { .. } | Self::McpCatalog(CatalogError::InvalidCursor) => {
                 (StatusCode::BAD_REQUEST, ApiErrorCode::InvalidRequest)
             }
             Self::RateLimited => (StatusCode::TOO_MANY_REQUESTS, ApiErrorCode::RateLimited),
@@ -79,7 +81,7 @@ impl McpRegistryError {
             Self::Overloaded | Self::Scan(ScanError::Overloaded) => {
                 (StatusCode::SERVICE_UNAVAILABLE, ApiErrorCode::Overloaded)
             }
-            Self::Scan(ScanError::Internal) | Self::Catalog(CatalogError::Malformed(_)) => {
+            Self::Scan(ScanError::Internal) | Self::McpCatalog(CatalogError::Malformed(_)) => {
                 (StatusCode::INTERNAL_SERVER_ERROR, ApiErrorCode::Internal)
             }
         };
@@ -143,7 +145,7 @@ impl McpRegistryRoute {
         let includes_deleted =
             includes_deleted.map_err(|_| invalid("include_deleted", "true or false"))?;
         Ok(CatalogQuery {
-            cursor: text("cursor")?.map(|it| CatalogCursor::parse(&it)).transpose()?,
+            cursor: text("cursor")?.map(|it| McpCatalogCursor::parse(&it)).transpose()?,
             limit: limit.ok_or_else(|| invalid("limit", "a positive integer"))?,
             search: text("search")?.unwrap_or_default().to_lowercase(),
             updated_since_ms: since.map(|time| time.timestamp_millis()),
@@ -155,11 +157,11 @@ impl McpRegistryRoute {
 
     fn respond(
         &self,
-        catalog: &Catalog<'_>,
+        catalog: &McpCatalog<'_>,
         query: &CatalogQuery,
         cancellation: &Cancellation,
     ) -> Result<Response, CatalogError> {
-        let CatalogPage { entries, next_cursor } = match self {
+        let McpCatalogPage { entries, next_cursor } = match self {
             Self::Servers => catalog.list(query, cancellation),
             Self::Versions { name } => catalog.versions(name, query)?,
             Self::Version { name, version } => {
@@ -235,7 +237,7 @@ impl McpRegistryHandler {
         app.naming.wait_for_sync(app.deadline()).await;
         let read = app.scan_blocking(&self.reads, move |app, cancellation| {
             let namespaces = app.ai_settings.registry.iter().flat_map(|it| &it.namespaces);
-            route.respond(&Catalog::new(&app.ai, namespaces), &query, cancellation)
+            route.respond(&McpCatalog::new(&app.ai, namespaces), &query, cancellation)
         });
         let response = charge_to_budget(app, read.await??);
         // The budget's error has the format of the Nacos API.

@@ -32,7 +32,7 @@ impl NameFilter {
 
 /// The requested page of a list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct PageRequest {
+pub(crate) struct AiPageRequest {
     /// The page number, starting at 1.
     pub(crate) number: usize,
     pub(crate) size: usize,

@@ -137,9 +137,9 @@ impl IndexedNamespaces {
 
 /// The names of the MCP servers in all namespaces.
 #[derive(Default)]
-pub(super) struct NameIndex(Mutex<IndexedNamespaces>);
+pub(super) struct McpNameIndex(Mutex<IndexedNamespaces>);
 
-impl NameIndex {
+impl McpNameIndex {
     /// Calls `read` with a namespace's current names. Returns its result and the state that the
     /// names were derived from.
     pub(super) fn read<T>(

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::changes::{AiWrite, ConditionalChanges, DocumentChanges};
 use super::error::AiError;
-use super::name_index::NameIndex;
+use super::name_index::McpNameIndex;
 use crate::auth::AiName;
 use crate::domain::error::OperationError;
 use crate::domain::propose::is_conflict;
@@ -26,7 +26,7 @@ const MIN_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The AI registry of one node.
 pub(crate) struct AiRegistry {
     pub(crate) node: Node,
-    pub(super) mcp_names: NameIndex,
+    pub(super) mcp_names: McpNameIndex,
     /// Each queue admits one write at a time. Concurrent writes of one name conflict, so only one
     /// of them could commit in each round.
     write_queues: Box<[Semaphore]>,
@@ -36,7 +36,7 @@ pub(crate) struct AiRegistry {
 impl AiRegistry {
     pub(crate) fn new(node: Node) -> Self {
         let write_queues = (0..WRITE_QUEUES).map(|_| Semaphore::new(1)).collect();
-        Self { node, mcp_names: NameIndex::default(), write_queues, hasher: RandomState::new() }
+        Self { node, mcp_names: McpNameIndex::default(), write_queues, hasher: RandomState::new() }
     }
 
     /// Atomically commits the changes that `decide` derives from the state, which includes every

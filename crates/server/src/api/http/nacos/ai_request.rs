@@ -26,7 +26,7 @@ use crate::codec::boolean;
 use crate::codec::form::{FormError, FormParams};
 use crate::domain::ai::documents::shortened;
 use crate::domain::ai::error::AiError;
-use crate::domain::ai::listing::{NameFilter, PageRequest};
+use crate::domain::ai::listing::{AiPageRequest, NameFilter};
 use crate::domain::config::{Consistency, await_consistency, read_note};
 use crate::platform::blocking::LARGE_BYTES;
 
@@ -175,14 +175,14 @@ impl AiRequest {
         NamespaceId::parse_or_public(&namespace).map_err(|it| ApiError::invalid(it.to_string()))
     }
 
-    pub(crate) fn page(&self) -> Result<PageRequest, ApiError> {
+    pub(crate) fn page(&self) -> Result<AiPageRequest, ApiError> {
         let positive = |name: &str, default: usize| {
             let Some(text) = self.text(name)? else { return Ok(default) };
             let invalid = || ApiError::invalid(format!("`{name}` must be a positive integer"));
             text.trim().parse().ok().filter(|number: &usize| *number > 0).ok_or_else(invalid)
         };
         let size = positive("pageSize", DEFAULT_PAGE_SIZE)?.min(MAX_PAGE_SIZE);
-        Ok(PageRequest { number: positive("pageNo", 1)?, size })
+        Ok(AiPageRequest { number: positive("pageNo", 1)?, size })
     }
 
     /// Returns the filter of a list. `parameter` holds the name to search for.

@@ -12,7 +12,7 @@ use crate::auth::{AiName, Allowed, Caller, Read};
 use crate::domain::Page;
 use crate::domain::ai::documents;
 use crate::domain::ai::error::{AiError, MissingPart};
-use crate::domain::ai::listing::{NameFilter, PageRequest};
+use crate::domain::ai::listing::{AiPageRequest, NameFilter};
 use crate::domain::scan_cancellation::Cancellation;
 
 /// A request for a card.
@@ -116,7 +116,7 @@ pub(crate) fn list(
     caller: &Caller,
     namespace: &NamespaceId,
     filter: &NameFilter,
-    page: &PageRequest,
+    page: &AiPageRequest,
     cancellation: &Cancellation,
 ) -> Page<AgentIndex> {
     let state = node.store().snapshot();

@@ -14,7 +14,7 @@ use crate::auth::{Action, Caller};
 use crate::domain::Page;
 use crate::domain::ai::documents;
 use crate::domain::ai::error::AiError;
-use crate::domain::ai::listing::{NameFilter, PageRequest};
+use crate::domain::ai::listing::{AiPageRequest, NameFilter};
 use crate::domain::ai::name_index::NamespaceNames;
 use crate::domain::ai::registry::AiRegistry;
 
@@ -70,7 +70,7 @@ pub(crate) fn list(
     caller: &Caller,
     namespace: &NamespaceId,
     filter: &NameFilter,
-    PageRequest { number, size }: PageRequest,
+    AiPageRequest { number, size }: AiPageRequest,
 ) -> McpList {
     let (ListedKeys { mut servers, ignored }, state) =
         ai.mcp_names.read(ai.node.store(), namespace, |names| ListedKeys::copy(names, filter));

@@ -14,7 +14,7 @@ use super::model::{
     DETAIL_FIELDS, McpDetail, McpIndex, McpVersionDetail, RESOURCES_REF, StoredSpecification,
     TOOLS_REF, normalize,
 };
-use super::remote::{LiveEndpoints, RemoteConfig};
+use super::remote::{McpEndpoints, RemoteConfig};
 use crate::auth::{ActionMarker, AiName, Allowed, Caller, Read, Write};
 use crate::domain::ai::documents::{self, JsonMap, malformed, shortened};
 use crate::domain::ai::error::{AiError, MissingPart};
@@ -117,7 +117,11 @@ impl<'a> NameLookup<'a> {
     }
 
     /// Reads the documents of a listed version.
-    pub(super) fn read_version(&self, id: &str, version: &str) -> Result<StoredVersion, AiError> {
+    pub(super) fn read_version(
+        &self,
+        id: &str,
+        version: &str,
+    ) -> Result<StoredMcpVersion, AiError> {
         let namespace = self.name.namespace();
         let keys = VersionKeys::new(namespace, id, version)?;
         let Some(mut server) = documents::read::<JsonMap>(&self.state, &keys.server)? else {
@@ -139,12 +143,12 @@ impl<'a> NameLookup<'a> {
         let remote =
             RemoteConfig::read(&server).map_err(|error| malformed(&keys.server, &error))?;
         let modified_ms = self.state.config(&keys.server).map_or(0, |entry| entry.modified().0);
-        Ok(StoredVersion { server, remote, tools, resources, modified_ms })
+        Ok(StoredMcpVersion { server, remote, tools, resources, modified_ms })
     }
 }
 
 /// The documents of one version.
-pub(super) struct StoredVersion {
+pub(super) struct StoredMcpVersion {
     pub(super) server: JsonMap,
     pub(super) remote: RemoteConfig,
     pub(super) tools: Option<StoredSpecification>,
@@ -223,7 +227,7 @@ pub(crate) fn get_by_id(
     let lookup = NameLookup::new(ai, name);
     let stored = lookup.get(id)?;
     let mut detail = stored.version(name, version)?.clone();
-    let StoredVersion { mut server, remote, tools, resources, modified_ms } =
+    let StoredMcpVersion { mut server, remote, tools, resources, modified_ms } =
         lookup.read_version(&stored.id, &detail.version)?;
     // Nacos dates a version that is not the latest only in its own document, if at all.
     let own_date = || Some(server.get("versionDetail")?.get("release_date")?.as_str()?.to_owned());
@@ -236,7 +240,7 @@ pub(crate) fn get_by_id(
         ("version".to_owned(), detail.version.as_str().into()),
         ("versionDetail".to_owned(), serde_json::to_value(&detail).unwrap_or_default()),
     ]);
-    let LiveEndpoints { backend, frontend } = remote.endpoints(&ai.node, name.namespace());
+    let McpEndpoints { backend, frontend } = remote.endpoints(&ai.node, name.namespace());
     Ok(McpDetail {
         version: detail.version,
         is_latest: detail.is_latest,
@@ -277,7 +281,7 @@ fn find_endpoint_service(
     let lookup = NameLookup::new(ai, name);
     let stored = lookup.get(None)?;
     let version = &stored.version(name, version)?.version;
-    let StoredVersion { server, remote, .. } = lookup.read_version(&stored.id, version)?;
+    let StoredMcpVersion { server, remote, .. } = lookup.read_version(&stored.id, version)?;
     // The backend of an `http` server does not speak MCP. The gateway that converts it registers.
     let service = if server.get("protocol").and_then(Value::as_str) == Some("http") {
         remote.frontend_services(name.namespace()).into_iter().next()

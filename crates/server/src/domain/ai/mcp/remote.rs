@@ -137,7 +137,7 @@ pub(super) struct RemoteConfig {
 }
 
 /// The live endpoints of a version.
-pub(super) struct LiveEndpoints {
+pub(super) struct McpEndpoints {
     pub(super) backend: Vec<McpEndpoint>,
     pub(super) frontend: Vec<McpEndpoint>,
 }
@@ -199,7 +199,7 @@ impl RemoteConfig {
 
     /// Returns the live endpoints. A reference that is incomplete or leads to another namespace
     /// has none. Only a direct write or a copy of the config can store one.
-    pub(super) fn endpoints(&self, node: &Node, namespace: &NamespaceId) -> LiveEndpoints {
+    pub(super) fn endpoints(&self, node: &Node, namespace: &NamespaceId) -> McpEndpoints {
         let live = |service: &ServiceKey| {
             let mut instances = instances::live(node, service);
             instances.dedup_by(|a, b| a.ip == b.ip && a.port == b.port);
@@ -223,6 +223,6 @@ impl RemoteConfig {
             path: self.export_path.clone(),
             headers: None,
         };
-        LiveEndpoints { backend: backends.iter().map(endpoint).collect(), frontend }
+        McpEndpoints { backend: backends.iter().map(endpoint).collect(), frontend }
     }
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::direct::{self, ExistingInstances};
 use super::layout::{self, TAG, VersionKeys};
 use super::model::{McpIndex, McpVersionDetail, RESOURCES_REF, TOOLS_REF, is_stdio};
-use super::query::{NameLookup, StoredServer, StoredVersion, describe};
+use super::query::{NameLookup, StoredMcpVersion, StoredServer, describe};
 use super::remote::{REMOTE_CONFIG, RemoteConfig, ServiceRef};
 use super::specification::{EndpointSpecification, EndpointTarget, McpSpecification};
 use crate::auth::{Action, Caller};
@@ -183,7 +183,7 @@ impl SavePlan<'_> {
     }
 
     /// Returns the conflict for an existing version, with a summary of how the tools differ.
-    fn version_exists(&self, stored: Option<&StoredVersion>) -> AiError {
+    fn version_exists(&self, stored: Option<&StoredMcpVersion>) -> AiError {
         let McpSpecification { name, version, tools, .. } = self.specification;
         let difference = || {
             let stored = stored?.tools.as_ref().map(|stored| stored.entry.content());
@@ -210,7 +210,7 @@ impl SavePlan<'_> {
     fn set_service_ref(
         &self,
         server: &mut JsonMap,
-        before: Option<&StoredVersion>,
+        before: Option<&StoredMcpVersion>,
     ) -> Result<RemoteConfig, AiError> {
         let McpSpecification { name, version, endpoint, .. } = self.specification;
         if is_stdio(server) {

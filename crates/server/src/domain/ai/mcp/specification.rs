@@ -32,14 +32,14 @@ const ENDPOINT: &str = "endpointSpecification";
 
 /// The JSON type of a known field.
 #[derive(Clone, Copy)]
-enum FieldType {
+enum McpFieldType {
     Text,
     Flag,
     Object,
     Objects,
 }
 
-impl FieldType {
+impl McpFieldType {
     /// Returns a description of the type if a value does not have it. Null means absent.
     fn mismatch(self, value: &Value) -> Option<&'static str> {
         let (fits, expected) = match self {
@@ -55,54 +55,56 @@ impl FieldType {
     }
 }
 
-type KnownFields = &'static [(&'static str, FieldType)];
+type KnownFields = &'static [(&'static str, McpFieldType)];
 
 const SERVER_FIELDS: KnownFields = &[
-    ("id", FieldType::Text),
-    ("name", FieldType::Text),
-    ("protocol", FieldType::Text),
-    ("frontProtocol", FieldType::Text),
-    ("description", FieldType::Text),
-    ("websiteUrl", FieldType::Text),
-    ("version", FieldType::Text),
-    ("status", FieldType::Text),
-    ("enabled", FieldType::Flag),
-    ("repository", FieldType::Object),
-    ("versionDetail", FieldType::Object),
-    ("remoteServerConfig", FieldType::Object),
-    ("localServerConfig", FieldType::Object),
-    ("packages", FieldType::Objects),
-    ("icons", FieldType::Objects),
+    ("id", McpFieldType::Text),
+    ("name", McpFieldType::Text),
+    ("protocol", McpFieldType::Text),
+    ("frontProtocol", McpFieldType::Text),
+    ("description", McpFieldType::Text),
+    ("websiteUrl", McpFieldType::Text),
+    ("version", McpFieldType::Text),
+    ("status", McpFieldType::Text),
+    ("enabled", McpFieldType::Flag),
+    ("repository", McpFieldType::Object),
+    ("versionDetail", McpFieldType::Object),
+    ("remoteServerConfig", McpFieldType::Object),
+    ("localServerConfig", McpFieldType::Object),
+    ("packages", McpFieldType::Objects),
+    ("icons", McpFieldType::Objects),
 ];
-const VERSION_FIELDS: KnownFields = &[("version", FieldType::Text), ("is_latest", FieldType::Flag)];
+const VERSION_FIELDS: KnownFields =
+    &[("version", McpFieldType::Text), ("is_latest", McpFieldType::Flag)];
 const TOOL_SPECIFICATION_FIELDS: KnownFields = &[
-    ("tools", FieldType::Objects),
-    ("toolsMeta", FieldType::Object),
-    ("securitySchemes", FieldType::Objects),
-    ("extensions", FieldType::Object),
-    ("specificationType", FieldType::Text),
-    ("encryptData", FieldType::Object),
+    ("tools", McpFieldType::Objects),
+    ("toolsMeta", McpFieldType::Object),
+    ("securitySchemes", McpFieldType::Objects),
+    ("extensions", McpFieldType::Object),
+    ("specificationType", McpFieldType::Text),
+    ("encryptData", McpFieldType::Object),
 ];
 const TOOL_FIELDS: KnownFields = &[
-    ("description", FieldType::Text),
-    ("inputSchema", FieldType::Object),
-    ("outputSchema", FieldType::Object),
-    ("_meta", FieldType::Object),
-    ("annotations", FieldType::Object),
+    ("description", McpFieldType::Text),
+    ("inputSchema", McpFieldType::Object),
+    ("outputSchema", McpFieldType::Object),
+    ("_meta", McpFieldType::Object),
+    ("annotations", McpFieldType::Object),
 ];
 const TOOL_META_FIELDS: KnownFields = &[
-    ("enabled", FieldType::Flag),
-    ("invokeContext", FieldType::Object),
-    ("templates", FieldType::Object),
+    ("enabled", McpFieldType::Flag),
+    ("invokeContext", McpFieldType::Object),
+    ("templates", McpFieldType::Object),
 ];
 const RESOURCE_FIELDS: KnownFields = &[
-    ("resources", FieldType::Objects),
-    ("resourceTemplates", FieldType::Objects),
-    ("extensions", FieldType::Object),
-    ("specificationType", FieldType::Text),
-    ("encryptData", FieldType::Object),
+    ("resources", McpFieldType::Objects),
+    ("resourceTemplates", McpFieldType::Objects),
+    ("extensions", McpFieldType::Object),
+    ("specificationType", McpFieldType::Text),
+    ("encryptData", McpFieldType::Object),
 ];
-const ENDPOINT_FIELDS: KnownFields = &[("type", FieldType::Text), ("data", FieldType::Object)];
+const ENDPOINT_FIELDS: KnownFields =
+    &[("type", McpFieldType::Text), ("data", McpFieldType::Object)];
 
 fn check_types(path: &str, object: &JsonMap, known: KnownFields) -> Result<(), AiError> {
     for (field, kind) in known {
@@ -289,7 +291,7 @@ fn parse_endpoint(
     let specification = parse_object(ENDPOINT, json)?;
     check_types(ENDPOINT, &specification, ENDPOINT_FIELDS)?;
     let data = specification.get("data").and_then(Value::as_object).cloned().unwrap_or_default();
-    check_types("endpointSpecification.data", &data, &[("transportProtocol", FieldType::Text)])?;
+    check_types("endpointSpecification.data", &data, &[("transportProtocol", McpFieldType::Text)])?;
     let transport_protocol = text(&data, "transportProtocol").map(str::to_owned);
     let target = match text(&specification, "type").map(str::to_ascii_uppercase).as_deref() {
         None if data.is_empty() => return Ok(None),

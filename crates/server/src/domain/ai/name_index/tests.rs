@@ -17,7 +17,7 @@ use super::*;
 /// A store and its name index.
 struct IndexedStore {
     store: Store,
-    index: NameIndex,
+    index: McpNameIndex,
     revision: Cell<u64>,
 }
 
@@ -31,7 +31,8 @@ fn index_of(name: &str) -> String {
 
 impl IndexedStore {
     fn new(level: u32) -> Self {
-        let new = Self { store: Store::default(), index: NameIndex::default(), revision: 0.into() };
+        let new =
+            Self { store: Store::default(), index: McpNameIndex::default(), revision: 0.into() };
         new.apply(Command::RaiseLevel { level });
         new
     }

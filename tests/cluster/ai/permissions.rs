@@ -298,7 +298,7 @@ async fn check_references_need_naming_permission(registry: &Registry) {
     let foreign = with_backend(&reference("prod", "mcp-endpoints", "weather::1"));
     assert!(matches!(registry.call(author, "PUT", &foreign).await.status, 400 | 403));
 
-    // Read permission allows the reference, which stays editable without it.
+    // Adding the reference requires read permission on the service. Later edits do not.
     let orders = with_backend(&reference("dev", "DEFAULT_GROUP", "orders"));
     registry.change_role("grant", "dev:*:naming/orders", "r").await;
     registry.ok(author, "PUT", &orders).await;

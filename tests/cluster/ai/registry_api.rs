@@ -40,7 +40,7 @@ async fn registry_address(node: &Node) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, u16::try_from(port).unwrap()).into()
 }
 
-/// Sends a request without credentials, and checks what all responses have in common.
+/// Sends a request without credentials, and runs the checks common to all responses.
 async fn call(client: &Client, method: &str, path: &str, status: u16) -> Value {
     let response = client.call(method, path).await.unwrap();
     assert_eq!(response.status, status, "{method} {path}: {response:?}");

@@ -76,7 +76,7 @@ impl Program {
         }
     }
 
-    /// Tells the program that the requested action is done.
+    /// Notifies the program that the requested action has completed.
     pub(super) async fn resume(&mut self) {
         self.input.write_all(b"\n").await.expect("a client that reads");
     }

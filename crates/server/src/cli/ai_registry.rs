@@ -105,7 +105,7 @@ pub(super) async fn list_pages<T: DeserializeOwned>(
     }
 }
 
-/// Asks for confirmation if standard input is a terminal and `--yes` was not passed.
+/// Prompts for confirmation if standard input is a terminal and `--yes` was not passed.
 pub(super) fn confirm_deletion(subject: &str, is_confirmed: bool) -> Result<()> {
     if !is_confirmed && std::io::stdin().is_terminal() {
         let question = escape_control_chars(&format!("Delete {subject}? [y/N]"));

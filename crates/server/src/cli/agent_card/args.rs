@@ -43,7 +43,7 @@ pub(crate) enum AgentCardCommand {
     Publish(AgentPublishArgs),
     /// Delete an agent, or one of its versions
     #[command(visible_aliases = ["rm", "remove"], alias = "del")]
-    #[command(after_help = "Asks for confirmation if standard input is a terminal.")]
+    #[command(after_help = "Prompts for confirmation if standard input is a terminal.")]
     Delete(AgentDeleteArgs),
 }
 
@@ -92,7 +92,7 @@ pub(crate) struct AgentDeleteArgs {
     /// Version to delete [default: all versions]
     #[arg(long, value_parser = parse_version)]
     pub(super) version: Option<String>,
-    /// Do not ask for confirmation
+    /// Skip the confirmation prompt
     #[arg(long, short)]
     pub(super) yes: bool,
     /// Reason for the change, shown in the history; one line of up to 256 characters

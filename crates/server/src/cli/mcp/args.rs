@@ -50,14 +50,14 @@ pub(crate) enum McpCommand {
     Disable(McpSwitchArgs),
     /// Delete an MCP server, or one of its versions
     #[command(visible_aliases = ["rm", "remove"], alias = "del")]
-    #[command(after_help = "Asks for confirmation if standard input is a terminal.")]
+    #[command(after_help = "Prompts for confirmation if standard input is a terminal.")]
     Delete {
         /// Name of the MCP server
         name: String,
         /// Version to delete [default: all versions]
         #[arg(long, value_parser = parse_version)]
         version: Option<String>,
-        /// Do not ask for confirmation
+        /// Skip the confirmation prompt
         #[arg(long, short)]
         yes: bool,
         #[command(flatten)]

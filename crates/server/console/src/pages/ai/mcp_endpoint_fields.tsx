@@ -1,4 +1,4 @@
-// The form fields that tell where a remote MCP server runs.
+// The form fields for the endpoints of a remote MCP server.
 
 import type { JSX } from "preact";
 
@@ -32,7 +32,7 @@ export function initialEndpoint(base: McpServer | undefined, isEdit: boolean): E
     service: "",
   };
   if (service === "") return { ...form, source: "direct" };
-  // A version's own service can hold a fixed address or registered instances, and the response does not tell which.
+  // A version's own service can hold a fixed address or registered instances, and the response omits the type.
   if (group === MCP_ENDPOINTS_GROUP) return { ...form, source: isEdit ? "keep" : "unset" };
   return { ...form, group, service, source: isEdit ? "keep" : "service" };
 }

@@ -16,7 +16,7 @@ import { t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
 import { namespace, queryParam, updateQuery } from "../../router.ts";
 
-/** A user who has only `ai/` permissions receives no config events. */
+/** A user with only `ai/` permissions receives no config events. */
 export const REGISTRY_POLL_INTERVAL_MS = 15_000;
 /** Endpoints can be in services whose events the user does not receive. */
 export const ENDPOINT_POLL_INTERVAL_MS = 3000;

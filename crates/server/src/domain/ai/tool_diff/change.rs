@@ -41,7 +41,7 @@ pub(super) enum ToolPart {
     Output,
 }
 
-/// How a change alters the set of values that a schema accepts.
+/// The effect of a change on the set of valid values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SchemaEffect {
     Narrowed,

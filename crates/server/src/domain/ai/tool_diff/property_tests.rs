@@ -132,7 +132,7 @@ proptest! {
             edited[node] = if choice % 4 == 0 { choice / 4 } else { choice & 0xf0 | edited[node] & 0x0f };
         }
         let (old, new) = (document(&choices), document(&edited));
-        // Input must accept what it accepted, and output must have been acceptable before.
+        // Old inputs must stay valid, and new outputs must be valid under the old schema.
         for (field, subset, superset) in [("inputSchema", &old, &new), ("outputSchema", &new, &old)] {
             let diff = compare_tools(&specification(field, &old), &specification(field, &new));
             if old == new || diff.impact != ChangeImpact::Compatible || assumes_unused_property(&json!(diff)) {

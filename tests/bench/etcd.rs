@@ -1,5 +1,4 @@
-//! Launches etcd and sends it `KV/Put` and `KV/Range` requests over gRPC. The clients of a thread
-//! share one HTTP/2 connection per node.
+//! Launches etcd and sends it `KV/Put` and `KV/Range` requests over gRPC.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -20,6 +19,7 @@ use tonic_prost::ProstCodec;
 use crate::cluster::{free_ports, node_address};
 use crate::http::{data_id, value};
 use crate::load::{Client, Fleet, KeyGenerator};
+use crate::options::EtcdConnections;
 use crate::process::Launch;
 
 /// The subset of etcd's protobuf messages that the benchmark uses.
@@ -198,6 +198,7 @@ pub(crate) struct PutFleet {
     pub(crate) members: Vec<SocketAddr>,
     pub(crate) keys: u64,
     pub(crate) size: usize,
+    pub(crate) connections: EtcdConnections,
 }
 
 /// One client of a [`PutFleet`].
@@ -222,8 +223,8 @@ impl Fleet for PutFleet {
             let address = *self.members.get(member).context("no member")?;
             let slot = shared.get_mut(member).context("no member")?;
             let kv = match slot {
-                Some(kv) => kv.clone(),
-                None => slot.insert(Kv::connect(address, drivers).await?).clone(),
+                Some(kv) if self.connections == EtcdConnections::Shared => kv.clone(),
+                _ => slot.insert(Kv::connect(address, drivers).await?).clone(),
             };
             clients.push(PutClient {
                 kv,

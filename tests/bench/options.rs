@@ -116,6 +116,9 @@ pub(crate) struct Options {
     /// Number of distinct keys to write and read.
     #[arg(long, default_value_t = 10_000)]
     pub(crate) keys: u64,
+    /// How clients connect to etcd. Every HTTP client of the other systems has its own connection.
+    #[arg(long, value_enum, default_value_t = EtcdConnections::Shared)]
+    pub(crate) etcd_connections: EtcdConnections,
     /// For `publish`: overwrite 1,000 keys for this many seconds per round, and report tail latency instead.
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true,
         default_missing_value = "60")]
@@ -166,6 +169,15 @@ pub(crate) struct Options {
     pub(crate) reconnect: ReconnectOptions,
     #[command(flatten)]
     pub(crate) log_baseline: LogBaselineOptions,
+}
+
+/// The way in which clients connect to etcd.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum EtcdConnections {
+    /// The clients of a thread share one HTTP/2 connection per member, which saves system calls.
+    Shared,
+    /// Each client has its own connection, as separate applications do.
+    PerClient,
 }
 
 /// Options that the benchmark passes to a process of the replicated log baseline.

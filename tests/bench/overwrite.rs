@@ -36,7 +36,7 @@ pub(crate) fn run(options: &Options, seconds: f64) -> anyhow::Result<()> {
                 window,
                 rate: None,
             };
-            match measure_publishes(cluster, &plan, KEYS, size) {
+            match measure_publishes(cluster, &plan, KEYS, size, options) {
                 Ok(window) => table.row(row(cluster, size, &window)),
                 Err(error) => report::skip(cluster.kind, &error),
             }

@@ -171,7 +171,7 @@ fn loads(options: &Options) -> Vec<Load> {
 
 fn measure(cluster: &Cluster, load: &Load, options: &Options) -> anyhow::Result<Window> {
     let plan = options.plan(load.clients, load.rate);
-    measure_publishes(cluster, &plan, options.keys, load.size)
+    measure_publishes(cluster, &plan, options.keys, load.size, options)
 }
 
 /// Publishes values of one size.
@@ -180,11 +180,13 @@ pub(crate) fn measure_publishes(
     plan: &Plan,
     keys: u64,
     size: usize,
+    options: &Options,
 ) -> anyhow::Result<Window> {
     let nodes = cluster.addresses.clone();
     let usage = || cluster.resource_usage();
     if cluster.kind == Kind::Etcd {
-        return load::run(plan, &PutFleet { members: nodes, keys, size }, usage);
+        let connections = options.etcd_connections;
+        return load::run(plan, &PutFleet { members: nodes, keys, size, connections }, usage);
     }
     load::run(
         plan,

@@ -9,7 +9,9 @@ use crate::command::{
     ChangeItem, Command, Proposal, ProposalId, Publish, PublishGray, Remove, RemoveGray,
     RemoveNamespace, Reply, SetNamespace, Transaction, TrimHistory,
 };
-use crate::model::kv;
+use crate::key::GroupKey;
+use crate::model::history::{self, HistorySummary};
+use crate::model::{config, kv};
 pub use crate::proto::RecordError;
 use crate::proto::{self, encode_exact};
 use crate::time::{LogTime, MonotonicTime, Timestamp};
@@ -138,4 +140,25 @@ pub fn encode_reply(reply: Reply) -> Bytes {
 /// Returns [`RecordError`] if the bytes are not a valid reply.
 pub fn decode_reply(bytes: &[u8]) -> Result<Reply, RecordError> {
     proto::Reply::decode(bytes)?.try_into()
+}
+
+/// Fuzzing entry point: decodes `bytes` as a config row and as a history row.
+///
+/// # Panics
+/// Panics if a fast decoder accepts the row and its result differs from prost's.
+#[doc(hidden)]
+pub fn fuzz_row(bytes: &[u8]) {
+    if let Some(fast) = config::parse_row(bytes) {
+        let Ok(proto::Row { row: Some(proto::row::Row::Config(row)) }) = Message::decode(bytes)
+        else {
+            panic!("prost does not decode this as a config row");
+        };
+        assert_eq!(config::from_row(row), Ok(fast));
+    }
+    if let Some(fast) = HistorySummary::parse_row(bytes)
+        && GroupKey::from_record(fast.key).is_ok()
+    {
+        let record = history::decode(Bytes::copy_from_slice(bytes));
+        assert_eq!(record.as_ref().map(HistorySummary::from), Ok(fast));
+    }
 }

@@ -64,12 +64,31 @@ impl InvalidKey {
     }
 }
 
+/// For each byte, whether it is an ASCII character that a key may contain.
+#[expect(clippy::indexing_slicing, reason = "evaluated at compile time")]
+const IS_PLAIN: [bool; 256] = {
+    let (mut table, mut byte) = ([false; 256], 0_u8);
+    while byte.is_ascii() {
+        table[byte as usize] =
+            byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.' | b':');
+        byte += 1;
+    }
+    table
+};
+
+/// Removes the leading ASCII key characters from `text`. Returns whether there were 1 to `limit`.
+fn skip_plain(text: &mut &[u8], limit: usize) -> bool {
+    let is_plain = |byte: &&u8| IS_PLAIN.get(usize::from(**byte)) == Some(&true);
+    let length = text.iter().take_while(is_plain).count();
+    *text = text.get(length..).unwrap_or_default();
+    (1..=limit).contains(&length)
+}
+
 /// Validates `text` as a namespace ID, group or data ID of at most `limit` characters.
 fn check_part(part: KeyPart, text: &str, limit: usize) -> Result<(), InvalidKey> {
-    let is_plain =
-        |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.' | b':');
     // Fast path: nearly all keys are plain ASCII.
-    if (1..=limit).contains(&text.len()) && text.bytes().all(is_plain) {
+    let mut rest = text.as_bytes();
+    if skip_plain(&mut rest, limit) && rest.is_empty() {
         return Ok(());
     }
     if text.trim().is_empty() {
@@ -224,6 +243,17 @@ impl GroupKey {
     /// # Errors
     /// Returns [`InvalidKey`] if a part is missing or invalid.
     pub fn from_record(text: &str) -> Result<Self, InvalidKey> {
+        // Fast path: check a plain ASCII key in one pass.
+        let mut rest = text.as_bytes();
+        let mut is_part = |limit, end| {
+            skip_plain(&mut rest, limit) && rest.split_off_first().copied().map(char::from) == end
+        };
+        if is_part(NamespaceId::MAX_CHARS, Some(SEPARATOR))
+            && is_part(Group::MAX_CHARS, Some(SEPARATOR))
+            && is_part(DataId::MAX_CHARS, None)
+        {
+            return Ok(Self(Arc::from(text)));
+        }
         let mut parts = text.split(SEPARATOR);
         Self::check([(); 3].map(|()| parts.next().unwrap_or_default()))?;
         if parts.next().is_some() {
@@ -335,6 +365,10 @@ mod tests {
             let alone = Group::parse(text).map(|group| group.to_string());
             let together = GroupKey::parse("", text, "d").map(|key| key.group().to_owned());
             assert_eq!(together, alone, "{text:?}");
+            for parts in [[text, "g", "d"], ["n", text, "d"], ["n", "g", &text.repeat(2)]] {
+                let stored = GroupKey::from_record(&parts.join("\u{2}"));
+                assert_eq!(stored.is_ok(), alone.is_ok(), "{parts:?}");
+            }
         }
         assert_eq!(GroupKey::parse(" n ", "g", "d"), key("n", "g", "d"));
         assert_eq!(GroupKey::parse("a b", "", "").unwrap_err().part(), KeyPart::Namespace);

@@ -1,6 +1,8 @@
 //! The types generated from `proto/record.proto`, and shared encoding helpers. Each module in
 //! [`crate::model`] converts its own records.
 
+pub(crate) mod fields;
+
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 

@@ -1,6 +1,7 @@
 //! The stored form of a config, and the apply logic for publishing and removing it.
 
 mod command;
+mod stored;
 
 use bytes::Bytes;
 use prost::Message;
@@ -9,14 +10,17 @@ use triomphe::{Arc, ThinArc};
 use crate::content::{ContentType, Md5};
 use crate::key::GroupKey;
 use crate::proposal::{ExpectedMd5, Outcome, Presence, Reply, WriteSource};
-use crate::proto::{self, RecordError, encode_exact, md5_from_wire};
+use crate::proto;
+use crate::proto::fields::{self, WireField};
 use crate::time::{LogTime, Revision};
 
 pub use self::command::{ChangeItem, ConfigMetadata, Publish, Remove};
+use self::stored::METADATA_FIELDS;
+pub(crate) use self::stored::{BorrowedConfig, from_row, parse_row, row};
 
 /// Content of at least this many bytes is prepared: copied into its config entry before the store
 /// is locked. For smaller content, the extra lookup costs more than the copy.
-const MIN_PREPARED_BYTES: usize = 4096;
+const MIN_PREPARED_BYTES: usize = 16 * 1024;
 
 /// Config entries prepared before the store is locked: one per large publish in a command, in
 /// order.
@@ -30,16 +34,16 @@ pub(crate) type PreparedConfigs = std::vec::IntoIter<ConfigEntry>;
 pub struct ConfigEntry(ThinArc<FixedFields, u8>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct FixedFields {
+pub(super) struct FixedFields {
     content_bytes: u32,
     content_type: ContentType,
     /// Whether the metadata has an `encryptedDataKey`. Every read returns that key, and this flag
     /// avoids decoding the metadata when there is none.
     has_data_key: bool,
-    md5: Md5,
-    version: u64,
+    pub(super) md5: Md5,
+    pub(super) version: u64,
     create_revision: Revision,
-    modify_revision: Revision,
+    pub(super) modify_revision: Revision,
     modified: LogTime,
 }
 
@@ -74,11 +78,8 @@ impl AsRef<[u8]> for SharedContent {
 }
 
 impl ConfigEntry {
-    fn new(fixed: FixedFields, content: &[u8], detail: &proto::ConfigDetail) -> Self {
-        let mut bytes = Vec::with_capacity(content.len() + detail.encoded_len());
-        bytes.extend_from_slice(content);
-        bytes.extend_from_slice(&detail.encode_to_vec());
-        Self(ThinArc::from_header_and_slice(fixed, &bytes))
+    fn new(fixed: FixedFields, content: &[u8], metadata: &[u8]) -> Self {
+        Self(ThinArc::from_header_and_slice(fixed, &[content, metadata].concat()))
     }
 
     fn fixed(&self) -> &FixedFields {
@@ -147,8 +148,7 @@ impl ConfigEntry {
     /// Decodes the metadata.
     #[must_use]
     pub fn detail(&self) -> StoredMetadata {
-        // The default is never used: the bytes were encoded by `ConfigEntry::new`, so they always
-        // decode.
+        // The default is never used: an entry is created only with valid metadata.
         let proto::ConfigDetail {
             app,
             tags,
@@ -198,47 +198,43 @@ impl ConfigEntry {
             encrypted_data_key,
             keeps_type,
         } = &publish.metadata;
-        let previous = match before {
-            Some(before) if app.is_none() || tags.is_none() => before.detail(),
-            _ => StoredMetadata::default(),
-        };
-        let detail = proto::ConfigDetail {
-            app: app.clone().unwrap_or(previous.app),
-            tags: tags.clone().unwrap_or(previous.tags),
-            description: description.clone(),
-            r#use: used_for.clone(),
-            effect: effect.clone(),
-            schema: schema.clone(),
-            encrypted_data_key: encrypted_data_key.clone(),
-            writer_user: publish.source.user.clone(),
-            writer_ip: publish.source.ip.clone(),
-        };
+        let stored = before.filter(|_| app.is_none() || tags.is_none());
+        let stored = stored.and_then(|before| fields::split(before.parts().1));
+        let [stored_app, stored_tags, ..] = stored.unwrap_or([WireField::Absent; METADATA_FIELDS]);
+        let metadata: [_; METADATA_FIELDS] = [
+            app.as_deref().map_or(stored_app, WireField::string),
+            tags.as_deref().map_or(stored_tags, WireField::string),
+            WireField::string(description),
+            WireField::string(used_for),
+            WireField::string(effect),
+            WireField::string(schema),
+            WireField::string(encrypted_data_key),
+            WireField::string(&publish.source.user),
+            WireField::string(&publish.source.ip),
+        ];
+        let metadata = fields::encode_to_vec(&metadata);
         let fixed = FixedFields {
             content_bytes: content_bytes(&publish.content),
             content_type: before
                 .filter(|_| *keeps_type)
                 .map_or(publish.content_type, Self::content_type),
-            has_data_key: !detail.encrypted_data_key.is_empty(),
+            has_data_key: !encrypted_data_key.is_empty(),
             md5: publish.md5,
             version: before.map_or(1, |before| before.version() + 1),
             create_revision: before.map_or(revision, Self::create_revision),
             modify_revision: revision,
             modified,
         };
-        let reused = prepared.and_then(|prepared| prepared.finish_prepared(&fixed, &detail));
-        reused.unwrap_or_else(|| Self::new(fixed, &publish.content, &detail))
+        let reused = prepared.and_then(|prepared| prepared.finish_prepared(&fixed, &metadata));
+        reused.unwrap_or_else(|| Self::new(fixed, &publish.content, &metadata))
     }
 
     /// Fills in a prepared entry with the fields known only at apply time. Returns `None` if its
     /// metadata is stale, which happens when the config changed after the entry was prepared.
-    fn finish_prepared(
-        mut self,
-        fixed: &FixedFields,
-        detail: &proto::ConfigDetail,
-    ) -> Option<Self> {
+    fn finish_prepared(mut self, fixed: &FixedFields, metadata: &[u8]) -> Option<Self> {
         let is_same = self.md5() == fixed.md5
             && self.fixed().content_bytes == fixed.content_bytes
-            && self.parts().1 == detail.encode_to_vec();
+            && self.parts().1 == metadata;
         if !is_same {
             return None;
         }
@@ -247,46 +243,6 @@ impl ConfigEntry {
             Some(())
         });
         set.map(|()| self)
-    }
-
-    /// Converts the entry to its protobuf form.
-    pub(crate) fn to_wire(&self) -> proto::ConfigDatum {
-        let (content, detail) = self.parts();
-        let FixedFields {
-            content_bytes: _,
-            content_type,
-            has_data_key: _,
-            md5,
-            version,
-            create_revision,
-            modify_revision,
-            modified,
-        } = self.fixed();
-        proto::ConfigDatum {
-            content: Bytes::copy_from_slice(content),
-            md5: Bytes::copy_from_slice(&md5.0),
-            content_type: u32::from(content_type.code()),
-            version: *version,
-            create_revision: create_revision.0,
-            modify_revision: modify_revision.0,
-            modified_ms: modified.0,
-            detail: proto::ConfigDetail::decode(detail).ok(),
-        }
-    }
-
-    pub(crate) fn from_wire(entry: proto::ConfigDatum) -> Result<Self, RecordError> {
-        let detail = entry.detail.ok_or(RecordError::Field("detail"))?;
-        let fixed = FixedFields {
-            content_bytes: content_bytes(&entry.content),
-            content_type: ContentType::from_code(entry.content_type),
-            has_data_key: !detail.encrypted_data_key.is_empty(),
-            md5: md5_from_wire(&entry.md5)?,
-            version: entry.version,
-            create_revision: Revision(entry.create_revision),
-            modify_revision: Revision(entry.modify_revision),
-            modified: LogTime(entry.modified_ms),
-        };
-        Ok(Self::new(fixed, &entry.content, &detail))
     }
 
     /// Returns the entry's contribution to the state hash. It hashes the content's MD5 instead of
@@ -360,21 +316,4 @@ pub(crate) fn publish(
     let entry = ConfigEntry::next(before, publish, prepared, revision, time);
     let reply = Reply { revision, version: entry.version(), outcome: Outcome::Done };
     (Some(entry), reply)
-}
-
-/// Encodes a config as a row for the disk and snapshots.
-pub(crate) fn row(key: &GroupKey, entry: &ConfigEntry) -> Bytes {
-    encode_exact(&proto::Row {
-        row: Some(proto::row::Row::Config(proto::ConfigRow {
-            key: key.as_str().to_owned(),
-            datum: Some(entry.to_wire()),
-        })),
-    })
-}
-
-/// Decodes a config from a row.
-pub(crate) fn from_row(row: proto::ConfigRow) -> Result<(GroupKey, ConfigEntry), RecordError> {
-    let key = GroupKey::from_record(&row.key)?;
-    let entry = ConfigEntry::from_wire(row.datum.ok_or(RecordError::Field("datum"))?)?;
-    Ok((key, entry))
 }

@@ -50,7 +50,9 @@ impl DedupWindow {
         self.last_revision = revision;
         if id.floor > self.floor {
             self.floor = id.floor;
-            self.replies = self.replies.split_off(&id.floor);
+            while let Some(oldest) = self.replies.first_entry().filter(|it| *it.key() < id.floor) {
+                oldest.remove();
+            }
         }
         if id.sequence < self.floor {
             return DedupResult::Superseded;

@@ -6,17 +6,21 @@
 //! [`MAX_BYTES`] in total. The leader periodically proposes [`TrimHistory`] to enforce an age limit
 //! and a lower version limit.
 
+mod summary;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
 
+pub(crate) use self::summary::HistorySummary;
 use super::config::ConfigEntry;
 use super::gray::GrayRelease;
 use crate::content::Md5;
 use crate::key::GroupKey;
 use crate::proposal::{Cause, WriteSource};
-use crate::proto::{self, RecordError, encode_exact};
+use crate::proto::fields::{self, WireField};
+use crate::proto::{self, RecordError};
 use crate::time::{LogTime, Revision};
 
 /// Maximum history entries per config, including those of its gray releases. The oldest is evicted.
@@ -161,77 +165,40 @@ pub struct HistoryRecord {
 }
 
 impl HistoryRecord {
-    fn to_wire(&self) -> proto::HistoryRow {
-        let (formal, gray) = match &self.payload {
-            HistoryPayload::Formal(config) => (Some(config.to_wire()), None),
-            HistoryPayload::Gray(payload) => (None, Some(payload.to_wire())),
-        };
-        let (cause, cause_of) = self.cause.code();
-        proto::HistoryRow {
-            id: self.id,
-            key: self.key.as_str().to_owned(),
-            operation: self.operation.code(),
-            formal,
-            gray,
-            writer_user: self.source.user.clone(),
-            writer_ip: self.source.ip.clone(),
-            cause,
-            cause_of,
-            revision: self.revision.0,
-            time_ms: self.time.0,
-            parts: self.parts,
-            note: self.source.note.clone(),
-        }
-    }
-
-    /// Returns the payload size in bytes.
-    pub(crate) fn bytes(&self) -> usize {
-        match &self.payload {
-            HistoryPayload::Formal(config) => config.bytes(),
-            HistoryPayload::Gray(gray) => gray.content.len(),
-        }
-    }
-
-    /// Returns the size of a gray release's rule, application name and encrypted data key, which
-    /// [`Self::bytes`] leaves out. A rule's IP address list can be far larger than the content.
-    pub(crate) fn gray_metadata_bytes(&self) -> usize {
-        match &self.payload {
-            HistoryPayload::Formal(_) => 0,
-            HistoryPayload::Gray(gray) => {
-                gray.rule.expression().len() + gray.app.len() + gray.encrypted_data_key.len()
+    /// Appends the entry's row to `out`.
+    pub(crate) fn encode_row(&self, out: &mut Vec<u8>) {
+        use WireField::{Absent, Number};
+        let Self { id, key, operation, payload, source, cause, revision, time, parts } = self;
+        let (datum, encoded);
+        let (formal, gray) = match payload {
+            HistoryPayload::Formal(config) => {
+                datum = config.wire_fields();
+                (WireField::Message(&datum), Absent)
             }
-        }
-    }
-
-    /// Returns the entry's contribution to the state hash. Only the payload's MD5, version and
-    /// revision are hashed, because the state hash already covered the whole payload while it was
-    /// the current version.
-    pub(crate) fn digest(&self) -> u128 {
-        // `parts` describes the command rather than this entry, so it is not hashed.
-        let Self { id, key, operation, payload, source, cause, revision, time, parts: _ } = self;
-        let (written, version) = match payload {
-            HistoryPayload::Formal(config) => (config.modify_revision(), config.version()),
-            HistoryPayload::Gray(gray) => (gray.modify_revision, gray.version),
+            HistoryPayload::Gray(gray) => {
+                encoded = gray.to_wire().encode_to_vec();
+                (Absent, WireField::Encoded(&encoded))
+            }
         };
         let (cause, cause_of) = cause.code();
-        let mut buffer = Vec::with_capacity(256);
-        for part in
-            [key.as_str(), &source.user, &source.ip, payload.gray_name().unwrap_or_default()]
-        {
-            buffer.extend_from_slice(part.as_bytes());
-            buffer.push(0);
-        }
-        buffer.extend_from_slice(&payload.md5().0);
-        for number in [operation.code(), cause] {
-            buffer.extend_from_slice(&number.to_be_bytes());
-        }
-        for number in [*id, cause_of, revision.0, time.0, written.0, version] {
-            buffer.extend_from_slice(&number.to_be_bytes());
-        }
-        // An empty note adds no bytes, so entries from before feature level 8, which introduced
-        // notes, keep their digest.
-        buffer.extend_from_slice(source.note.as_bytes());
-        u128::from_be_bytes(Md5::compute(&buffer).0)
+        let history = [
+            Number(*id),
+            WireField::string(key.as_str()),
+            Number(operation.code().into()),
+            formal,
+            gray,
+            WireField::string(&source.user),
+            WireField::string(&source.ip),
+            Number(cause.into()),
+            Number(cause_of),
+            Number(revision.0),
+            Number(time.0),
+            Number((*parts).into()),
+            WireField::string(&source.note),
+        ];
+        let row = [Absent, Absent, Absent, WireField::Message(&history)];
+        out.reserve(fields::encoded_len(&row));
+        fields::encode(&row, out);
     }
 }
 
@@ -260,7 +227,9 @@ impl TrimHistory {
 
 /// Encodes a history entry as a row.
 pub(crate) fn row(history: &HistoryRecord) -> Bytes {
-    encode_exact(&proto::Row { row: Some(proto::row::Row::History(history.to_wire())) })
+    let mut row = Vec::new();
+    history.encode_row(&mut row);
+    row.into()
 }
 
 /// Decodes a history entry from the bytes of a row.

@@ -15,6 +15,7 @@ mod rebuild;
 mod row_cipher;
 mod rows;
 mod scan;
+mod sled_db;
 mod sled_tree;
 mod writer;
 mod writer_state;
@@ -58,8 +59,8 @@ pub struct DiskOptions {
     /// Maximum time for which changes are merged before they go to sled, while batches keep
     /// arriving. After a crash, Raft replays them from the log.
     pub merge_time: Duration,
-    /// Once the queued batches or the merged changes reach this many bytes, they are written
-    /// without further waiting.
+    /// Once the merged changes reach this many bytes, they are written at once, unless they only
+    /// overwrite the rows of a small store.
     pub merge_bytes: u64,
     /// Once the merged batches change this many sled keys, they are written at once. This bounds
     /// memory: sled holds a copy of each key's tree node until the write ends.
@@ -78,7 +79,7 @@ impl Default for DiskOptions {
             queue_batches: 4096,
             queue_bytes: 16 * 1024 * 1024,
             linger: Duration::from_millis(500),
-            merge_time: Duration::from_secs(4),
+            merge_time: Duration::from_secs(10),
             merge_bytes: 8 * 1024 * 1024,
             merge_keys: 16 * 1024,
             history_file_bytes: 32 * 1024 * 1024,
@@ -218,7 +219,7 @@ impl DiskStore {
     /// Loads the state from the store's directory into memory, and closes sled again. Blocks.
     #[must_use]
     pub fn load(dir: &Path, options: &DiskOptions) -> LoadResult {
-        let loaded = sled_tree::catch_sled_panic(|| {
+        let loaded = sled_db::catch_sled_panic(|| {
             directory::finish_swap(dir)?;
             if directory::is_absent(dir)? {
                 return Ok(None);
@@ -226,7 +227,7 @@ impl DiskStore {
             if !directory::record_open_attempt(dir)? {
                 return Err(StorageError::OpenInterrupted);
             }
-            let state = sled_tree::catch_sled_panic(|| load::read(dir, options));
+            let state = sled_db::catch_sled_panic(|| load::read(dir, options));
             directory::clear_open_attempts(dir)?;
             state.map(Some)
         });

@@ -14,7 +14,8 @@ use parking_lot::Mutex;
 use super::disk::history::{FileRecord, RecordLocation};
 use crate::encryption::FileCipher;
 use crate::key::GroupKey;
-use crate::model::history::{self, HistoryRecord, Operation};
+use crate::model::history::{self, HistoryRecord, HistorySummary, Operation};
+use crate::proto::RecordError;
 use crate::time::{LogTime, Revision};
 
 /// An error while reading a history entry's payload.
@@ -71,17 +72,17 @@ enum PayloadLocation {
 }
 
 impl HistoryEntry {
-    fn new(record: &HistoryRecord, payload: PayloadLocation) -> Self {
+    fn new(summary: &HistorySummary<'_>, key: GroupKey, payload: PayloadLocation) -> Self {
         Self {
-            id: record.id,
-            key: record.key.clone(),
-            operation: record.operation,
-            gray_name: record.payload.gray_name().map(Into::into),
-            revision: record.revision,
-            time: record.time,
-            bytes: u32::try_from(record.bytes()).unwrap_or(u32::MAX),
-            gray_metadata_bytes: u32::try_from(record.gray_metadata_bytes()).unwrap_or(u32::MAX),
-            digest: record.digest().to_be_bytes(),
+            id: summary.id,
+            key,
+            operation: summary.operation,
+            gray_name: summary.gray_name.map(Into::into),
+            revision: summary.revision,
+            time: summary.time,
+            bytes: u32::try_from(summary.bytes).unwrap_or(u32::MAX),
+            gray_metadata_bytes: u32::try_from(summary.gray_metadata_bytes).unwrap_or(u32::MAX),
+            digest: summary.digest().to_be_bytes(),
             payload: Mutex::new(payload),
         }
     }
@@ -89,12 +90,18 @@ impl HistoryEntry {
     /// Creates an entry whose payload is in memory.
     pub(super) fn in_memory(record: HistoryRecord) -> Self {
         let record = Arc::new(record);
-        Self::new(&record, PayloadLocation::Memory(Arc::clone(&record)))
+        let payload = PayloadLocation::Memory(Arc::clone(&record));
+        Self::new(&HistorySummary::from(&*record), record.key.clone(), payload)
     }
 
-    /// Creates an entry whose payload stays on disk at `location`.
-    pub(super) fn on_disk(record: &HistoryRecord, location: RecordLocation) -> Self {
-        Self::new(record, PayloadLocation::File(location))
+    /// Creates an entry from its row, which stays on disk at `location`.
+    pub(super) fn on_disk(row: &[u8], location: RecordLocation) -> Result<Self, RecordError> {
+        let payload = PayloadLocation::File(location);
+        if let Some(summary) = HistorySummary::parse_row(row) {
+            return Ok(Self::new(&summary, GroupKey::from_record(summary.key)?, payload));
+        }
+        let record = history::decode(Bytes::copy_from_slice(row))?;
+        Ok(Self::new(&HistorySummary::from(&record), record.key.clone(), payload))
     }
 
     /// Returns the complete entry. Blocks if it must be read from disk.
@@ -137,14 +144,24 @@ impl HistoryEntry {
         Ok(location.decode(id, &file_record).ok_or(HistoryReadError::Corrupt { id })?.row)
     }
 
-    /// Returns the entry's record for a history file with this cipher.
-    pub(super) fn file_record(&self, index: u64, cipher: Option<&FileCipher>) -> io::Result<Bytes> {
-        match self.payload() {
-            PayloadLocation::Memory(record) => {
-                FileRecord { id: self.id, index, row: history::row(&record) }.encode_for(cipher)
+    /// Appends the entry's record for a history file with this cipher to `out`.
+    pub(super) fn encode_file_record(
+        &self,
+        index: u64,
+        cipher: Option<&FileCipher>,
+        out: &mut Vec<u8>,
+    ) -> io::Result<()> {
+        let record = match self.payload() {
+            PayloadLocation::Memory(record) if cipher.is_none() => {
+                return FileRecord::encode_with(self.id, index, out, |out| record.encode_row(out));
             }
-            PayloadLocation::File(location) => location.copy(self.id, cipher),
-        }
+            PayloadLocation::Memory(record) => {
+                FileRecord { id: self.id, index, row: history::row(&record) }.encode_for(cipher)?
+            }
+            PayloadLocation::File(location) => location.copy(self.id, cipher)?,
+        };
+        out.extend_from_slice(&record);
+        Ok(())
     }
 
     /// Records the payload's location on disk, and releases the in-memory copy.

@@ -7,6 +7,7 @@ mod history;
 mod kv;
 mod pagination;
 mod prepared;
+mod row_codec;
 mod transaction;
 
 use std::collections::BTreeMap;

@@ -26,12 +26,11 @@ use std::sync::Arc;
 pub(in crate::store) use self::appender::HistoryAppender;
 pub use self::record::history_file_key;
 pub(in crate::store) use self::record::{FileRecord, HistoryKeys, RecordLocation};
-use self::record::{HistoryFile, RecordReader};
+use self::record::{HistoryFile, RecordReader, ScannedRecord};
 use super::{StorageError, directory};
 use crate::encryption::Keys;
 use crate::failpoint;
 use crate::file_io::retry_on_fd_exhaustion;
-use crate::model::history;
 use crate::store::HistoryEntry;
 
 const FILE_NAME: &str = "history";
@@ -53,6 +52,8 @@ pub(super) struct HistoryFiles {
     live_bytes: u64,
     /// During compaction, the IDs that may still need to be copied out of the oldest file.
     to_copy: Option<std::vec::IntoIter<u64>>,
+    /// Compacted files that await deletion, with their sizes, oldest first.
+    retired: VecDeque<(Arc<HistoryFile>, u64)>,
     /// Deleted files that are still open, with the bytes that each still occupies on disk.
     unlinked: Vec<(Arc<HistoryFile>, u64)>,
 }
@@ -97,44 +98,30 @@ fn open_file(path: &Path, number: u32, keys: &Keys) -> Result<Arc<HistoryFile>, 
 }
 
 /// Loads the history entries as of log index `applied`, sorted by ID. Their payloads stay on disk.
-///
-/// Up to half of the records are garbage, so a first pass finds the live ones and only those are
-/// decoded.
+/// Entries up to ID `floor_id` are known to be removed, so their records are not decoded.
 pub(super) fn read(
     dir: &Path,
     applied: Option<u64>,
+    floor_id: u64,
     keys: &Keys,
-) -> Result<Vec<HistoryEntry>, StorageError> {
-    let mut records = Vec::new();
+) -> Result<Vec<Arc<HistoryEntry>>, StorageError> {
+    let mut entries = BTreeMap::new();
     for (number, path) in files(dir)? {
         let mut reader = RecordReader::open(open_file(&path, number, keys)?, 0, applied);
-        while let Some(record) = reader.next()? {
-            records.push(record);
+        while let Some(ScannedRecord { id, location, stored }) = reader.next()? {
+            if stored.is_empty() {
+                entries.remove(&id);
+            } else if id > floor_id {
+                let row = location.file.decrypt(id, stored, &path)?;
+                // A later record with the same ID is a copy made by compaction.
+                entries.insert(id, Arc::new(HistoryEntry::on_disk(&row, location)?));
+            }
         }
         if reader.needs_truncation()? {
             break;
         }
     }
-    // The sort is stable, so an ID's last record in the files comes first. That record is its
-    // newest copy or its tombstone.
-    records.reverse();
-    records.sort_by_key(|record| std::cmp::Reverse(record.id));
-    records.dedup_by_key(|record| record.id);
-    let mut live: Vec<_> = records.into_iter().filter_map(|record| record.location).collect();
-    live.sort_by_key(|location| (location.file.number, location.offset));
-    let mut entries = Vec::with_capacity(live.len());
-    for run in live.chunk_by(RecordLocation::shares_read_with) {
-        let Some(first) = run.first() else { continue };
-        let path = file_path(dir, first.file.number);
-        for (location, raw) in run.iter().zip(RecordLocation::read_all(run)?) {
-            let FileRecord { id, row, .. } =
-                FileRecord::decode(&raw).ok_or(StorageError::Malformed("history part"))?;
-            let record = history::decode(location.file.decrypt(id, row, &path)?)?;
-            entries.push(HistoryEntry::on_disk(&record, location.clone()));
-        }
-    }
-    entries.sort_by_key(|entry| entry.id);
-    Ok(entries)
+    Ok(entries.into_values().collect())
 }
 
 impl HistoryFiles {
@@ -158,6 +145,7 @@ impl HistoryFiles {
             live: BTreeMap::new(),
             live_bytes: 0,
             to_copy: None,
+            retired: VecDeque::new(),
             unlinked: Vec::new(),
         }
     }
@@ -172,7 +160,7 @@ impl HistoryFiles {
         keys: HistoryKeys,
     ) -> Result<Self, StorageError> {
         directory::remove_file(&dir.join(LEGACY_TEMP_FILE))?;
-        let (mut live, mut live_bytes) = (BTreeMap::new(), 0);
+        let (mut live, mut live_bytes) = (Vec::with_capacity(records.len()), 0);
         let mut existing: BTreeMap<u32, Arc<HistoryFile>> = BTreeMap::new();
         // `validated` becomes the (file number, offset) at which the last live record ends. Loading
         // already checked everything before it, so only the rest is read again.
@@ -184,7 +172,7 @@ impl HistoryFiles {
             let (file, bytes) = (location.file.number, location.bytes);
             validated = validated.max((file, location.end()));
             live_bytes += u64::from(bytes);
-            live.insert(entry.id, LiveEntry { entry, bytes, file });
+            live.push((entry.id, LiveEntry { entry, bytes, file }));
             existing.entry(file).or_insert(location.file);
         }
         let mut older = VecDeque::new();
@@ -221,6 +209,7 @@ impl HistoryFiles {
             }
             None => HistoryAppender::create(&file_path(dir, 0), 0, &keys)?,
         };
+        let live = live.into_iter().collect();
         Ok(Self { older, live, live_bytes, ..Self::new(dir, file_bytes, newest, keys) })
     }
 
@@ -327,7 +316,7 @@ impl HistoryFiles {
         Ok(())
     }
 
-    /// Returns the total size of the files, excluding unlinked ones.
+    /// Returns the total size of the files, excluding retired and unlinked ones.
     pub(super) fn bytes(&self) -> u64 {
         self.older.iter().map(|(_, bytes)| bytes).sum::<u64>() + self.newest.end
     }
@@ -338,8 +327,7 @@ impl HistoryFiles {
     }
 
     /// Copies about `max_bytes` bytes of live records from the oldest file to the newest. Returns
-    /// true when none remain. Before calling [`Self::drop_oldest`], sync the copies and a state
-    /// header in sled whose log index is at least as high as theirs.
+    /// true when none remain. The file is then ready for [`Self::retire_oldest`].
     pub(super) fn compact_oldest(&mut self, max_bytes: u64) -> Result<bool, StorageError> {
         if self.older.is_empty() {
             self.rotate()?;
@@ -376,10 +364,33 @@ impl HistoryFiles {
         Ok(self.newest.file.file.sync_data()?)
     }
 
-    /// Unlinks the oldest file. [`Self::reclaim_step`] reclaims its space.
-    pub(super) fn drop_oldest(&mut self) -> Result<(), StorageError> {
+    /// Sets the oldest file aside for [`Self::delete_retired`], so that the next can be compacted.
+    pub(super) fn retire_oldest(&mut self) {
         self.to_copy = None;
-        if let Some((file, bytes)) = self.older.pop_front() {
+        self.retired.extend(self.older.pop_front());
+    }
+
+    /// Returns the number of retired files.
+    pub(super) fn retired_files(&self) -> usize {
+        self.retired.len()
+    }
+
+    /// Returns the total size of the retired files.
+    pub(super) fn retired_bytes(&self) -> u64 {
+        self.retired.iter().map(|(_, bytes)| bytes).sum()
+    }
+
+    /// Unlinks the `count` oldest retired files. [`Self::reclaim_step`] reclaims their space.
+    ///
+    /// sled must first have a durable state header that covers all batches merged before they were
+    /// retired. After a crash, an older one would expect entries that only these files held.
+    pub(super) fn delete_retired(&mut self, count: usize) -> Result<(), StorageError> {
+        let files = self.retired.drain(..count.min(self.retired.len()));
+        for (position, (file, bytes)) in files.enumerate() {
+            if position > 0 {
+                // A tombstone must not disappear before the older file that holds its entry.
+                directory::sync_dir(&self.dir)?;
+            }
             directory::remove_file(&file_path(&self.dir, file.number))?;
             self.unlinked.push((file, bytes));
             failpoint::point("history-deleted");

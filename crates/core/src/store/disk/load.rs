@@ -1,16 +1,15 @@
-//! Loads the sled directory at startup. One thread scans sled, another reads the history files, and
-//! the calling thread builds the state.
+//! Loads the sled directory at startup. One thread scans sled, another loads the history, and the
+//! calling thread builds the rest of the state.
 
+use std::borrow::Cow;
 use std::fs;
 use std::path::Path;
 use std::thread;
 
-use bytes::Bytes;
-
 use super::row_cipher::RowCipher;
 use super::rows::{self, Body, EntryValue, FORMAT_KEY, HEADER_KEY, HeaderRow, Totals};
 use super::scan::{Scan, Slices};
-use super::sled_tree::{decode_applied_index, open_db, read_header};
+use super::sled_db::{decode_header, open_db, read_header};
 use super::{DiskOptions, StorageError, history};
 use crate::store::{State, StateBuilder};
 
@@ -35,23 +34,35 @@ pub(super) fn read_sliced(
     let db = open_db(dir, options)?;
     let HeaderRow { totals: expected, header } = read_header(&db)?;
     let cipher = RowCipher::open(&db, dir, &options.keys)?;
-    let applied = decode_applied_index(&header)?;
     let mut builder = StateBuilder::default();
     thread::scope(|scope| {
         let history = thread::Builder::new()
             .name("store-history".to_owned())
-            .spawn_scoped(scope, || history::read(dir, applied, &options.keys))?;
+            .spawn_scoped(scope, || read_history(dir, &header, options))?;
         let scan = Scan::start(scope, db, dir, options, slices)?;
         if read_rows(scan, dir, &cipher, &mut builder)? != expected {
             return Err(StorageError::Malformed("totals"));
         }
         let history = history.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-        for entry in history {
-            builder.history(entry);
-        }
+        builder.merge_history(history);
         Ok(())
     })?;
     Ok(builder.finish(&header)?)
+}
+
+/// Returns a builder with the history of the state that has this header.
+fn read_history(
+    dir: &Path,
+    header: &[u8],
+    options: &DiskOptions,
+) -> Result<StateBuilder, StorageError> {
+    let header = decode_header(header)?;
+    let applied = header.has_applied.then_some(header.applied_index);
+    let mut builder = StateBuilder::default();
+    for entry in history::read(dir, applied, header.history_floor_id, &options.keys)? {
+        builder.history(entry);
+    }
+    Ok(builder)
 }
 
 /// Adds all rows to `builder`, and returns their totals.
@@ -73,17 +84,16 @@ fn read_rows(
         }
         let EntryValue { crc, body } = EntryValue::decode(&value)?;
         let row = match body {
-            Body::Inline(row) => {
-                let start = value.len() - row.len();
-                Bytes::from_owner(value).slice(start..)
+            Body::Inline(row) => Cow::Borrowed(row),
+            Body::Chunked { length, chunks } => {
+                join_chunks(&mut scan, &key, length, chunks)?.into()
             }
-            Body::Chunked { length, chunks } => join_chunks(&mut scan, &key, length, chunks)?,
         };
         if crc != rows::entry_crc(&key, &row) {
             return Err(StorageError::Malformed("entry checksum"));
         }
         totals.add(&key, crc);
-        builder.row(cipher.decrypt(&key, row, dir)?)?;
+        builder.row(cipher.decrypt(&key, &row, dir)?)?;
     }
     Ok(totals)
 }
@@ -95,7 +105,7 @@ fn join_chunks(
     entry: &[u8],
     length: u32,
     chunks: u32,
-) -> Result<Bytes, StorageError> {
+) -> Result<Vec<u8>, StorageError> {
     let mut row = Vec::new();
     for index in 0..chunks {
         let (key, value) = scan.next()?.ok_or(StorageError::Malformed("chunk"))?;
@@ -107,5 +117,5 @@ fn join_chunks(
     if u32::try_from(row.len()) != Ok(length) {
         return Err(StorageError::Malformed("chunk length"));
     }
-    Ok(row.into())
+    Ok(row)
 }

@@ -11,6 +11,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use super::{Backlog, Batch, DiskError, DiskOptions};
 use crate::store::Store;
 
+/// Queued bytes at which the writer thread is woken, while the batches are still in the CPU caches.
+const WAKE_BYTES: u64 = 512 * 1024;
+
 /// A request to the writer thread. Requests are handled in order.
 pub(super) enum Message {
     Batch(Batch, QueuePermit),
@@ -135,7 +138,7 @@ impl Queue {
     fn is_due(&self, queued: &Queued) -> bool {
         queued.urgent
             || queued.closed
-            || queued.bytes >= self.options.merge_bytes
+            || queued.bytes >= WAKE_BYTES
             // Write once the queue is half full, so that apply can fill the other half meanwhile.
             || queued.messages.len() >= self.options.queue_batches.div_ceil(2)
     }

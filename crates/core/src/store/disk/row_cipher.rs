@@ -4,8 +4,6 @@
 use std::borrow::Cow;
 use std::path::Path;
 
-use bytes::Bytes;
-
 use super::StorageError;
 use super::history::HistoryKeys;
 use super::rows::{ENCRYPTED_FORMAT, FORMAT, FORMAT_KEY};
@@ -84,15 +82,15 @@ impl RowCipher {
     }
 
     /// Returns the row whose stored bytes are at sled key `entry` in `dir`.
-    pub(super) fn decrypt(
+    pub(super) fn decrypt<'a>(
         &self,
         entry: &[u8],
-        stored: Bytes,
+        stored: &'a [u8],
         dir: &Path,
-    ) -> Result<Bytes, StorageError> {
+    ) -> Result<Cow<'a, [u8]>, StorageError> {
         match &self.cipher {
-            Some(cipher) => Ok(cipher.decrypt(entry, &stored, dir)?.into()),
-            None => Ok(stored),
+            Some(cipher) => Ok(cipher.decrypt(entry, stored, dir)?.into()),
+            None => Ok(stored.into()),
         }
     }
 }

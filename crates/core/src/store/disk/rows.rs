@@ -104,9 +104,9 @@ pub(super) fn key_for_change(change: &RowChange) -> Vec<u8> {
     }
 }
 
-/// Returns the key and encoded row of a change. The row is `None` for a deletion.
-pub(super) fn encode_change(change: &RowChange) -> (Vec<u8>, Option<Bytes>) {
-    let row = match change {
+/// Returns the encoded row of a change, or `None` for a deletion.
+pub(super) fn encode_change(change: &RowChange) -> Option<Bytes> {
+    match change {
         RowChange::Config(key, value) => value.as_ref().map(|value| config::row(key, value)),
         RowChange::Origin(id, value) => value.as_ref().map(|value| dedup::row(*id, value)),
         RowChange::Gray(key, _, value) => value.as_ref().map(|value| gray::row(key, value)),
@@ -114,8 +114,7 @@ pub(super) fn encode_change(change: &RowChange) -> (Vec<u8>, Option<Bytes>) {
         RowChange::History(..) => None,
         RowChange::Namespace(_, value) => value.as_ref().map(|value| namespace::row(value)),
         RowChange::Kv(key, value) => value.as_ref().map(|value| kv::row(key, value)),
-    };
-    (key_for_change(change), row)
+    }
 }
 
 /// The number of rows in the sled tree and the sum of their checksums.
@@ -126,6 +125,10 @@ pub(super) struct Totals {
 }
 
 impl Totals {
+    pub(super) const fn rows(self) -> u64 {
+        self.rows
+    }
+
     pub(super) fn add(&mut self, entry: &[u8], crc: u32) {
         self.rows = self.rows.wrapping_add(1);
         self.sum = self.sum.wrapping_add(checksum_term(entry, crc));

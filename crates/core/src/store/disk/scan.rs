@@ -13,7 +13,7 @@ use std::thread;
 
 use sled::IVec;
 
-use super::sled_tree::{catch_sled_panic, open_db};
+use super::sled_db::{catch_sled_panic, open_db};
 use super::{DiskOptions, StorageError};
 
 /// Bytes of entries that are passed to the reader at once. They fit in a CPU cache.

@@ -1,57 +1,95 @@
-//! The sled wrapper: opens and writes the database, and catches its panics.
+//! An open store directory: sled and the history files, kept consistent with each other.
 
 use std::fs::File;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::thread::{self, JoinHandle};
 
-use prost::Message as _;
+use parking_lot::Mutex;
 
 use super::history::{HistoryFiles, HistoryKeys};
-use super::merged_batch::MergedBatch;
+use super::merged_batch::{MergedBatch, StoreSize};
 use super::row_cipher::RowCipher;
-use super::rows::{self, ENCRYPTED_FORMAT, FORMAT, FORMAT_KEY, HEADER_KEY, HeaderRow, Totals};
-use super::{Batch, DiskOptions, StorageError, directory};
+use super::rows::{self, HEADER_KEY, HeaderRow, Totals};
+use super::sled_db::{catch_sled_panic, decode_applied_index, open_db, read_header};
+use super::{Backlog, Batch, DiskOptions, StorageError, directory};
+use crate::failpoint;
 use crate::store::{HistoryEntry, RowChange, State};
-use crate::{failpoint, proto};
 
-/// Interval of sled's background flush.
-const FLUSH_EVERY_MS: u64 = 500;
-/// Maximum attempts to open sled while its file is locked, two seconds in total. After a handle is
-/// dropped, sled's I/O threads can hold the lock briefly, and release it without notice.
-const MAX_LOCK_ATTEMPTS: u32 = 100;
-const LOCK_RETRY_DELAY: Duration = Duration::from_millis(20);
-/// Compaction is overdue once the history files exceed their compaction threshold by this many
-/// bytes.
+/// Minimum size of a write that runs on a background thread.
+const MIN_BACKGROUND_BYTES: u64 = 64 * 1024;
+/// Compaction, and the deletion of compacted files, is overdue once the history files exceed their
+/// compaction threshold by this many bytes.
 const OVERDUE_BYTES: u64 = 256 * 1024 * 1024;
 
-/// Runs code that calls sled, and converts a panic into an error. sled panics on many unexpected
-/// conditions.
-pub(super) fn catch_sled_panic<T>(
-    run: impl FnOnce() -> Result<T, StorageError>,
-) -> Result<T, StorageError> {
-    // `AssertUnwindSafe` is justified because sled is closed after every error, so no code uses
-    // state that a panic left inconsistent.
-    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|cause| {
-        let text = cause
-            .downcast_ref::<String>()
-            .map(String::as_str)
-            .or_else(|| cause.downcast_ref::<&str>().copied())
-            .unwrap_or("unknown");
-        Err(StorageError::Panicked(text.to_owned()))
-    })
-}
-
-/// An open sled directory.
-pub(super) struct SledTree {
+/// The rows in sled, and the state that writing them needs.
+struct SledRows {
     db: sled::Db,
     /// A second handle to sled's log file, for fsync. sled's own flush does not flush the drive's
     /// write cache.
     log: File,
     cipher: RowCipher,
     totals: Totals,
+}
+
+impl SledRows {
+    /// Writes the merged changes and the resulting state header in one atomic sled batch.
+    fn write(&mut self, pending: &MergedBatch) -> Result<(), StorageError> {
+        let mut batch = sled::Batch::default();
+        let mut totals = self.totals;
+        for (entry, change) in pending.sorted_changes() {
+            // The write loads the same tree node, so reading the old value costs no extra I/O.
+            let old = self.db.get(&entry)?;
+            let row = rows::encode_change(change);
+            let row = row.as_deref().map(|row| self.cipher.encrypt(&entry, row)).transpose()?;
+            rows::put(&mut batch, &mut totals, &entry, row.as_deref(), old.as_deref())?;
+        }
+        self.cipher.put_metadata(&mut batch);
+        batch.insert(HEADER_KEY, HeaderRow::encode(totals, pending.header()));
+        self.db.apply_batch(batch)?;
+        self.totals = totals;
+        Ok(())
+    }
+
+    fn size(&self) -> StoreSize {
+        // A store whose size is unknown counts as large.
+        let file_bytes = self.log.metadata().map_or(u64::MAX, |metadata| metadata.len());
+        StoreSize { rows: self.totals.rows(), file_bytes }
+    }
+
+    fn sync(&self) -> Result<(), StorageError> {
+        self.db.flush()?;
+        Ok(self.log.sync_data()?)
+    }
+}
+
+/// A write to sled that has been started.
+struct InFlightWrite {
+    /// The thread that performs the write, or `None` if the write is already complete.
+    thread: Option<JoinHandle<Result<(), StorageError>>>,
     applied: Option<u64>,
+    backlog: Backlog,
+    /// The number of retired history files that can be deleted after this write.
+    retired_files: usize,
+}
+
+impl Drop for InFlightWrite {
+    /// Waits for the thread, so that sled is closed when its [`SledTree`] has been dropped.
+    fn drop(&mut self) {
+        // Ignore the result. The state header in sled shows whether the write took effect.
+        drop(self.thread.take().map(JoinHandle::join));
+    }
+}
+
+/// An open sled directory.
+pub(super) struct SledTree {
+    in_flight: Option<InFlightWrite>,
+    rows: Arc<Mutex<SledRows>>,
+    /// The size and the last log index, as of the last finished write.
+    size: StoreSize,
+    applied: Option<u64>,
+    /// The log index of the last merged batch.
+    merged_index: u64,
     history_files: HistoryFiles,
     /// History bytes written since the last call to [`SledTree::take_history_growth`].
     history_growth: u64,
@@ -79,15 +117,19 @@ impl SledTree {
         let applied = decode_applied_index(&header)?;
         let cipher = RowCipher::open(&db, dir, &options.keys)?;
         let history_files = history(applied, cipher.history_keys(&options.keys))?;
-        Ok(Self {
-            db,
-            log: open_log(dir)?,
-            cipher,
-            totals,
+        Ok(Self::new(SledRows { db, log: open_log(dir)?, cipher, totals }, applied, history_files))
+    }
+
+    fn new(rows: SledRows, applied: Option<u64>, history_files: HistoryFiles) -> Self {
+        Self {
+            in_flight: None,
+            size: rows.size(),
+            rows: Arc::new(Mutex::new(rows)),
             applied,
+            merged_index: applied.unwrap_or_default(),
             history_files,
             history_growth: 0,
-        })
+        }
     }
 
     /// Creates a directory. Fill it with [`Self::stage`] and finish with [`Self::write`].
@@ -97,7 +139,7 @@ impl SledTree {
         let history_keys = cipher.history_keys(&options.keys);
         let history_files = HistoryFiles::create(dir, options.history_file_bytes, history_keys)?;
         let (log, totals) = (open_log(dir)?, Totals::default());
-        Ok(Self { db, log, cipher, totals, applied: None, history_files, history_growth: 0 })
+        Ok(Self::new(SledRows { db, log, cipher, totals }, None, history_files))
     }
 
     /// Closes sled and returns the history files, still open.
@@ -110,6 +152,16 @@ impl SledTree {
         self.applied
     }
 
+    /// Returns the log index of the last merged batch.
+    pub(super) const fn merged_index(&self) -> u64 {
+        self.merged_index
+    }
+
+    /// Returns the size of the data in sled.
+    pub(super) const fn size(&self) -> StoreSize {
+        self.size
+    }
+
     /// Buffers the history changes of a batch, and merges its other changes into `pending`.
     pub(super) fn merge(
         &mut self,
@@ -117,6 +169,7 @@ impl SledTree {
         pending: &mut MergedBatch,
     ) -> Result<(), StorageError> {
         let index = decode_applied_index(&batch.header)?.unwrap_or_default();
+        self.merged_index = index;
         for change in batch.changes {
             if let RowChange::History(id, value) = &change {
                 match value {
@@ -141,22 +194,68 @@ impl SledTree {
 
     /// Writes the merged changes and the resulting state header in one atomic sled batch.
     pub(super) fn write(&mut self, pending: &MergedBatch) -> Result<(), StorageError> {
-        let mut batch = sled::Batch::default();
-        let mut totals = self.totals;
-        let applied = decode_applied_index(pending.header())?;
-        for (entry, change) in pending.changes() {
-            // The write loads the same tree node, so reading the old value costs no extra I/O.
-            let old = self.db.get(entry)?;
-            let (_, row) = rows::encode_change(change);
-            let row = row.as_deref().map(|row| self.cipher.encrypt(entry, row)).transpose()?;
-            rows::put(&mut batch, &mut totals, entry, row.as_deref(), old.as_deref())?;
-        }
-        self.cipher.put_metadata(&mut batch);
-        batch.insert(HEADER_KEY, HeaderRow::encode(totals, pending.header()));
+        self.finish_write()?;
         // Write the history records first, because the state header in the sled batch counts them.
         self.write_history()?;
-        self.db.apply_batch(batch)?;
-        (self.totals, self.applied) = (totals, applied);
+        let mut rows = self.rows.lock();
+        rows.write(pending)?;
+        self.size = rows.size();
+        self.applied = decode_applied_index(pending.header())?;
+        Ok(())
+    }
+
+    /// Finishes the previous write and starts to write all merged changes, if there are any. A
+    /// large write runs on its own thread, so that the caller can merge further batches meanwhile.
+    pub(super) fn start_write(&mut self, pending: MergedBatch) -> Result<(), StorageError> {
+        self.finish_write()?;
+        // Write the history records first, because the state header in the sled batch counts them.
+        self.write_history()?;
+        let applied =
+            if pending.is_empty() { self.applied } else { decode_applied_index(pending.header())? };
+        let (backlog, retired_files) = (pending.backlog(), self.history_files.retired_files());
+        let rows = Arc::clone(&self.rows);
+        let write = move || {
+            let mut rows = rows.lock();
+            if !pending.is_empty() {
+                rows.write(&pending)?;
+                failpoint::point("store-batch-written");
+            }
+            if retired_files > 0 { rows.sync() } else { Ok(()) }
+        };
+        if backlog.bytes < MIN_BACKGROUND_BYTES {
+            write()?;
+            self.in_flight = Some(InFlightWrite { thread: None, applied, backlog, retired_files });
+            return self.finish_write();
+        }
+        let builder = thread::Builder::new().name("store-write".to_owned());
+        let thread = Some(builder.spawn(|| catch_sled_panic(write))?);
+        self.in_flight = Some(InFlightWrite { thread, applied, backlog, retired_files });
+        Ok(())
+    }
+
+    /// Returns the size of the write that was started and not yet finished, if any.
+    pub(super) fn in_flight_backlog(&self) -> Option<Backlog> {
+        self.in_flight.as_ref().map(|write| write.backlog)
+    }
+
+    /// Returns whether [`Self::finish_write`] would have to wait.
+    pub(super) fn is_writing(&self) -> bool {
+        let thread = self.in_flight.as_ref().and_then(|write| write.thread.as_ref());
+        thread.is_some_and(|thread| !thread.is_finished())
+    }
+
+    /// Waits for the started write, if any, and deletes the history files that it made obsolete.
+    pub(super) fn finish_write(&mut self) -> Result<(), StorageError> {
+        let Some(mut write) = self.in_flight.take() else { return Ok(()) };
+        if let Some(thread) = write.thread.take() {
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        }
+        (self.size, self.applied) = (self.rows.lock().size(), write.applied);
+        if write.retired_files > 0 {
+            self.history_files.sync()?;
+            failpoint::point("history-durable");
+            self.history_files.delete_retired(write.retired_files)?;
+        }
         Ok(())
     }
 
@@ -168,8 +267,9 @@ impl SledTree {
         entry: &[u8],
         row: &[u8],
     ) -> Result<(), StorageError> {
-        let row = self.cipher.encrypt(entry, row)?;
-        rows::put(batch, &mut self.totals, entry, Some(&*row), None)
+        let mut rows = self.rows.lock();
+        let row = rows.cipher.encrypt(entry, row)?;
+        rows::put(batch, &mut rows.totals, entry, Some(&*row), None)
     }
 
     /// Buffers a history entry during a rebuild. Returns whether the buffer was written.
@@ -182,7 +282,7 @@ impl SledTree {
     }
 
     pub(super) fn commit_staged(&self, batch: sled::Batch) -> Result<(), StorageError> {
-        Ok(self.db.apply_batch(batch)?)
+        Ok(self.rows.lock().db.apply_batch(batch)?)
     }
 
     /// Makes the history files match `state`. The caller must then write that state's header to
@@ -204,80 +304,47 @@ impl SledTree {
         }
     }
 
+    /// Returns whether compacted history files wait for a write to sled, which deletes them.
+    pub(super) fn has_retired_history(&self) -> bool {
+        self.history_files.retired_files() > 0
+    }
+
+    /// Returns whether the retired history files take too much space to wait any longer.
+    pub(super) fn is_deletion_overdue(&self) -> bool {
+        let files = &self.history_files;
+        self.has_retired_history()
+            && files.bytes() + files.retired_bytes() > files.compaction_threshold() + OVERDUE_BYTES
+    }
+
+    /// Returns the history bytes written since the last [`Self::take_history_growth`].
+    pub(super) const fn history_growth(&self) -> u64 {
+        self.history_growth
+    }
+
     /// Returns the history bytes written since the last call.
     pub(super) const fn take_history_growth(&mut self) -> u64 {
         std::mem::replace(&mut self.history_growth, 0)
     }
 
     /// Runs one compaction step: frees part of an unlinked file, or copies about `max_bytes` bytes.
-    /// Returns true if the oldest history file is ready for [`Self::drop_oldest_history`].
-    pub(super) fn compact_step(&mut self, max_bytes: u64) -> Result<bool, StorageError> {
-        Ok(!self.history_files.reclaim_step()?
+    pub(super) fn compact_step(&mut self, max_bytes: u64) -> Result<(), StorageError> {
+        if !self.history_files.reclaim_step()?
             && self.history_files.bytes() > self.history_files.compaction_threshold()
-            && self.history_files.compact_oldest(max_bytes)?)
+            && self.history_files.compact_oldest(max_bytes)?
+        {
+            self.history_files.retire_oldest();
+        }
+        Ok(())
     }
 
-    /// Deletes the oldest history file. All merged changes must have been written to sled.
-    pub(super) fn drop_oldest_history(&mut self) -> Result<(), StorageError> {
-        // Make sled's latest state header durable before deleting the file. After a crash, an older
-        // one would expect history entries that only the deleted file held.
-        self.db.flush()?;
-        self.log.sync_data()?;
-        self.history_files.sync()?;
-        failpoint::point("history-durable");
-        self.history_files.drop_oldest()
-    }
-
-    /// Makes everything written so far durable.
+    /// Makes all finished writes durable.
     pub(super) fn sync(&self, dir: &Path) -> Result<(), StorageError> {
-        self.db.flush()?;
-        self.log.sync_data()?;
+        self.rows.lock().sync()?;
         // Also sync the history files, sled's other files and the directory entries.
         Ok(directory::sync_tree(dir)?)
     }
 }
 
-pub(super) fn open_db(dir: &Path, options: &DiskOptions) -> Result<sled::Db, StorageError> {
-    if dir.exists() {
-        directory::remove_generating(dir)?;
-    }
-    let config = sled::Config::new()
-        .path(dir)
-        .cache_capacity(options.cache_bytes)
-        .flush_every_ms(Some(FLUSH_EVERY_MS));
-    for _ in 1..MAX_LOCK_ATTEMPTS {
-        match config.open() {
-            Err(sled::Error::Io(error)) if error.to_string().contains("acquire lock") => {
-                std::thread::sleep(LOCK_RETRY_DELAY);
-            }
-            opened => return Ok(opened?),
-        }
-    }
-    Ok(config.open()?)
-}
-
 fn open_log(dir: &Path) -> Result<File, StorageError> {
     Ok(File::options().read(true).write(true).open(dir.join("db"))?)
-}
-
-/// Checks the layout version, and reads the state header and row totals. Every batch writes them,
-/// so their absence is an error: sled lost its data and created an empty database.
-pub(super) fn read_header(db: &sled::Db) -> Result<HeaderRow, StorageError> {
-    let format = db
-        .get(FORMAT_KEY)?
-        .ok_or(StorageError::Malformed("store: the format version is missing"))?;
-    let format = <[u8; 4]>::try_from(&*format).map_err(|_| StorageError::Malformed("format"))?;
-    match u32::from_be_bytes(format) {
-        FORMAT | ENCRYPTED_FORMAT => {}
-        other => return Err(StorageError::Format(other)),
-    }
-    let value =
-        db.get(HEADER_KEY)?.ok_or(StorageError::Malformed("store: the header is missing"))?;
-    HeaderRow::decode(&value)
-}
-
-pub(super) fn decode_applied_index(header: &[u8]) -> Result<Option<u64>, StorageError> {
-    let header =
-        proto::StoreHeader::decode(header).map_err(|_| StorageError::Malformed("header"))?;
-    Ok(header.has_applied.then_some(header.applied_index))
 }

@@ -16,16 +16,19 @@ use super::history::HistoryFiles;
 use super::merged_batch::MergedBatch;
 use super::queue::Message;
 use super::rebuild::{rebuild, write_diff};
-use super::sled_tree::{CompactionNeed, SledTree, catch_sled_panic, decode_applied_index};
+use super::sled_db::{catch_sled_panic, decode_applied_index};
+use super::sled_tree::{CompactionNeed, SledTree};
 use super::writer_state::{NO_INDEX, WriterShared};
 use super::{Backlog, Batch, DiskError, DiskOptions, StorageError, directory};
-use crate::failpoint;
 use crate::store::{HistoryEntry, Store};
 
 /// Time without a batch after which the disk is considered idle.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Minimum and maximum bytes copied per history compaction step.
 const COMPACTION_STEP_BYTES: (u64, u64) = (1024 * 1024, 16 * 1024 * 1024);
+/// Under load, a compaction step is due after this much history was written, or after
+/// [`DiskOptions::linger`].
+const COMPACTION_STEP_GROWTH_BYTES: u64 = 4 * 1024 * 1024;
 /// Length of a compaction turn, in applied log entries. Under load, the voters take turns
 /// compacting their history files. All derive the current turn from the applied index, so they need
 /// no coordination.
@@ -40,6 +43,7 @@ pub(super) struct DiskWriter {
     pending: MergedBatch,
     /// The time at which the first of the `pending` changes was merged.
     pending_since: Option<Instant>,
+    last_compaction: Option<Instant>,
     tree: Option<SledTree>,
     /// The last log index that the latest rebuild wrote. Batches up to this index may still arrive,
     /// and are skipped because their changes are already on disk.
@@ -63,6 +67,7 @@ impl DiskWriter {
             inbox,
             pending,
             pending_since: None,
+            last_compaction: None,
             tree: None,
             rebuilt_index: None,
         }
@@ -78,7 +83,7 @@ impl DiskWriter {
             while let Some(message) = self.inbox.pop_front() {
                 match message {
                     Message::Batch(batch, _permit) => self.merge(batch),
-                    Message::Write(_permit) => self.write(),
+                    Message::Write(_permit) => self.start_write(),
                     Message::Sync(reply, _permit) => {
                         self.write();
                         if reply.send(self.sync()).is_err() {
@@ -89,10 +94,7 @@ impl DiskWriter {
                     Message::Close(reply) => closing.push(reply),
                 }
             }
-            let merge_time = self.options.merge_time;
-            if is_idle || self.pending_since.is_some_and(|since| since.elapsed() >= merge_time) {
-                self.write();
-            }
+            self.write_if_due(is_idle);
             self.with_tree(|tree, _| tree.write_history());
             self.compact_history(is_idle);
         }
@@ -157,12 +159,15 @@ impl DiskWriter {
             }
             operation(tree, &mut self.pending)
         });
+        self.set_written_index(self.tree.as_ref().and_then(SledTree::applied));
         self.report_pending();
         result.map_err(|fault| self.suspend(&fault)).ok()
     }
 
     fn report_pending(&self) {
-        let (entries, bytes) = (self.pending.keys() as u64, self.pending.bytes());
+        let pending = self.pending.backlog();
+        let started = self.tree.as_ref().and_then(SledTree::in_flight_backlog).unwrap_or_default();
+        let (entries, bytes) = (pending.entries + started.entries, pending.bytes + started.bytes);
         *self.shared.merged.lock() = Backlog { batches: 0, entries, bytes };
     }
 
@@ -173,27 +178,37 @@ impl DiskWriter {
         }
         self.pending_since.get_or_insert_with(Instant::now);
         self.with_tree(|tree, pending| tree.merge(batch, pending));
-        if self.pending.bytes() >= self.options.merge_bytes
-            || self.pending.keys() >= self.options.merge_keys
-        {
-            self.write();
+        let size = self.tree.as_ref().map(SledTree::size).unwrap_or_default();
+        if self.pending.is_full(&self.options, size) {
+            self.start_write();
         }
+    }
+
+    /// Unless a write to sled is in progress, finishes the last one and starts the next if it is
+    /// due.
+    fn write_if_due(&mut self, is_idle: bool) {
+        if self.tree.as_ref().is_none_or(SledTree::is_writing) {
+            return;
+        }
+        self.with_tree(|tree, _| tree.finish_write());
+        if is_idle
+            || self.tree.as_ref().is_some_and(SledTree::is_deletion_overdue)
+            || self.pending_since.is_some_and(|since| since.elapsed() >= self.options.merge_time)
+        {
+            self.start_write();
+        }
+    }
+
+    /// Starts to write the pending changes to sled, after waiting for the previous write.
+    fn start_write(&mut self) {
+        self.pending_since = None;
+        self.with_tree(|tree, pending| tree.start_write(std::mem::take(pending)));
     }
 
     /// Writes the pending changes to sled.
     fn write(&mut self) {
-        self.pending_since = None;
-        if self.pending.is_empty() {
-            return;
-        }
-        let written = self.with_tree(|tree, pending| {
-            tree.write(&std::mem::take(pending))?;
-            Ok(tree.applied())
-        });
-        if let Some(applied) = written {
-            failpoint::point("store-batch-written");
-            self.set_written_index(applied);
-        }
+        self.start_write();
+        self.with_tree(|tree, _| tree.finish_write());
     }
 
     fn sync(&mut self) -> Result<Option<u64>, DiskError> {
@@ -269,18 +284,28 @@ impl DiskWriter {
     /// Returns how long to wait for a batch before writing to sled or compacting, or `None` if
     /// neither is needed.
     fn idle_timeout(&self) -> Option<Duration> {
-        let needs_compaction = self.tree.as_ref()?.compaction_need() != CompactionNeed::NotNeeded;
-        (needs_compaction || !self.pending.is_empty()).then_some(IDLE_TIMEOUT)
+        let tree = self.tree.as_ref()?;
+        let has_work = !self.pending.is_empty()
+            || tree.in_flight_backlog().is_some()
+            || tree.has_retired_history()
+            || tree.compaction_need() != CompactionNeed::NotNeeded;
+        has_work.then_some(IDLE_TIMEOUT)
     }
 
     /// Runs one step of history file compaction if one is needed. The step copies more bytes the
     /// faster the history has grown. Under load, a node compacts only during its turn
     /// (`TURN_ENTRIES`), unless compaction is overdue. A write waits only for the fastest majority,
     /// so one busy disk at a time does not delay it.
+    #[expect(clippy::disallowed_methods, reason = "the time only schedules compaction")]
     fn compact_history(&mut self, is_idle: bool) {
         let Some(tree) = &mut self.tree else { return };
+        let is_recent = self.last_compaction.is_some_and(|at| at.elapsed() < self.options.linger);
+        if !is_idle && is_recent && tree.history_growth() < COMPACTION_STEP_GROWTH_BYTES {
+            return;
+        }
+        self.last_compaction = Some(Instant::now());
         let (position, members) = *self.shared.compaction_turn.lock();
-        let is_turn = tree.applied().unwrap_or_default() / TURN_ENTRIES % members == position;
+        let is_turn = tree.merged_index() / TURN_ENTRIES % members == position;
         let (min_bytes, max_bytes) = COMPACTION_STEP_BYTES;
         let copied = (2 * members * tree.take_history_growth()).clamp(min_bytes, max_bytes);
         let should_compact = match tree.compaction_need() {
@@ -288,9 +313,8 @@ impl DiskWriter {
             CompactionNeed::Due => is_idle || is_turn,
             CompactionNeed::Overdue => true,
         };
-        if should_compact && self.with_tree(|tree, _| tree.compact_step(copied)) == Some(true) {
-            self.write();
-            self.with_tree(|tree, _| tree.drop_oldest_history());
+        if should_compact {
+            self.with_tree(|tree, _| tree.compact_step(copied));
         }
     }
 }

@@ -108,20 +108,21 @@ impl State {
         parts: u32,
         prepared_configs: &mut PreparedConfigs,
     ) -> Applied {
-        // Reuse the existing key, so that its string stays shared.
-        let (key, before) = match self.configs.get_key_value(&publish.key) {
-            Some((key, before)) => (key.clone(), Some(before.clone())),
-            None => (publish.key.clone(), None),
-        };
-        let time = self.header.time;
-        let (entry, reply) =
-            config::publish(before.as_ref(), publish, prepared_configs, revision, time);
+        let stored = self.configs.get_key_value_mut(&publish.key);
+        let (before, time) = (stored.as_ref().map(|(_, before)| &**before), self.header.time);
+        let (entry, reply) = config::publish(before, publish, prepared_configs, revision, time);
         let Some(entry) = entry else {
             return Applied { reply, ..Applied::default() };
         };
+        let (key, before) = if let Some((key, stored)) = stored {
+            // Reuse the existing key, so that its string stays shared.
+            (key.clone(), Some(std::mem::replace(stored, entry.clone())))
+        } else {
+            self.configs.insert(publish.key.clone(), entry.clone());
+            (publish.key.clone(), None)
+        };
         let changed = before.as_ref().map(ConfigEntry::md5) != Some(entry.md5());
         self.config_hash = self.config_hash.wrapping_add(entry.digest(&key));
-        self.configs.insert(key.clone(), entry.clone());
         match &before {
             Some(before) => self.config_hash = self.config_hash.wrapping_sub(before.digest(&key)),
             None => self.index_policy(&key),

@@ -54,9 +54,25 @@ impl StateBuilder {
     }
 
     /// Adds a history entry.
-    pub(in crate::store) fn history(&mut self, history_entry: HistoryEntry) -> Arc<HistoryEntry> {
+    pub(in crate::store) fn history(
+        &mut self,
+        history_entry: Arc<HistoryEntry>,
+    ) -> Arc<HistoryEntry> {
         self.state.extra.add(history_entry.digest());
         self.state.history_index.insert_loaded(history_entry)
+    }
+
+    /// Moves the history from `other`, which must contain only history. This builder must contain
+    /// no history.
+    pub(in crate::store) fn merge_history(&mut self, other: Self) {
+        self.state.history_index = other.state.history_index;
+        self.state.extra.count = self.state.extra.count.wrapping_add(other.state.extra.count);
+        self.state.extra.hash = self.state.extra.hash.wrapping_add(other.state.extra.hash);
+    }
+
+    fn config(&mut self, (key, entry): (GroupKey, ConfigEntry)) {
+        self.state.config_hash = self.state.config_hash.wrapping_add(entry.digest(&key));
+        self.configs.push((key, entry));
     }
 
     fn spool(&mut self, history_entry: &Arc<HistoryEntry>) {
@@ -73,15 +89,14 @@ impl StateBuilder {
     ///
     /// # Errors
     /// Returns [`RecordError`] if the row is malformed or unknown to this release.
-    pub fn row(&mut self, bytes: Bytes) -> Result<(), RecordError> {
-        let row = proto::Row::decode(bytes)?;
+    pub fn row(&mut self, bytes: impl AsRef<[u8]>) -> Result<(), RecordError> {
+        if let Some(config) = config::parse_row(bytes.as_ref()) {
+            self.config(config);
+            return Ok(());
+        }
+        let row = proto::Row::decode(bytes.as_ref())?;
         match row.row.ok_or(RecordError::UnknownKind)? {
-            proto::row::Row::Config(row) => {
-                let (key, entry) = config::from_row(row)?;
-                let digest = entry.digest(&key);
-                self.state.config_hash = self.state.config_hash.wrapping_add(digest);
-                self.configs.push((key, entry));
-            }
+            proto::row::Row::Config(row) => self.config(config::from_row(row)?),
             proto::row::Row::Origin(row) => {
                 let (id, origin) = dedup::from_row(row)?;
                 self.state.origins.insert(id, Arc::new(origin));
@@ -105,7 +120,8 @@ impl StateBuilder {
                 self.state.kv_entries.insert(key, Arc::new(kv_entry));
             }
             proto::row::Row::History(row) => {
-                let history_entry = self.history(HistoryEntry::in_memory(history::from_row(row)?));
+                let history_entry = Arc::new(HistoryEntry::in_memory(history::from_row(row)?));
+                let history_entry = self.history(history_entry);
                 self.spool(&history_entry);
             }
         }

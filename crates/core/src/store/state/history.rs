@@ -1,10 +1,12 @@
 //! The in-memory index of history entries.
 
-use std::collections::VecDeque;
+mod key_ids;
+
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
+use self::key_ids::HistoryIds;
 use crate::key::GroupKey;
 use crate::model::history::{HistoryFloor, LowestVersionLimit, MAX_VERSIONS, TrimHistory};
 use crate::store::HistoryEntry;
@@ -15,7 +17,7 @@ use crate::time::LogTime;
 pub(super) struct HistoryIndex {
     by_id: OrdMap<u64, Arc<HistoryEntry>>,
     /// The entry IDs of each config, oldest first.
-    by_key: OrdMap<GroupKey, Arc<VecDeque<u64>>>,
+    by_key: OrdMap<GroupKey, HistoryIds>,
     over_limit: OverLimitKeys,
     last_id: u64,
     /// Meaningful only from feature level 9 on. See [`super::State::history_floor`].
@@ -92,7 +94,7 @@ impl HistoryIndex {
         key: &GroupKey,
     ) -> impl DoubleEndedIterator<Item = &'a Arc<HistoryEntry>> + use<'a> {
         let ids = self.by_key.get(key).into_iter().flat_map(|ids| ids.iter().rev());
-        ids.filter_map(|id| self.by_id.get(id))
+        ids.filter_map(|id| self.by_id.get(&id))
     }
 
     /// Iterates over the configs that exceed the limit passed to [`Self::track_version_limit`].
@@ -117,12 +119,12 @@ impl HistoryIndex {
 
     /// Returns the number of entries of a config.
     pub(super) fn count_for_key(&self, key: &GroupKey) -> usize {
-        self.by_key.get(key).map_or(0, |ids| ids.len())
+        self.by_key.get(key).map_or(0, HistoryIds::len)
     }
 
     /// Iterates over the IDs of a config's entries, oldest first.
     pub(super) fn ids_for_key<'a>(&'a self, key: &GroupKey) -> impl Iterator<Item = u64> + use<'a> {
-        self.by_key.get(key).into_iter().flat_map(|ids| ids.iter().copied())
+        self.by_key.get(key).into_iter().flat_map(HistoryIds::iter)
     }
 
     /// Returns the size of all entries as counted against the history limit.
@@ -136,11 +138,16 @@ impl HistoryIndex {
         self.last_id = record.id;
         self.bytes += record.weight();
         self.apply_bytes += record.apply_weight();
-        let ids = Arc::make_mut(self.by_key.entry(record.key.clone()).or_default());
-        ids.push_back(record.id);
-        self.over_limit.on_added(&record.key, ids.len());
+        let count = if let Some(ids) = self.by_key.get_mut(&record.key) {
+            ids.push(record.id);
+            ids.len()
+        } else {
+            self.by_key.insert(record.key.clone(), HistoryIds::One(record.id));
+            1
+        };
+        self.over_limit.on_added(&record.key, count);
         self.by_id.insert(record.id, record);
-        ids.len()
+        count
     }
 
     /// Evicts and returns one entry: the oldest of `key` if that config has too many, or else the
@@ -152,7 +159,7 @@ impl HistoryIndex {
     ) -> Option<Arc<HistoryEntry>> {
         let key_ids =
             key.and_then(|key| self.by_key.get(key)).filter(|ids| ids.len() > MAX_VERSIONS);
-        if let Some(oldest) = key_ids.and_then(|ids| ids.front().copied()) {
+        if let Some(oldest) = key_ids.and_then(|ids| ids.iter().next()) {
             return self.remove(oldest);
         }
         // Never evict the only remaining entry, however large it is.
@@ -191,21 +198,21 @@ impl HistoryIndex {
     }
 
     /// Inserts an entry loaded from disk. Entries may come in any order.
-    pub(super) fn insert_loaded(&mut self, mut record: HistoryEntry) -> Arc<HistoryEntry> {
-        // Share one key string among all entries of a config.
+    pub(super) fn insert_loaded(&mut self, mut record: Arc<HistoryEntry>) -> Arc<HistoryEntry> {
         let count = if let Some((existing, ids)) = self.by_key.get_key_value_mut(&record.key) {
-            record.key = existing.clone();
-            let ids = Arc::make_mut(ids);
-            ids.insert(ids.partition_point(|id| *id < record.id), record.id);
+            // Share one key string among all entries of a config.
+            if let Some(record) = Arc::get_mut(&mut record) {
+                record.key = existing.clone();
+            }
+            ids.insert(record.id);
             ids.len()
         } else {
-            self.by_key.insert(record.key.clone(), Arc::new([record.id].into()));
+            self.by_key.insert(record.key.clone(), HistoryIds::One(record.id));
             1
         };
         self.over_limit.on_added(&record.key, count);
         self.bytes += record.weight();
         self.apply_bytes += record.apply_weight();
-        let record = Arc::new(record);
         self.by_id.insert(record.id, Arc::clone(&record));
         record
     }
@@ -214,13 +221,9 @@ impl HistoryIndex {
         let record = self.by_id.remove(&id)?;
         self.bytes -= record.weight();
         self.apply_bytes -= record.apply_weight();
-        if let Some(ids) = self.by_key.get_mut(&record.key) {
-            let ids = Arc::make_mut(ids);
-            if let Ok(index) = ids.binary_search(&id) {
-                ids.remove(index);
-                self.over_limit.on_removed(&record.key, ids.len());
-            }
-            if ids.is_empty() {
+        if let Some(remaining) = self.by_key.get_mut(&record.key).and_then(|ids| ids.remove(id)) {
+            self.over_limit.on_removed(&record.key, remaining);
+            if remaining == 0 {
                 self.by_key.remove(&record.key);
             }
         }

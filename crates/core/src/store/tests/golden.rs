@@ -376,7 +376,7 @@ fn records() -> Vec<(&'static str, Bytes)> {
     records.extend(state.rows().map(|row| ("row", row.unwrap())));
     records.push(("header", state.header_record()));
     let row = state.all_history().next().unwrap().row().unwrap();
-    records.push(("part", FileRecord { id: 1, index: 9, row }.encode().unwrap()));
+    records.push(("part", FileRecord { id: 1, index: 9, row }.encode_for(None).unwrap()));
     records.extend(later_proposals().map(|it| ("later-command", encode(it))));
     let state = GoldenFixture::up_to(7).state;
     records.extend(state.rows().map(|row| ("later-row", row.unwrap())));

@@ -4,7 +4,7 @@ use super::*;
 
 /// Returns a publish that is large enough to be prepared outside the lock.
 fn large_publish(number: u8, byte: &str, app: Option<&str>) -> Publish {
-    let Command::Publish(publish) = publish(number, &byte.repeat(5000), None) else {
+    let Command::Publish(publish) = publish(number, &byte.repeat(20_000), None) else {
         unreachable!("a publish")
     };
     let metadata = ConfigMetadata { app: app.map(str::to_owned), ..ConfigMetadata::default() };

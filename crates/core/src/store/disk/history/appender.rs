@@ -13,6 +13,8 @@ use crate::store::HistoryEntry;
 
 /// Buffer size at which records are written out.
 const BUFFER_BYTES: usize = 1024 * 1024;
+/// A write of at least this many bytes indicates continuous load.
+const MIN_BUSY_WRITE_BYTES: u64 = 64 * 1024;
 /// Bytes written between fsyncs of a history file. Syncing more at once would stall the Raft log's
 /// fsyncs.
 const SYNC_BYTES: u64 = 4 * 1024 * 1024;
@@ -80,11 +82,11 @@ impl HistoryAppender {
         entry: &Arc<HistoryEntry>,
         index: u64,
     ) -> Result<u32, StorageError> {
-        let record = entry.file_record(index, self.file.cipher.as_ref())?;
-        let bytes =
-            u32::try_from(record.len()).map_err(|_| StorageError::Malformed("history part"))?;
-        let offset = self.end + self.buffer.len() as u64;
-        self.buffer.extend_from_slice(&record);
+        let start = self.buffer.len();
+        entry.encode_file_record(index, self.file.cipher.as_ref(), &mut self.buffer)?;
+        let bytes = u32::try_from(self.buffer.len() - start)
+            .map_err(|_| StorageError::Malformed("history part"))?;
+        let offset = self.end + start as u64;
         let location = RecordLocation { file: Arc::clone(&self.file), offset, bytes };
         self.pending.push((Arc::clone(entry), location));
         Ok(bytes)
@@ -92,8 +94,7 @@ impl HistoryAppender {
 
     /// Buffers a tombstone for history entry `id`, marked with Raft log index `index`.
     pub(super) fn put_tombstone(&mut self, id: u64, index: u64) -> Result<(), StorageError> {
-        self.buffer.extend_from_slice(&FileRecord { id, index, row: Default::default() }.encode()?);
-        Ok(())
+        Ok(FileRecord::encode_with(id, index, &mut self.buffer, |_| ())?)
     }
 
     /// Returns whether the buffer is full enough to be written.
@@ -117,7 +118,7 @@ impl HistoryAppender {
         self.end += written;
         self.buffer.clear();
         // Keep the allocation only under load, when the next records follow immediately.
-        self.buffer.shrink_to(if written < BUFFER_BYTES as u64 { 0 } else { 2 * BUFFER_BYTES });
+        self.buffer.shrink_to(if written < MIN_BUSY_WRITE_BYTES { 0 } else { 2 * BUFFER_BYTES });
         for (entry, location) in std::mem::take(&mut self.pending) {
             entry.set_location(location);
         }

@@ -2,8 +2,10 @@
 //! header if its rows are encrypted. Each record is `crc32c | length | log index | id | row`. A
 //! record with an empty row is a tombstone.
 
+use std::borrow::Cow;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +16,7 @@ use super::super::StorageError;
 use crate::encryption::{
     EncryptionError, EncryptionHeader, FileCipher, FileKind, KeyFingerprint, Keys,
 };
-use crate::file_io::read_range;
+use crate::file_io::{read_into, read_range};
 
 pub(super) const MAGIC: &[u8; 8] = b"quohist1";
 const ENCRYPTED_MAGIC: &[u8; 8] = b"quohist2";
@@ -91,15 +93,15 @@ impl HistoryFile {
     }
 
     /// Returns the row of history entry `id` from the bytes that this file, at `path`, stores.
-    pub(super) fn decrypt(
+    pub(super) fn decrypt<'a>(
         &self,
         id: u64,
-        stored: Bytes,
+        stored: &'a [u8],
         path: &Path,
-    ) -> Result<Bytes, EncryptionError> {
+    ) -> Result<Cow<'a, [u8]>, EncryptionError> {
         match &self.cipher {
-            Some(cipher) => Ok(cipher.decrypt(&id.to_be_bytes(), &stored, path)?.into()),
-            None => Ok(stored),
+            Some(cipher) => Ok(cipher.decrypt(&id.to_be_bytes(), stored, path)?.into()),
+            None => Ok(stored.into()),
         }
     }
 }
@@ -121,33 +123,15 @@ impl RecordLocation {
         Ok(record.into())
     }
 
-    /// Returns whether both records start in the same block of one file.
-    pub(super) fn shares_read_with(&self, other: &Self) -> bool {
-        let block = |it: &Self| (it.file.number, it.offset / READ_BYTES as u64);
-        block(self) == block(other)
-    }
-
-    /// Returns the raw bytes of several records of one file, sorted by offset, with a single read.
-    pub(super) fn read_all(locations: &[Self]) -> io::Result<Vec<Bytes>> {
-        let (Some(first), Some(last)) = (locations.first(), locations.last()) else {
-            return Ok(Vec::new());
-        };
-        let position = |offset: u64| usize::try_from(offset - first.offset).unwrap_or(usize::MAX);
-        let mut block = vec![0; position(last.end())];
-        first.file.file.read_exact_at(&mut block, first.offset)?;
-        let block = Bytes::from(block);
-        Ok(locations
-            .iter()
-            .map(|it| block.slice(position(it.offset)..position(it.end())))
-            .collect())
-    }
-
     /// Validates and decrypts the raw bytes of this record, which belongs to history entry `id`.
     /// Returns `None` if they are corrupt.
     pub(in crate::store) fn decode(&self, id: u64, raw: &Bytes) -> Option<FileRecord> {
         let record = FileRecord::decode(raw).filter(|record| record.id == id)?;
         // The path only appears in the error, which is dropped.
-        let row = self.file.decrypt(id, record.row, Path::new("")).ok()?;
+        let row = match self.file.decrypt(id, &record.row, Path::new("")).ok()? {
+            Cow::Borrowed(_) => record.row.clone(),
+            Cow::Owned(row) => row.into(),
+        };
         Some(FileRecord { id, index: record.index, row })
     }
 
@@ -206,18 +190,37 @@ impl FileRecord {
         if let Some(cipher) = cipher {
             self.row = cipher.encrypt(&self.id.to_be_bytes(), &self.row)?.into();
         }
-        self.encode()
+        let mut record = Vec::with_capacity(HEADER_BYTES + self.row.len());
+        Self::encode_with(self.id, self.index, &mut record, |out| {
+            out.extend_from_slice(&self.row)
+        })?;
+        Ok(record.into())
     }
 
-    pub(in crate::store) fn encode(&self) -> io::Result<Bytes> {
-        let length = u32::try_from(self.row.len()).ok().filter(|length| *length <= MAX_ROW_BYTES);
-        let length =
-            length.ok_or_else(|| io::Error::other("history entry exceeds the maximum row size"))?;
-        let numbers =
-            [&length.to_be_bytes()[..], &self.index.to_be_bytes(), &self.id.to_be_bytes()];
-        let covered = numbers.concat();
-        let crc = crc32c::crc32c_append(crc32c::crc32c(&covered), &self.row);
-        Ok([&crc.to_be_bytes()[..], &covered, &self.row].concat().into())
+    /// Appends a record to `out`. `encode_row` appends the bytes that it stores.
+    pub(in crate::store) fn encode_with(
+        id: u64,
+        index: u64,
+        out: &mut Vec<u8>,
+        encode_row: impl FnOnce(&mut Vec<u8>),
+    ) -> io::Result<()> {
+        let start = out.len();
+        // Leave space for the checksum and the length.
+        for field in [0, index, id] {
+            out.extend_from_slice(&field.to_be_bytes());
+        }
+        encode_row(out);
+        let length = u32::try_from(out.len() - start - HEADER_BYTES).unwrap_or(u32::MAX);
+        if length <= MAX_ROW_BYTES
+            && let Some((crc, covered)) = out.split_at_mut(start).1.split_first_chunk_mut()
+            && let Some(length_field) = covered.first_chunk_mut()
+        {
+            *length_field = length.to_be_bytes();
+            *crc = crc32c::crc32c(covered).to_be_bytes();
+            return Ok(());
+        }
+        out.truncate(start);
+        Err(io::Error::other("history entry exceeds the maximum row size"))
     }
 
     /// Decodes a record. Returns `None` if its length or checksum is wrong.
@@ -231,35 +234,24 @@ impl FileRecord {
     }
 }
 
-/// A sequential reader over a shared file handle.
-struct OffsetReader {
-    file: Arc<HistoryFile>,
-    offset: u64,
-}
-
-impl Read for OffsetReader {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.file.file.read_at(buffer, self.offset)?;
-        self.offset += read as u64;
-        Ok(read)
-    }
-}
-
 /// A record that passed its checksum.
-pub(super) struct ScannedRecord {
+pub(super) struct ScannedRecord<'a> {
     pub(super) id: u64,
-    /// The record's location, or `None` for a tombstone.
-    pub(super) location: Option<RecordLocation>,
+    pub(super) location: RecordLocation,
+    /// The row as the file stores it. Empty for a tombstone.
+    pub(super) stored: &'a [u8],
 }
 
 /// Reads a history file's records in order. Stops at the first record above log index `applied`, at
 /// a torn record, or at the end of the file.
 pub(super) struct RecordReader {
-    pub(super) file: Arc<HistoryFile>,
-    source: BufReader<OffsetReader>,
+    file: Arc<HistoryFile>,
     /// The offset just after the last record read.
     pub(super) offset: u64,
     applied: Option<u64>,
+    buffer: Vec<u8>,
+    /// The part of `buffer` that holds the bytes from `offset` on.
+    unread: Range<usize>,
 }
 
 impl RecordReader {
@@ -267,54 +259,48 @@ impl RecordReader {
     pub(super) fn open(file: Arc<HistoryFile>, offset: u64, applied: Option<u64>) -> Self {
         // Offset 0 marks a file without a valid header: it yields no records and needs truncation.
         let offset = if file.first_record > 0 { offset.max(file.first_record) } else { 0 };
-        let reader = OffsetReader { file: Arc::clone(&file), offset };
-        let source = BufReader::with_capacity(READ_BYTES, reader);
-        Self { file, source, offset, applied }
+        Self { file, offset, applied, buffer: Vec::new(), unread: 0..0 }
     }
 
-    pub(super) fn next(&mut self) -> io::Result<Option<ScannedRecord>> {
-        let mut header = [0; HEADER_BYTES];
-        if self.offset < MAGIC_BYTES || !is_complete(self.source.read_exact(&mut header))? {
+    /// Reads ahead, if necessary, so that the next `bytes` are buffered unless the file ends first.
+    fn fill(&mut self, bytes: usize) -> io::Result<()> {
+        if self.unread.len() < bytes {
+            self.buffer.resize(self.buffer.len().max(bytes).max(READ_BYTES), 0);
+            self.unread = 0..read_into(&self.file.file, &mut self.buffer, self.offset)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn next(&mut self) -> io::Result<Option<ScannedRecord<'_>>> {
+        if self.offset < MAGIC_BYTES {
             return Ok(None);
         }
-        let HistoryRecordHeader { crc, length, index, id } = HistoryRecordHeader::decode(header);
+        self.fill(HEADER_BYTES)?;
+        let header = self.buffer.get(self.unread.clone()).and_then(<[u8]>::first_chunk);
+        let Some(header) = header else { return Ok(None) };
+        let HistoryRecordHeader { crc, length, index, id } = HistoryRecordHeader::decode(*header);
         if length > MAX_ROW_BYTES || Some(index) > self.applied {
             return Ok(None);
         }
-        let [_, _, _, _, covered @ ..] = header;
-        let mut computed = crc32c::crc32c(&covered);
-        let mut remaining = length as usize;
-        while remaining > 0 {
-            let buffered = self.source.fill_buf()?;
-            let part = buffered.get(..remaining).unwrap_or(buffered);
-            if part.is_empty() {
-                return Ok(None);
-            }
-            computed = crc32c::crc32c_append(computed, part);
-            let read = part.len();
-            self.source.consume(read);
-            remaining -= read;
-        }
-        if computed != crc {
+        let bytes = HEADER_BYTES + length as usize;
+        self.fill(bytes)?;
+        let unread = self.buffer.get(self.unread.clone()).unwrap_or_default();
+        let (Some(covered), Some(stored)) = (unread.get(4..bytes), unread.get(HEADER_BYTES..bytes))
+        else {
+            return Ok(None);
+        };
+        if crc32c::crc32c(covered) != crc {
             return Ok(None);
         }
-        let bytes = u32::try_from(HEADER_BYTES).unwrap_or(u32::MAX) + length;
+        self.unread.start += bytes;
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let location = RecordLocation { file: Arc::clone(&self.file), offset: self.offset, bytes };
         self.offset = location.end();
-        Ok(Some(ScannedRecord { id, location: (length > 0).then_some(location) }))
+        Ok(Some(ScannedRecord { id, location, stored }))
     }
 
     /// Returns whether the file has no magic number or has data after the last record read.
     pub(super) fn needs_truncation(&self) -> io::Result<bool> {
         Ok(self.offset < self.file.file.metadata()?.len().max(MAGIC_BYTES))
-    }
-}
-
-/// Maps the result of `read_exact` to whether the buffer was filled. An early end of file gives
-/// false rather than an error.
-fn is_complete(read: io::Result<()>) -> io::Result<bool> {
-    match read {
-        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
-        read => read.map(|()| true),
     }
 }

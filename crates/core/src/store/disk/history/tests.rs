@@ -24,13 +24,12 @@ fn content(entry: &HistoryEntry) -> Vec<u8> {
 }
 
 fn found(dir: &Path, applied: u64) -> String {
-    let found = read(dir, Some(applied), &Keys::default()).unwrap();
+    let found = read(dir, Some(applied), 0, &Keys::default()).unwrap();
     found.iter().map(|entry| String::from_utf8(content(entry)).unwrap()).collect()
 }
 
 fn reopened(dir: &Path, file_bytes: u64, applied: u64) -> HistoryFiles {
-    let records =
-        read(dir, Some(applied), &Keys::default()).unwrap().into_iter().map(Arc::new).collect();
+    let records = read(dir, Some(applied), 0, &Keys::default()).unwrap();
     HistoryFiles::open(dir, file_bytes, Some(applied), records, HistoryKeys::default()).unwrap()
 }
 
@@ -102,7 +101,8 @@ fn compact(history_files: &mut HistoryFiles) {
     while history_files.bytes() > history_files.compaction_threshold() {
         if history_files.compact_oldest(MIB / 2).unwrap() {
             history_files.sync().unwrap();
-            history_files.drop_oldest().unwrap();
+            history_files.retire_oldest();
+            history_files.delete_retired(1).unwrap();
         }
     }
 }
@@ -127,7 +127,7 @@ fn compaction_deletes_oldest_files_and_keeps_live_entries() {
         assert!(history_files.bytes() < 8 * MIB, "{}", history_files.bytes());
     }
     assert!(history_files.older.front().unwrap().0.number > 5);
-    let loaded = read(temp_dir.path(), Some(99), &Keys::default()).unwrap();
+    let loaded = read(temp_dir.path(), Some(99), 0, &Keys::default()).unwrap();
     assert!(loaded.iter().map(|entry| entry.id).eq([1].into_iter().chain(51..=60)));
     // Removed entries must stay readable too, because a state snapshot may still hold them.
     for (entry, want) in records.iter().zip(&contents) {
@@ -196,7 +196,8 @@ proptest! {
                 Step::Compact(max_bytes) => {
                     if history_files.compact_oldest(max_bytes).unwrap() {
                         durable = states.len() - 1;
-                        history_files.drop_oldest().unwrap();
+                        history_files.retire_oldest();
+history_files.delete_retired(1).unwrap();
                     }
                     continue;
                 }
@@ -215,7 +216,7 @@ proptest! {
             history_files.commit().unwrap();
             states.push(now);
         }
-        let loaded = read(dir, Some(states.len() as u64), &Keys::default()).unwrap();
+        let loaded = read(dir, Some(states.len() as u64), 0, &Keys::default()).unwrap();
         prop_assert!(loaded.iter().map(|entry| &entry.id).eq(states.last().unwrap()));
         prop_assert!(loaded.iter().all(|entry| content(entry) == b"0123456789"));
     }

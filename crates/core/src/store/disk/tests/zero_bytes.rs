@@ -33,7 +33,7 @@ async fn store_with_unescaped_key_is_rebuilt_once() {
     let mut tree = SledTree::create(&dir, &options()).unwrap();
     let mut staged = sled::Batch::default();
     for change in &batch.changes {
-        let (mut key, row) = rows::encode_change(change);
+        let (mut key, row) = (rows::key_for_change(change), rows::encode_change(change));
         key.iter_mut().filter(|byte| **byte == 0xff).for_each(|byte| *byte = 0);
         tree.stage(&mut staged, &key, &row.unwrap()).unwrap();
     }

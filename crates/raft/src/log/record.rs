@@ -8,7 +8,7 @@
 //! are therefore never mistaken for a record of this segment. A wrong `len` moves the end of the
 //! payload, so it fails the checksum too.
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 use openraft::EntryPayload;
 use openraft::alias::{CommittedLeaderIdOf, LeaderIdOf};
 
@@ -135,10 +135,13 @@ fn checksum(
     synced: u32,
     parts: &[&[u8]],
 ) -> u32 {
-    let mut crc = crc32c::crc32c_append(seed, &[kind.number()]);
-    crc = crc32c::crc32c_append(crc, &index.to_le_bytes());
-    crc = crc32c::crc32c_append(crc, &term.to_le_bytes());
-    crc = crc32c::crc32c_append(crc, &synced.to_le_bytes());
+    let mut header = [0; 1 + 8 + 8 + 4];
+    let mut unwritten = header.as_mut_slice();
+    unwritten.put_u8(kind.number());
+    unwritten.put_u64_le(index);
+    unwritten.put_u64_le(term);
+    unwritten.put_u32_le(synced);
+    let crc = crc32c::crc32c_append(seed, &header);
     parts.iter().fold(crc, |crc, part| crc32c::crc32c_append(crc, part))
 }
 

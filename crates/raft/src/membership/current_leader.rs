@@ -35,7 +35,8 @@ pub(crate) const LEASE: Duration = Duration::from_secs(3);
 pub(crate) struct Leader {
     pub(crate) id: NodeId,
     pub(crate) term: u64,
-    pub(crate) member: Member,
+    /// Shared, because every proposal clones the leader.
+    pub(crate) member: Arc<Member>,
 }
 
 /// A record of when a leader last contacted this node. Requests that this node rejects count too.
@@ -209,7 +210,7 @@ impl Leadership {
                     if let Some(peer) = peers.incarnations.address_of(id) {
                         member.peer = peer;
                     }
-                    Some(Leader { id, term, member })
+                    Some(Leader { id, term, member: Arc::new(member) })
                 })
             };
             leader.send_if_modified(|before| {

@@ -153,6 +153,17 @@ struct ChunkResult {
 }
 
 impl ChunkResult {
+    /// Creates a result with space for this many publishes, each of which changes a config and
+    /// adds and evicts a history entry.
+    fn with_capacity(entries: usize) -> Self {
+        Self {
+            replies: Vec::with_capacity(entries),
+            events: Vec::with_capacity(entries),
+            changes: Vec::with_capacity(3 * entries + 3),
+            ..Self::default()
+        }
+    }
+
     fn apply_entry(&mut self, store: &mut Apply<'_>, id: &LogId, prepared: PreparedEntry) {
         let revision = revision_of(id.index);
         let mut reply = (None, Reply { revision, ..Reply::default() });
@@ -192,7 +203,7 @@ impl StateMachine {
             prepared.push(prepare(&replica.store, entry)?);
             responders.push(responder);
         }
-        let mut result = ChunkResult::default();
+        let mut result = ChunkResult::with_capacity(prepared.len());
         let (header, revision) = {
             let mut store = replica.store.apply();
             check_contiguous(store.header(), &prepared)?;

@@ -6,11 +6,14 @@
 //! applied it, regardless of leader changes and retries.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
 
+use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use quorate_core::command::{ProposalId, Reply};
 use quorate_core::model::dedup::MAX_REPLIES;
-use tokio::sync::mpsc;
 
 use crate::error::ProposeError;
 use crate::log::ExhaustedResource;
@@ -48,9 +51,17 @@ pub(crate) enum AttemptError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct AttemptId(u64);
 
+/// The unread signals of one proposal. This is far smaller than a channel.
+#[derive(Debug, Default)]
+struct SignalSlot {
+    failure: Mutex<Option<AttemptError>>,
+    reply: Mutex<Option<Reply>>,
+    proposer: AtomicWaker,
+}
+
 #[derive(Debug)]
 struct ProposalWaiter {
-    signals: mpsc::Sender<Signal>,
+    signals: Arc<SignalSlot>,
     /// The forwarding stream or local submission of the latest attempt, cleared when that attempt
     /// fails. Failures of earlier attempts are ignored.
     attempt_id: AttemptId,
@@ -72,16 +83,11 @@ pub(crate) struct PendingProposals {
 }
 
 impl ProposalWaiter {
-    /// Signals a failed attempt to the proposer, unless an earlier failure is still unread. This
-    /// keeps the channel's second slot free for the reply. Must be called under the `PendingTable`
-    /// lock, or two concurrent failures could take both slots.
+    /// Signals a failed attempt to the proposer, unless an earlier failure is still unread.
     fn fail_attempt(&mut self, error: AttemptError) {
         self.attempt_id = AttemptId::default();
-        if self.signals.capacity() > 1
-            && self.signals.try_send(Signal::AttemptFailed(error)).is_err()
-        {
-            tracing::trace!("dropping a rejection: the proposer is no longer waiting");
-        }
+        self.signals.failure.lock().get_or_insert(error);
+        self.signals.proposer.wake();
     }
 }
 
@@ -96,8 +102,7 @@ impl PendingProposals {
 
     /// Registers a proposal with the next sequence number.
     pub(crate) fn open(&self) -> Result<PendingProposal<'_>, ProposeError> {
-        // The channel holds two signals: one unread rejection, and the reply.
-        let (sender, signals) = mpsc::channel(2);
+        let signals = Arc::<SignalSlot>::default();
         let mut open = self.open.lock();
         let sequence = open.next;
         let floor = open.waiting.first_key_value().map_or(sequence, |(lowest, _)| *lowest);
@@ -105,8 +110,9 @@ impl PendingProposals {
             return Err(ProposeError::Overloaded { limit: MAX_REPLIES });
         }
         open.next += 1;
-        open.waiting
-            .insert(sequence, ProposalWaiter { signals: sender, attempt_id: AttemptId::default() });
+        let waiter =
+            ProposalWaiter { signals: Arc::clone(&signals), attempt_id: AttemptId::default() };
+        open.waiting.insert(sequence, waiter);
         drop(open);
         Ok(PendingProposal { pending: self, sequence, signals })
     }
@@ -123,8 +129,9 @@ impl PendingProposals {
     pub(crate) fn applied(&self, id: ProposalId, reply: Reply) {
         if id.origin == self.origin && id.nonce == self.nonce {
             let waiting = self.open.lock().waiting.remove(&id.sequence);
-            if waiting.is_some_and(|it| it.signals.try_send(Signal::Applied(reply)).is_err()) {
-                tracing::trace!(id.sequence, "dropping a reply: the proposer is no longer waiting");
+            if let Some(ProposalWaiter { signals, .. }) = waiting {
+                *signals.reply.lock() = Some(reply);
+                signals.proposer.wake();
             }
         }
     }
@@ -192,7 +199,7 @@ impl PendingProposals {
 pub(crate) struct PendingProposal<'a> {
     pending: &'a PendingProposals,
     sequence: u64,
-    signals: mpsc::Receiver<Signal>,
+    signals: Arc<SignalSlot>,
 }
 
 impl PendingProposal<'_> {
@@ -208,8 +215,15 @@ impl PendingProposal<'_> {
     }
 
     /// Waits for the proposal's next signal.
-    pub(crate) async fn signal(&mut self) -> Option<Signal> {
-        self.signals.recv().await
+    pub(crate) async fn signal(&mut self) -> Signal {
+        let SignalSlot { failure, reply, proposer } = &*self.signals;
+        poll_fn(|context| {
+            proposer.register(context.waker());
+            let failure = failure.lock().take().map(Signal::AttemptFailed);
+            let signal = failure.or_else(|| reply.lock().take().map(Signal::Applied));
+            signal.map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
     }
 }
 
@@ -234,11 +248,8 @@ mod tests {
         }
         pending.applied(ProposalId { nonce: 2, ..first.id() }, Reply::default());
         pending.applied(first.id(), Reply { version: 4, ..Reply::default() });
-        assert!(matches!(
-            first.signal().await,
-            Some(Signal::AttemptFailed(AttemptError::NotLeader))
-        ));
-        assert!(matches!(first.signal().await, Some(Signal::Applied(Reply { version: 4, .. }))));
+        assert!(matches!(first.signal().await, Signal::AttemptFailed(AttemptError::NotLeader)));
+        assert!(matches!(first.signal().await, Signal::Applied(Reply { version: 4, .. })));
         assert_eq!(second.id().floor, 2);
         drop(second);
         assert_eq!((pending.len(), pending.floor()), (0, 3));
@@ -255,14 +266,8 @@ mod tests {
         pending.attempt_failed(1, old, AttemptError::NotLeader);
         pending.lost(old);
         pending.attempt_failed(1, new, AttemptError::Overloaded);
-        assert!(matches!(
-            moved.signal().await,
-            Some(Signal::AttemptFailed(AttemptError::Overloaded))
-        ));
-        assert!(matches!(
-            stays.signal().await,
-            Some(Signal::AttemptFailed(AttemptError::LinkLost))
-        ));
+        assert!(matches!(moved.signal().await, Signal::AttemptFailed(AttemptError::Overloaded)));
+        assert!(matches!(stays.signal().await, Signal::AttemptFailed(AttemptError::LinkLost)));
     }
 
     #[test]

@@ -136,8 +136,8 @@ impl Proposer {
             tokio::select! {
                 biased;
                 signal = proposal.signal() => match signal {
-                    Some(Signal::Applied(reply)) => return reply_to_result(reply, attempts),
-                    Some(Signal::AttemptFailed(error)) => {
+                    Signal::Applied(reply) => return reply_to_result(reply, attempts),
+                    Signal::AttemptFailed(error) => {
                         attempts.record_failure(error);
                         if let AttemptError::NoSpace(resource) = error
                             && attempts.in_doubt == 0
@@ -148,7 +148,6 @@ impl Proposer {
                             tokio::time::sleep(RETRY_DELAY).await;
                         }
                     }
-                    None => return Err(ProposeError::Stopped),
                 },
                 changed = leaders.changed() => if changed.is_err() {
                     return Err(ProposeError::Stopped);

@@ -103,6 +103,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "jsonschema",
             "jsonwebtoken",
             "ldap3",
+            "memchr",
             "parking_lot",
             "percent-encoding",
             "prometheus-client",

@@ -111,8 +111,9 @@ fn against_etcd(options: &Options, results: &mut Results) {
         }
         report::progress(&workload);
         let plan = options.plan(clients, None);
-        let measure =
-            |cluster: &Cluster| publish::measure_publishes(cluster, &plan, options.keys, SIZE, options);
+        let measure = |cluster: &Cluster| {
+            publish::measure_publishes(cluster, &plan, options.keys, SIZE, options)
+        };
         results.add_throughput(&workload, &measure_in_turn(&mut clusters, options, measure));
     }
 }

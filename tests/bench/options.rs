@@ -116,7 +116,7 @@ pub(crate) struct Options {
     /// Number of distinct keys to write and read.
     #[arg(long, default_value_t = 10_000)]
     pub(crate) keys: u64,
-    /// How clients connect to etcd. Every HTTP client of the other systems has its own connection.
+    /// Connection mode of the etcd clients. Every HTTP client of the other systems has its own connection.
     #[arg(long, value_enum, default_value_t = EtcdConnections::Shared)]
     pub(crate) etcd_connections: EtcdConnections,
     /// For `publish`: overwrite 1,000 keys for this many seconds per round, and report tail latency instead.
@@ -171,7 +171,7 @@ pub(crate) struct Options {
     pub(crate) log_baseline: LogBaselineOptions,
 }
 
-/// The way in which clients connect to etcd.
+/// The connection mode of the etcd clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum EtcdConnections {
     /// The clients of a thread share one HTTP/2 connection per member, which saves system calls.

@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 
+use memchr::{memchr, memchr_iter, memchr2};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Maximum number of parameters in a request, as in Nacos's servlet container.
@@ -151,7 +152,12 @@ impl<'a> FormParams<'a> {
     }
 
     fn url_encoded(&mut self, text: &'a [u8]) -> Result<(), FormError> {
-        for part in text.split(|byte| *byte == b'&').filter(|part| !part.is_empty()) {
+        let mut start = 0;
+        for end in memchr_iter(b'&', text).chain([text.len()]) {
+            let part = text.get(std::mem::replace(&mut start, end + 1)..end).unwrap_or_default();
+            if part.is_empty() {
+                continue;
+            }
             let (name, value) = split_once(part, b"=").unwrap_or((part, b""));
             self.push(decode(name)?, value, Coding::Percent)?;
         }
@@ -215,7 +221,7 @@ fn split_once<'a>(text: &'a [u8], mark: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
     let first = mark.first()?;
     let mut from = 0;
     loop {
-        from += text.get(from..)?.iter().position(|byte| byte == first)?;
+        from += memchr(*first, text.get(from..)?)?;
         let (before, found) = text.split_at_checked(from)?;
         if let Some(after) = found.strip_prefix(mark) {
             return Some((before, after));
@@ -233,10 +239,10 @@ fn text(bytes: &[u8]) -> Result<Cow<'_, str>, FormError> {
 /// # Errors
 /// [`FormError::Encoding`] for an incomplete escape or invalid UTF-8.
 pub(crate) fn decode(raw: &[u8]) -> Result<Cow<'_, str>, FormError> {
-    if !raw.iter().any(|byte| matches!(byte, b'%' | b'+')) {
+    if memchr2(b'%', b'+', raw).is_none() {
         return text(raw);
     }
-    let escapes = raw.iter().filter(|byte| **byte == b'%').count();
+    let escapes = memchr_iter(b'%', raw).count();
     let length = raw.len().checked_sub(escapes * 2).ok_or(FormError::Encoding)?;
     let mut decoded = Vec::with_capacity(length);
     let mut bytes = raw.iter();

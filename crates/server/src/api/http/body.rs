@@ -141,6 +141,9 @@ impl<'a> BodyReader<'a> {
     where
         B: Body<Data = Bytes> + Unpin,
     {
+        if body.is_end_stream() {
+            return Ok(None);
+        }
         let rejection = |status, text| Err(Box::new(error_page(status, text, path)));
         match timeout_at(end.min(Instant::now() + self.idle_timeout), body.frame()).await {
             Ok(Some(Ok(frame))) => Ok(Some(frame)),

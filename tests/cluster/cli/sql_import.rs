@@ -36,6 +36,7 @@ async fn copy_applies_update_in_gzip_file() {
 #[tokio::test]
 async fn copy_writes_nothing_when_a_file_is_inexact() {
     let cluster = Cluster::start_standalone(&Options::default()).await;
+    cluster.wait_for_feature_level().await;
     let before = cluster.client(0).state().await.unwrap().revision;
     let changed = SEED.replace("old", "new");
     let public = format!("{HEADER}a\tG\tpublic\tnew\tNULL\tNULL\n");

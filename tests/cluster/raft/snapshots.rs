@@ -43,16 +43,31 @@ async fn writes_resume_within_3s_when_freed_follower_is_needed_for_quorum() {
     cluster.node(full).start();
     cluster.wait_ready().await;
 
+    // Keep the follower up to date until its log is full. A follower that falls behind earlier is
+    // sent only snapshots, so its log never fills.
+    let client = cluster.client(leader).clone();
+    let follower = cluster.client(full);
+    wait_until("the follower's log to fill", READY_TIMEOUT * 3, async || {
+        disk.fill();
+        if follower.metric("quorate_log_full").await.ok()? > 0.0 {
+            return Some(());
+        }
+        let applied = async |node: &Client| node.metric("quorate_raft_applied_index").await.ok();
+        if applied(follower).await? >= applied(&client).await? {
+            publish_large(&client, 1).await;
+        }
+        None
+    })
+    .await;
+
     // Write until several snapshots have become outdated while the follower has no space to receive
     // them.
-    let client = cluster.client(leader).clone();
     let transfers = || cluster.nodes()[leader].log().matches("sending a snapshot").count();
     let earlier = transfers();
     wait_until("snapshot transfers to the full follower", READY_TIMEOUT * 3, async || {
         disk.fill();
         publish_large(&client, 4).await;
-        let is_full = cluster.client(full).metric("quorate_log_full").await.ok()? > 0.0;
-        (is_full && transfers() >= earlier + 2).then_some(())
+        (transfers() >= earlier + 2).then_some(())
     })
     .await;
 

@@ -53,6 +53,31 @@ async fn three_nodes_bootstrap_in_any_start_order() {
 }
 
 #[tokio::test]
+async fn writes_sent_during_bootstrap_are_recorded_in_history() {
+    let mut cluster = Cluster::prepare(3, &Options::default().stable_leader()).await;
+    cluster.start_all();
+    // Each write waits in its node for the first leader, and so competes with the feature level.
+    let publish = async |at: usize| {
+        let key = Key::new(format!("early-{at}"));
+        wait_until("an acknowledged write", READY_TIMEOUT, async || {
+            cluster.client(at).publish(&key, "x").await.is_acknowledged().then_some(())
+        })
+        .await;
+        key
+    };
+    let keys = futures_util::future::join_all((0..3).map(publish)).await;
+    cluster.wait_converged().await;
+    for Key { data_id, group } in keys {
+        let path = format!("/nacos/v1/cs/history?search=accurate&dataId={data_id}&group={group}");
+        let response = cluster.client(0).get_path(&path).await.unwrap();
+        let page: serde_json::Value = serde_json::from_slice(&response.body).unwrap();
+        let oldest = page["pageItems"].as_array().unwrap().last();
+        let operation = oldest.and_then(|entry| entry["opType"].as_str());
+        assert_eq!(operation.map(str::trim), Some("I"), "{data_id}: {page}");
+    }
+}
+
+#[tokio::test]
 async fn cluster_recovers_in_any_restart_order() {
     let mut cluster = Cluster::start(3).await;
     let key = Key::new("kept");

@@ -26,6 +26,7 @@ use crate::membership::bootstrap::Bootstrapper;
 use crate::membership::change::MembershipChanger;
 use crate::membership::conflict::ConflictDetector;
 use crate::membership::conflict::resolve::ConflictResolver;
+use crate::membership::feature_level::FirstLevelWait;
 use crate::membership::handshake::Handshaker;
 use crate::membership::handshake_schedule::MemberProber;
 use crate::membership::join::JoinHandler;
@@ -50,6 +51,7 @@ pub(super) struct NodeState {
     pub(super) readiness: Arc<Readiness>,
     pub(super) transfer: Arc<LeaderTransfer>,
     pub(super) proposer: Arc<Proposer>,
+    pub(super) first_level: FirstLevelWait,
     pub(super) reader: ConsistentReader,
     pub(super) changer: Arc<MembershipChanger>,
     pub(super) conflicts: ConflictResolver,
@@ -143,6 +145,7 @@ impl NodeState {
             readiness,
             transfer,
             proposer,
+            first_level: FirstLevelWait::default(),
             reader: ConsistentReader::new(&context, &read_index),
             conflicts: ConflictResolver::new(&context, &handshaker, &changer),
             changer,

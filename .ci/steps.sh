@@ -12,7 +12,7 @@ export PATH="$tools/bin:$PATH"
 mkdir -p "$tools/bin" "$tools/logs"
 
 # shellcheck disable=SC2034 # read by the scripts that source this file
-readonly QUICK_STEPS=(format shellcheck workflows lint type-check tests licenses kubernetes alerts console)
+readonly QUICK_STEPS=(format shellcheck workflows lint type-check build tests licenses kubernetes alerts console)
 # Only these steps may report that the machine cannot run them (exit code 77): they need a Git
 # host, a container engine or root. Any other step that cannot run fails.
 readonly OPTIONAL_STEPS=(advisories compose pods real-kubernetes)
@@ -126,6 +126,9 @@ step_type_check() {
   local crate
   for crate in core raft server; do cargo check --locked -p "quorate-$crate" || return; done
 }
+
+# A separate step, because compiling and running the tests together can approach the step timeout.
+step_build() { cargo test --workspace --no-run; }
 
 # The README's test command. It includes an HTTP client (Python) and a gRPC client (Java).
 # `--show-output` lets the summary list the tests that this machine cannot run.

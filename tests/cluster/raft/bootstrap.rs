@@ -54,18 +54,30 @@ async fn three_nodes_bootstrap_in_any_start_order() {
 
 #[tokio::test]
 async fn writes_sent_during_bootstrap_are_recorded_in_history() {
+    // Whether a write overtakes the feature level depends on timing, so form several clusters.
+    for _ in 0..4 {
+        check_history_of_writes_during_bootstrap().await;
+    }
+}
+
+async fn check_history_of_writes_during_bootstrap() {
     let mut cluster = Cluster::prepare(3, &Options::default().stable_leader()).await;
-    cluster.start_all();
+    let clients = cluster.clients();
+    for at in [0, 1] {
+        cluster.node(at).start();
+        cluster.nodes()[at].wait_responding().await;
+    }
     // Each write waits in its node for the first leader, and so competes with the feature level.
-    let publish = async |at: usize| {
-        let key = Key::new(format!("early-{at}"));
+    let publish = async |number: usize| {
+        let key = Key::new(format!("early-{number}"));
         wait_until("an acknowledged write", READY_TIMEOUT, async || {
-            cluster.client(at).publish(&key, "x").await.is_acknowledged().then_some(())
+            clients[number % 3].publish(&key, "x").await.is_acknowledged().then_some(())
         })
         .await;
         key
     };
-    let keys = futures_util::future::join_all((0..3).map(publish)).await;
+    cluster.node(2).start();
+    let keys = futures_util::future::join_all((0..30).map(publish)).await;
     cluster.wait_converged().await;
     for Key { data_id, group } in keys {
         let path = format!("/nacos/v1/cs/history?search=accurate&dataId={data_id}&group={group}");

@@ -235,6 +235,9 @@ impl PreallocatorState {
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => {
+                // End any shortage, because nothing retries after this error. The log would
+                // otherwise reject entries forever, and the writer would never reach the error.
+                self.gauges.set_next_available(true);
                 let mut work = self.work.lock();
                 work.requested = None;
                 work.failed = Some((self.dir.clone(), "preallocate a segment in", error));
@@ -273,5 +276,29 @@ impl PreallocatorState {
             self.pause();
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::Host;
+    use crate::log::SpaceLevel;
+
+    #[tokio::test]
+    async fn io_error_on_full_disk_does_not_leave_log_closed() {
+        let gauges = Arc::new(SpaceTracker::default());
+        gauges.set_next_available(false);
+        gauges.close();
+        assert_eq!(gauges.space(), SpaceLevel::Exhausted);
+
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (missing, disk) = (temp_dir.path().join("missing"), LogDisk::on(&Host::default()));
+        let preallocator =
+            Preallocator::start(&missing, 4096, disk, Arc::clone(&gauges), LogMetrics::default())
+                .unwrap();
+        preallocator.request(2);
+        assert!(matches!(preallocator.take(|| true).await, Err(LogError::Io { .. })));
+        assert_eq!(gauges.space(), SpaceLevel::Enough);
     }
 }

@@ -118,6 +118,10 @@ struct RegistryState {
     /// The cleanup progress of each orphaned set, whose owner is unreachable or has restarted.
     /// Cleared whenever the sync state of any set changes.
     sweeps: BTreeMap<SetId, SweepProgress>,
+    /// Whether this node reaches no majority of the voters.
+    is_minority: bool,
+    /// The time before which no instance is removed for lack of contact.
+    retain_until: Option<Instant>,
     wall_ms: WallClock,
     /// The hybrid logical clock: the highest timestamp issued here or seen in a delta, in
     /// microseconds.
@@ -316,6 +320,8 @@ impl Registry {
             expiry_checks: BinaryHeap::new(),
             pending_heartbeats: BTreeMap::new(),
             sweeps: BTreeMap::new(),
+            is_minority: false,
+            retain_until: None,
             wall_ms,
             clock_us: 0,
             changes: 0,

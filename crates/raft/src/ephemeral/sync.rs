@@ -1,8 +1,9 @@
 //! Replicates the other nodes' ephemeral instances to this node, without Raft or a quorum.
 //!
 //! This node long-polls each peer for the changes after the version that it has. The requests also
-//! carry the heartbeats that this node received for the peer's clients. A peer that does not
-//! respond is marked unreachable, and its clients move to the node that they contact next.
+//! carry the heartbeats that this node received for the peer's clients. A peer that responds
+//! neither directly nor through another member is marked unreachable, and its clients move to the
+//! node that they contact next.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,17 +14,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use quorate_core::codec::RecordError;
 use quorate_core::naming::Registry;
-use quorate_core::naming::registry::RecordVersion;
 use quorate_core::naming::registry::node_records::{Delta, SetId};
 use quorate_core::naming::registry::orphans::OrphanPolicy;
-use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::error::PeerQueryError;
+use super::messages::{InstanceSyncError, OrphanedSets, SyncRequest};
+use super::routes::{LONG_POLL_TIMEOUT, RESPONSE_SLACK, SyncRoutes};
 use crate::node::base_parts::NodeContext;
 use crate::node::clock::ClusterClock;
 use crate::node::settings::NodeSettings;
@@ -37,16 +36,11 @@ pub use super::work_assignment::WorkAssignment;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Replaces `CHECK_INTERVAL` until this node has synced the other nodes' instances.
 const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// Time for which a node without changes holds a sync request. It also bounds the delay of a
-/// forwarded heartbeat.
-const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time allowed for a sync response in addition to `LONG_POLL_TIMEOUT`.
-const RESPONSE_SLACK: Duration = Duration::from_secs(2);
 /// Minimum interval between sync requests to a peer whose instances change constantly. One request
 /// costs both nodes as much CPU time as several registrations. Syncing more often would gain
 /// little, because subscribers of a constantly changing service are notified only every 100 ms.
 const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(50);
-/// Retry delay for a peer that does not respond.
+/// Minimum interval between attempts to reach a peer that does not respond.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Time without a response after which a peer is marked unreachable.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(1);
@@ -71,53 +65,10 @@ const ORPHAN_GRACE: Duration = Duration::from_secs(45);
 /// `ORPHAN_GRACE` because their service would lose too many. Nacos uses the same limit.
 const MAX_ORPHAN_RETENTION: Duration = Duration::from_secs(180);
 
-/// A sync request. Each process records the registrations that it receives in a record set that
-/// only it modifies, its "own set". A request goes to a set's owner or to a node that has a copy.
-#[derive(Debug, Serialize, Deserialize)]
-enum SyncRequest {
-    /// Waits until the receiver's own set has changes after version `known`, and returns them as a
-    /// [`Delta`]. `beats` forwards the heartbeats that the sender received for the receiver's
-    /// clients, each identified by the version of the client's record.
-    #[serde(rename = "News")]
-    Changes { known: RecordVersion, beats: Vec<u64> },
-    /// Like `Changes`, but returns immediately even without changes.
-    Now { known: RecordVersion },
-    /// Requests the receiver's copies of orphaned sets, whose owner is unreachable or has
-    /// restarted, as [`OrphanedSets`]. `own` is the sender's current set. It informs the receiver
-    /// that the sender's earlier sets are orphaned, even if the receiver did not notice the
-    /// restart.
-    #[serde(rename = "Silent")]
-    Orphans { own: SetId },
-    /// Returns the records of `set` after version `since` as a [`Delta`], or an empty response if
-    /// the receiver does not have that set.
-    Part { set: SetId, since: u64 },
-}
-
-/// The response to [`SyncRequest::Orphans`]: the orphaned record sets that a node has copies of.
-#[derive(Debug, Serialize, Deserialize)]
-struct OrphanedSets {
-    /// The set in which the responding node records its own clients' registrations.
-    own: SetId,
-    /// Whether the responding node has finished its initial sync.
-    is_settled: bool,
-    /// Each orphaned set, with the milliseconds since its owner became unreachable.
-    sets: Vec<(SetId, u64)>,
-}
-
-/// A failed exchange of instance records.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum InstanceSyncError {
-    #[error(transparent)]
-    Query(#[from] PeerQueryError),
-    #[error(transparent)]
-    MalformedJson(#[from] serde_json::Error),
-    #[error(transparent)]
-    MalformedDelta(#[from] RecordError),
-}
-
 /// The replicator of ephemeral instances, and its sync status.
 pub(crate) struct InstanceSync {
     peers: Arc<PeerPool>,
+    routes: SyncRoutes,
     pub(super) registry: Arc<Registry>,
     pub(super) clock: Arc<ClusterClock>,
     pub(super) tasks: Arc<NodeTasks>,
@@ -152,6 +103,7 @@ impl InstanceSync {
     pub(crate) fn new(context: &NodeContext, settings: &NodeSettings) -> Self {
         Self {
             peers: Arc::clone(&context.peers),
+            routes: SyncRoutes::new(context),
             registry: Arc::clone(&context.replica.naming),
             clock: Arc::clone(&context.replica.clock),
             tasks: Arc::clone(&context.tasks),
@@ -254,6 +206,7 @@ impl InstanceSync {
                 let is_member = members.contains_key(id);
                 if !is_member {
                     cancel.cancel();
+                    self.routes.forget(*id);
                     registry.mark_unreachable(*id, now);
                 }
                 is_member
@@ -310,6 +263,11 @@ impl InstanceSync {
     /// Expires instances, including those of unreachable nodes.
     fn expire(&self, now: Instant) {
         let registry = &self.registry;
+        let (membership, live) = (self.peers.membership(), self.live_nodes());
+        let reached = membership.voter_ids().filter(|id| live.contains(id)).count();
+        // A node that is still starting has not tried its peers yet.
+        let is_minority = self.is_settled() && reached <= membership.voter_ids().count() / 2;
+        registry.set_minority(is_minority, now + ORPHAN_GRACE);
         registry.expire_instances(now);
         let policy = OrphanPolicy {
             grace: ORPHAN_GRACE,
@@ -344,7 +302,7 @@ impl InstanceSync {
     async fn catch_up_with(&self, id: NodeId) -> bool {
         let registry = &self.registry;
         let request = SyncRequest::Now { known: registry.synced_version(id) };
-        let payload = self.send_request(id, &request).await.ok();
+        let payload = self.routes.send(id, &request).await.ok();
         let payload = payload.and_then(|payload| Delta::decode(&payload).ok());
         payload.is_some_and(|payload| registry.apply_delta(payload, Instant::now()))
     }
@@ -355,17 +313,8 @@ impl InstanceSync {
         let mut last_response = Instant::now();
         let mut fetched_from = None;
         loop {
-            let known = registry.synced_version(id);
-            // Fetch the peer's orphaned sets at first contact and after each restart of the peer,
-            // whose cache file may have sets that this node missed.
-            if fetched_from.is_none_or(|fetched_from| fetched_from < known.set) {
-                fetched_from = self.fetch_orphaned_sets(id).await.ok().flatten();
-            }
-            let request =
-                SyncRequest::Changes { known, beats: registry.take_pending_heartbeats(known.set) };
             let sent_at = Instant::now();
-            let response = self.send_request(id, &request).await;
-            match response.and_then(|response| Ok(Delta::decode(&response)?)) {
+            match self.fetch_changes(id, &mut fetched_from).await {
                 Ok(delta) => {
                     last_response = Instant::now();
                     let is_complete = registry.apply_delta(delta, last_response);
@@ -376,6 +325,7 @@ impl InstanceSync {
                     }
                 }
                 Err(reason) => {
+                    self.routes.forget(id);
                     if last_response.elapsed() > UNREACHABLE_AFTER {
                         tracing::debug!(
                             node = format!("{id:016x}"),
@@ -391,10 +341,28 @@ impl InstanceSync {
                             .unwrap_or(now);
                         registry.mark_unreachable(id, last_response.max(earliest));
                     }
-                    sleep(RETRY_DELAY).await;
+                    sleep_until(sent_at + RETRY_DELAY).await;
                 }
             }
         }
+    }
+
+    /// Waits for a peer's next changes. `fetched_from` is the peer's own set at the time that its
+    /// orphaned sets were last fetched.
+    async fn fetch_changes(
+        &self,
+        id: NodeId,
+        fetched_from: &mut Option<SetId>,
+    ) -> Result<Delta, InstanceSyncError> {
+        self.routes.select(id).await?;
+        let known = self.registry.synced_version(id);
+        // Fetch the peer's orphaned sets at first contact and after each restart of the peer, whose
+        // cache file may have sets that this node missed.
+        if fetched_from.is_none_or(|fetched_from| fetched_from < known.set) {
+            *fetched_from = self.fetch_orphaned_sets(id).await.ok().flatten();
+        }
+        let beats = self.registry.take_pending_heartbeats(known.set);
+        Ok(Delta::decode(&self.routes.send(id, &SyncRequest::Changes { known, beats }).await?)?)
     }
 
     /// Fetches the orphaned record sets that a peer has copies of, such as this node's set from
@@ -402,7 +370,7 @@ impl InstanceSync {
     /// finished its initial sync and must be queried again.
     async fn fetch_orphaned_sets(&self, id: NodeId) -> Result<Option<SetId>, InstanceSyncError> {
         let request = SyncRequest::Orphans { own: self.registry.local_set() };
-        let orphaned = self.send_request(id, &request).await?;
+        let orphaned = self.routes.send(id, &request).await?;
         let orphaned = serde_json::from_slice(&orphaned)?;
         let OrphanedSets { own, is_settled, sets } = orphaned;
         for (set, orphaned_ms) in sets {
@@ -410,7 +378,7 @@ impl InstanceSync {
             let mut from = Some(0);
             while let Some(since_version) = from {
                 let request = SyncRequest::Part { set, since: since_version };
-                let payload = self.send_request(id, &request).await?;
+                let payload = self.routes.send(id, &request).await?;
                 if payload.is_empty() {
                     break;
                 }
@@ -423,18 +391,6 @@ impl InstanceSync {
             self.has_peer_orphans.store(true, Ordering::SeqCst);
         }
         Ok(is_settled.then_some(own))
-    }
-
-    async fn send_request(
-        &self,
-        id: NodeId,
-        request: &SyncRequest,
-    ) -> Result<Bytes, InstanceSyncError> {
-        let request = Bytes::from(serde_json::to_vec(request)?);
-        let deadline = Instant::now() + LONG_POLL_TIMEOUT + RESPONSE_SLACK;
-        let response =
-            timeout_at(deadline, self.peers.query_instances(id, request, deadline)).await;
-        Ok(response.map_err(|_| PeerQueryError::TimedOut)??)
     }
 
     /// Handles a peer's sync request.
@@ -462,30 +418,10 @@ impl InstanceSync {
                 return Ok(Bytes::from(orphaned?));
             }
             SyncRequest::Part { set, since } => registry.delta_since(set, since),
+            SyncRequest::Relay { to, request } => {
+                return self.routes.send_directly(to, request).await;
+            }
         };
         Ok(delta.map(|delta| delta.encode().into()).unwrap_or_default())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn messages_keep_released_json() {
-        let set = serde_json::json!({"node": 1, "epoch": 2});
-        let known = serde_json::json!({"set": set, "version": 3});
-        for request in [
-            serde_json::json!({"News": {"known": known, "beats": [4]}}),
-            serde_json::json!({"Now": {"known": known}}),
-            serde_json::json!({"Silent": {"own": set}}),
-            serde_json::json!({"Part": {"set": set, "since": 4}}),
-        ] {
-            let parsed: SyncRequest = serde_json::from_value(request.clone()).unwrap();
-            assert_eq!(serde_json::to_value(parsed).unwrap(), request);
-        }
-        let response = serde_json::json!({"own": set, "is_settled": true, "sets": [[set, 4]]});
-        let parsed: OrphanedSets = serde_json::from_value(response.clone()).unwrap();
-        assert_eq!(serde_json::to_value(parsed).unwrap(), response);
     }
 }

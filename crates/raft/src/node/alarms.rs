@@ -39,6 +39,10 @@ impl fmt::Display for Alarm {
 pub enum AlarmKind {
     /// The log's disk is full or stalled, or file descriptors are exhausted.
     Disk,
+    /// This node's Raft log has lost entries.
+    LogDamaged,
+    /// The state of this member, which may be this node, differs from that of other members.
+    Diverged(NodeId),
     /// The on-disk store cannot be written.
     Store,
     /// Snapshots keep failing.
@@ -61,6 +65,8 @@ pub enum AlarmKind {
     SecretMismatch(String),
     /// A member is unreachable.
     MemberUnreachable(NodeId),
+    /// This node reaches a member only through another one.
+    BrokenLink(NodeId),
     /// A member failed the handshake's identity check, for example because its data directory is a
     /// copy.
     MemberRejected(NodeId),

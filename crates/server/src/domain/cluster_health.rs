@@ -53,6 +53,9 @@ enum AlarmCode {
     MemberUnreachable,
     NoLeader,
     DiskFailing,
+    LogDamaged,
+    DataDiverged,
+    BrokenLink,
     StoreFailing,
     SnapshotFailing,
     Encryption,
@@ -78,6 +81,9 @@ impl AlarmCode {
             AlarmKind::Leader if quorum.has_quorum => Self::NoLeader,
             AlarmKind::Leader | AlarmKind::MemberUnreachable(_) => return None,
             AlarmKind::Disk => Self::DiskFailing,
+            AlarmKind::LogDamaged => Self::LogDamaged,
+            AlarmKind::Diverged(_) => Self::DataDiverged,
+            AlarmKind::BrokenLink(_) => Self::BrokenLink,
             AlarmKind::Store => Self::StoreFailing,
             AlarmKind::Snapshot => Self::SnapshotFailing,
             AlarmKind::Encryption => Self::Encryption,
@@ -139,7 +145,8 @@ pub(crate) fn health(node: &Node, detail: AlarmDetail) -> ClusterHealth {
     for (kind, alarm) in node.alarms_by_kind() {
         let Some(code) = AlarmCode::new(&kind, quorum) else { continue };
         let subject = visible.clone().filter(|it| {
-            matches!(kind, AlarmKind::MemberRejected(id) | AlarmKind::Learner(id) if id == it.id)
+            use AlarmKind::{BrokenLink, Diverged, Learner, MemberRejected};
+matches!(kind, MemberRejected(id) | Learner(id) | Diverged(id) | BrokenLink(id) if id == it.id)
         });
         let nodes = subject.map(|it| it.member.http.clone()).collect();
         let message = (detail == AlarmDetail::AddressesAndMessages).then(|| alarm.to_string());

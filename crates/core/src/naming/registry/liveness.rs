@@ -145,10 +145,15 @@ impl RegistryState {
         let (last_heartbeat, Registration { service, client, timestamp, data: published, .. }) =
             (*last_heartbeat, &*record);
         let RecordData::Live(instances) = published else { return };
-        let timeouts = self.timeouts(service, instances);
-        let Some(remaining) =
-            apply_timeouts(instances, &timeouts, now.saturating_duration_since(last_heartbeat))
-        else {
+        let mut timeouts = self.timeouts(service, instances);
+        let idle = now.saturating_duration_since(last_heartbeat);
+        if self.retains_all(now) {
+            // The heartbeats may be reaching other nodes, so only mark the instances as unhealthy.
+            timeouts
+                .iter_mut()
+                .for_each(|it| it.remove_after = it.remove_after.max(idle + RECHECK_DELAY));
+        }
+        let Some(remaining) = apply_timeouts(instances, &timeouts, idle) else {
             let next =
                 (last_heartbeat + next_check_delay(&timeouts)).max(now + Duration::from_millis(1));
             self.expiry_checks.push(Reverse((next, version)));
@@ -211,7 +216,9 @@ impl Registry {
         let interval =
             first.and_then(|it| contents.metadata(service, it).millis(HEARTBEAT_INTERVAL_KEY));
         let version = record.version;
-        if contents.is_orphaned_for(set, TAKEOVER_DELAY, now) {
+        // A minority takes over no client: its newer record would override the majority's when the
+        // partition ends, although the client has moved on.
+        if !contents.is_minority && contents.is_orphaned_for(set, TAKEOVER_DELAY, now) {
             contents.take_over(service, client, now);
             drop(contents);
             self.changed_notify.notify_one();

@@ -23,8 +23,8 @@ const SWEEP_BATCH_RECORDS: usize = 1000;
 pub struct OrphanPolicy {
     /// The grace period before orphaned instances are removed.
     pub grace: Duration,
-    /// The instances of gRPC clients are retained beyond the grace period if they make up more than
-    /// this percentage of their service's instances.
+    /// The instances of gRPC clients are retained beyond the grace period if the instances of all
+    /// unreachable nodes make up more than this percentage of their service's instances.
     pub protect_percent: usize,
     /// The time after which all orphaned instances are removed, including retained ones.
     pub max_retention: Duration,
@@ -90,6 +90,11 @@ impl RegistryState {
     pub(super) fn is_orphaned(&self, set: SetId) -> bool {
         let sync_state = self.sets.get(&set).map(|set| set.sync_state);
         matches!(sync_state, Some(SyncState::Orphaned(_)))
+    }
+
+    /// Returns whether instances are kept because this node is, or recently was, in a minority.
+    pub(super) fn retains_all(&self, now: Instant) -> bool {
+        self.retain_until.is_some_and(|until| now < until)
     }
 
     /// Changes the sync state of a record set. This can change which registration wins at any
@@ -172,8 +177,11 @@ impl RegistryState {
             }
         }
         if !connection_records.is_empty() {
-            let (lost, all) = self.instances_from_set(service, id);
-            if lost * 100 > all * policy.protect_percent && !is_expired {
+            let sets = self.instance_sets(service);
+            let (lost, all) = (sets.iter().filter(|set| **set == id).count(), sets.len());
+            // Count all unreachable nodes together, or each could stay below the threshold.
+            let orphaned = sets.iter().filter(|set| self.is_orphaned(**set)).count();
+            if lost > 0 && orphaned * 100 > all * policy.protect_percent && !is_expired {
                 remaining.retained = lost;
             } else {
                 tracing::info!(%service, lost, all, "removed the ephemeral instances of an unreachable node");
@@ -217,8 +225,21 @@ impl Registry {
         });
     }
 
+    /// Records whether this node reaches no majority of the voters. Such a node cannot tell a dead
+    /// client from one that uses the other nodes, so it removes none before `retain_until`.
+    pub fn set_minority(&self, is_minority: bool, retain_until: Instant) {
+        let mut contents = self.state.write();
+        contents.is_minority = is_minority;
+        if is_minority {
+            contents.retain_until = Some(retain_until);
+        }
+    }
+
     /// Removes expired orphaned instances. Returns the number that mass-removal protection retains.
     pub fn sweep_orphans(&self, now: Instant, policy: &OrphanPolicy) -> usize {
+        if self.read().retains_all(now) {
+            return 0;
+        }
         let mut retained = 0;
         for (id, since) in self.peer_sets() {
             let orphaned_for = since.map(|since| now.saturating_duration_since(since));

@@ -100,11 +100,9 @@ impl RegistryState {
         addresses
     }
 
-    /// Returns how many of a service's instances come from record set `id`, and how many instances
-    /// the service has in total.
-    pub(super) fn instances_from_set(&self, service: &ServiceKey, id: SetId) -> (usize, usize) {
-        let addresses = self.addresses(service);
-        (addresses.values().filter(|(_, _, set, _)| *set == id).count(), addresses.len())
+    /// Returns the record set of each of a service's instances.
+    pub(super) fn instance_sets(&self, service: &ServiceKey) -> Vec<SetId> {
+        self.addresses(service).into_values().map(|(_, _, set, _)| set).collect()
     }
 }
 

@@ -1,0 +1,41 @@
+//! Tests of a node that cannot reach several other nodes.
+
+use super::*;
+
+/// Returns three nodes with one connected instance each. Node 0 reaches neither of the others.
+fn isolated_node() -> TestCluster {
+    let cluster = TestCluster::new(3);
+    for (node, port) in cluster.nodes.iter().zip(1..) {
+        let client = ClientId::for_connection(&format!("connection {port}"));
+        node.register(&service("s"), &client, [instance(port)].into(), cluster.now);
+    }
+    cluster.register(0, "http", 80);
+    cluster.register(1, "http", 81);
+    cluster.pull_all();
+    (2..=3).for_each(|node| cluster.nodes[0].mark_unreachable(node, cluster.now));
+    cluster
+}
+
+#[tokio::test]
+async fn protection_counts_all_unreachable_nodes_together() {
+    let mut cluster = isolated_node();
+    cluster.advance(60);
+    assert_eq!(cluster.nodes[0].sweep_orphans(cluster.now, &ORPHAN_POLICY), 2);
+    assert_eq!(cluster.visible_ports(0, "s"), [1, 2, 3]);
+}
+
+#[tokio::test]
+async fn minority_removes_no_instance_until_grace_period_after_it_ends() {
+    let mut cluster = isolated_node();
+    let mut run = |seconds, is_minority| {
+        for _ in 0..seconds {
+            cluster.nodes[0].set_minority(is_minority, cluster.now + ORPHAN_POLICY.grace);
+            cluster.advance(1);
+            cluster.nodes[0].sweep_orphans(cluster.now, &ORPHAN_POLICY);
+        }
+        (cluster.visible_ports(0, "s"), cluster.visible_ports(0, "http"))
+    };
+    assert_eq!(run(600, true), (vec![1, 2, 3], vec![-80, 81]));
+    assert_eq!(run(20, false), (vec![1, 2, 3], vec![-80, 81]));
+    assert_eq!(run(20, false), (vec![1], vec![]));
+}

@@ -1,0 +1,138 @@
+//! Sends instance sync requests to a peer: directly or, if that link is broken, through another
+//! member.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::select_ok;
+use parking_lot::Mutex;
+use quorate_core::naming::registry::node_records::SetId;
+use tokio::time::{Instant, sleep};
+
+use super::messages::{InstanceSyncError, SyncRequest};
+use crate::membership::handshake::state::Handshakes;
+use crate::node::alarms::{Alarm, AlarmKind, Alarms};
+use crate::node::base_parts::NodeContext;
+use crate::peer::pool::PeerPool;
+use crate::types::NodeId;
+
+/// Time for which a node without changes holds a sync request. It also bounds the delay of a
+/// forwarded heartbeat.
+pub(super) const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time allowed for a sync response in addition to `LONG_POLL_TIMEOUT`.
+pub(super) const RESPONSE_SLACK: Duration = Duration::from_secs(2);
+/// Time for which the direct link is tried alone, so that it wins whenever it works.
+const RELAY_DELAY: Duration = Duration::from_millis(200);
+/// Time for which a link must be broken before an alarm is raised. It spans several handshakes.
+const ALARM_DELAY: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SyncRoute {
+    Direct,
+    Through(NodeId),
+}
+
+/// The route to each peer.
+pub(super) struct SyncRoutes {
+    peers: Arc<PeerPool>,
+    handshakes: Arc<Handshakes>,
+    alarms: Arc<Alarms>,
+    /// The routes that have not failed since they were selected.
+    working: Mutex<BTreeMap<NodeId, SyncRoute>>,
+}
+
+impl SyncRoutes {
+    pub(super) fn new(context: &NodeContext) -> Self {
+        Self {
+            peers: Arc::clone(&context.peers),
+            handshakes: Arc::clone(&context.handshakes),
+            alarms: Arc::clone(&context.alarms),
+            working: Mutex::default(),
+        }
+    }
+
+    /// Finds a route to a peer, unless the current one is still the best.
+    pub(super) async fn select(&self, to: NodeId) -> Result<(), InstanceSyncError> {
+        let current = self.working.lock().get(&to).copied();
+        match current {
+            Some(SyncRoute::Direct) => return Ok(()),
+            Some(SyncRoute::Through(relay)) if !self.handshakes.reachable().contains(&to) => {
+                self.alarms.set(AlarmKind::BrokenLink(to), self.alarm(to, relay), ALARM_DELAY);
+                return Ok(());
+            }
+            Some(SyncRoute::Through(_)) | None => {}
+        }
+        self.alarms.set(AlarmKind::BrokenLink(to), None, Duration::ZERO);
+        // No node has this set, so every release responds at once and without records.
+        let probe = &SyncRequest::Part { set: SetId::default(), since: 0 };
+        let relays = self.peers.others().into_iter().filter(|it| it.id != to);
+        let routes =
+            [SyncRoute::Direct].into_iter().chain(relays.map(|it| SyncRoute::Through(it.id)));
+        let mut attempts = Vec::new();
+        for route in routes {
+            attempts.push(Box::pin(async move {
+                if route != SyncRoute::Direct {
+                    sleep(RELAY_DELAY).await;
+                }
+                self.send_over(route, to, probe).await.map(|_| route)
+            }));
+        }
+        let (route, _) = select_ok(attempts).await?;
+        self.working.lock().insert(to, route);
+        Ok(())
+    }
+
+    /// Discards the route to a peer, after a request failed or the peer left the cluster.
+    pub(super) fn forget(&self, to: NodeId) {
+        self.working.lock().remove(&to);
+        self.alarms.set(AlarmKind::BrokenLink(to), None, Duration::ZERO);
+    }
+
+    fn alarm(&self, to: NodeId, relay: NodeId) -> Option<Alarm> {
+        let (members, from) = (self.peers.membership(), &self.peers.local.member);
+        let (to, relay) = (members.get_node(&to)?, members.get_node(&relay)?);
+        let condition = format!(
+            "broken link: {from} cannot reach {to}, although {relay} can. Instances are relayed, \
+             but the failure of another node can stop writes"
+        );
+        Some(Alarm::new(condition, "check the firewall rules and routes between the two nodes"))
+    }
+
+    /// Sends a request over the current route to a peer.
+    pub(super) async fn send(
+        &self,
+        to: NodeId,
+        request: &SyncRequest,
+    ) -> Result<Bytes, InstanceSyncError> {
+        let route = self.working.lock().get(&to).copied();
+        self.send_over(route.unwrap_or(SyncRoute::Direct), to, request).await
+    }
+
+    async fn send_over(
+        &self,
+        route: SyncRoute,
+        to: NodeId,
+        request: &SyncRequest,
+    ) -> Result<Bytes, InstanceSyncError> {
+        let request = serde_json::to_string(request)?;
+        let (next, request) = match route {
+            SyncRoute::Direct => (to, request),
+            SyncRoute::Through(relay) => {
+                (relay, serde_json::to_string(&SyncRequest::Relay { to, request })?)
+            }
+        };
+        self.send_directly(next, request).await
+    }
+
+    /// Sends an encoded request without a relay, so that a relayed request cannot loop.
+    pub(super) async fn send_directly(
+        &self,
+        to: NodeId,
+        request: String,
+    ) -> Result<Bytes, InstanceSyncError> {
+        let deadline = Instant::now() + LONG_POLL_TIMEOUT + RESPONSE_SLACK;
+        Ok(self.peers.query_instances(to, request.into(), deadline).await?)
+    }
+}

@@ -28,6 +28,20 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[20m])', eval_time: 20m}
 
+  - name: a diverged node and a lasting repair, but not a short repair
+    interval: 15s
+    input_series:
+      - {series: 'quorate_state_diverged{instance="a"}', values: 1x20}
+      - {series: 'quorate_state_diverged{instance="b"}', values: 0x20}
+      - {series: 'quorate_log_repairing{instance="b"}', values: 1x20}
+      - {series: 'quorate_log_repairing{instance="c"}', values: 0x16 1x3}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="QuorateDataDiverged", instance="a"}', value: 1}
+          - {labels: '{alertname="QuorateLogDamaged", instance="b"}', value: 1}
+
   - name: everything that can go wrong
     interval: 15s
     input_series:

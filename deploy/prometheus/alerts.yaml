@@ -35,6 +35,24 @@ groups:
             The nodes form separate clusters, and their data is diverging.
             Compare the output of `quorate cluster status` on each node.
 
+      - alert: QuorateDataDiverged
+        expr: quorate_state_diverged == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has different data than its cluster"
+          description: >-
+            The node serves no clients, and may have the only copy of a write.
+            Save its data with `quorate backup --stale` before you replace it.
+
+      - alert: QuorateLogDamaged
+        expr: quorate_log_repairing == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a damaged Raft log"
+          description: Start all other members so that they can repair it, and check its disk.
+
       - alert: QuorateNotReady
         expr: quorate_ready == 0
         for: 2m

@@ -7,6 +7,7 @@ pub(crate) mod disk_faults;
 mod encryption;
 mod fd_exhaustion;
 mod file_modes;
+mod log_repair;
 mod restore_revision;
 mod s3_backup;
 mod scheduled_backup;

@@ -54,6 +54,7 @@ pub(crate) struct Disk {
     directory_changes: Vec<DirectoryChange>,
     pub(crate) faults: DiskFaults,
     pub(crate) syncs: u64,
+    pub(crate) power_losses: u64,
 }
 
 /// Disk faults that are active while the node runs.
@@ -80,6 +81,7 @@ impl Disk {
             directory_changes,
             faults: DiskFaults::default(),
             syncs: 0,
+            power_losses: 0,
         }
     }
 
@@ -167,6 +169,13 @@ impl Disk {
         Ok(())
     }
 
+    /// Makes all file contents and the names in `dir` durable, so that a later power loss does not
+    /// undo deliberate damage.
+    pub(crate) fn flush(&mut self, dir: &Path) {
+        self.files.clear();
+        self.sync_dir(dir).expect("sync a directory");
+    }
+
     /// Returns whether a rename is not yet durable.
     pub(crate) fn has_unsynced_rename(&self) -> bool {
         self.directory_changes
@@ -179,6 +188,7 @@ impl Disk {
         if mode == CrashMode::ProcessKill {
             return (0, 0);
         }
+        self.power_losses += 1;
         let is_all = mode == CrashMode::PowerLoss;
         let mut sectors = 0;
         for tracked in self.files.drain(..) {

@@ -136,6 +136,10 @@ impl Simulation for SimulatedHost {
         self.scheduler.may_run(task, waker)
     }
 
+    fn boot_id(&self) -> u64 {
+        self.disk.lock().power_losses + 1
+    }
+
     fn random(&self) -> u64 {
         self.random.lock().next()
     }

@@ -37,6 +37,8 @@ pub trait Simulation: fmt::Debug + Send + Sync {
     /// Returns whether the task may run now. If not, wakes `waker` when it may. The simulation
     /// orders the tasks itself, because tokio's scheduling order is not deterministic.
     fn may_run(&self, task: u64, waker: &Waker) -> bool;
+    /// Returns a nonzero number that changes with each power loss.
+    fn boot_id(&self) -> u64;
     /// Returns a random number.
     fn random(&self) -> u64;
     /// Delivers a call to the node at a peer address and returns the response.
@@ -174,6 +176,16 @@ impl Host {
             None => getrandom::u64().map_err(io::Error::other),
             Some(simulation) => Ok(simulation.random()),
         }
+    }
+
+    /// Returns a number that changes when the operating system restarts and loses unsynced writes,
+    /// or 0 if the system reports none.
+    pub(crate) fn boot_id(&self) -> u64 {
+        let from_kernel = || {
+            let uuid = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+            u64::from_str_radix(uuid.replace('-', "").get(..16)?, 16).ok()
+        };
+        self.0.as_ref().map_or_else(|| from_kernel().unwrap_or(0), |it| it.boot_id())
     }
 
     /// Fills `bytes` with random data that is suitable for keys and nonces, unless simulated.

@@ -8,6 +8,7 @@
 //! - [`membership`]: bootstrap, handshakes, membership changes and leadership.
 //! - [`peer`]: connections and calls between nodes.
 //! - [`ephemeral`]: replication of ephemeral instances, without Raft.
+//! - `integrity`: the repair of a damaged log, and the detection of diverged replicas.
 //! - [`admin`]: backup, restore and consistency checks.
 //! - [`host`]: the interface to time, threads and I/O, which the simulation replaces.
 //! - [`types`], [`error`]: shared types and errors.
@@ -27,6 +28,7 @@ pub mod encryption;
 pub mod ephemeral;
 pub mod error;
 pub mod host;
+mod integrity;
 pub mod log;
 pub mod membership;
 pub mod node;

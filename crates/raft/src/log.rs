@@ -2,22 +2,24 @@
 //!
 //! `append` adds entries to the cache and a bounded queue, and returns. The writer thread drains
 //! the queue, writes once, fsyncs once and runs the callbacks. Votes wait for their fsync. A crash
-//! can lose only unacknowledged records. Corruption of an acknowledged record fails startup and is
-//! never repaired (`log/recovery.rs`). Purging deletes whole segments, which bounds disk use.
+//! can lose only unacknowledged records. Damage to acknowledged records is detected at startup
+//! (`log/recovery.rs`, `log/damage.rs`). Purging deletes whole segments, which bounds disk use.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use quorate_core::encryption::{EncryptionError, Keys};
+use quorate_core::encryption::Keys;
 
 mod corruption;
+pub(crate) mod damage;
 mod disk;
+mod error;
 mod key_change;
 mod metrics;
 mod preallocate;
@@ -30,12 +32,14 @@ mod segment_encryption;
 mod space;
 mod state;
 mod store;
+pub(crate) mod watermark;
 mod writer;
 
 #[cfg(test)]
 mod tests;
 
 pub use corruption::LogCorruption;
+pub use error::LogError;
 pub use metrics::LogMetrics;
 pub use reader::LogReader;
 pub use recovery::{verify, verify_with_keys};
@@ -59,98 +63,6 @@ pub(crate) const LOCK_FILE: &str = "LOCK";
 
 /// The first segment is small, so that an empty node starts without zeroing a large file.
 const FIRST_SEGMENT_BYTES: u32 = 4 << 20;
-
-/// An error of the Raft log.
-#[derive(Debug, thiserror::Error)]
-pub enum LogError {
-    /// A file system operation failed.
-    #[error("cannot {op} {}", path.display())]
-    Io {
-        /// The file or directory.
-        path: PathBuf,
-        /// The failed operation.
-        op: &'static str,
-        /// The underlying error.
-        #[source]
-        source: io::Error,
-    },
-    /// Durable data is corrupt. The node must move its data directory aside and rejoin with a new
-    /// ID.
-    #[error("corrupt Raft log: {} at offset {offset}: {reason}", path.display())]
-    Corrupt {
-        /// The corrupt file.
-        path: PathBuf,
-        /// The byte offset in the file.
-        offset: u64,
-        /// The kind of corruption.
-        reason: LogCorruption,
-    },
-    /// A segment has the format of a newer release.
-    #[error("{} has format version {version}, which is newer than this release supports: run a newer \
-         release", path.display())]
-    NewerFormat {
-        /// The segment file.
-        path: PathBuf,
-        /// The segment's format version.
-        version: u32,
-    },
-    /// A segment in a supported format contains a record from a newer release.
-    #[error(
-        "{} at offset {offset} has a record written by a newer release: run that release",
-        path.display()
-    )]
-    NewerRecord {
-        /// The segment file.
-        path: PathBuf,
-        /// The byte offset of the record.
-        offset: u64,
-    },
-    /// A segment cannot be decrypted.
-    #[error(transparent)]
-    Encryption(#[from] EncryptionError),
-    /// Another process has the log open.
-    #[error("the Raft log is in use by another process: {} is locked", path.display())]
-    Locked {
-        /// The lock file.
-        path: PathBuf,
-    },
-    /// The log was shut down, or its thread has ended.
-    #[error("the Raft log is closed")]
-    Stopped,
-}
-
-impl LogError {
-    fn io(path: &Path, op: &'static str, source: io::Error) -> Self {
-        Self::Io { path: path.to_owned(), op, source }
-    }
-
-    fn corrupt(path: &Path, offset: u64, reason: LogCorruption) -> Self {
-        Self::Corrupt { path: path.to_owned(), offset, reason }
-    }
-
-    /// Converts the error that stopped the log into an `io::Error` for one waiting caller.
-    fn shared(error: &Arc<Self>) -> io::Error {
-        io::Error::new(error.kind(), Arc::clone(error))
-    }
-
-    fn kind(&self) -> io::ErrorKind {
-        match self {
-            Self::Io { source, .. } => source.kind(),
-            Self::Corrupt { .. } | Self::NewerFormat { .. } | Self::NewerRecord { .. } => {
-                io::ErrorKind::InvalidData
-            }
-            Self::Encryption(_) => io::ErrorKind::InvalidData,
-            Self::Locked { .. } => io::ErrorKind::ResourceBusy,
-            Self::Stopped => io::ErrorKind::BrokenPipe,
-        }
-    }
-}
-
-impl From<LogError> for io::Error {
-    fn from(error: LogError) -> Self {
-        Self::new(error.kind(), error)
-    }
-}
 
 /// The settings of the log.
 #[derive(Debug, Clone)]
@@ -211,6 +123,8 @@ struct SharedLog {
     host: Host,
     metrics: LogMetrics,
     gauges: Arc<SpaceTracker>,
+    /// Set before the first write to a node's log.
+    watermark: OnceLock<Arc<watermark::Watermark>>,
 }
 
 impl SharedLog {
@@ -259,6 +173,17 @@ impl LogHandle {
     #[must_use]
     pub fn last_log_id(&self) -> Option<LogId> {
         self.shared.state.lock().last
+    }
+
+    /// Returns the last durable vote.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.shared.state.lock().vote
+    }
+
+    /// Returns the last entry that is known to be committed.
+    pub(crate) fn committed(&self) -> Option<LogId> {
+        let state = self.shared.state.lock();
+        state.committed.max(state.purged)
     }
 
     /// Returns the last purged log ID.
@@ -396,7 +321,7 @@ fn open_on(
         metrics.clone(),
     )
     .map_err(|e| LogError::io(dir, "start a thread for", e))?;
-    let next_index = state.next_index();
+    let (next_index, last) = (state.next_index(), state.last);
     let shared = Arc::new(SharedLog {
         queue: LogQueue::new(options.queue_bytes, metrics.clone(), &disk.host),
         state: Mutex::new(state),
@@ -404,6 +329,7 @@ fn open_on(
         host: disk.host.clone(),
         metrics,
         gauges,
+        watermark: OnceLock::new(),
     });
     let (segment, offset, is_sealed) = match tail {
         Some(tail) => {
@@ -429,6 +355,7 @@ fn open_on(
         synced: offset,
         segment_state,
         next_index,
+        last,
         batch: WriteBatch::default(),
     };
     let thread = host

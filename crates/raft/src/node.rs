@@ -202,9 +202,9 @@ impl Node {
     }
 
     /// Resolves with the reason when this node fails permanently: its log or store failed, or the
-    /// cluster rejected its identity.
+    /// cluster rejected its identity or contradicts its committed entries.
     pub async fn failed(&self) -> String {
-        let NodeContext { raft, handshakes, .. } = &self.inner.context;
+        let NodeContext { raft, handshakes, fence, .. } = &self.inner.context;
         // Watch openraft's server metrics only to learn when Raft stops, which closes the channel.
         // They rarely change, whereas its other metrics would wake this task on every write.
         let mut metrics = raft.server_metrics();
@@ -215,6 +215,7 @@ impl Node {
             }
             tokio::select! {
                 biased;
+                reason = fence.contradicted() => return reason,
                 changed = metrics.changed() => if changed.is_err() {
                     let ended = raft.metrics().borrow_watched().running_state.clone();
                     return ended.err().map_or("Raft stopped".to_owned(), |reason| reason.to_string());

@@ -177,7 +177,7 @@ pub(crate) struct PeerConnection {
 /// Returns the term of a peer's vote. Obtains it with a pre-vote request, which has no side
 /// effects.
 pub(crate) async fn fetch_vote_term(mut client: Client, local_id: NodeId) -> Option<u64> {
-    let request = VoteRequest::new(Vote::new_committed(0, local_id), None);
+    let request = codec::vote_probe(local_id);
     let reply = client.vote(vote_request_to_wire(&request, true)).await.ok()?;
     Some(vote_reply_from_wire(reply.into_inner()).ok()?.vote.leader_id.term)
 }

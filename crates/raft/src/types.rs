@@ -129,3 +129,11 @@ pub const fn log_id(term: u64, index: LogIndex) -> LogId {
 pub const fn term_of(id: &LogId) -> u64 {
     id.leader_id.term
 }
+
+/// Describes a log position for an operator.
+pub(crate) fn describe_position(id: Option<LogId>) -> String {
+    id.map_or_else(
+        || "none".to_owned(),
+        |id| format!("index {} of term {}", id.index, term_of(&id)),
+    )
+}

@@ -98,7 +98,7 @@ async fn follower_converges_after_store_corruption() {
 
 /// Returns the path and bytes of the newest segment with records, and the offset of its last
 /// nonzero byte.
-fn end_of_log(data: &Path) -> (PathBuf, Vec<u8>, usize) {
+pub(super) fn end_of_log(data: &Path) -> (PathBuf, Vec<u8>, usize) {
     let segments = files_under(&data.join("raft"));
     let last = |bytes: &[u8]| bytes.iter().rposition(|byte| *byte != 0);
     segments

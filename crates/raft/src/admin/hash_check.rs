@@ -7,6 +7,8 @@ use quorate_core::time::Revision;
 use tokio::time::Instant;
 
 use crate::error::{PeerQueryError, ProposeError};
+use crate::integrity::fence::Fence;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Replica;
 use crate::peer::generated;
 use crate::peer::pool::{ClusterMember, PeerPool};
@@ -43,18 +45,17 @@ pub struct HashComparison {
 /// revision, and collects those hashes.
 pub(crate) async fn compare(
     proposer: &Proposer,
-    peers: &PeerPool,
-    replica: &Replica,
+    NodeContext { peers, replica, fence, .. }: &NodeContext,
     deadline: Instant,
 ) -> Result<HashComparison, ProposeError> {
     let revision = proposer.propose(Command::Checkpoint, deadline).await?.revision;
-    let pending = peers.members().into_iter().map(|ClusterMember { id, member, .. }| async move {
-        let reply = if id == peers.id {
-            Ok(replica.fingerprint_at(revision).await)
+    let pending = peers.members().into_iter().map(|it| async move {
+        let reply = if it.id == peers.id {
+            Ok(replica.fingerprint_at(revision, fence).await)
         } else {
-            peers.fetch_fingerprint(id, &member, revision).await
+            peers.fetch_fingerprint(&it, revision).await
         };
-        (id, member, MemberHash::from_reply(reply, revision))
+        (it.id, it.member, MemberHash::from_reply(reply, revision))
     });
     let members = futures_util::future::join_all(pending).await;
     Ok(HashComparison { revision, members })
@@ -77,14 +78,13 @@ impl MemberHash {
 }
 
 impl PeerPool {
-    async fn fetch_fingerprint(
+    /// Requests a member's state hash at a revision.
+    pub(crate) async fn fetch_fingerprint(
         &self,
-        id: NodeId,
-        member: &Member,
+        ClusterMember { id, member, .. }: &ClusterMember,
         revision: Revision,
     ) -> Result<generated::FingerprintReply, PeerQueryError> {
-        let address = self.address_of(id, &member.peer);
-        let mut client = self.connect(&address, id)?;
+        let mut client = self.client_for(*id, member)?;
         let pending = client.fingerprint(generated::FingerprintRequest { revision: revision.0 });
         let reply = tokio::time::timeout(CATCH_UP_TIMEOUT * 2, pending).await;
         Ok(reply.map_err(|_| PeerQueryError::TimedOut)??.into_inner())
@@ -92,17 +92,29 @@ impl PeerPool {
 }
 
 impl Replica {
-    /// Waits until this node has applied the checkpoint command at `revision`, and returns the
-    /// state hash that it recorded there. The hash is empty after a timeout, or if none was
-    /// recorded.
-    pub(crate) async fn fingerprint_at(&self, revision: Revision) -> generated::FingerprintReply {
-        let progress = &self.progress;
-        let reached = tokio::time::timeout(CATCH_UP_TIMEOUT, progress.wait_for(revision)).await;
-        let hash = reached.ok().and_then(|()| self.checkpoints.at(revision));
+    /// Waits until this node has applied `revision`, and returns its state hash there. The hash is
+    /// empty after a timeout, or if the node passed the revision without recording one. A diverged
+    /// node applies no more entries, so it returns its final hash, which matches no other.
+    pub(crate) async fn fingerprint_at(
+        &self,
+        revision: Revision,
+        fence: &Fence,
+    ) -> generated::FingerprintReply {
+        let is_diverged = fence.divergence().is_some();
+        if !is_diverged {
+            // After a timeout, the response reports the applied revision instead of a hash.
+            drop(tokio::time::timeout(CATCH_UP_TIMEOUT, self.progress.wait_for(revision)).await);
+        }
+        let current = self.store.fingerprint();
+        let hash = (current.revision == revision || is_diverged)
+            .then_some(current.hash)
+            .or_else(|| self.checkpoints.at(revision))
+            .or_else(|| self.samples.at(revision));
         generated::FingerprintReply {
             revision: revision.0,
             hash: hash.map_or_else(Default::default, |hash| hash.to_vec().into()),
-            applied: progress.applied().0,
+            applied: current.revision.0,
+            is_diverged,
         }
     }
 }

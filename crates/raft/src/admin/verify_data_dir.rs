@@ -10,10 +10,13 @@ use quorate_core::encryption::{DecryptFailure, EncryptionError, Keys};
 use quorate_core::store::disk::{DiskOptions, DiskStore, LoadResult};
 use quorate_core::store::snapshot::{self, SnapshotFileError};
 
+use crate::integrity::fence::read_divergence;
+use crate::log::damage::describe_loss;
+use crate::log::watermark::WatermarkRecord;
 use crate::log::{self, LogError};
 use crate::node::identity::{Identity, IdentityError, has_interrupted_restore};
 use crate::snapshot::SnapshotDir;
-use crate::types::{LogId, log_id, term_of};
+use crate::types::{LogId, NodeId, describe_position as position, log_id};
 
 /// The results of a check, as one line per finding.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -44,13 +47,6 @@ pub enum VerifyError {
     },
 }
 
-fn position(id: Option<LogId>) -> String {
-    id.map_or_else(
-        || "none".to_owned(),
-        |id| format!("index {} of term {}", id.index, term_of(&id)),
-    )
-}
-
 /// Returns whether decryption failed only because the key was not given.
 fn is_key_missing(error: &EncryptionError) -> bool {
     matches!(error.failure, DecryptFailure::MissingKey(_))
@@ -64,10 +60,24 @@ fn is_key_missing(error: &EncryptionError) -> bool {
 pub fn verify(data_dir: &Path, keys: &Keys) -> Result<Findings, VerifyError> {
     let _lock = lock(data_dir)?;
     let mut findings = Findings::default();
-    identity(data_dir, &mut findings);
+    let node = identity(data_dir, &mut findings);
+    let watermark = node.and_then(|node| watermark(data_dir, node, &mut findings));
+    match read_divergence(data_dir) {
+        Ok(None) => {}
+        Ok(Some(reason)) => {
+            findings.errors.push(format!("state: this node has diverged: {reason}"))
+        }
+        Err(error) => findings.errors.push(format!("state: {error}")),
+    }
     let newest = snapshots(&data_dir.join("snapshot"), keys, &mut findings);
-    let last = raft_log(&data_dir.join("raft"), newest, keys, &mut findings);
-    store(&DiskStore::store_dir(&data_dir.join("sled")), newest.max(last), keys, &mut findings);
+    let last = raft_log(&data_dir.join("raft"), newest, watermark, keys, &mut findings);
+    let applied = store(&DiskStore::store_dir(&data_dir.join("sled")), keys, &mut findings);
+    if applied > newest.max(last) {
+        // A power loss can cause this too, but only a watermark can rule out damage.
+        let list =
+            if watermark.is_some() { &mut findings.repairable } else { &mut findings.errors };
+        list.push("store: ahead of the Raft log; it will be rebuilt".to_owned());
+    }
     Ok(findings)
 }
 
@@ -89,7 +99,7 @@ fn lock(data_dir: &Path) -> Result<Option<fs::File>, VerifyError> {
     }
 }
 
-fn identity(data_dir: &Path, findings: &mut Findings) {
+fn identity(data_dir: &Path, findings: &mut Findings) -> Option<NodeId> {
     match Identity::read(data_dir) {
         Ok(Some(identity)) => {
             let cluster = identity.cluster_id();
@@ -98,6 +108,7 @@ fn identity(data_dir: &Path, findings: &mut Findings) {
             findings.intact.push(format!(
                 "identity: node {node:016x} of cluster {cluster}, started {starts} times"
             ));
+            return Some(node);
         }
         Ok(None) if has_interrupted_restore(data_dir) => {
             let error = IdentityError::InterruptedRestore(data_dir.to_owned());
@@ -106,6 +117,19 @@ fn identity(data_dir: &Path, findings: &mut Findings) {
         Ok(None) => findings.errors.push("identity: node.json is missing".to_owned()),
         Err(error) => findings.errors.push(format!("identity: {error}")),
     }
+    None
+}
+
+/// Reads the log's watermark, and reports an unfinished repair.
+fn watermark(data_dir: &Path, node: NodeId, findings: &mut Findings) -> Option<WatermarkRecord> {
+    let record = WatermarkRecord::read(data_dir, node)
+        .inspect_err(|error| findings.errors.push(format!("log watermark: {error}")))
+        .ok()??;
+    findings.errors.extend(record.floor.map(|floor| {
+        let last = position(floor.last);
+        format!("log: entries are missing, and their repair has not finished (last known: {last})")
+    }));
+    Some(record)
 }
 
 /// Verifies each snapshot, and returns the log ID of the newest valid one.
@@ -151,6 +175,7 @@ fn snapshots(dir: &Path, keys: &Keys, findings: &mut Findings) -> Option<LogId> 
 fn raft_log(
     dir: &Path,
     snapshot: Option<LogId>,
+    watermark: Option<WatermarkRecord>,
     keys: &Keys,
     findings: &mut Findings,
 ) -> Option<LogId> {
@@ -160,6 +185,10 @@ fn raft_log(
         verified => verified,
     };
     match verified {
+        Ok(summary) if summary.segments == 0 => {
+            findings.errors.push(format!("log: no segments in {}", dir.display()));
+            None
+        }
         Ok(summary) => {
             findings.intact.push(format!(
                 "log: {} entries in {} segments, last entry: {}, last purged entry: {}",
@@ -168,10 +197,14 @@ fn raft_log(
                 position(summary.last_log_id),
                 position(summary.purged)
             ));
-            if let Some((path, offset)) = &summary.torn_at {
+            let loss =
+                watermark.and_then(|it| describe_loss(&it, summary.last_log_id, summary.vote));
+            if let Some(loss) = loss {
+                findings.errors.push(format!("log: {loss}"));
+            } else if let Some((path, offset)) = &summary.torn_at {
                 findings.repairable.push(format!(
-                    "log: {} ends with an incomplete record at byte {offset}; that write was \
-                     never acknowledged",
+                    "log: {} ends with an incomplete record at byte {offset}; an interrupted write \
+                     leaves such a record, and it will be truncated",
                     path.display()
                 ));
             }
@@ -196,11 +229,11 @@ fn raft_log(
 }
 
 /// Checks a copy of the on-disk store, because opening it writes. A corrupt store is not an error,
-/// since the node rebuilds it.
-fn store(dir: &Path, last: Option<LogId>, keys: &Keys, findings: &mut Findings) {
+/// since the node rebuilds it. Returns the last entry of a valid store.
+fn store(dir: &Path, keys: &Keys, findings: &mut Findings) -> Option<LogId> {
     if !dir.exists() {
         findings.repairable.push("store: missing; it will be rebuilt".to_owned());
-        return;
+        return None;
     }
     match load_copy(dir, keys, findings) {
         Err(error) => findings.repairable.push(format!(
@@ -231,13 +264,10 @@ fn store(dir: &Path, last: Option<LogId>, keys: &Keys, findings: &mut Findings) 
                 state.header().revision.0
             );
             findings.intact.push(text);
-            if applied > last {
-                findings
-                    .repairable
-                    .push("store: ahead of the Raft log; it will be rebuilt".to_owned());
-            }
+            return applied;
         }
     }
+    None
 }
 
 fn load_copy(dir: &Path, keys: &Keys, findings: &mut Findings) -> io::Result<LoadResult> {

@@ -14,6 +14,7 @@ use quorate_core::store::snapshot::snapshot_file_key;
 
 use super::keyring::Keyring;
 use super::report::Leftover;
+use crate::log::damage::DAMAGED_DIR;
 use crate::log::segment_file_key;
 use crate::node::data_dir_layout::SET_ASIDE_PREFIX;
 
@@ -54,7 +55,8 @@ impl FileRole {
             return Some(Self::Transient);
         }
         let leftovers = [SET_ASIDE_PREFIX, "sled.bad.", "store.bad.", "store.checking"];
-        if leftovers.iter().any(|prefix| name.starts_with(prefix)) {
+        let is_damaged_log = parent == Some(&Self::Segment) && name == DAMAGED_DIR;
+        if is_damaged_log || leftovers.iter().any(|prefix| name.starts_with(prefix)) {
             return Some(Self::Leftover(path.to_owned()));
         }
         match (parent, name) {
@@ -163,6 +165,11 @@ impl Inventory {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether any log segment has a valid header.
+    pub(crate) fn has_log(&self) -> bool {
+        self.files.iter().any(|file| file.role == FileRole::Segment)
     }
 
     /// Returns the key of the newest log segment.

@@ -22,6 +22,8 @@ pub enum LogCorruption {
     SequenceMismatch,
     #[error("the previous segment is missing")]
     PreviousSegmentMissing,
+    #[error("all segments are missing")]
+    NoSegments,
     #[error("older segments are missing")]
     OlderSegmentsMissing,
     #[error("the first index does not continue the previous segment")]

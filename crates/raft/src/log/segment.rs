@@ -271,13 +271,11 @@ pub(super) fn zero(
 /// [`LogError::Io`], or [`LogError::Corrupt`] if a segment is missing.
 pub(super) fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>, LogError> {
     let mut found = Vec::new();
-    for path in files(dir)? {
-        if path.extension().is_some_and(|extension| extension == EXTENSION) {
-            let sequence = path.file_stem().and_then(|stem| stem.to_str()?.parse().ok());
-            let sequence = sequence
-                .ok_or_else(|| LogError::corrupt(&path, 0, LogCorruption::InvalidFileName))?;
-            found.push((sequence, path));
-        }
+    for path in paths(dir)? {
+        let sequence = path.file_stem().and_then(|stem| stem.to_str()?.parse().ok());
+        let sequence =
+            sequence.ok_or_else(|| LogError::corrupt(&path, 0, LogCorruption::InvalidFileName))?;
+        found.push((sequence, path));
     }
     found.sort_unstable();
     for pair in found.windows(2) {
@@ -288,6 +286,14 @@ pub(super) fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>, LogError> {
         }
     }
     Ok(found)
+}
+
+/// Returns the paths of the segment files of a directory, sorted by name.
+pub(super) fn paths(dir: &Path) -> Result<Vec<PathBuf>, LogError> {
+    let mut paths = files(dir)?;
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == EXTENSION));
+    paths.sort_unstable();
+    Ok(paths)
 }
 
 /// Returns the total size of the segment files of a directory.

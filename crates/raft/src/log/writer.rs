@@ -1,6 +1,8 @@
 //! The writer thread, which owns the newest segment. For each batch, it drains the queue, writes
 //! once, fsyncs at most once, and notifies the waiters.
 
+mod watermark_updates;
+
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
@@ -48,6 +50,8 @@ pub(super) struct LogWriter {
     /// The vote, commit position and purge position to write at the start of the next segment.
     pub(super) segment_state: SegmentState,
     pub(super) next_index: LogIndex,
+    /// The log's last ID after the records that have been encoded.
+    pub(super) last: Option<LogId>,
     pub(super) batch: WriteBatch,
 }
 
@@ -158,6 +162,7 @@ impl LogWriter {
         // first.
         if self.batch.needs_sync || !emptied.is_empty() {
             self.sync().await?;
+            self.raise_watermark().await?;
         }
         self.batch.needs_sync = false;
         if !emptied.is_empty() {
@@ -176,6 +181,7 @@ impl LogWriter {
                 for entry in &entries {
                     self.put(&PendingRecord::entry(entry)).await?;
                     self.next_index = entry.log_id.index + 1;
+                    self.last = Some(entry.log_id);
                 }
             }
             LogOperation::Vote(vote, done) => {
@@ -187,6 +193,8 @@ impl LogWriter {
             LogOperation::TruncateAfter(after, done) => {
                 self.batch.callbacks.push(Callback::Truncation(done));
                 self.batch.needs_sync = true;
+                self.last = self.last.min(after.max(self.segment_state.purged));
+                self.lower_watermark().await?;
                 self.put(&PendingRecord::control(RecordKind::TruncateAfter, after.as_ref()))
                     .await?;
                 let next = after.map_or(0, |id| id.index + 1);
@@ -197,6 +205,10 @@ impl LogWriter {
             LogOperation::Purge(upto) => {
                 self.put(&PendingRecord::control(RecordKind::Purged, Some(&upto))).await?;
                 self.segment_state.purged = self.segment_state.purged.max(Some(upto));
+                if self.next_index <= upto.index {
+                    // An installed snapshot extends the log, so the watermark must follow.
+                    (self.last, self.batch.needs_sync) = (Some(upto), true);
+                }
                 self.next_index = self.next_index.max(upto.index + 1);
                 self.batch.changes.push(Placement::Purge(upto.index));
                 self.batch.may_free = true;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::current_leader::Leadership;
 use super::handshake::state::{Handshakes, LocalNode};
 use super::handshake_results::PeerStatuses;
+use crate::integrity::fence::Fence;
 use crate::node::alarms::{Alarm, AlarmKind, Alarms, join_names};
 use crate::node::base_parts::NodeContext;
 use crate::node::tasks::NodeTasks;
@@ -59,13 +60,17 @@ fn no_leader_alarm(unreachable: &[String], reused: &[String], voters: usize) -> 
         "no leader, although a majority of the {voters} voters is reachable. Writes fail until a \
          leader is elected"
     );
-    Alarm::new(condition, "check the logs of the other nodes, especially for full disks")
+    Alarm::new(
+        condition,
+        "check the logs of the other nodes, especially for full disks and damaged logs",
+    )
 }
 
 /// The task that raises alarms about the leader and the members.
 pub(crate) struct MemberMonitor {
     id: NodeId,
     local: Arc<LocalNode>,
+    fence: Arc<Fence>,
     peers: Arc<PeerPool>,
     peer_statuses: Arc<PeerStatuses>,
     handshakes: Arc<Handshakes>,
@@ -78,6 +83,7 @@ impl MemberMonitor {
     pub(crate) fn new(context: &NodeContext) -> Self {
         Self {
             id: context.peers.id,
+            fence: Arc::clone(&context.fence),
             local: Arc::clone(&context.peers.local),
             peers: Arc::clone(&context.peers),
             peer_statuses: Arc::clone(&context.peer_statuses),
@@ -105,9 +111,10 @@ impl MemberMonitor {
         let is_leader = self.leadership.is_leader();
         let is_leaderless = !members.is_empty() && !has_leader && !is_leader;
         let latency = latency_alarm(&self.peers);
-        // If high latency explains the missing leader, raise only the latency alarm, which names
-        // the cause.
-        let is_unexplained = is_leaderless && latency.is_none();
+        // If high latency or divergence explains the missing leader, raise only the alarm that
+        // names the cause.
+        let is_unexplained =
+            is_leaderless && latency.is_none() && self.fence.divergence().is_none();
         self.alarms.set(AlarmKind::Latency, latency, LATENCY_ALARM_DELAY);
         let alarm = is_unexplained.then(|| {
             let (mut addresses, mut reused) = (Vec::new(), Vec::new());

@@ -18,6 +18,7 @@ use super::conflict::state::ConflictState;
 use super::current_leader::Leadership;
 use super::handshake_results::{PeerInfo, PeerStatuses};
 use super::incarnations::{Admission, HandshakeRejection, PeerHello};
+use crate::integrity::fence::Fence;
 use crate::node::alarms::Alarm;
 use crate::node::base_parts::NodeContext;
 use crate::node::clock::ClockReading;
@@ -25,7 +26,7 @@ use crate::node::identity_store::IdentityStore;
 use crate::node::readiness::Readiness;
 use crate::node::state_machine::{Raft, Replica};
 use crate::node::version::{FEATURE_LEVEL, RELEASE};
-use crate::peer::codec::member_to_wire;
+use crate::peer::codec::{log_id_from_wire, log_id_to_wire, member_to_wire};
 use crate::peer::generated;
 use crate::peer::pool::PeerPool;
 use crate::types::{LogId, NodeId};
@@ -55,6 +56,7 @@ pub(crate) struct Handshaker {
     id: NodeId,
     local: Arc<LocalNode>,
     raft: Raft,
+    fence: Arc<Fence>,
     replica: Arc<Replica>,
     identity: Arc<IdentityStore>,
     peers: Arc<PeerPool>,
@@ -71,6 +73,7 @@ impl Handshaker {
             id: context.peers.id,
             local: Arc::clone(&context.peers.local),
             raft: context.raft.clone(),
+            fence: Arc::clone(&context.fence),
             replica: Arc::clone(&context.replica),
             identity: Arc::clone(&context.identity),
             peers: Arc::clone(&context.peers),
@@ -158,6 +161,7 @@ impl Handshaker {
                 || is_leaving
                 || self.identity.join_target().await.is_some(),
             is_ready: local_info.is_ready,
+            term_starts: self.replica.term_starts.all().iter().map(log_id_to_wire).collect(),
             run: Some(self.local.incarnation_to_wire()),
             feature_level: FEATURE_LEVEL,
             refused: rejection.map(|reason| reason.to_string()).unwrap_or_default(),
@@ -202,13 +206,14 @@ impl Handshaker {
         }
     }
 
-    /// Checks that a node still has the committed entries that it acknowledged to this leader.
+    /// Checks that a node still has the committed entries that it acknowledged to this leader, or
+    /// knows that it has lost them.
     fn check_position(&self, hello: &PeerHello) -> Result<(), HandshakeRejection> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let matching = metrics.replication.as_ref().and_then(|all| *all.get(&hello.id)?);
         let acknowledged = matching.min(metrics.local_committed);
-        if acknowledged.is_none() || hello.last >= acknowledged {
+        if hello.lost_entries || hello.last >= acknowledged {
             return Ok(());
         }
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
@@ -244,7 +249,9 @@ impl Handshaker {
         if reply.cluster_id != Some(cluster) {
             return HelloOutcome::Absent;
         }
-        let generated::HelloReply { node_id, member, run, feature_level, release, .. } = reply;
+        let generated::HelloReply {
+            node_id, member, run, feature_level, release, term_starts, ..
+        } = reply;
         let hello = peer_hello_from_wire(node_id, member, run, release, feature_level);
         if let Err(reason) = self.admit(&hello).await {
             let condition = format!(
@@ -253,6 +260,7 @@ impl Handshaker {
             );
             return HelloOutcome::Rejected(node_id, Alarm::new(condition, reason.to_string()));
         }
+        self.fence.check_committed(term_starts.into_iter().map(log_id_from_wire));
         if let Some(run) = hello.incarnation {
             self.handshakes.record_completed(node_id, run);
         }

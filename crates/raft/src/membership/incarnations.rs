@@ -45,6 +45,8 @@ pub(crate) struct PeerHello {
     pub(crate) incarnation: Option<Incarnation>,
     /// The node's last log entry when it started.
     pub(crate) last: Option<LogId>,
+    /// Whether the node started with a log that it knew to be damaged.
+    pub(crate) lost_entries: bool,
     pub(crate) member: Member,
     /// The node's Quorate version. Empty for earlier releases, which do not report it.
     pub(crate) release: String,
@@ -199,6 +201,7 @@ mod tests {
             id: 7,
             incarnation,
             last: None,
+            lost_entries: false,
             member,
             release: "1.2".to_owned(),
             feature_level: 2,

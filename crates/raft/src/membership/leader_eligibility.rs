@@ -14,6 +14,7 @@ use super::current_leader::Leadership;
 use super::handshake::state::Handshakes;
 use super::transfer::LeaderTransfer;
 use super::voter_health::Voters;
+use crate::integrity::fence::Fence;
 use crate::log::{ExhaustedResource, LogHandle, SpaceLevel};
 use crate::node::alarms::{Alarm, AlarmKind, Alarms};
 use crate::node::base_parts::NodeContext;
@@ -30,6 +31,7 @@ const DISK_STALL_THRESHOLD: Duration = Duration::from_secs(2);
 /// The task that watches this node's disk.
 pub(crate) struct EligibilityMonitor {
     raft: Raft,
+    fence: Arc<Fence>,
     log: LogHandle,
     peers: Arc<PeerPool>,
     handshakes: Arc<Handshakes>,
@@ -48,6 +50,7 @@ impl EligibilityMonitor {
     ) -> Self {
         Self {
             raft: context.raft.clone(),
+            fence: Arc::clone(&context.fence),
             log: context.log.clone(),
             peers: Arc::clone(&context.peers),
             handshakes: Arc::clone(&context.handshakes),
@@ -97,9 +100,8 @@ impl EligibilityMonitor {
             let is_eligible = space == SpaceLevel::Enough;
             let alarm = (!is_eligible).then(|| self.disk_alarm(is_stalled));
             self.alarms.set(AlarmKind::Disk, alarm, Duration::ZERO);
-            self.raft
-                .runtime_config()
-                .elect(is_eligible || self.leadership.contact().elapsed() > election_delay);
+            let is_due = is_eligible || self.leadership.contact().elapsed() > election_delay;
+            self.raft.runtime_config().elect(is_due && self.fence.may_lead());
             if is_eligible || !self.leadership.is_leader() {
                 ineligible_since = None;
                 continue;

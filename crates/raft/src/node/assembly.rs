@@ -21,6 +21,8 @@ use crate::admin::backup::BackupDir;
 use crate::encryption::rewriter::{Rewriter, RewriterParts};
 use crate::encryption::rotation::KeyRotator;
 use crate::ephemeral::sync::InstanceSync;
+use crate::integrity::hash_monitor::HashMonitor;
+use crate::integrity::log_repair::LogRepair;
 use crate::membership::alarm_monitor::MemberMonitor;
 use crate::membership::bootstrap::Bootstrapper;
 use crate::membership::change::MembershipChanger;
@@ -111,6 +113,7 @@ impl NodeState {
         };
         let cluster_tasks = ClusterTasks {
             heartbeats: HeartbeatSender::new(&context, &network.control),
+            hashes: HashMonitor::new(&context, &transfer),
             latency: LatencyProber::new(&context, &network.control),
             eligibility: EligibilityMonitor::new(&context, &voters, &transfer),
             bootstrapper: Bootstrapper::new(&context, &handshaker),
@@ -178,6 +181,7 @@ impl NodeState {
 /// The tasks that make this node an active member of its cluster.
 pub(super) struct ClusterTasks {
     heartbeats: HeartbeatSender,
+    hashes: HashMonitor,
     latency: LatencyProber,
     eligibility: EligibilityMonitor,
     bootstrapper: Bootstrapper,
@@ -194,6 +198,8 @@ impl ClusterTasks {
         tasks.spawn(runtime, Arc::new(self.latency).run());
         tasks.spawn(runtime, EarlyElection::new(context).run());
         tasks.spawn(runtime, self.eligibility.run());
+        tasks.spawn(runtime, LogRepair::new(context).run());
+        tasks.spawn(runtime, self.hashes.run());
         tasks.spawn(runtime, self.bootstrapper.run());
         tasks.spawn(runtime, self.prober.run(self.conflicts));
         tasks.spawn(runtime, self.monitor.run());

@@ -7,6 +7,7 @@ use super::alarms::Alarms;
 use super::identity_store::IdentityStore;
 use super::state_machine::{Raft, Replica};
 use super::tasks::NodeTasks;
+use crate::integrity::fence::Fence;
 use crate::log::LogHandle;
 use crate::membership::conflict::state::ConflictState;
 use crate::membership::current_leader::Leadership;
@@ -19,6 +20,7 @@ use crate::peer::pool::PeerPool;
 pub(crate) struct NodeContext {
     pub(crate) raft: Raft,
     pub(crate) log: LogHandle,
+    pub(crate) fence: Arc<Fence>,
     pub(crate) replica: Arc<Replica>,
     pub(crate) identity: Arc<IdentityStore>,
     pub(crate) peers: Arc<PeerPool>,

@@ -9,17 +9,29 @@ use std::path::{Path, PathBuf};
 use quorate_core::store::disk::DiskStore;
 use rustix::fs::{Access, access};
 
+use crate::log::watermark::WATERMARK_FILE;
+
 /// Name prefix of the subdirectory that keeps a node's old data after it joins another cluster. The
 /// former node ID follows it.
 pub(crate) const SET_ASIDE_PREFIX: &str = "given-up.";
+/// The file that marks a node's data as diverged. It contains the reason.
+pub(crate) const DIVERGED_FILE: &str = "diverged";
 /// The store's directory. Its content can be rebuilt from the snapshots and the log.
 const STORE: &str = "sled";
 /// The file with the token signing secret that a node without a cluster secret generates.
 const SECRET: &str = "secret";
 /// The files and subdirectories that hold a cluster's data, and are moved aside when the node joins
 /// another cluster.
-const CLUSTER_DATA: [&str; 6] =
-    ["raft", "snapshot", STORE, "audit", "instances.known", "instances.tmp"];
+const CLUSTER_DATA: [&str; 8] = [
+    "raft",
+    "snapshot",
+    STORE,
+    "audit",
+    "instances.known",
+    "instances.tmp",
+    WATERMARK_FILE,
+    DIVERGED_FILE,
+];
 /// The files and subdirectories that are not moved aside, because every start reuses, replaces or
 /// removes them.
 const PROCESS_FILES: [&str; 7] =

@@ -34,8 +34,11 @@ impl NodeMetrics {
 impl Collector for NodeMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), std::fmt::Error> {
         let Some(inner) = self.0.upgrade() else { return Ok(()) };
+        let integrity = integrity_gauge_values(&inner);
         let encryption = encryption_gauge_values(&inner);
-        for (name, help, value) in gauge_values(&inner).into_iter().chain(encryption) {
+        for (name, help, value) in
+            gauge_values(&inner).into_iter().chain(encryption).chain(integrity)
+        {
             let gauge = ConstGauge::new(value);
             let metric = encoder.encode_descriptor(name, help, None, gauge.metric_type())?;
             gauge.encode(metric)?;
@@ -159,6 +162,21 @@ fn gauge_values(inner: &NodeState) -> Vec<(&'static str, &'static str, i64)> {
             i64::from(inner.readiness.is_ready() || inner.readiness.is_ready_without_leader()),
         ),
         ("quorate_problems", "Number of active alarms", int(context.alarms.active().len() as u64)),
+    ]
+}
+
+fn integrity_gauge_values(inner: &NodeState) -> [(&'static str, &'static str, i64); 2] {
+    [
+        (
+            "quorate_log_repairing",
+            "1 if this node's Raft log is damaged and awaits repair by a leader, otherwise 0",
+            i64::from(inner.context.fence.watermark.is_repairing()),
+        ),
+        (
+            "quorate_state_diverged",
+            "1 if this node's state differs from that of the majority or the leader, otherwise 0",
+            i64::from(inner.context.fence.has_mismatch()),
+        ),
     ]
 }
 

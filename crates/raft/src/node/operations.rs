@@ -133,7 +133,7 @@ impl Node {
     /// ID conflict, and while the node is leaving its cluster. Cheap enough for every request.
     #[must_use]
     pub fn may_serve(&self) -> bool {
-        self.inner.context.conflict.may_serve()
+        self.inner.context.conflict.may_serve() && self.inner.context.fence.may_serve()
     }
 
     /// Resolves a cluster ID conflict by keeping this node's data. Returns a description of the
@@ -230,8 +230,7 @@ impl Node {
     /// # Errors
     /// [`ProposeError`] if the checkpoint command, which makes each member record its hash, fails.
     pub async fn compare(&self, deadline: Instant) -> Result<HashComparison, ProposeError> {
-        let NodeContext { peers, replica, .. } = &self.inner.context;
-        hash_check::compare(&self.inner.proposer, peers, replica, deadline).await
+        hash_check::compare(&self.inner.proposer, &self.inner.context, deadline).await
     }
 
     /// Returns whether all members support the state hash comparison, which needs feature level 2.

@@ -9,6 +9,7 @@ use quorate_core::time::Revision;
 use super::base_parts::NodeContext;
 use super::state_machine::Raft;
 use super::tasks::NodeTasks;
+use crate::integrity::fence::Fence;
 use crate::log::{LogHandle, SpaceLevel};
 use crate::membership::conflict::state::ConflictState;
 use crate::membership::current_leader::{LEASE, Leadership};
@@ -20,6 +21,7 @@ const READY_LAG_ENTRIES: u64 = 1000;
 /// The readiness of this node.
 pub(crate) struct Readiness {
     raft: Raft,
+    fence: Arc<Fence>,
     log: LogHandle,
     leadership: Arc<Leadership>,
     conflict: Arc<ConflictState>,
@@ -37,6 +39,7 @@ impl Readiness {
         let revision = context.replica.store.with_state(|state| state.header().revision);
         Self {
             raft: context.raft.clone(),
+            fence: Arc::clone(&context.fence),
             log: context.log.clone(),
             leadership: Arc::clone(&context.leadership),
             conflict: Arc::clone(&context.conflict),
@@ -88,7 +91,8 @@ impl Readiness {
         let is_stuck = self.log.space() == SpaceLevel::Exhausted || self.log.busy_for() >= LEASE;
         let max_lag = if is_stuck { 0 } else { READY_LAG_ENTRIES };
         let has_leader = self.leadership.current().is_some();
-        let may_serve = self.conflict.may_serve() && !self.tasks.is_stopping();
+        let may_serve =
+            self.conflict.may_serve() && self.fence.may_serve() && !self.tasks.is_stopping();
         self.has_state()
             && lag <= max_lag
             && has_leader
@@ -115,6 +119,7 @@ impl Readiness {
             && has_waited
             && self.has_state()
             && self.conflict.may_serve()
+            && self.fence.may_serve()
             && !self.tasks.is_stopping()
     }
 
@@ -125,6 +130,8 @@ impl Readiness {
 
     /// Returns whether this node has been ready since it started, and may still serve its data.
     pub(super) fn has_started(&self) -> bool {
-        self.was_ready.load(Ordering::Relaxed) && self.conflict.may_serve()
+        self.was_ready.load(Ordering::Relaxed)
+            && self.conflict.may_serve()
+            && self.fence.may_serve()
     }
 }

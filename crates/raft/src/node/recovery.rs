@@ -16,8 +16,12 @@ use quorate_core::store::disk::{DiskOptions, DiskStore, LoadResult};
 use super::data_dir_layout::SecretSource;
 use super::identity::{Identity, IdentityError};
 use super::settings::NodeSettings;
+use super::state_machine::position;
 use super::version::FEATURE_LEVEL;
 use crate::encryption::inventory::Inventory;
+use crate::integrity::fence::Fence;
+use crate::log::damage::{CheckedLog, LogOwner, open_checked};
+use crate::log::watermark::{RepairFloor, Watermark, WatermarkOwner};
 use crate::log::{LogError, LogHandle, LogOptions, LogStore};
 use crate::snapshot::SnapshotDir;
 use crate::types::{LogId, log_id};
@@ -87,6 +91,7 @@ pub(super) struct Opened {
     pub(super) cluster: Arc<OnceLock<u64>>,
     pub(super) log: LogStore,
     pub(super) handle: LogHandle,
+    pub(super) fence: Arc<Fence>,
     pub(super) snapshots: Arc<SnapshotDir>,
     pub(super) state: State,
     pub(super) disk: DiskStore,
@@ -133,8 +138,9 @@ pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
     if let Some(id) = identity.cluster_id() {
         cluster.get_or_init(|| id);
     }
-    // A node without a cluster has no data yet. Given a key file, it encrypts from the start.
-    let first_key = settings.keyring.first_key().filter(|_| identity.cluster_id().is_none());
+    // Given a key file, a new log is encrypted from the start.
+    let is_new = identity.cluster_id().is_none() || !inventory.has_log();
+    let first_key = settings.keyring.first_key().filter(|_| is_new);
     let starts_encrypted = first_key.is_some();
     set_write_key(settings, first_key.or_else(|| inventory.log_key()))?;
     let keys = settings.keyring.keys();
@@ -147,8 +153,8 @@ pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
     let segment_bytes = usize::try_from(settings.segment_bytes).unwrap_or(usize::MAX);
     let cache_bytes = log_options.cache_bytes.min(segment_bytes);
     let log_options = LogOptions { cache_bytes, ..log_options };
-    let raft = settings.data_dir.join("raft");
-    let (log, handle) = LogStore::open_on(&settings.host, &raft, log_options)?;
+    let owner = log_owner(settings, &identity);
+    let checked = open_checked(&settings.host, &settings.data_dir, owner, &log_options)?;
     let snapshot_dir = settings.data_dir.join("snapshot");
     let snapshots = SnapshotDir::open(&snapshot_dir, Arc::clone(&cluster))
         .map_err(io_error("open the snapshot directory"))?
@@ -171,7 +177,10 @@ pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
         tracing::warn!(%error, "failed to record this node as the owner of the on-disk store");
     }
     let options = DiskOptions { keys, ..DiskOptions::default() };
-    let (state, rebuild) = load_state(settings, &handle, &snapshots, &sled, &options, &inventory)?;
+    let (state, rebuild) = load_state(settings, &checked, &snapshots, &sled, &options, &inventory)?;
+    let CheckedLog { store: log, handle, watermark, permanent_loss } = checked;
+    let fence = Fence::open(&settings.data_dir, handle.clone(), watermark, permanent_loss)
+        .map_err(io_error("read the divergence marker"))?;
     let rebuild = rebuild || starts_encrypted;
     if let Some(key) = state.active_key() {
         set_write_key(settings, Some(key))?;
@@ -194,11 +203,33 @@ pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
         cluster,
         log,
         handle,
+        fence: Arc::new(fence),
         snapshots: Arc::new(snapshots),
         state,
         disk,
         rebuild,
     })
+}
+
+fn log_owner(settings: &NodeSettings, identity: &Identity) -> LogOwner {
+    let (node, starts) = (identity.node_id(), identity.starts());
+    let is_other = |peer: &String| *peer != settings.local_member.peer;
+    LogOwner {
+        process: WatermarkOwner { node, starts, boot: settings.host.boot_id() },
+        is_member: identity.cluster_id().is_some(),
+        has_peers: settings.join_only || settings.peers.iter().any(is_other),
+    }
+}
+
+/// Starts a repair up to the position of a store that is ahead of the log. That position is
+/// committed, so a majority still reaches it after an ordinary power loss.
+fn repair_up_to(store: &State, watermark: &Watermark) -> io::Result<()> {
+    let (last, members) = position(store)?;
+    if members.membership().voter_ids().count() < 2 {
+        return Ok(());
+    }
+    watermark.update(|record| record.raise_floor(RepairFloor { last, is_exact: true }))?;
+    watermark.sync()
 }
 
 fn set_write_key(
@@ -228,7 +259,7 @@ fn store_inconsistency(
 
 fn load_state(
     settings: &NodeSettings,
-    log: &LogHandle,
+    CheckedLog { handle: log, watermark, .. }: &CheckedLog,
     snapshots: &SnapshotDir,
     sled: &Path,
     options: &DiskOptions,
@@ -259,6 +290,9 @@ fn load_state(
     let reason = match loaded {
         LoadResult::Valid(state) => {
             let applied = state.header().applied.map(|(term, index)| log_id(term, index));
+            if applied > last.max(snapshot) {
+                repair_up_to(&state, watermark).map_err(io_error("write the log watermark"))?;
+            }
             match store_inconsistency(applied, snapshot, last) {
                 Some(reason) => Some(reason.to_owned()),
                 None => return Ok((state, false)),

@@ -26,10 +26,12 @@ use super::metrics::NodeMetrics;
 use super::notifications::Notifications;
 use super::recovery::{Opened, io_error, open};
 use super::settings::NodeSettings;
-use super::state_machine::{Checkpoints, Raft, Replica, StateMachine};
+use super::state_machine::{Checkpoints, Raft, Replica, StateMachine, TermStarts};
 use super::tasks::NodeTasks;
 use super::timing::Timing;
 use crate::host::Host;
+use crate::integrity::fence::Fence;
+use crate::integrity::log_repair::restore_vote;
 use crate::log::LogStore;
 use crate::membership::current_leader::{self, Leadership};
 use crate::membership::handshake::state::{Handshakes, LocalNode};
@@ -52,7 +54,7 @@ pub use super::recovery::StartError;
 /// it.
 const PEER_KEEP_ALIVE: Duration = Duration::from_secs(10);
 
-fn raft_config(timing: Timing) -> Result<openraft::Config, StartError> {
+fn raft_config(timing: Timing, fence: &Fence) -> Result<openraft::Config, StartError> {
     let millis =
         |time: Duration| u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
     openraft::Config {
@@ -61,6 +63,9 @@ fn raft_config(timing: Timing) -> Result<openraft::Config, StartError> {
         election_timeout_min: millis(timing.election_min),
         election_timeout_max: millis(timing.lease()),
         enable_pre_vote: Some(true),
+        enable_elect: fence.may_lead(),
+        // The handshake admits a follower with a shorter log only if it knows of the damage.
+        allow_log_reversion: Some(true),
         install_snapshot_timeout: 60_000,
         max_payload_entries: 1024,
         replication_lag_threshold: u64::MAX,
@@ -180,6 +185,7 @@ fn local_node(
     settings: &NodeSettings,
     credentials: &Credentials,
     last: Option<LogId>,
+    fence: &Fence,
 ) -> LocalNode {
     LocalNode {
         member: settings.local_member.clone(),
@@ -189,6 +195,7 @@ fn local_node(
         credentials: credentials.clone(),
         keyring: Arc::clone(&settings.keyring),
         last,
+        lost_entries: fence.watermark.is_repairing(),
     }
 }
 
@@ -198,7 +205,7 @@ async fn assemble(
     runtime: tokio::runtime::Handle,
     caller_runtime: tokio::runtime::Handle,
 ) -> Result<(Node, ClusterTasks), StartError> {
-    let Opened { lock, identity, cluster, mut log, handle, snapshots, state, disk, rebuild } =
+    let Opened { lock, identity, cluster, mut log, handle, fence, snapshots, state, disk, rebuild } =
         opened;
     let id = identity.node_id();
     let host = settings.host.clone();
@@ -206,9 +213,11 @@ async fn assemble(
     // Take the applied position from the state, because an installed snapshot may be ahead of the
     // log.
     let applied = state.header().applied.map(|(term, index)| log_id(term, index));
+    let restored = restore_vote(&mut log, &handle, fence.watermark.record(), applied).await;
+    restored.map_err(io_error("restore the vote"))?;
     prepare_log(&mut log, id, applied).await.map_err(io_error("recover the Raft log"))?;
     let last = handle.last_log_id().max(handle.purged()).max(applied);
-    let local = Arc::new(local_node(&settings, &credentials, last));
+    let local = Arc::new(local_node(&settings, &credentials, last, &fence));
     let index = Arc::new(watch_index(&host));
     let progress = AppliedIndex::default();
     progress.advance(state.header().revision);
@@ -224,6 +233,8 @@ async fn assemble(
         keyring: Arc::clone(&settings.keyring),
         host: host.clone(),
         checkpoints: Checkpoints::default(),
+        samples: Checkpoints::default(),
+        term_starts: TermStarts::default(),
         naming: Arc::new(naming::Registry::new(id, identity.starts(), clock.dates())),
     });
     if rebuild {
@@ -231,7 +242,7 @@ async fn assemble(
     }
     credentials.security.iter().for_each(|security| security.set_store(&applied.store));
     let network = Network::new(&credentials, &cluster);
-    let raft_config = Arc::new(raft_config(credentials.timing)?);
+    let raft_config = Arc::new(raft_config(credentials.timing, &fence)?);
     let raft = Raft::new(id, raft_config, network.clone(), log, StateMachine(Arc::clone(&applied)))
         .await
         .map_err(|error| StartError::Raft(error.into()))?;
@@ -239,6 +250,7 @@ async fn assemble(
     let peers = Arc::new(PeerPool::new(local, Arc::clone(&cluster), incarnations, raft.clone()));
     let context = NodeContext {
         log: handle,
+        fence,
         replica: applied,
         identity: Arc::new(IdentityStore::new(identity, cluster, host.clone())),
         peer_statuses: Arc::default(),

@@ -41,6 +41,8 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 /// Maximum number of log entries applied per acquisition of the store's write lock.
 const CHUNK_ENTRIES: usize = 256;
+/// Every node samples its state hash at the multiples of this revision, so it must not change.
+const SAMPLE_REVISIONS: u64 = 4096;
 
 /// This node's copy of the replicated state, with everything else that applying a log entry
 /// updates.
@@ -54,7 +56,11 @@ pub(crate) struct Replica {
     pub(crate) disk: DiskStore,
     pub(crate) keyring: Arc<Keyring>,
     pub(crate) host: Host,
+    /// The state hashes at the latest checkpoint commands.
     pub(crate) checkpoints: Checkpoints,
+    /// The state hashes at the latest multiples of `SAMPLE_REVISIONS`.
+    pub(crate) samples: Checkpoints,
+    pub(crate) term_starts: TermStarts,
     pub(crate) naming: Arc<Registry>,
     pub(crate) clock: Arc<ClusterClock>,
 }
@@ -66,7 +72,7 @@ impl Replica {
     }
 }
 
-/// The state hashes that this node recorded for the latest checkpoint commands, by revision.
+/// The latest state hashes that this node recorded, by revision.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoints(Mutex<VecDeque<(Revision, [u8; 16])>>);
 
@@ -83,6 +89,33 @@ impl Checkpoints {
 
     pub(crate) fn at(&self, revision: Revision) -> Option<[u8; 16]> {
         self.0.lock().iter().find(|(at, _)| *at == revision).map(|(_, hash)| *hash)
+    }
+
+    pub(crate) fn latest(&self) -> Option<(Revision, [u8; 16])> {
+        self.0.lock().back().copied()
+    }
+}
+
+/// The first entry that this process applied in each of the latest terms.
+#[derive(Debug, Default)]
+pub(crate) struct TermStarts(Mutex<VecDeque<LogId>>);
+
+impl TermStarts {
+    const MAX_TERMS: usize = 32;
+
+    fn record(&self, applied: impl Iterator<Item = LogId>) {
+        let mut starts = self.0.lock();
+        for id in applied {
+            if starts.back().is_none_or(|last| term_of(last) != term_of(&id)) {
+                starts.push_back(id);
+            }
+        }
+        let excess = starts.len().saturating_sub(Self::MAX_TERMS);
+        starts.drain(..excess);
+    }
+
+    pub(crate) fn all(&self) -> VecDeque<LogId> {
+        self.0.lock().clone()
     }
 }
 
@@ -149,6 +182,7 @@ struct ChunkResult {
     events: Vec<ChangeEvent>,
     changes: Vec<RowChange>,
     checkpoints: Vec<State>,
+    sample: Option<State>,
     last_stamped: Option<StampedEntry>,
 }
 
@@ -186,6 +220,9 @@ impl ChunkResult {
         if is_checkpoint {
             self.checkpoints.push(store.snapshot());
         }
+        if revision.0.is_multiple_of(SAMPLE_REVISIONS) {
+            self.sample = Some(store.snapshot());
+        }
         self.replies.push(reply);
     }
 }
@@ -203,6 +240,7 @@ impl StateMachine {
             prepared.push(prepare(&replica.store, entry)?);
             responders.push(responder);
         }
+        replica.term_starts.record(prepared.iter().map(|(id, _)| *id));
         let mut result = ChunkResult::with_capacity(prepared.len());
         let (header, revision) = {
             let mut store = replica.store.apply();
@@ -230,6 +268,9 @@ impl StateMachine {
         }
         for state in result.checkpoints {
             replica.checkpoints.record(&state);
+        }
+        if let Some(state) = result.sample {
+            replica.samples.record(&state);
         }
         replica.progress.advance(revision);
         for ((id, reply), responder) in result.replies.into_iter().zip(responders) {

@@ -9,7 +9,7 @@ use openraft::vote::RaftLeaderId;
 use super::generated;
 use crate::log::{ExhaustedResource, SpaceLevel};
 use crate::membership::format;
-use crate::types::{Entry, LogId, Member, Record, TypeConfig, Vote, log_id, term_of};
+use crate::types::{Entry, LogId, Member, NodeId, Record, TypeConfig, Vote, log_id, term_of};
 
 /// A peer message in which the named field is missing or invalid.
 #[derive(Debug, thiserror::Error)]
@@ -194,11 +194,18 @@ pub(crate) fn vote_request_from_wire(
     })
 }
 
+/// Returns a pre-vote request whose only effect is a response with the receiver's vote and last
+/// log ID.
+pub(crate) fn vote_probe(sender: NodeId) -> VoteRequest<TypeConfig> {
+    VoteRequest::new(Vote::new_committed(0, sender), None)
+}
+
 pub(crate) fn vote_reply_to_wire(reply: &VoteResponse<TypeConfig>) -> generated::VoteReply {
     generated::VoteReply {
         vote: Some(vote_to_wire(&reply.vote)),
         granted: reply.vote_granted,
         last_log_id: reply.last_log_id.as_ref().map(log_id_to_wire),
+        ..generated::VoteReply::default()
     }
 }
 

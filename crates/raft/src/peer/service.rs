@@ -17,13 +17,15 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::authenticate::{Caller, PeerAuthenticator};
 use super::codec::{
-    append_from_wire, append_reply_to_wire, content_bytes, transfer_from_wire, vote_reply_to_wire,
-    vote_request_from_wire,
+    append_from_wire, append_reply_to_wire, content_bytes, log_id_to_wire, transfer_from_wire,
+    vote_reply_to_wire, vote_request_from_wire,
 };
+use super::pool::PeerPool;
 use super::query::QueryHandlerSlot;
 use super::snapshot::install::SnapshotInstaller;
 use super::{generated, snapshot};
 use crate::ephemeral::sync::InstanceSync;
+use crate::integrity::fence::Fence;
 use crate::log::{ExhaustedResource, LogHandle};
 use crate::membership::change::MembershipChanger;
 use crate::membership::current_leader::Leadership;
@@ -69,7 +71,9 @@ pub(crate) struct PeerService {
     authenticator: Arc<PeerAuthenticator>,
     handlers: PeerHandlers,
     raft: Raft,
+    fence: Arc<Fence>,
     log: LogHandle,
+    peers: Arc<PeerPool>,
     replica: Arc<Replica>,
     leadership: Arc<Leadership>,
     tasks: Arc<NodeTasks>,
@@ -81,7 +85,9 @@ impl PeerService {
             authenticator: Arc::new(PeerAuthenticator::new(context)),
             handlers,
             raft: context.raft.clone(),
+            fence: Arc::clone(&context.fence),
             log: context.log.clone(),
+            peers: Arc::clone(&context.peers),
             replica: Arc::clone(&context.replica),
             leadership: Arc::clone(&context.leadership),
             tasks: Arc::clone(&context.tasks),
@@ -140,10 +146,19 @@ impl generated::peer_server::Peer for PeerService {
         let is_pre_vote = request.is_pre_vote;
         let rpc = vote_request_from_wire(request)?;
         let raft = &self.raft;
+        // Read this first, so that a repair that ends now does not vouch for the shorter log.
+        let is_fenced = !self.fence.may_lead();
+        // Handle a forbidden vote as a pre-vote, which changes nothing, and then deny it.
+        let may_vote = self.fence.may_vote_for(rpc.last_log_id);
         let reply: VoteResponse<TypeConfig> =
-            if is_pre_vote { raft.pre_vote(rpc).await } else { raft.vote(rpc).await }
+            if is_pre_vote || !may_vote { raft.pre_vote(rpc).await } else { raft.vote(rpc).await }
                 .map_err(stopped)?;
-        Ok(Response::new(vote_reply_to_wire(&reply)))
+        Ok(Response::new(generated::VoteReply {
+            granted: reply.vote_granted && may_vote,
+            membership: self.peers.stored_membership().log_id().as_ref().map(log_id_to_wire),
+            is_fenced,
+            ..vote_reply_to_wire(&reply)
+        }))
     }
 
     async fn append(
@@ -157,13 +172,19 @@ impl generated::peer_server::Peer for PeerService {
         }
         let (log, leadership) = (self.log.clone(), Arc::clone(&self.leadership));
         let rejection = Arc::new(OnceLock::new());
-        let reject = Arc::clone(&rejection);
+        let (reject, fence) = (Arc::clone(&rejection), Arc::clone(&self.fence));
         let requests = tokio_stream::StreamExt::map_while(request.into_inner(), move |request| {
             // End the stream on an error, which means that the leader closed it or the connection
             // broke. The leader then opens another.
             let request = append_from_wire(request.ok()?)
                 .inspect_err(|error| tracing::warn!(%error, "closing the append stream after a malformed request"))
                 .ok()?;
+            let entries = request.entries.iter().map(|entry| entry.log_id);
+            let entries = entries.chain(request.prev_log_id).chain(request.leader_commit);
+            if let Err(status) = fence.check_leader(&request.vote, entries) {
+                reject.get_or_init(|| status);
+                return None;
+            }
             let term = request.vote.leader_id.term;
             leadership.contact().record(term, request.leader_commit.map(|id| id.index));
             let bytes = content_bytes(&request.entries);
@@ -205,6 +226,7 @@ impl generated::peer_server::Peer for PeerService {
         let (vote, snapshot) =
             snapshot::receive(request.into_inner(), self.tasks.host(), &self.replica.snapshots)
                 .await?;
+        self.fence.check_leader(&vote, snapshot.meta.last_log_id)?;
         let reply = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
         Ok(Response::new(generated::SnapshotReply {
             vote: Some(super::codec::vote_to_wire(&reply.vote)),
@@ -226,6 +248,10 @@ impl generated::peer_server::Peer for PeerService {
     ) -> RpcResult<generated::TransferLeaderReply> {
         self.authenticator.check_caller(Caller::from_request(&request)).await?;
         let request = transfer_from_wire(request.into_inner())?;
+        if *request.to_node_id() == self.peers.id && !self.fence.may_lead() {
+            let refused = "the node's log is damaged or has diverged".to_owned();
+            return Ok(Response::new(generated::TransferLeaderReply { refused }));
+        }
         let taken = self.raft.handle_transfer_leader(request).await.map_err(stopped)?;
         let rejected = taken.err().map(|error| error.to_string()).unwrap_or_default();
         Ok(Response::new(generated::TransferLeaderReply { refused: rejected }))
@@ -276,7 +302,7 @@ impl generated::peer_server::Peer for PeerService {
     ) -> RpcResult<generated::FingerprintReply> {
         self.authenticator.check_member(Caller::from_request(&request)).await?;
         let revision = Revision(request.into_inner().revision);
-        Ok(Response::new(self.replica.fingerprint_at(revision).await))
+        Ok(Response::new(self.replica.fingerprint_at(revision, &self.fence).await))
     }
 
     async fn ask(&self, request: Request<generated::AskRequest>) -> RpcResult<generated::AskReply> {

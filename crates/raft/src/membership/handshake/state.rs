@@ -32,6 +32,8 @@ pub(crate) struct LocalNode {
     pub(crate) keyring: Arc<Keyring>,
     /// This node's last log ID at startup, from its log or its state.
     pub(crate) last: Option<LogId>,
+    /// Whether this node started with a damaged log.
+    pub(crate) lost_entries: bool,
 }
 
 impl LocalNode {
@@ -41,6 +43,7 @@ impl LocalNode {
             starts: incarnation.starts,
             nonce: incarnation.nonce,
             last: self.last.as_ref().map(log_id_to_wire),
+            lost_entries: self.lost_entries,
         }
     }
 
@@ -125,10 +128,11 @@ pub(crate) fn peer_hello_from_wire(
     feature_level: u32,
 ) -> PeerHello {
     let last = incarnation.and_then(|incarnation| incarnation.last).map(log_id_from_wire);
+    let lost_entries = incarnation.is_some_and(|incarnation| incarnation.lost_entries);
     let incarnation = incarnation
         .map(|incarnation| Incarnation { starts: incarnation.starts, nonce: incarnation.nonce });
     let (member, feature_level) = (member_from_wire(member), feature_level.max(1));
-    PeerHello { id, incarnation, last, member, release, feature_level }
+    PeerHello { id, incarnation, last, lost_entries, member, release, feature_level }
 }
 
 /// The state of this process's handshakes.
@@ -161,7 +165,12 @@ impl Handshakes {
     /// Returns whether this node has completed a handshake with this process of peer `id`, which
     /// gave the peer the chance to reject this node. True if the peer reports no incarnation.
     pub(crate) fn is_completed(&self, id: NodeId, incarnation: Option<Incarnation>) -> bool {
-        incarnation.is_none_or(|incarnation| self.completed.lock().get(&id) == Some(&incarnation))
+        incarnation.is_none_or(|incarnation| self.completed_with(id) == Some(incarnation))
+    }
+
+    /// Returns the process of peer `id` with which this node last completed a handshake.
+    pub(crate) fn completed_with(&self, id: NodeId) -> Option<Incarnation> {
+        self.completed.lock().get(&id).copied()
     }
 
     /// Starts a round of handshakes ahead of schedule.

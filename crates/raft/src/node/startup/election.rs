@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use openraft::rt::WatchReceiver as _;
 
+use crate::integrity::fence::Fence;
 use crate::log::{LogHandle, SpaceLevel};
 use crate::membership::current_leader::Leadership;
 use crate::membership::handshake_results::PeerStatuses;
@@ -19,6 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The startup task that triggers an early election.
 pub(crate) struct EarlyElection {
     raft: Raft,
+    fence: Arc<Fence>,
     log: LogHandle,
     peers: Arc<PeerPool>,
     statuses: Arc<PeerStatuses>,
@@ -30,6 +32,7 @@ impl EarlyElection {
     pub(crate) fn new(context: &NodeContext) -> Self {
         Self {
             raft: context.raft.clone(),
+            fence: Arc::clone(&context.fence),
             log: context.log.clone(),
             peers: Arc::clone(&context.peers),
             statuses: Arc::clone(&context.peer_statuses),
@@ -46,7 +49,7 @@ impl EarlyElection {
         voters.sort_unstable();
         let Ok(position) = voters.binary_search(&self.peers.id) else { return };
         let is_alone = voters.len() == 1;
-        if !is_alone && !self.await_turn(position, voters.len()).await {
+        if !self.fence.may_lead() || !is_alone && !self.await_turn(position, voters.len()).await {
             return;
         }
         // With a pre-vote, the election cannot disturb a leader that this node has not seen yet.

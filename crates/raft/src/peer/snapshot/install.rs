@@ -9,6 +9,7 @@ use tonic::Status;
 
 use super::Prefix;
 use super::receiver::{ReceiveAction, SnapshotChunk, SnapshotReceiver, storage_error_status};
+use crate::integrity::fence::Fence;
 use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::{Raft, Replica};
 use crate::node::tasks::NodeTasks;
@@ -29,6 +30,7 @@ fn response(received_prefix: Prefix, vote: Option<Vote>) -> generated::SnapshotH
 /// The installer of snapshots from the leader.
 pub(crate) struct SnapshotInstaller {
     raft: Raft,
+    fence: Arc<Fence>,
     replica: Arc<Replica>,
     tasks: Arc<NodeTasks>,
     snapshot_receiver: Arc<SnapshotReceiver>,
@@ -38,6 +40,7 @@ impl SnapshotInstaller {
     pub(crate) fn new(context: &NodeContext, snapshot_receiver: &Arc<SnapshotReceiver>) -> Self {
         Self {
             raft: context.raft.clone(),
+            fence: Arc::clone(&context.fence),
             replica: Arc::clone(&context.replica),
             tasks: Arc::clone(&context.tasks),
             snapshot_receiver: Arc::clone(snapshot_receiver),
@@ -51,6 +54,7 @@ impl SnapshotInstaller {
         put: generated::SnapshotPut,
     ) -> Result<generated::SnapshotHeld, Status> {
         let message = SnapshotChunk::try_from(put)?;
+        self.fence.check_leader(&message.vote, message.meta.last_log_id)?;
         let (receiver, chunk) = (Arc::clone(&self.snapshot_receiver), message.clone());
         let next = self
             .tasks

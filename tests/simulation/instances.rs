@@ -92,6 +92,9 @@ pub(crate) async fn run_heartbeat_instance(world: Arc<World>, port: u16) {
     let mut random = world.random(&format!("beats {port}"));
     loop {
         let node_index = random.below(world.nodes());
+        if world.must_leave(node_index) {
+            continue;
+        }
         let heartbeat = run_on_node(&world, node_index, move |node| {
             let (service, client) = (service("lasting"), ClientId::for_address("10.0.0.1", port));
             let now = Instant::now();
@@ -158,13 +161,14 @@ async fn close(world: Arc<World>, (node_index, incarnation): (usize, u64), clien
     }
 }
 
-/// Keeps an instance registered through a connection, and reconnects when the node goes down.
+/// Keeps an instance registered through a connection, and reconnects when the node goes down or is
+/// stale.
 pub(crate) async fn run_connected_instance(world: Arc<World>, port: u16) {
     let mut random = world.random(&format!("connected {port}"));
     loop {
         let (node_index, incarnation, _) = connect(&world, "lasting", port, &mut random).await;
         record_long_lived(&world, port);
-        while is_open(&world, node_index, incarnation) {
+        while is_open(&world, node_index, incarnation) && !world.must_leave(node_index) {
             sleep(Duration::from_millis(100)).await;
         }
     }

@@ -1,4 +1,5 @@
-//! Simulated listeners. Each repeats a long poll and fails over when its node goes down.
+//! Simulated listeners. Each repeats a long poll and fails over when its node goes down or
+//! reports that it is stale.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -9,7 +10,7 @@ use quorate_core::long_poll::{PollResult, PolledKey};
 use quorate_core::model::gray::ClientLabels;
 use quorate_core::watch::ClientMd5;
 use quorate_raft::node::Node;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::invariant::no_missed_change::HeldPoll;
 use crate::random::Random;
@@ -36,7 +37,7 @@ pub(crate) async fn listen(world: Arc<World>, number: usize) {
         // Network round trip.
         sleep(random.millis(1..20)).await;
         let moves = random.per_mille(20) && !world.is_over.load(Ordering::Relaxed);
-        if moves || !world.is_up(node_index) {
+        if moves || !world.is_up(node_index) || world.must_leave(node_index) {
             node_index = random.below(world.nodes());
         }
         let Some(running) = world.running(node_index) else {
@@ -47,8 +48,15 @@ pub(crate) async fn listen(world: Arc<World>, number: usize) {
         let location = (node_index, running.incarnation);
         let poll =
             poll(Arc::downgrade(&world), number, location, running.node, client_md5s.clone(), hold);
-        let polled = world.host(node_index).run(poll).expect("a simulated host");
-        match polled.await {
+        let mut polled = world.host(node_index).run(poll).expect("a simulated host");
+        let result = loop {
+            match timeout(Duration::from_millis(500), &mut polled).await {
+                Ok(result) => break result,
+                Err(_) if world.must_leave(node_index) => polled.abort(),
+                Err(_) => {}
+            }
+        };
+        match result {
             Ok(Some(changes)) => {
                 for (key, md5) in changes {
                     trace!(world, "l{number} is notified of key{key} at n{node_index}");
@@ -65,7 +73,7 @@ pub(crate) async fn listen(world: Arc<World>, number: usize) {
             }
             // The node is shutting down.
             Ok(None) => node_index = random.below(world.nodes()),
-            // The node was killed.
+            // The node was killed, or is stale.
             Err(_) => node_index = random.below(world.nodes()),
         }
     }

@@ -87,7 +87,9 @@ fn invariants_hold_with_encryption_and_key_rotation() {
 #[ignore = "long: runs more seeds and the dedicated seeds with encryption"]
 fn invariants_hold_with_encryption_for_extended_seeds() {
     check(plan::encrypted(5..61), false);
-    for fault in [Fault::HalfNamed, Fault::FullLeader, Fault::Overruled, Fault::LostDisk] {
+    for fault in
+        [Fault::HalfNamed, Fault::FullLeader, Fault::Overruled, Fault::LostDisk, Fault::LostEntries]
+    {
         check(plan::encrypted(plan::dedicated_seeds(fault)), false);
     }
 }

@@ -2,16 +2,15 @@
 
 mod disks;
 mod leaders;
+mod log_damage;
+mod long_faults;
 mod members;
 
-use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_raft::log::LogError;
 use quorate_raft::membership::MembershipChange;
-use quorate_raft::node::startup::StartError;
 use quorate_raft::node::status::{Role, Status};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -19,12 +18,12 @@ use tokio::time::{sleep, timeout};
 use self::disks::{full_leader, install_conflicting_snapshot};
 use self::leaders::{partial_partition, paused_outage};
 use self::members::{administer, replace};
-use crate::disk::{CrashMode, flip_bit};
+use crate::disk::CrashMode;
 use crate::network::Link;
 use crate::plan::Fault;
 use crate::random::Random;
 use crate::trace::trace;
-use crate::world::{World, error_chain};
+use crate::world::World;
 
 /// Maximum number of concurrent faults when the plan has several kinds.
 const MAX_CONCURRENT_FAULTS: usize = 3;
@@ -140,7 +139,11 @@ async fn inject(world: Arc<World>, fault: Fault, mut random: Random) {
             sleep(duration).await;
             world.simulated_host(index).disk.lock().faults.sync_millis = None;
         }
-        Fault::BitFlip => bit_flip(&world, index, random).await,
+        Fault::BitFlip => log_damage::bit_flip(&world, index, random).await,
+        Fault::LostEntries => log_damage::lose_entries(&world, index, random).await,
+        Fault::BrokenLink => long_faults::broken_link(&world, random).await,
+        Fault::StaleNode => long_faults::stale_node(&world, index, random).await,
+        Fault::NoQuorum => long_faults::no_quorum(&world, index).await,
         Fault::FullLeader => full_leader(&world).await,
         Fault::Overruled => install_conflicting_snapshot(&world, random).await,
         Fault::PausedOutage => paused_outage(&world, index, random).await,
@@ -303,37 +306,6 @@ async fn stop(world: &Arc<World>, index: usize, random: &mut Random) {
     if world.is_up(index) {
         world.crash(index, loss(random)).await;
     }
-    sleep(random.millis(20..2000)).await;
-    world.restart(index).await;
-}
-
-/// Kills a node and flips a durable bit in its log. The node must refuse to start. Then restores
-/// the bit, as if from a backup.
-async fn bit_flip(world: &Arc<World>, index: usize, random: &mut Random) {
-    let target = world.simulated_host(index).disk.lock().corruptible_offset(random);
-    let Some((file, at)) = target.filter(|_| world.is_up(index)) else { return };
-    world.crash(index, CrashMode::ProcessKill).await;
-    let inode = file.metadata().map(|it| it.ino()).unwrap_or_default();
-    if !world.has_log_file(index, inode) {
-        world.restart(index).await;
-        return;
-    }
-    let bit = u32::try_from(random.below(8)).unwrap_or_default();
-    flip_bit(&file, at, bit).expect("flip a bit");
-    trace!(world, "n{index} has a flipped bit at offset {at}");
-    match world.start(index).await {
-        Err(Some(StartError::Log(LogError::Corrupt { .. }))) => {}
-        Err(Some(error)) => world.report_violation(format!(
-            "n{index} reported the wrong error for a corrupt log: {}",
-            error_chain(&error)
-        )),
-        Err(None) => {}
-        Ok(()) => {
-            world.report_violation(format!("n{index} started with a corrupt log (byte {at})"));
-            world.crash(index, CrashMode::ProcessKill).await;
-        }
-    }
-    flip_bit(&file, at, bit).expect("restore the bit");
     sleep(random.millis(20..2000)).await;
     world.restart(index).await;
 }

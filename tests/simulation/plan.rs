@@ -45,7 +45,7 @@ pub(crate) enum Fault {
     SyncFails,
     /// A node's syncs are slow.
     SlowDisk,
-    /// A bit in a stopped node's log is flipped. The node must refuse to start.
+    /// A bit in a stopped node's log is flipped. The node must repair itself.
     BitFlip,
     /// The leader's disk is full. It must transfer leadership.
     FullLeader,
@@ -60,6 +60,14 @@ pub(crate) enum Fault {
     PausedOutage,
     /// Of five voters, one is down and the leader reaches only one follower.
     PartialPartition,
+    /// A node loses acknowledged entries, and restarts with only the nodes that lack them.
+    LostEntries,
+    /// The link between two followers is broken for minutes.
+    BrokenLink,
+    /// One node receives no updates for minutes.
+    StaleNode,
+    /// No node reaches another for minutes.
+    NoQuorum,
 }
 
 /// Faults that random seeds choose from.
@@ -91,7 +99,7 @@ pub(crate) const FIRST_CHURN_SEED: u64 = 1 << 32;
 pub(crate) const FIRST_ROLLOUT_SEED: u64 = 7 << 33;
 /// Seed ranges that are reserved for specific faults. Each entry is the first seed of a range and
 /// the only faults that its runs inject.
-const DEDICATED_SEEDS: [(u64, &[Fault]); 7] = [
+const DEDICATED_SEEDS: [(u64, &[Fault]); 11] = [
     (1 << 33, &[Fault::HalfNamed]),
     (2 << 33, &[Fault::FullLeader]),
     (3 << 33, &[Fault::Overruled]),
@@ -101,6 +109,10 @@ const DEDICATED_SEEDS: [(u64, &[Fault]); 7] = [
     ),
     (5 << 33, &[Fault::PausedOutage]),
     (6 << 33, &[Fault::PartialPartition]),
+    (52_000_000_000, &[Fault::LostEntries]),
+    (53_000_000_000, &[Fault::BrokenLink]),
+    (54_000_000_000, &[Fault::StaleNode]),
+    (55_000_000_000, &[Fault::NoQuorum]),
     (
         FIRST_ROLLOUT_SEED,
         &[

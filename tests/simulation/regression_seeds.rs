@@ -33,3 +33,33 @@ fn lock_lasts_its_ttl_when_paused_node_returns_after_outage() {
 fn connected_majority_elects_leader_in_partial_partition() {
     check(dedicated_seeds(Fault::PartialPartition), false);
 }
+
+#[test]
+fn acknowledged_writes_survive_log_damage_and_faults_during_repair() {
+    check(dedicated_seeds(Fault::LostEntries), false);
+}
+
+#[test]
+fn instances_stay_listed_while_one_link_is_broken() {
+    check(dedicated_seeds(Fault::BrokenLink), false);
+}
+
+#[test]
+fn clients_leave_node_that_receives_no_updates() {
+    check(dedicated_seeds(Fault::StaleNode), false);
+}
+
+#[test]
+fn instances_stay_listed_while_no_node_has_quorum() {
+    check(dedicated_seeds(Fault::NoQuorum), false);
+}
+
+#[test]
+#[ignore = "long: runs additional seeds with log damage and long faults"]
+fn damage_and_long_faults_are_survived_for_extended_seeds() {
+    use Fault::{BrokenLink, LostEntries, NoQuorum, StaleNode};
+    for (fault, count) in [(LostEntries, 40), (BrokenLink, 4), (StaleNode, 6), (NoQuorum, 4)] {
+        let first = dedicated_seeds(fault).end;
+        check(first..first + count, false);
+    }
+}

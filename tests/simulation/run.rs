@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use quorate_raft::node::alarms::AlarmKind;
 use tokio::time::{sleep, timeout};
 
 use crate::disk::CrashMode;
@@ -209,6 +210,10 @@ async fn check_periodically(world: Arc<World>) {
         for index in 0..world.nodes() {
             if let Some(running) = world.running(index) {
                 world.observe(index, running.node.store().fingerprint());
+                let alarms = running.node.alarms_by_kind();
+                if alarms.keys().any(|kind| matches!(kind, AlarmKind::Diverged(_))) {
+                    world.report_violation(format!("n{index} reports divergence: {alarms:?}"));
+                }
             }
         }
         no_missed_change::check(&world);

@@ -53,8 +53,8 @@ pub(crate) struct World {
     pub(crate) instances: Mutex<Instances>,
     /// Whether fault injection has ended. The clients then stop too.
     pub(crate) is_over: AtomicBool,
-    /// Whether a disk is lost and the replacement node is not yet a voter. No second disk may be
-    /// lost meanwhile.
+    /// Whether a disk is lost or damaged, and its node is not yet replaced or repaired. No second
+    /// disk may fail meanwhile.
     pub(crate) is_replacing: AtomicBool,
     /// A term, and a channel that receives the first vote cast in a later term. The `VoterCrash`
     /// fault waits on it.
@@ -397,7 +397,7 @@ impl World {
 
     /// Checks that a crashed node persisted the vote that it granted.
     pub(crate) fn check_vote_persisted(&self, vote_waiter: &GrantedVote) {
-        let stored = log::verify(&self.slots[vote_waiter.voter].data_dir.join("raft"));
+        let stored = log::verify(&self.log_dir(vote_waiter.voter));
         let vote = stored.as_ref().ok().and_then(|log| log.vote);
         let is_persisted = vote.map(|vote| vote.leader_id).is_some_and(|stored| {
             stored.term > vote_waiter.term
@@ -412,9 +412,20 @@ impl World {
         }
     }
 
+    pub(crate) fn log_dir(&self, index: usize) -> PathBuf {
+        self.slots[index].data_dir.join("raft")
+    }
+
+    /// Returns whether a node sends its clients away, and another node would keep them.
+    pub(crate) fn must_leave(&self, index: usize) -> bool {
+        let is_ready = |other| self.running(other).is_some_and(|it| it.node.is_ready());
+        self.running(index).is_some_and(|it| it.node.staleness().is_some())
+            && (0..self.nodes()).any(is_ready)
+    }
+
     /// Returns whether the inode belongs to the node's Raft log.
     pub(crate) fn has_log_file(&self, index: usize, inode: u64) -> bool {
-        let files = std::fs::read_dir(self.slots[index].data_dir.join("raft"));
+        let files = std::fs::read_dir(self.log_dir(index));
         let inodes = files.into_iter().flatten().flatten().filter_map(|it| it.metadata().ok());
         inodes.into_iter().any(|it| it.ino() == inode)
     }

@@ -12,7 +12,7 @@ use crate::instances::{churn_services, service};
 use crate::world::World;
 
 /// Time allowed for a registration to be replicated and persisted on all nodes, even if they
-/// restart or are unreachable in turn. It is longer than any fault lasts.
+/// restart or are unreachable in turn. It is longer than a random fault lasts.
 const PROPAGATION_TIME: Duration = Duration::from_secs(15);
 /// Time limit, after the last fault, for the instances of lost connections to expire.
 const EXPIRY_TIMEOUT: Duration = Duration::from_secs(70);
@@ -29,23 +29,25 @@ fn ports(node: &Node, name: &str) -> BTreeSet<u16> {
 
 /// Checks that every ready node lists all long-lived instances.
 pub(crate) fn check(world: &World) {
+    for index in 0..world.nodes() {
+        if world.running(index).is_some_and(|running| running.node.is_ready()) {
+            check_node(world, index);
+        }
+    }
+}
+
+/// Checks that a running node lists all long-lived instances.
+pub(crate) fn check_node(world: &World, index: usize) {
     let long_lived: Vec<u16> = {
         let instances = world.instances.lock();
         let old =
             instances.long_lived.iter().filter(|(_, since)| since.elapsed() > PROPAGATION_TIME);
         old.map(|(port, _)| *port).collect()
     };
-    for index in 0..world.nodes() {
-        let Some(running) = world.running(index) else { continue };
-        if !running.node.is_ready() {
-            continue;
-        }
-        let listed = ports(&running.node, "lasting");
-        if let Some(port) = long_lived.iter().find(|port| !listed.contains(port)) {
-            world.report_violation(format!(
-                "n{index} has lost instance {port} and lists {listed:?}"
-            ));
-        }
+    let running = world.running(index).expect("a running node");
+    let listed = ports(&running.node, "lasting");
+    if let Some(port) = long_lived.iter().find(|port| !listed.contains(port)) {
+        world.report_violation(format!("n{index} has lost instance {port} and lists {listed:?}"));
     }
 }
 

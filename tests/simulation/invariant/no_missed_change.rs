@@ -68,6 +68,16 @@ pub(crate) fn check(world: &World) {
     }
 }
 
+/// Checks that every listener has the MD5s of node `index`, whichever node it listens on.
+pub(crate) fn check_current(world: &World, index: usize) {
+    let node = world.running(index).expect("a running node").node;
+    for (number, (_, client_md5s)) in &world.listeners.lock().client_md5s {
+        if client_md5s.iter().any(|(key, md5)| node.store().md5(&world.keys[*key]) != *md5) {
+            world.report_violation(format!("l{number} is stale although a majority is healthy"));
+        }
+    }
+}
+
 /// Checks that every listener ends with the same MD5s as its node.
 pub(crate) fn check_final(world: &World) {
     let held = world.listeners.lock();

@@ -18,7 +18,7 @@ use crate::harness::{
 /// one).
 const OLD_BINARY: &str = "QUORATE_OLD_BIN";
 /// The feature levels that have fixtures.
-const LEVELS: [u32; 7] = [1, 2, 3, 4, 5, 6, 7];
+const LEVELS: [u32; 8] = [1, 2, 3, 4, 5, 6, 7, 9];
 
 /// Returns the path of an earlier release's binary. If none is set, prints SKIP and returns `None`.
 pub(crate) fn old_binary() -> Option<String> {
@@ -29,7 +29,7 @@ pub(crate) fn old_binary() -> Option<String> {
     named
 }
 
-fn data() -> PathBuf {
+pub(super) fn data() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/data")
 }
 
@@ -50,12 +50,21 @@ fn fixtures(end: &str) -> Vec<(PathBuf, u32)> {
     all
 }
 
+/// Extracts an archived data directory.
+pub(super) fn unpack(archive: &Path, data_dir: &Path) {
+    std::fs::create_dir_all(data_dir).unwrap();
+    let mut tar = Command::new("tar");
+    tar.args(["--strip-components=1", "-xzf"]).arg(archive).arg("-C").arg(data_dir);
+    assert!(tar.status().expect("tar runs").success(), "{tar:?}");
+}
+
 /// Returns the final content of a fixture config.
 fn expected(number: usize, level: u32) -> Option<String> {
     match number {
         3 => Some("changed".to_owned()),
         7 => None,
         8 | 9 if level >= 3 => None,
+        10..59 if level >= 9 => Some(format!("value {number} x")),
         _ => Some(format!("value {number} {}", "x".repeat(number * 40 + 1))),
     }
 }
@@ -82,6 +91,20 @@ async fn assert_fixture_data(client: &Client, level: u32) {
     if level >= 4 {
         assert_level_4_data(client).await;
     }
+    if level >= 9 {
+        assert_level_9_data(client).await;
+    }
+}
+
+/// Asserts that a note, a policy and a rollout are present.
+async fn assert_level_9_data(client: &Client) {
+    let history = json(client, "/quorate/v1/history?group=old&dataId=noted").await;
+    assert!(history.to_string().contains("a reason"), "{history}");
+    let rollouts = json(client, "/quorate/v1/rollouts?namespace=space").await.to_string();
+    assert!(rollouts.contains("guarded"), "{rollouts}");
+    let publish = "/nacos/v1/cs/configs?tenant=space&group=guarded&dataId=b&content=x";
+    let blocked = client.call("POST", publish).await.unwrap();
+    assert_eq!(blocked.header("Quorate-Error"), Some("rollout_required"), "{blocked:?}");
 }
 
 /// Asserts that history, gray releases, namespaces and batch changes are present.
@@ -141,13 +164,11 @@ async fn data_directories_from_earlier_releases_load() {
     for (archive, level) in archives {
         println!("{}", archive.display());
         // `--auth` applies only to new clusters, so it must have no effect here.
-        let options = Options::small_log().with("--auth", "enforce");
+        let options =
+            Options::small_log().with("--auth", "enforce").with("--history-keep", "87600h");
         let mut cluster = Cluster::prepare_standalone(&options).await;
         let data = cluster.nodes()[0].data_dir();
-        std::fs::create_dir_all(&data).unwrap();
-        let mut unpack = Command::new("tar");
-        unpack.args(["--strip-components=1", "-xzf"]).arg(&archive).arg("-C").arg(&data);
-        assert!(unpack.status().expect("tar runs").success(), "{unpack:?}");
+        unpack(&archive, &data);
         quorate(&["check", data.to_str().unwrap()]).await.expect_success();
         // Start three times: with the archive's own store, with the writes of the first start
         // added, and with the store deleted, so that only the snapshot and log remain.
@@ -182,6 +203,41 @@ async fn data_directories_from_earlier_releases_load() {
 }
 
 #[tokio::test]
+async fn encrypted_data_of_earlier_release_loads() {
+    let fixture = |name: &str| data().join("encrypted").join(name);
+    // A checkout does not preserve the private mode of a key file.
+    let keys = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&keys, std::fs::read(fixture("keys")).unwrap()).unwrap();
+    let (flag, keys) = ("--encryption-key-file", keys.path().to_str().unwrap());
+    let options = Options::small_log().with(flag, keys).with("--history-keep", "87600h");
+    for name in ["level-9-log.tar.gz", "level-9-snapshot.tar.gz", "level-9.backup"] {
+        println!("{name}");
+        let mut cluster = Cluster::prepare_standalone(&options).await;
+        let (source, data) = (fixture(name), cluster.nodes()[0].data_dir());
+        let (from, dir) = (source.to_str().unwrap(), data.to_str().unwrap());
+        if name.ends_with(".backup") {
+            quorate(&["restore", "--from", from, "--data-dir", dir, flag, keys])
+                .await
+                .expect_success();
+        } else {
+            unpack(&source, &data);
+        }
+        quorate(&["check", dir, flag, keys]).await.expect_success();
+        // The second start rebuilds the store from the snapshot and the log.
+        for _ in 0..2 {
+            cluster.start_all();
+            cluster.wait_ready().await;
+            assert_fixture_data(cluster.client(0), 9).await;
+            assert_level_7_data(&cluster).await;
+            assert_eq!(cluster.client(0).metric("quorate_encryption_enabled").await.unwrap(), 1.0);
+            cluster.client(0).publish(&Key::new("new"), "written since").await.acknowledged();
+            cluster.node(0).kill();
+            std::fs::remove_dir_all(data.join("sled")).unwrap();
+        }
+    }
+}
+
+#[tokio::test]
 async fn backups_of_earlier_releases_are_restored() {
     let backups = fixtures(".backup");
     let levels: Vec<_> = backups.iter().map(|(_, level)| *level).collect();
@@ -189,7 +245,8 @@ async fn backups_of_earlier_releases_are_restored() {
     assert_eq!(levels, LEVELS[1..], "{backups:?}");
     for (backup, level) in backups {
         println!("{}", backup.display());
-        let mut cluster = Cluster::prepare_standalone(&Options::default()).await;
+        let options = Options::default().with("--history-keep", "87600h");
+        let mut cluster = Cluster::prepare_standalone(&options).await;
         let data = cluster.nodes()[0].data_dir();
         let args = ["restore", "--from", backup.to_str().unwrap(), "--data-dir"];
         let output =
@@ -207,7 +264,7 @@ async fn backups_of_earlier_releases_are_restored() {
     }
 }
 
-async fn feature_level(cluster: &Cluster, at: usize) -> u64 {
+pub(super) async fn feature_level(cluster: &Cluster, at: usize) -> u64 {
     cluster_status(cluster.client(at)).await["featureLevel"].as_u64().expect("a number")
 }
 
@@ -225,7 +282,8 @@ async fn assert_anonymous_access(cluster: &Cluster) {
     }
 }
 
-const PUBLISH_WITH_NOTE: &str = "/nacos/v1/cs/configs?group=kinds&dataId=noted&content=x&note=n";
+pub(super) const PUBLISH_WITH_NOTE: &str =
+    "/nacos/v1/cs/configs?group=kinds&dataId=noted&content=x&note=n";
 
 /// Replaces an earlier release with this one, a node at a time, while clients keep writing.
 /// Check 50 in tests/cluster/README.md.
@@ -303,7 +361,7 @@ async fn rolling_upgrade_works_under_load() {
 /// Makes the kinds of writes that the background writers do not: long contents that keep their
 /// metadata, gray releases, batches and naming switches. Writes through every node, so that the
 /// leader handles forwarded writes from each release.
-async fn write_all_kinds(cluster: &Cluster) {
+pub(super) async fn write_all_kinds(cluster: &Cluster) {
     for (at, client) in cluster.clients().into_iter().enumerate() {
         let key = format!("group=kinds&dataId=long-{at}");
         for (fields, byte) in [("&appName=app&config_tags=a,b", "x"), ("", "y"), ("&tag=t", "z")] {

@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf as _, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
@@ -44,6 +44,8 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(6);
 
 /// The prefix of every gRPC content type.
 const GRPC: &str = "application/grpc";
+/// The response body for a request with another content type.
+const NOT_GRPC: &str = "This port serves only gRPC. Use the HTTP port for other requests.\n";
 
 /// A connection and its in-flight requests.
 pub(super) struct ConnectionDriver<S> {
@@ -241,6 +243,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionDriver<S> {
                     match self.open(stream, &headers) {
                         Ok(()) if is_over => self.data(stream, &[], is_over),
                         Ok(()) => {}
+                        Err(status) if !is_grpc(&headers) => {
+                            let body = Bytes::from(if headers.is_head { "" } else { NOT_GRPC });
+                            self.http2.reject_non_grpc(stream, body.into(), status);
+                        }
                         Err(status) => self.http2.end(stream, Err(status)),
                     }
                 }
@@ -380,13 +386,16 @@ fn reject_browsers(headers: &RequestHeaders) -> Result<(), Status> {
             "gRPC requests from web pages are not allowed",
         ));
     }
-    let is_grpc =
-        headers.content_type.get(..GRPC.len()).is_some_and(|it| it.eq_ignore_ascii_case(GRPC));
-    if is_grpc {
+    if is_grpc(headers) {
         return Ok(());
     }
-    let message = format!("Content-Type '{}' is not supported", headers.content_type);
+    // Truncate the value, because the stream holds this message until the request ends.
+    let message = format!("Content-Type '{:.64}' is not supported", headers.content_type);
     Err(Status::new(GrpcCode::Internal, message))
+}
+
+fn is_grpc(headers: &RequestHeaders) -> bool {
+    headers.content_type.get(..GRPC.len()).is_some_and(|it| it.eq_ignore_ascii_case(GRPC))
 }
 
 impl Call {

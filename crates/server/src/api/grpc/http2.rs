@@ -1,14 +1,19 @@
 //! The subset of HTTP/2 (RFC 9113) that gRPC clients need, as a state machine without I/O: bytes go
 //! in, and [`Event`]s and bytes come out. An idle connection holds no buffer.
 //!
-//! A protocol violation closes the connection, even where the RFC allows a stream error, since
-//! keeping the connection has no benefit. The memory and work that a client can cause are bounded.
+//! A malformed request resets its stream, and a framing error closes the connection. The memory and
+//! work that a client can cause are bounded. `tests/h2spec/run` checks conformance.
 
 // The modules below have `#[path]` attributes because tests/fuzz also compiles this file.
 #[path = "http2/frame.rs"]
 mod frame;
+#[path = "http2/header_block.rs"]
+mod header_block;
 #[path = "http2/hpack.rs"]
 mod hpack;
+#[cfg(test)]
+#[path = "http2/hpack_comparison.rs"]
+mod hpack_comparison;
 #[path = "http2/huffman.rs"]
 mod huffman;
 #[path = "http2/message.rs"]
@@ -22,7 +27,9 @@ mod tests;
 use bytes::{BufMut as _, BytesMut};
 
 pub(super) use self::frame::ErrorCode;
-use self::frame::{Frame, flag, kind};
+use self::frame::{Frame, flag, kind, setting};
+pub(super) use self::header_block::RequestHeaders;
+use self::header_block::{HeaderBlock, MAX_HEADER_BYTES};
 use self::hpack::Decoder;
 pub(super) use self::message::Message;
 use super::status::Status;
@@ -42,8 +49,6 @@ const MAX_WINDOW: i64 = (1 << 31) - 1;
 /// Size of the output buffer, in bytes, at which the connection stops writing frames and reading
 /// requests.
 const MAX_OUT: usize = 64 * 1024;
-/// Maximum size of a request's header block in bytes, checked before and after HPACK decoding.
-const MAX_HEADER_BYTES: usize = 16 * 1024;
 /// Maximum number of frames that a client may send while no request or response data moves. Beyond
 /// it, the connection is closed with `ENHANCE_YOUR_CALM`.
 const MAX_IDLE_FRAMES: u32 = 4096;
@@ -51,6 +56,8 @@ const MAX_IDLE_FRAMES: u32 = 4096;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The HPACK-encoded response headers `:status: 200` and `content-type: application/grpc`.
 const RESPONSE_HEADERS: &[u8] = b"\x88\x0f\x10\x10application/grpc";
+/// The HPACK-encoded response headers `:status: 415` and `content-type: text/plain`.
+const NOT_GRPC_HEADERS: &[u8] = b"\x08\x03415\x0f\x10\x0atext/plain";
 /// The HPACK-encoded trailer of a successful call, `grpc-status: 0`.
 const OK_TRAILERS: &[u8] = b"\x00\x0bgrpc-status\x010";
 
@@ -61,19 +68,8 @@ pub(super) enum Event<'a> {
     Opened { stream: u32, headers: RequestHeaders, end_stream: bool },
     /// Request data arrived. `end_stream` marks the end of the request.
     Data { stream: u32, bytes: &'a [u8], end_stream: bool },
-    /// The client canceled the stream.
+    /// The client canceled the stream, or caused a stream error.
     Reset { stream: u32 },
-}
-
-/// The request headers that the server uses.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct RequestHeaders {
-    pub(super) path: String,
-    /// The `grpc-encoding` header: the compression of messages.
-    pub(super) encoding: String,
-    pub(super) content_type: String,
-    /// Whether the request has an `Origin` header, which means that a browser sent it.
-    pub(super) has_origin: bool,
 }
 
 /// A stream whose response is not complete.
@@ -84,6 +80,10 @@ struct Stream {
     send_window: i64,
     /// Bytes received on this stream since the server last sent a `WINDOW_UPDATE` for it.
     received: u32,
+    /// The part of the request's `content-length` that has not been received yet.
+    remaining_length: Option<u64>,
+    /// The request is not a gRPC call, and gets an HTTP error when it is complete.
+    is_not_grpc: bool,
     /// The client has finished sending.
     is_half_closed: bool,
     has_sent_headers: bool,
@@ -111,6 +111,9 @@ pub(super) struct Http2 {
     continued: Option<PartialHeaders>,
     streams: Vec<Stream>,
     last: u32,
+    /// The highest ID of a stream that the server has reset. Frames for closed streams up to this ID
+    /// are ignored, because the client may have sent them before it received the reset.
+    last_reset: u32,
     /// The send window of the connection, in bytes. The next field is the send window with which
     /// each stream starts.
     send_window: i64,
@@ -127,7 +130,11 @@ pub(super) struct Http2 {
 impl Http2 {
     pub(super) fn new() -> Self {
         let mut settings = BytesMut::with_capacity(64);
-        for (name, value) in [(3_u16, u32::from(MAX_STREAMS)), (4, STREAM_WINDOW), (6, 16 * 1024)] {
+        for (name, value) in [
+            (setting::MAX_CONCURRENT_STREAMS, u32::from(MAX_STREAMS)),
+            (setting::INITIAL_WINDOW_SIZE, STREAM_WINDOW),
+            (setting::MAX_HEADER_LIST_SIZE, 16 * 1024),
+        ] {
             settings.put_u16(name);
             settings.put_u32(value);
         }
@@ -137,6 +144,7 @@ impl Http2 {
             continued: None,
             streams: Vec::new(),
             last: 0,
+            last_reset: 0,
             send_window: i64::from(INITIAL_WINDOW),
             initial_send_window: i64::from(INITIAL_WINDOW),
             received: 0,
@@ -194,21 +202,35 @@ impl Http2 {
                 self.streams.retain(|stream| stream.id != frame.stream);
                 return Ok(Some(Event::Reset { stream: frame.stream }));
             }
-            kind::SETTINGS if !frame.has(flag::ACK) => self.settings(frame)?,
-            kind::PING if !frame.has(flag::ACK) => {
-                let payload = frame.exactly::<8>()?;
-                frame::write(&mut self.out, kind::PING, flag::ACK, 0, &payload);
+            kind::SETTINGS | kind::PING | kind::GOAWAY if frame.stream != 0 => {
+                return Err(ErrorCode::Protocol);
             }
-            kind::WINDOW_UPDATE => self.handle_window_update(frame)?,
+            kind::SETTINGS if frame.has(flag::ACK) => {
+                frame.exactly::<0>()?;
+            }
+            kind::SETTINGS => self.settings(frame)?,
+            kind::PING => {
+                let payload = frame.exactly::<8>()?;
+                if !frame.has(flag::ACK) {
+                    frame::write(&mut self.out, kind::PING, flag::ACK, 0, &payload);
+                }
+            }
+            kind::PRIORITY => frame.check_priority(frame.exactly()?)?,
+            kind::GOAWAY if frame.payload.len() < 8 => return Err(ErrorCode::FrameSize),
+            kind::WINDOW_UPDATE => return self.handle_window_update(frame),
             kind::PUSH_PROMISE => return Err(ErrorCode::Protocol),
-            // Ignore PRIORITY, acknowledgments, GOAWAY and unknown frame types.
+            // Ignore unknown frame types, and GOAWAY, after which the client closes the connection.
             _ => {}
         }
         Ok(None)
     }
 
     fn check_stream_opened(&self, stream: u32) -> Result<(), ErrorCode> {
-        if stream == 0 || stream > self.last { Err(ErrorCode::Protocol) } else { Ok(()) }
+        if stream.is_multiple_of(2) || stream > self.last {
+            Err(ErrorCode::Protocol)
+        } else {
+            Ok(())
+        }
     }
 
     fn stream(&mut self, id: u32) -> Option<&mut Stream> {
@@ -227,16 +249,26 @@ impl Http2 {
             let received = std::mem::take(&mut self.received);
             self.send_window_update(0, received);
         }
-        // Ignore data for a stream that the server has ended. The client may not know that yet.
-        if self.stream(frame.stream).is_none() {
+        let Some(stream) = self.streams.iter_mut().find(|it| it.id == frame.stream) else {
+            if frame.stream > self.last_reset {
+                self.reset(frame.stream, ErrorCode::StreamClosed);
+            }
             return Ok(None);
+        };
+        if stream.is_half_closed {
+            return Err(ErrorCode::StreamClosed);
         }
-        if !bytes.is_empty() {
+        if let Some(remaining) = stream.remaining_length {
+            stream.remaining_length = remaining.checked_sub(bytes.len() as u64);
+            if stream.remaining_length.is_none_or(|remaining| end_stream && remaining > 0) {
+                return Ok(Some(self.fail_stream(frame.stream, ErrorCode::Protocol)));
+            }
+        }
+        if !bytes.is_empty() && !stream.is_not_grpc {
             self.idle_frames = self.idle_frames.saturating_sub(2);
         }
-        let Some(stream) = self.stream(frame.stream) else { return Ok(None) };
         stream.received += length;
-        if stream.is_half_closed || stream.received > STREAM_WINDOW {
+        if stream.received > STREAM_WINDOW {
             return Err(ErrorCode::FlowControl);
         }
         stream.is_half_closed = end_stream;
@@ -255,9 +287,12 @@ impl Http2 {
                 (partial.end_stream, std::borrow::Cow::Owned(partial.block))
             }
             None => {
-                let block = frame.unpadded()?;
-                let skipped = if frame.has(flag::PRIORITY) { 5 } else { 0 };
-                let block = block.get(skipped..).ok_or(ErrorCode::FrameSize)?;
+                let mut block = frame.unpadded()?;
+                if frame.has(flag::PRIORITY) {
+                    let (priority, rest) = block.split_first_chunk().ok_or(ErrorCode::FrameSize)?;
+                    frame.check_priority(*priority)?;
+                    block = rest;
+                }
                 (frame.has(flag::END_STREAM), std::borrow::Cow::Borrowed(block))
             }
         };
@@ -269,77 +304,61 @@ impl Http2 {
             self.continued = Some(PartialHeaders { stream: frame.stream, end_stream, block });
             return Ok(None);
         }
-        let (headers, size) = self.decode_headers(&block)?;
-        self.open(frame.stream, headers, size, end_stream)
+        // Decode even a block that is then ignored, because it can change the dynamic table.
+        let block = HeaderBlock::decode(&mut self.decoder, &block)?;
+        if frame.stream.is_multiple_of(2) {
+            Err(ErrorCode::Protocol)
+        } else if frame.stream > self.last {
+            Ok(self.open(frame.stream, block, end_stream))
+        } else {
+            self.trailers(frame.stream, &block, end_stream)
+        }
     }
 
-    /// Decodes an HPACK header block. Also returns its decoded size: the length of each name and
-    /// value, plus 32 bytes per field.
-    fn decode_headers(&mut self, block: &[u8]) -> Result<(RequestHeaders, usize), ErrorCode> {
-        let (mut headers, mut size) = (RequestHeaders::default(), 0);
-        let read = self.decoder.read(block, |name, value| {
-            size += name.len() + value.len() + 32;
-            let field = match name {
-                b":path" => &mut headers.path,
-                b"grpc-encoding" => &mut headers.encoding,
-                b"content-type" => &mut headers.content_type,
-                b"origin" => {
-                    headers.has_origin = true;
-                    return;
-                }
-                _ => return,
-            };
-            if size <= MAX_HEADER_BYTES {
-                *field = String::from_utf8_lossy(value).into_owned();
-            }
-        });
-        read.map(|()| (headers, size)).map_err(|_| ErrorCode::Compression)
-    }
-
-    fn open<'a>(
+    fn trailers<'a>(
         &mut self,
         id: u32,
-        headers: RequestHeaders,
-        size: usize,
+        block: &HeaderBlock,
         end_stream: bool,
     ) -> Result<Option<Event<'a>>, ErrorCode> {
-        if id <= self.last {
-            self.check_stream_opened(id)?;
-            let Some(stream) = self.stream(id) else { return Ok(None) };
-            if stream.is_half_closed || !end_stream {
-                return Err(ErrorCode::Protocol);
-            }
-            stream.is_half_closed = true;
-            return Ok(Some(Event::Data { stream: id, bytes: &[], end_stream }));
+        let Some(stream) = self.stream(id) else {
+            return if id <= self.last_reset { Ok(None) } else { Err(ErrorCode::Protocol) };
+        };
+        if stream.is_half_closed {
+            return Err(ErrorCode::StreamClosed);
         }
-        if id.is_multiple_of(2) {
+        if !end_stream {
             return Err(ErrorCode::Protocol);
         }
+        if !block.is_valid_as_trailers() || stream.remaining_length.is_some_and(|it| it > 0) {
+            return Ok(Some(self.fail_stream(id, ErrorCode::Protocol)));
+        }
+        stream.is_half_closed = true;
+        Ok(Some(Event::Data { stream: id, bytes: &[], end_stream }))
+    }
+
+    fn open<'a>(&mut self, id: u32, block: HeaderBlock, end_stream: bool) -> Option<Event<'a>> {
         self.last = id;
-        if self.streams.len() >= usize::from(MAX_STREAMS) || size > MAX_HEADER_BYTES {
-            // Reset only this stream and keep the connection. After `REFUSED_STREAM`, the client
-            // may retry.
-            self.reset(
-                id,
-                if size > MAX_HEADER_BYTES {
-                    ErrorCode::EnhanceYourCalm
-                } else {
-                    ErrorCode::RefusedStream
-                },
-            );
-            return Ok(None);
+        // After `REFUSED_STREAM`, the client may retry.
+        let is_full = self.streams.len() >= usize::from(MAX_STREAMS);
+        let refusal = is_full.then_some(ErrorCode::RefusedStream);
+        if let Some(reason) = block.request_error(end_stream).or(refusal) {
+            self.reset(id, reason);
+            return None;
         }
         self.streams.push(Stream {
             id,
             send_window: self.initial_send_window,
             received: 0,
+            remaining_length: block.content_length,
+            is_not_grpc: false,
             is_half_closed: end_stream,
             has_sent_headers: false,
             message: Message::default(),
             end: None,
             has_ended: false,
         });
-        Ok(Some(Event::Opened { stream: id, headers, end_stream }))
+        Some(Event::Opened { stream: id, headers: block.headers, end_stream })
     }
 
     fn settings(&mut self, frame: Frame<'_>) -> Result<(), ErrorCode> {
@@ -348,45 +367,58 @@ impl Http2 {
             return Err(ErrorCode::FrameSize);
         }
         for [high, low, a, b, c, d] in settings {
-            let (name, value) = (u16::from_be_bytes([*high, *low]), [*a, *b, *c, *d]);
-            if name == 1 {
-                self.is_table_reduced |= u32::from_be_bytes(value) < INITIAL_TABLE_BYTES;
-            }
-            // Setting 4 is `SETTINGS_INITIAL_WINDOW_SIZE`. The remaining settings concern features
-            // that this server does not use.
-            if name == 4 {
-                let send_window = i64::from(u32::from_be_bytes(value));
-                if send_window > MAX_WINDOW {
-                    return Err(ErrorCode::FlowControl);
+            let value = u32::from_be_bytes([*a, *b, *c, *d]);
+            match u16::from_be_bytes([*high, *low]) {
+                setting::HEADER_TABLE_SIZE => self.is_table_reduced |= value < INITIAL_TABLE_BYTES,
+                setting::ENABLE_PUSH if value > 1 => return Err(ErrorCode::Protocol),
+                setting::MAX_FRAME_SIZE if !setting::FRAME_SIZES.contains(&value) => {
+                    return Err(ErrorCode::Protocol);
                 }
-                let increment = send_window - self.initial_send_window;
-                self.initial_send_window = send_window;
-                self.streams
-                    .iter_mut()
-                    .try_for_each(|stream| add(&mut stream.send_window, increment))?;
+                setting::INITIAL_WINDOW_SIZE => {
+                    let increment = i64::from(value) - self.initial_send_window;
+                    add(&mut self.initial_send_window, increment)?;
+                    self.streams
+                        .iter_mut()
+                        .try_for_each(|stream| add(&mut stream.send_window, increment))?;
+                }
+                // The remaining settings concern features that this server does not use.
+                _ => {}
             }
         }
         frame::write(&mut self.out, kind::SETTINGS, flag::ACK, 0, &[]);
         Ok(())
     }
 
-    fn handle_window_update(&mut self, frame: Frame<'_>) -> Result<(), ErrorCode> {
+    fn handle_window_update<'a>(
+        &mut self,
+        frame: Frame<'_>,
+    ) -> Result<Option<Event<'a>>, ErrorCode> {
         let increment = i64::from(u32::from_be_bytes(frame.exactly::<4>()?) & !(1 << 31));
         if increment == 0 {
             return Err(ErrorCode::Protocol);
         }
         if frame.stream == 0 {
-            return add(&mut self.send_window, increment);
+            return add(&mut self.send_window, increment).map(|()| None);
         }
         self.check_stream_opened(frame.stream)?;
-        self.stream(frame.stream).map_or(Ok(()), |stream| add(&mut stream.send_window, increment))
+        let Some(stream) = self.stream(frame.stream) else { return Ok(None) };
+        let overflow = add(&mut stream.send_window, increment).err();
+        Ok(overflow.map(|reason| self.fail_stream(frame.stream, reason)))
     }
 
     fn send_window_update(&mut self, stream: u32, bytes: u32) {
         frame::write(&mut self.out, kind::WINDOW_UPDATE, 0, stream, &bytes.to_be_bytes());
     }
 
+    /// Ends an open stream with a stream error, and returns the event that cancels its call.
+    fn fail_stream<'a>(&mut self, id: u32, reason: ErrorCode) -> Event<'a> {
+        self.streams.retain(|stream| stream.id != id);
+        self.reset(id, reason);
+        Event::Reset { stream: id }
+    }
+
     fn reset(&mut self, stream: u32, reason: ErrorCode) {
+        self.last_reset = self.last_reset.max(stream);
         let reason = (reason as u32).to_be_bytes();
         frame::write(&mut self.out, kind::RST_STREAM, 0, stream, &reason);
     }

@@ -10,6 +10,7 @@ const HEADER_BYTES: usize = 9;
 pub(super) mod kind {
     pub(crate) const DATA: u8 = 0;
     pub(crate) const HEADERS: u8 = 1;
+    pub(crate) const PRIORITY: u8 = 2;
     pub(crate) const RST_STREAM: u8 = 3;
     pub(crate) const SETTINGS: u8 = 4;
     pub(crate) const PUSH_PROMISE: u8 = 5;
@@ -28,6 +29,19 @@ pub(super) mod flag {
     pub(crate) const PRIORITY: u8 = 32;
 }
 
+/// Setting identifiers (RFC 9113 §6.5.2).
+pub(super) mod setting {
+    pub(crate) const HEADER_TABLE_SIZE: u16 = 1;
+    pub(crate) const ENABLE_PUSH: u16 = 2;
+    pub(crate) const MAX_CONCURRENT_STREAMS: u16 = 3;
+    pub(crate) const INITIAL_WINDOW_SIZE: u16 = 4;
+    pub(crate) const MAX_FRAME_SIZE: u16 = 5;
+    pub(crate) const MAX_HEADER_LIST_SIZE: u16 = 6;
+
+    /// The valid values of [`MAX_FRAME_SIZE`].
+    pub(crate) const FRAME_SIZES: std::ops::Range<u32> = 1 << 14..1 << 24;
+}
+
 /// The error code with which a connection or stream ends (RFC 9113 §7).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ErrorCode {
@@ -37,6 +51,8 @@ pub(crate) enum ErrorCode {
     Protocol = 1,
     /// `FLOW_CONTROL_ERROR`: the client exceeded a flow control window.
     FlowControl = 3,
+    /// `STREAM_CLOSED`: the client sent a frame after it had ended the stream.
+    StreamClosed = 5,
     /// `FRAME_SIZE_ERROR`: a frame is too large or has the wrong size for its type.
     FrameSize = 6,
     /// `REFUSED_STREAM`: there are too many concurrent streams, and this one was not processed.
@@ -88,6 +104,13 @@ impl<'a> Frame<'a> {
         let (padding, rest) = self.payload.split_first().ok_or(ErrorCode::FrameSize)?;
         let length = rest.len().checked_sub(usize::from(*padding)).ok_or(ErrorCode::Protocol)?;
         rest.get(..length).ok_or(ErrorCode::Protocol)
+    }
+
+    /// Checks the frame's priority fields, which are otherwise unused. They must belong to a stream,
+    /// and that stream must not depend on itself (RFC 7540 §5.3.1).
+    pub(super) const fn check_priority(&self, [a, b, c, d, _]: [u8; 5]) -> Result<(), ErrorCode> {
+        let parent = u32::from_be_bytes([a, b, c, d]) & !(1 << 31);
+        if self.stream == 0 || self.stream == parent { Err(ErrorCode::Protocol) } else { Ok(()) }
     }
 
     /// Returns the payload, or a `FrameSize` error unless it has exactly `N` bytes.

@@ -55,6 +55,14 @@ impl Decoder {
         mut block: &[u8],
         mut field: impl FnMut(&[u8], &[u8]),
     ) -> Result<(), MalformedHeaders> {
+        // Table size updates are valid only at the start of a block (RFC 7541 §4.2).
+        while block.first().is_some_and(|first| first.leading_zeros() == 2) {
+            self.limit = integer(&mut block, 5)?;
+            if self.limit > TABLE_BYTES {
+                return Err(MalformedHeaders);
+            }
+            self.evict_for(0);
+        }
         while let Some(first) = block.first() {
             match first.leading_zeros() {
                 0 => {
@@ -62,35 +70,28 @@ impl Decoder {
                     field(name, value);
                 }
                 1 => {
-                    let entry = self.literal(&mut block, 6, &mut field)?;
-                    self.insert(entry);
+                    let name = self.literal_name(&mut block, 6)?;
+                    let value = read_string(&mut block)?;
+                    field(&name, &value);
+                    let (text, name_bytes) = ([&*name, &*value].concat().into(), name.len());
+                    self.insert(IndexedField { text, name_bytes });
                 }
-                2 => {
-                    self.limit = integer(&mut block, 5)?;
-                    if self.limit > TABLE_BYTES {
-                        return Err(MalformedHeaders);
-                    }
-                    self.evict_for(0);
-                }
-                _ => drop(self.literal(&mut block, 4, &mut field)?),
+                2 => return Err(MalformedHeaders),
+                _ => field(&self.literal_name(&mut block, 4)?, &read_string(&mut block)?),
             }
         }
         Ok(())
     }
 
-    fn literal(
-        &self,
-        block: &mut &[u8],
+    fn literal_name<'a, 'b: 'a>(
+        &'a self,
+        block: &mut &'b [u8],
         prefix: u32,
-        field: &mut impl FnMut(&[u8], &[u8]),
-    ) -> Result<IndexedField, MalformedHeaders> {
-        let name = match integer(block, prefix)? {
-            0 => read_string(block)?,
-            index => Cow::Borrowed(self.entry(index)?.0),
-        };
-        let value = read_string(block)?;
-        field(&name, &value);
-        Ok(IndexedField { text: [&*name, &*value].concat().into(), name_bytes: name.len() })
+    ) -> Result<Cow<'a, [u8]>, MalformedHeaders> {
+        match integer(block, prefix)? {
+            0 => read_string(block),
+            index => Ok(Cow::Borrowed(self.entry(index)?.0)),
+        }
     }
 
     fn entry(&self, index: usize) -> Result<(&[u8], &[u8]), MalformedHeaders> {
@@ -151,8 +152,8 @@ fn integer(block: &mut &[u8], prefix: u32) -> Result<usize, MalformedHeaders> {
     if value < mask {
         return Ok(value);
     }
-    // Read at most three continuation bytes. No valid index or length here needs more.
-    for shift in [0, 7, 14] {
+    // Read at most four continuation bytes, as the `h2` crate does.
+    for shift in [0, 7, 14, 21] {
         let byte = usize::from(next(block)?);
         value += (byte & 0x7f) << shift;
         if byte & 0x80 == 0 {
@@ -323,9 +324,18 @@ mod tests {
 
     #[test]
     fn decoder_rejects_malformed_blocks() {
-        for invalid in
-            ["80", "be", "ff", "ffff ffff ff00", "40", "4005 61", "0481 00", "3fff ffff 7f"]
-        {
+        for invalid in [
+            "80",
+            "be",
+            "ff",
+            "ffff ffff ff00",
+            "40",
+            "4005 61",
+            "0481 00",
+            "3fff ffff 7f",
+            "8220",
+            "8220 82",
+        ] {
             assert_eq!(read(&mut Decoder::new(), invalid), Err(MalformedHeaders), "{invalid}");
         }
     }

@@ -3,7 +3,9 @@
 use bytes::BytesMut;
 
 use super::frame::{self, ErrorCode, MAX_PAYLOAD, flag, kind};
-use super::{Http2, MAX_OUT, Message, OK_TRAILERS, RESPONSE_HEADERS, Status, Stream, hpack};
+use super::{
+    Http2, MAX_OUT, Message, NOT_GRPC_HEADERS, OK_TRAILERS, RESPONSE_HEADERS, Status, Stream, hpack,
+};
 
 /// Minimum payload size of a sent frame that counts as progress. Progress resets the count of
 /// client frames that `MAX_IDLE_FRAMES` limits.
@@ -66,6 +68,17 @@ impl Http2 {
         }
     }
 
+    /// Responds to a request that is not a gRPC call with HTTP 415, as the gRPC protocol recommends.
+    /// The response waits for the end of the request, so that the stream needs no reset, which an
+    /// HTTP client may report instead of the response.
+    pub(crate) fn reject_non_grpc(&mut self, id: u32, body: Message, status: Status) {
+        if let Some(stream) = self.stream(id) {
+            stream.is_not_grpc = true;
+            stream.message = body;
+            stream.end = Some(Err(status));
+        }
+    }
+
     /// Moves frames to the output buffer as flow control allows, one frame per stream in turn.
     pub(crate) fn advance(&mut self) {
         if self.out.capacity() == 0 && !self.streams.is_empty() && self.unsent() >= MAX_OUT {
@@ -83,6 +96,9 @@ impl Http2 {
                 );
                 if sent >= MIN_PROGRESS_BYTES {
                     self.idle_frames = 0;
+                }
+                if stream.has_ended && !stream.is_half_closed {
+                    self.last_reset = self.last_reset.max(stream.id);
                 }
                 is_moving |= sent > 0;
                 if self.out.len() >= MAX_OUT {
@@ -130,7 +146,8 @@ impl Stream {
     fn send_headers(&mut self, is_table_reduced: &mut bool, out: &mut BytesMut) {
         if !self.has_sent_headers {
             self.has_sent_headers = true;
-            let headers = [table_size(is_table_reduced), RESPONSE_HEADERS].concat();
+            let fields = if self.is_not_grpc { NOT_GRPC_HEADERS } else { RESPONSE_HEADERS };
+            let headers = [table_size(is_table_reduced), fields].concat();
             frame::write(out, kind::HEADERS, flag::END_HEADERS, self.id, &headers);
         }
     }
@@ -142,6 +159,12 @@ impl Stream {
         is_table_reduced: &mut bool,
         out: &mut BytesMut,
     ) -> usize {
+        if self.is_not_grpc {
+            if !self.is_half_closed {
+                return 0;
+            }
+            self.send_headers(is_table_reduced, out);
+        }
         if self.message.is_empty() {
             return self
                 .end

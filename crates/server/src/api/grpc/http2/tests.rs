@@ -103,6 +103,10 @@ fn error_status_sends_headers_and_resets_stream() {
     http2.end(1, Err(Status::new(GrpcCode::Unimplemented, "no")));
     let frames = written(&mut http2);
     assert_eq!(frames.iter().map(|it| (it.0, it.1)).collect::<Vec<_>>(), [(1, 5), (3, 0)]);
+    // The rest of the request may already be in transit.
+    let rest = [frame(kind::DATA, 0, 1, b"x"), headers(flag::END_STREAM, b"", &[])];
+    assert_eq!(feed(&mut http2, &rest.concat()), Ok(vec![]));
+    assert_eq!(written(&mut http2), []);
 }
 
 #[test]
@@ -192,11 +196,121 @@ fn protocol_violation_returns_its_error_code() {
         (with(&started, frame(kind::DATA, 0, 1, b"x")), ErrorCode::Protocol),
         (with(&started, frame(kind::CONTINUATION, 0, 3, b"x")), ErrorCode::Protocol),
         (with(&open, open.clone()), ErrorCode::Protocol),
-        (with(&request(1), frame(kind::DATA, 0, 1, b"x")), ErrorCode::FlowControl),
+        (with(&request(1), frame(kind::DATA, 0, 1, b"x")), ErrorCode::StreamClosed),
+        (with(&request(1), request(1)), ErrorCode::StreamClosed),
+        (with(&request(5), request(3)), ErrorCode::Protocol),
+        (with(&request(3), window_update(2, 1)), ErrorCode::Protocol),
+        (
+            [open.clone(), frame(kind::RST_STREAM, 0, 1, &[0; 4]), request(1)].concat(),
+            ErrorCode::Protocol,
+        ),
+        (frame(kind::SETTINGS, 0, 1, &[]), ErrorCode::Protocol),
+        (frame(kind::SETTINGS, flag::ACK, 0, &[0; 6]), ErrorCode::FrameSize),
+        (frame(kind::SETTINGS, 0, 0, &[0, 2, 0, 0, 0, 2]), ErrorCode::Protocol),
+        (frame(kind::SETTINGS, 0, 0, &[0, 5, 0, 0, 0x3f, 0xff]), ErrorCode::Protocol),
+        (frame(kind::SETTINGS, 0, 0, &[0, 5, 1, 0, 0, 0]), ErrorCode::Protocol),
+        (frame(kind::PING, 0, 1, &[0; 8]), ErrorCode::Protocol),
+        (frame(kind::PING, flag::ACK, 0, &[0; 7]), ErrorCode::FrameSize),
+        (frame(kind::GOAWAY, 0, 1, &[0; 8]), ErrorCode::Protocol),
+        (frame(kind::GOAWAY, 0, 0, &[0; 7]), ErrorCode::FrameSize),
+        (frame(kind::PRIORITY, 0, 0, &[0, 0, 0, 1, 0]), ErrorCode::Protocol),
+        (frame(kind::PRIORITY, 0, 1, &[0x80, 0, 0, 1, 0]), ErrorCode::Protocol),
+        (frame(kind::PRIORITY, 0, 1, &[0; 4]), ErrorCode::FrameSize),
+        (frame(kind::HEADERS, flag::PRIORITY, 1, &[0, 0, 0, 1, 0]), ErrorCode::Protocol),
     ] {
         assert_eq!(feed(&mut connected(), &bytes), Err(reason), "{bytes:x?}");
     }
     assert_eq!(feed(&mut Http2::new(), b"GET / HTTP/1.1\r\n"), Err(ErrorCode::Protocol));
+}
+
+/// Returns a HEADERS frame for stream 1 with the encoded fields `start`, followed by `fields`.
+fn headers(flags: u8, start: &[u8], fields: &[(&str, &str)]) -> Vec<u8> {
+    let mut block = start.to_vec();
+    for (name, value) in fields {
+        hpack::write(&mut block, name, value);
+    }
+    frame(kind::HEADERS, flag::END_HEADERS | flags, 1, &block)
+}
+
+/// Asserts that the frames reset stream 1, cancel its call, and leave the connection usable.
+fn assert_stream_error(frames: &[&[u8]], reason: ErrorCode) {
+    let mut http2 = connected();
+    let events = feed(&mut http2, &frames.concat()).unwrap();
+    assert!(events.last().is_none_or(|it| it == "1 reset"), "{events:?} {frames:x?}");
+    assert!(http2.is_idle());
+    let in_transit = [frame(kind::DATA, 0, 1, b"x"), headers(flag::END_STREAM, b"", &[])];
+    assert_eq!(feed(&mut http2, &in_transit.concat()), Ok(vec![]));
+    assert_eq!(http2.out, frame(kind::RST_STREAM, 0, 1, &(reason as u32).to_be_bytes()));
+    assert_eq!(feed(&mut http2, &request(3)).unwrap(), ["3 opened /p true"]);
+}
+
+#[test]
+fn malformed_headers_reset_only_their_stream() {
+    for fields in [
+        &[(":unknown", "x")][..],
+        &[(":status", "200")],
+        &[(":method", "POST")],
+        &[(":scheme", "http")],
+        &[(":path", "/p")],
+        &[("a", "b"), (":authority", "x")],
+        &[("Upper", "x")],
+        &[("", "x")],
+        &[("a b", "x")],
+        &[("a", "x\r\ny")],
+        &[("connection", "keep-alive")],
+        &[("te", "trailers, deflate")],
+        &[("content-length", "+1")],
+        &[("content-length", "1"), ("content-length", "2")],
+    ] {
+        assert_stream_error(&[&headers(0, REQUEST_HEADERS, fields)], ErrorCode::Protocol);
+    }
+    // No method, no scheme, no path, and an empty path.
+    for block in [&b"\x86\x84"[..], b"\x83\x84", b"\x83\x86", b"\x83\x86\x04\x00"] {
+        assert_stream_error(&[&headers(0, block, &[])], ErrorCode::Protocol);
+    }
+}
+
+#[test]
+fn body_must_match_content_length() {
+    let start = |flags| headers(flags, REQUEST_HEADERS, &[("content-length", "2")]);
+    let last = frame(kind::DATA, flag::END_STREAM, 1, b"x");
+    assert_stream_error(&[&start(flag::END_STREAM)], ErrorCode::Protocol);
+    for next in [&last, &frame(kind::DATA, 0, 1, b"xyz"), &headers(flag::END_STREAM, b"", &[])] {
+        assert_stream_error(&[&start(0), next], ErrorCode::Protocol);
+    }
+    let exact = [start(0), frame(kind::DATA, flag::PADDED, 1, b"\x01x\0"), last].concat();
+    assert_eq!(feed(&mut connected(), &exact).unwrap()[2], "1 data 1 true");
+}
+
+#[test]
+fn invalid_frame_on_stream_cancels_its_call() {
+    let open = headers(0, REQUEST_HEADERS, &[]);
+    assert_stream_error(&[&open, &request(1)], ErrorCode::Protocol);
+    assert_stream_error(&[&open, &window_update(1, (1 << 31) - 1)], ErrorCode::FlowControl);
+    let cancel = frame(kind::RST_STREAM, 0, 1, &[0; 4]);
+    assert_stream_error(&[&open, &cancel, &frame(kind::DATA, 0, 1, b"x")], ErrorCode::StreamClosed);
+}
+
+#[test]
+fn provoked_resets_close_connection() {
+    let mut http2 = connected();
+    let malformed = |number| frame(kind::HEADERS, flag::END_HEADERS, 2 * number + 1, b"\x83");
+    let flood: Vec<u8> = (0..MAX_IDLE_FRAMES).flat_map(malformed).collect();
+    assert_eq!(feed(&mut http2, &flood), Err(ErrorCode::EnhanceYourCalm));
+}
+
+#[test]
+fn non_grpc_request_gets_415_after_it_ends() {
+    let mut http2 = connected();
+    feed(&mut http2, &headers(0, REQUEST_HEADERS, &[])).unwrap();
+    http2.reject_non_grpc(1, Bytes::from("no").into(), Status::new(GrpcCode::Internal, "no"));
+    assert_eq!(written(&mut http2), []);
+    feed(&mut http2, &frame(kind::DATA, flag::END_STREAM, 1, b"x")).unwrap();
+    http2.advance();
+    let fields = loona_hpack::Decoder::new().decode(&http2.out[9..][..NOT_GRPC_HEADERS.len()]);
+    assert_eq!(fields.unwrap()[0], (b":status".to_vec(), b"415".to_vec()));
+    let frames: Vec<_> = written(&mut http2).iter().map(|it| (it.0, it.1)).collect();
+    assert_eq!(frames, [(kind::HEADERS, 4), (kind::DATA, 0), (kind::HEADERS, 5)]);
 }
 
 #[test]

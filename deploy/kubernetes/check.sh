@@ -136,7 +136,7 @@ podAnnotations: {prometheus.io/scrape: "true"}
 nodeSelector: {disk: ssd}
 tolerations: [{key: dedicated, operator: Exists}]
 priorityClassName: important
-upgrade: {timeoutSeconds: 600, minReadySeconds: 10, podAnnotations: {sidecar.istio.io/inject: "false"}}
+upgrade: {holdFeatureLevel: true, timeoutSeconds: 600, minReadySeconds: 10, podAnnotations: {sidecar.istio.io/inject: "false"}}
 tls: {existingSecret: certificate}
 backup: {url: "s3://backups/quorate", s3Endpoint: "https://s3.example.invalid", existingSecret: s3}
 extraVolumes: [{name: ldap, secret: {secretName: ldap}}]
@@ -149,6 +149,7 @@ check 'chart: three initial members with five replicas' \
   contains 'value: quorate-0.quorate-peers:7848,quorate-1.quorate-peers:7848,quorate-2.quorate-peers:7848$' all
 check 'chart: TLS switches the probes to HTTPS' contains 'voter=true", port: http, scheme: HTTPS' all
 check 'chart: TLS switches the scale-down job to HTTPS' contains '--server=https://quorate.default.svc:8848$' all
+check 'chart: a variable holds the feature level' contains 'name: QUORATE_HOLD_FEATURE_LEVEL$' all
 check 'chart: S3 credentials are mounted' contains 'mountPath: /run/secrets/quorate-s3,' all
 check 'chart: the MCP Registry API gets its namespaces' contains 'value: "approved,public"$' all
 check 'chart: the MCP Registry API has its own Service' contains 'name: quorate-mcp-registry$' all

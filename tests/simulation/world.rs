@@ -233,6 +233,7 @@ impl World {
             join_only: false,
             ready_without_leader: false,
             command: "quorate cluster".to_owned(),
+            hold_feature_level: false,
             auto_replace: false,
             auto_replace_after: Duration::from_secs(30),
             history: HistoryRetention::default(),

@@ -29,10 +29,12 @@ pub(crate) mod handshake_schedule;
 pub(crate) mod incarnations;
 pub(crate) mod join;
 pub(crate) mod leader_eligibility;
+pub(crate) mod level_reports;
 mod progress;
 pub(crate) mod reconcile;
 pub(crate) mod transfer;
 pub(crate) mod voter_health;
 
 pub use self::change_request::{MembershipChange, MembershipError};
+pub use self::feature_level::{UpgradeError, UpgradeStatus};
 pub use crate::node::version::{FEATURE_LEVEL, RELEASE};

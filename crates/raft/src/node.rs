@@ -19,6 +19,7 @@ pub(crate) mod compaction;
 pub mod connection_limit;
 pub mod data_dir_layout;
 mod encryption_operations;
+mod feature_level_operations;
 pub mod history_retention;
 pub mod identity;
 pub(crate) mod identity_store;
@@ -319,7 +320,7 @@ impl Node {
     }
 
     /// Waits until the cluster reaches a feature level, and returns whether it did by the deadline.
-    /// Returns early if a member is known not to support the level.
+    /// Returns early if a member is known to hold the level or not to support it.
     pub async fn wait_for_level(&self, required: u32, deadline: Instant) -> bool {
         let NodeContext { peers, replica, .. } = &self.inner.context;
         wait_for_level(peers, replica, required, deadline).await

@@ -98,6 +98,8 @@ pub(crate) struct Settings {
     pub(crate) auto_replace: bool,
     /// Time for which a voter must have been unreachable before `auto_replace` replaces it.
     pub(crate) auto_replace_after: Duration,
+    /// Keep the feature level until an operator finishes the upgrade.
+    pub(crate) hold_feature_level: bool,
     /// Retention of the configuration history.
     pub(crate) history: HistoryRetention,
     /// Keys for encryption at rest.
@@ -297,6 +299,7 @@ impl Settings {
             ready_without_leader: stays_ready.unwrap_or(false),
             auto_replace,
             auto_replace_after,
+            hold_feature_level: reader.value("hold_feature_level", units::parse_bool) == Some(true),
             history,
             ai,
             auth,

@@ -68,6 +68,9 @@ upgrade:
   # Replace outdated pods one at a time after each upgrade and rollback, with a hook Job. If false,
   # pods keep their image and settings until you evict them.
   automatic: true
+  # Keep the feature level after an upgrade, so that `helm rollback` works until you run
+  # `quorate cluster finish-upgrade`.
+  holdFeatureLevel: false
   # Time limit for replacing all pods. Give Helm's --timeout at least one minute per replica.
   timeoutSeconds: 1800
   # Seconds for which all pods must be ready before the next one is replaced. It must cover the time for

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, Role, assert_holds, wait_until};
+use crate::harness::{
+    Client, Cluster, Key, Options, READY_TIMEOUT, Role, assert_holds, wait_until,
+};
 
 /// The time for which a test watches for an unwanted bootstrap. It is long enough for one to happen.
 const OBSERVATION_PERIOD: Duration = Duration::from_secs(3);
@@ -79,14 +81,69 @@ async fn check_history_of_writes_during_bootstrap() {
     cluster.node(2).start();
     let keys = futures_util::future::join_all((0..30).map(publish)).await;
     cluster.wait_converged().await;
-    for Key { data_id, group } in keys {
-        let path = format!("/nacos/v1/cs/history?search=accurate&dataId={data_id}&group={group}");
-        let response = cluster.client(0).get_path(&path).await.unwrap();
-        let page: serde_json::Value = serde_json::from_slice(&response.body).unwrap();
-        let oldest = page["pageItems"].as_array().unwrap().last();
-        let operation = oldest.and_then(|entry| entry["opType"].as_str());
-        assert_eq!(operation.map(str::trim), Some("I"), "{data_id}: {page}");
+    for key in keys {
+        assert_creation_in_history(cluster.client(0), &key).await;
     }
+}
+
+async fn assert_creation_in_history(client: &Client, Key { data_id, group }: &Key) {
+    let path = format!("/nacos/v1/cs/history?search=accurate&dataId={data_id}&group={group}");
+    let response = client.get_path(&path).await.unwrap();
+    let page: serde_json::Value = serde_json::from_slice(&response.body).unwrap();
+    let oldest = page["pageItems"].as_array().unwrap().last();
+    let operation = oldest.and_then(|entry| entry["opType"].as_str());
+    assert_eq!(operation.map(str::trim), Some("I"), "{data_id}: {page}");
+}
+
+/// Asserts that the running nodes record their first write, and that the stopped one can return.
+async fn assert_first_write_has_history(mut cluster: Cluster, writer: usize) {
+    let key = Key::new("first");
+    wait_until("an acknowledged write", READY_TIMEOUT, async || {
+        cluster.client(writer).publish(&key, "x").await.is_acknowledged().then_some(())
+    })
+    .await;
+    cluster.start_all();
+    cluster.wait_ready().await;
+    cluster.wait_converged().await;
+    assert_creation_in_history(cluster.client(writer), &key).await;
+}
+
+#[tokio::test]
+async fn first_write_has_history_if_member_dies_before_handshake() {
+    let mut cluster = Cluster::prepare(3, &Options::default()).await;
+    let mut ids = Vec::new();
+    for at in [0, 1] {
+        cluster.node(at).start();
+        cluster.nodes()[at].wait_responding().await;
+        ids.push(cluster.client(at).state().await.unwrap().node_id);
+    }
+    // The node with the lowest ID bootstraps the cluster, so choose another one.
+    let dying = usize::from(ids[1] > ids[0]);
+    cluster.node(dying).kill();
+    cluster.node(dying).crash_at(Some("cluster-id"));
+    cluster.start_all();
+    cluster.node(dying).wait_exit(READY_TIMEOUT).await;
+    cluster.node(dying).crash_at(None);
+    assert_first_write_has_history(cluster, 2).await;
+}
+
+#[tokio::test]
+async fn first_write_has_history_if_only_majority_returns_after_bootstrap() {
+    let mut cluster = Cluster::prepare(3, &Options::default()).await;
+    (0..3).for_each(|at| cluster.node(at).crash_at(Some("first-level")));
+    cluster.start_all();
+    let leader = wait_until("the first leader to crash", READY_TIMEOUT, || {
+        std::future::ready((0..3).find(|at| cluster.node(*at).has_exited()))
+    })
+    .await;
+    for at in 0..3 {
+        cluster.node(at).kill();
+        cluster.node(at).crash_at(None);
+    }
+    // The restarted nodes do not know the release of the third.
+    cluster.node(leader).start();
+    cluster.node((leader + 1) % 3).start();
+    assert_first_write_has_history(cluster, leader).await;
 }
 
 #[tokio::test]

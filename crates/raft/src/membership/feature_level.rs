@@ -1,113 +1,172 @@
-//! Computes the highest feature level that all members support, and waits for the cluster to reach
-//! a level. [`super::reconcile`] raises the level.
+//! Decides which feature level the members allow, and waits for the cluster to reach a level.
+//! [`super::reconcile`] raises the level, unless a member holds it.
 
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use futures_util::future::join_all;
 use quorate_core::model::history;
 use quorate_core::time::Revision;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
-use super::current_leader::Leadership;
-use crate::error::ProposeError;
+use super::handshake::Handshaker;
+use super::level_reports::LevelReport;
+use crate::error::{ProposeError, ReadError};
 use crate::node::state_machine::Replica;
 use crate::node::version::FEATURE_LEVEL;
 use crate::peer::pool::PeerPool;
 use crate::types::NodeId;
 
-/// Maximum time for which a new cluster with a leader delays writes. A member that fails before its
-/// handshake holds the feature level back until it returns, and writes must not wait that long.
-const MAX_FIRST_LEVEL_WAIT: Duration = Duration::from_secs(2);
+/// Interval at which a waiting request looks for new reports while no entry is applied.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Returns the highest feature level that all `nodes` support. A node that has not reported its
-/// level in a handshake counts as level 1.
-pub(super) fn common_level(peers: &PeerPool, nodes: impl Iterator<Item = NodeId>) -> u32 {
-    let level = |id| {
-        if id == peers.id {
-            FEATURE_LEVEL
-        } else {
-            peers.incarnations.member(id).map_or(1, |handshaken| handshaken.1)
+/// One node's view of an upgrade.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UpgradeStatus {
+    /// The feature level that all members support, if it is higher than the cluster's.
+    pub pending_level: Option<u32>,
+    /// The peer addresses of the members that have `hold_feature_level` set.
+    pub held_by: Vec<String>,
+}
+
+/// The reason why an upgrade was not finished.
+#[derive(Debug, thiserror::Error)]
+pub enum UpgradeError {
+    /// The member at this peer address did not report its release. Nothing was changed.
+    #[error("cannot finish the upgrade: member {0} is unreachable; start or remove it")]
+    Unreachable(String),
+    /// The member at this peer address supports a lower level than another. Nothing was changed.
+    #[error("cannot finish the upgrade: member {0} runs an older release; upgrade it first")]
+    NotUpgraded(String),
+    /// This node could not confirm the membership. Nothing was changed.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The write failed, or its outcome is unknown. It is safe to retry.
+    #[error(transparent)]
+    Write(#[from] ProposeError),
+}
+
+#[derive(Debug)]
+struct MemberLevel {
+    id: NodeId,
+    address: String,
+    report: Option<LevelReport>,
+}
+
+/// The reports of all members, including learners and this node.
+#[derive(Debug)]
+pub(crate) struct MemberLevels(Vec<MemberLevel>);
+
+impl MemberLevels {
+    /// Lists the members with only this node's report.
+    pub(crate) fn unknown(peers: &PeerPool) -> Self {
+        let own = LevelReport { supported: FEATURE_LEVEL, holds: peers.local.holds_level };
+        let members = peers.members().into_iter().map(|it| MemberLevel {
+            id: it.id,
+            address: peers.address_of(it.id, &it.member.peer),
+            report: (it.id == peers.id).then_some(own),
+        });
+        Self(members.collect())
+    }
+
+    /// Lists the members with their last reports to this process.
+    pub(crate) fn last_reported(peers: &PeerPool) -> Self {
+        let mut levels = Self::unknown(peers);
+        for member in &mut levels.0 {
+            member.report = member.report.or_else(|| peers.levels.get(member.id));
         }
-    };
-    nodes.map(level).min().unwrap_or(1)
+        levels
+    }
+
+    /// Asks each member without a report for one. An unreachable member remains without.
+    pub(crate) async fn query_missing(&mut self, handshaker: &Handshaker) {
+        let mut queries = Vec::new();
+        for member in self.0.iter_mut().filter(|it| it.report.is_none()) {
+            queries.push(async move {
+                let reply = handshaker.hello(&member.address).await.ok();
+                member.report = reply.filter(|it| it.node_id == member.id).as_ref().map(Into::into);
+            });
+        }
+        join_all(queries).await;
+    }
+
+    fn reports(&self) -> impl Iterator<Item = LevelReport> {
+        self.0.iter().filter_map(|it| it.report)
+    }
+
+    /// Returns the highest level that all members with a report support.
+    pub(super) fn lowest_reported(&self) -> u32 {
+        self.reports().map(|it| it.supported).fold(FEATURE_LEVEL, u32::min)
+    }
+
+    /// Returns the highest level that all members support. One without a report counts as level 1.
+    pub(super) fn common(&self) -> u32 {
+        self.0.iter().map(|it| it.report.map_or(1, |it| it.supported)).min().unwrap_or(1)
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.reports().any(|it| it.holds)
+    }
+
+    pub(crate) fn status(self, current: u32) -> UpgradeStatus {
+        let pending_level = Some(self.common()).filter(|level| *level > current);
+        let holders = self.0.into_iter().filter(|it| it.report.is_some_and(|it| it.holds));
+        UpgradeStatus { pending_level, held_by: holders.map(|it| it.address).collect() }
+    }
+
+    /// Returns the level that finishes an upgrade, or `None` if no member reports one above
+    /// `current`.
+    pub(crate) fn final_level(self, current: u32) -> Result<Option<u32>, UpgradeError> {
+        let highest = self.reports().map(|it| it.supported).fold(current, u32::max);
+        if highest == current {
+            return Ok(None);
+        }
+        for MemberLevel { address, report, .. } in self.0 {
+            let Some(report) = report else { return Err(UpgradeError::Unreachable(address)) };
+            if report.supported < highest {
+                return Err(UpgradeError::NotUpgraded(address));
+            }
+        }
+        Ok(Some(highest))
+    }
 }
 
 /// Waits until the cluster has committed feature level `required`, and returns whether it did by
-/// the deadline. Returns false early if a member is known not to support that level. A new cluster
-/// raises its level shortly after all handshakes complete.
+/// the deadline. Returns false early if a member is known to hold the level or not to support it.
 pub(crate) async fn wait_for_level(
     peers: &PeerPool,
     replica: &Replica,
     required: u32,
     deadline: Instant,
 ) -> bool {
-    let progress = &replica.progress;
-    while replica.feature_level() < required {
-        let members = peers.others().into_iter();
-        let mut handshaken = members.filter_map(|it| peers.incarnations.member(it.id));
-        if handshaken.any(|(_, level)| level < required) {
-            return false;
+    let is_blocked = || {
+        let levels = MemberLevels::last_reported(peers);
+        levels.lowest_reported() < required || levels.is_held() && !replica.store.is_new_cluster()
+    };
+    wait_until(replica, deadline, || replica.feature_level() >= required || is_blocked()).await;
+    replica.feature_level() >= required
+}
+
+/// Waits until a new cluster has its first level, so that writes are recorded in the history, or
+/// until a member turns out to run a release without history. Returns false at the deadline.
+pub(crate) async fn wait_for_history(
+    peers: &PeerPool,
+    replica: &Replica,
+    deadline: Instant,
+) -> bool {
+    let is_unsupported = || MemberLevels::last_reported(peers).lowest_reported() < history::LEVEL;
+    wait_until(replica, deadline, || !replica.store.is_new_cluster() || is_unsupported()).await;
+    // A write that is sent after its deadline would have an unknown outcome.
+    Instant::now() < deadline
+}
+
+/// Waits until a condition on the applied state or the reports holds, or until the deadline.
+pub(super) async fn wait_until(replica: &Replica, deadline: Instant, is_done: impl Fn() -> bool) {
+    while !is_done() && Instant::now() < deadline {
+        let next = Revision(replica.progress.applied().0 + 1);
+        // Check again, because the awaited entry may have been applied just before `next` was read.
+        if !is_done() {
+            let recheck = deadline.min(Instant::now() + RECHECK_INTERVAL);
+            let _elapsed = timeout_at(recheck, replica.progress.wait_for(next)).await;
         }
-        let next = Revision(progress.applied().0 + 1);
-        if replica.feature_level() < required
-            && tokio::time::timeout_at(deadline, progress.wait_for(next)).await.is_err()
-        {
-            return false;
-        }
-    }
-    true
-}
-
-/// The delay of a new cluster's writes until it has a feature level. A write that precedes the
-/// first level in the log gets no history entry.
-#[derive(Debug, Default)]
-pub(crate) struct FirstLevelWait {
-    /// The end of the delay in the current term. All writes share it, so later ones do not wait
-    /// again.
-    until: Mutex<Option<(u64, Instant)>>,
-}
-
-impl FirstLevelWait {
-    /// Waits for a leader, and then up to [`MAX_FIRST_LEVEL_WAIT`] until the cluster records
-    /// history.
-    ///
-    /// # Errors
-    /// [`ProposeError::NoLeader`] if the leader's first level is still pending at the deadline.
-    pub(crate) async fn wait(
-        &self,
-        peers: &PeerPool,
-        replica: &Replica,
-        leadership: &Leadership,
-        deadline: Instant,
-    ) -> Result<(), ProposeError> {
-        let mut leaders = leadership.subscribe();
-        let elected = tokio::time::timeout_at(deadline, leaders.wait_for(Option::is_some)).await;
-        let term = elected.ok().and_then(|leader| Some(leader.ok()?.as_ref()?.term));
-        // Without a leader, let the proposer fail, because it also reports a full disk.
-        let Some(term) = term else { return Ok(()) };
-        wait_for_level(peers, replica, history::LEVEL, self.end_in(term).min(deadline)).await;
-        // A write that is sent after its deadline would have an unknown outcome.
-        if Instant::now() < deadline { Ok(()) } else { Err(ProposeError::NoLeader) }
-    }
-
-    /// Returns the end of the delay, which starts with the first write of a term.
-    fn end_in(&self, term: u64) -> Instant {
-        let mut until = self.until.lock();
-        until.take_if(|(started_in, _)| *started_in < term);
-        until.get_or_insert_with(|| (term, Instant::now() + MAX_FIRST_LEVEL_WAIT)).1
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn first_level_wait_restarts_only_in_later_term() {
-        let (wait, begin) = (FirstLevelWait::default(), Instant::now());
-        assert_eq!(wait.end_in(2), begin + MAX_FIRST_LEVEL_WAIT);
-        tokio::time::advance(MAX_FIRST_LEVEL_WAIT).await;
-        assert_eq!([wait.end_in(2), wait.end_in(1)], [Instant::now(); 2]);
-        assert_eq!(wait.end_in(3), Instant::now() + MAX_FIRST_LEVEL_WAIT);
     }
 }

@@ -94,6 +94,8 @@ impl Handshaker {
         let reply = self.local.hello(cluster, address).await;
         self.peer_statuses.record_hello(address, &reply);
         let reply = reply?;
+        let members = self.peers.stored_membership();
+        self.peers.levels.record(&reply, |id| members.membership().get_node(id).is_some());
         if let Some(clocks) =
             reply.clocks.filter(|_| cluster.is_some() && reply.cluster_id == cluster)
         {
@@ -164,6 +166,7 @@ impl Handshaker {
             term_starts: self.replica.term_starts.all().iter().map(log_id_to_wire).collect(),
             run: Some(self.local.incarnation_to_wire()),
             feature_level: FEATURE_LEVEL,
+            holds_level: self.local.holds_level,
             refused: rejection.map(|reason| reason.to_string()).unwrap_or_default(),
             release: RELEASE.to_owned(),
             members: local_info.members,

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::change::MembershipChanger;
 use super::change_request::ChangeOutcome;
 use super::current_leader::Leadership;
-use super::feature_level::common_level;
+use super::feature_level::{MemberLevels, wait_until};
 use super::handshake::Handshaker;
 use super::handshake::state::LocalNode;
 use super::progress::MemberProgress;
@@ -119,7 +119,7 @@ impl Reconciler {
             let members = self.peers.stored_membership();
             let failed = match self.next_step(&members, led_since).await {
                 Some(step) => self.apply_step(step, &members).await,
-                None => self.raise_level(&members).await,
+                None => self.raise_level().await,
             };
             let remedy = "check that all members are reachable and have disk space; the leader retries \
                  automatically";
@@ -259,15 +259,38 @@ impl Reconciler {
         })
     }
 
-    /// Raises the cluster's feature level to the highest one that all members support. Returns an
-    /// error message if that fails.
-    async fn raise_level(&self, members: &StoredMembership) -> Option<String> {
-        let common = common_level(&self.peers, members.membership().nodes().map(|(id, _)| *id));
+    /// Raises the cluster's feature level to the highest one that all members support. A member's hold
+    /// prevents this, except in a new cluster. Returns an error message if the write fails.
+    async fn raise_level(&self) -> Option<String> {
+        // An existing cluster looks new to a leader that has not applied its log yet.
+        let term = self.leadership.current().as_ref()?.term;
+        let is_caught_up = || {
+            let applied = self.replica.store.with_state(|state| state.header().applied);
+            applied.is_some_and(|(applied_term, _)| applied_term >= term)
+        };
+        if self.replica.store.is_new_cluster() {
+            wait_until(&self.replica, Instant::now() + RECONCILE_INTERVAL, is_caught_up).await;
+            if !is_caught_up() {
+                return None;
+            }
+        }
+        let mut levels = MemberLevels::last_reported(&self.peers);
+        let is_new =
+            self.replica.store.is_new_cluster() && self.identity.was_created_with_auth().await;
+        let common = if is_new {
+            quorate_core::failpoint::point("first-level");
+            // Writes wait for the first level, so a member that has failed must not delay it. The
+            // node that bootstrapped the cluster has every member's report, unless it restarted.
+            levels.query_missing(&self.handshaker).await;
+            levels.lowest_reported()
+        } else if levels.is_held() {
+            return None;
+        } else {
+            levels.common()
+        };
         if common <= self.replica.feature_level() {
             return None;
         }
-        let is_new =
-            self.replica.store.is_new_cluster() && self.identity.was_created_with_auth().await;
         let raise = if is_new && common >= AUTH_LEVEL {
             Command::Bootstrap { level: common }
         } else {

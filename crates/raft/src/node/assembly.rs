@@ -28,7 +28,6 @@ use crate::membership::bootstrap::Bootstrapper;
 use crate::membership::change::MembershipChanger;
 use crate::membership::conflict::ConflictDetector;
 use crate::membership::conflict::resolve::ConflictResolver;
-use crate::membership::feature_level::FirstLevelWait;
 use crate::membership::handshake::Handshaker;
 use crate::membership::handshake_schedule::MemberProber;
 use crate::membership::join::JoinHandler;
@@ -53,7 +52,7 @@ pub(super) struct NodeState {
     pub(super) readiness: Arc<Readiness>,
     pub(super) transfer: Arc<LeaderTransfer>,
     pub(super) proposer: Arc<Proposer>,
-    pub(super) first_level: FirstLevelWait,
+    pub(super) handshaker: Arc<Handshaker>,
     pub(super) reader: ConsistentReader,
     pub(super) changer: Arc<MembershipChanger>,
     pub(super) conflicts: ConflictResolver,
@@ -148,7 +147,7 @@ impl NodeState {
             readiness,
             transfer,
             proposer,
-            first_level: FirstLevelWait::default(),
+            handshaker: Arc::clone(&handshaker),
             reader: ConsistentReader::new(&context, &read_index),
             conflicts: ConflictResolver::new(&context, &handshaker, &changer),
             changer,

@@ -40,6 +40,7 @@ impl IdentityStore {
 
     /// Persists a cluster ID unless the node already has one. Returns the ID in effect.
     pub(crate) async fn join_cluster(&self, cluster: u64) -> Result<u64, IdentityError> {
+        quorate_core::failpoint::point("cluster-id");
         let set = move |identity: &mut Identity| match identity.cluster_id() {
             Some(_) => Ok(()),
             None => identity.set_cluster(cluster),

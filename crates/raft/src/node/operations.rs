@@ -46,17 +46,6 @@ impl Node {
         self.inner.proposer.propose_encoded(encode_command(command), deadline).await
     }
 
-    /// Delays a write to a new cluster until that cluster records history.
-    async fn wait_for_first_level(&self, deadline: Instant) -> Result<(), ProposeError> {
-        let NodeContext { peers, replica, leadership, tasks, .. } = &self.inner.context;
-        if !replica.store.is_new_cluster() {
-            return Ok(());
-        }
-        // Box the rare path, so that it does not enlarge the future of every write.
-        let wait = self.inner.first_level.wait(peers, replica, leadership, deadline);
-        Box::pin(tasks.run_until_stopped(wait)).await.ok_or(ProposeError::Stopped)?
-    }
-
     /// Returns the cluster's current date: the wall-clock time that most members agree on.
     #[must_use]
     pub fn date(&self) -> LogTime {

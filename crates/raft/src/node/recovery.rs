@@ -358,6 +358,7 @@ mod tests {
             join_only: false,
             ready_without_leader: false,
             command: "quorate cluster".to_owned(),
+            hold_feature_level: false,
             auto_replace: false,
             history: crate::node::history_retention::HistoryRetention::default(),
             auto_replace_after: Duration::ZERO,

@@ -34,6 +34,8 @@ pub struct NodeSettings {
     pub auto_replace: bool,
     /// Time for which a voter must be unreachable before it is replaced automatically.
     pub auto_replace_after: Duration,
+    /// Whether to keep the leader from raising the feature level of an existing cluster.
+    pub hold_feature_level: bool,
     /// History retention limits.
     pub history: HistoryRetention,
     /// The cluster secrets. Every peer call is checked against all of them, and this node presents

@@ -191,6 +191,7 @@ fn local_node(
         member: settings.local_member.clone(),
         peers: sorted(&settings.peers),
         join_only: settings.join_only,
+        holds_level: settings.hold_feature_level,
         command: settings.command.clone(),
         credentials: credentials.clone(),
         keyring: Arc::clone(&settings.keyring),

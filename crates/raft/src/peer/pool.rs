@@ -12,6 +12,7 @@ use super::round_trips::RoundTrips;
 use super::{Client, client};
 use crate::membership::handshake::state::LocalNode;
 use crate::membership::incarnations::Incarnations;
+use crate::membership::level_reports::LevelReports;
 use crate::node::state_machine::Raft;
 use crate::node::timing::Timing;
 use crate::types::{Member, Membership, NodeId, StoredMembership};
@@ -32,6 +33,7 @@ pub(crate) struct PeerPool {
     /// The cluster ID, set when the node bootstraps or joins a cluster.
     pub(crate) cluster: Arc<OnceLock<u64>>,
     pub(crate) incarnations: Arc<Incarnations>,
+    pub(crate) levels: LevelReports,
     pub(crate) round_trips: RoundTrips,
     raft: Raft,
     /// The cached client of each peer, with the address that it connects to.
@@ -53,8 +55,8 @@ impl PeerPool {
         raft: Raft,
     ) -> Self {
         let id = local.credentials.node_id;
-        let (round_trips, clients) = Default::default();
-        Self { id, local, cluster, incarnations, round_trips, raft, clients }
+        let (levels, round_trips, clients) = Default::default();
+        Self { id, local, cluster, incarnations, levels, round_trips, raft, clients }
     }
 
     /// Returns the latest membership in this node's log, which may not be committed yet.

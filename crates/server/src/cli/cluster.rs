@@ -66,6 +66,9 @@ impl ClusterCommand {
                 return Ok(self.output(&response, text));
             }
             ClusterAction::Keep => server.post_json("/quorate/v1/cluster/keep", &()).await?,
+            ClusterAction::FinishUpgrade => {
+                server.post_json("/quorate/v1/cluster/finish-upgrade", &()).await?
+            }
             ClusterAction::Add { address, learner, wait } => {
                 add_member(&server, address, *learner, wait.timeout).await?
             }

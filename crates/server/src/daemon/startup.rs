@@ -273,6 +273,7 @@ fn node_settings(
         command,
         auto_replace: settings.auto_replace,
         auto_replace_after: settings.auto_replace_after,
+        hold_feature_level: settings.hold_feature_level,
         history: settings.history,
         secrets: secret_texts(settings),
         certificates: settings.peer_tls.as_ref().map(|tls| tls.certificates.clone()),

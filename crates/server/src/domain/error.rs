@@ -283,7 +283,10 @@ impl OperationError {
             | Self::InvalidNote
             | Self::OverCapacity { .. }
             | Self::History => self.to_string(),
-            Self::FeatureLevel { .. } => format!("{self}; upgrade all members first"),
+            Self::FeatureLevel { .. } => format!(
+                "{self}; upgrade all members first, and run `quorate cluster finish-upgrade` if \
+                 the level is held"
+            ),
             Self::Superseded { subject } => format!("data publish outcome unknown, key={subject}"),
             Self::Propose { subject, cause } => propose_message(subject, cause),
             Self::Read(cause) => read_message(cause),

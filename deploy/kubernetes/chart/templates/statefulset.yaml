@@ -114,6 +114,11 @@ spec:
             # A pod that restarts with an empty volume replaces its previous member automatically.
             - name: QUORATE_AUTO_REPLACE
               value: "true"
+            {{- if .Values.upgrade.holdFeatureLevel }}
+            # An older image ignores an unknown variable, but rejects an unknown key in the settings file.
+            - name: QUORATE_HOLD_FEATURE_LEVEL
+              value: "true"
+            {{- end }}
             - name: QUORATE_CLUSTER_SECRET_FILE
               value: /run/secrets/quorate/cluster-secret
             - name: QUORATE_FIRST_PASSWORD_FILE

@@ -25,6 +25,8 @@ pub(crate) struct LocalNode {
     /// The addresses in the `peers` setting, sorted.
     pub(crate) peers: Vec<String>,
     pub(crate) join_only: bool,
+    /// The `hold_feature_level` setting.
+    pub(crate) holds_level: bool,
     /// The start of a CLI command that addresses this node when run on its host, such as `quorate
     /// cluster`. Alarms use it to suggest commands.
     pub(crate) command: String,

@@ -101,7 +101,7 @@ impl ApiErrorCode {
         }
     }
 
-    const fn for_proposal(cause: &ProposeError) -> Self {
+    pub(crate) const fn for_proposal(cause: &ProposeError) -> Self {
         match cause {
             ProposeError::NoLeader => Self::NoLeader,
             ProposeError::NoMajority { .. } => Self::NoQuorum,

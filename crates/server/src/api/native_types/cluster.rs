@@ -94,6 +94,12 @@ pub(crate) struct ClusterStatus {
     pub(crate) leader_http: Option<String>,
     pub(crate) is_ready: bool,
     pub(crate) feature_level: u32,
+    /// The feature level that all members support, if it is higher than the cluster's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pending_feature_level: Option<u32>,
+    /// The peer addresses of the members that have `hold_feature_level` set.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) feature_level_held_by: Vec<String>,
     pub(crate) last_index: Option<u64>,
     pub(crate) commit_index: Option<u64>,
     pub(crate) applied_index: Option<u64>,

@@ -69,6 +69,8 @@ pub(crate) enum ClusterAction {
     },
     /// Keep the contacted node as its own cluster although its peers belong to other clusters
     Keep,
+    /// Raise a held feature level after all members are upgraded; this cannot be undone
+    FinishUpgrade,
     /// Take a Raft snapshot on the contacted node; for a backup, use `quorate backup`
     Snapshot,
     /// Compare the state hashes of all members; exit with 1 on a problem

@@ -32,6 +32,13 @@ pub(super) fn format_status(status: &ClusterStatus, contacted: &ClusterStatus) -
         ("configs", status.configs.to_string()),
         ("feature level", status.feature_level.to_string()),
     ];
+    if !status.feature_level_held_by.is_empty() {
+        fields.push(("level held by", status.feature_level_held_by.join(", ")));
+        if let Some(level) = status.pending_feature_level {
+            let advice = "run `quorate cluster finish-upgrade`, or roll back";
+            fields.push(("upgrade", format!("feature level {level} is pending: {advice}")));
+        }
+    }
     if !contacted.waits_for.is_empty() {
         fields.push(("waiting for", contacted.waits_for.join(", ")));
     }

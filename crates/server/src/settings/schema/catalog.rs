@@ -201,6 +201,9 @@ settings! {
         "ready_without_leader" "ready-without-leader" "QUORATE_READY_WITHOUT_LEADER" "" "false"
             "Pass readiness probes while the node has data but no leader. Use it on a learner that \
              serves reads in another region. Its data can then be stale, and writes fail.";
+        "hold_feature_level" "hold-feature-level" "QUORATE_HOLD_FEATURE_LEVEL" "" "false"
+            "Keep the cluster's feature level after an upgrade, so that you can roll back until \
+             you run `quorate cluster finish-upgrade`. One member with this setting is enough.";
         "auto_replace" "auto-replace" "QUORATE_AUTO_REPLACE" "" "true"
             "Replace a voter that lost its disk with the empty node at the same address. All \
              other voters must be healthy. Only the leader's value is used.";

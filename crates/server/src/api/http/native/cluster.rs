@@ -7,6 +7,7 @@
 mod backup;
 mod encryption;
 mod scheduled_backups;
+mod upgrade;
 
 use std::net::IpAddr;
 
@@ -53,6 +54,8 @@ pub(crate) enum ClusterRoute {
     Join,
     /// `POST /quorate/v1/cluster/keep`: resolves a cluster ID conflict by keeping this node's data.
     Keep,
+    /// `POST /quorate/v1/cluster/finish-upgrade`: raises a held feature level.
+    FinishUpgrade,
     /// `POST /quorate/v1/backup`: creates a backup.
     BeginBackup,
     /// `GET /quorate/v1/backup?name=…&offset=…&length=…`: downloads a byte range of a backup.
@@ -107,7 +110,7 @@ where
         is_allowed || signature.is_some_and(|given| app.auth.verify_signature(&signed, given));
     if !is_allowed {
         return if is_open {
-            json(StatusCode::OK, &PLAIN_JSON, &describe(&app.node.status()).redacted())
+            json(StatusCode::OK, &PLAIN_JSON, &describe(&app).redacted())
         } else {
             forbidden(LOCAL_OR_SECRET_REQUIRED, path)
         };
@@ -121,7 +124,7 @@ where
 async fn run(app: &App, route: ClusterRoute, parts: &Parts, bytes: &[u8]) -> Response {
     let (path, query) = (parts.uri.path(), parts.uri.query().unwrap_or_default());
     match route {
-        ClusterRoute::Status => json(StatusCode::OK, &PLAIN_JSON, &describe(&app.node.status())),
+        ClusterRoute::Status => json(StatusCode::OK, &PLAIN_JSON, &describe(app)),
         ClusterRoute::Change => match serde_json::from_slice::<MembersChange>(bytes) {
             Ok(change) => change_membership(app, change).await,
             Err(error) => error_page(StatusCode::BAD_REQUEST, &error.to_string(), path),
@@ -146,6 +149,7 @@ async fn run(app: &App, route: ClusterRoute, parts: &Parts, bytes: &[u8]) -> Res
         ClusterRoute::Keep => {
             conflict_response(app.node.keep_data().await.map(|result| (None, result)), path)
         }
+        ClusterRoute::FinishUpgrade => upgrade::finish(app, path).await,
         ClusterRoute::BeginBackup => backup::begin(app, query, path).await,
         ClusterRoute::BackupPart => backup::part(app, query, path).await,
         ClusterRoute::Backups => scheduled_backups::report(app, query, path).await,
@@ -221,7 +225,8 @@ impl ClusterStatus {
     }
 }
 
-fn describe(status: &Status) -> ClusterStatus {
+fn describe(app: &App) -> ClusterStatus {
+    let (status, upgrade) = (app.node.status(), app.node.upgrade_status());
     let leader = status.members.iter().find(|it| Some(it.id) == status.leader);
     let member = |it: &MemberStatus| MemberBody {
         id: HexId(it.id),
@@ -251,6 +256,8 @@ fn describe(status: &Status) -> ClusterStatus {
         leader_http: leader.map(|it| it.member.http.clone()),
         is_ready: status.is_ready,
         feature_level: status.feature_level,
+        pending_feature_level: upgrade.pending_level,
+        feature_level_held_by: upgrade.held_by,
         last_index: status.last_index,
         commit_index: status.commit_index,
         applied_index: status.applied_index,

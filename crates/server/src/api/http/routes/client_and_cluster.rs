@@ -63,6 +63,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/cluster" Native Cluster(ClusterRoute::Status), read(Area::Members);
     POST Root "/quorate/v1/cluster/change" Native Cluster(ClusterRoute::Change), write(Area::Members);
     POST Root "/quorate/v1/cluster/check" Native Cluster(ClusterRoute::Check), write(Area::Operations);
+    POST Root "/quorate/v1/cluster/finish-upgrade" Native Cluster(ClusterRoute::FinishUpgrade), write(Area::Members);
     POST Root "/quorate/v1/cluster/join" Native Cluster(ClusterRoute::Join), write(Area::Members);
     POST Root "/quorate/v1/cluster/keep" Native Cluster(ClusterRoute::Keep), write(Area::Members);
     GET Root "/quorate/v1/cluster/replication" Native View(ViewRoute::Replication), read(Area::Members);

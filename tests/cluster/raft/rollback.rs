@@ -1,0 +1,162 @@
+//! Upgrades all nodes, rolls all of them back, and upgrades them again. `tests/upgrade/run` runs
+//! these tests with the binaries of earlier releases.
+
+use quorate_raft::membership::FEATURE_LEVEL;
+use serde_json::Value;
+
+use super::held_upgrade::{hold_level, wait_for_pending_level};
+use super::upgrade::{feature_level, write_all_kinds};
+use crate::auth::fixture::{
+    AuthCluster, FORBIDDEN, PASSWORD, UNAUTHENTICATED, admin_ok, config_path, log_in,
+};
+use crate::harness::{
+    Cluster, Options, QUORATE, READY_TIMEOUT, Writers, cluster_command, quorate, wait_until,
+};
+
+fn old_binary() -> String {
+    std::env::var("QUORATE_OLD_BIN").expect("QUORATE_OLD_BIN, which tests/upgrade/run sets")
+}
+
+async fn start_old(options: &Options) -> Cluster {
+    let mut cluster = Cluster::prepare(3, options).await;
+    for at in 0..3 {
+        cluster.node(at).set_binary(&old_binary());
+        hold_level(cluster.node(at));
+    }
+    cluster.start_all();
+    cluster.wait_ready().await;
+    cluster
+}
+
+/// Restarts a node with another binary. Node 1 is killed, so that each release also recovers from a
+/// crash of the other.
+async fn replace_binary(cluster: &mut Cluster, at: usize, binary: &str) {
+    if at == 1 {
+        cluster.node(at).kill();
+    } else {
+        cluster.node(at).stop().await;
+    }
+    cluster.node(at).set_binary(binary);
+    cluster.node(at).start();
+    cluster.wait_ready().await;
+}
+
+#[tokio::test]
+#[ignore = "long: needs an earlier release's binary; run tests/upgrade/run"]
+async fn held_level_allows_rollback_of_all_nodes() {
+    let mut cluster = start_old(&Options::small_log().long_write_deadline()).await;
+    let old_level = wait_until("the first feature level", READY_TIMEOUT, async || {
+        Some(feature_level(&cluster, 0).await).filter(|level| *level > 1)
+    })
+    .await;
+    let has_new_level = old_level < u64::from(FEATURE_LEVEL);
+    let writers = Writers::start(&cluster.clients(), 2);
+    for binary in [QUORATE, &old_binary(), QUORATE] {
+        for at in 0..3 {
+            replace_binary(&mut cluster, at, binary).await;
+            writers.progress(100, READY_TIMEOUT).await;
+            if has_new_level && binary == QUORATE && at == 0 {
+                let error = cluster_command(cluster.client(0), &["finish-upgrade"]).await;
+                assert!(error.expect_failure().contains("runs an older release"));
+            }
+        }
+        if has_new_level && binary == QUORATE {
+            wait_for_pending_level(&cluster).await;
+        }
+        write_all_kinds(&cluster).await;
+        cluster_command(cluster.client(0), &["snapshot"]).await.expect_success();
+        cluster_command(cluster.client(0), &["check"]).await.expect_success();
+        assert_eq!(feature_level(&cluster, 0).await, old_level);
+    }
+    cluster_command(cluster.client(0), &["finish-upgrade"]).await.expect_success();
+    cluster.wait_for_feature_level().await;
+    let history = writers.stop().await;
+    cluster.wait_converged().await;
+    for client in cluster.clients() {
+        history.check(&client).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "long: needs an earlier release's binary; run tests/upgrade/run"]
+async fn authenticated_cluster_loses_nothing() {
+    upgrade_and_roll_back(Options::small_log()).await;
+}
+
+#[tokio::test]
+#[ignore = "long: needs an earlier release's binary; run tests/upgrade/run"]
+async fn encrypted_cluster_loses_nothing() {
+    let home = tempfile::tempdir().unwrap();
+    let keys = home.path().join("keys");
+    let keys = keys.to_str().unwrap();
+    quorate(&["encryption", "keygen", "k1", "--out", keys]).await.expect_success();
+    let auth =
+        upgrade_and_roll_back(Options::small_log().with("--encryption-key-file", keys)).await;
+    assert_eq!(auth.cluster.client(0).metric("quorate_encryption_enabled").await.unwrap(), 1.0);
+}
+
+async fn upgrade_and_roll_back(options: Options) -> AuthCluster {
+    let home = tempfile::tempdir().unwrap();
+    let password = home.path().join("password");
+    let cluster = start_old(&AuthCluster::options(&home, options.long_write_deadline())).await;
+    let mut auth = AuthCluster::from_cluster(cluster, home).await;
+    // The background writers do not log in.
+    admin_ok(&auth.cluster, &["role", "grant", "anonymous", "public:*:*", "rw"]).await;
+    auth.wait_applied().await;
+    for (stage, binary) in [QUORATE, &old_binary(), QUORATE].into_iter().enumerate() {
+        let writers = Writers::start(&auth.cluster.clients(), 2);
+        for at in 0..3 {
+            replace_binary(&mut auth.cluster, at, binary).await;
+            writers.progress(100, READY_TIMEOUT).await;
+        }
+        let history = writers.stop().await;
+        let (user, password) = (format!("user-{stage}"), password.to_str().unwrap());
+        admin_ok(&auth.cluster, &["user", "add", &user, "--password-file", password]).await;
+        for number in 0..CONFIGS_PER_STAGE {
+            let (path, content) = config(stage, number);
+            let publish = format!("{path}&content={content}");
+            assert_eq!(auth.request_as("dev", "POST", &publish).await.1, "true");
+        }
+        admin_ok(&auth.cluster, &["cluster", "snapshot"]).await;
+        auth.wait_applied().await;
+        admin_ok(&auth.cluster, &["cluster", "check"]).await;
+        for client in auth.cluster.clients() {
+            history.check(&client).await;
+        }
+        for earlier in 0..=stage {
+            assert_stage_data(&auth, earlier).await;
+        }
+    }
+    for node in auth.cluster.nodes() {
+        assert!(!node.data_dir().join("sled.bad.1").exists(), "a release rejected the store");
+    }
+    auth
+}
+
+/// The configs of one stage fill more than one log segment.
+const CONFIGS_PER_STAGE: usize = 40;
+
+/// Returns the path and the content of a config.
+fn config(stage: usize, number: usize) -> (String, String) {
+    let name = format!("stage-{stage}-{number:02}");
+    (config_path("dev", &name), name.repeat(900))
+}
+
+/// Asserts that every node has a stage's user, configs and history, and accepts the first token.
+async fn assert_stage_data(auth: &AuthCluster, stage: usize) {
+    let token = [("accessToken", auth.token("dev"))];
+    for client in auth.cluster.clients() {
+        assert!(log_in(&client, &format!("user-{stage}"), PASSWORD).await.is_some());
+        for number in 0..CONFIGS_PER_STAGE {
+            let (path, content) = config(stage, number);
+            assert_eq!(client.get_with(&path, &token).await.unwrap().text(), content, "{path}");
+            let path = path.replace("configs?", "history?search=accurate&");
+            let page = client.get_with(&path, &token).await.unwrap();
+            let page: Value = serde_json::from_slice(&page.body).unwrap();
+            assert_eq!(page["totalCount"], 1, "{path}: {page}");
+        }
+    }
+    let (path, _) = config(stage, 0);
+    auth.assert_denied("", "GET", &path, UNAUTHENTICATED).await;
+    auth.assert_denied("one", "GET", &path, FORBIDDEN).await;
+}

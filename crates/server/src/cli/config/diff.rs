@@ -1,10 +1,15 @@
 //! Unified diffs, as `diff -u` prints them.
 
 use std::io::IsTerminal;
+use std::time::Duration;
 
 use similar::TextDiff;
 
 use crate::cli::output::escape_control_chars;
+
+/// Maximum time to search for the shortest diff, which is quadratic. After that, the diff is still
+/// correct, but shows some unchanged lines as replaced.
+const MAX_SEARCH_TIME: Duration = Duration::from_secs(1);
 
 /// One of the two texts of a diff.
 #[derive(Clone, Copy)]
@@ -21,7 +26,7 @@ impl<'a> DiffSide<'a> {
 
 /// Returns the diff with three lines of context, or "" if the texts are equal.
 pub(in crate::cli) fn unified_diff(before: DiffSide<'_>, after: DiffSide<'_>) -> String {
-    let diff = TextDiff::from_lines(before.text, after.text);
+    let diff = TextDiff::configure().timeout(MAX_SEARCH_TIME).diff_lines(before.text, after.text);
     let text = diff.unified_diff().context_radius(3).header(before.label, after.label).to_string();
     let is_plain = std::env::var_os("NO_COLOR").is_some_and(|set| !set.is_empty());
     match std::io::stdout().is_terminal() {
@@ -49,6 +54,14 @@ fn colored(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Without the time limit, this takes 10^11 comparisons.
+    #[test]
+    fn diff_is_complete_when_every_line_of_long_text_changes() {
+        let lines = |prefix| (0..300_000).map(|n| format!("{prefix}{n}\n")).collect::<String>();
+        let diff = unified_diff(DiffSide::new("a", &lines("x")), DiffSide::new("b", &lines("y")));
+        assert_eq!(["-x", "+y"].map(|start| diff.matches(start).count()), [300_000; 2]);
+    }
 
     #[test]
     fn diff_shows_changed_lines() {

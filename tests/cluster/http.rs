@@ -1,6 +1,7 @@
 //! Tests of the HTTP server: request handling, proxies, the console and the query API.
 
 mod console;
+mod costly_input;
 mod error_codes;
 mod query_api;
 mod request_handling;

@@ -2,12 +2,14 @@
 //!
 //! - [`form`], [`lenient_json`], [`boolean`]: request parameters.
 //! - [`base64`], [`date`], [`format`](mod@format), [`text_encoding`]: Base64, dates, numbers and text files.
+//! - [`bounded_json`], [`yaml_cost`]: memory limits for parsing.
 //! - [`glob`], [`line_column`]: wildcard patterns and positions in text.
 //! - [`archive`], [`properties`]: Nacos's ZIP archives and Java properties files.
 
 pub(crate) mod archive;
 pub(crate) mod base64;
 pub(crate) mod boolean;
+pub(crate) mod bounded_json;
 pub(crate) mod date;
 pub(crate) mod form;
 pub(crate) mod glob;
@@ -19,3 +21,4 @@ pub(crate) mod line_column;
 pub(crate) mod name_filter;
 pub(crate) mod properties;
 pub(crate) mod text_encoding;
+pub(crate) mod yaml_cost;

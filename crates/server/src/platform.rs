@@ -4,7 +4,7 @@
 //! - [`http_client`]: outbound HTTP requests.
 //! - [`backup_storage`]: directories and S3 buckets for scheduled backups.
 //! - [`key_file`]: the keys for encryption at rest.
-//! - [`blocking`]: CPU-heavy work outside the request threads.
+//! - [`blocking`], [`work_queue`]: CPU-heavy work outside the request threads.
 //! - [`clock`], [`cpu_stats`]: wall-clock time and CPU usage.
 //! - [`fd_limit`], [`memory_budget`]: limits on file descriptors and buffered bytes.
 
@@ -17,3 +17,4 @@ pub(crate) mod http_client;
 pub(crate) mod key_file;
 pub(crate) mod memory_budget;
 pub(crate) mod tls;
+pub(crate) mod work_queue;

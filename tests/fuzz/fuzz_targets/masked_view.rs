@@ -8,9 +8,11 @@ use libfuzzer_sys::fuzz_target;
 // The modules have the same paths as in the server, because they import each other.
 #[path = "../../../crates/server/src/codec"]
 mod codec {
+    pub(crate) mod bounded_json;
     pub(crate) mod glob;
     pub(crate) mod line_column;
     pub(crate) mod properties;
+    pub(crate) mod yaml_cost;
 }
 
 #[path = "../../../crates/server/src/domain"]
@@ -24,6 +26,7 @@ mod domain {
         pub(crate) mod validation {
             mod redaction;
             pub(crate) mod syntax;
+            mod toml_cost;
         }
     }
 }

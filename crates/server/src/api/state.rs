@@ -26,6 +26,7 @@ use crate::domain::scan_cancellation::{CancelGuard, Cancellation};
 use crate::domain::traffic_history::TrafficSeries;
 use crate::platform::memory_budget::Budget;
 use crate::platform::tls::Tls;
+use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass, WorkError};
 use crate::settings::{AiSettings, BackupSettings, ProxyHeader};
 use crate::telemetry::metrics::Metrics;
 
@@ -274,6 +275,21 @@ impl App {
             scan(&app, &cancellation)
         });
         scanned.await.map_err(|_| ScanError::Internal)
+    }
+
+    /// Like [`Self::scan_blocking`], for a query that parses stored documents in the work queue.
+    pub(crate) async fn scan_documents<T: Send + 'static>(
+        &self,
+        scan: impl FnOnce(&Self, &Cancellation) -> T + Send + 'static,
+    ) -> Result<T, ScanError> {
+        let cancel_guard = CancelGuard::default();
+        let (app, cancellation) = (self.clone(), cancel_guard.cancellation());
+        let job =
+            WORK_QUEUE.run(WorkClass::Query, 0, LARGE_MEMORY, move || scan(&app, &cancellation));
+        job.await.map_err(|error| match error {
+            WorkError::Overloaded => ScanError::Overloaded,
+            WorkError::Interrupted => ScanError::Internal,
+        })
     }
 
     pub(crate) fn deadline(&self) -> Instant {

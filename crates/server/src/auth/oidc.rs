@@ -18,11 +18,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use jsonwebtoken::dangerous::insecure_decode_claims;
 use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::{Algorithm, Header, Validation, decode, decode_header};
+use jsonwebtoken::{Algorithm, Header, Validation, decode};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use quorate_core::store::State;
@@ -39,6 +41,7 @@ use self::discovery::{Discovery, Keys};
 pub(crate) use self::http_client::ProviderUrl;
 use super::records::{self, Issuer};
 use super::{Auth, AuthUnavailable};
+use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 
 /// Maximum age of cached keys.
 const KEY_TTL: Duration = Duration::from_hours(24);
@@ -138,7 +141,7 @@ impl OidcKeyCache {
 
     /// Returns whether a token is a JWT signed with an algorithm that is accepted from providers.
     pub(super) fn is_provider_token(token: &str) -> bool {
-        let algorithm = decode_header(token).ok().map(|header| header.alg);
+        let algorithm = unverified_header(token).map(|header| header.alg);
         algorithm.is_some_and(|it| [Algorithm::RS256, Algorithm::ES256].contains(&it))
     }
 
@@ -152,7 +155,7 @@ impl OidcKeyCache {
         issuers: &[Issuer],
         now: Instant,
     ) -> Result<IssuerClaims, &'static str> {
-        let (Ok(header), Some(iss)) = (decode_header(token), unverified_issuer(token)) else {
+        let (Some(header), Some(iss)) = (unverified_header(token), unverified_issuer(token)) else {
             return Err("token invalid!");
         };
         let audiences: Vec<_> = issuers
@@ -372,6 +375,13 @@ impl Auth {
     pub(crate) async fn run_oidc_key_fetches(&self) {
         self.oidc_keys.run_fetches().await;
     }
+}
+
+/// Returns a token's header. Anyone can send one, and its unknown fields are parsed into a tree.
+fn unverified_header(token: &str) -> Option<Header> {
+    const MAX_HEADER_BYTES: usize = 64 << 10;
+    let header = token.rsplitn(3, '.').nth(2).filter(|it| it.len() <= MAX_HEADER_BYTES)?;
+    bounded_json::parse(&BASE64_URL_SAFE_NO_PAD.decode(header).ok()?, REQUEST_MEMORY).ok()
 }
 
 /// Returns a token's `iss` claim without verifying the token.

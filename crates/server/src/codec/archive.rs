@@ -22,6 +22,7 @@ use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, DateTime, ZipArchive, ZipWriter};
 
 use self::entries::{ArchiveEntry, Entries};
+use super::yaml_cost::{self, YamlOutput};
 
 const OLD_METADATA: &str = ".meta.yml";
 const METADATA: &str = ".metadata.yml";
@@ -36,6 +37,9 @@ const MAX_ENTRIES: usize = 20_000;
 
 /// Maximum number of YAML nodes in `.metadata.yml`. A configuration has up to seven fields.
 const MAX_NODES: usize = 16 * MAX_ENTRIES;
+
+/// Maximum memory for parsing `.metadata.yml`.
+const METADATA_MEMORY: usize = 64 << 20;
 
 /// Maximum decompressed size of an entry, in bytes: 10 Mi UTF-16 code units encoded as UTF-8.
 const MAX_ENTRY_BYTES: usize = 30 * 1024 * 1024;
@@ -153,6 +157,7 @@ pub(crate) fn read(
     bytes: &[u8],
     reserve: &mut dyn FnMut(usize) -> bool,
 ) -> Result<Archive, ArchiveError> {
+    entries::check_count(bytes)?;
     let Ok(mut zip) = ZipArchive::new(Cursor::new(bytes)) else { return Ok(Archive::default()) };
     let Entries { mut files, system_files, root, mut tags } = entries::read(&mut zip, reserve)?;
     let position = |name: &&str| files.iter().position(|entry| entry.name == *name);
@@ -194,6 +199,9 @@ fn read_old(files: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, Archive
         };
         if apps.insert(key, app).is_some_and(|other| other != app) {
             return Err(ArchiveError::Metadata(format!("{key} has two different values")));
+        }
+        if apps.len() > MAX_NODES {
+            return Err(ArchiveError::too_many_entries());
         }
     }
     let mut archive = Archive::default();
@@ -252,8 +260,15 @@ struct MetadataRow {
 
 /// Reads the files of an archive that has `.metadata.yml`.
 fn read_new(files: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, ArchiveError> {
+    yaml_cost::check(metadata, YamlOutput::Tree, METADATA_MEMORY)
+        .map_err(|limit| ArchiveError::Metadata(limit.to_string()))?;
     let options = serde_saphyr::options! {
-        budget: serde_saphyr::budget! { max_nodes: MAX_NODES, max_events: 2 * MAX_NODES },
+        budget: serde_saphyr::budget! {
+            max_nodes: MAX_NODES,
+            max_events: 2 * MAX_NODES,
+            // The items outlive this call, so aliases may add little to the reserved memory.
+            max_total_scalar_bytes: 4 * metadata.len() + (64 << 10),
+        },
     };
     // As in Nacos, the top-level key can have any name.
     let document: BTreeMap<String, Vec<MetadataRow>> =

@@ -12,6 +12,14 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 /// Maximum number of parameters in a request, as in Nacos's servlet container.
 pub(crate) const MAX_PAIRS: usize = 10_000;
 
+/// Maximum number of items in a comma-separated list. A parsed item is many times its text's size.
+pub(crate) const MAX_LIST_ITEMS: usize = 100_000;
+
+/// Returns whether a comma-separated list has more than [`MAX_LIST_ITEMS`] items.
+pub(crate) fn is_long_list(text: &str) -> bool {
+    memchr_iter(b',', text.as_bytes()).nth(MAX_LIST_ITEMS - 1).is_some()
+}
+
 /// The reason parameters cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FormError {
@@ -21,6 +29,8 @@ pub(crate) enum FormError {
     Multipart,
     /// There are more than [`MAX_PAIRS`] parameters.
     Count,
+    /// A list has more than [`MAX_LIST_ITEMS`] items.
+    LongList,
 }
 
 /// A request body that holds parameters.
@@ -107,10 +117,11 @@ impl<'a> FormParams<'a> {
     /// Returns all values of a parameter joined with commas, or `None` if it is absent.
     ///
     /// # Errors
-    /// One of the values is not percent-encoded UTF-8.
+    /// One of the values is not percent-encoded UTF-8, or the list is too long.
     pub(crate) fn list(&self, name: &str) -> Result<Option<String>, FormError> {
         let values = self.all(name).collect::<Result<Vec<_>, _>>()?;
-        Ok((!values.is_empty()).then(|| values.join(",")))
+        let list = (!values.is_empty()).then(|| values.join(","));
+        if list.as_deref().is_some_and(is_long_list) { Err(FormError::LongList) } else { Ok(list) }
     }
 
     /// Returns the first non-blank value of the named parameters, or an empty string.

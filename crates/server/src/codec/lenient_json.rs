@@ -7,7 +7,7 @@ use std::fmt;
 use std::ops::Range;
 
 use bytes::Bytes;
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
 /// The fields of a JSON object, as byte ranges of their names and values.
@@ -29,6 +29,11 @@ enum FieldName {
 /// times larger than its JSON.
 const MAX_OBJECTS: usize = 20_000;
 
+/// Maximum number of fields of a request, which stay in memory while it is handled.
+const MAX_REQUEST_FIELDS: usize = 1000;
+/// Maximum number of fields in a nested object or in all objects of an array, and of array items.
+const MAX_MEMBERS: usize = 400_000;
+
 /// The reason a request body cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum JsonError {
@@ -36,23 +41,25 @@ pub(crate) enum JsonError {
     Malformed,
     /// The body is `null`.
     Null,
+    /// An object or array has more members than this limit.
+    TooMany(usize),
 }
 
 /// An object split into fields. Each range holds memory addresses in the request body, until
 /// [`JsonFields::from_parsed`] converts them to offsets.
-struct ParsedObject(Vec<(FieldName, Range<usize>)>);
+struct ParsedObject<const LIMIT: usize = MAX_MEMBERS>(Vec<(FieldName, Range<usize>)>);
 
-impl<'de> Deserialize<'de> for ParsedObject {
+impl<'de, const LIMIT: usize> Deserialize<'de> for ParsedObject<LIMIT> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Pairs;
-        impl<'de> Visitor<'de> for Pairs {
-            type Value = ParsedObject;
+        struct Pairs<const LIMIT: usize>;
+        impl<'de, const LIMIT: usize> Visitor<'de> for Pairs<LIMIT> {
+            type Value = ParsedObject<LIMIT>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("an object")
             }
 
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<ParsedObject, A::Error> {
+            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
                 let at = |part: &str| {
                     let begin = part.as_ptr().addr();
                     begin..begin + part.len()
@@ -63,13 +70,54 @@ impl<'de> Deserialize<'de> for ParsedObject {
                         Cow::Borrowed(name) => FieldName::At(at(name)),
                         Cow::Owned(name) => FieldName::Read(name.into()),
                     };
-                    fields.push((name, at(value.get())));
+                    // One field past the limit is enough to report it.
+                    if fields.len() <= LIMIT {
+                        fields.push((name, at(value.get())));
+                    }
                 }
                 Ok(ParsedObject(fields))
             }
         }
         deserializer.deserialize_map(Pairs)
     }
+}
+
+/// The items of an array, up to one more than [`MAX_MEMBERS`].
+#[derive(Default)]
+struct ParsedItems<'a>(Vec<&'a RawValue>);
+
+impl<'de> Visitor<'de> for ParsedItems<'de> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an array")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Self, A::Error> {
+        while let Some(item) = items.next_element()? {
+            if self.0.len() <= MAX_MEMBERS {
+                self.0.push(item);
+            }
+        }
+        Ok(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for ParsedItems<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(Self::default())
+    }
+}
+
+/// Splits an array into its items. `null` has none.
+fn read_items(json: &[u8]) -> Result<Vec<&RawValue>, JsonError> {
+    let ParsedItems(items) = read::<Option<_>>(json)?.unwrap_or_default();
+    check_count(items.len(), MAX_MEMBERS)?;
+    Ok(items)
+}
+
+const fn check_count(count: usize, limit: usize) -> Result<(), JsonError> {
+    if count > limit { Err(JsonError::TooMany(limit)) } else { Ok(()) }
 }
 
 /// A JSON string, borrowed unless it contains an escape.
@@ -89,11 +137,12 @@ impl JsonFields {
     pub(crate) fn parse(body: &Bytes) -> Result<Self, JsonError> {
         let mut values = serde_json::Deserializer::from_slice(body).into_iter();
         let object = match values.next() {
-            Some(Ok(Some(object))) => object,
+            Some(Ok(Some(ParsedObject::<MAX_REQUEST_FIELDS>(fields)))) => ParsedObject(fields),
             Some(Ok(None)) => return Err(JsonError::Null),
             Some(Err(_)) | None => return Err(JsonError::Malformed),
         };
         let fields = Self::from_parsed(body, object);
+        check_count(fields.fields.len(), MAX_REQUEST_FIELDS)?;
         // Check the type of `requestId` here, because all request types have this field.
         fields.borrowed("requestId")?;
         Ok(fields)
@@ -167,26 +216,30 @@ impl JsonFields {
     pub(crate) fn object(&self, name: &str) -> Result<Option<Self>, JsonError> {
         let Some(value) = self.find(name) else { return Ok(None) };
         let object: Option<ParsedObject> = read(value)?;
+        check_count(object.as_ref().map_or(0, |it| it.0.len()), MAX_MEMBERS)?;
         Ok(object.map(|object| Self::from_parsed(&self.json, object)))
     }
 
     /// Returns a list of objects, which is empty if the field is absent.
     pub(crate) fn objects(&self, name: &str) -> Result<Vec<Self>, JsonError> {
         let Some(value) = self.find(name) else { return Ok(Vec::new()) };
-        let items: Vec<&RawValue> = read::<Option<_>>(value)?.unwrap_or_default();
+        let items = read_items(value)?;
         if items.len() > MAX_OBJECTS {
             return Err(JsonError::Malformed);
         }
-        let object =
-            |item: &RawValue| Ok(Self::from_parsed(&self.json, read(item.get().as_bytes())?));
+        let mut count = 0;
+        let object = |item: &RawValue| {
+            let object = Self::from_parsed(&self.json, read(item.get().as_bytes())?);
+            count += object.fields.len();
+            check_count(count, MAX_MEMBERS).map(|()| object)
+        };
         items.into_iter().map(object).collect()
     }
 
     /// Returns a list of strings, which is empty if the field is absent.
     pub(crate) fn list(&self, name: &str) -> Result<Vec<String>, JsonError> {
         let Some(value) = self.find(name) else { return Ok(Vec::new()) };
-        let items: Option<Vec<&RawValue>> = read(value)?;
-        let items = items.into_iter().flatten();
+        let items = read_items(value)?.into_iter();
         let texts = items.filter_map(|item| as_text(item.get().as_bytes()).transpose());
         texts.map(|text| text.map(Cow::into_owned)).collect()
     }

@@ -11,6 +11,7 @@ use quorate_core::time::Revision;
 use quorate_raft::error::{ProposeError, ReadError};
 
 use super::policy::violation::PolicyViolation;
+use crate::platform::work_queue::WorkError;
 
 /// The target of a write.
 #[derive(Debug, Clone)]
@@ -192,6 +193,9 @@ pub(crate) enum OperationError {
     /// The memory budget for unsent responses is exhausted.
     #[error("too many response bytes in flight")]
     ResponsesInFlight,
+    /// The work queue did not run a check.
+    #[error(transparent)]
+    Work(#[from] WorkError),
 }
 
 impl From<PolicyViolation> for OperationError {
@@ -232,6 +236,7 @@ impl OperationError {
             | Self::Superseded { .. }
             | Self::Propose { .. }
             | Self::Read(_)
+            | Self::Work(_)
             | Self::BodiesInFlight
             | Self::ResponsesInFlight => StatusCode::SERVICE_UNAVAILABLE,
         }
@@ -260,6 +265,7 @@ impl OperationError {
             | Self::Propose { .. }
             | Self::History
             | Self::Read(_)
+            | Self::Work(_)
             | Self::BodiesInFlight
             | Self::ResponsesInFlight => 0,
         }
@@ -290,7 +296,9 @@ impl OperationError {
             Self::Superseded { subject } => format!("data publish outcome unknown, key={subject}"),
             Self::Propose { subject, cause } => propose_message(subject, cause),
             Self::Read(cause) => read_message(cause),
-            Self::BodiesInFlight | Self::ResponsesInFlight => format!("{self}, try again later"),
+            Self::Work(_) | Self::BodiesInFlight | Self::ResponsesInFlight => {
+                format!("{self}, try again later")
+            }
         };
         Some(message)
     }

@@ -1,4 +1,5 @@
-//! Moves CPU-heavy work on large input off the request threads.
+//! Moves CPU-heavy work on large input off the request threads. The work must be linear in time and
+//! memory, like decoding a form. Anything else belongs in the `work_queue`.
 
 use tokio::task::{JoinError, spawn_blocking};
 

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::Server;
 use super::connection::Connection;
 use super::payload::{JsonObject, push};
+use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 
 /// Timeout for a client to respond to a metrics query.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -110,7 +111,7 @@ impl Server {
 
 /// Extracts the metrics from a client's response.
 fn parse_metrics(body: &Bytes) -> Map<String, Value> {
-    let response: Value = serde_json::from_slice(body).unwrap_or_default();
+    let response: Value = bounded_json::parse(body, REQUEST_MEMORY).unwrap_or_default();
     match response.get("metrics") {
         Some(Value::Object(metrics)) => metrics.clone(),
         _ => Map::new(),

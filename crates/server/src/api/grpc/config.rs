@@ -325,6 +325,7 @@ fn to_grpc_error(failure: &OperationError) -> GrpcError {
         | OperationError::Propose { .. }
         | OperationError::History
         | OperationError::Read(_)
+        | OperationError::Work(_)
         | OperationError::BodiesInFlight
         | OperationError::ResponsesInFlight => failure.client_message().unwrap_or_default(),
     };

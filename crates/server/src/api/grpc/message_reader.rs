@@ -19,6 +19,22 @@ pub(super) const CREDENTIALS: [&str; 4] = ["Authorization", "accessToken", "user
 /// exhausted.
 const SMALL: usize = 1024;
 
+/// Maximum number of entries in a payload's `metadata.headers` map.
+const MAX_HEADERS: usize = 10_000;
+
+/// A [`Payload`] that is decoded only to count its headers, which allocates nothing.
+#[derive(prost::Message)]
+struct PayloadOutline {
+    #[prost(message, optional, tag = "2")]
+    metadata: Option<MetadataOutline>,
+}
+
+#[derive(prost::Message)]
+struct MetadataOutline {
+    #[prost(message, repeated, tag = "7")]
+    headers: Vec<()>,
+}
+
 /// The receive buffer of one stream.
 #[derive(Debug, Default)]
 pub(super) struct MessageReader {
@@ -97,6 +113,15 @@ impl MessageReader {
         };
         let malformed =
             |error| Status::new(GrpcCode::Internal, format!("malformed payload: {error}"));
+        // A header takes at least two bytes.
+        if message.len() > 2 * MAX_HEADERS {
+            let PayloadOutline { metadata } =
+                PayloadOutline::decode(&*message).map_err(malformed)?;
+            if metadata.is_some_and(|it| it.headers.len() > MAX_HEADERS) {
+                let message = format!("the payload exceeds the limit of {MAX_HEADERS} headers");
+                return Err(Status::new(GrpcCode::ResourceExhausted, message));
+            }
+        }
         let mut payload = Payload::decode(message).map_err(malformed)?;
         // Keep only the credential headers. The others are unused, and in a map they take many
         // times their wire size.

@@ -296,6 +296,10 @@ async fn serialize_response(
             let message = "errCode: 101, errMsg: Nacos deserialize failed.  ";
             GrpcError::new(502, message).error_response()
         }
+        Err(JsonError::TooMany(limit)) => {
+            let message = format!("a JSON object or array exceeds the limit of {limit} members");
+            GrpcError::new(400, message).error_response()
+        }
         Err(JsonError::Null) => GrpcError::new(502, "Invalid request").error_response(),
     }
 }

@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::body;
 use super::request_sender::Client;
 use super::response::Response;
+use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::form::FormParams;
 
 /// The parameters that identify a request's resource. No others are recorded, because they may hold
@@ -95,7 +96,7 @@ fn describe_body(bytes: &[u8]) -> Option<String> {
 
 /// Returns a JSON document without credentials and metadata values, or `None` if it is not JSON.
 fn redacted_json(bytes: &[u8]) -> Option<String> {
-    let mut document: Value = serde_json::from_slice(bytes).ok()?;
+    let mut document: Value = bounded_json::parse(bytes, REQUEST_MEMORY).ok()?;
     Some(if redact(&mut document, false) {
         document.to_string()
     } else {

@@ -11,11 +11,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::response::{EarlyResponse, error_page, failed};
 use crate::api::state::App;
+use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::form::Form;
 use crate::domain::error::OperationError;
 use crate::platform::blocking;
 pub(crate) use crate::platform::blocking::LARGE_BYTES;
 use crate::platform::memory_budget::{Budget, BudgetPermit};
+use crate::platform::work_queue::{WORK_QUEUE, WorkClass};
 
 /// Maximum total time to receive a body, even if data keeps arriving.
 const MAX_BODY_TIME: Duration = Duration::from_mins(10);
@@ -47,6 +49,28 @@ where
     B: Body<Data = Bytes> + Unpin,
 {
     BodyReader::new(app, &app.bodies).read(body, path).await
+}
+
+/// Reads a body that may be parsed as JSON.
+///
+/// # Errors
+/// Those of [`read`], and 413 if parsing would take more than [`REQUEST_MEMORY`].
+pub(crate) async fn read_json<B>(
+    app: &App,
+    body: B,
+    path: &str,
+) -> Result<BufferedBody, EarlyResponse>
+where
+    B: Body<Data = Bytes> + Unpin,
+{
+    let buffered = read(app, body, path).await?;
+    let measured = off_thread(buffered.bytes.len() > LARGE_BYTES, move || {
+        Ok(bounded_json::tree_bytes(&buffered.bytes, REQUEST_MEMORY).map(|_| buffered))
+    });
+    measured.await?.map_err(|limit| {
+        let message = format!("request body is too complex: {limit}");
+        Box::new(error_page(StatusCode::PAYLOAD_TOO_LARGE, &message, path))
+    })
 }
 
 /// Reads the body of an import, which has a separate budget.
@@ -170,6 +194,18 @@ pub(crate) async fn off_thread<T: Send + 'static>(
         let status = StatusCode::INTERNAL_SERVER_ERROR;
         Err(Box::new(error_page(status, "internal error while parsing the request", "")))
     })
+}
+
+/// Parses the body of a write that came from [`read_json`], in the work queue if it is large.
+pub(crate) async fn parse_write<T: Send + 'static>(
+    bytes: usize,
+    parse: impl FnOnce() -> Result<T, EarlyResponse> + Send + 'static,
+) -> Result<T, EarlyResponse> {
+    if bytes <= LARGE_BYTES {
+        return parse();
+    }
+    let parsed = WORK_QUEUE.run(WorkClass::Write, bytes, REQUEST_MEMORY, parse).await;
+    parsed.map_err(|error| Box::new(failed(&error.into())))?
 }
 
 /// Interprets the body as a form according to its `Content-Type`. The charset parameter is ignored,

@@ -144,7 +144,9 @@ impl ApiErrorCode {
             OperationError::Propose { cause, .. } => Self::for_proposal(cause),
             OperationError::History => Self::HistoryUnreadable,
             OperationError::Read(cause) => Self::for_read(cause),
-            OperationError::BodiesInFlight | OperationError::ResponsesInFlight => Self::Overloaded,
+            OperationError::Work(_)
+            | OperationError::BodiesInFlight
+            | OperationError::ResponsesInFlight => Self::Overloaded,
         }
     }
 }

@@ -21,7 +21,7 @@ use super::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::params::allowed;
 use crate::auth::Denied;
 use crate::codec::date::iso8601;
-use crate::codec::form::{FormError, MAX_PAIRS};
+use crate::codec::form::{FormError, MAX_LIST_ITEMS, MAX_PAIRS};
 use crate::domain::error::OperationError;
 use crate::platform::clock;
 use crate::platform::memory_budget::BudgetPermit;
@@ -164,6 +164,9 @@ pub(crate) fn malformed(reason: FormError) -> EarlyResponse {
     match reason {
         FormError::Encoding => invalid("a parameter is not valid percent-encoded UTF-8"),
         FormError::Multipart => invalid("malformed multipart form"),
+        FormError::LongList => {
+            invalid(&format!("too many items in a list: the limit is {MAX_LIST_ITEMS}"))
+        }
         FormError::Count => invalid(&format!("too many parameters: the limit is {MAX_PAIRS}")),
     }
 }

@@ -33,13 +33,17 @@ pub(super) struct Entries {
     pub(super) tags: BTreeMap<String, String>,
 }
 
+/// Counts the entries by the signature of their directory records, because the ZIP library loads
+/// all records when it opens an archive.
+pub(super) fn check_count(bytes: &[u8]) -> Result<(), ArchiveError> {
+    let excess = memchr::memmem::find_iter(bytes, b"PK\x01\x02").nth(MAX_ZIP_ENTRIES);
+    excess.map_or(Ok(()), |_| Err(ArchiveError::too_many_entries()))
+}
+
 pub(super) fn read(
     zip: &mut ZipArchive<Cursor<&[u8]>>,
     reserve: &mut dyn FnMut(usize) -> bool,
 ) -> Result<Entries, ArchiveError> {
-    if zip.len() > MAX_ZIP_ENTRIES {
-        return Err(ArchiveError::too_many_entries());
-    }
     // Reject duplicate names, because the ZIP library exposes only the last entry with a given
     // name.
     if zip.has_duplicate_names() {

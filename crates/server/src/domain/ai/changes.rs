@@ -107,7 +107,10 @@ impl ConditionalChanges {
                 ChangeItem::Remove(it) => check_fields(&ConfigMetadata::default(), &it.source)?,
             }
         }
+        let started = Instant::now();
         atomic_changes::check(node, &items).await?;
+        // The deadline is meant for consensus, not for the wait in the work queue.
+        let deadline = deadline + started.elapsed();
         let subject = Subject::Changes(items.len());
         // A plain atomic change also works while some members are too old for transactions. With
         // naming records, the MD5s are not enough: a new endpoint can leave the documents as they

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::error::AiError;
-use crate::codec::date;
+use crate::codec::{bounded_json, date};
 
 /// A JSON object that keeps the order of its fields.
 pub(crate) type JsonMap = serde_json::Map<String, Value>;
@@ -18,6 +18,15 @@ pub(crate) type JsonMap = serde_json::Map<String, Value>;
 /// Maximum size of one specification in a request. A response with all of a version's
 /// specifications stays below the SDKs' message limit of 10 MiB.
 pub(crate) const MAX_SPECIFICATION_BYTES: usize = 2 << 20;
+/// Maximum memory for parsing a tool or resource specification.
+pub(crate) const SPECIFICATION_MEMORY: usize = 64 << 20;
+/// Maximum memory for parsing a server or a card in a request.
+pub(crate) const DOCUMENT_MEMORY: usize = 6 << 20;
+/// The same for a stored server, card or index, to which the registry has added fields. An ordinary
+/// publish can replace these documents, so their size says nothing.
+pub(crate) const STORED_MEMORY: usize = 16 << 20;
+/// Maximum memory for the parsed documents of one page of a list.
+const PAGE_MEMORY: usize = 64 << 20;
 /// Maximum nesting of objects and arrays in a specification.
 pub(crate) const MAX_DEPTH: usize = 64;
 /// Maximum number of versions of one name. Every query parses the list of versions.
@@ -48,8 +57,35 @@ pub(crate) fn read<T: DeserializeOwned>(
     state: &State,
     key: &GroupKey,
 ) -> Result<Option<T>, AiError> {
-    let parsed = state.config(key).map(|entry| serde_json::from_slice(&entry.content()));
+    let parsed =
+        state.config(key).map(|entry| bounded_json::parse(&entry.content(), STORED_MEMORY));
     parsed.transpose().map_err(|error| malformed(key, &error))
+}
+
+/// Returns the memory that a document takes when it is parsed, if the limits allow that.
+pub(crate) fn parsed_bytes(json: &[u8]) -> usize {
+    json.len() + bounded_json::tree_bytes(json, SPECIFICATION_MEMORY).unwrap_or_default()
+}
+
+/// Checks that the documents of a page can be in memory together.
+///
+/// # Errors
+/// [`AiError::TooLarge`].
+pub(crate) fn check_page(
+    state: &State,
+    keys: impl Iterator<Item = GroupKey>,
+) -> Result<(), AiError> {
+    let mut bytes = 0;
+    for key in keys {
+        bytes += state.config(&key).map_or(0, |entry| parsed_bytes(&entry.content()));
+        if bytes > PAGE_MEMORY {
+            return Err(AiError::TooLarge(format!(
+                "the page exceeds the memory limit of {} MiB; use a smaller `pageSize`",
+                PAGE_MEMORY >> 20
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the error for a stored document that cannot be used.
@@ -68,7 +104,7 @@ pub(crate) fn shortened(text: &str) -> String {
 ///
 /// # Errors
 /// [`AiError::TooLarge`] past the limits on size and nesting, otherwise [`AiError::Invalid`].
-pub(crate) fn parse_object(field: &str, json: &[u8]) -> Result<JsonMap, AiError> {
+pub(crate) fn parse_object(field: &str, json: &[u8], memory: usize) -> Result<JsonMap, AiError> {
     if json.len() > MAX_SPECIFICATION_BYTES {
         return Err(AiError::TooLarge(format!(
             "`{field}` has {} bytes; the limit is {MAX_SPECIFICATION_BYTES}",
@@ -79,6 +115,8 @@ pub(crate) fn parse_object(field: &str, json: &[u8]) -> Result<JsonMap, AiError>
         let text = format!("`{field}` is nested too deeply; the limit is {MAX_DEPTH} levels");
         return Err(AiError::TooLarge(text));
     }
+    bounded_json::tree_bytes(json, memory)
+        .map_err(|limit| AiError::TooLarge(format!("`{field}` is too complex: {limit}")))?;
     serde_json::from_slice(json).map_err(|error| {
         let reason = shortened(&error.to_string());
         AiError::Invalid(format!("`{field}` is not a valid JSON object: {reason}"))
@@ -138,19 +176,19 @@ mod tests {
         let nested = |levels: usize| {
             format!("{{\"a\":{}1{}}}", "[".repeat(levels - 1), "]".repeat(levels - 1))
         };
-        assert!(parse_object("f", nested(MAX_DEPTH).as_bytes()).is_ok());
+        assert!(parse_object("f", nested(MAX_DEPTH).as_bytes(), DOCUMENT_MEMORY).is_ok());
         for levels in [MAX_DEPTH + 1, 100_000] {
-            let result = parse_object("f", nested(levels).as_bytes());
+            let result = parse_object("f", nested(levels).as_bytes(), DOCUMENT_MEMORY);
             assert!(matches!(result, Err(AiError::TooLarge(_))), "{levels}");
         }
         let quoted = format!(r#"{{"a":"\"{}\\"}}"#, "[".repeat(1000));
-        assert!(parse_object("f", quoted.as_bytes()).is_ok());
+        assert!(parse_object("f", quoted.as_bytes(), DOCUMENT_MEMORY).is_ok());
     }
 
     #[test]
     fn parse_object_error_is_short_for_long_input() {
         let long = format!("\"{}\"", "x".repeat(100_000));
-        let error = parse_object("f", long.as_bytes()).unwrap_err();
+        let error = parse_object("f", long.as_bytes(), DOCUMENT_MEMORY).unwrap_err();
         assert!(matches!(&error, AiError::Invalid(text) if text.len() < 300), "{error}");
     }
 }

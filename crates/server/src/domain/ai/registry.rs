@@ -9,11 +9,13 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::changes::{AiWrite, ConditionalChanges, DocumentChanges};
+use super::documents::{JsonMap, encode, parsed_bytes};
 use super::error::AiError;
 use super::name_index::McpNameIndex;
 use crate::auth::AiName;
 use crate::domain::error::OperationError;
 use crate::domain::propose::is_conflict;
+use crate::platform::memory_budget::{Budget, BudgetPermit};
 
 /// Number of write queues. Each name belongs to one.
 const WRITE_QUEUES: usize = 256;
@@ -22,6 +24,8 @@ const MAX_BACKOFF_MS: u64 = 32;
 /// Minimum time that a proposal may take, so that a write that has queued for most of its timeout
 /// does not end with an unknown outcome.
 const MIN_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum memory for the parsed servers and cards of all pending writes.
+const PENDING_MEMORY: usize = 64 << 20;
 
 /// The AI registry of one node.
 pub(crate) struct AiRegistry {
@@ -31,12 +35,26 @@ pub(crate) struct AiRegistry {
     /// of them could commit in each round.
     write_queues: Box<[Semaphore]>,
     hasher: RandomState,
+    pending: Budget,
 }
 
 impl AiRegistry {
     pub(crate) fn new(node: Node) -> Self {
         let write_queues = (0..WRITE_QUEUES).map(|_| Semaphore::new(1)).collect();
-        Self { node, mcp_names: McpNameIndex::default(), write_queues, hasher: RandomState::new() }
+        Self {
+            node,
+            mcp_names: McpNameIndex::default(),
+            write_queues,
+            hasher: RandomState::new(),
+            pending: Budget::new(PENDING_MEMORY),
+        }
+    }
+
+    /// Reserves memory for a parsed document that a write holds until it is committed.
+    pub(super) fn reserve(&self, document: &JsonMap) -> Result<BudgetPermit, AiError> {
+        let mut permit = BudgetPermit::default();
+        let is_reserved = self.pending.try_reserve(&mut permit, parsed_bytes(&encode(document)));
+        if is_reserved { Ok(permit) } else { Err(OperationError::BodiesInFlight.into()) }
     }
 
     /// Atomically commits the changes that `decide` derives from the state, which includes every
@@ -51,19 +69,22 @@ impl AiRegistry {
         write: AiWrite<'_>,
         mut decide: impl FnMut(&State) -> Result<(DocumentChanges, T), AiError>,
     ) -> Result<T, AiError> {
-        let attempt = || {
+        let mut attempt = || {
             let state = self.node.store().snapshot();
             let (changes, output) = decide(&state)?;
             Ok((changes.prepare(&state, write), output))
         };
-        self.write_conditional(write, attempt).await
+        self.write_conditional(write, || std::future::ready(attempt())).await
     }
 
     /// Like [`Self::write`], for an operation that reads the state itself.
-    pub(super) async fn write_conditional<T>(
+    pub(super) async fn write_conditional<
+        T,
+        F: Future<Output = Result<(ConditionalChanges, T), AiError>>,
+    >(
         &self,
         write: AiWrite<'_>,
-        mut attempt: impl FnMut() -> Result<(ConditionalChanges, T), AiError>,
+        mut attempt: impl FnMut() -> F,
     ) -> Result<T, AiError> {
         let AiWrite { name, deadline, source: _ } = write;
         let contended = || AiError::Contended(name.name().to_owned());
@@ -71,7 +92,7 @@ impl AiRegistry {
         let _turn = self.wait_for_turn(name, deadline).await.ok_or_else(contended)?;
         let mut backoff_ms = 1;
         loop {
-            let (changes, output) = attempt()?;
+            let (changes, output) = attempt().await?;
             let commit_by = deadline.max(Instant::now() + MIN_COMMIT_TIMEOUT);
             match changes.commit(&self.node, commit_by).await {
                 Ok(()) => return Ok(output),

@@ -4,6 +4,7 @@
 //! cursor. Masked configs are searched in their masked view, so a search cannot guess a secret.
 
 use std::ops::Range;
+use std::time::{Duration, Instant};
 
 use quorate_core::content::ContentType;
 use quorate_core::key::{GroupKey, KeyBounds, NamespaceId};
@@ -17,6 +18,8 @@ use crate::domain::scan_cancellation::Cancellation;
 
 /// Maximum bytes scanned per call, which takes tens of milliseconds.
 const MAX_SCAN_BYTES: usize = 64 << 20;
+/// Maximum time per call. Aliases and long paths make some views far costlier than their content.
+const MAX_SCAN_TIME: Duration = Duration::from_secs(2);
 /// The bytes that each config counts toward [`MAX_SCAN_BYTES`] in addition to its content, for the
 /// work of matching its key and checking permissions.
 const KEY_BYTES: usize = 256;
@@ -141,6 +144,7 @@ pub(crate) fn find(
 ) -> LineMatches {
     let LineQuery { needle, within, after, matches: max, lines: max_lines } = query;
     let (mut found, mut bytes) = (LineMatches::default(), 0);
+    let (started, mut is_late) = (Instant::now(), false);
     let bounds = KeyBounds { after: after.as_ref(), before: None };
     let mut all = state.configs_between(bounds, within.as_ref()).peekable();
     let (mut namespace, mut secrets) = ("", NamespaceSecrets::None);
@@ -162,6 +166,7 @@ pub(crate) fn find(
                 bytes += content.len() * PARSE_WEIGHT;
                 let version = ContentVersion { content, content_type };
                 content = masking.view(key.data_id(), &version).text().into();
+                is_late = started.elapsed() > MAX_SCAN_TIME;
             }
             let (earlier, is_masked) = (found.matches.len(), masking.is_some());
             let all = named.into_iter().chain(lines(needle, &content)).take(*max_lines);
@@ -178,7 +183,7 @@ pub(crate) fn find(
         // The cursor is a config key and is sent to the caller, so end the page only at a config
         // that the caller may read.
         let is_enough = is_visible && (found.matches.len() >= *max || bytes >= MAX_SCAN_BYTES);
-        if is_enough || !cancellation.is_active() {
+        if is_enough || is_late || !cancellation.is_active() {
             found.next = all.peek().map(|_| key.clone());
             break;
         }

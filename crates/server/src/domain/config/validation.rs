@@ -11,40 +11,53 @@
 //! The rules are an ordinary config, so they are replicated and have a history. A node uses new
 //! rules as soon as it has applied them.
 
+mod metered;
 mod redaction;
+mod schema;
+mod schema_cost;
 pub(super) mod syntax;
+#[cfg(test)]
+mod tests;
+mod toml_cost;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
 
 use bytes::Bytes;
-use jsonschema::{PatternOptions, Validator};
 use parking_lot::Mutex;
 use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
+use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::policy::is_policy_key;
 use quorate_raft::node::Node;
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use tokio::task::JoinError;
 
+use self::metered::ValidationBudget;
+use self::schema::{BoundedSchema, SchemaViolation};
+use self::schema_cost::{SchemaError, SchemaLimit, SchemaMemory};
 use super::search::TextMatcher;
 use crate::auth::policy::RULES_GROUP;
+use crate::codec::bounded_json::{self, ParseLimit, REQUEST_MEMORY};
 use crate::domain::error::OperationError;
 use crate::domain::policy;
-use crate::platform::blocking::off_thread;
+use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
 
 /// The data ID of the config that holds a namespace's validation rules.
 pub(crate) const RULES_DATA_ID: &str = "validation.json";
 
-/// Maximum number of cached rule sets. At the limit the cache is cleared.
-const MAX_CACHED_RULES: usize = 64;
+/// Maximum size of all cached rule sets. At the limit the cache is cleared.
+const MAX_CACHED_BYTES: usize = 64 << 20;
+/// The least that a rule set counts toward that size.
+const MIN_RULES_BYTES: usize = 16 << 10;
+/// The stack for compiling schemas, whose recursion has large frames.
+const COMPILER_STACK_BYTES: usize = 32 << 20;
 
-/// Content above this size is validated on a blocking thread.
-const LARGE_BYTES: usize = 64 * 1024;
-
-/// Maximum number of schema violations that an error lists.
-const MAX_LISTED_VIOLATIONS: usize = 3;
+/// The steps and time of schema validation in a small slot of the work queue, and in the large one.
+const SMALL_WORK: (usize, Duration) = (500_000, Duration::from_millis(500));
+const LARGE_WORK: (usize, Duration) = (20_000_000, Duration::from_secs(20));
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -76,9 +89,17 @@ enum RulesError {
     #[error("wellFormed: unknown type {0}")]
     UnknownType(String),
     #[error("invalid schema for {data_id}: {cause}")]
-    Schema { data_id: String, cause: Box<jsonschema::ValidationError<'static>> },
+    Schema { data_id: String, cause: SchemaError },
     #[error(transparent)]
-    Task(#[from] JoinError),
+    TooLarge(#[from] ParseLimit),
+    #[error("the schema compiler did not finish")]
+    Interrupted,
+}
+
+impl RulesError {
+    const fn is_over_limit(&self) -> bool {
+        matches!(self, Self::TooLarge(_) | Self::Schema { cause: SchemaError::Limit(_), .. })
+    }
 }
 
 /// The reason content fails validation.
@@ -88,29 +109,56 @@ enum ContentViolation {
     Syntax(#[from] syntax::ContentError),
     #[error(transparent)]
     Conversion(#[from] syntax::ConversionError),
-    #[error("content does not match the schema: {}", .0.join("; "))]
-    Schema(Vec<String>),
     #[error(transparent)]
-    Task(#[from] JoinError),
+    Schema(#[from] SchemaViolation),
+    #[error("its schema in {RULES_GROUP}/{RULES_DATA_ID} is too complex: {0}")]
+    UnusableSchema(SchemaLimit),
+    #[error("cannot use {RULES_GROUP}/{RULES_DATA_ID}: {0}")]
+    UnusableRules(RulesError),
+}
+
+impl ContentViolation {
+    const fn is_over_limit(&self) -> bool {
+        match self {
+            Self::Syntax(error) => error.is_over_limit,
+            Self::Conversion(error) => error.is_over_limit(),
+            Self::Schema(violation) => matches!(violation, SchemaViolation::Limit(_)),
+            Self::UnusableSchema(_) => false,
+            Self::UnusableRules(error) => error.is_over_limit(),
+        }
+    }
 }
 
 /// A schema and the configs that it applies to.
-#[derive(Debug)]
 struct CompiledSchema {
+    /// The data ID pattern as written.
+    name: String,
     data_id: TextMatcher,
     group: TextMatcher,
-    validator: Validator,
+    /// An earlier release may have stored a schema that exceeds a limit. It rejects its configs.
+    validator: Result<BoundedSchema, SchemaLimit>,
 }
 
 /// The compiled rules of a namespace.
-#[derive(Debug)]
 struct ValidationRules {
     well_formed: Vec<ContentType>,
     schemas: Vec<CompiledSchema>,
+    bytes: usize,
 }
 
 impl ValidationRules {
-    fn read(content: &[u8]) -> Result<Self, RulesError> {
+    fn read(content: &[u8], memory: usize) -> Result<Self, RulesError> {
+        thread::scope(|scope| {
+            let builder = thread::Builder::new().stack_size(COMPILER_STACK_BYTES);
+            let compiler = builder.spawn_scoped(scope, || Self::compile(content, memory));
+            compiler.ok().and_then(|it| it.join().ok()).unwrap_or(Err(RulesError::Interrupted))
+        })
+    }
+
+    fn compile(content: &[u8], memory: usize) -> Result<Self, RulesError> {
+        // The other half of the memory is for the compiler's temporary data.
+        bounded_json::tree_bytes(content, memory / 6)?;
+        let mut memory = SchemaMemory { used: content.len(), limit: memory / 3 };
         // Parse as a map first, because serde would also accept an array for a struct.
         let object: Map<String, Value> = serde_json::from_slice(content)?;
         let RulesDocument { well_formed, schemas } = serde_json::from_value(object.into())?;
@@ -124,20 +172,38 @@ impl ValidationRules {
             .collect::<Result<_, _>>()?;
         let schemas = schemas
             .into_iter()
-            .map(|SchemaBinding { data_id, group, schema }| {
-                // Use the `regex` engine for schema patterns: it runs in linear time, but has no
-                // look-around. A `$ref` must stay within the schema, because no external schema is
-                // fetched.
-                let options = jsonschema::options().with_pattern_options(PatternOptions::regex());
-                let validator = options.build(&schema).map_err(|cause| RulesError::Schema {
-                    data_id: data_id.clone(),
-                    cause: Box::new(cause),
-                })?;
-                let (data_id, group) = (TextMatcher::like(&data_id), TextMatcher::like(&group));
-                Ok(CompiledSchema { data_id, group, validator })
+            .map(|SchemaBinding { data_id: name, group, schema }| {
+                let validator = match BoundedSchema::compile(&schema, &mut memory) {
+                    Ok(validator) => Ok(validator),
+                    Err(SchemaError::Limit(limit)) => Err(limit),
+                    Err(cause) => return Err(RulesError::Schema { data_id: name, cause }),
+                };
+                let (data_id, group) = (TextMatcher::like(&name), TextMatcher::like(&group));
+                Ok(CompiledSchema { name, data_id, group, validator })
             })
             .collect::<Result<_, RulesError>>()?;
-        Ok(Self { well_formed, schemas })
+        Ok(Self { well_formed, schemas, bytes: memory.used.max(MIN_RULES_BYTES) })
+    }
+
+    /// Checks that no schema exceeds a limit.
+    fn check_limits(&self) -> Result<(), RulesError> {
+        self.schemas.iter().try_for_each(|schema| match schema.validator {
+            Ok(_) => Ok(()),
+            Err(limit) => {
+                Err(RulesError::Schema { data_id: schema.name.clone(), cause: limit.into() })
+            }
+        })
+    }
+
+    /// Returns whether any rule applies to a config.
+    fn covers(&self, key: &GroupKey, kind: ContentType) -> bool {
+        self.well_formed.contains(&kind) || self.schemas_for(key).next().is_some()
+    }
+
+    fn schemas_for(&self, key: &GroupKey) -> impl Iterator<Item = &CompiledSchema> {
+        self.schemas.iter().filter(|schema| {
+            schema.data_id.matches(key.data_id()) && schema.group.matches(key.group())
+        })
     }
 
     /// Validates content against the rules.
@@ -146,57 +212,46 @@ impl ValidationRules {
         key: &GroupKey,
         kind: ContentType,
         content: &[u8],
+        memory: usize,
     ) -> Result<(), ContentViolation> {
-        let applies = |schema: &&CompiledSchema| {
-            schema.data_id.matches(key.data_id()) && schema.group.matches(key.group())
-        };
-        let mut schemas = self.schemas.iter().filter(applies).peekable();
+        let mut schemas = self.schemas_for(key).peekable();
         if schemas.peek().is_none() {
             return match self.well_formed.contains(&kind) {
-                true => Ok(syntax::check(kind, content)?),
+                true => Ok(syntax::check(kind, content, memory)?),
                 false => Ok(()),
             };
         }
-        let documents = syntax::values(kind, content)?;
+        let documents = syntax::values(kind, content, memory)?;
+        let (steps, time) = if memory < LARGE_MEMORY { SMALL_WORK } else { LARGE_WORK };
+        let mut budget = ValidationBudget::new(steps, time);
         for CompiledSchema { validator, .. } in schemas {
-            for document in &documents {
-                let violations: Vec<String> = validator
-                    .iter_errors(document)
-                    .take(MAX_LISTED_VIOLATIONS)
-                    .map(|error| {
-                        // Mask the rejected value, because it may be a secret and clients log the
-                        // errors that they receive.
-                        format!(
-                            "{}: {}",
-                            display_pointer(&error.instance_path().to_string()),
-                            error.masked()
-                        )
-                    })
-                    .collect();
-                if !violations.is_empty() {
-                    return Err(ContentViolation::Schema(violations));
-                }
-            }
+            let validator =
+                validator.as_ref().map_err(|it| ContentViolation::UnusableSchema(*it))?;
+            documents.iter().try_for_each(|document| validator.check(document, &mut budget))?;
         }
         Ok(())
     }
 }
 
-/// Formats a JSON Pointer, showing the root as `/`.
-fn display_pointer(path: &str) -> &str {
-    if path.is_empty() { "/" } else { path }
-}
-
 /// Cache of compiled rules, by the MD5 of their source.
 static COMPILED: Mutex<BTreeMap<[u8; 16], Arc<ValidationRules>>> = Mutex::new(BTreeMap::new());
 
-fn compiled(md5: Md5, content: &[u8]) -> Result<Arc<ValidationRules>, RulesError> {
-    if let Some(rules) = COMPILED.lock().get(&md5.0) {
-        return Ok(Arc::clone(rules));
+fn cached(md5: Md5) -> Option<Arc<ValidationRules>> {
+    COMPILED.lock().get(&md5.0).cloned()
+}
+
+fn compiled(entry: &ConfigEntry, memory: usize) -> Result<Arc<ValidationRules>, RulesError> {
+    let md5 = entry.md5();
+    if let Some(rules) = cached(md5) {
+        return Ok(rules);
     }
-    let rules = Arc::new(ValidationRules::read(content)?);
+    let rules = Arc::new(ValidationRules::read(&entry.content(), memory)?);
+    // Only the limits of the large slot are final.
+    if memory < LARGE_MEMORY {
+        rules.check_limits()?;
+    }
     let mut compiled = COMPILED.lock();
-    if compiled.len() == MAX_CACHED_RULES {
+    if compiled.values().map(|it| it.bytes).sum::<usize>() + rules.bytes > MAX_CACHED_BYTES {
         compiled.clear();
     }
     compiled.insert(md5.0, Arc::clone(&rules));
@@ -220,21 +275,23 @@ pub(crate) struct SyntaxError {
     pub(crate) line: usize,
     /// The column in UTF-16 code units, starting at 1.
     pub(crate) column: usize,
+    /// Whether the content is too costly to parse, rather than malformed.
+    pub(crate) is_over_limit: bool,
 }
 
 /// Checks the syntax of unpublished content, regardless of the namespace's validation rules. Runs
 /// the parser on the calling thread.
-pub(crate) fn check_syntax(kind: ContentType, content: &str) -> Option<SyntaxError> {
-    let syntax::ContentError { text, position_text, position: (line, column) } =
-        syntax::check(kind, content.as_bytes()).err()?;
-    Some(SyntaxError { text: text.replacen(&position_text, "", 1), line, column })
+pub(crate) fn check_syntax(kind: ContentType, content: &str, memory: usize) -> Option<SyntaxError> {
+    let syntax::ContentError { text, position_text, position: (line, column), is_over_limit } =
+        syntax::check(kind, content.as_bytes(), memory).err()?;
+    Some(SyntaxError { text: text.replacen(&position_text, "", 1), line, column, is_over_limit })
 }
 
 /// Validates content against its namespace's rules. If the content is the rules config or the
 /// policy, checks that it is valid as such.
 ///
 /// # Errors
-/// [`OperationError::Invalid`] with the reason.
+/// [`OperationError::Invalid`] with the reason, or [`OperationError::Work`].
 pub(crate) async fn check(
     node: &Node,
     key: &GroupKey,
@@ -243,187 +300,41 @@ pub(crate) async fn check(
 ) -> Result<(), OperationError> {
     let Some(rules_key) = rules_key_for(key) else { return Ok(()) };
     let invalid = |text| OperationError::Invalid { part: 0, text };
+    let (bytes, content) = (content.len(), content.clone());
     if is_policy_key(key) {
-        let parsed = policy::parser::parse_new(content);
-        return parsed.map(drop).map_err(|reason| invalid(format!("invalid policy: {reason}")));
+        let parse = move || policy::parser::parse_new(&content).map(drop);
+        let parsed = WORK_QUEUE.run(WorkClass::Write, bytes, REQUEST_MEMORY, parse).await?;
+        return parsed.map_err(|reason| invalid(format!("invalid policy: {reason}")));
     }
-    let (copy, is_large) = (content.clone(), content.len() > LARGE_BYTES);
     if rules_key == *key {
-        let read = off_thread(is_large, move || ValidationRules::read(&copy).map(drop)).await;
-        let read = read.unwrap_or_else(|error| Err(error.into()));
-        return read.map_err(|reason| invalid(format!("invalid validation rules: {reason}")));
+        let read = move |memory| ValidationRules::read(&content, memory)?.check_limits();
+        let read = WORK_QUEUE.run_growing(WorkClass::Write, bytes, read, |read| {
+            read.as_ref().is_err_and(RulesError::is_over_limit)
+        });
+        return read
+            .await?
+            .map_err(|reason| invalid(format!("invalid validation rules: {reason}")));
     }
     let (Some(rules), _) = node.store().config(&rules_key) else { return Ok(()) };
-    let rules = match compiled(rules.md5(), &rules.content()) {
-        Ok(rules) => rules,
+    if cached(rules.md5()).is_some_and(|rules| !rules.covers(key, kind)) {
+        return Ok(());
+    }
+    let config_key = key.clone();
+    let check = move |memory| match compiled(&rules, memory) {
+        Ok(rules) => rules.check(&config_key, kind, &content, memory),
+        Err(reason) if reason.is_over_limit() || matches!(reason, RulesError::Interrupted) => {
+            Err(ContentViolation::UnusableRules(reason))
+        }
         // Invalid rules may have been published before the server checked them. Skip validation, or
         // they would block every publish in the namespace.
         Err(reason) => {
             tracing::warn!(key = %rules_key, why = %reason, "invalid validation rules; skipping validation");
-            return Ok(());
+            Ok(())
         }
     };
-    let config_key = key.clone();
-    let checked = off_thread(is_large, move || rules.check(&config_key, kind, &copy)).await;
-    let checked = checked.unwrap_or_else(|error| Err(error.into()));
+    let checked = WORK_QUEUE.run_growing(WorkClass::Write, bytes, check, |checked| {
+        checked.as_ref().is_err_and(ContentViolation::is_over_limit)
+    });
+    let checked = checked.await?;
     checked.map_err(|reason| invalid(format!("validation failed for {}: {reason}", key.data_id())))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn check(rules: &str, data_id: &str, kind: &str, content: &str) -> Result<(), String> {
-        let key = GroupKey::parse("", "G", data_id).unwrap();
-        let kind = ContentType::parse_or_text(kind);
-        let rules = ValidationRules::read(rules.as_bytes()).unwrap();
-        rules.check(&key, kind, content.as_bytes()).map_err(|error| error.to_string())
-    }
-
-    #[test]
-    fn costly_xml_is_rejected() {
-        let element = |count: usize| -> String {
-            let attributes: String = (0..count).map(|index| format!(" a{index}='>\"'")).collect();
-            format!("<!-- \"\" --><a{attributes}><b x='1'/></a>")
-        };
-        let rules = "{\"wellFormed\": [\"xml\"]}";
-        assert_eq!(check(rules, "a", "xml", &element(1000)), Ok(()));
-        for costly in [
-            element(1001),
-            "<!DOCTYPE a [<!ENTITY e 'x'>]><a>&e;</a>".to_owned(),
-            format!("<a>{}</a>", "<b xmlns='x'/>".repeat(20_000)),
-            format!("{}{}", "<a>".repeat(257), "</a>".repeat(257)),
-        ] {
-            assert!(check(rules, "a", "xml", &costly).is_err(), "{costly}");
-        }
-    }
-
-    /// Some editors write a byte order mark. It is invisible, so the error must name it.
-    #[test]
-    fn byte_order_mark_is_named_in_error() {
-        let well_formed = "{\"wellFormed\": [\"json\"]}";
-        let schema = "{\"schemas\": [{\"dataId\": \"a\", \"schema\": {\"type\": \"object\"}}]}";
-        for rules in [well_formed, schema] {
-            let reason = check(rules, "a", "json", "\u{feff}{}").unwrap_err();
-            assert!(reason.contains("content starts with a byte order mark"), "{reason}");
-        }
-        let error = check_syntax(ContentType::parse_or_text("json"), "\u{feff}{").unwrap();
-        assert!(
-            !error.text.contains("byte order mark"),
-            "another error takes precedence: {error:?}"
-        );
-    }
-
-    /// The TOML parser limits the depth of brackets and of dotted keys separately, so combining
-    /// them can nest far deeper than either limit.
-    #[test]
-    fn deeply_nested_toml_is_rejected() {
-        let nested = |tables: usize, parts: usize| {
-            let key = vec!["a"; parts].join(".");
-            let value = format!("{{{key} = ").repeat(tables);
-            format!("x = {value}1{}", "}".repeat(tables))
-        };
-        let rules = "{\"wellFormed\": [\"toml\"]}";
-        for (tables, parts, is_good) in
-            [(3, 75, true), (70, 1, true), (4, 75, false), (70, 78, false)]
-        {
-            let checked = check(rules, "a", "toml", &nested(tables, parts));
-            assert_eq!(checked.is_ok(), is_good, "{tables} of {parts}: {checked:?}");
-        }
-    }
-
-    #[test]
-    fn invalid_rules_are_rejected() {
-        for invalid in [
-            "",
-            "[]",
-            "{\"other\": 1}",
-            "{\"wellFormed\": [\"text\"]}",
-            "{\"wellFormed\": [\"JSON\"]}",
-            "{\"schemas\": [{\"dataId\": \"a\", \"schema\": {\"type\": 1}}]}",
-            "{\"schemas\": [{\"dataId\": \"a\", \"schema\": {\"pattern\": \"(?=a)\"}}]}",
-            "{\"schemas\": [{\"dataId\": \"a\", \"schema\": {\"$ref\": \"http://x.invalid/y\"}}]}",
-        ] {
-            assert!(ValidationRules::read(invalid.as_bytes()).is_err(), "{invalid}");
-        }
-        assert_eq!(check("{}", "d", "json", "{"), Ok(()));
-    }
-
-    #[test]
-    fn contents_are_checked_by_their_type() {
-        let rules = "{\"wellFormed\": [\"json\", \"yaml\", \"toml\", \"xml\", \"properties\"]}";
-        for (kind, good, bad) in [
-            ("json", "{\"a\": [1, null]} ", "{\"a\": 1,}"),
-            ("json", "1", "{} {}"),
-            ("yaml", "a: 1\n---\nb: [x]\n", "a: 1\na: 2\n"),
-            ("yaml", "", "a: [1"),
-            ("yaml", "a: &x 1\nb: *x", "a: *nobody"),
-            ("xml", "<a><b/></a><!-- -->", "<a"),
-            ("yaml", "a: .inf\nnull: 1\n? [b]\n: c\n", "a: [b"),
-            ("toml", "[a]\nb = 1", "a = 1\na = 2"),
-            ("xml", "<a><b x='1'/></a>", "<a><b></a>"),
-            ("xml", "<?xml version='1.0' encoding='GBK'?><a>测</a>", "<a>测"),
-            ("xml", "<!DOCTYPE a SYSTEM 'a.dtd'><a/>", "<a/><b/>"),
-            ("properties", "a=\\u00e9\n#\\uzz\n! \\u\nb", "a=\\u00g9"),
-            ("text", "{", ""),
-        ] {
-            assert_eq!(check(rules, "d", kind, good), Ok(()), "{kind} {good}");
-            let invalid = check(rules, "d", kind, bad);
-            assert_eq!(invalid.is_err(), kind != "text", "{kind} {bad}: {invalid:?}");
-        }
-    }
-
-    #[test]
-    fn syntax_errors_have_line_and_column() {
-        for (kind, content, location) in [
-            ("json", "{\"a\": 1,}", (1, 9)),
-            ("json", "{\r\n  \"\u{1f600}\": x}", (2, 9)),
-            ("json", "[1,\n", (2, 1)),
-            ("json", "", (1, 1)),
-            ("yaml", "a: 1\nb: 2\r\na: 3\n", (3, 1)),
-            ("yaml", "测: [1", (1, 4)),
-            ("toml", "a = 1\n\u{1f600} = 2", (2, 1)),
-            ("toml", "[a]\nb = 1\nb = 2\n", (3, 1)),
-            ("xml", "<a>\r\n测<b></a>", (2, 8)),
-            ("xml", "<a>\n<!ENTITY", (2, 1)),
-            ("properties", "a=1\r\nb=测\\u00g9", (2, 4)),
-        ] {
-            let found = check_syntax(ContentType::parse_or_text(kind), content);
-            let found = found.unwrap_or_else(|| panic!("{kind} {content}"));
-            assert_eq!((found.line, found.column), location, "{kind} {content:?}: {}", found.text);
-        }
-        assert_eq!(check_syntax(ContentType::Text, "{"), None);
-        let twice = check_syntax(ContentType::parse_or_text("yaml"), "a: 1\na: 2\n").unwrap();
-        assert_eq!(twice.text, "invalid YAML: duplicate mapping key `a` is not allowed here");
-        for kind in ["json", "yaml", "xml"] {
-            let text = check_syntax(ContentType::parse_or_text(kind), "[<").expect(kind).text;
-            assert!(
-                !text.contains("line") && !text.contains(":1"),
-                "the message must not repeat the position: {text}"
-            );
-        }
-    }
-
-    #[test]
-    fn schemas_apply_to_matching_configs() {
-        let rules = "{\"schemas\": [{\"dataId\": \"limits*\", \"group\": \"G\", \"schema\": \
-            {\"type\": \"object\", \"properties\": {\"max\": {\"type\": \"integer\", \
-            \"maximum\": 10}}, \"required\": [\"max\"]}}]}";
-        for (data_id, kind, content, is_good) in [
-            ("limits", "json", "{\"max\": 3}", true),
-            ("limits", "json", "{\"max\": 11}", false),
-            ("limits.yaml", "yaml", "max: 3", true),
-            ("limits.yaml", "yaml", "max: 3\n---\nmin: 3", false),
-            ("limits.yaml", "yaml", "# nothing", false),
-            ("limits.toml", "toml", "max = 3", true),
-            ("limits.toml", "toml", "max = '3'", false),
-            ("limits", "text", "{\"max\": 3}", false),
-            ("others", "json", "no json", true),
-        ] {
-            let checked = check(rules, data_id, kind, content);
-            assert_eq!(checked.is_ok(), is_good, "{data_id} {content}: {checked:?}");
-        }
-        let text = check(rules, "limits", "json", "{\"max\": 11}").unwrap_err();
-        assert!(text.contains("/max") && text.contains("10"), "{text}");
-    }
 }

@@ -7,6 +7,7 @@ use super::baseline::{ClientGroup, StepBaseline};
 use super::external::Measurement;
 use super::report::GateCode;
 use super::spec::{COHORT, CONTROL};
+use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 
 /// A regular expression that matches nothing. An empty one would match series without the label.
 const MATCHES_NOTHING: &str = ".^";
@@ -86,7 +87,8 @@ pub(super) fn measure(status: u16, body: &[u8], bounds: ValueBounds) -> Measurem
             format!("Prometheus returned status {status}.{hint}"),
         );
     }
-    let values = match serde_json::from_slice::<QueryResponse>(body).map(|it| it.data) {
+    let values = match bounded_json::parse::<QueryResponse>(body, REQUEST_MEMORY).map(|it| it.data)
+    {
         Ok(QueryData::Vector(samples)) => samples.into_iter().map(|it| it.value).collect(),
         Ok(QueryData::Scalar(value)) => vec![value],
         Err(_) => {

@@ -7,6 +7,8 @@ use serde::Deserialize;
 use serde::de::{self, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
+use crate::codec::bounded_json::{self, REQUEST_MEMORY};
+
 /// The reason a policy is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}{}{reason}", if field.is_empty() { "" } else { ": " })]
@@ -39,9 +41,9 @@ impl InvalidPolicy {
 pub(crate) fn parse_json(content: &[u8]) -> Result<Value, InvalidPolicy> {
     let content = content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(content);
     let parsed = serde_json::from_slice(content)
-        .and_then(|NoRepeatedFields| serde_json::from_slice(content));
+        .and_then(|NoRepeatedFields| bounded_json::parse(content, REQUEST_MEMORY));
     parsed.map_err(|error| InvalidPolicy {
-        position: Some(TextPosition { line: error.line(), column: error.column().max(1) }),
+        position: Some(TextPosition { line: error.line().max(1), column: error.column().max(1) }),
         ..InvalidPolicy::new("", format!("invalid JSON: {error}"))
     })
 }

@@ -78,10 +78,10 @@ async fn list(request: &AiRequest) -> Result<Response, ApiError> {
     let (namespace, filter) = (request.namespace()?, request.name_filter("agentName")?);
     let page = request.page()?;
     let response = app.scan_blocking(&app.searches, move |app, cancellation| {
-        let page = query::list(&app.node, &caller, &namespace, &filter, &page, cancellation);
-        success(PageBody::new(page, std::convert::identity))
+        let page = query::list(&app.node, &caller, &namespace, &filter, &page, cancellation)?;
+        Ok(success(PageBody::new(page, std::convert::identity)))
     });
-    Ok(response.await?)
+    response.await?
 }
 
 async fn get(request: &AiRequest) -> Result<Response, ApiError> {

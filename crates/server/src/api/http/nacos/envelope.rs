@@ -212,6 +212,7 @@ fn render_failure(failure: &OperationError) -> Response {
         | OperationError::Propose { .. }
         | OperationError::History
         | OperationError::Read(_)
+        | OperationError::Work(_)
         | OperationError::BodiesInFlight
         | OperationError::ResponsesInFlight => {
             (ResultCode::SERVER, failure.client_message().unwrap_or_default())

@@ -86,10 +86,13 @@ async fn list(request: &AiRequest) -> Result<Response, ApiError> {
     let page = request.page()?;
     // Clients depend on this list, so config searches must not block it.
     let response = app.scan_blocking(&app.service_lists, move |app, _| {
-        let McpList { page, ignored } = list::list(&app.ai, &caller, &namespace, &filter, page);
-        success(McpListBody { page: PageBody::new(page, null_fields::complete_summary), ignored })
+        let McpList { page, ignored } = list::list(&app.ai, &caller, &namespace, &filter, page)?;
+        Ok(success(McpListBody {
+            page: PageBody::new(page, null_fields::complete_summary),
+            ignored,
+        }))
     });
-    Ok(response.await?)
+    response.await?
 }
 
 async fn get(request: &AiRequest) -> Result<Response, ApiError> {

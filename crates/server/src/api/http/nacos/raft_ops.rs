@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::super::audit_subject::FailedMarker;
 use super::super::response::{PLAIN_JSON, Response, json};
 use crate::api::state::App;
+use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::form::{Form, FormParams};
 
 /// Timeout for a membership change, which may need an election and two commits.
@@ -61,7 +62,7 @@ impl RaftCommandForm {
     /// Parses JSON, or the form that the Nacos maintainer client sends.
     fn read(body: &[u8]) -> Result<Self, RaftCommandError> {
         if body.trim_ascii_start().starts_with(b"{") {
-            return Ok(serde_json::from_slice(body)?);
+            return Ok(bounded_json::parse(body, REQUEST_MEMORY)?);
         }
         let unreadable = |_| RaftCommandError::Form;
         let params = FormParams::parse("", Form::UrlEncoded(body)).map_err(unreadable)?;

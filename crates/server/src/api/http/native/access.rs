@@ -27,12 +27,16 @@ use crate::audit::Actor;
 use crate::auth::policy::{is_unmatchable_ai, is_unmatchable_lock, is_valid_resource};
 use crate::auth::records::{AuthMode, Issuer, Permission, Role};
 use crate::auth::{AuthState, AuthUnavailable, DenialSummary, RECENT_MS};
+use crate::codec::bounded_json;
 use crate::codec::date::iso8601;
 use crate::domain::access::import;
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
 use crate::domain::access::{issuers, mode, roles, typo_warnings, users};
 use crate::domain::peer_query::{PeerQuery, query_all, query_all_counting_failures};
 use crate::platform::clock;
+
+/// Maximum memory for parsing a change. An import of a Nacos database has all of its users.
+const IMPORT_MEMORY: usize = 64 << 20;
 
 /// The access control routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,7 +83,7 @@ where
             let (denials, unreachable) = denials(&app).await;
             Ok(json!(DenialList { refusals: denials, silent_nodes: unreachable }))
         }
-        AccessRoute::Change => match serde_json::from_slice(&buffered.bytes) {
+        AccessRoute::Change => match bounded_json::parse(&buffered.bytes, IMPORT_MEMORY) {
             Ok(request) => {
                 change(&app, &client_address::actor(&app, &client, &parts.headers), request).await
             }

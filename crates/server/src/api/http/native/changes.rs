@@ -159,7 +159,7 @@ where
     if !matches!(query.and_then(|params| is_dry_run(&params)), Ok(false)) {
         return *error_response(StatusCode::BAD_REQUEST, 0, NO_DRY_RUN);
     }
-    let buffered = match body::read(&app, body, parts.uri.path()).await {
+    let buffered = match body::read_json(&app, body, parts.uri.path()).await {
         Ok(buffered) => buffered,
         Err(rejection) => return *rejection,
     };
@@ -198,10 +198,10 @@ async fn apply(
     ip: String,
     buffered: body::BufferedBody,
 ) -> Result<Response, Box<Response>> {
-    let large = buffered.bytes.len() > body::LARGE_BYTES;
+    let bytes = buffered.bytes.len();
     let write_source = caller.clone();
     let read =
-        body::off_thread(large, move || Ok(parse_changes(&buffered.bytes, &write_source, ip)));
+        body::parse_write(bytes, move || Ok(parse_changes(&buffered.bytes, &write_source, ip)));
     let ParsedChanges { items, wait, emergency: reason } =
         read.await?.map_err(|InvalidChange { part, text }| {
             error_response(StatusCode::BAD_REQUEST, u64::try_from(part).unwrap_or(u64::MAX), &text)

@@ -97,7 +97,7 @@ where
     if !is_allowed && !is_open && signature.is_none() {
         return forbidden(LOCAL_OR_SECRET_REQUIRED, path);
     }
-    let buffered = match body::read(&app, body, path).await {
+    let buffered = match body::read_json(&app, body, path).await {
         Ok(buffered) => buffered,
         Err(rejection) => return *rejection,
     };

@@ -98,7 +98,7 @@ where
     if !client.caller.is_enforced() && !is_permitted_or_local(&client, &parts) {
         return forbidden(LOCAL_ONLY, path);
     }
-    let buffered = match body::read(&app, body, path).await {
+    let buffered = match body::read_json(&app, body, path).await {
         Ok(buffered) => buffered,
         Err(rejection) => return *rejection,
     };

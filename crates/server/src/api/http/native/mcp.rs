@@ -144,7 +144,7 @@ async fn diff(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     })?;
     let synced = await_consistency(&app.node, consistency, app.deadline()).await;
     synced.map_err(|failure| failed(failure.into()))?;
-    let compared = app.scan_blocking(&app.searches, move |app, _| {
+    let compared = app.scan_documents(move |app, _| {
         let diff = compare_versions(&app.ai, &name, from.as_deref(), to.as_deref());
         diff.map(|diff| json_response(StatusCode::OK, &PLAIN_JSON, &diff)).map_err(failed)
     });

@@ -54,7 +54,7 @@ pub(crate) async fn handle<B>(
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    let buffered = match body::read(&app, body, parts.uri.path()).await {
+    let buffered = match body::read_json(&app, body, parts.uri.path()).await {
         Ok(buffered) => buffered,
         Err(rejection) => return *rejection,
     };

@@ -29,6 +29,7 @@ use crate::api::http::{body, client_address};
 use crate::api::native_types::policy::{FreezeRequest, FreezeResult, StoredFreeze};
 use crate::api::params;
 use crate::api::state::App;
+use crate::auth::Caller;
 use crate::codec::date::iso8601;
 use crate::codec::form::{Form, FormError, FormParams};
 use crate::domain::config::freezes::{self, AddedFreeze, NewFreeze};
@@ -38,6 +39,7 @@ use crate::domain::policy::fields::InvalidPolicy;
 use crate::domain::policy::parser::parse_time;
 use crate::domain::policy::stored::NamespacePolicy;
 use crate::domain::query_snapshot::QuerySnapshot;
+use crate::platform::work_queue::{SMALL_MEMORY, WORK_QUEUE, WorkClass};
 
 /// The routes of this module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,14 +71,20 @@ pub(crate) async fn handle<B>(
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    let buffered = match body::read(&app, body, parts.uri.path()).await {
+    let buffered = match body::read_json(&app, body, parts.uri.path()).await {
         Ok(buffered) => buffered,
         Err(rejection) => return *rejection,
     };
     let (bytes, subject) = (&buffered.bytes, AuditSubject::from_body(&client, &buffered.bytes));
     let result = match route {
         PolicyRoute::Show => show(&app, &client, &parts).await,
-        PolicyRoute::Check => check(&app, &client, bytes),
+        PolicyRoute::Check => {
+            let (app, caller, bytes) = (app.clone(), client.caller.clone(), bytes.clone());
+            let job = WORK_QUEUE.run(WorkClass::Draft, bytes.len(), SMALL_MEMORY, move || {
+                check(&app, &caller, &bytes)
+            });
+            job.await.unwrap_or_else(|error| Err(failed(&error.into())))
+        }
         PolicyRoute::Freeze => freeze(&app, &client, &parts, bytes).await,
     };
     let mut response = result.unwrap_or_else(|rejection| *rejection);
@@ -140,12 +148,12 @@ async fn show(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     Ok(response)
 }
 
-fn check(app: &App, client: &Client, bytes: &[u8]) -> Result<Response, EarlyResponse> {
+fn check(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Response, EarlyResponse> {
     let PolicyDraft { namespace, content } = parse_body(bytes)?;
     let namespace = parse_namespace(&namespace)?;
-    client.caller.authorize_namespace(namespace.as_str())?;
+    caller.authorize_namespace(namespace.as_str())?;
     let current = NamespacePolicy::current(&app.node, namespace.as_str());
-    Ok(ok(&DraftReport::new(&current, content.as_bytes(), &client.caller, app.node.date().0)))
+    Ok(ok(&DraftReport::new(&current, content.as_bytes(), caller, app.node.date().0)))
 }
 
 async fn freeze(

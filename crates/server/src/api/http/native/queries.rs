@@ -110,7 +110,7 @@ pub(crate) async fn handle<B>(
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    let buffered = match body::read(&app, body, parts.uri.path()).await {
+    let buffered = match body::read_json(&app, body, parts.uri.path()).await {
         Ok(buffered) => buffered,
         Err(rejection) => return *rejection,
     };
@@ -213,13 +213,15 @@ async fn scan<T: Send + 'static>(
     app: &App,
     work: impl FnOnce(&App, &Cancellation) -> T + Send + 'static,
 ) -> Result<T, EarlyResponse> {
-    app.scan_blocking(&app.searches, work).await.map_err(|reason| {
-        let status = match reason {
-            ScanError::Overloaded => StatusCode::SERVICE_UNAVAILABLE,
-            ScanError::Internal => StatusCode::INTERNAL_SERVER_ERROR,
-        };
-        error_response(status, &reason.to_string())
-    })
+    app.scan_blocking(&app.searches, work).await.map_err(scan_failed)
+}
+
+fn scan_failed(reason: ScanError) -> EarlyResponse {
+    let status = match reason {
+        ScanError::Overloaded => StatusCode::SERVICE_UNAVAILABLE,
+        ScanError::Internal => StatusCode::INTERNAL_SERVER_ERROR,
+    };
+    error_response(status, &reason.to_string())
 }
 
 /// The query parameters of a request.
@@ -339,7 +341,7 @@ fn malformed(reason: FormError) -> EarlyResponse {
     bad_request(match reason {
         FormError::Encoding => "a parameter is not valid percent-encoded UTF-8",
         FormError::Multipart => "malformed multipart form",
-        FormError::Count => "too many parameters",
+        FormError::Count | FormError::LongList => "too many parameters",
     })
 }
 

@@ -57,7 +57,7 @@ pub(crate) async fn handle<B>(
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    let buffered = match body::read(&app, body, parts.uri.path()).await {
+    let buffered = match body::read_json(&app, body, parts.uri.path()).await {
         Ok(buffered) => buffered,
         Err(rejection) => return *rejection,
     };
@@ -167,9 +167,9 @@ async fn create(
     reject_dry_run(parts)?;
     let (caller, ip) =
         (client.caller.clone(), client_address::author_address(client, &parts.headers));
-    let is_large = buffered.bytes.len() > body::LARGE_BYTES;
+    let bytes = buffered.bytes.len();
     let parse = move || Ok(request::new_rollout(&buffered.bytes, &caller, ip)?);
-    let request = body::off_thread(is_large, parse).await?;
+    let request = body::parse_write(bytes, parse).await?;
     authorize_comparisons(&app.node, &client.caller, &request.items)?;
     let is_dry_run = request.is_dry_run;
     let Created { rollout, is_new } = create::create(&app.node, request, app.deadline()).await?;
@@ -260,5 +260,5 @@ async fn show(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     if !has_diff {
         return Ok(render(app)?);
     }
-    Ok(app.scan_blocking(&app.searches, move |app, _| render(app)).await.map_err(scan_failed)??)
+    Ok(app.scan_documents(move |app, _| render(app)).await.map_err(scan_failed)??)
 }

@@ -69,7 +69,7 @@ where
         SessionRoute::Show => show(&app, &console, &parts),
         SessionRoute::LogOut => log_out(&app, &client, &console, &parts).await,
         SessionRoute::LogIn => {
-            let result = match body::read(&app, body, parts.uri.path()).await {
+            let result = match body::read_json(&app, body, parts.uri.path()).await {
                 Ok(buffered) => log_in(&app, client.peer, &console, &parts, &buffered.bytes).await,
                 Err(rejection) => Err(rejection),
             };

@@ -105,7 +105,8 @@ impl AgentCard {
                 json.len()
             )));
         }
-        let mut card = Self(documents::parse_object("agentCard", json)?);
+        let mut card =
+            Self(documents::parse_object("agentCard", json, documents::DOCUMENT_MEMORY)?);
         // A card that was read from the registry has these fields, which the registry computes.
         card.0.shift_remove("latestVersion");
         card.0.shift_remove("registrationType");

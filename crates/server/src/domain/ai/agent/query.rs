@@ -118,7 +118,7 @@ pub(crate) fn list(
     filter: &NameFilter,
     page: &AiPageRequest,
     cancellation: &Cancellation,
-) -> Page<AgentIndex> {
+) -> Result<Page<AgentIndex>, AiError> {
     let state = node.store().snapshot();
     let find = |name: &str| storage::find_index(&state, &AiName::new(namespace.clone(), name));
     let mut found = Vec::new();
@@ -138,6 +138,8 @@ pub(crate) fn list(
     }
     found.sort_unstable();
     let Page { total, number, size, items } = Page::select(found, page.number, page.size);
+    let key = |name: &String| layout::index_key(&AiName::new(namespace.clone(), name)).ok();
+    documents::check_page(&state, items.iter().filter_map(key))?;
     let items = items.iter().filter_map(|name| find(name).unwrap_or_default()).collect();
-    Page { total, number, size, items }
+    Ok(Page { total, number, size, items })
 }

@@ -53,6 +53,7 @@ pub(crate) async fn release(
     }
     layout::check_new_version(name, release.card.version())?;
     let now = documents::timestamp(&ai.node);
+    let _permit = ai.reserve(release.card.fields())?;
     ai.write(write, |state| Ok((plan(state, name, release, &now)?, ()))).await
 }
 

@@ -8,6 +8,7 @@ use super::card::AgentCard;
 use super::index::AgentIndex;
 use super::layout;
 use crate::auth::AiName;
+use crate::codec::bounded_json;
 use crate::domain::ai::documents;
 use crate::domain::ai::error::{AiError, MissingPart};
 
@@ -24,7 +25,7 @@ pub(super) enum CardSlot {
 
 /// Parses an index. Returns `None` unless it is the index of the agent that its key names.
 pub(super) fn parse_index(key: &GroupKey, content: &[u8]) -> Option<AgentIndex> {
-    let index: AgentIndex = serde_json::from_slice(content).ok()?;
+    let index: AgentIndex = bounded_json::parse(content, documents::STORED_MEMORY).ok()?;
     let [_, _, data_id] = key.parts();
     (layout::encode_name(&index.name) == data_id).then(|| index.normalized())
 }

@@ -21,7 +21,7 @@ pub(crate) async fn delete(
     id: Option<&str>,
     version: Option<&str>,
 ) -> Result<(), AiError> {
-    let attempt = || {
+    let attempt = || async {
         let lookup = NameLookup::new(ai, write.name);
         let changes = plan(&lookup, write.name, id, version)?;
         Ok((changes.prepare(&lookup.state, write), ()))

@@ -71,18 +71,19 @@ pub(crate) fn list(
     namespace: &NamespaceId,
     filter: &NameFilter,
     AiPageRequest { number, size }: AiPageRequest,
-) -> McpList {
+) -> Result<McpList, AiError> {
     let (ListedKeys { mut servers, ignored }, state) =
         ai.mcp_names.read(ai.node.store(), namespace, |names| ListedKeys::copy(names, filter));
     servers
         .retain(|(name, _)| filter.matches(name) && caller.can_list_ai(namespace.as_str(), name));
     let Page { total, items, .. } = Page::select(servers, number, size);
+    documents::check_page(&state, items.iter().map(|(_, key)| key.clone()))?;
     // The name index has parsed these documents from the same state, so none is malformed.
     let stored = items.iter().filter_map(|(_, key)| StoredServer::read(&state, key).ok()?);
     let items = stored.map(|server| summary(&state, namespace, server)).collect();
     let readable = ignored.iter().filter(|key| caller.can(*key, Action::Read));
     let ignored = readable.take(MAX_IGNORED).map(|key| explain(&state, key)).collect();
-    McpList { page: Page { total, number, size, items }, ignored }
+    Ok(McpList { page: Page { total, number, size, items }, ignored })
 }
 
 /// The field of a version's server document that a list shows.

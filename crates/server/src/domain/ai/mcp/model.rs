@@ -6,7 +6,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::domain::ai::documents::{JsonMap, malformed};
+use crate::codec::bounded_json;
+use crate::domain::ai::documents::{JsonMap, SPECIFICATION_MEMORY, STORED_MEMORY, malformed};
 use crate::domain::ai::error::AiError;
 
 /// Maximum length of a server's name.
@@ -63,8 +64,8 @@ impl McpIndex {
     /// # Errors
     /// [`AiError::Malformed`].
     pub(crate) fn parse(key: &GroupKey, entry: &ConfigEntry) -> Result<Self, AiError> {
-        let mut index: Self =
-            serde_json::from_slice(&entry.content()).map_err(|error| malformed(key, &error))?;
+        let mut index: Self = bounded_json::parse(&entry.content(), STORED_MEMORY)
+            .map_err(|error| malformed(key, &error))?;
         let name = &index.name;
         if name.trim().is_empty()
             || name.encode_utf16().nth(MAX_NAME_CHARS).is_some()
@@ -144,7 +145,8 @@ impl StoredSpecification {
     /// # Errors
     /// [`AiError::Malformed`].
     pub(crate) fn parse(&self) -> Result<JsonMap, AiError> {
-        serde_json::from_slice(&self.entry.content()).map_err(|error| malformed(&self.key, &error))
+        bounded_json::parse(&self.entry.content(), SPECIFICATION_MEMORY)
+            .map_err(|error| malformed(&self.key, &error))
     }
 
     /// Checks the syntax without building a tree. Every subscriber polls for the specification.

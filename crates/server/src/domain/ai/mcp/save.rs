@@ -13,6 +13,7 @@ use super::query::{NameLookup, StoredMcpVersion, StoredServer, describe};
 use super::remote::{REMOTE_CONFIG, RemoteConfig, ServiceRef};
 use super::specification::{EndpointSpecification, EndpointTarget, McpSpecification};
 use crate::auth::{Action, Caller};
+use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::domain::ai::changes::{AiWrite, DocumentChanges};
 use crate::domain::ai::documents::{JsonMap, MAX_VERSIONS, encode, shortened, timestamp};
 use crate::domain::ai::error::AiError;
@@ -58,7 +59,8 @@ pub(crate) async fn save(
     mode: SaveMode,
 ) -> Result<String, AiError> {
     debug_assert!(**write.name == specification.name, "the written name is the authorized one");
-    let attempt = || {
+    let _permit = ai.reserve(&specification.server)?;
+    let attempt = || async {
         let lookup = NameLookup::new(ai, write.name);
         let plan = SavePlan { ai, caller, lookup: &lookup, specification, mode };
         let (changes, id) = plan.changes()?;
@@ -194,7 +196,9 @@ impl SavePlan<'_> {
                 return None;
             }
             let parse = |json: Option<&[u8]>| {
-                json.map_or(Some(Value::Null), |json| serde_json::from_slice(json).ok())
+                json.map_or(Some(Value::Null), |json| {
+                    bounded_json::parse(json, REQUEST_MEMORY).ok()
+                })
             };
             summarize_changes(&parse(stored.as_deref())?, &parse(tools.as_deref())?)
         };

@@ -13,10 +13,14 @@ use super::layout::is_uuid;
 use super::model::{DETAIL_FIELDS, MAX_NAME_CHARS, RESOURCES_REF, TOOLS_REF, is_stdio, normalize};
 use super::remote::ServiceRef;
 use crate::auth::AiName;
-use crate::domain::ai::documents::{JsonMap, check_version, encode, parse_object, shortened};
+use crate::codec::bounded_json::MAX_GROWTH;
+use crate::domain::ai::documents::{
+    DOCUMENT_MEMORY, JsonMap, SPECIFICATION_MEMORY, check_version, encode, parse_object, shortened,
+};
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::instances;
-use crate::platform::blocking::{LARGE_BYTES, off_thread};
+use crate::domain::error::OperationError;
+use crate::platform::work_queue::{WORK_QUEUE, WorkClass};
 
 /// Maximum size of a server without its tools and resources. Every query parses it.
 const MAX_SERVER_BYTES: usize = 256 << 10;
@@ -168,20 +172,22 @@ pub(crate) struct McpSpecification {
 }
 
 impl SentSpecifications {
-    /// Parses and validates the specifications, on a blocking thread if they are large.
+    /// Parses and validates the specifications in the work queue.
     ///
     /// # Errors
     /// [`AiError::Missing`], [`AiError::Invalid`] or [`AiError::TooLarge`], with the field's name.
     pub(crate) async fn parse(self) -> Result<McpSpecification, AiError> {
         let parts = [&self.server, &self.tools, &self.resources, &self.endpoint];
         let bytes: usize = parts.into_iter().flatten().map(Bytes::len).sum();
-        let parsed = off_thread(bytes > LARGE_BYTES, move || self.parse_blocking()).await;
-        parsed.map_err(|_| AiError::Invalid("cannot parse the specifications".to_owned()))?
+        let parse = move || self.parse_blocking();
+        let parsed = WORK_QUEUE.run(WorkClass::Write, bytes, bytes * MAX_GROWTH, parse).await;
+        parsed.map_err(OperationError::Work)?
     }
 
     fn parse_blocking(self) -> Result<McpSpecification, AiError> {
         let Self { namespace, default_name, server, tools, resources, endpoint } = self;
-        let mut server = parse_object(SERVER, &server.ok_or_else(|| missing(SERVER))?)?;
+        let mut server =
+            parse_object(SERVER, &server.ok_or_else(|| missing(SERVER))?, DOCUMENT_MEMORY)?;
         check_types(SERVER, &server, SERVER_FIELDS)?;
         let name = text(&server, "name").map(str::to_owned).or(default_name);
         let name = name.ok_or_else(|| missing("serverSpecification.name"))?;
@@ -248,7 +254,7 @@ impl McpSpecification {
 }
 
 fn parse_tools(json: &[u8]) -> Result<Bytes, AiError> {
-    let mut specification = parse_object(TOOLS, json)?;
+    let mut specification = parse_object(TOOLS, json, SPECIFICATION_MEMORY)?;
     check_types(TOOLS, &specification, TOOL_SPECIFICATION_FIELDS)?;
     let tools = specification.get("tools").and_then(Value::as_array);
     if tools.is_some_and(|tools| tools.len() > MAX_TOOLS) {
@@ -274,7 +280,7 @@ fn parse_tools(json: &[u8]) -> Result<Bytes, AiError> {
 }
 
 fn parse_resources(json: &[u8]) -> Result<Bytes, AiError> {
-    let mut specification = parse_object(RESOURCES, json)?;
+    let mut specification = parse_object(RESOURCES, json, SPECIFICATION_MEMORY)?;
     check_types(RESOURCES, &specification, RESOURCE_FIELDS)?;
     specification.retain(|_, value| !value.is_null());
     for field in ["resources", "resourceTemplates"] {
@@ -288,7 +294,7 @@ fn parse_endpoint(
     namespace: &NamespaceId,
     json: &[u8],
 ) -> Result<Option<EndpointSpecification>, AiError> {
-    let specification = parse_object(ENDPOINT, json)?;
+    let specification = parse_object(ENDPOINT, json, DOCUMENT_MEMORY)?;
     check_types(ENDPOINT, &specification, ENDPOINT_FIELDS)?;
     let data = specification.get("data").and_then(Value::as_object).cloned().unwrap_or_default();
     check_types("endpointSpecification.data", &data, &[("transportProtocol", McpFieldType::Text)])?;

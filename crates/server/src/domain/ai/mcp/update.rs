@@ -10,6 +10,8 @@ use crate::domain::ai::changes::{AiWrite, DocumentChanges};
 use crate::domain::ai::documents::{self, JsonMap, encode, malformed, shortened};
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::registry::AiRegistry;
+use crate::domain::error::OperationError;
+use crate::platform::work_queue::{WORK_QUEUE, WorkClass};
 
 /// A change to a version.
 #[derive(Debug, Clone, Copy)]
@@ -30,11 +32,18 @@ pub(crate) async fn update(
     version: Option<&str>,
     update: VersionUpdate<'_>,
 ) -> Result<String, AiError> {
-    let attempt = || {
+    let memory = match update {
+        VersionUpdate::SetToolEnabled { .. } => documents::SPECIFICATION_MEMORY,
+        VersionUpdate::MakeLatest | VersionUpdate::SetEnabled(_) => documents::STORED_MEMORY,
+    };
+    let attempt = || async {
+        let slot = WORK_QUEUE.acquire(WorkClass::Write, 0, memory).await;
+        let _slot = slot.map_err(OperationError::Work)?;
         let lookup = NameLookup::new(ai, write.name);
         let stored = lookup.get(None)?;
         let version = stored.version(write.name, version)?.version.clone();
-        let changes = plan(&lookup, write.name, stored, &version, update)?;
+        let changes =
+            tokio::task::block_in_place(|| plan(&lookup, write.name, stored, &version, update))?;
         Ok((changes.prepare(&lookup.state, write), version))
     };
     ai.write_conditional(write, attempt).await

@@ -6,6 +6,7 @@ use regex::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::glob;
 
 /// Maximum number of patterns in each list.
@@ -55,7 +56,7 @@ pub(crate) struct SecretRules {
 impl SecretRules {
     /// Parses and compiles the content of `secrets.json`.
     pub(crate) fn parse(content: &[u8]) -> Result<Self, InvalidSecretRules> {
-        let Value::Object(fields) = serde_json::from_slice(content)? else {
+        let Value::Object(fields) = bounded_json::parse(content, REQUEST_MEMORY)? else {
             return Err(InvalidSecretRules::NotAnObject);
         };
         let mut patterns = SecretPatterns::default();

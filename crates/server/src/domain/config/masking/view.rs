@@ -4,6 +4,7 @@
 //! not understand therefore cannot appear in it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use quorate_core::content::ContentType;
 use serde::{Deserialize, Serialize};
@@ -18,6 +19,10 @@ pub(crate) const PLACEHOLDER: &str = "<quorate:masked>";
 
 /// Maximum size of content that is parsed.
 const MAX_CONTENT_BYTES: usize = 1 << 20;
+/// Maximum memory for parsing it.
+const MAX_PARSE_MEMORY: usize = 96 << 20;
+/// Maximum time for matching paths against the rules, whose cost depends on their patterns.
+const MAX_MATCH_TIME: Duration = Duration::from_secs(10);
 /// Maximum size of all paths and values. Every line repeats its path, so a view can be far larger
 /// than its content.
 const MAX_VIEW_BYTES: usize = 16 << 20;
@@ -172,6 +177,12 @@ fn push_escaped(text: &mut String, part: &str) {
     }
 }
 
+/// Returns the number of bytes that [`push_escaped`] appends.
+fn escaped_len(part: &str) -> usize {
+    let len = |it: char| if it.is_control() { it.escape_default().len() } else { it.len_utf8() };
+    part.chars().map(len).sum()
+}
+
 /// Returns the format in which to parse a config.
 fn format(data_id: &str, declared: ContentType) -> ContentType {
     let extension = data_id.rsplit_once('.').map(|(_, end)| end.to_ascii_lowercase());
@@ -198,8 +209,14 @@ fn flatten(
     }
     let text = std::str::from_utf8(content).map_err(|_| HiddenReason::Unparsable)?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let mut flattener =
-        Flattener { rules, entries: Vec::new(), names: BTreeSet::new(), document: 0, bytes: 0 };
+    let mut flattener = Flattener {
+        rules,
+        entries: Vec::new(),
+        names: BTreeSet::new(),
+        document: 0,
+        bytes: 0,
+        started: Instant::now(),
+    };
     if kind == ContentType::Properties {
         for property in properties::parse(text) {
             // Any text parses as properties. A line without `=` or `:` is more likely part of a
@@ -211,8 +228,10 @@ fn flatten(
         }
     } else {
         // Parser errors can quote the content, so they are dropped.
-        let documents = syntax::values(kind, text.as_bytes());
-        for document in documents.map_err(|_| HiddenReason::Unparsable)? {
+        let documents = syntax::values(kind, text.as_bytes(), MAX_PARSE_MEMORY).map_err(|error| {
+            if error.is_over_limit() { HiddenReason::TooLarge } else { HiddenReason::Unparsable }
+        });
+        for document in documents? {
             flattener.add_document(&document)?;
         }
     }
@@ -260,6 +279,7 @@ struct Flattener<'a> {
     names: BTreeSet<String>,
     document: usize,
     bytes: usize,
+    started: Instant,
 }
 
 impl Flattener<'_> {
@@ -338,7 +358,7 @@ impl Flattener<'_> {
         value: String,
         secret: Option<usize>,
     ) -> Result<(), HiddenReason> {
-        self.count(path.len() + value.len())?;
+        self.count(escaped_len(&path) + escaped_len(&value))?;
         let secret = secret.or_else(|| self.rules.secret_prefix(&path).map(str::len));
         self.entries.push(ViewEntry {
             shown_bytes: secret.unwrap_or(path.len()),
@@ -351,7 +371,8 @@ impl Flattener<'_> {
 
     fn count(&mut self, bytes: usize) -> Result<(), HiddenReason> {
         self.bytes += bytes + size_of::<ViewEntry>();
-        if self.bytes > MAX_VIEW_BYTES { Err(HiddenReason::TooLarge) } else { Ok(()) }
+        let is_over = self.bytes > MAX_VIEW_BYTES || self.started.elapsed() > MAX_MATCH_TIME;
+        if is_over { Err(HiddenReason::TooLarge) } else { Ok(()) }
     }
 }
 

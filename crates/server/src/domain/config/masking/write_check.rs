@@ -16,22 +16,23 @@ use super::{
 use crate::auth::policy::RULES_GROUP;
 use crate::auth::{Action, Caller, Denied, Read};
 use crate::domain::error::OperationError;
-use crate::platform::blocking::{LARGE_BYTES, off_thread};
+use crate::platform::work_queue::{LARGE_MEMORY, SMALL_MEMORY, WORK_QUEUE, WorkClass};
 
 /// Rejects invalid masking rules, and a masked view that would replace real content.
 ///
 /// # Errors
-/// [`OperationError::Invalid`] with the reason.
+/// [`OperationError::Invalid`] with the reason, or [`OperationError::Work`].
 pub(crate) async fn check(
     node: &Node,
     key: &GroupKey,
     content: &Bytes,
 ) -> Result<(), OperationError> {
     let invalid = |text| OperationError::Invalid { part: 0, text };
+    let bytes = content.len();
     if content.contains(&b'<') && String::from_utf8_lossy(content).contains(PLACEHOLDER) {
         let (state, config, content) = (node.store().snapshot(), key.clone(), content.clone());
-        let is_view = off_thread(true, move || is_masked_view(&state, &config, &content)).await;
-        if is_view.unwrap_or(true) {
+        let is_view = move || is_masked_view(&state, &config, &content);
+        if WORK_QUEUE.run(WorkClass::Write, bytes, LARGE_MEMORY, is_view).await? {
             return Err(invalid(format!(
                 "cannot publish {}: the content contains {PLACEHOLDER}, which stands for a hidden \
                  secret. Edit the revealed content instead of the masked view",
@@ -40,10 +41,10 @@ pub(crate) async fn check(
         }
     }
     if key.data_id() == SECRETS_DATA_ID && key.group() == RULES_GROUP {
-        let (is_large, content) = (content.len() > LARGE_BYTES, content.clone());
-        let parsed = off_thread(is_large, move || SecretRules::parse(&content).map(drop)).await;
-        let describe = |reason: &dyn std::error::Error| format!("invalid masking rules: {reason}");
-        parsed.map_err(|it| invalid(describe(&it)))?.map_err(|it| invalid(describe(&it)))?;
+        let content = content.clone();
+        let parse = move || SecretRules::parse(&content).map(drop);
+        let parsed = WORK_QUEUE.run(WorkClass::Write, bytes, SMALL_MEMORY, parse).await?;
+        parsed.map_err(|reason| invalid(format!("invalid masking rules: {reason}")))?;
     }
     Ok(())
 }
@@ -59,7 +60,8 @@ fn is_masked_view(state: &State, key: &GroupKey, content: &[u8]) -> bool {
     let stored = ContentVersion { content: stored.content(), content_type: stored.content_type() };
     let view = ConfigMasking::built_in().view(key.data_id(), &stored).text();
     let stored_text = stored.text();
-    let stored_lines: BTreeSet<&str> = stored_text.lines().collect();
+    let stored_lines: BTreeSet<&str> =
+        stored_text.lines().filter(|line| line.ends_with(PLACEHOLDER)).collect();
     let is_masked_line = |line: &&str| line.ends_with(PLACEHOLDER) && !stored_lines.contains(line);
     let masked_lines: BTreeSet<&str> = view.lines().filter(is_masked_line).collect();
     let text = String::from_utf8_lossy(content);

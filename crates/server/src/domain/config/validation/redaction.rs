@@ -97,15 +97,15 @@ mod tests {
     use quorate_core::content::ContentType;
     use quorate_core::key::GroupKey;
 
-    use super::super::ValidationRules;
+    use super::super::{LARGE_MEMORY, ValidationRules};
 
     const SECRET: &str = "hunter2";
 
     fn error(rules: &str, kind: &str, content: &str) -> Option<String> {
         let key = GroupKey::parse("", "G", "d").unwrap();
-        let rules = ValidationRules::read(rules.as_bytes()).unwrap();
+        let rules = ValidationRules::read(rules.as_bytes(), LARGE_MEMORY).unwrap();
         rules
-            .check(&key, ContentType::parse_or_text(kind), content.as_bytes())
+            .check(&key, ContentType::parse_or_text(kind), content.as_bytes(), LARGE_MEMORY)
             .err()
             .map(|error| error.to_string())
     }

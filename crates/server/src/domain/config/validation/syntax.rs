@@ -1,4 +1,5 @@
-//! Syntax checks by content type, and parsing into JSON values for schema validation.
+//! Syntax checks by content type, and parsing into JSON values for schema validation. Each
+//! function takes the memory that it may use, and rejects costlier content before building a tree.
 
 use quorate_core::content::ContentType;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -10,11 +11,16 @@ use xml::Encoding;
 use xml::common::{Position, TextPosition};
 use xml::reader::{EventReader, ParserConfig, XmlEvent};
 
-use super::redaction;
+use super::{redaction, toml_cost};
+use crate::codec::bounded_json;
 use crate::codec::line_column::{byte_offset, line_and_column};
+use crate::codec::yaml_cost::{self, YamlOutput};
 
 /// Maximum nesting depth of XML elements and TOML tables.
 const MAX_DEPTH: usize = 256;
+
+/// Maximum length of an XML namespace name. The parser copies it for every element and attribute.
+const MAX_NAMESPACE_BYTES: usize = 2048;
 
 /// The byte order mark, which some editors prepend.
 const BOM: char = '\u{feff}';
@@ -34,6 +40,8 @@ pub(crate) struct ContentError {
     pub(super) position_text: String,
     /// The line and column as editors show them: starting at 1, with columns in UTF-16 code units.
     pub(super) position: (usize, usize),
+    /// Whether the content is too costly to parse, rather than malformed.
+    pub(crate) is_over_limit: bool,
 }
 
 impl ContentError {
@@ -42,7 +50,13 @@ impl ContentError {
             text: text.into(),
             position_text: String::new(),
             position: line_and_column(content, byte),
+            is_over_limit: false,
         }
+    }
+
+    fn over_limit(format: &str, limit: impl std::fmt::Display) -> Self {
+        let text = format!("{format} is too complex: {limit}");
+        Self { is_over_limit: true, ..Self::new(text, "", 0) }
     }
 
     fn from_json(error: &serde_json::Error, content: &str) -> Self {
@@ -68,20 +82,26 @@ pub(crate) enum ConversionError {
     UnsupportedType(ContentType),
 }
 
+impl ConversionError {
+    pub(crate) const fn is_over_limit(&self) -> bool {
+        matches!(self, Self::Syntax(ContentError { is_over_limit: true, .. }))
+    }
+}
+
 /// Checks the syntax of content. Types without a check always pass.
 ///
 /// # Errors
 /// The first syntax error.
-pub(super) fn check(kind: ContentType, content: &[u8]) -> Result<(), ContentError> {
+pub(super) fn check(kind: ContentType, content: &[u8], memory: usize) -> Result<(), ContentError> {
     let text = std::str::from_utf8(content).map_err(|error| {
         let head = content.get(..error.valid_up_to()).unwrap_or_default();
         let head = String::from_utf8_lossy(head);
         ContentError::new(error.to_string(), &head, head.len())
     })?;
-    read(kind, text).map_err(|cause| match text.strip_prefix(BOM) {
+    read(kind, text, memory).map_err(|cause| match text.strip_prefix(BOM) {
         // Name the byte order mark, because it is invisible and the parser's own message would be
         // confusing.
-        Some(rest) if read(kind, rest).is_ok() => {
+        Some(rest) if read(kind, rest, memory).is_ok() => {
             let name = kind.as_str().to_uppercase();
             ContentError::new(
                 format!("invalid {name}: content starts with a byte order mark"),
@@ -93,14 +113,14 @@ pub(super) fn check(kind: ContentType, content: &[u8]) -> Result<(), ContentErro
     })
 }
 
-fn read(kind: ContentType, text: &str) -> Result<(), ContentError> {
+fn read(kind: ContentType, text: &str, memory: usize) -> Result<(), ContentError> {
     match kind.as_str() {
         "json" => serde_json::from_str::<IgnoredAny>(text)
             .map(drop)
             .map_err(|error| ContentError::from_json(&error, text)),
-        "yaml" => yaml::<IgnoredAny>(text).map(drop),
-        "toml" => toml(text).map(drop),
-        "xml" => xml(text),
+        "yaml" => yaml::<IgnoredAny>(text, YamlOutput::Nothing, memory).map(drop),
+        "toml" => toml(text, memory).map(drop),
+        "xml" => xml(text, memory),
         "properties" => properties(text),
         _ => Ok(()),
     }
@@ -110,17 +130,24 @@ fn read(kind: ContentType, text: &str) -> Result<(), ContentError> {
 ///
 /// # Errors
 /// A syntax error, or a content type that cannot be converted to JSON.
-pub(crate) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, ConversionError> {
+pub(crate) fn values(
+    kind: ContentType,
+    content: &[u8],
+    memory: usize,
+) -> Result<Vec<Value>, ConversionError> {
     let text = std::str::from_utf8(content)?;
     if text.starts_with(BOM) {
-        check(kind, content)?;
+        check(kind, content, memory)?;
     }
     match kind.as_str() {
-        "json" => serde_json::from_str(text)
-            .map(|value| vec![value])
-            .map_err(|error| ContentError::from_json(&error, text).into()),
+        "json" => {
+            bounded_json::tree_bytes(content, memory)
+                .map_err(|limit| ContentError::over_limit("JSON", limit))?;
+            let value = serde_json::from_str(text);
+            Ok(vec![value.map_err(|error| ContentError::from_json(&error, text))?])
+        }
         "yaml" => {
-            let mut documents = yaml(text)?;
+            let mut documents = yaml(text, YamlOutput::Tree, memory)?;
             // The YAML parser omits empty documents. Represent empty content as `null`, so that the
             // schema still checks it.
             if documents.is_empty() {
@@ -128,21 +155,25 @@ pub(crate) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, Co
             }
             Ok(documents)
         }
-        "toml" => {
-            let value =
-                serde_json::to_value(toml(text)?).map_err(ConversionError::Unrepresentable)?;
-            Ok(vec![value])
-        }
+        "toml" => Ok(vec![
+            toml_to_json(toml(text, memory)?.into()).map_err(ConversionError::Unrepresentable)?,
+        ]),
         _ => Err(ConversionError::UnsupportedType(kind)),
     }
 }
 
-fn yaml<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, ContentError> {
-    // Lift the parser's size limits, because the content size is already limited. Its limits on
-    // alias expansion stay in effect.
+fn yaml<T: DeserializeOwned>(
+    text: &str,
+    output: YamlOutput,
+    memory: usize,
+) -> Result<Vec<T>, ContentError> {
+    /// Room for values that only the deserializer counts, such as empty documents.
+    const SPARE_VALUES: usize = 2048;
+    let values = yaml_cost::check(text, output, memory)
+        .map_err(|limit| ContentError::over_limit("YAML", limit))?;
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! {
-            max_nodes: usize::MAX,
+            max_nodes: values + SPARE_VALUES,
             max_events: usize::MAX,
             enforce_alias_anchor_ratio: false,
         },
@@ -164,7 +195,7 @@ fn yaml<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, ContentError> {
     })
 }
 
-fn toml(text: &str) -> Result<toml::Table, ContentError> {
+fn toml(text: &str, memory: usize) -> Result<toml::Table, ContentError> {
     if let Some(at) = deep_toml(text) {
         return Err(ContentError::new(
             format!("TOML nesting exceeds {MAX_DEPTH} levels"),
@@ -172,6 +203,7 @@ fn toml(text: &str) -> Result<toml::Table, ContentError> {
             at,
         ));
     }
+    toml_cost::check(text, memory).map_err(|limit| ContentError::over_limit("TOML", limit))?;
     text.parse().map_err(|error: toml::de::Error| {
         let at = error.span().map_or(text.len(), |span| span.start);
         let (line, column) = line_and_column(text, at);
@@ -179,6 +211,17 @@ fn toml(text: &str) -> Result<toml::Table, ContentError> {
         let reason = format!("invalid TOML: {}{position_text}", redaction::toml(error.message()));
         ContentError { position_text, ..ContentError::new(reason, text, at) }
     })
+}
+
+/// Converts a TOML value, and frees it along the way so that the two trees never coexist.
+fn toml_to_json(value: toml::Value) -> serde_json::Result<Value> {
+    if let toml::Value::Table(table) = value {
+        table.into_iter().map(|(name, value)| Ok((name, toml_to_json(value)?))).collect()
+    } else if let toml::Value::Array(items) = value {
+        items.into_iter().map(toml_to_json).collect()
+    } else {
+        serde_json::to_value(value)
+    }
 }
 
 /// Returns the byte offset at which TOML nesting first exceeds `MAX_DEPTH`. Deeper nesting risks a
@@ -221,9 +264,10 @@ fn deep_toml(text: &str) -> Option<usize> {
 
 /// Checks XML syntax. Rejects input that is expensive to parse: entity declarations, too many
 /// attributes on an element, too many namespaces for the number of elements, and deep nesting.
-fn xml(text: &str) -> Result<(), ContentError> {
+fn xml(text: &str, memory: usize) -> Result<(), ContentError> {
     const ATTRIBUTES: usize = 1000;
     const NAMESPACES: usize = 100_000_000;
+    const STEPS_PER_MIB: usize = 62_500;
     if let Some(at) = text.find("<!ENTITY") {
         let reason = "XML entity declarations (<!ENTITY) are not allowed";
         return Err(ContentError::new(reason, text, at));
@@ -236,6 +280,11 @@ fn xml(text: &str) -> Result<(), ContentError> {
             0,
         ));
     }
+    if has_long_namespace(text) {
+        let limit = format_args!("a namespace exceeds the limit of {MAX_NAMESPACE_BYTES} bytes");
+        return Err(ContentError::over_limit("XML", limit));
+    }
+    let (mut steps, max_steps) = (0, (memory >> 20) * STEPS_PER_MIB);
     let mut config = ParserConfig::new();
     config.allow_multiple_root_elements = false;
     config.max_attributes = ATTRIBUTES;
@@ -255,7 +304,20 @@ fn xml(text: &str) -> Result<(), ContentError> {
                 let reason = format!("XML nesting exceeds {MAX_DEPTH} levels");
                 return Err(cause(reason, reader.position()));
             }
-            Ok(XmlEvent::StartElement { .. }) => depth += 1,
+            Ok(XmlEvent::StartElement { attributes, namespace, .. }) => {
+                // For each element, the parser compares all pairs of attributes, and copies the
+                // namespaces of every ancestor.
+                let copied =
+                    namespace.iter().map(|(prefix, uri)| 1 + (prefix.len() + uri.len()) / 256);
+                steps += copied.sum::<usize>() * (1 + depth / 16) + attributes.len().pow(2) / 64;
+                if steps > max_steps {
+                    let limit = format_args!(
+                        "its namespaces and attributes exceed the limit of {max_steps} steps"
+                    );
+                    return Err(ContentError::over_limit("XML", limit));
+                }
+                depth += 1;
+            }
             Ok(XmlEvent::EndElement { .. }) => depth -= 1,
             Ok(_) => {}
             Err(error) => {
@@ -265,6 +327,23 @@ fn xml(text: &str) -> Result<(), ContentError> {
             }
         }
     }
+}
+
+/// Returns whether an `xmlns` attribute has a value longer than [`MAX_NAMESPACE_BYTES`].
+fn has_long_namespace(text: &str) -> bool {
+    const SPACE: [char; 4] = [' ', '\t', '\r', '\n'];
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once('=') {
+        rest = after;
+        let name = before.trim_end_matches(SPACE).rsplit(SPACE).next().unwrap_or_default();
+        if name.contains("xmlns")
+            && let [quote @ (b'"' | b'\''), value @ ..] = after.trim_start().as_bytes()
+            && value.get(..=MAX_NAMESPACE_BYTES).is_some_and(|start| !start.contains(quote))
+        {
+            return true;
+        }
+    }
+    false
 }
 
 /// Checks a properties file. The only possible error is a Unicode escape without four hexadecimal

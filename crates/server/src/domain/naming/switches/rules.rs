@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 
 use super::super::{NamingCode, NamingError};
 use super::{CheckIntervals, Switches};
+use crate::codec::form::{MAX_LIST_ITEMS, is_long_list};
 
 /// An invalid switch value.
 #[derive(Debug, thiserror::Error)]
@@ -17,6 +18,8 @@ enum SwitchError {
     TooSmall(&'static str),
     #[error("json param invalid.")]
     Json,
+    #[error("too many items in a list: the limit is {MAX_LIST_ITEMS}")]
+    LongList,
     #[error("malformed factor")]
     Factor,
     #[error("invalid input for limited urls")]
@@ -93,6 +96,7 @@ impl Switches {
     pub(crate) fn set(&mut self, entry: &str, value: &str) -> Result<(), NamingError> {
         let result =
             match entry {
+                _ if is_long_list(value) => Err(SwitchError::LongList),
                 "pushVersion" => self.set_push_version(value),
                 "limitedUrlMap" if value.is_empty() => Ok(()),
                 "limitedUrlMap" => limited_urls(value).map(|urls| self.limited_url_map = urls),

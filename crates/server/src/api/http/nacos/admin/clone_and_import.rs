@@ -16,6 +16,7 @@ use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{self, PLAIN_JSON, Response};
 use crate::api::params;
 use crate::auth::{Allowed, Denied, Write};
+use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::form::FormParams;
 use crate::domain::config::bulk::{self, BulkError, BulkOutcome, ConflictPolicy};
 use crate::domain::config::search::{self, SearchHit};
@@ -234,11 +235,12 @@ fn read_clone(
     // Require the target namespace parameter. Its name differs between API versions, and using the
     // wrong name must not silently clone into `public`.
     request.require_present(&params, name)?;
-    let items: Vec<CloneItem> = serde_json::from_slice(&request.body.bytes).map_err(|error| {
-        ApiError::missing(format!(
-            "the request body must be a JSON array of configs to clone: {error}"
-        ))
-    })?;
+    let items: Vec<CloneItem> =
+        bounded_json::parse(&request.body.bytes, REQUEST_MEMORY).map_err(|error| {
+            ApiError::missing(format!(
+                "the request body must be a JSON array of configs to clone: {error}"
+            ))
+        })?;
     if items.is_empty() {
         return Err(CopyOutcome::NOTHING_SELECTED.reject(version));
     }

@@ -193,8 +193,8 @@ pub(super) async fn remove(request: AdminRequest) -> Result<Response, ApiError> 
 /// Parses the `ids` parameter, which may be repeated and may hold comma-separated lists.
 pub(super) fn ids(params: &FormParams<'_>) -> Result<BTreeSet<u64>, ApiError> {
     let mut ids = BTreeSet::new();
-    for list in params.all("ids") {
-        for id in list.map_err(malformed)?.split(',').map(str::trim).filter(|id| !id.is_empty()) {
+    if let Some(list) = params.list("ids").map_err(malformed)? {
+        for id in list.split(',').map(str::trim).filter(|id| !id.is_empty()) {
             ids.insert(id.parse().map_err(|_| {
                 ApiError::invalid(format!("invalid config ID {id:?} in ids: expected a number"))
             })?);

@@ -32,6 +32,7 @@ use crate::domain::error::OperationError;
 use crate::domain::scan_cancellation::Cancellation;
 use crate::platform::clock;
 use crate::platform::memory_budget::BudgetPermit;
+use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
 
 /// Maximum number of configurations in one export.
 const MAX_EXPORTED: usize = 20_000;
@@ -179,8 +180,10 @@ fn read_selection(request: &AdminRequest) -> Result<ExportSelection, ApiError> {
 /// Publishes the configurations in an archive. Validates all of them before publishing any.
 pub(super) async fn import(request: AdminRequest) -> Result<Response, ApiError> {
     request.read_barrier().await?;
+    let bytes = request.body.bytes.len();
+    let job = WORK_QUEUE.run(WorkClass::Write, bytes, LARGE_MEMORY, move || read_import(request));
     let ArchiveUpload { request, policy, copies, unrecognized, permit } =
-        body::off_thread(true, move || Ok(read_import(request))).await??;
+        job.await.map_err(OperationError::Work)??;
     let mut counts = publish_all(&request, policy, copies, permit).await?;
     add_unrecognized(&mut counts, request.version, unrecognized);
     Ok(CopyOutcome::IMPORTED.respond(request.version, counts))

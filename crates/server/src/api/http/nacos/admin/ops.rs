@@ -8,6 +8,7 @@ use serde_json::json;
 use super::super::envelope::{ApiError, ApiVersion, ResultCode, rest, result, success};
 use super::{AdminRequest, ConfigOperation};
 use crate::api::http::response::{JSON, Response, TEXT, respond};
+use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::telemetry::logging;
 
 #[derive(Deserialize)]
@@ -19,14 +20,15 @@ struct LogLevelForm {
 
 /// Sets a log level from parameters, or from the JSON body that the v2 and v3 core routes use.
 pub(super) fn set_log(request: &AdminRequest) -> Result<Response, ApiError> {
-    let LogLevelForm { log_name, log_level } = match serde_json::from_slice(&request.body.bytes) {
-        Ok(level) => level,
-        Err(_) => {
-            let params = request.params()?;
-            let log_name = request.required(&params, "logName")?;
-            LogLevelForm { log_name, log_level: request.required(&params, "logLevel")? }
-        }
-    };
+    let LogLevelForm { log_name, log_level } =
+        match bounded_json::parse(&request.body.bytes, REQUEST_MEMORY) {
+            Ok(level) => level,
+            Err(_) => {
+                let params = request.params()?;
+                let log_name = request.required(&params, "logName")?;
+                LogLevelForm { log_name, log_level: request.required(&params, "logLevel")? }
+            }
+        };
     logging::set_level(&log_name, &log_level)
         .map_err(|error| ApiError::invalid(error.to_string()))?;
     Ok(match (request.version, request.operation) {

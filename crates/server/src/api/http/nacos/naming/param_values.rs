@@ -11,6 +11,8 @@ use serde_json::{Map, Value};
 
 use super::super::envelope::ApiError;
 use crate::api::params::{ParamError, naming as check};
+use crate::codec::bounded_json::{self, ParseLimit, REQUEST_MEMORY};
+use crate::codec::form::{MAX_LIST_ITEMS, is_long_list};
 use crate::codec::lenient_json::JsonFields;
 
 /// The reason a naming parameter is malformed.
@@ -22,6 +24,10 @@ pub(super) enum NamingValueError {
     Beat(String),
     #[error("metadata format incorrect:{0}")]
     Metadata(String),
+    #[error("metadata is too complex: {0}")]
+    ComplexMetadata(#[from] ParseLimit),
+    #[error("metadata exceeds the limit of {MAX_LIST_ITEMS} entries")]
+    LongMetadata,
     #[error("Param 'serviceName' is illegal, it should be format as 'groupName@@serviceName'")]
     NotGrouped,
     #[error("Param 'serviceName' is illegal, groupName can't be empty")]
@@ -101,6 +107,10 @@ pub(super) fn metadata(text: &str) -> Result<Metadata, NamingValueError> {
     if text.trim().is_empty() {
         return Ok(Metadata::default());
     }
+    if is_long_list(text) {
+        return Err(NamingValueError::LongMetadata);
+    }
+    bounded_json::tree_bytes(text.as_bytes(), REQUEST_MEMORY)?;
     // Parse into `Option`, because some clients send `null` for empty metadata.
     if let (Ok(map), Ok(raw)) =
         (serde_json::from_str::<Option<_>>(text), serde_json::from_str::<Option<_>>(text))

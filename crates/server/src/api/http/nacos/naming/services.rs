@@ -13,6 +13,7 @@ use super::responses::{self, NamingPage};
 use super::{NamingRequest, bare};
 use crate::api::http::response::Response;
 use crate::auth::{Allowed, Read};
+use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::form::decode;
 use crate::domain::Page;
 use crate::domain::naming::records::{Checker, Cluster, Selector, ServiceSettings};
@@ -51,7 +52,7 @@ fn parse_settings(
     let selector = if text.is_empty() {
         Selector::None
     } else {
-        let parsed: Value = serde_json::from_str(&text)
+        let parsed: Value = bounded_json::parse(text.as_bytes(), REQUEST_MEMORY)
             .map_err(|error| ApiError::invalid(format!("Selector parses failed: {error}")))?;
         let part = |name| parsed.get(name).and_then(Value::as_str).unwrap_or_default();
         Selector::parse(part("type"), part("expression"))?
@@ -121,7 +122,7 @@ pub(super) async fn set_cluster(request: &NamingRequest) -> Result<Response, Api
         parameters.required("checkPort", "Integer")?;
         parameters.required("useInstancePort4Check", "Boolean")?;
         let checker = parameters.required("healthChecker", "String")?;
-        let checker: Checker = serde_json::from_str(&checker)
+        let checker: Checker = bounded_json::parse(checker.as_bytes(), REQUEST_MEMORY)
             .map_err(|error| ApiError::invalid(format!("invalid healthChecker: {error}")))?;
         // An HTTP health checker makes the server send the configured headers to any registered
         // address. Setting one therefore requires the administer permission on the namespace.

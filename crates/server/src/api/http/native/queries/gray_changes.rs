@@ -35,7 +35,7 @@ pub(super) async fn start(
     let key = writable_key(client, parameters)?;
     let (caller, ip) =
         (client.caller.clone(), client_address::author_address(client, &parts.headers));
-    let (name, request) = body::off_thread(buffered.bytes.len() > body::LARGE_BYTES, move || {
+    let (name, request) = body::parse_write(buffered.bytes.len(), move || {
         let LabelReleaseRequest { labels, content, encrypted_data_key, note, user } =
             serde_json::from_slice(&buffered.bytes)
                 .map_err(|error| bad_request(&format!("invalid request body: {error}")))?;

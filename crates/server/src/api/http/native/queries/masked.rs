@@ -4,7 +4,7 @@ use hyper::StatusCode;
 use quorate_core::key::{GroupKey, NamespaceId};
 use serde_json::{Value, json};
 
-use super::{ViewParameters, bad_request, error_response, failed, scan};
+use super::{ViewParameters, bad_request, error_response, failed, scan, scan_failed};
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{ConfigView, MaskingInfo};
 use crate::api::params;
@@ -77,7 +77,8 @@ pub(super) async fn view(
         .await?
     } else {
         let key = caller.authorize_masked(key)?;
-        scan(app, move |_, _| versions::view(&state, &caller, &key, &selector)).await?
+        let view = app.scan_documents(move |_, _| versions::view(&state, &caller, &key, &selector));
+        view.await.map_err(scan_failed)?
     };
     Ok(json!(ConfigView { name, version: version.map_err(version_error)?, may_write }))
 }
@@ -113,7 +114,8 @@ pub(super) async fn diff(
         if is_empty {
             versions::compare(&state, &caller, &sides)
         } else {
-            scan(app, move |_, _| versions::compare(&state, &caller, &sides)).await?
+            let diff = app.scan_documents(move |_, _| versions::compare(&state, &caller, &sides));
+            diff.await.map_err(scan_failed)?
         }
     };
     Ok(json!(diff.map_err(version_error)?))

@@ -155,8 +155,8 @@ pub(super) async fn apply(
     if !matches!(is_dry_run(&parameters.0), Ok(false)) {
         return Err(bad_request(NO_DRY_RUN));
     }
-    let (is_large, bytes) = (buffered.bytes.len() > body::LARGE_BYTES, buffered.bytes.clone());
-    let request = body::off_thread(is_large, move || {
+    let bytes = buffered.bytes.clone();
+    let request = body::parse_write(bytes.len(), move || {
         serde_json::from_slice::<RestoreRequest>(&bytes).map_err(|it| bad_request(&it.to_string()))
     });
     let request = request.await?;

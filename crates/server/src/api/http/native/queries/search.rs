@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{ViewParameters, bad_request, encode_cursor, scan};
+use super::{ViewParameters, bad_request, encode_cursor, scan_failed};
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{MatchList, SearchMatch};
 use crate::api::state::App;
@@ -34,11 +34,11 @@ pub(super) async fn handle(
         lines: parameters.number("lines", LINE_LIMITS.0, LINE_LIMITS.1)?,
     };
     let is_reveal = parameters.is_reveal()?;
-    let found = scan(app, move |app, cancellation| {
+    let found = app.scan_documents(move |app, cancellation| {
         let auditor = is_reveal.then(|| RevealAuditor { audit: &app.audit, actor });
         content_search::find(&state, &caller, &query, auditor.as_ref(), cancellation)
-    })
-    .await?;
+    });
+    let found = found.await.map_err(scan_failed)?;
     let matches = found.matches.into_iter().map(render).collect();
     Ok(json!(MatchList { matches, next: found.next.as_ref().map(encode_cursor) }))
 }

@@ -1,5 +1,7 @@
 //! Renders a rollout's record for a caller.
 
+use std::time::{Duration, Instant};
+
 use crate::api::native_types::rollout::{RolloutChangeView, RolloutView, RolloutWait};
 use crate::auth::Read;
 use crate::codec::date::iso8601;
@@ -15,6 +17,8 @@ use crate::domain::rollout::storage::StoredRollout;
 
 /// The total size of the diffs in one response after which no further diff is included.
 const MAX_DIFF_BYTES: usize = 32 << 20;
+/// The time after which the remaining changes get no diff either.
+const MAX_DIFF_TIME: Duration = Duration::from_secs(10);
 
 /// Returns the view of a rollout in a list.
 pub(super) fn summary(context: ActionContext<'_>, stored: &StoredRollout) -> RolloutView {
@@ -99,7 +103,7 @@ pub(super) fn add_diffs(
 ) -> Result<(), RolloutError> {
     let ActionContext { state, caller, .. } = context;
     let versions = stored.rollout.keys().into_iter().zip(query::versions(state, stored));
-    let mut bytes = 0;
+    let (started, mut bytes) = (Instant::now(), 0);
     for (change, (key, versions)) in view.changes.iter_mut().zip(versions) {
         let Some(versions) = versions else { continue };
         let before = versions.before.as_ref().map(|side| &side.version);
@@ -112,7 +116,7 @@ pub(super) fn add_diffs(
         bytes += diff.before.iter().chain(&diff.after).map(String::len).sum::<usize>();
         (change.diff, change.metadata) = (Some(diff), versions.metadata_changes());
         bytes += change.metadata.iter().map(|it| it.before.len() + it.after.len()).sum::<usize>();
-        if bytes > MAX_DIFF_BYTES {
+        if bytes > MAX_DIFF_BYTES || started.elapsed() > MAX_DIFF_TIME {
             break;
         }
     }

@@ -1,0 +1,165 @@
+//! Parses JSON within a memory limit.
+//!
+//! A tree of values takes up to 150 times the memory of its text, so a limit on bytes is not
+//! enough. One pass over the text computes the tree's size before anything is allocated.
+
+use memchr::memchr2;
+use serde::Deserialize;
+use serde::de::Error as _;
+
+/// Maximum size of the tree of a request body or parameter.
+pub(crate) const REQUEST_MEMORY: usize = 16 << 20;
+/// Maximum ratio of the size of a tree to the size of its text.
+pub(crate) const MAX_GROWTH: usize = 150;
+/// The allocator's overhead for a string.
+pub(crate) const STRING_BYTES: usize = 16;
+/// `serde_json` parses the string under this key as JSON, with a new limit on nesting. That would
+/// bypass every bound, and can overflow the stack.
+pub(crate) const RAW_VALUE_KEY: &str = "$serde_json::private::RawValue";
+/// `serde_json` builds no value below this depth.
+const MAX_DEPTH: usize = 128;
+
+/// The reason a document is too costly to parse.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ParseLimit {
+    #[error("too many values: parsing would exceed the memory limit of {} MiB", .0 >> 20)]
+    Memory(usize),
+    #[error("aliases expand to more than the limit of {0} values")]
+    Aliases(usize),
+    #[error("the key {RAW_VALUE_KEY} is not allowed")]
+    ReservedKey,
+}
+
+/// An object or array, and its number of members.
+#[derive(Clone, Copy)]
+pub(crate) enum JsonContainer {
+    Object(usize),
+    Array(usize),
+}
+
+impl JsonContainer {
+    /// Returns the size of the container's own allocations, which grow by doubling.
+    pub(crate) fn bytes(self) -> usize {
+        const VALUE: usize = size_of::<serde_json::Value>();
+        const ENTRY: usize = VALUE + size_of::<String>() + 2 * size_of::<usize>();
+        match self {
+            Self::Object(0) | Self::Array(0) => 0,
+            Self::Object(count) => (count + count.div_ceil(7)).next_power_of_two().max(4) * ENTRY,
+            Self::Array(count) => count.next_power_of_two().max(4) * VALUE,
+        }
+    }
+
+    /// Adds a member, and returns the number of bytes by which the container grows.
+    pub(crate) fn grow(&mut self) -> usize {
+        let before = self.bytes();
+        let (Self::Object(count) | Self::Array(count)) = self;
+        *count += 1;
+        self.bytes() - before
+    }
+}
+
+/// Returns the memory that the tree of a JSON text needs besides one copy of its strings. Syntax
+/// errors are left to the parser.
+///
+/// # Errors
+/// [`ParseLimit`] as soon as the size exceeds `memory`.
+pub(crate) fn tree_bytes(json: &[u8], memory: usize) -> Result<usize, ParseLimit> {
+    let (mut open, mut depth) = (Vec::<JsonContainer>::new(), 0_usize);
+    let (mut rest, mut previous, mut bytes) = (json, 0, 0);
+    while let [byte, after @ ..] = rest.trim_ascii_start() {
+        if matches!(previous, b'{' | b'[' | b',') && !matches!(byte, b'}' | b']') {
+            let parent = open.get_mut(depth.saturating_sub(1));
+            bytes += parent.map_or(0, JsonContainer::grow);
+        }
+        rest = after;
+        match byte {
+            b'"' => {
+                let string;
+                (string, rest) = split_string(rest);
+                if previous == b'{' && is_raw_value_key(string) {
+                    return Err(ParseLimit::ReservedKey);
+                }
+                bytes += STRING_BYTES;
+            }
+            b'{' | b'[' => {
+                depth += 1;
+                let new = if *byte == b'{' { JsonContainer::Object } else { JsonContainer::Array };
+                open.extend((depth <= MAX_DEPTH).then(|| new(0)));
+            }
+            b'}' | b']' => {
+                depth = depth.saturating_sub(1);
+                open.truncate(depth);
+            }
+            _ => {}
+        }
+        if bytes > memory {
+            return Err(ParseLimit::Memory(memory));
+        }
+        previous = *byte;
+    }
+    Ok(bytes)
+}
+
+/// Splits the text after an opening quote around the closing quote.
+fn split_string(text: &[u8]) -> (&[u8], &[u8]) {
+    let mut at = 0;
+    while let Some(offset) = text.get(at..).and_then(|rest| memchr2(b'"', b'\\', rest)) {
+        if let (string, [b'"', rest @ ..]) = text.split_at(at + offset) {
+            return (string, rest);
+        }
+        at += offset + 2;
+    }
+    (text, &[])
+}
+
+fn is_raw_value_key(escaped: &[u8]) -> bool {
+    let decode = || serde_json::from_slice::<String>(&[b"\"", escaped, b"\""].concat());
+    matches!(escaped, [b'$' | b'\\', ..])
+        && escaped.len() >= RAW_VALUE_KEY.len()
+        && decode().is_ok_and(|key| key == RAW_VALUE_KEY)
+}
+
+/// Parses JSON if its tree fits in `memory`.
+///
+/// # Errors
+/// The text is invalid, or exceeds a [`ParseLimit`].
+pub(crate) fn parse<'a, T: Deserialize<'a>>(
+    json: &'a [u8],
+    memory: usize,
+) -> serde_json::Result<T> {
+    tree_bytes(json, memory).map_err(serde_json::Error::custom)?;
+    serde_json::from_slice(json)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn size(json: &str) -> Result<usize, ParseLimit> {
+        tree_bytes(json.as_bytes(), 1 << 20)
+    }
+
+    #[test]
+    fn size_counts_containers_outside_strings() {
+        let containers = JsonContainer::Object(2).bytes() + JsonContainer::Array(5).bytes();
+        let json = r#"{"a": "\"[[1,\\", "b": [1, 22, [ ], {}, null]}"#;
+        assert_eq!(size(json), Ok(containers + 3 * STRING_BYTES));
+    }
+
+    #[test]
+    fn values_count_after_deeply_nested_field() {
+        let deep = "[".repeat(100_000) + &"]".repeat(100_000);
+        assert!(size(&deep).is_ok());
+        let json = format!(r#"{{"ignored": {deep}, "a": [{}0]}}"#, "0,".repeat(50_000));
+        assert_eq!(size(&json), Err(ParseLimit::Memory(1 << 20)));
+    }
+
+    #[test]
+    fn json_hidden_in_raw_value_is_rejected() {
+        for key in [RAW_VALUE_KEY.to_owned(), RAW_VALUE_KEY.replace('$', "\\u0024")] {
+            let json = format!(r#"{{ "{key}": "[1]"}}"#);
+            assert!(serde_json::from_str::<serde_json::Value>(&json).unwrap().is_array());
+            assert_eq!(size(&json), Err(ParseLimit::ReservedKey));
+        }
+    }
+}

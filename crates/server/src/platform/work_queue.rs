@@ -1,0 +1,215 @@
+//! The one concurrency limit for parsing, validating, masking and comparing documents.
+//!
+//! A job runs on a blocking thread, in a slot that allows it a fixed amount of memory. Each
+//! [`WorkClass`] has its own small slots, so ordinary publishes never wait for another class. The
+//! classes take turns in the one large slot. All slots together have 256 MiB.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+/// The memory of each of the four small slots.
+pub(crate) const SMALL_MEMORY: usize = 16 << 20;
+/// The memory of the large slot. It fits the tree of 10 MiB of typical JSON or YAML.
+pub(crate) const LARGE_MEMORY: usize = 192 << 20;
+/// Maximum input of a job that is first tried in a small slot.
+const SMALL_INPUT_BYTES: usize = 512 << 10;
+/// A job takes one place in its queue, and one more for each time that it holds this much input.
+const PLACE_BYTES: usize = 1 << 20;
+const MAX_WAIT: Duration = Duration::from_secs(8);
+
+/// The queue is global because the memory that it protects belongs to the process.
+pub(crate) static WORK_QUEUE: WorkQueue = WorkQueue::new();
+
+/// The kind of request that a job serves.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum WorkClass {
+    /// A request on a route that needs a write permission.
+    Write,
+    /// A masked view, search or diff.
+    Query,
+    /// A check of unpublished content, which any user may request.
+    Draft,
+}
+
+/// The reason a job has no result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum WorkError {
+    #[error("too many documents are waiting to be parsed")]
+    Overloaded,
+    /// The job panicked, or the node is shutting down.
+    #[error("parsing was interrupted")]
+    Interrupted,
+}
+
+/// The queue of one class for one size of slot.
+struct WorkLane {
+    places: Semaphore,
+    capacity: u32,
+    running: Semaphore,
+}
+
+impl WorkLane {
+    const fn new(capacity: u32, running: usize) -> Self {
+        let places = Semaphore::const_new(capacity as usize);
+        Self { places, capacity, running: Semaphore::const_new(running) }
+    }
+
+    async fn enter(
+        &'static self,
+        input_bytes: usize,
+        shared: Option<&'static Semaphore>,
+    ) -> Result<WorkSlot, WorkError> {
+        let places = u32::try_from(1 + input_bytes / PLACE_BYTES).unwrap_or(u32::MAX);
+        let places = self.places.try_acquire_many(places.min(self.capacity));
+        let _places = places.map_err(|_| WorkError::Overloaded)?;
+        let acquire = async {
+            let _lane = self.running.acquire().await.ok()?;
+            let _shared = match shared {
+                Some(shared) => Some(shared.acquire().await.ok()?),
+                None => None,
+            };
+            Some(WorkSlot { _lane, _shared })
+        };
+        timeout(MAX_WAIT, acquire).await.ok().flatten().ok_or(WorkError::Overloaded)
+    }
+}
+
+struct ClassLanes {
+    small: WorkLane,
+    /// Lets one job of the class wait for the large slot, which makes the classes take turns.
+    large: WorkLane,
+}
+
+/// The right to run one job.
+pub(crate) struct WorkSlot {
+    _lane: SemaphorePermit<'static>,
+    _shared: Option<SemaphorePermit<'static>>,
+}
+
+impl WorkSlot {
+    /// Runs a job. Its thread owns the slot, so a client cannot free it by disconnecting.
+    async fn run<T: Send + 'static>(
+        self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, WorkError> {
+        let job = spawn_blocking(move || {
+            let _slot = self;
+            work()
+        });
+        job.await.map_err(|_| WorkError::Interrupted)
+    }
+}
+
+/// The slots, and the jobs that wait for them.
+pub(crate) struct WorkQueue {
+    write: ClassLanes,
+    query: ClassLanes,
+    draft: ClassLanes,
+    large: Semaphore,
+}
+
+impl WorkQueue {
+    const fn new() -> Self {
+        Self {
+            write: ClassLanes { small: WorkLane::new(10_000, 2), large: WorkLane::new(256, 1) },
+            query: ClassLanes { small: WorkLane::new(256, 1), large: WorkLane::new(256, 1) },
+            draft: ClassLanes { small: WorkLane::new(64, 1), large: WorkLane::new(64, 1) },
+            large: Semaphore::const_new(1),
+        }
+    }
+
+    const fn lanes(&self, class: WorkClass) -> &ClassLanes {
+        match class {
+            WorkClass::Write => &self.write,
+            WorkClass::Query => &self.query,
+            WorkClass::Draft => &self.draft,
+        }
+    }
+
+    /// Waits for a slot that has `memory`.
+    pub(crate) async fn acquire(
+        &'static self,
+        class: WorkClass,
+        input_bytes: usize,
+        memory: usize,
+    ) -> Result<WorkSlot, WorkError> {
+        let ClassLanes { small, large } = self.lanes(class);
+        let (lane, shared) =
+            if memory <= SMALL_MEMORY { (small, None) } else { (large, Some(&self.large)) };
+        lane.enter(input_bytes, shared).await
+    }
+
+    /// Runs a job that needs at most `memory`.
+    pub(crate) async fn run<T: Send + 'static>(
+        &'static self,
+        class: WorkClass,
+        input_bytes: usize,
+        memory: usize,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, WorkError> {
+        self.acquire(class, input_bytes, memory).await?.run(work).await
+    }
+
+    /// Runs a job whose cost is unknown. `work` must stay within the memory that it is given. If
+    /// `is_over_limit` holds for its result in a small slot, it runs again in the large one.
+    pub(crate) async fn run_growing<T: Send + 'static>(
+        &'static self,
+        class: WorkClass,
+        input_bytes: usize,
+        work: impl Fn(usize) -> T + Send + Sync + 'static,
+        is_over_limit: fn(&T) -> bool,
+    ) -> Result<T, WorkError> {
+        let work = Arc::new(work);
+        if input_bytes <= SMALL_INPUT_BYTES {
+            let work = Arc::clone(&work);
+            let job = self.run(class, input_bytes, SMALL_MEMORY, move || work(SMALL_MEMORY));
+            let result = job.await?;
+            if !is_over_limit(&result) {
+                return Ok(result);
+            }
+        }
+        self.run(class, input_bytes, LARGE_MEMORY, move || work(LARGE_MEMORY)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::WorkClass::{Draft, Write};
+    use super::*;
+
+    #[tokio::test]
+    async fn slot_is_held_until_abandoned_job_ends() {
+        static QUEUE: WorkQueue = WorkQueue::new();
+        let (finish, finished) = std::sync::mpsc::channel::<()>();
+        let job = QUEUE.run(Draft, 0, LARGE_MEMORY, move || finished.recv());
+        assert!(job.now_or_never().is_none());
+        assert!(QUEUE.acquire(Write, 0, LARGE_MEMORY).now_or_never().is_none());
+        drop(finish);
+        assert!(QUEUE.acquire(Write, 0, LARGE_MEMORY).await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn full_draft_queue_does_not_starve_writes() {
+        static QUEUE: WorkQueue = WorkQueue::new();
+        let draft = || Box::pin(QUEUE.acquire(Draft, 15 << 20, LARGE_MEMORY));
+        let _small = QUEUE.acquire(Draft, 0, 0).await.unwrap();
+        let running = draft().await.unwrap();
+        let mut waiting = [draft(), draft(), draft(), draft()];
+        assert!(waiting.iter_mut().all(|it| it.now_or_never().is_none()));
+        assert!(matches!(draft().now_or_never(), Some(Err(WorkError::Overloaded))));
+
+        assert!(matches!(QUEUE.acquire(Write, 0, 0).now_or_never(), Some(Ok(_))));
+        let mut write = Box::pin(QUEUE.acquire(Write, 0, LARGE_MEMORY));
+        assert!((&mut write).now_or_never().is_none());
+        drop(running);
+        assert!(waiting.iter_mut().all(|it| it.now_or_never().is_none()));
+        let _write = write.await.unwrap();
+        assert!(matches!((&mut waiting[0]).await, Err(WorkError::Overloaded)));
+    }
+}

@@ -27,7 +27,7 @@ use crate::time::{LogTime, Revision};
 
 pub use active_key::activate_key;
 pub use history_entry::{HistoryEntry, HistoryReadError};
-pub use state::{Applied, KvSnapshot, RowChange, State, StateBuilder, StateHeader};
+pub use state::{Applied, DataGrowth, KvSnapshot, RowChange, State, StateBuilder, StateHeader};
 
 /// This node's replicated state, behind a read-write lock.
 #[derive(Debug, Default)]

@@ -68,6 +68,15 @@ pub struct StoredMetadata {
     pub source: WriteSource,
 }
 
+/// The lengths of a config's variable fields, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TextLengths {
+    /// The content and the metadata, without the author.
+    pub(crate) data: usize,
+    /// The author's name and address.
+    pub(crate) author: usize,
+}
+
 /// Keeps a config entry alive so that a response can use its content without copying.
 struct SharedContent(ConfigEntry);
 
@@ -106,6 +115,19 @@ impl ConfigEntry {
     /// Returns the size of the content and the metadata, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.0.slice.len()
+    }
+
+    fn metadata_lengths(&self) -> [usize; METADATA_FIELDS] {
+        let length = |field: WireField<'_>| field.as_bytes().map_or(0, <[u8]>::len);
+        fields::split(self.parts().1).map_or([0; METADATA_FIELDS], |all| all.map(length))
+    }
+
+    pub(crate) fn text_lengths(&self) -> TextLengths {
+        let [metadata @ .., user, ip] = self.metadata_lengths();
+        TextLengths {
+            data: self.content_bytes() + metadata.iter().sum::<usize>(),
+            author: user + ip,
+        }
     }
 
     /// Returns the MD5 of the content.
@@ -268,6 +290,28 @@ impl ConfigEntry {
 /// Returns the content length as a `u32`. Size limits keep content far below 4 GiB.
 fn content_bytes(content: &[u8]) -> u32 {
     u32::try_from(content.len()).unwrap_or(u32::MAX)
+}
+
+/// Returns the lengths of the entry that `publish` would make of `before`, without building it.
+pub(crate) fn text_lengths_after(before: Option<&ConfigEntry>, publish: &Publish) -> TextLengths {
+    let ConfigMetadata {
+        app,
+        tags,
+        description,
+        used_for,
+        effect,
+        schema,
+        encrypted_data_key,
+        keeps_type: _,
+    } = &publish.metadata;
+    let [stored_app, stored_tags, ..] =
+        before.map(ConfigEntry::metadata_lengths).unwrap_or_default();
+    let replaced = [description, used_for, effect, schema, encrypted_data_key].map(String::len);
+    let data = publish.content.len()
+        + app.as_ref().map_or(stored_app, String::len)
+        + tags.as_ref().map_or(stored_tags, String::len)
+        + replaced.iter().sum::<usize>();
+    TextLengths { data, author: publish.source.user.len() + publish.source.ip.len() }
 }
 
 /// Checks the preconditions of a write. Returns the outcome to reject it with, or `None` if they

@@ -170,7 +170,7 @@ pub struct GrayRelease {
 
 impl GrayRelease {
     /// Returns the gray release that results from applying `publish` to `before`.
-    fn next(
+    pub(crate) fn next(
         before: Option<&Self>,
         publish: &PublishGray,
         revision: Revision,

@@ -3,6 +3,7 @@
 
 mod apply;
 mod change_log;
+mod data_size;
 mod diff;
 mod from_rows;
 mod guards;
@@ -14,6 +15,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::OrdMap;
 
+pub use self::data_size::DataGrowth;
+use self::data_size::DataSize;
 pub use self::from_rows::StateBuilder;
 use self::history::HistoryIndex;
 use crate::command::{ChangeEvent, Command, Proposal, Reply};
@@ -94,6 +97,7 @@ pub struct State {
     config_hash: u128,
     /// The count and digest sum of gray releases, history entries, namespaces and KV entries.
     extra: DigestSum,
+    size: DataSize,
 }
 
 /// A snapshot of the KV store, used to detect later changes.

@@ -2,6 +2,7 @@
 
 mod change_log;
 mod clock_skew;
+mod data_size;
 mod golden;
 mod history;
 mod kv;

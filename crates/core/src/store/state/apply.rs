@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::data_size::{config_size, gray_size, namespace_size};
 use super::{Applied, RowChange, State};
 use crate::command::{
     Cause, ChangeEvent, ChangeItem, Command, Outcome, Publish, PublishGray, Remove, RemoveGray,
@@ -123,6 +124,8 @@ impl State {
         };
         let changed = before.as_ref().map(ConfigEntry::md5) != Some(entry.md5());
         self.config_hash = self.config_hash.wrapping_add(entry.digest(&key));
+        self.size.add(config_size(&key, &entry));
+        self.size.subtract(before.as_ref().map_or(0, |before| config_size(&key, before)));
         match &before {
             Some(before) => self.config_hash = self.config_hash.wrapping_sub(before.digest(&key)),
             None => self.index_policy(&key),
@@ -159,6 +162,7 @@ impl State {
             return rejection(revision, Outcome::Absent);
         };
         self.config_hash = self.config_hash.wrapping_sub(entry.digest(&remove.key));
+        self.size.subtract(config_size(&remove.key, &entry));
         self.index_policy(&remove.key);
         let mut applied = Applied {
             reply: Reply { revision, version: entry.version(), outcome: Outcome::Done },
@@ -256,8 +260,10 @@ impl State {
         let before = releases.as_ref().and_then(|releases| releases.get(&gray.name)).cloned();
         if let Some(before) = &before {
             self.extra.subtract(before.digest(&key));
+            self.size.subtract(gray_size(&key, before));
         }
         self.extra.add(gray.digest(&key));
+        self.size.add(gray_size(&key, &gray));
         if let Some(releases) = GrayReleases::with(releases.as_ref(), &gray) {
             self.grays.insert(key.clone(), releases);
         }
@@ -288,6 +294,7 @@ impl State {
         let existing = releases.as_ref().and_then(|releases| releases.get(&remove.name)).cloned();
         let Some(gray) = existing else { return rejection(revision, Outcome::Absent) };
         self.extra.subtract(gray.digest(&key));
+        self.size.subtract(gray_size(&key, &gray));
         match GrayReleases::from_unsorted(GrayReleases::without(releases.as_ref(), &remove.name)) {
             Some(rest) => drop(self.grays.insert(key.clone(), rest)),
             None => drop(self.grays.remove(&key)),
@@ -334,8 +341,10 @@ impl State {
         let namespace = Namespace::next(before.as_deref(), set, revision, self.header.time);
         if let Some(before) = before {
             self.extra.subtract(before.digest());
+            self.size.subtract(namespace_size(&before.name, &before.description));
         }
         self.extra.add(namespace.digest());
+        self.size.add(namespace_size(&namespace.name, &namespace.description));
         self.namespaces.insert(set.id.clone(), Arc::clone(&namespace));
         Applied {
             reply: Reply { revision, ..Reply::default() },
@@ -353,6 +362,7 @@ impl State {
         }
         self.namespaces.remove(&remove.id);
         self.extra.subtract(namespace.digest());
+        self.size.subtract(namespace_size(&namespace.name, &namespace.description));
         Applied {
             reply: Reply { revision, ..Reply::default() },
             changes: vec![RowChange::Namespace(remove.id.clone(), None)],
@@ -389,10 +399,12 @@ impl State {
             let next = write.next(before.as_ref(), revision, now);
             if let Some(before) = before {
                 self.extra.subtract(before.digest(&key));
+                self.size.subtract_kv(&key, &before.value);
             }
             match &next {
                 Some(entry) => {
                     self.extra.add(entry.digest(&key));
+                    self.size.add_kv(&key, &entry.value);
                     self.kv_entries.insert(key.clone(), Arc::clone(entry));
                 }
                 None => drop(self.kv_entries.remove(&key)),

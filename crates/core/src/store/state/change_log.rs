@@ -54,6 +54,12 @@ impl State {
         self.history_index.excess(max_bytes, max_records)
     }
 
+    /// Like [`Self::history_excess`], but `max_bytes` limits the memory of the history index.
+    #[must_use]
+    pub fn history_index_excess(&self, max_bytes: u64, max_records: u32) -> Option<TrimHistory> {
+        self.history_index.memory_excess(max_bytes, max_records)
+    }
+
     /// Returns the history floor. Below feature level 9 no floor is recorded, so this assumes that
     /// everything before the oldest entry was trimmed.
     #[must_use]

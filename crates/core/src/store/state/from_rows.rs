@@ -7,6 +7,7 @@ use prost::Message;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::data_size::{config_size, gray_size, namespace_size};
 use super::{DigestSum, State, StateHeader};
 use crate::key::GroupKey;
 use crate::model::cluster::ClusterMetadata;
@@ -72,6 +73,7 @@ impl StateBuilder {
 
     fn config(&mut self, (key, entry): (GroupKey, ConfigEntry)) {
         self.state.config_hash = self.state.config_hash.wrapping_add(entry.digest(&key));
+        self.state.size.add(config_size(&key, &entry));
         self.configs.push((key, entry));
     }
 
@@ -104,6 +106,7 @@ impl StateBuilder {
             proto::row::Row::Gray(row) => {
                 let (key, gray) = gray::from_row(row)?;
                 self.state.extra.add(gray.digest(&key));
+                self.state.size.add(gray_size(&key, &gray));
                 let existing = self.state.grays.get(&key);
                 if let Some(releases) = GrayReleases::with(existing, &Arc::new(gray)) {
                     self.state.grays.insert(key, releases);
@@ -112,11 +115,13 @@ impl StateBuilder {
             proto::row::Row::Namespace(row) => {
                 let namespace = namespace::from_row(row)?;
                 self.state.extra.add(namespace.digest());
+                self.state.size.add(namespace_size(&namespace.name, &namespace.description));
                 self.state.namespaces.insert(namespace.id.clone(), Arc::new(namespace));
             }
             proto::row::Row::Cell(row) => {
                 let (key, kv_entry) = kv::from_row(row)?;
                 self.state.extra.add(kv_entry.digest(&key));
+                self.state.size.add_kv(&key, &kv_entry.value);
                 self.state.kv_entries.insert(key, Arc::new(kv_entry));
             }
             proto::row::Row::History(row) => {

@@ -12,6 +12,15 @@ use crate::model::history::{HistoryFloor, LowestVersionLimit, MAX_VERSIONS, Trim
 use crate::store::HistoryEntry;
 use crate::time::LogTime;
 
+/// Memory for a history entry's fixed fields and its slots in both maps.
+const INDEX_ENTRY_BYTES: usize = 256;
+
+/// Returns the estimated memory of an entry whose payload is on disk.
+fn memory_size(entry: &HistoryEntry) -> u64 {
+    let names = entry.key.as_str().len() + entry.gray_name.as_deref().map_or(0, str::len);
+    (INDEX_ENTRY_BYTES + names) as u64
+}
+
 /// History entries by ID and by config. A clone is O(1) and independent.
 #[derive(Debug, Clone, Default)]
 pub(super) struct HistoryIndex {
@@ -29,6 +38,8 @@ pub(super) struct HistoryIndex {
     bytes: u64,
     /// Sum of [`HistoryEntry::apply_weight`] over all records.
     apply_bytes: u64,
+    /// Sum of [`memory_size`] over all records.
+    memory_bytes: u64,
 }
 
 /// The configs that have more than `versions` history entries, tracked so that trimming needs no
@@ -138,6 +149,7 @@ impl HistoryIndex {
         self.last_id = record.id;
         self.bytes += record.weight();
         self.apply_bytes += record.apply_weight();
+        self.memory_bytes += memory_size(&record);
         let count = if let Some(ids) = self.by_key.get_mut(&record.key) {
             ids.push(record.id);
             ids.len()
@@ -181,14 +193,27 @@ impl HistoryIndex {
     /// Returns the command that trims the history to `max_bytes`, or `None` if it already fits. See
     /// [`super::State::history_excess`].
     pub(super) fn excess(&self, max_bytes: u64, max_records: u32) -> Option<TrimHistory> {
-        let mut bytes = self.bytes;
+        self.trim_oldest(self.bytes.saturating_sub(max_bytes), HistoryEntry::weight, max_records)
+    }
+
+    /// Like [`Self::excess`], for the memory of the index.
+    pub(super) fn memory_excess(&self, max_bytes: u64, max_records: u32) -> Option<TrimHistory> {
+        self.trim_oldest(self.memory_bytes.saturating_sub(max_bytes), memory_size, max_records)
+    }
+
+    fn trim_oldest(
+        &self,
+        mut excess: u64,
+        size: fn(&HistoryEntry) -> u64,
+        max_records: u32,
+    ) -> Option<TrimHistory> {
         let mut trim = TrimHistory { before: LogTime(0), versions: 0, limit: 0 };
         // Never trim the newest entry, however large it is.
         for record in self.all().take(self.len().saturating_sub(1)) {
-            if bytes <= max_bytes || trim.limit == max_records {
+            if excess == 0 || trim.limit == max_records {
                 break;
             }
-            bytes -= record.weight();
+            excess = excess.saturating_sub(size(record));
             trim.limit += 1;
             // Also limit the trim by date. If apply evicts these records before the command
             // commits, a count alone would remove newer records instead.
@@ -213,6 +238,7 @@ impl HistoryIndex {
         self.over_limit.on_added(&record.key, count);
         self.bytes += record.weight();
         self.apply_bytes += record.apply_weight();
+        self.memory_bytes += memory_size(&record);
         self.by_id.insert(record.id, Arc::clone(&record));
         record
     }
@@ -221,6 +247,7 @@ impl HistoryIndex {
         let record = self.by_id.remove(&id)?;
         self.bytes -= record.weight();
         self.apply_bytes -= record.apply_weight();
+        self.memory_bytes -= memory_size(&record);
         if let Some(remaining) = self.by_key.get_mut(&record.key).and_then(|ids| ids.remove(id)) {
             self.over_limit.on_removed(&record.key, remaining);
             if remaining == 0 {

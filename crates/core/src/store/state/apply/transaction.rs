@@ -7,6 +7,7 @@ use crate::command::{ExpectedRevision, GrayChange, Outcome, Reply, Transaction};
 use crate::key::GroupKey;
 use crate::model::config::{ConfigEntry, PreparedConfigs};
 use crate::model::gray::{GrayRelease, GrayReleases, GrayRule};
+use crate::store::state::data_size::gray_size;
 use crate::store::{Applied, RowChange, State};
 use crate::time::Revision;
 
@@ -72,6 +73,8 @@ impl State {
         });
         self.extra.subtract(before.digest(&key));
         self.extra.add(gray.digest(&key));
+        self.size.subtract(gray_size(&key, before));
+        self.size.add(gray_size(&key, &gray));
         if let Some(releases) = GrayReleases::with(releases.as_ref(), &gray) {
             self.grays.insert(key.clone(), releases);
         }

@@ -3,11 +3,13 @@
 pub(crate) mod backup;
 pub(crate) mod corruption;
 mod crash_recovery;
+mod data_quota;
 pub(crate) mod disk_faults;
 mod encryption;
 mod fd_exhaustion;
 mod file_modes;
 mod log_repair;
+mod memory_limit;
 mod restore_revision;
 mod s3_backup;
 mod scheduled_backup;

@@ -250,6 +250,7 @@ impl World {
             poll_limits: PollLimits { polls: 1000, keys: 10_000 },
             wall_clock: WallClock::new(now),
             orphan_protect_percent: 50,
+            data_limits: Default::default(),
             host: self.host(index),
         }
     }

@@ -1,7 +1,25 @@
 //! Errors of writes, reads and peer queries. Each variant of [`ProposeError`] and [`ReadError`]
 //! indicates whether the caller should retry.
 
+use std::fmt;
 use std::time::Duration;
+
+/// The size of the replicated data, and its quota.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct QuotaUsage {
+    /// The estimated memory of the data.
+    pub used_bytes: u64,
+    /// The lowest quota among the voters.
+    pub quota_bytes: u64,
+}
+
+impl fmt::Display for QuotaUsage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [used, quota] =
+            [self.used_bytes, self.quota_bytes].map(|it| it.saturating_mul(10) >> 20);
+        write!(f, "{}.{} of {}.{} MiB used", used / 10, used % 10, quota / 10, quota % 10)
+    }
+}
 
 /// The error of a write that was not applied, or whose outcome is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -30,6 +48,9 @@ pub enum ProposeError {
     /// Like [`ProposeError::DiskFull`], but file descriptors are exhausted.
     #[error("too many open files")]
     TooManyOpenFiles,
+    /// The write would take the data over its quota. Nothing was written: delete data first.
+    #[error("data quota exceeded ({0})")]
+    OverQuota(QuotaUsage),
     /// A leader accepted the write, but no majority confirmed it before the deadline. It may still
     /// commit: read before retrying.
     #[error("no majority confirmed the write within {waited:?}")]

@@ -7,6 +7,7 @@
 //! - [`blocking`], [`work_queue`]: CPU-heavy work outside the request threads.
 //! - [`clock`], [`cpu_stats`]: wall-clock time and CPU usage.
 //! - [`fd_limit`], [`memory_budget`]: limits on file descriptors and buffered bytes.
+//! - [`memory_limit`]: the memory limit, and the default data quota.
 
 pub(crate) mod backup_storage;
 pub(crate) mod blocking;
@@ -16,5 +17,6 @@ pub(crate) mod fd_limit;
 pub(crate) mod http_client;
 pub(crate) mod key_file;
 pub(crate) mod memory_budget;
+pub(crate) mod memory_limit;
 pub(crate) mod tls;
 pub(crate) mod work_queue;

@@ -102,6 +102,8 @@ pub(crate) struct Settings {
     pub(crate) hold_feature_level: bool,
     /// Retention of the configuration history.
     pub(crate) history: HistoryRetention,
+    /// The data quota. `None` derives it from the memory limit.
+    pub(crate) data_quota_bytes: Option<u64>,
     /// Keys for encryption at rest.
     pub(crate) key_file: Option<KeyFile>,
     /// Scheduled backups. `None` disables them.
@@ -262,6 +264,8 @@ impl Settings {
         let auto_replace = reader.value("auto_replace", units::parse_bool).unwrap_or(true);
         let auto_replace_after = reader.duration("auto_replace_after", 1_000..=86_400_000, 30_000);
         let history = reader.history();
+        let data_quota_bytes =
+            reader.value("data_quota_bytes", value_parsers::data_quota).flatten();
         reader.require_secret(&peer_listen, cluster_secret.as_ref());
         let auth = initial_auth_mode(reader, peers.len() > 1 && cluster_secret.is_none());
         let first_password_file = reader.value("first_password_file", password_file);
@@ -301,6 +305,7 @@ impl Settings {
             auto_replace_after,
             hold_feature_level: reader.value("hold_feature_level", units::parse_bool) == Some(true),
             history,
+            data_quota_bytes,
             ai,
             auth,
             first_password_file,

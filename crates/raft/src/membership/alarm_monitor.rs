@@ -1,5 +1,5 @@
-//! Monitors the members for alarm conditions: no leader, an unreachable member, or a cluster secret
-//! mismatch. [`crate::node::alarms`] raises and logs the alarms.
+//! Monitors the members for alarm conditions: no leader, an unreachable member, a cluster secret
+//! mismatch or a nearly full data quota. [`crate::node::alarms`] raises and logs the alarms.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use super::handshake_results::PeerStatuses;
 use crate::integrity::fence::Fence;
 use crate::node::alarms::{Alarm, AlarmKind, Alarms, join_names};
 use crate::node::base_parts::NodeContext;
+use crate::node::state_machine::Replica;
 use crate::node::tasks::NodeTasks;
 use crate::peer::latency_monitor::latency_alarm;
 use crate::peer::pool::{ClusterMember, PeerPool};
@@ -71,6 +72,7 @@ pub(crate) struct MemberMonitor {
     id: NodeId,
     local: Arc<LocalNode>,
     fence: Arc<Fence>,
+    replica: Arc<Replica>,
     peers: Arc<PeerPool>,
     peer_statuses: Arc<PeerStatuses>,
     handshakes: Arc<Handshakes>,
@@ -85,6 +87,7 @@ impl MemberMonitor {
             id: context.peers.id,
             fence: Arc::clone(&context.fence),
             local: Arc::clone(&context.peers.local),
+            replica: Arc::clone(&context.replica),
             peers: Arc::clone(&context.peers),
             peer_statuses: Arc::clone(&context.peer_statuses),
             handshakes: Arc::clone(&context.handshakes),
@@ -99,6 +102,7 @@ impl MemberMonitor {
         while self.tasks.sleep(CHECK_INTERVAL).await {
             self.check_leader();
             self.check_secrets();
+            self.check_quota();
         }
     }
 
@@ -187,6 +191,12 @@ impl MemberMonitor {
         for (id, alarm) in waiting {
             self.alarms.set(AlarmKind::Learner(id), Some(alarm), REPLACEMENT_ALARM_DELAY);
         }
+    }
+
+    fn check_quota(&self) {
+        self.peers.update_quota();
+        let alarm = self.replica.store.with_state(|state| self.local.quota.alarm(state));
+        self.alarms.set(AlarmKind::DataQuota, alarm, Duration::ZERO);
     }
 
     fn check_secrets(&self) {

@@ -173,6 +173,7 @@ impl Handshaker {
             configs: local_info.configs,
             clocks: Some(self.clocks()),
             key_report: self.local.keyring.report().encode(),
+            data_limits: self.local.quota.report(),
         }
     }
 
@@ -264,6 +265,8 @@ impl Handshaker {
             return HelloOutcome::Rejected(node_id, Alarm::new(condition, reason.to_string()));
         }
         self.fence.check_committed(term_starts.into_iter().map(log_id_from_wire));
+        self.local.quota.observe(node_id, &reply.data_limits);
+        self.peers.update_quota();
         if let Some(run) = hello.incarnation {
             self.handshakes.record_completed(node_id, run);
         }

@@ -45,6 +45,8 @@ pub enum AlarmKind {
     Diverged(NodeId),
     /// The on-disk store cannot be written.
     Store,
+    /// The data is near or over its quota.
+    DataQuota,
     /// Snapshots keep failing.
     Snapshot,
     /// An encryption key is missing, or files cannot be rewritten with the active one.

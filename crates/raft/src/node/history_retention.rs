@@ -15,6 +15,7 @@ use super::state_machine::Replica;
 use super::tasks::NodeTasks;
 use crate::membership::current_leader::Leadership;
 use crate::write::propose::Proposer;
+use crate::write::quota::DataQuota;
 
 const TRIM_INTERVAL: Duration = Duration::from_mins(1);
 /// Interval at which the leader compares the history's size with its limit.
@@ -48,6 +49,7 @@ pub(crate) struct HistoryTrimmer {
     leadership: Arc<Leadership>,
     tasks: Arc<NodeTasks>,
     proposer: Arc<Proposer>,
+    quota: Arc<DataQuota>,
 }
 
 impl HistoryTrimmer {
@@ -57,6 +59,7 @@ impl HistoryTrimmer {
             leadership: Arc::clone(&context.leadership),
             tasks: Arc::clone(&context.tasks),
             proposer: Arc::clone(proposer),
+            quota: Arc::clone(&context.peers.local.quota),
         }
     }
 
@@ -68,12 +71,18 @@ impl HistoryTrimmer {
     /// Trims the history to [`history::MAX_BYTES`]. Apply enforces that limit too, but does not
     /// count the metadata of gray releases, and changing its formula would make a mixed-version
     /// cluster diverge. The leader therefore removes the excess with a command that all releases
-    /// apply alike.
+    /// apply alike. It limits the history index to the voters' memory in the same way.
     async fn trim_by_size(&self) {
         while self.tasks.sleep(SIZE_CHECK_INTERVAL).await {
             let store = &self.replica.store;
-            let excess =
-                || store.with_state(|state| state.history_excess(history::MAX_BYTES, TRIM_BATCH));
+            let index_bytes = self.quota.limits().history_index_bytes;
+            let excess = || {
+                store.with_state(|state| {
+                    state
+                        .history_excess(history::MAX_BYTES, TRIM_BATCH)
+                        .or_else(|| state.history_index_excess(index_bytes, TRIM_BATCH))
+                })
+            };
             while let Some(trim) = excess()
                 && self.leadership.is_leader()
                 && self.trim_once(trim).await

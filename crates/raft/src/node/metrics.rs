@@ -82,7 +82,14 @@ fn gauge_values(inner: &NodeState) -> Vec<(&'static str, &'static str, i64)> {
     let has_majority = context.leadership.has_majority();
     let has_leader = leader.is_some_and(|leader| leader != context.peers.id || has_majority);
     let is_leader = metrics.state == ServerState::Leader && has_majority;
+    let usage = context.replica.store.with_state(|state| context.peers.local.quota.usage(state));
     vec![
+        (
+            "quorate_data_bytes",
+            "Size of the data that counts against the quota",
+            int(usage.used_bytes),
+        ),
+        ("quorate_data_quota_bytes", "Lowest data quota among the voters", int(usage.quota_bytes)),
         (
             "quorate_raft_is_leader",
             "1 if this node is the leader, otherwise 0",

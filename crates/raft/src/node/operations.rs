@@ -46,6 +46,15 @@ impl Node {
         self.inner.proposer.propose_encoded(encode_command(command), deadline).await
     }
 
+    /// Checks a command against the data quota and this node's state, without proposing it.
+    ///
+    /// # Errors
+    /// [`ProposeError::OverQuota`] if it does not fit.
+    pub fn check_quota(&self, command: &Command) -> Result<(), ProposeError> {
+        let NodeContext { peers, replica, .. } = &self.inner.context;
+        peers.local.quota.check(&replica.store.snapshot(), command).map_err(ProposeError::OverQuota)
+    }
+
     /// Returns the cluster's current date: the wall-clock time that most members agree on.
     #[must_use]
     pub fn date(&self) -> LogTime {

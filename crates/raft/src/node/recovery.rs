@@ -375,6 +375,7 @@ mod tests {
             poll_limits: PollLimits { polls: 0, keys: 0 },
             wall_clock: WallClock::new(|| 0),
             orphan_protect_percent: 50,
+            data_limits: Default::default(),
             host: Host::default(),
         }
     }

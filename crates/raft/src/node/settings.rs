@@ -12,6 +12,7 @@ use crate::encryption::keyring::Keyring;
 use crate::host::Host;
 use crate::peer::certificates::Certificates;
 use crate::types::Member;
+pub use crate::write::quota::DataLimits;
 
 /// The startup settings of a node.
 #[derive(Debug, Clone)]
@@ -38,6 +39,8 @@ pub struct NodeSettings {
     pub hold_feature_level: bool,
     /// History retention limits.
     pub history: HistoryRetention,
+    /// This node's data limits. The lowest among the voters apply.
+    pub data_limits: DataLimits,
     /// The cluster secrets. Every peer call is checked against all of them, and this node presents
     /// the first.
     pub secrets: Vec<String>,

@@ -47,6 +47,7 @@ use crate::peer::{
 use crate::read::applied_index::AppliedIndex;
 use crate::types::{LogId, NodeId, log_id};
 use crate::write::pending::PendingProposals;
+use crate::write::quota::DataQuota;
 
 pub use super::recovery::StartError;
 
@@ -195,6 +196,7 @@ fn local_node(
         command: settings.command.clone(),
         credentials: credentials.clone(),
         keyring: Arc::clone(&settings.keyring),
+        quota: Arc::new(DataQuota::new(credentials.node_id, settings.data_limits)),
         last,
         lost_entries: fence.watermark.is_repairing(),
     }

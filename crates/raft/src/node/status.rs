@@ -133,6 +133,7 @@ mod tests {
             poll_limits: PollLimits { polls: 1, keys: 1 },
             wall_clock: WallClock::new(|| 1),
             orphan_protect_percent: 50,
+            data_limits: Default::default(),
             host: Host::default(),
         };
         let limiter = ConnectionLimiter::new(16, 16);

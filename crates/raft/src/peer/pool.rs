@@ -96,6 +96,13 @@ impl PeerPool {
             .collect()
     }
 
+    /// Recomputes the data quota for the current voters.
+    pub(crate) fn update_quota(&self) {
+        self.local
+            .quota
+            .set_members(&self.members().iter().map(|it| (it.id, it.is_voter)).collect());
+    }
+
     /// Returns [`Self::members`] without this node.
     pub(crate) fn others(&self) -> Vec<ClusterMember> {
         let mut others = self.members();

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
 use openraft::raft::VoteResponse;
-use quorate_core::codec::decode_proposal;
 use quorate_core::command::ProposalId;
 use quorate_core::time::Revision;
 use tokio::sync::mpsc;
@@ -26,7 +25,7 @@ use super::snapshot::install::SnapshotInstaller;
 use super::{generated, snapshot};
 use crate::ephemeral::sync::InstanceSync;
 use crate::integrity::fence::Fence;
-use crate::log::{ExhaustedResource, LogHandle};
+use crate::log::LogHandle;
 use crate::membership::change::MembershipChanger;
 use crate::membership::current_leader::Leadership;
 use crate::membership::handshake::Handshaker;
@@ -36,7 +35,7 @@ use crate::node::state_machine::{Raft, Replica};
 use crate::node::tasks::NodeTasks;
 use crate::read::read_index::ReadIndex;
 use crate::types::{NodeId, TypeConfig};
-use crate::write::pending::AttemptError;
+use crate::write::forward::rejection_to_wire;
 use crate::write::propose::Proposer;
 
 /// Maximum number of rejections of forwarded proposals that are queued for one follower.
@@ -336,30 +335,13 @@ async fn receive_proposals(
         for proposal in request.proposals {
             let generated::Proposal { nonce, sequence, floor, command } = proposal;
             let rejections = rejections.clone();
-            let reject = move |reason: generated::Refusal| {
-                let rejected = vec![generated::Refused { sequence, why: reason.into() }];
+            let reject = move |reason| {
+                let rejected = vec![rejection_to_wire(sequence, reason)];
                 // A full queue means that the follower reads too slowly. The rejection is then
                 // dropped, and the proposal times out on the follower.
                 drop(rejections.try_send(generated::ForwardReply { refused: rejected }));
             };
-            if decode_proposal(command.clone()).is_err() {
-                reject(generated::Refusal::Malformed);
-                continue;
-            }
             let id = ProposalId { origin, nonce, sequence, floor };
-            let reject = move |reason| {
-                reject(match reason {
-                    AttemptError::NoSpace(ExhaustedResource::DiskSpace) => {
-                        generated::Refusal::DiskFull
-                    }
-                    AttemptError::NoSpace(ExhaustedResource::FileDescriptors) => {
-                        generated::Refusal::NoFiles
-                    }
-                    AttemptError::Overloaded => generated::Refusal::Overloaded,
-                    AttemptError::NotLeader => generated::Refusal::NotLeader,
-                    AttemptError::LinkLost => generated::Refusal::Discarded,
-                });
-            };
             if proposer.propose_as_leader(id, &command, reject).await.is_err() {
                 return;
             }

@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::pending::{AttemptError, AttemptId};
+use crate::error::QuotaUsage;
 use crate::log::ExhaustedResource;
 use crate::membership::current_leader::Leader;
 use crate::node::base_parts::NodeContext;
@@ -136,7 +137,7 @@ async fn run_stream(
                     replica.pending.attempt_failed(
                         rejected.sequence,
                         attempt_id,
-                        to_attempt_error(rejected.why()),
+                        to_attempt_error(&rejected),
                     );
                 }
             }
@@ -158,13 +159,36 @@ async fn run_stream(
     replica.pending.lost(attempt_id);
 }
 
-const fn to_attempt_error(rejection: generated::Refusal) -> AttemptError {
-    match rejection {
+/// Encodes the leader's rejection of a forwarded proposal.
+pub(crate) fn rejection_to_wire(sequence: u64, error: AttemptError) -> generated::Refused {
+    let mut over_quota = None;
+    let why = match error {
+        AttemptError::NoSpace(ExhaustedResource::DiskSpace) => generated::Refusal::DiskFull,
+        AttemptError::NoSpace(ExhaustedResource::FileDescriptors) => generated::Refusal::NoFiles,
+        AttemptError::OverQuota(QuotaUsage { used_bytes, quota_bytes }) => {
+            over_quota = Some(generated::OverQuota { used_bytes, quota_bytes });
+            // An earlier release would retry after an unknown reason, and then report "no leader".
+            generated::Refusal::DiskFull
+        }
+        AttemptError::Overloaded => generated::Refusal::Overloaded,
+        AttemptError::NotLeader => generated::Refusal::NotLeader,
+        AttemptError::Malformed => generated::Refusal::Malformed,
+        AttemptError::LinkLost => generated::Refusal::Discarded,
+    };
+    generated::Refused { sequence, why: why.into(), over_quota }
+}
+
+fn to_attempt_error(rejection: &generated::Refused) -> AttemptError {
+    if let Some(generated::OverQuota { used_bytes, quota_bytes }) = rejection.over_quota {
+        return AttemptError::OverQuota(QuotaUsage { used_bytes, quota_bytes });
+    }
+    match rejection.why() {
         generated::Refusal::Overloaded => AttemptError::Overloaded,
         generated::Refusal::DiskFull => AttemptError::NoSpace(ExhaustedResource::DiskSpace),
         generated::Refusal::NoFiles => AttemptError::NoSpace(ExhaustedResource::FileDescriptors),
         generated::Refusal::Discarded => AttemptError::LinkLost,
-        generated::Refusal::NotLeader | generated::Refusal::Malformed => AttemptError::NotLeader,
+        generated::Refusal::NotLeader => AttemptError::NotLeader,
+        generated::Refusal::Malformed => AttemptError::Malformed,
     }
 }
 

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use quorate_core::command::{ProposalId, Reply};
 use quorate_core::model::dedup::MAX_REPLIES;
 
-use crate::error::ProposeError;
+use crate::error::{ProposeError, QuotaUsage};
 use crate::log::ExhaustedResource;
 use crate::types::NodeId;
 
@@ -42,6 +42,10 @@ pub(crate) enum AttemptError {
     Overloaded,
     /// Too few nodes have space in their logs. Holds the exhausted resource.
     NoSpace(ExhaustedResource),
+    /// The proposal would take the data over its quota.
+    OverQuota(QuotaUsage),
+    /// The leader cannot decode the proposal.
+    Malformed,
     /// The connection broke, so the leader may or may not have accepted the proposal.
     LinkLost,
 }

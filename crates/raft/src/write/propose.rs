@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::errors::ClientWriteError;
-use quorate_core::codec::{encode_command, encode_proposal};
+use quorate_core::codec::{decode_proposal, encode_command, encode_proposal};
 use quorate_core::command::{Command, Outcome, ProposalId, Reply};
 use quorate_core::time::Revision;
 use tokio::time::Instant;
@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use super::batch::{self, ProposalQueue, QueuedProposal};
 use super::forward::Forwarder;
 use super::pending::{AttemptError, PendingProposal, Signal};
+use super::quota::DataQuota;
 use crate::error::ProposeError;
 use crate::log::{ExhaustedResource, LogHandle};
 use crate::membership::current_leader::{Leader, Leadership};
@@ -52,6 +53,7 @@ pub(crate) struct Proposer {
     leadership: Arc<Leadership>,
     tasks: Arc<NodeTasks>,
     voters: Arc<Voters>,
+    quota: Arc<DataQuota>,
     forwarder: Forwarder,
     /// The queue in which proposals are batched for Raft while this node leads.
     queue: ProposalQueue,
@@ -71,6 +73,7 @@ impl Proposer {
             leadership: Arc::clone(&context.leadership),
             tasks: Arc::clone(&context.tasks),
             voters: Arc::clone(voters),
+            quota: Arc::clone(&context.peers.local.quota),
             forwarder: Forwarder::new(context, runtime.clone()),
             queue: batch::start(&context.tasks, runtime, context.raft.clone()),
         }
@@ -139,10 +142,10 @@ impl Proposer {
                     Signal::Applied(reply) => return reply_to_result(reply, attempts),
                     Signal::AttemptFailed(error) => {
                         attempts.record_failure(error);
-                        if let AttemptError::NoSpace(resource) = error
+                        if matches!(error, AttemptError::NoSpace(_) | AttemptError::OverQuota(_))
                             && attempts.in_doubt == 0
                         {
-                            return Err(resource.into());
+                            return Err(attempts.to_error(None, Duration::ZERO));
                         }
                         if attempts.is_last(leaders.borrow().as_ref()) {
                             tokio::time::sleep(RETRY_DELAY).await;
@@ -206,7 +209,7 @@ impl Proposer {
     pub(crate) async fn propose_as_leader(
         &self,
         id: ProposalId,
-        command: &[u8],
+        command: &Bytes,
         reject: impl FnOnce(AttemptError) + Send + 'static,
     ) -> Result<(), ProposeError> {
         match self.voters.write_capacity(command.len()) {
@@ -230,7 +233,8 @@ impl Proposer {
         // Also require a majority. A leader whose Raft task is blocked on the disk still reports
         // itself as leader, but no longer gets acknowledgments.
         let term = self.leadership.term().filter(|_| self.leadership.has_majority());
-        let Some(timestamp) = term.and_then(|term| self.replica.clock.timestamp(term)) else {
+        let timestamp = term.and_then(|term| self.replica.clock.timestamp(term));
+        let Some((term, timestamp)) = term.zip(timestamp) else {
             reject(AttemptError::NotLeader);
             return Ok(());
         };
@@ -238,9 +242,20 @@ impl Proposer {
             reject(AttemptError::Overloaded);
             return Ok(());
         };
+        let room =
+            decode_proposal(command.clone()).map_err(|_| AttemptError::Malformed).and_then(|it| {
+                self.replica.store.with_state(|state| self.quota.reserve(state, term, &it.command))
+            });
+        let room = match room {
+            Ok(room) => room,
+            Err(error) => {
+                reject(error);
+                return Ok(());
+            }
+        };
         let record = Record(encode_proposal(id, timestamp, command));
         let on_result = Box::new(move |result| {
-            drop(reserved);
+            drop((reserved, room));
             match result {
                 Ok(_) => {}
                 Err(ClientWriteError::ForwardToLeader(_)) => reject(AttemptError::NotLeader),
@@ -310,10 +325,12 @@ impl Attempts {
         }
         match self.last_error {
             Some(AttemptError::NoSpace(resource)) => resource.into(),
+            Some(AttemptError::OverQuota(usage)) => ProposeError::OverQuota(usage),
             Some(AttemptError::Overloaded) => {
                 ProposeError::Overloaded { limit: quorate_core::model::dedup::MAX_REPLIES }
             }
-            Some(AttemptError::NotLeader | AttemptError::LinkLost) | None => ProposeError::NoLeader,
+            Some(AttemptError::NotLeader | AttemptError::Malformed | AttemptError::LinkLost)
+            | None => ProposeError::NoLeader,
         }
     }
 }

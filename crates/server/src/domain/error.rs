@@ -58,6 +58,9 @@ impl fmt::Display for Subject {
     }
 }
 
+/// Nacos's error code for a full cluster, which a write over the data quota gets.
+pub(crate) const OVER_CLUSTER_QUOTA: u32 = 5031;
+
 /// The capacity limit that a write exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExceededCapacity {
@@ -211,6 +214,11 @@ impl OperationError {
         matches!(self, Self::Policy { .. } | Self::PolicyChanged | Self::InRollout { .. })
     }
 
+    /// Returns whether the data quota rejected the write.
+    pub(crate) const fn is_over_quota(&self) -> bool {
+        matches!(self, Self::Propose { cause: ProposeError::OverQuota(_), .. })
+    }
+
     /// Returns the HTTP status.
     pub(crate) const fn status(&self) -> StatusCode {
         match self {
@@ -223,7 +231,9 @@ impl OperationError {
             | Self::TooManyGrayReleases
             | Self::InUse
             | Self::Invalid { .. } => StatusCode::BAD_REQUEST,
-            Self::OverCapacity { .. } => StatusCode::TOO_MANY_REQUESTS,
+            Self::OverCapacity { .. } | Self::Propose { cause: ProposeError::OverQuota(_), .. } => {
+                StatusCode::TOO_MANY_REQUESTS
+            }
             Self::Exists { .. } => StatusCode::GONE,
             Self::Policy { .. } | Self::PolicyChanged | Self::InRollout { .. } => {
                 StatusCode::CONFLICT
@@ -311,6 +321,10 @@ fn propose_message(key: &Subject, cause: &ProposeError) -> String {
             format!("too many writes in progress, data not published, key={key}")
         }
         ProposeError::TooLarge { .. } => format!("{cause}, nothing was written, key={key}"),
+        ProposeError::OverQuota(_) => format!(
+            "{cause}, nothing was written, key={key}; delete unused data, or raise the memory \
+             limit or data_quota_bytes on every voter"
+        ),
         ProposeError::DiskFull | ProposeError::TooManyOpenFiles => {
             format!("{cause}, data not published, key={key}")
         }

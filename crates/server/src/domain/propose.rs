@@ -79,6 +79,18 @@ pub(crate) async fn propose(
     }
 }
 
+/// Checks a command against the data quota without proposing it.
+///
+/// # Errors
+/// [`OperationError::Propose`] if the command does not fit.
+pub(crate) fn check_quota(
+    node: &Node,
+    subject: Subject,
+    command: &Command,
+) -> Result<(), OperationError> {
+    node.check_quota(command).map_err(|cause| OperationError::Propose { subject, cause })
+}
+
 /// Waits until the cluster's feature level supports a command.
 ///
 /// # Errors

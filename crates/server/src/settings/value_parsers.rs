@@ -53,6 +53,11 @@ pub(super) fn auth_mode(text: &str) -> Result<Option<AuthMode>, ValueError> {
     }
 }
 
+/// Parses a size from 1 MiB to 1 TiB, or `auto` as `None`.
+pub(super) fn data_quota(text: &str) -> Result<Option<u64>, ValueError> {
+    (text != "auto").then(|| units::size_bytes(text, &(1 << 20..=1 << 40))).transpose()
+}
+
 /// Checks the path of a password file. The file is read on demand and need not exist yet.
 pub(super) fn password_file(text: &str) -> Result<PathBuf, SettingPathError> {
     let path = Path::new(text);

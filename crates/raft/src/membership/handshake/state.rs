@@ -14,6 +14,7 @@ use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::{log_id_from_wire, log_id_to_wire, member_from_wire, member_to_wire};
 use crate::peer::{Credentials, client, generated, wrong_port};
 use crate::types::{LogId, Member, NodeId};
+use crate::write::quota::DataQuota;
 
 /// Maximum number of addresses of calling peers that are queued for a handshake.
 const MAX_CALLERS: usize = 64;
@@ -32,6 +33,7 @@ pub(crate) struct LocalNode {
     pub(crate) command: String,
     pub(crate) credentials: Credentials,
     pub(crate) keyring: Arc<Keyring>,
+    pub(crate) quota: Arc<DataQuota>,
     /// This node's last log ID at startup, from its log or its state.
     pub(crate) last: Option<LogId>,
     /// Whether this node started with a damaged log.

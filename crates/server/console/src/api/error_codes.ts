@@ -102,6 +102,7 @@ const VARIANTS: Record<string, MessageKey> = {
   "in_use namespace": "errorNamespaceInUse",
   "in_use service": "errorServiceInUse",
   "quota_exceeded size": "errorSizeQuota",
+  "quota_exceeded data": "errorDataQuota",
   "quota_exceeded group": "errorGroupQuota",
   "quota_exceeded namespace": "errorNamespaceQuota",
 };

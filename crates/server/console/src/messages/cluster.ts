@@ -50,6 +50,7 @@ export const CLUSTER = {
   alarm_no_leader: ["This node has no leader.", "当前节点没有 Leader。"],
   alarm_disk_failing: ["This node cannot write to its disk.", "当前节点无法写入磁盘。"],
   alarm_store_failing: ["This node's data store is failing.", "当前节点的数据存储发生故障。"],
+  alarm_data_quota: ["The data quota is at least 80% full.", "数据配额已使用 80% 以上。"],
   alarm_snapshot_failing: ["Snapshots are failing on this node.", "当前节点的快照操作失败。"],
   alarm_high_latency: ["The latency between nodes is high.", "节点之间的网络延迟过高。"],
   alarm_bootstrap_blocked: ["This node cannot form or join a cluster.", "当前节点无法创建或加入集群。"],

@@ -30,6 +30,10 @@ export const ERRORS = {
     "Outcome unknown: the change may have been applied. Check the result before you retry.",
     "结果未知：变更可能已生效。请先确认结果再重试。",
   ],
+  errorDataQuota: [
+    "The cluster's data quota is full. Nothing was saved. Delete unused data, or raise the quota.",
+    "集群的数据配额已满，未保存任何内容。请删除不再使用的数据，或提高配额。",
+  ],
   errorDiskFull: [
     "The disk is full, so nothing was changed. Free disk space on the nodes.",
     "磁盘已满，未做任何变更。请释放节点的磁盘空间。",

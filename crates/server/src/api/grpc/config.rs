@@ -24,7 +24,7 @@ use crate::codec::form::encoded;
 use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::domain::config::masking::write_check::authorize_comparison;
 use crate::domain::config::{self, PublishRequest};
-use crate::domain::error::OperationError;
+use crate::domain::error::{OVER_CLUSTER_QUOTA, OperationError};
 use crate::platform::blocking::{LARGE_BYTES, off_thread};
 
 const NOT_FOUND: u64 = 300;
@@ -329,7 +329,10 @@ fn to_grpc_error(failure: &OperationError) -> GrpcError {
         | OperationError::BodiesInFlight
         | OperationError::ResponsesInFlight => failure.client_message().unwrap_or_default(),
     };
-    GrpcError::new(FAILED, message)
+    GrpcError::new(
+        if failure.is_over_quota() { OVER_CLUSTER_QUOTA.into() } else { FAILED },
+        message,
+    )
 }
 
 /// Parses a listener's MD5. Old Go clients send the MD5 of the empty string for a deleted config.

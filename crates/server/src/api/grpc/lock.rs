@@ -227,5 +227,8 @@ fn lock_error(message: impl Into<String>) -> GrpcError {
 
 fn failed(message: &str, failure: &OperationError) -> GrpcError {
     tracing::debug!(%failure, message);
+    if failure.is_over_quota() {
+        return GrpcError::new(0, failure.client_message().unwrap_or_default());
+    }
     lock_error(message)
 }

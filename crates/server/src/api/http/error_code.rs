@@ -108,6 +108,7 @@ impl ApiErrorCode {
             ProposeError::Overloaded { .. } | ProposeError::TooManyOpenFiles => Self::Overloaded,
             ProposeError::TooLarge { .. } => Self::TooLarge,
             ProposeError::DiskFull => Self::DiskFull,
+            ProposeError::OverQuota(_) => Self::QuotaExceeded,
             ProposeError::OutcomeUnknown { .. } | ProposeError::Stopped => Self::OutcomeUnknown,
         }
     }
@@ -218,6 +219,8 @@ pub(crate) trait WithErrorCode: Sized {
             };
             let response = response.with_detail("limit", limit).with_detail("group", key.group());
             response.with_detail("namespace", key.namespace())
+        } else if failure.is_over_quota() {
+            response.with_detail("limit", "data")
         } else if let OperationError::FeatureLevel { required, has } = failure {
             let response = response.with_detail("required", &required.to_string());
             response.with_detail("current", &has.to_string())

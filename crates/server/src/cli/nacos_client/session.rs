@@ -192,8 +192,11 @@ impl NacosSession {
             response.status = effective_status(response.status, fields.code);
             let is_transient = match response.status {
                 // A 429 that names a change of a batch means that a quota is exceeded, so retrying
-                // does not help.
-                429 => fields.change.is_none(),
+                // does not help. The data quota names no change, but has an error code.
+                429 => {
+                    fields.change.is_none()
+                        && response.error_code.as_deref() != Some("quota_exceeded")
+                }
                 503 => true,
                 502 | 504 => request.method == Method::GET,
                 _ => false,

@@ -78,7 +78,8 @@ pub(crate) async fn predict(
     let result = can_be_applied
         .and_then(|()| propose::reply_to_result(applied.reply, Subject::Config(key.clone())))
         .and(checked)
-        .and(verdict);
+        .and(verdict)
+        .and_then(|()| propose::check_quota(node, Subject::Config(key.clone()), &command));
     let outcome = match (&result, current_md5) {
         (Err(_), _) => "refuse",
         (Ok(_), None) => "create",

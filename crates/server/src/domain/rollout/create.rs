@@ -26,7 +26,7 @@ use crate::domain::feed::ring;
 use crate::domain::integrations::endpoint::find_for_namespace;
 use crate::domain::kv;
 use crate::domain::policy::stored::NamespacePolicy;
-use crate::domain::propose::{check_level, compare_and_set, reply_to_result};
+use crate::domain::propose::{check_level, check_quota, compare_and_set, reply_to_result};
 
 /// Maximum size of a rollout's encoded changes.
 const MAX_CONTENT_BYTES: usize = 8 << 20;
@@ -119,6 +119,8 @@ pub(crate) async fn create(
         check_preconditions(state, &rollout.namespace, &request.expected, &items)?;
         apply_policy(state, &mut rollout, &request)?;
         check_capacity(state, contents.len())?;
+        // The steps of a rollout are exempt from the data quota, so check its result now.
+        check_quota(node, Subject::Changes(items.len()), &Command::Changes(items.clone()))?;
         let command = (!request.is_dry_run).then(|| store(state, &mut rollout, contents.clone()));
         Ok((command, Created { rollout, is_new: !request.is_dry_run }))
     };

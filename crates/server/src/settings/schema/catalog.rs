@@ -83,6 +83,10 @@ settings! {
              same file on all nodes, outside the data directory. Changes are reloaded. A new \
              cluster encrypts with the first key; an existing one starts to encrypt after \
              `quorate encryption rotate`.";
+        "data_quota_bytes" "data-quota-bytes" "QUORATE_DATA_QUOTA_BYTES" "SIZE" "auto"
+            "Data size above which writes that add data are rejected, at least 1MiB. auto derives \
+             it from the node's memory limit: 384MiB for 2GiB. The lowest value among the voters \
+             applies.";
         "history_keep" "history-keep" "QUORATE_HISTORY_KEEP" "DURATION" "720h"
             "Retention time of old configuration versions, 1m to 87600h. The leader checks once a \
              minute, and only its value is used."

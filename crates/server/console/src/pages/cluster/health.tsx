@@ -52,6 +52,7 @@ const ALARM_CODES = [
   "no_leader",
   "disk_failing",
   "store_failing",
+  "data_quota",
   "snapshot_failing",
   "high_latency",
   "bootstrap_blocked",

@@ -12,7 +12,7 @@ use crate::api::params::ParamError;
 use crate::api::state::ScanError;
 use crate::auth::Denied;
 use crate::domain::Page;
-use crate::domain::error::OperationError;
+use crate::domain::error::{OVER_CLUSTER_QUOTA, OperationError};
 use crate::domain::naming::NamingCode;
 
 /// One page of results.
@@ -200,6 +200,10 @@ fn render_failure(failure: &OperationError) -> Response {
             let (code, text) = what.code_and_message();
             (ResultCode(code, text), failure.to_string())
         }
+        OperationError::Propose { .. } if failure.is_over_quota() => (
+            ResultCode(OVER_CLUSTER_QUOTA, "cluster capacity reach quota"),
+            failure.client_message().unwrap_or_default(),
+        ),
         OperationError::FieldDoesNotFit => (ResultCode::SERVER, failure.to_string()),
         OperationError::Exists { .. }
         | OperationError::InUse

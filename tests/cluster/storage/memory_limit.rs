@@ -1,0 +1,128 @@
+//! A node with a full default quota recovers within its memory limit, which the kernel enforces.
+
+use std::fs;
+use std::time::{Duration, SystemTime};
+
+use serde_json::json;
+
+use super::data_quota::{MIB, QUOTA, USED, gauge, memory_cap, publish};
+use crate::harness::{Client, Cluster, Key, Node, Options, TestRng, wait_until};
+use crate::raft::snapshot_catch_up::random_text;
+
+const PHASE_TIMEOUT: Duration = Duration::from_mins(15);
+/// Memory that must stay free for parsing and validating requests.
+const HEADROOM: u64 = 256 * MIB;
+
+/// Prints and checks the peak resident memory since the process started.
+fn check_peak(node: &Node, phase: &str, limit: u64) {
+    let status = fs::read_to_string(format!("/proc/{}/status", node.id())).unwrap();
+    let [peak, mapped] = ["VmHWM:", "VmData:"].map(|name| {
+        let line = status.lines().find_map(|line| line.strip_prefix(name)).expect("a live node");
+        line.trim_end_matches("kB").trim().parse::<u64>().unwrap() * 1024
+    });
+    println!("{phase}: peak {} MiB, mapped {} MiB", peak / MIB, mapped / MIB);
+    assert!(peak + HEADROOM <= limit);
+}
+
+/// Waits for a condition, and fails as soon as the node has exited.
+async fn wait(node: &Node, description: &str, holds: impl AsyncFn(&Client) -> bool) {
+    wait_until(description, PHASE_TIMEOUT, async || {
+        assert!(node.resident_bytes() > 0);
+        holds(node.client()).await.then_some(())
+    })
+    .await;
+}
+
+async fn wait_for_metric(node: &Node, name: &str, minimum: u64) {
+    wait(node, name, async |it| it.metric(name).await.is_ok_and(|it| it as u64 >= minimum)).await;
+}
+
+async fn wait_rebuilt(node: &Node, since: SystemTime) {
+    let created = || node.data_dir().join("sled/store/db").metadata()?.created();
+    wait(node, "a new store", async |_| created().is_ok_and(|time| time > since)).await;
+}
+
+/// Publishes new configs until the quota rejects them.
+async fn fill(client: &Client, content_bytes: usize, batch: usize) {
+    // Contents repeat only at a distance that the compression of snapshot blocks cannot use.
+    let mut rng = TestRng::from_seed(1);
+    let contents: Vec<_> = (0..8).map(|_| random_text(&mut rng, content_bytes)).collect();
+    let mut failures = 0;
+    for first in (0..2_000_000).step_by(batch) {
+        let change = |at: usize| publish(&format!("k{at}"), &contents[at % contents.len()]);
+        let body = json!({"changes": (first..first + batch).map(change).collect::<Vec<_>>()});
+        match client.post_json("/quorate/v1/changes", &body.to_string()).await {
+            Ok(response) if response.status == 200 => failures = 0,
+            Ok(response) if response.status == 429 => return println!("{first} configs"),
+            // A write can time out on a busy machine.
+            _ if failures < 10 => failures += 1,
+            other => panic!("{other:?}"),
+        }
+    }
+    panic!("no write was rejected");
+}
+
+async fn recover_at_quota(limit: u64, content_bytes: usize, batch: usize) {
+    let options = Options::default().stable_leader().long_write_deadline();
+    let options = options.with("--log-keep-bytes", "1MiB").with("--segment-bytes", "8MiB");
+    let mut cluster = Cluster::prepare(3, &options).await;
+    (0..3).for_each(|at| cluster.node(at).set_wrapper(memory_cap(limit)));
+    cluster.start_all();
+    cluster.wait_ready().await;
+    let (client, padding) = (cluster.client(0).clone(), "x".repeat(512 << 10));
+    client.publish(&Key::new("padding"), &padding).await.acknowledged();
+    fill(&client, content_bytes, batch).await;
+    let used = gauge(&client, USED).await;
+    assert!(used > gauge(&client, QUOTA).await / 100 * 98);
+    for node in cluster.nodes() {
+        wait_for_metric(node, USED, used).await;
+        check_peak(node, "fill", limit);
+    }
+
+    // Pause a follower instead of stopping it, so that its caches are full during the install.
+    let at = cluster.followers().await[0];
+    let (node, leader) = (&cluster.nodes()[at], &cluster.nodes()[cluster.leader().await]);
+    let since = SystemTime::now();
+    node.signal("STOP");
+    let index = gauge(leader.client(), "quorate_raft_applied_index").await;
+    for _ in 0..80 {
+        leader.client().publish(&Key::new("padding"), &padding).await;
+    }
+    wait(leader, "the log to be purged", async |client| {
+        drop(client.call("POST", "/quorate/v1/cluster/snapshot").await);
+        gauge(client, "quorate_raft_purged_index").await > index + 40
+    })
+    .await;
+    node.signal("CONT");
+    wait_rebuilt(node, since).await;
+    check_peak(node, "install", limit);
+    check_peak(leader, "leader", limit);
+
+    for phase in ["restart", "rebuild"] {
+        let (node, since) = (cluster.node(at), SystemTime::now());
+        node.kill();
+        if phase == "rebuild" {
+            fs::remove_dir_all(node.data_dir().join("sled")).unwrap();
+        }
+        node.start();
+        wait(node, "readiness", async |client| client.is_ready().await).await;
+        if phase == "rebuild" {
+            wait_rebuilt(node, since).await;
+        }
+        check_peak(node, phase, limit);
+        assert!(gauge(node.client(), USED).await >= used);
+    }
+    cluster.wait_converged().await;
+}
+
+#[tokio::test]
+#[ignore = "long: fills the quota of three 2 GiB nodes"]
+async fn node_recovers_at_quota_with_large_configs() {
+    recover_at_quota(2048 * MIB, 512 << 10, 4).await;
+}
+
+#[tokio::test]
+#[ignore = "long: fills the quota of three 2 GiB nodes"]
+async fn node_recovers_at_quota_with_tiny_configs() {
+    recover_at_quota(2048 * MIB, 1, 1000).await;
+}

@@ -92,6 +92,27 @@ tests:
           - {labels: '{alertname="QuorateUnavailable"}', value: 1}
           - {labels: '{alertname="QuorateWrongSecret"}', value: 1}
 
+  - name: data quota
+    interval: 1m
+    input_series:
+      - {series: 'quorate_data_bytes{job="low", instance="a"}', values: 79x10}
+      - {series: 'quorate_data_quota_bytes{job="low", instance="a"}', values: 100x10}
+      - {series: 'quorate_data_bytes{job="high", instance="a"}', values: 80x10}
+      - {series: 'quorate_data_quota_bytes{job="high", instance="a"}', values: 100x10}
+      - {series: 'quorate_data_bytes{job="full", instance="a"}', values: 99x10}
+      - {series: 'quorate_data_quota_bytes{job="full", instance="a"}', values: 100x10}
+    promql_expr_test:
+      - expr: 'count by (alertname, job) (ALERTS{alertstate="firing"})'
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="QuorateDataQuotaFull", job="full"}', value: 1}
+      - expr: 'count by (alertname, job) (ALERTS{alertstate="firing"})'
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="QuorateDataQuotaFull", job="full"}', value: 1}
+          - {labels: '{alertname="QuorateDataQuotaHigh", job="full"}', value: 1}
+          - {labels: '{alertname="QuorateDataQuotaHigh", job="high"}', value: 1}
+
   - name: backups and leader contact
     interval: 1m
     input_series:

@@ -112,6 +112,22 @@ groups:
           summary: "{{ $labels.instance }} has no disk space for the Raft log"
           description: Free up space on the volume of the data directory.
 
+      - alert: QuorateDataQuotaHigh
+        expr: max by (job) (quorate_data_bytes / quorate_data_quota_bytes) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} uses {{ $value | humanizePercentage }} of its data quota"
+          description: Writes that exceed the quota fail. Delete unused data, or add memory to every voter.
+
+      - alert: QuorateDataQuotaFull
+        expr: max by (job) (quorate_data_bytes / quorate_data_quota_bytes) >= 0.95
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} uses {{ $value | humanizePercentage }} of its data quota"
+          description: Writes that exceed the quota fail. Delete unused data, or add memory to every voter.
+
       - alert: QuorateStoreSuspended
         expr: quorate_disk_suspended > 0
         for: 5m

@@ -7,6 +7,7 @@
 //!   to them.
 //! - `tasks`, `identity_store`, `readiness`, `notifications`: components that belong to no other
 //!   module.
+//! - `catch_up`, `staleness`, `serving`: when the node starts to serve, and when clients must leave.
 //! - `state_machine`, `clock`: the apply path and the cluster time.
 //! - `compaction`, [`history_retention`]: background maintenance.
 //! - [`status`], [`alarms`], `metrics`, [`connection_limit`]: reports and the connection limit.
@@ -14,6 +15,7 @@
 pub mod alarms;
 mod assembly;
 pub(crate) mod base_parts;
+mod catch_up;
 pub(crate) mod clock;
 pub(crate) mod compaction;
 pub mod connection_limit;
@@ -28,7 +30,9 @@ mod notifications;
 mod operations;
 pub(crate) mod readiness;
 pub(crate) mod recovery;
+mod serving;
 pub mod settings;
+mod staleness;
 pub mod startup;
 pub(crate) mod state_machine;
 pub mod status;
@@ -63,6 +67,7 @@ use crate::peer::pool::ClusterMember;
 use crate::peer::query::PeerQueryHandler;
 use crate::types::{Member, NodeId};
 
+pub use self::readiness::Staleness;
 pub use crate::peer::MAX_COMMAND_BYTES;
 
 /// Time for which the client connection limit must be exhausted before it raises an alarm.
@@ -141,38 +146,6 @@ impl Node {
                 return members;
             }
         }
-    }
-
-    /// Returns whether this node is ready: it knows a leader, is nearly caught up, and has synced
-    /// the ephemeral instances. With `ready_without_leader`, a node that has state but no leader is
-    /// ready too. Cheap enough for readiness probes.
-    #[must_use]
-    pub fn is_ready(&self) -> bool {
-        let NodeState { readiness, instances, .. } = &*self.inner;
-        // With the other nodes down, the sync cannot finish, and the cached instances must do.
-        let has_instances = instances.is_synced()
-            || readiness.tolerates_no_leader() && instances.is_settled() && instances.is_current();
-        let is_ready =
-            (readiness.is_ready() || readiness.is_ready_without_leader()) && has_instances;
-        if is_ready {
-            self.inner.readiness.mark_started();
-        }
-        is_ready
-    }
-
-    /// Returns whether the local state can be served: it may be stale, but is one that the cluster
-    /// really had. A node that started empty must catch up first, or it would report existing data
-    /// as missing.
-    #[must_use]
-    pub fn has_state(&self) -> bool {
-        self.inner.readiness.has_state()
-    }
-
-    /// Returns whether this node has been ready since it started. From then on, it keeps serving
-    /// without a leader.
-    #[must_use]
-    pub fn has_started(&self) -> bool {
-        self.inner.readiness.has_started() || self.is_ready()
     }
 
     /// Returns this node's active alarms.

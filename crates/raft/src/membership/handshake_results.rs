@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
+use quorate_core::time::Revision;
 use tokio::time::Instant;
 
 use crate::peer::{generated, wrong_port};
@@ -49,6 +50,8 @@ pub(crate) struct PeerStatus {
     /// The node that last responded at this address. It is retained while the address is
     /// unreachable.
     pub(crate) peer_info: Option<PeerInfo>,
+    /// The revision that this node had applied at its last response, or 0 if not reported.
+    pub(crate) applied: Revision,
     /// Whether the last hello RPC got a response.
     pub(crate) is_reachable: bool,
     /// Whether the last hello RPC failed because of a cluster secret mismatch.
@@ -94,6 +97,7 @@ impl PeerStatuses {
         peer_status.is_wrong_port = reply.as_ref().is_err_and(wrong_port::is_cause_of);
         if let Ok(reply) = reply {
             peer_status.peer_info = Some(PeerInfo::from(reply));
+            peer_status.applied = Revision(reply.clocks.and_then(|it| it.applied).unwrap_or(0));
         }
     }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 
 use super::base_parts::NodeContext;
+use super::catch_up::StartupCatchUp;
 use super::compaction::Maintenance;
 use super::compaction::discarded_files::delete_discarded_files;
 use super::compaction::snapshotter::Snapshotter;
@@ -16,6 +17,7 @@ use super::history_retention::HistoryTrimmer;
 use super::notifications::Notifications;
 use super::readiness::Readiness;
 use super::settings::NodeSettings;
+use super::staleness::StalenessMonitor;
 use super::startup::election::EarlyElection;
 use crate::admin::backup::BackupDir;
 use crate::encryption::rewriter::{Rewriter, RewriterParts};
@@ -115,6 +117,9 @@ impl NodeState {
             hashes: HashMonitor::new(&context, &transfer),
             latency: LatencyProber::new(&context, &network.control),
             eligibility: EligibilityMonitor::new(&context, &voters, &transfer),
+            catch_up: StartupCatchUp::new(&context, &readiness, &read_index, &settings.data_dir)
+                .await,
+            staleness: StalenessMonitor::new(&context, &readiness),
             bootstrapper: Bootstrapper::new(&context, &handshaker),
             prober: MemberProber::new(&context, &handshaker),
             conflicts: ConflictDetector::new(&context, &readiness, &handshaker),
@@ -183,6 +188,8 @@ pub(super) struct ClusterTasks {
     hashes: HashMonitor,
     latency: LatencyProber,
     eligibility: EligibilityMonitor,
+    catch_up: StartupCatchUp,
+    staleness: StalenessMonitor,
     bootstrapper: Bootstrapper,
     prober: MemberProber,
     conflicts: ConflictDetector,
@@ -199,6 +206,8 @@ impl ClusterTasks {
         tasks.spawn(runtime, self.eligibility.run());
         tasks.spawn(runtime, LogRepair::new(context).run());
         tasks.spawn(runtime, self.hashes.run());
+        tasks.spawn(runtime, self.catch_up.run());
+        tasks.spawn(runtime, self.staleness.run());
         tasks.spawn(runtime, self.bootstrapper.run());
         tasks.spawn(runtime, self.prober.run(self.conflicts));
         tasks.spawn(runtime, self.monitor.run());

@@ -16,6 +16,8 @@ use crate::log::watermark::WATERMARK_FILE;
 pub(crate) const SET_ASIDE_PREFIX: &str = "given-up.";
 /// The file that marks a node's data as diverged. It contains the reason.
 pub(crate) const DIVERGED_FILE: &str = "diverged";
+/// The file that exists from the start of an empty node until it has caught up for the first time.
+pub(super) const CATCH_UP_MARKER: &str = "catching-up";
 /// The store's directory. Its content can be rebuilt from the snapshots and the log.
 const STORE: &str = "sled";
 /// The file with the token signing secret that a node without a cluster secret generates.
@@ -34,8 +36,16 @@ const CLUSTER_DATA: [&str; 8] = [
 ];
 /// The files and subdirectories that are not moved aside, because every start reuses, replaces or
 /// removes them.
-const PROCESS_FILES: [&str; 7] =
-    ["node.json", "node.tmp", "LOCK", "ports.json", "ports.tmp", "operator.key", "backup"];
+const PROCESS_FILES: [&str; 8] = [
+    "node.json",
+    "node.tmp",
+    "LOCK",
+    "ports.json",
+    "ports.tmp",
+    "operator.key",
+    "backup",
+    CATCH_UP_MARKER,
+];
 
 /// The origin of a node's secret, which determines whether the file `secret` is moved aside with
 /// the cluster's data.

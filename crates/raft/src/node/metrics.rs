@@ -166,7 +166,7 @@ fn gauge_values(inner: &NodeState) -> Vec<(&'static str, &'static str, i64)> {
         (
             "quorate_ready",
             "1 if this node is ready to serve requests, otherwise 0",
-            i64::from(inner.readiness.is_ready() || inner.readiness.is_ready_without_leader()),
+            i64::from(inner.readiness.is_ready_for_clients()),
         ),
         ("quorate_problems", "Number of active alarms", int(context.alarms.active().len() as u64)),
     ]

@@ -106,9 +106,7 @@ impl Node {
     /// Returns whether this node knows a leader. A leader without a majority does not count itself.
     #[must_use]
     pub fn has_leader(&self) -> bool {
-        let leadership = &self.inner.context.leadership;
-        let is_known = leadership.current().is_some();
-        is_known && leadership.has_majority()
+        self.inner.readiness.has_leader()
     }
 
     /// Returns the cluster ID, or `None` until this node has bootstrapped or joined a cluster.
@@ -131,7 +129,7 @@ impl Node {
     /// ID conflict, and while the node is leaving its cluster. Cheap enough for every request.
     #[must_use]
     pub fn may_serve(&self) -> bool {
-        self.inner.context.conflict.may_serve() && self.inner.context.fence.may_serve()
+        self.inner.readiness.may_serve()
     }
 
     /// Resolves a cluster ID conflict by keeping this node's data. Returns a description of the

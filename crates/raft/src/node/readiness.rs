@@ -1,10 +1,12 @@
 //! Decides whether this node has a valid state and is ready to serve.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
-use quorate_core::time::Revision;
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::base_parts::NodeContext;
 use super::state_machine::Raft;
@@ -18,6 +20,17 @@ use crate::types::LogIndex;
 /// Maximum number of committed entries that a ready node may have left to apply.
 const READY_LAG_ENTRIES: u64 = 1000;
 
+/// The reason why clients should use another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Staleness {
+    /// A majority of the voters is unreachable. It may be down, or may be committing writes.
+    Isolated,
+    /// Another node is ready, while this one has no leader or does not keep up.
+    Behind,
+    /// This node's data must not be served at all.
+    Invalid,
+}
+
 /// The readiness of this node.
 pub(crate) struct Readiness {
     raft: Raft,
@@ -26,17 +39,20 @@ pub(crate) struct Readiness {
     leadership: Arc<Leadership>,
     conflict: Arc<ConflictState>,
     tasks: Arc<NodeTasks>,
-    was_ready: AtomicBool,
+    has_started: AtomicBool,
     /// The `ready_without_leader` setting.
     tolerates_no_leader: bool,
-    /// The number of log entries that this node must have applied before it serves its state. 0 if
-    /// it started with data. Otherwise `u64::MAX` until a leader reports its commit index.
-    entries_needed: AtomicU64,
+    has_state: AtomicBool,
+    /// Whether the catch-up after this start has ended. See [`super::catch_up`].
+    has_caught_up: AtomicBool,
+    is_isolated: AtomicBool,
+    is_behind: AtomicBool,
+    /// The time at which this node started to serve, or was last stale.
+    serving_since: Mutex<Instant>,
 }
 
 impl Readiness {
     pub(crate) fn new(context: &NodeContext, tolerates_no_leader: bool) -> Self {
-        let revision = context.replica.store.with_state(|state| state.header().revision);
         Self {
             raft: context.raft.clone(),
             fence: Arc::clone(&context.fence),
@@ -44,13 +60,13 @@ impl Readiness {
             leadership: Arc::clone(&context.leadership),
             conflict: Arc::clone(&context.conflict),
             tasks: Arc::clone(&context.tasks),
-            was_ready: AtomicBool::new(false),
+            has_started: AtomicBool::new(false),
             tolerates_no_leader,
-            entries_needed: AtomicU64::new(if revision == Revision::default() {
-                u64::MAX
-            } else {
-                0
-            }),
+            has_state: AtomicBool::new(false),
+            has_caught_up: AtomicBool::new(false),
+            is_isolated: AtomicBool::new(false),
+            is_behind: AtomicBool::new(false),
+            serving_since: Mutex::new(Instant::now()),
         }
     }
 
@@ -66,20 +82,42 @@ impl Readiness {
     /// Returns whether the local state can be served: it may be stale, but is one that the cluster
     /// really had. False while a node that started empty catches up.
     pub(crate) fn has_state(&self) -> bool {
-        let mut entries_needed = self.entries_needed.load(Ordering::Relaxed);
-        if entries_needed == 0 {
-            return true;
-        }
+        self.has_state.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn mark_state_complete(&self) {
+        self.has_state.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_caught_up(&self) -> bool {
+        self.has_caught_up.load(Ordering::Acquire)
+    }
+
+    pub(super) fn mark_caught_up(&self) {
+        self.mark_state_complete();
+        self.has_caught_up.store(true, Ordering::Release);
+    }
+
+    /// Returns whether clients may access this node's data. If not, the node fails readiness,
+    /// rejects data requests and disconnects its clients.
+    pub(super) fn may_serve(&self) -> bool {
+        self.conflict.may_serve() && self.fence.may_serve()
+    }
+
+    /// Returns whether this node knows a leader. A leader without a majority does not count itself.
+    pub(super) fn has_leader(&self) -> bool {
+        let is_known = self.leadership.current().is_some();
+        is_known && self.leadership.has_majority()
+    }
+
+    pub(super) fn is_leader(&self) -> bool {
+        self.leadership.is_leader()
+    }
+
+    /// Returns whether a current leader has committed entries that this node has not applied.
+    pub(super) fn is_behind_leader(&self) -> bool {
         let (applied_count, committed) = self.progress();
-        if entries_needed == u64::MAX && committed > 0 && self.leadership.current().is_some() {
-            entries_needed = committed;
-            self.entries_needed.store(entries_needed, Ordering::Relaxed);
-        }
-        if applied_count < entries_needed {
-            return false;
-        }
-        self.entries_needed.store(0, Ordering::Relaxed);
-        true
+        applied_count < committed && self.has_leader()
     }
 
     /// Returns whether this node knows a leader, is nearly caught up, and may serve its data.
@@ -90,14 +128,8 @@ impl Readiness {
         // it has applied every committed entry.
         let is_stuck = self.log.space() == SpaceLevel::Exhausted || self.log.busy_for() >= LEASE;
         let max_lag = if is_stuck { 0 } else { READY_LAG_ENTRIES };
-        let has_leader = self.leadership.current().is_some();
-        let may_serve =
-            self.conflict.may_serve() && self.fence.may_serve() && !self.tasks.is_stopping();
-        self.has_state()
-            && lag <= max_lag
-            && has_leader
-            && self.leadership.has_majority()
-            && may_serve
+        let may_serve = self.may_serve() && !self.tasks.is_stopping();
+        self.has_state() && lag <= max_lag && self.has_leader() && may_serve
     }
 
     /// Returns the `ready_without_leader` setting.
@@ -105,33 +137,51 @@ impl Readiness {
         self.tolerates_no_leader
     }
 
-    /// Returns whether this node has no leader, and is configured to serve its state regardless.
-    pub(super) fn is_ready_without_leader(&self) -> bool {
-        if !self.tolerates_no_leader {
-            return false;
+    /// Returns whether the replicated state is fit for new clients.
+    pub(super) fn is_ready_for_clients(&self) -> bool {
+        let is_excused =
+            self.tolerates_no_leader && !self.has_leader() && !self.tasks.is_stopping();
+        self.has_caught_up() && self.staleness().is_none() && (self.is_ready() || is_excused)
+    }
+
+    pub(super) fn staleness(&self) -> Option<Staleness> {
+        if !self.may_serve() {
+            Some(Staleness::Invalid)
+        } else if self.is_behind.load(Ordering::Relaxed) {
+            Some(Staleness::Behind)
+        } else {
+            self.is_isolated.load(Ordering::Relaxed).then_some(Staleness::Isolated)
         }
-        let has_leader = self.leadership.current().is_some();
-        // A starting node first waits for a leader, so that it does not serve old data while the
-        // cluster is healthy.
-        let has_waited =
-            self.was_ready.load(Ordering::Relaxed) || self.leadership.contact_age() >= LEASE;
-        !(has_leader && self.leadership.has_majority())
-            && has_waited
-            && self.has_state()
-            && self.conflict.may_serve()
-            && self.fence.may_serve()
-            && !self.tasks.is_stopping()
     }
 
-    /// Records that this node has been ready.
+    /// Publishes the result of a check by [`super::staleness`].
+    pub(super) fn set_staleness(&self, staleness: Option<Staleness>) {
+        let before = self.staleness();
+        self.is_behind.store(staleness == Some(Staleness::Behind), Ordering::Relaxed);
+        self.is_isolated.store(staleness == Some(Staleness::Isolated), Ordering::Relaxed);
+        if before.is_some() {
+            *self.serving_since.lock() = Instant::now();
+        }
+        match self.staleness() {
+            now if now == before => {}
+            Some(reason) => tracing::warn!(?reason, "node is stale; moving clients to other nodes"),
+            None => tracing::info!("node is no longer stale"),
+        }
+    }
+
+    pub(super) fn serving_for(&self) -> Duration {
+        self.serving_since.lock().elapsed()
+    }
+
+    /// Records that this node serves clients from now on.
     pub(super) fn mark_started(&self) {
-        self.was_ready.store(true, Ordering::Relaxed);
+        if !self.has_started.swap(true, Ordering::Relaxed) {
+            *self.serving_since.lock() = Instant::now();
+        }
     }
 
-    /// Returns whether this node has been ready since it started, and may still serve its data.
+    /// Returns whether this node has started to serve clients, and may still serve its data.
     pub(super) fn has_started(&self) -> bool {
-        self.was_ready.load(Ordering::Relaxed)
-            && self.conflict.may_serve()
-            && self.fence.may_serve()
+        self.has_started.load(Ordering::Relaxed) && self.may_serve()
     }
 }

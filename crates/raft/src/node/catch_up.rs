@@ -1,0 +1,113 @@
+//! Decides when a node that has just started has caught up enough to serve clients.
+//!
+//! The node must apply a read index, so that it has every write that was acknowledged before it
+//! started. Without a quorum there is none, and the node serves its last state after a delay. A node
+//! that started empty has no such state until it has caught up once, however often it restarts.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::time::Revision;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::base_parts::NodeContext;
+use super::data_dir_layout::CATCH_UP_MARKER;
+use super::readiness::Readiness;
+use super::staleness::PeerView;
+use super::state_machine::Replica;
+use super::tasks::NodeTasks;
+use crate::read::read_index::ReadIndex;
+use crate::types::revision_of;
+
+/// Maximum age of a read index when the node has applied it. After a longer catch-up, the node
+/// requests another.
+const MAX_INDEX_AGE: Duration = Duration::from_secs(2);
+/// Time without a sign of newer data after which a node serves its last state. It covers an
+/// election and several handshakes.
+const LAST_STATE_DELAY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The task that waits for this node to catch up after its start.
+pub(super) struct StartupCatchUp {
+    readiness: Arc<Readiness>,
+    read_index: Arc<ReadIndex>,
+    replica: Arc<Replica>,
+    peers: PeerView,
+    tasks: Arc<NodeTasks>,
+    data_dir: PathBuf,
+}
+
+impl StartupCatchUp {
+    /// Marks the data directory of an empty node. Call it before the node accepts log entries.
+    pub(super) async fn new(
+        context: &NodeContext,
+        readiness: &Arc<Readiness>,
+        read_index: &Arc<ReadIndex>,
+        data_dir: &Path,
+    ) -> Self {
+        let catch_up = Self {
+            readiness: Arc::clone(readiness),
+            read_index: Arc::clone(read_index),
+            replica: Arc::clone(&context.replica),
+            peers: PeerView::new(context),
+            tasks: Arc::clone(&context.tasks),
+            data_dir: data_dir.to_owned(),
+        };
+        if context.replica.store.revision() == Revision::default() {
+            catch_up.change_marker(|path| File::create(path).map(drop)).await;
+        } else if !data_dir.join(CATCH_UP_MARKER).exists() {
+            readiness.mark_state_complete();
+        }
+        catch_up
+    }
+
+    pub(super) async fn run(self) {
+        let had_state = self.readiness.has_state();
+        tokio::select! {
+            biased;
+            () = self.tasks.stopped() => return,
+            () = self.apply_read_index() => {}
+            () = self.wait_without_newer_data(), if had_state => {
+                tracing::warn!("no leader has confirmed this node's state; serving it anyway");
+            }
+        }
+        if !had_state {
+            self.change_marker(|path| fs::remove_file(path)).await;
+        }
+        self.readiness.mark_caught_up();
+    }
+
+    async fn apply_read_index(&self) {
+        loop {
+            let revision = revision_of(self.read_index.get().await);
+            if timeout(MAX_INDEX_AGE, self.replica.progress.wait_for(revision)).await.is_ok() {
+                return;
+            }
+        }
+    }
+
+    async fn wait_without_newer_data(&self) {
+        let mut since = Instant::now();
+        while since.elapsed() < LAST_STATE_DELAY {
+            sleep(CHECK_INTERVAL).await;
+            let is_peer_ahead = self.peers.ready_revision() > Some(self.replica.store.revision());
+            if is_peer_ahead || self.readiness.is_behind_leader() {
+                since = Instant::now();
+            }
+        }
+    }
+
+    async fn change_marker(&self, change: fn(&Path) -> io::Result<()>) {
+        let dir = self.data_dir.clone();
+        let changed = self.tasks.host().run_blocking(move || {
+            change(&dir.join(CATCH_UP_MARKER))?;
+            File::open(dir)?.sync_all()
+        });
+        if let Ok(Err(error)) | Err(error) = changed.await {
+            tracing::warn!(%error, file = CATCH_UP_MARKER, "cannot update the catch-up marker");
+        }
+    }
+}

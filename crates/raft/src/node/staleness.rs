@@ -1,0 +1,198 @@
+//! Detects that this node receives no updates although other nodes do, or may.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::time::Revision;
+
+use super::base_parts::NodeContext;
+use super::readiness::{Readiness, Staleness};
+use super::state_machine::Replica;
+use super::tasks::NodeTasks;
+use crate::membership::handshake::state::Handshakes;
+use crate::membership::handshake_results::PeerStatuses;
+use crate::peer::pool::{ClusterMember, PeerPool};
+
+/// The delays below count checks rather than time, so that a pause of this process uses none up.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Checks without a leader or a majority that make a node stale (4 s). This outlasts an outdated
+/// handshake result. It cannot be much longer: the Python SDK needs 30 s to register again, and the
+/// majority removes its instances 45 s after the fault.
+const CUT_OFF_CHECKS: u32 = 16;
+/// Checks within which a node must apply a revision that a ready peer has (10 s).
+const LAG_CHECKS: u32 = 40;
+/// Checks for which a node whose isolation has ended waits for all peers' instances (3 s).
+const RESYNC_CHECKS: u32 = 12;
+
+/// The other members, as of their last handshakes.
+pub(super) struct PeerView {
+    peers: Arc<PeerPool>,
+    statuses: Arc<PeerStatuses>,
+    handshakes: Arc<Handshakes>,
+    replica: Arc<Replica>,
+}
+
+impl PeerView {
+    pub(super) fn new(context: &NodeContext) -> Self {
+        Self {
+            peers: Arc::clone(&context.peers),
+            statuses: Arc::clone(&context.peer_statuses),
+            handshakes: Arc::clone(&context.handshakes),
+            replica: Arc::clone(&context.replica),
+        }
+    }
+
+    /// Returns the highest revision of a reachable and ready peer, if there is such a peer.
+    pub(super) fn ready_revision(&self) -> Option<Revision> {
+        let revision = |ClusterMember { id, member, .. }| {
+            let status = self.statuses.get(&self.peers.address_of(id, &member.peer));
+            let peer = status.peer_info.filter(|peer| peer.id == id && id != self.peers.id)?;
+            (status.is_reachable && peer.is_ready).then_some(status.applied)
+        };
+        self.peers.members().into_iter().filter_map(revision).max()
+    }
+
+    fn has_all_instances(&self) -> bool {
+        let members: Vec<_> = self.peers.members().iter().map(|it| it.id).collect();
+        self.replica.naming.is_synced_with(&members)
+    }
+
+    /// Returns whether the voters that this node cannot reach are enough for a quorum.
+    fn is_majority_unreachable(&self) -> bool {
+        let (reachable, mut voters) = (self.handshakes.reachable(), self.peers.members());
+        voters.retain(|it| it.is_voter);
+        // Instance sync counts too, because a handshake needs a new connection and is the first
+        // call to fail under overload.
+        let is_reached = |id| {
+            id == self.peers.id || reachable.contains(&id) || self.replica.naming.is_reachable(id)
+        };
+        voters.iter().filter(|it| !is_reached(it.id)).count() > voters.len() / 2
+    }
+}
+
+/// The inputs of one check.
+#[derive(Debug, Clone, Copy)]
+struct StalenessSample {
+    has_leader: bool,
+    is_majority_unreachable: bool,
+    has_all_instances: bool,
+    revision: Revision,
+    ready_peer_revision: Option<Revision>,
+}
+
+/// The number of consecutive checks for which each symptom has lasted.
+#[derive(Debug, Default)]
+struct Symptoms {
+    isolated: u32,
+    leaderless: u32,
+    lagging: u32,
+    /// The revision of a ready peer that this node has been missing for `lagging` checks.
+    target: Option<Revision>,
+    is_lagging: bool,
+    /// The remaining checks of `RESYNC_CHECKS`.
+    resync: u32,
+}
+
+impl Symptoms {
+    fn check(&mut self, sample: StalenessSample) -> Option<Staleness> {
+        let count = |checks: u32, holds: bool| if holds { checks.saturating_add(1) } else { 0 };
+        let has_ready_peer = sample.ready_peer_revision.is_some();
+        self.isolated = count(self.isolated, sample.is_majority_unreachable && !has_ready_peer);
+        self.leaderless = count(self.leaderless, !sample.has_leader && has_ready_peer);
+        if has_ready_peer && self.target > Some(sample.revision) {
+            self.lagging = self.lagging.saturating_add(1);
+            self.is_lagging |= self.lagging >= LAG_CHECKS;
+        } else {
+            // A slow node recovers only by reaching a target in time.
+            self.is_lagging = has_ready_peer && self.lagging >= LAG_CHECKS;
+            (self.target, self.lagging) = (sample.ready_peer_revision, 0);
+        }
+        self.resync = if self.isolated >= CUT_OFF_CHECKS {
+            RESYNC_CHECKS
+        } else if sample.has_all_instances {
+            0
+        } else {
+            self.resync.saturating_sub(1)
+        };
+        if self.is_lagging || self.leaderless >= CUT_OFF_CHECKS {
+            return Some(Staleness::Behind);
+        }
+        (self.resync > 0).then_some(Staleness::Isolated)
+    }
+}
+
+/// The task that publishes this node's [`Staleness`].
+pub(super) struct StalenessMonitor {
+    readiness: Arc<Readiness>,
+    peers: PeerView,
+    tasks: Arc<NodeTasks>,
+}
+
+impl StalenessMonitor {
+    pub(super) fn new(context: &NodeContext, readiness: &Arc<Readiness>) -> Self {
+        let (readiness, tasks) = (Arc::clone(readiness), Arc::clone(&context.tasks));
+        Self { readiness, peers: PeerView::new(context), tasks }
+    }
+
+    pub(super) async fn run(self) {
+        let Self { readiness, peers, tasks } = self;
+        let mut symptoms = Symptoms::default();
+        while tasks.sleep(CHECK_INTERVAL).await {
+            let has_leader = readiness.has_leader();
+            let staleness = symptoms.check(StalenessSample {
+                has_leader,
+                is_majority_unreachable: !readiness.is_leader() && peers.is_majority_unreachable(),
+                has_all_instances: peers.has_all_instances(),
+                revision: peers.replica.store.revision(),
+                ready_peer_revision: peers.ready_revision(),
+            });
+            let is_tolerated = readiness.tolerates_no_leader()
+                && (!has_leader || staleness == Some(Staleness::Isolated));
+            readiness.set_staleness(staleness.filter(|_| !is_tolerated));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HEALTHY: StalenessSample = StalenessSample {
+        has_leader: true,
+        is_majority_unreachable: false,
+        has_all_instances: true,
+        revision: Revision(5),
+        ready_peer_revision: Some(Revision(5)),
+    };
+
+    #[test]
+    fn lasting_symptoms_decide_staleness() {
+        let no_quorum = StalenessSample { has_leader: false, ready_peer_revision: None, ..HEALTHY };
+        let isolated = StalenessSample { is_majority_unreachable: true, ..no_quorum };
+        for (sample, want) in [
+            (HEALTHY, None),
+            (no_quorum, None),
+            (isolated, Some(Staleness::Isolated)),
+            (StalenessSample { has_leader: false, ..HEALTHY }, Some(Staleness::Behind)),
+            (StalenessSample { revision: Revision(4), ..HEALTHY }, Some(Staleness::Behind)),
+        ] {
+            let mut symptoms = Symptoms::default();
+            let seen: Vec<_> = (0..100).map(|_| symptoms.check(sample)).collect();
+            assert_eq!((seen[10], seen[99]), (None, want), "{sample:?}");
+            symptoms.check(HEALTHY);
+            assert_eq!(symptoms.check(HEALTHY), None, "{sample:?}");
+        }
+    }
+
+    #[test]
+    fn constant_lag_gives_constant_result() {
+        for (lag, want) in [(20, None), (60, Some(Staleness::Behind))] {
+            let mut symptoms = Symptoms::default();
+            for at in 0..500 {
+                let (revision, ready_peer_revision) = (Revision(at), Some(Revision(at + lag)));
+                let sample = StalenessSample { revision, ready_peer_revision, ..HEALTHY };
+                assert!(symptoms.check(sample) == want || at < 50, "lag {lag} at check {at}");
+            }
+        }
+    }
+}

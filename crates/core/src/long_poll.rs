@@ -100,7 +100,7 @@ pub enum PollResult {
     },
     /// The deadline passed.
     TimedOut,
-    /// The server is stopping.
+    /// The server is stopping, or has interrupted its polls.
     Closed,
 }
 
@@ -218,6 +218,11 @@ impl PollService {
     /// Completes all polls with [`PollResult::Closed`] and rejects new ones.
     pub fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
+        self.interrupt();
+    }
+
+    /// Completes all polls with [`PollResult::Closed`], and keeps accepting new ones.
+    pub fn interrupt(&self) {
         let mut wakers = Vec::new();
         for slots in &self.shards {
             slots.lock().close(&mut wakers);

@@ -2,12 +2,14 @@
 //!
 //! - [`http`], [`grpc`], [`dns`]: one module for each protocol.
 //! - [`state`]: the state that all handlers share.
+//! - [`http_failover`]: moves HTTP clients away from a stale node.
 //! - [`native_types`]: the JSON bodies that the server shares with the CLI.
 //! - [`params`], [`rate_limit`]: parameter checks and rate limits.
 
 pub(crate) mod dns;
 pub(crate) mod grpc;
 pub(crate) mod http;
+mod http_failover;
 pub(crate) mod native_types;
 pub(crate) mod params;
 mod rate_limit;

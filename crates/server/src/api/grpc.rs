@@ -15,6 +15,7 @@ mod config;
 mod connection;
 mod connection_services;
 mod driver;
+mod failover;
 mod fuzzy_watch;
 mod handler_context;
 mod http2;
@@ -26,6 +27,7 @@ mod naming_lifecycle;
 mod outbox;
 mod payload;
 mod push_scheduler;
+mod rebalance;
 mod status;
 mod stream;
 mod unary;
@@ -48,6 +50,7 @@ use tokio_util::task::TaskTracker;
 use self::admission::{AcceptPacer, Admission, Connecting};
 use self::connection::{Connection, Setup, SetupResult};
 use self::driver::ConnectionDriver;
+use self::failover::GrpcFailover;
 use self::fuzzy_watch::FuzzyPatterns;
 use self::lock::wait_queue::{self, LockWaitQueue};
 use self::naming_lifecycle::DisconnectedClients;
@@ -62,6 +65,9 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum delay between two notifications that are sent again to the same client, so that the
 /// client can act on the first before the second arrives.
 const RENOTIFY_INTERVAL: Duration = Duration::from_millis(50);
+/// Time after which a connection that ignores a `ConnectResetRequest` is closed. The Python SDK
+/// ignores all of them, and the Go SDK those without an address.
+const RESET_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a new connection to send its setup request.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Age at which a connection that has made no authorized request is closed. It applies only while
@@ -96,6 +102,7 @@ pub(crate) struct GrpcState {
     /// The clients that wait for locks.
     lock_waiters: LockWaitQueue,
     disconnected: Mutex<DisconnectedClients>,
+    failover: Mutex<GrpcFailover>,
     limits: ConnectionLimits,
     connection_numbers: AtomicU64,
     push_ids: AtomicU64,
@@ -204,6 +211,7 @@ impl Server {
             patterns: FuzzyPatterns::default(),
             lock_waiters: LockWaitQueue::default(),
             disconnected: Mutex::default(),
+            failover: Mutex::default(),
             limits,
             connection_numbers: AtomicU64::new(0),
             push_ids: AtomicU64::new(0),
@@ -218,6 +226,7 @@ pub(crate) async fn serve(listener: TcpListener, server: Server, stop: Cancellat
     let tasks = TaskTracker::new();
     tasks.spawn(run_maintenance(server.clone(), stop.clone()));
     tasks.spawn(stop.clone().run_until_cancelled_owned(wait_queue::notify_waiters(server.clone())));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(rebalance::run(server.clone())));
     for module in [Module::Config, Module::Naming] {
         let feed = fuzzy_watch::feed(server.clone(), module);
         tasks.spawn(stop.clone().run_until_cancelled_owned(feed));
@@ -335,6 +344,7 @@ async fn run_maintenance(server: Server, stop: CancellationToken) {
         }
         let all: Vec<_> = server.connections.lock().values().cloned().collect();
         let now = Instant::now();
+        server.fail_over_clients(now);
         let (mut watches, mut pending) = (0, 0);
         for connection in &all {
             watches += connection.watches();
@@ -365,6 +375,10 @@ fn check_connection(server: &Server, connection: &Connection, now: Instant) -> u
     }
     if connection.is_unauthorized_for(UNAUTHORIZED_TIMEOUT) && server.app.is_near_connection_limit()
     {
+        connection.close();
+        return 0;
+    }
+    if connection.moving_since.get().is_some_and(|since| now >= *since + RESET_TIMEOUT) {
         connection.close();
         return 0;
     }

@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::TaskTracker;
 
+use super::http_failover::HttpFailover;
 use super::rate_limit::RateLimiters;
 use crate::audit::{Actor, AuditLog};
 use crate::auth::{self, Auth, AuthState};
@@ -114,6 +115,7 @@ pub(crate) struct AppState {
     pub(crate) responses: Budget,
     /// Per-user and per-address rate limits.
     pub(crate) rate_limiter: RateLimiters,
+    pub(crate) http_failover: Arc<HttpFailover>,
     pub(crate) switches: SwitchCache,
     pub(crate) auth: Auth,
     pub(crate) audit: Arc<AuditLog>,
@@ -223,6 +225,7 @@ impl App {
                 unauthenticated_bodies,
                 responses,
                 rate_limiter,
+                http_failover: Arc::default(),
                 switches,
                 auth,
                 audit,

@@ -126,6 +126,7 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
             serde_json::to_vec(&())
         }
         PeerQuery::Connections => serde_json::to_vec(&server.describe_connections()),
+        PeerQuery::ConnectionShare => serde_json::to_vec(&server.connection_share()),
         PeerQuery::Load => serde_json::to_vec(&load(node, server)),
         PeerQuery::Reset { id, redirect } => {
             serde_json::to_vec(&server.reset(&id, redirect.as_deref()))

@@ -213,6 +213,8 @@ fn spawn_background_tasks(app: &App, tasks: &TaskTracker, stop: &CancellationTok
     );
     tasks.spawn(stop.clone().run_until_cancelled_owned(udp_push::run(Arc::clone(&app.naming))));
     tasks.spawn(stop.clone().run_until_cancelled_owned(lock::run_sweeper(app.node.clone())));
+    let http_failover = Arc::clone(&app.http_failover).run(app.node.clone());
+    tasks.spawn(stop.clone().run_until_cancelled_owned(http_failover));
     let backups = backup::runner::run(app.node.clone(), app.backup.clone());
     tasks.spawn(stop.clone().run_until_cancelled_owned(backups));
     tasks.spawn(stop.clone().run_until_cancelled_owned(audit::run_checkpoints(

@@ -1,6 +1,8 @@
 //! JSON queries between nodes, outside Raft. A node returns an error for a query that it does not
 //! know, and the requester continues without that node's response.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use quorate_core::model::label_expression::LabelExpression;
 use quorate_core::naming::{InstanceAddress, ServiceKey};
@@ -85,6 +87,8 @@ pub(crate) enum PeerQuery {
     CheckAudit,
     /// Returns the gRPC connections by ID.
     Connections,
+    /// Returns the node's [`ConnectionShare`], or null if it is not ready.
+    ConnectionShare,
     /// Returns the node's gRPC connection count and CPU load, as [`Load`].
     Load,
     /// Tells one gRPC client to reconnect elsewhere. Returns whether the connection exists.
@@ -102,6 +106,20 @@ pub(crate) enum PeerQuery {
         /// The address to reconnect to.
         redirect: Option<String>,
     },
+}
+
+/// The inputs for rebalancing that one node reports.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct ConnectionShare {
+    pub(crate) node: u64,
+    /// Number of gRPC connections that have completed their setup.
+    pub(crate) connections: usize,
+    /// The age of the oldest of them.
+    pub(crate) oldest_connection: Duration,
+    /// The time since the node started to serve or was last stale.
+    pub(crate) serving_for: Duration,
+    /// Whether an earlier process has used the node's data directory.
+    pub(crate) has_restarted: bool,
 }
 
 /// The load of a node.

@@ -120,6 +120,7 @@ pub(crate) struct Metrics {
     pub(crate) connections_timed_out: Counter,
     /// gRPC connections rejected at a connection limit.
     pub(crate) grpc_rejected: Counter,
+    pub(crate) grpc_moved: Counter,
     grpc_connections: UintGauge,
     grpc_watches: UintGauge,
     grpc_waiting: UintGauge,
@@ -206,6 +207,7 @@ impl Metrics {
             pushes_lost: Counter::default(),
             connections_timed_out: Counter::default(),
             grpc_rejected: Counter::default(),
+            grpc_moved: Counter::default(),
             grpc_connections: UintGauge::default(),
             grpc_watches: UintGauge::default(),
             grpc_waiting: UintGauge::default(),
@@ -327,6 +329,11 @@ impl Metrics {
             "grpc_connections_refused",
             "gRPC connections rejected at the total or per-address connection limit",
             self.grpc_rejected.clone(),
+        );
+        registry.register(
+            "grpc_connections_moved",
+            "gRPC connections closed or reset so that the client uses another node",
+            self.grpc_moved.clone(),
         );
         registry.register(
             "grpc_connections_given_up",

@@ -109,7 +109,7 @@ fn resolve_into(
         return Ok(ResponseCode::Refused);
     }
     // A starting node has incomplete data. SERVFAIL makes clients try another node.
-    if !app.naming.is_synced() || !app.node.may_serve() || !app.node.has_state() {
+    if !app.node.has_started() {
         return Ok(ResponseCode::ServFail);
     }
     response.metadata.authoritative = true;

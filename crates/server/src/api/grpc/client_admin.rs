@@ -10,7 +10,7 @@ use quorate_core::naming::ClientId;
 use serde_json::{Map, Value, json};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::Server;
 use super::connection::Connection;
@@ -23,7 +23,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_QUERIED_CLIENTS: usize = 100;
 
 impl Server {
-    fn registered_connections(&self) -> Vec<Arc<Connection>> {
+    pub(super) fn registered_connections(&self) -> Vec<Arc<Connection>> {
         let all = self.connections.lock();
         all.values().filter(|connection| connection.setup().is_some()).cloned().collect()
     }
@@ -89,13 +89,24 @@ impl Server {
 
     /// Redirects clients until at most `count` remain.
     pub(crate) fn reload_to(&self, count: usize, redirect: Option<&str>) {
-        let all = self.registered_connections();
+        let mut all = self.registered_connections();
+        // The connections that are already leaving count toward the excess.
+        all.sort_by_cached_key(|connection| connection.moving_since.get().is_none());
         for connection in all.iter().take(all.len().saturating_sub(count)) {
             self.redirect_client(connection, redirect);
         }
     }
 
-    fn redirect_client(&self, connection: &Connection, redirect: Option<&str>) -> bool {
+    /// Records that a client is moving to another node. Its connection will be closed, and its
+    /// instances stay registered meanwhile.
+    pub(super) fn mark_moving(&self, connection: &Connection) {
+        if connection.moving_since.set(Instant::now()).is_ok() {
+            self.app.metrics.grpc_moved.inc();
+        }
+    }
+
+    pub(super) fn redirect_client(&self, connection: &Connection, redirect: Option<&str>) -> bool {
+        self.mark_moving(connection);
         let object = JsonObject::request(Some(self.push_id()));
         let object = match redirect.and_then(|address| address.rsplit_once(':')) {
             Some((ip, port)) => object

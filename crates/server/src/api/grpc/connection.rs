@@ -112,7 +112,9 @@ pub(super) struct Connection {
     /// The pushes that are queued for the client or await its acknowledgment. Lock order: the
     /// notification dispatcher takes this lock while it holds a shard of the watch index.
     pub(super) outbox: Mutex<Outbox>,
-    opened_at: Instant,
+    pub(super) opened_at: Instant,
+    /// The time at which the server asked or forced the client to use another node, if it has.
+    pub(super) moving_since: OnceLock<Instant>,
     /// Time of the last activity, in milliseconds after `opened_at`.
     active_ms: AtomicU64,
     /// The time at which a partly received message began (this field), and the time at which
@@ -157,6 +159,7 @@ impl Connection {
             services: Mutex::new(Some(ConnectionServices::default())),
             outbox: Mutex::default(),
             opened_at: Instant::now(),
+            moving_since: OnceLock::new(),
             active_ms: AtomicU64::new(0),
             incomplete_since_ms: AtomicU64::new(0),
             stalled_since_ms: AtomicU64::new(0),

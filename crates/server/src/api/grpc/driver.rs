@@ -343,6 +343,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionDriver<S> {
 
     fn start_request(&mut self, queued: ReceivedRequest, context: &mut Context<'_>) {
         let ReceivedRequest { stream, payload, permit } = queued;
+        if let Err(status) = self.server.check_new_client(&self.connection, &payload) {
+            return self.http2.end(stream, Err(status));
+        }
         let (server, connection) = (self.server.clone(), Arc::clone(&self.connection));
         // Catch a panic, so that it fails only this request. Losing the connection would also fail
         // the other requests and deregister the client's instances.

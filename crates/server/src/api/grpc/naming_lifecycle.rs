@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use quorate_core::naming::{ClientId, ServiceKey};
-use quorate_raft::node::Node;
+use quorate_raft::node::{Node, Staleness};
 use tokio::time::Instant;
 
 use super::Server;
@@ -18,12 +18,15 @@ use crate::domain::naming::subscribe::ServiceListener;
 /// Time for which a client's instances stay registered after the server has forced it to reconnect
 /// and authenticate.
 const RECONNECT_GRACE: Duration = Duration::from_secs(15);
+/// Time for which the instances of a client that moves to another node stay registered. The Python
+/// SDK registers again only every 30 s, and misses one turn if it is reconnecting at that moment.
+const MOVE_GRACE: Duration = Duration::from_secs(65);
 /// Delay before a new subscriber gets the instance list as a push, in addition to the response.
 const FIRST_PUSH_DELAY: Duration = Duration::from_millis(200);
 
 /// The disconnected clients whose instances stay registered for a grace period, by service. Each
 /// has a deadline to register again. A client gets a grace period if it disconnected while this
-/// process was paused, or if the server forced it to reconnect.
+/// process was paused, or if the server forced it to reconnect or move.
 #[derive(Debug, Default)]
 pub(super) struct DisconnectedClients(HashMap<ServiceKey, Vec<(ClientId, Instant)>>);
 
@@ -31,13 +34,21 @@ impl DisconnectedClients {
     /// Deregisters the old instances of clients that have registered again or whose deadline has
     /// passed.
     pub(super) fn deregister_expired(&mut self, node: &Node, now: Instant) {
+        let is_isolated = node.staleness() == Some(Staleness::Isolated);
         self.0.retain(|service, clients| {
             let succeeded = node.naming().superseded_clients(service);
-            clients.retain(|(client, until)| {
-                let is_over = now >= *until || succeeded.contains(client);
+            clients.retain_mut(|(client, until)| {
+                let is_over = now >= *until;
                 if is_over {
                     let service = Allowed::unchecked(service.clone());
                     instances::deregister(node, &service, client, None);
+                } else if succeeded.contains(client) {
+                    // Wait for the next pass. A third node could otherwise receive the removal
+                    // before the new registration.
+                    *until = now;
+                } else if is_isolated {
+                    // The client may have registered with the majority, which this node cannot see.
+                    *until = (now + RECONNECT_GRACE).max(*until);
                 }
                 !is_over
             });
@@ -96,8 +107,15 @@ pub(super) fn reauthorize(server: &Server, connection: &Connection, caller: &Cal
 pub(super) fn clean_up(server: &Server, connection: &Connection) {
     let Some(services) = connection.end_services() else { return };
     let (node, client) = (&server.app.node, &connection.client);
-    let grace =
-        if connection.is_reconnect_forced() { RECONNECT_GRACE } else { node.disconnect_grace() };
+    // A client also leaves by itself if this node rejects its requests.
+    let is_moving = connection.moving_since.get().is_some() || !node.may_serve();
+    let grace = if is_moving {
+        MOVE_GRACE
+    } else if connection.is_reconnect_forced() {
+        RECONNECT_GRACE
+    } else {
+        node.disconnect_grace()
+    };
     // If this node is shutting down, leave the instances registered. The other nodes remove them.
     for service in services.published.iter().filter(|_| !server.app.naming.is_stopping()) {
         if grace.is_zero() {

@@ -2,10 +2,13 @@
 //! it to the auth middleware.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::body::Body;
 use hyper::{Request, StatusCode};
+use quorate_raft::node::Staleness;
+use tokio::time::{Instant, sleep};
 
 use super::auth::{self, RequestBody};
 use super::dispatch::respond_now;
@@ -17,8 +20,14 @@ use super::response_future::ResponseFuture;
 use super::routes::handler_id::HandlerId;
 use super::routes::{self, RouteSpec};
 use super::{ai_support, client_address, console, console_path, context_path, health};
+use crate::api::http_failover::STALE;
 use crate::api::state::App;
 use crate::auth::LastCaller;
+
+/// Time for which a read waits for a starting node. It is shorter than the SDKs' timeout of 3 s, so
+/// that they can still try another node.
+const START_WAIT: Duration = Duration::from_secs(1);
+const START_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Handles one HTTP request. `peer` is the remote address of its connection.
 pub(super) fn handle<B>(
@@ -55,7 +64,24 @@ where
     if let Some(rejection) = reject_early(app, peer, spec, &request) {
         return respond_now(app, spec, rejection);
     }
-    auth::authenticate_and_serve(app, peer, last, spec, request.map(RequestBody::Streaming))
+    let request = request.map(RequestBody::Streaming);
+    // A starting node holds only reads. A write can proceed, because it waits for a leader.
+    if app.node.has_started() || !spec.route.serves_data() || spec.required_access.is_write() {
+        return auth::authenticate_and_serve(app, peer, last, spec, request);
+    }
+    let app = app.clone();
+    ResponseFuture::pending(async move {
+        let deadline = Instant::now() + START_WAIT;
+        while !app.node.has_started() && Instant::now() < deadline {
+            sleep(START_CHECK_INTERVAL).await;
+        }
+        let future = if app.node.has_started() {
+            auth::authenticate_and_serve(&app, peer, &LastCaller::default(), spec, request)
+        } else {
+            respond_now(&app, spec, unavailable(STARTING))
+        };
+        future.response().await
+    })
 }
 
 /// Finds the route of a request. The console's pages are also served below any path prefix.
@@ -74,7 +100,7 @@ fn find_route<B>(request: &Request<B>) -> &'static RouteSpec {
     }
 }
 
-/// Returns an error if the route is disabled, if the node cannot serve data yet, or if the request
+/// Returns an error if the route is disabled, if the node cannot serve its data, or if the request
 /// is a cross-site write.
 fn reject_early<B>(
     app: &App,
@@ -88,10 +114,10 @@ fn reject_early<B>(
     if spec.route.serves_data() && !app.node.may_serve() {
         return Some(health::cluster_conflict());
     }
-    // A node that has not received the cluster's state yet rejects only reads. A write can proceed,
-    // because it waits for a leader.
-    if spec.route.serves_data() && !spec.required_access.is_write() && !app.node.has_state() {
-        return Some(unavailable(STARTING));
+    if matches!(spec.route, HandlerId::Get | HandlerId::GetV3)
+        && app.node.staleness() == Some(Staleness::Behind)
+    {
+        return Some(unavailable(STALE));
     }
     let is_cross_site =
         spec.required_access.is_write() && client_address::is_cross_site(request.headers(), peer);

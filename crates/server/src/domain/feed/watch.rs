@@ -126,7 +126,7 @@ impl FeedWatch {
     ) -> Result<WatchItem, WatchEnd> {
         loop {
             let (node, now) = (&self.node, Instant::now());
-            if node.has_leader() && node.may_serve() {
+            if node.has_leader() && node.staleness().is_none() {
                 self.had_leader = now;
             } else if now - self.had_leader >= LEADER_TIMEOUT {
                 return Err(WatchEnd::NoLeader);

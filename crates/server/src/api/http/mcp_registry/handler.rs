@@ -231,7 +231,7 @@ impl McpRegistryHandler {
         if !app.node.may_serve() {
             return Err(McpRegistryError::Unavailable);
         }
-        if !app.node.has_state() {
+        if !app.node.has_started() {
             return Err(McpRegistryError::Starting);
         }
         app.naming.wait_for_sync(app.deadline()).await;

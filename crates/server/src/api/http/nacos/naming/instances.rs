@@ -9,7 +9,8 @@ use serde_json::json;
 use super::super::envelope::{ApiError, ApiVersion, result};
 use super::param_values::{self, BeatInfo};
 use super::{NamingOperation, NamingParams, NamingRequest, code};
-use crate::api::http::response::{PLAIN_JSON, Response, TEXT, check_failed, respond};
+use crate::api::http::response::{PLAIN_JSON, Response, TEXT, check_failed, respond, unavailable};
+use crate::api::http_failover::STALE;
 use crate::api::params::naming as check;
 use crate::auth::{Allowed, Write};
 use crate::domain::naming::instances::{self, BeatOutcome, MetadataEdit};
@@ -47,7 +48,7 @@ pub(super) async fn register_or_beat(request: &NamingRequest) -> Result<Response
         if parameters.strict_flag("heartBeat", false)? {
             let key = request.authorized_key(&parameters)?;
             let (ip, port, _) = parameters.address()?;
-            Some(instances::beat(&request.app.node, &key, &ip, port, None, 0)?)
+            Some(record_beat(request, &key, &ip, port, None, 0)?)
         } else {
             None
         }
@@ -149,13 +150,34 @@ pub(super) fn beat(request: &NamingRequest) -> Result<Response, ApiError> {
         None => None,
     };
     let interval = switches.client_beat_interval;
-    let outcome = instances::beat(&request.app.node, &key, &ip, port, fallback_instance, interval)?;
+    let outcome = record_beat(request, &key, &ip, port, fallback_instance, interval)?;
     let code = if outcome.is_known { 10200 } else { 20404 };
     let (interval, is_light) = (outcome.interval_ms, switches.light_beat_enabled);
     let body = format!(
         "{{\"clientBeatInterval\":{interval},\"code\":{code},\"lightBeatEnabled\":{is_light}}}"
     );
     Ok(respond(StatusCode::OK, &PLAIN_JSON, body))
+}
+
+/// Records a heartbeat. A stale node then still fails the request, so that the client repeats it
+/// on another node.
+fn record_beat(
+    request: &NamingRequest,
+    key: &Allowed<Write, ServiceKey>,
+    ip: &str,
+    port: u16,
+    fallback: Option<Instance>,
+    default_interval_ms: u64,
+) -> Result<BeatOutcome, ApiError> {
+    let app = &request.app;
+    let outcome = instances::beat(&app.node, key, ip, port, fallback, default_interval_ms)?;
+    if outcome.is_known
+        && app.node.staleness().is_some()
+        && !app.http_failover.admit_heartbeat(key, &ClientId::for_address(ip, port))
+    {
+        return Err(ApiError::from(Box::new(unavailable(STALE))));
+    }
+    Ok(outcome)
 }
 
 /// Builds the instance that a heartbeat describes.

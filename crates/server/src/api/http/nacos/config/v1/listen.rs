@@ -4,6 +4,8 @@
 //! connection's 8 KiB read buffer and would keep it allocated. The parsing state is boxed
 //! separately, so that the waiting future stays small.
 
+mod stale;
+
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
@@ -24,9 +26,10 @@ use crate::api::http::nacos::param_check;
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     EarlyResponse, JSON, Response, error_page, forbid_caching, invalid, malformed, respond,
-    set_revision, value,
+    set_revision, unavailable, value,
 };
 use crate::api::http::{body, client_address};
+use crate::api::http_failover::STALE;
 use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read, Resource};
 use crate::codec::form::{Form, FormParams};
@@ -128,7 +131,12 @@ where
         let (keys, length) = (number(poll_form.count), number(poll_form.length));
         Box::new(PollLogLine { line: PollLine { ip: ip.into_boxed_str(), keys, length }, start })
     });
-    decide(&app, &client.caller, poll_form, &labels, line)
+    let decide = |poll_form| decide(&app, &client.caller, poll_form, &labels, line);
+    if app.node.staleness().is_some() && poll_form.timeout.is_some() {
+        let response = Box::pin(stale::poll(&app, &client, poll_form, decide)).await;
+        return PollStep::Respond(Box::new(response));
+    }
+    decide(poll_form)
 }
 
 fn parse(
@@ -362,7 +370,7 @@ impl HeldPoll {
             PollResult::TimedOut => timed_out(app, &caller, fixed, log_line),
             PollResult::Closed => {
                 app.metrics.record_poll(PollOutcome::Closed);
-                unchanged(app)
+                app.node.staleness().map_or_else(|| unchanged(app), |_| unavailable(STALE))
             }
         }
     }

@@ -2,7 +2,7 @@
 //! restart them.
 //!
 //! The tests are grouped by subject: [`ai`], [`raft`], [`storage`], [`auth`], [`config`], [`naming`], [`http`],
-//! [`events`], [`gates`], [`grpc`], [`cli`], [`node`], [`policy`] and [`released`].
+//! [`events`], [`gates`], [`grpc`], [`cli`], [`client_failover`], [`node`], [`policy`] and [`released`].
 
 #![cfg(test)]
 
@@ -12,6 +12,7 @@ mod harness;
 mod ai;
 mod auth;
 mod cli;
+mod client_failover;
 mod config;
 mod events;
 mod gates;

@@ -1,0 +1,7 @@
+//! Tests of the node that serves a client: during faults, after a restart, and after rebalancing.
+
+mod application;
+mod peer_links;
+mod rebalance;
+mod restart;
+mod stale_node;

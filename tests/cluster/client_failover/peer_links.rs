@@ -1,0 +1,125 @@
+//! A cluster whose peer connections pass through proxies that can cut one node off.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::harness::{Cluster, Options, READY_TIMEOUT, Role, free_addresses, wait_until};
+
+/// The connections that are cut.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Cut {
+    /// Those to the node with this index.
+    pub(super) to_node: Option<usize>,
+    /// Those from the process with this ID.
+    pub(super) from_process: Option<u32>,
+}
+
+#[derive(Clone)]
+struct Link {
+    node: usize,
+    target: SocketAddr,
+    cut: watch::Receiver<Cut>,
+    remaining_bytes: Arc<AtomicI64>,
+}
+
+impl Link {
+    async fn serve(self, listener: TcpListener) {
+        let mut connections = JoinSet::new();
+        while let Ok((stream, _)) = listener.accept().await {
+            while connections.try_join_next().is_some() {}
+            connections.spawn(self.clone().relay(stream));
+        }
+    }
+
+    async fn relay(mut self, mut peer: TcpStream) -> anyhow::Result<()> {
+        let ports = [peer.peer_addr()?.port(), peer.local_addr()?.port()];
+        let mut node = TcpStream::connect(self.target).await?;
+        peer.set_nodelay(true).and(node.set_nodelay(true))?;
+        let (mut from_peer, mut to_peer) = peer.split();
+        let (mut from_node, mut to_node) = node.split();
+        let inbound = async {
+            let mut buffer = vec![0; 16 << 10];
+            while let length @ 1.. = from_peer.read(&mut buffer).await? {
+                if self.remaining_bytes.fetch_sub(length.try_into()?, Ordering::Relaxed) < 0 {
+                    break;
+                }
+                to_node.write_all(&buffer[..length]).await?;
+            }
+            Ok(())
+        };
+        let is_cut = |cut: &Cut| {
+            cut.to_node == Some(self.node) || cut.from_process.is_some_and(|id| may_own(id, ports))
+        };
+        tokio::select! {
+            biased;
+            _ = self.cut.wait_for(is_cut) => Ok(()),
+            result = inbound => result,
+            _ = tokio::io::copy(&mut from_node, &mut to_peer) => Ok(()),
+        }
+    }
+}
+
+/// Returns false if the socket with these local and remote ports belongs to another process.
+fn may_own(process: u32, ports: [u16; 2]) -> bool {
+    let [local, remote] = ports.map(|port| format!(":{port:04X}"));
+    let sockets = fs::read_to_string("/proc/net/tcp").unwrap();
+    let mut rows = sockets.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+    rows.find(|row| row[1].ends_with(&local) && row[2].ends_with(&remote)).is_none_or(|row| {
+        let socket = format!("socket:[{}]", row[9]);
+        let mut files = fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten().flatten();
+        files.any(|file| fs::read_link(file.path()).is_ok_and(|it| it.to_str() == Some(&socket)))
+    })
+}
+
+/// The proxies of a cluster.
+pub(super) struct PeerLinks {
+    cut: watch::Sender<Cut>,
+    links: Vec<Link>,
+    _proxies: JoinSet<()>,
+}
+
+impl PeerLinks {
+    pub(super) async fn start(count: usize, options: &Options) -> (Cluster, Self) {
+        let mut cluster = Cluster::prepare(count, options).await;
+        let addresses: Vec<_> = free_addresses(count).iter().map(ToString::to_string).collect();
+        let (cut, mut links, mut proxies) = (watch::Sender::default(), Vec::new(), JoinSet::new());
+        for (node, address) in addresses.iter().enumerate() {
+            let target = cluster.nodes()[node].peer_address();
+            let remaining_bytes = Arc::new(AtomicI64::new(i64::MAX));
+            let link = Link { node, target, cut: cut.subscribe(), remaining_bytes };
+            proxies.spawn(link.clone().serve(TcpListener::bind(address).await.unwrap()));
+            links.push(link);
+            cluster.node(node).set_flag("--advertise", address);
+            cluster.node(node).set_flag("--peers", &addresses.join(","));
+        }
+        cluster.start_all();
+        cluster.wait_ready().await;
+        cluster.wait_for_feature_level().await;
+        (cluster, Self { cut, links, _proxies: proxies })
+    }
+
+    pub(super) fn set(&self, cut: Cut) {
+        self.cut.send_replace(cut);
+    }
+
+    /// Cuts the connections to a node after it has received this many more bytes.
+    pub(super) fn limit_bytes(&self, node: usize, bytes: i64) {
+        self.links[node].remaining_bytes.store(bytes, Ordering::Relaxed);
+    }
+}
+
+/// Returns the indexes of the leader and the two followers.
+pub(super) async fn roles(cluster: &Cluster) -> [usize; 3] {
+    let leader = wait_until("a leader", READY_TIMEOUT, async || {
+        cluster.states().await?.iter().position(|state| state.role == Role::Leader)
+    })
+    .await;
+    [0, 1, 2].map(|offset| (leader + offset) % 3)
+}

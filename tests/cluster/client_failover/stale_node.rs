@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::application::{Application, keeping_instances, key, listed, publish};
+use super::application::{Application, LIST, keeping_instances, key, listed, publish};
 use super::peer_links::{Cut, PeerLinks, roles};
 use crate::config::long_poll::hold_polls;
 use crate::harness::{
@@ -134,12 +134,12 @@ async fn moved_instances_stay_listed_during_and_after_long_partition() {
     drop(apps);
     for client in cluster.clients() {
         let is_empty = async || listed(&client).await.is_empty().then_some(());
-        wait_until("no instances", 2 * READY_TIMEOUT, is_empty).await;
+        wait_until("no instances", 3 * READY_TIMEOUT, is_empty).await;
     }
 }
 
 #[tokio::test]
-#[ignore = "long: watches for reconnects, and waits for an instance to expire"]
+#[ignore = "long: watches for reconnects, and waits for a heartbeat timeout"]
 async fn clients_settle_on_last_running_node() {
     let mut cluster = Cluster::start(3).await;
     let client = cluster.client(0).clone();
@@ -160,8 +160,10 @@ async fn clients_settle_on_last_running_node() {
     })
     .await;
     drop(http);
-    let has_expired = async || (listed(&client).await == [1].into()).then_some(());
-    wait_until("the stopped instance to expire", 2 * READY_TIMEOUT, has_expired).await;
+    wait_until("the stopped instance to be unhealthy", READY_TIMEOUT, async || {
+        client.get_path(LIST).await.unwrap().text().contains("\"healthy\":false").then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]

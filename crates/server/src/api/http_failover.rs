@@ -104,8 +104,8 @@ impl HttpFailover {
     }
 
     /// Renews this node's healthy HTTP instances, whose heartbeats may be going to the majority.
-    /// Their expiry would also remove them there when the partition ends. The instances of stranded
-    /// clients expire as usual.
+    /// This node would otherwise list them as unhealthy. The instances of stranded clients time out
+    /// as usual.
     fn renew_instances(&self, node: &Node) {
         let registry = node.naming();
         let local_set = registry.local_set();

@@ -119,7 +119,8 @@ async fn hash_mismatch_fails_readiness_until_node_is_replaced() {
         (ProposalId { origin: 1, nonce: 1, sequence: 1, floor: 0 }, store.revision());
     let proposal = Proposal { id, time: Timestamp::at(1), command: Command::Checkpoint };
     store.apply().proposal(revision, &proposal);
-    snapshot::write(&store.snapshot(), info.cluster_id, &data.join("changed"), |_| Ok(())).unwrap();
+    snapshot::write(&store.snapshot(), info.header.cluster_id, &data.join("changed"), |_| Ok(()))
+        .unwrap();
     std::fs::rename(data.join("changed"), path).unwrap();
     std::fs::remove_dir_all(data.join("sled")).unwrap();
 

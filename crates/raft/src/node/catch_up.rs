@@ -41,7 +41,8 @@ pub(super) struct StartupCatchUp {
 }
 
 impl StartupCatchUp {
-    /// Marks the data directory of an empty node. Call it before the node accepts log entries.
+    /// Marks the data directory of a node that is empty or has a damaged log. Call it before the
+    /// node accepts log entries.
     pub(super) async fn new(
         context: &NodeContext,
         readiness: &Arc<Readiness>,
@@ -56,7 +57,9 @@ impl StartupCatchUp {
             tasks: Arc::clone(&context.tasks),
             data_dir: data_dir.to_owned(),
         };
-        if context.replica.store.revision() == Revision::default() {
+        if context.replica.store.revision() == Revision::default()
+            || context.fence.watermark.is_repairing()
+        {
             catch_up.change_marker(|path| File::create(path).map(drop)).await;
         } else if !data_dir.join(CATCH_UP_MARKER).exists() {
             readiness.mark_state_complete();

@@ -126,7 +126,8 @@ impl Node {
     }
 
     /// Returns whether clients may read and write on this node. False during an unresolved cluster
-    /// ID conflict, and while the node is leaving its cluster. Cheap enough for every request.
+    /// ID conflict, while the node is leaving its cluster, and while it is fenced. Cheap enough for
+    /// every request.
     #[must_use]
     pub fn may_serve(&self) -> bool {
         self.inner.readiness.may_serve()

@@ -45,6 +45,12 @@ impl Node {
         readiness.has_started()
     }
 
+    /// Returns whether this node's log awaits repair, or its state differs from the cluster's.
+    #[must_use]
+    pub fn is_fenced(&self) -> bool {
+        !self.inner.context.fence.may_serve()
+    }
+
     /// Returns the reason why clients should use another node, if there is one. Cheap enough for
     /// every request.
     #[must_use]

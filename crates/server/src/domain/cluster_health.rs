@@ -148,7 +148,8 @@ pub(crate) fn health(node: &Node, detail: AlarmDetail) -> ClusterHealth {
         let Some(code) = AlarmCode::new(&kind, quorum) else { continue };
         let subject = visible.clone().filter(|it| {
             use AlarmKind::{BrokenLink, Diverged, Learner, MemberRejected};
-matches!(kind, MemberRejected(id) | Learner(id) | Diverged(id) | BrokenLink(id) if id == it.id)
+            [MemberRejected(it.id), Learner(it.id), Diverged(it.id), BrokenLink(it.id)]
+                .contains(&kind)
         });
         let nodes = subject.map(|it| it.member.http.clone()).collect();
         let message = (detail == AlarmDetail::AddressesAndMessages).then(|| alarm.to_string());

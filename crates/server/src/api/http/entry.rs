@@ -112,7 +112,7 @@ fn reject_early<B>(
         return Some(ai_support::disabled(request.uri().path()));
     }
     if spec.route.serves_data() && !app.node.may_serve() {
-        return Some(health::cluster_conflict());
+        return Some(health::not_serving(app));
     }
     if matches!(spec.route, HandlerId::Get | HandlerId::GetV3)
         && app.node.staleness() == Some(Staleness::Behind)

@@ -82,12 +82,15 @@ struct NotReady {
     problems: Vec<String>,
 }
 
-/// Returns the response to reads and writes while a cluster ID conflict awaits an operator's
-/// decision.
-pub(crate) fn cluster_conflict() -> Response {
-    let text = "this node is not serving requests until an operator resolves a cluster ID conflict; see \
-         `quorate cluster status`";
-    unavailable(text)
+/// Returns the response to reads and writes on a node that must not serve its data.
+pub(crate) fn not_serving(app: &App) -> Response {
+    unavailable(if app.node.is_fenced() {
+        "this node is not serving requests because its data is damaged or has diverged; see \
+         `quorate cluster status`"
+    } else {
+        "this node is not serving requests until an operator resolves a cluster ID conflict; see \
+         `quorate cluster status`"
+    })
 }
 
 /// Handles a liveness probe, which always succeeds.

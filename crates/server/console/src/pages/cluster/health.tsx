@@ -51,6 +51,9 @@ const ALARM_CODES = [
   "member_unreachable",
   "no_leader",
   "disk_failing",
+  "log_damaged",
+  "data_diverged",
+  "broken_link",
   "store_failing",
   "data_quota",
   "snapshot_failing",
@@ -68,7 +71,7 @@ const ALARM_CODES = [
   "rollout_stalled",
 ] as const;
 
-const OUTAGE_CODES = new Set(["quorum_lost", "no_leader", "disk_failing", "store_failing"]);
+const OUTAGE_CODES = new Set(["quorum_lost", "no_leader", "disk_failing", "store_failing", "data_diverged"]);
 
 function AlarmAlert({ alarm: { code, nodes, message } }: { alarm: Alarm }): JSX.Element {
   const known = ALARM_CODES.find((it) => it === code);

@@ -1,0 +1,302 @@
+"""The faults. Each starts from a healthy cluster and removes its cause before it returns."""
+
+import errno
+import random
+import signal
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from functools import partial
+
+import checks
+from cluster import DISK_BYTES, READY_SECONDS, Node
+from damage import DAMAGE
+from fleet import CONVERGENCE_SECONDS, REPLICATION_LAG_SECONDS, Fleet
+from network import PEER_PORT, RESET, run
+from timeline import Effect
+
+# Outlasts the listeners' deadline and the 45 s after which a failed node's instances are removed.
+SHORT_SECONDS = 60
+# Outlasts every timer. The longest keeps most of a service's instances for 3 minutes.
+LONG_SECONDS = 200
+# The on-disk store is at most 10 s behind the log.
+STORE_DELAY_SECONDS = 12
+
+
+class Scenario:
+    """One run of a fault. Only `FULL_RESTARTS` and `LOST_TAIL` kill or starve the steady node, n0."""
+
+    def __init__(self, fleet: Fleet, rng: random.Random, seconds: int) -> None:
+        self.fleet, self.rng, self.seconds = fleet, rng, seconds
+        self.cluster, self.writer, self.timeline = fleet.cluster, fleet.writer, fleet.timeline
+        self.steady = self.cluster.nodes[0]
+        self.victim, self.other = rng.sample(self.cluster.others(self.steady), 2)
+
+    @contextmanager
+    def _down(self, nodes: list[Node], *effects: Effect) -> Iterator[None]:
+        with self.timeline.fault(f"{nodes} killed", *effects):
+            # Pause all victims first, so that none reacts to the death of another.
+            for node in nodes:
+                node.send_signal(signal.SIGSTOP)
+            for node in nodes:
+                node.stop()
+            try:
+                yield
+            finally:
+                for node in nodes:
+                    if node.process is None:
+                        node.start()
+
+    def _cut(self, node: Node, peers: list[Node], rule: str = "-j DROP") -> ExitStack:
+        stack = ExitStack()
+        stack.enter_context(node.filtering([*peers], rule))
+        for peer in peers:
+            stack.enter_context(peer.filtering([node], rule))
+        return stack
+
+    def _isolate(self, node: Node, seconds: float, *effects: Effect) -> None:
+        with self.timeline.fault(f"{node} isolated", Effect.STALE_NODE, *effects):
+            with self._cut(node, self.cluster.others(node)):
+                time.sleep(seconds)
+
+    def _prepare(self, leader: Node | None = None) -> None:
+        self.fleet.populate(self.victim)
+        leader = leader or self.rng.choice(self.cluster.nodes)
+        self.cluster.elect(leader)
+        self.timeline.log(f"leader {leader}, gRPC connections {self.fleet.grpc_connections()}")
+
+    def _wait_listening(self, node: Node) -> None:
+        deadline = self.timeline.now() + READY_SECONDS
+        while node.is_running() and node.readiness().status == 0 and self.timeline.now() < deadline:
+            time.sleep(0.02)
+
+    def _create_everywhere(self) -> list[str]:
+        """Creates one key for every 20 s of the fault, and waits until all nodes have them."""
+        keys = [self.writer.create() for _ in range(self.seconds // 20)]
+        for node in self.cluster.nodes:
+            self.writer.verify(node)
+        return keys
+
+    def isolate(self) -> None:
+        self._prepare()
+        self._isolate(self.victim, self.seconds)
+
+    def disk_full(self) -> None:
+        self._prepare()
+        data = self.victim.data
+        with self.timeline.fault(f"{self.victim} has a full disk", Effect.STALE_NODE), ExitStack() as stack:
+            run(f"mount -o remount,size={self.victim.disk_bytes() + (32 << 20)} {data}")
+            stack.callback(run, f"mount -o remount,size={DISK_BYTES} {data}")
+            ballast = stack.enter_context((data / "ballast").open("wb", buffering=0))
+            stack.callback((data / "ballast").unlink)
+            # The node first uses up two preallocated segments, which takes about 10 s.
+            deadline = self.timeline.now() + self.seconds + 10
+            while self.timeline.now() < deadline:
+                try:
+                    ballast.write(bytes(1 << 18))
+                except OSError as error:
+                    assert error.errno == errno.ENOSPC, error
+                    time.sleep(0.05)
+
+    def node_down(self) -> None:
+        self._prepare()
+        with self._down([self.victim]):
+            time.sleep(self.seconds)
+
+    def kill_leader(self) -> None:
+        self.cluster.elect(self.victim)
+        with self._down([self.victim]):
+            time.sleep(self.rng.uniform(0, self.seconds))
+
+    def pause_leader(self) -> None:
+        self.cluster.elect(self.victim)
+        with self.timeline.fault(f"{self.victim} paused", Effect.STALE_NODE):
+            self.victim.send_signal(signal.SIGSTOP)
+            time.sleep(self.seconds)
+            self.victim.send_signal(signal.SIGCONT)
+
+    def no_quorum(self) -> None:
+        keys = self._create_everywhere()
+        with self.timeline.fault("all nodes isolated", Effect.NO_QUORUM):
+            with self._cut(self.steady, [self.victim, self.other]), self._cut(self.victim, [self.other]):
+                checks.served_without_quorum(self.fleet, keys, self.seconds)
+
+    def two_down(self) -> None:
+        keys = self._create_everywhere()
+        with self._down([self.victim, self.other], Effect.NO_QUORUM):
+            checks.served_without_quorum(self.fleet, keys, self.seconds)
+
+    def broken_link(self, is_one_way: bool = False, is_to_leader: bool = False) -> None:
+        self._prepare(self.other if is_to_leader else self.steady)
+        source, target = self.rng.sample([self.victim, self.other], 2)
+        name = f"link {source} {'->' if is_one_way else '<->'} {target} broken"
+        with self.timeline.fault(name, *([Effect.STALE_NODE] if is_to_leader else [])):
+            # Dropping all packets in one direction would also break the target's own connections.
+            one_way = target.filtering([source], f"--dport {PEER_PORT} -j DROP")
+            with one_way if is_one_way else self._cut(source, [target]):
+                time.sleep(self.seconds)
+                alarms = source.readiness().alarms
+                self.timeline.log(f"alarms of {source}: {alarms}")
+                if not is_to_leader and not any(target.ip in alarm and "link" in alarm for alarm in alarms):
+                    self.timeline.violation("no-link-alarm", source, f"no alarm names the link to {target}")
+
+    def restart(self) -> None:
+        """Restarts a node that missed writes, delays its peers, and sends HTTP clients to it."""
+        node, fleet = self.victim, self.fleet
+        pollers = [app for app in fleet.apps if not app.uses_grpc]
+        with self._down([node]), ThreadPoolExecutor(3) as pool:
+            key = self.writer.create()
+            for app in pollers:
+                app.session.send(f"LISTEN {key}")
+            self.timeline.expect(
+                "stale-listener",
+                key,
+                CONVERGENCE_SECONDS,
+                lambda: [app for app in pollers if key not in app.session.configs],
+            )
+            time.sleep(2 * REPLICATION_LAG_SECONDS)
+            with self._cut(node, self.cluster.others(node), f"--dport {PEER_PORT} -j {RESET}"):
+                probes = [pool.submit(checks.first_list_is_complete, fleet, node)] + [
+                    pool.submit(checks.first_config_is_current, fleet, node, name, self.writer.value(name))
+                    for name in ("fast", key)
+                ]
+                node.start()
+                self._wait_listening(node)
+                with fleet.steer(pollers, node):
+                    time.sleep(2)
+            for probe in probes:
+                probe.result()
+
+    def restart_alone(self) -> None:
+        keys = self._create_everywhere()
+        with self._down(self.cluster.nodes, Effect.NO_QUORUM):
+            self.victim.start()
+            self.timeline.log(f"{self.victim} starts alone")
+            checks.first_list_is_complete(self.fleet, self.victim)
+            checks.served_without_quorum(self.fleet, keys, self.seconds)
+
+    def kill_all(self) -> None:
+        with self._down(self.cluster.nodes, Effect.NO_QUORUM):
+            time.sleep(self.rng.uniform(0, self.seconds))
+
+    def rolling_restart(self) -> None:
+        for node in (self.steady, self.victim, self.other):
+            with self.timeline.fault(f"{node} restarts"):
+                node.stop(signal.SIGTERM)
+                # As when a pod is replaced, the clients have moved before the node is back.
+                time.sleep(10)
+                node.start()
+                self.cluster.wait_ready(node)
+        checks.rebalanced(self.fleet)
+
+    def damage(self, kind: str) -> None:
+        self.cluster.elect(self.rng.choice(self.cluster.nodes))
+        with self._down([self.victim]):
+            self.timeline.log(f"{kind} on {self.victim}")
+            DAMAGE[kind](self.victim.data)
+
+    def lost_tail(self, kind: str) -> None:
+        """Leaves a write on one stopped node only, and runs a damaged and a lagging node without it."""
+        intact, damaged, lagging = self.steady, self.victim, self.other
+        with self._down([lagging]), ExitStack() as stack:
+            with self.writer.lock:
+                self.writer.create()
+                # Zeroed records look like a power loss, unless the store proves that they existed.
+                time.sleep(STORE_DELAY_SECONDS)
+                stack.enter_context(self._down([intact, damaged], Effect.NO_QUORUM, Effect.STALE_NODE))
+            self.timeline.log(f"{kind} on {damaged}, which starts with {lagging}")
+            DAMAGE[kind](damaged.data)
+            damaged.start()
+            lagging.start()
+            time.sleep(15)
+            self.writer.verify(lagging)
+
+    def kill_during_catch_up(self) -> None:
+        """Kills the leader as a node returns that needs a snapshot. The quorum then needs that node."""
+        self.cluster.elect(self.other)
+        with self._down([self.victim]):
+            time.sleep(self.seconds - 30)
+        self._wait_listening(self.victim)
+        time.sleep(self.rng.uniform(0, 0.3))
+        with self._down([self.other]):
+            time.sleep(30)
+
+    def kill_during_repair(self) -> None:
+        self.damage(self.rng.choice(list(DAMAGE)))
+        self._wait_listening(self.victim)
+        time.sleep(self.rng.uniform(0, 0.3))
+        with self._down([self.victim]):
+            pass
+
+    def isolate_during_repair(self) -> None:
+        self.damage(self.rng.choice(list(DAMAGE)))
+        # The damaged node withholds its vote, so the other two may both be needed.
+        self._isolate(self.other, self.seconds, Effect.NO_QUORUM)
+
+    def isolate_in_turn(self) -> None:
+        """Isolates a node to which clients have just moved, while the first one catches up."""
+        self._prepare()
+        self._isolate(self.victim, self.seconds - SHORT_SECONDS)
+        self._isolate(self.other, SHORT_SECONDS)
+
+    def disk_full_then_kill(self) -> None:
+        self.disk_full()
+        with self._down([self.other]):
+            time.sleep(30)
+
+
+@dataclass(frozen=True)
+class Fault:
+    inject: Callable[[Scenario], None]
+    # The duration, or an estimate for a fault that has its own timing.
+    seconds: int
+
+
+_LASTING: dict[str, Callable[[Scenario], None]] = {
+    "isolate": Scenario.isolate,
+    "disk-full": Scenario.disk_full,
+    "node-down": Scenario.node_down,
+    "no-quorum": Scenario.no_quorum,
+    "two-down": Scenario.two_down,
+    "broken-link": Scenario.broken_link,
+}
+SHORT = {name: Fault(inject, SHORT_SECONDS) for name, inject in _LASTING.items()}
+LONG = {f"long-{name}": Fault(inject, LONG_SECONDS) for name, inject in _LASTING.items()}
+LINKS = {
+    "one-way-link": Fault(partial(Scenario.broken_link, is_one_way=True), SHORT_SECONDS),
+    "broken-leader-link": Fault(partial(Scenario.broken_link, is_to_leader=True), SHORT_SECONDS),
+    "one-way-leader-link": Fault(partial(Scenario.broken_link, is_one_way=True, is_to_leader=True), SHORT_SECONDS),
+}
+CRASHES = {
+    "restart": Fault(Scenario.restart, 15),
+    "kill-leader": Fault(Scenario.kill_leader, 10),
+    "pause-leader": Fault(Scenario.pause_leader, 10),
+}
+LOG_DAMAGE = {kind: Fault(partial(Scenario.damage, kind=kind), 5) for kind in DAMAGE}
+SECOND_FAULTS = {
+    "kill-during-catch-up": Fault(Scenario.kill_during_catch_up, 110),
+    "kill-during-repair": Fault(Scenario.kill_during_repair, 5),
+    "isolate-during-repair": Fault(Scenario.isolate_during_repair, 20),
+    "isolate-in-turn": Fault(Scenario.isolate_in_turn, 95),
+    "disk-full-then-kill": Fault(Scenario.disk_full_then_kill, 30),
+}
+FULL_RESTARTS = {
+    "kill-all": Fault(Scenario.kill_all, 10),
+    "restart-alone": Fault(Scenario.restart_alone, SHORT_SECONDS),
+    "rolling-restart": Fault(Scenario.rolling_restart, 120),
+}
+LOST_TAIL = {f"lost-tail-{kind}": Fault(partial(Scenario.lost_tail, kind=kind), 35) for kind in DAMAGE}
+
+GROUPS = {
+    "short": SHORT,
+    "long": LONG,
+    "links": LINKS,
+    "crashes": CRASHES,
+    "log-damage": LOG_DAMAGE,
+    "second-faults": SECOND_FAULTS,
+    "full-restarts": FULL_RESTARTS,
+    "lost-tail": LOST_TAIL,
+}
+FAULTS = {name: fault for group in GROUPS.values() for name, fault in group.items()}

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use crate::harness::{Key, Node, Role, TestRng, signal};
+use crate::damage::Damage;
+use crate::harness::{Key, Node, Outcome, READY_TIMEOUT, Role, TestRng, signal, wait_until};
 use crate::net::{self, Cut};
 use crate::world::{NODES, SMALL_DISK, World};
 
@@ -18,7 +19,7 @@ const LONG_STOP: Duration = Duration::from_secs(6);
 /// that the test accepts.
 const LONG_DOWNTIME: Duration = Duration::from_secs(8);
 
-const KINDS: [&str; 14] = [
+const KINDS: [&str; 18] = [
     "kill one",
     "kill the leader",
     "kill two",
@@ -31,6 +32,10 @@ const KINDS: [&str; 14] = [
     "deaf",
     "lossy",
     "reset",
+    "broken link",
+    "one-way link",
+    "damage the log",
+    "damage the log then kill again",
     "disk full",
     "disk full then kill another",
 ];
@@ -44,10 +49,6 @@ pub(crate) async fn run(
 ) -> BTreeMap<&'static str, u32> {
     let started = Instant::now();
     let mut done = BTreeMap::new();
-    let supports_packet_loss = net::supports_packet_loss();
-    if !supports_packet_loss {
-        println!("SKIP lossy: the kernel's iptables has no statistic match");
-    }
     let kinds = kinds();
     // Run every kind once before repeating any.
     let mut waiting: Vec<&str> = Vec::new();
@@ -56,9 +57,6 @@ pub(crate) async fn run(
             waiting = seed.permutation(kinds.len()).into_iter().map(|at| kinds[at]).collect();
         }
         let Some(kind) = waiting.pop() else { continue };
-        if kind == "lossy" && !supports_packet_loss {
-            continue;
-        }
         let leader = leader(nodes).await;
         let victim = match leader {
             Some(leader) if kind.ends_with("the leader") => leader,
@@ -79,7 +77,7 @@ pub(crate) async fn run(
                 "kill all" => (0..NODES).collect(),
                 _ => vec![victim],
             };
-            record(world, kind, &victims, inject(nodes, kind, &victims, duration)).await;
+            record(world, kind, &victims, inject(nodes, kind, &victims, duration, seed)).await;
         }
         if is_leader_kill {
             println!("         no write for {:.1?}", world.end_outage().await);
@@ -122,7 +120,13 @@ async fn record(
     world.timeline.lock().end_fault(world.elapsed());
 }
 
-async fn inject(nodes: &mut [Node], kind: &str, victims: &[usize], duration: Duration) {
+async fn inject(
+    nodes: &mut [Node],
+    kind: &str,
+    victims: &[usize],
+    duration: Duration,
+    seed: &mut TestRng,
+) {
     let victim = victims[0];
     match kind {
         "kill one" | "kill the leader" | "kill two" | "kill all" => {
@@ -138,6 +142,23 @@ async fn inject(nodes: &mut [Node], kind: &str, victims: &[usize], duration: Dur
         "deaf" => cut(victim, Cut::Inbound, duration * 2).await,
         "lossy" => cut(victim, Cut::Lossy(20), duration * 2).await,
         "reset" => cut(victim, Cut::Reset, duration).await,
+        "broken link" | "one-way link" => {
+            let peer = (victim + 1 + seed.below(NODES - 1)) % NODES;
+            net::break_link(victim, peer);
+            if kind == "broken link" {
+                net::break_link(peer, victim);
+            }
+            sleep(duration * 2).await;
+            [victim, peer].into_iter().for_each(net::heal);
+        }
+        "damage the log" | "damage the log then kill again" => {
+            restart_damaged(nodes, victim, Damage::ALL[seed.below(Damage::ALL.len())]).await;
+            if kind.ends_with("kill again") {
+                kill_and_restart(nodes, victims, Duration::ZERO).await;
+            }
+            // The node withholds its vote until it has repaired its log.
+            nodes[victim].wait_ready().await;
+        }
         "disk full" => disk_full(nodes, duration * 2).await,
         other => panic!("unknown fault {other}"),
     }
@@ -153,6 +174,22 @@ async fn kill_and_restart(nodes: &mut [Node], victims: &[usize], duration: Durat
     for victim in victims {
         nodes[*victim].wait_responding().await;
     }
+}
+
+async fn restart_damaged(nodes: &mut [Node], victim: usize, damage: Damage) {
+    println!("         {damage:?}");
+    nodes[victim].kill();
+    damage.apply(&nodes[victim].data_dir());
+    // The loss of the newest records can look like a power loss, which no node can detect. One more
+    // write proves that both other nodes have every acknowledged entry.
+    let client = nodes[(victim + 1) % NODES].client().clone();
+    wait_until("a write without the damaged node", READY_TIMEOUT, async || {
+        let outcome = client.publish(&Key::new("filler"), &format!("{:?}", Instant::now())).await;
+        matches!(outcome, Outcome::Acknowledged { .. }).then_some(())
+    })
+    .await;
+    nodes[victim].start();
+    nodes[victim].wait_responding().await;
 }
 
 async fn cut(victim: usize, kind: Cut, duration: Duration) {

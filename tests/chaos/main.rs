@@ -7,6 +7,7 @@
 #![cfg(test)]
 
 mod client;
+mod damage;
 mod faults;
 mod gaps;
 #[path = "../harness/harness.rs"]
@@ -38,8 +39,7 @@ fn invariants_hold_with_real_processes() {
         return world::run(seconds());
     }
     if let Some(reason) = net::unsupported_reason() {
-        println!("SKIP chaos: {reason}");
-        return;
+        panic!("cannot run the chaos test: {reason}");
     }
     let executable = std::env::current_exe().expect("this test");
     let status = Command::new("unshare")

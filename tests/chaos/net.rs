@@ -15,7 +15,7 @@ pub(crate) fn unsupported_reason() -> Option<String> {
         }
     }
     let probe = "ip link add q0 type veth peer name q1 && ip link add q2 type bridge && \
-                 iptables -A INPUT -s 10.0.0.1 -j DROP";
+                 iptables -A INPUT -m statistic --mode random --probability 0.1 -j DROP";
     let probe = ["unshare", "--net", "--mount", "--pid", "--fork", "sh", "-c", probe];
     (!succeeds(&probe)).then(|| "no network namespaces with veth, bridge and iptables".to_owned())
 }
@@ -101,14 +101,14 @@ pub(crate) fn cut(node: usize, nodes: usize, cut: Cut) {
     }
 }
 
+/// Drops the packets of the peer connections that `from` opens to `to`. Connections in the other
+/// direction keep working. Healing `to` restores the link.
+pub(crate) fn break_link(from: usize, to: usize) {
+    let (source, port) = (ip(from), addresses(to)[0].port());
+    run_in_namespace(to, &format!("iptables -A INPUT -s {source} -p tcp --dport {port} -j DROP"));
+}
+
 /// Removes all of a node's iptables rules.
 pub(crate) fn heal(node: usize) {
     run_in_namespace(node, "iptables -F");
-}
-
-/// Returns whether iptables has the `statistic` match, which random packet loss requires.
-pub(crate) fn supports_packet_loss() -> bool {
-    let rule =
-        "iptables -A INPUT -s 10.78.9.9 -m statistic --mode random --probability 0.1 -j DROP";
-    succeeds(&rule.split(' ').collect::<Vec<_>>())
 }

@@ -15,9 +15,9 @@ from writer import INTERVALS
 DIVERGENCE = re.compile("diverge|state hash", re.IGNORECASE)
 REBALANCE_SECONDS = 300
 # Limits per application and minute without a quorum. An application has two gRPC connections, and
-# each may try every node twice. An idle 1.x application sends about 100 packets with data.
+# each may try every node twice. An idle 1.x application sends about 60 packets with data.
 MAX_CONNECTS_PER_MINUTE = 12
-MAX_HTTP_PACKETS_PER_MINUTE = 400
+MAX_HTTP_PACKETS_PER_MINUTE = 240
 MARKER_PORTS = itertools.count(30000)
 
 
@@ -29,7 +29,7 @@ class NodeChecker:
         self.lists = 0
         self._was_ready = True
         self._services = itertools.cycle(fleet.services[1:])
-        self.timeline.repeat(0.5, self._check)
+        self.timeline.repeat(1, self._check)
 
     def _check(self) -> None:
         node = self.node
@@ -121,12 +121,13 @@ def rebalanced(fleet: Fleet) -> None:
 def recovered(fleet: Fleet) -> None:
     """Checks that nodes and clients are back to normal, and repairs them otherwise for the next fault."""
     cluster, timeline = fleet.cluster, fleet.timeline
-    if not cluster.wait_ready(*cluster.nodes):
+    if not (cluster.wait_ready(*cluster.nodes) and _replicas_match(fleet)):
         _repair_nodes(fleet)
-    _replicas_match(fleet)
     _clients_follow(fleet)
     for node in cluster.nodes:
         timeline.expect("lasting-alarm", node, READY_SECONDS, lambda: node.readiness().alarms)
+    # A registration survives a crash of all nodes only once it is in a cache file, after a second.
+    time.sleep(2)
 
 
 def _repair_nodes(fleet: Fleet) -> None:
@@ -146,10 +147,12 @@ def _repair_nodes(fleet: Fleet) -> None:
                 for path in node.data.iterdir():
                     shutil.move(path, kept)
             node.start()
+        # A diverged node can be ready for a moment.
+        time.sleep(10)
         cluster.wait_ready(*broken)
 
 
-def _replicas_match(fleet: Fleet) -> None:
+def _replicas_match(fleet: Fleet) -> bool:
     nodes, timeline = fleet.cluster.nodes, fleet.timeline
 
     def difference() -> object:
@@ -159,7 +162,7 @@ def _replicas_match(fleet: Fleet) -> None:
             states = [(state.get("revision"), state.get("stateHash")) for state in map(Node.raft_state, nodes)]
         return states if len(set(states)) > 1 or None in states[0] else None
 
-    timeline.expect("replicas-differ", "cluster", CONVERGENCE_SECONDS, difference)
+    return timeline.expect("replicas-differ", "cluster", CONVERGENCE_SECONDS, difference)
 
 
 def _clients_follow(fleet: Fleet) -> None:

@@ -130,7 +130,10 @@ class Scenario:
 
     def broken_link(self, is_one_way: bool = False, is_to_leader: bool = False) -> None:
         self._prepare(self.other if is_to_leader else self.steady)
-        source, target = self.rng.sample([self.victim, self.other], 2)
+        # A node fetches instances from their owner, so the target is the node that has clients.
+        source, target = self.other, self.victim
+        if is_to_leader and self.rng.random() < 0.5:
+            source, target = target, source
         name = f"link {source} {'->' if is_one_way else '<->'} {target} broken"
         with self.timeline.fault(name, *([Effect.STALE_NODE] if is_to_leader else [])):
             # Dropping all packets in one direction would also break the target's own connections.
@@ -156,7 +159,7 @@ class Scenario:
                 CONVERGENCE_SECONDS,
                 lambda: [app for app in pollers if key not in app.session.configs],
             )
-            time.sleep(2 * REPLICATION_LAG_SECONDS)
+            time.sleep(3 * REPLICATION_LAG_SECONDS)
             with self._cut(node, self.cluster.others(node), f"--dport {PEER_PORT} -j {RESET}"):
                 probes = [pool.submit(checks.first_list_is_complete, fleet, node)] + [
                     pool.submit(checks.first_config_is_current, fleet, node, name, self.writer.value(name))

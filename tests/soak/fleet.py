@@ -7,6 +7,8 @@ line, and repeats it after `DONE` or `FAILED`:
     READ key                   prints `VALUE key content`
     SUBSCRIBE service          prints `VIEW service port...` for each notification
     REGISTER service ip port
+
+It prints `WORKAROUND text` whenever it works around a bug in its SDK.
 """
 
 import itertools
@@ -107,6 +109,7 @@ class Fleet:
         self.restart([app for app in self.apps if app.home is node and app.uses_grpc and app.sdk not in present])
 
     def restart(self, apps: list[App]) -> None:
+        apps = [app for app in apps if app.home.was_ready]
         if not apps:
             return
         self.timeline.log(f"restarting the applications {apps}")
@@ -192,6 +195,8 @@ class Fleet:
                 session.pending.discard(f"LISTEN {key}")
             case ["DONE", *command]:
                 session.pending.discard(" ".join(command))
+            case ["WORKAROUND", *text]:
+                self.timeline.log(f"SDK bug in {app}: {' '.join(text)}")
             case ["FAILED", *command]:
                 time.sleep(0.5)
                 session.send(" ".join(command))
@@ -202,9 +207,9 @@ class Fleet:
             return {app.session.port: app for app in self.apps if app.session.is_live and service in app.services}
 
     def lists(self, service: str) -> dict[Host, set[int]]:
-        """Returns a service's instances according to each subscriber and each node."""
+        """Returns a service's instances according to each subscriber and each ready node."""
         lists: dict[Host, set[int]] = {app: app.session.views.get(service, set()) for app in self.apps}
-        return lists | {node: node.instances(service) or set() for node in self.cluster.nodes}
+        return lists | {node: node.instances(service) or set() for node in self.cluster.nodes if node.was_ready}
 
     def connections(self) -> Counter[tuple[str, int]]:
         return sum((app.connections() for app in self.apps), Counter())

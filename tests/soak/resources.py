@@ -4,7 +4,7 @@ import os
 import re
 import statistics
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from cluster import Node
@@ -17,8 +17,15 @@ MIN_SAMPLES = 20
 NOISE_SHARE = 0.1
 NOISE = {"memory_mib": 4.0, "descriptors": 3.0, "disk_mib": 6.0}
 # The history files form a slow sawtooth, so they are compared with a bound instead. Compaction
-# starts at twice the sum of the live history (4 MiB here) and one 32 MiB file.
-MAX_HISTORY_MIB = 96
+# starts at twice the sum of the live history (7 MiB here) and one 32 MiB file.
+MAX_HISTORY_MIB = 100
+# A node keeps this many of the stores that it has replaced after damage.
+MAX_OLD_STORES = 2
+COLUMNS = "node,seconds,pid,memory_mib,descriptors,client_connections,disk_mib,history_mib,set_aside_mib"
+
+
+def disk_bytes(files: Iterable[Path]) -> int:
+    return sum(file.stat().st_blocks * 512 for file in files)
 
 
 def limit(resource: str, earlier: Sequence[float]) -> float:
@@ -41,7 +48,7 @@ class Resources:
         self.fleet, self.timeline = fleet, fleet.timeline
         self._samples: dict[Node, list[dict[str, float]]] = defaultdict(list)
         self._file = (directory / "resources.csv").open("w", buffering=1)
-        print("node,seconds,pid,memory_mib,descriptors,client_connections,disk_mib,history_mib", file=self._file)
+        print(COLUMNS, file=self._file)
         self.timeline.repeat(SAMPLE_SECONDS, self._sample)
 
     def _sample(self) -> None:
@@ -53,7 +60,9 @@ class Resources:
             try:
                 memory = re.findall(r"(?:RssAnon|VmSwap):\s+(\d+)", Path(f"/proc/{process.pid}/status").read_text())
                 descriptors = len(os.listdir(f"/proc/{process.pid}/fd"))
-                history = sum(path.stat().st_blocks * 512 for path in node.data.glob("sled/store/history*"))
+                history = disk_bytes(node.data.glob("sled/store/history*"))
+                old_stores = list(node.data.glob("sled/store.bad.*"))
+                set_aside = sum(disk_bytes(store.rglob("*")) for store in old_stores)
             except OSError:  # The process has exited, or it has deleted a file meanwhile.
                 continue
             if not memory:
@@ -66,13 +75,16 @@ class Resources:
                 "memory_mib": sum(map(int, memory)) / 1024,
                 "descriptors": descriptors - clients,
                 "client_connections": clients,
-                "disk_mib": (node.disk_bytes() - history) / MIB,
+                "disk_mib": (node.disk_bytes() - history - set_aside) / MIB,
                 "history_mib": history / MIB,
+                "set_aside_mib": set_aside / MIB,
             }
             self._samples[node].append(sample)
             print(node, *(round(value, 1) for value in sample.values()), sep=",", file=self._file)
             if sample["history_mib"] > MAX_HISTORY_MIB:
                 self.timeline.violation("growth", f"{node} history", f"{history / MIB:.0f} MiB")
+            if node.was_ready and len(old_stores) > MAX_OLD_STORES:
+                self.timeline.violation("growth", f"{node} stores", f"keeps {[store.name for store in old_stores]}")
 
     def __str__(self) -> str:
         text = "{} {memory_mib:.0f} MiB, {descriptors} fds, disk {disk_mib:.0f}+{history_mib:.0f} MiB"

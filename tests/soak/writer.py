@@ -14,10 +14,10 @@ from cluster import Cluster, Node
 
 # Seconds between the writes of each key. `slow` changes less often than the listeners' deadline,
 # so the next change cannot hide a missed notification.
-INTERVALS = {"fast": 1, "slow": 40}
+INTERVALS = {"fast": 2, "slow": 40}
 # About 100 KiB/s of filler make the log, the snapshots and the history reach their limits.
-FILLER_BYTES = 32 << 10
-FILLER_SECONDS = 0.3
+FILLER_BYTES = 64 << 10
+FILLER_SECONDS = 0.6
 # Longer than an election plus two requests that time out on a faulty node.
 MAX_GAP_SECONDS = 20
 

@@ -37,6 +37,21 @@ async def execute(configs: NacosConfigService, naming: NacosNamingService, words
             sys.exit(f"unknown command {words}")
 
 
+async def keep_listening(configs: NacosConfigService) -> None:
+    """Restarts the SDK's listener task when the SDK cancels it by accident.
+
+    After an outage, version 3.2.0 runs two reconnects at once. The second closes the connection of
+    the first, and a request in flight on it raises a `CancelledError` that ends the task for good.
+    """
+    proxy = configs.grpc_client_proxy
+    while True:
+        await asyncio.wait([proxy.listen_task])
+        if not proxy.listen_task.cancelled():
+            return
+        print("WORKAROUND restarted the listener task that the SDK canceled", flush=True)
+        proxy.listen_task = asyncio.create_task(proxy._execute_config_listen_task())
+
+
 async def main(servers: str, user: str, password: str) -> None:
     builder = ClientConfigBuilder().server_address(servers).username(user).password(password)
     settings = builder.cache_dir(os.path.abspath("cache")).log_dir(os.path.abspath("log")).build()
@@ -44,12 +59,14 @@ async def main(servers: str, user: str, password: str) -> None:
     settings.set_update_cache_when_empty(True)
     configs = await NacosConfigService.create_config_service(settings)
     naming = await NacosNamingService.create_naming_service(settings)
+    supervisor = asyncio.create_task(keep_listening(configs))
     while line := (await asyncio.to_thread(sys.stdin.readline)).strip():
         try:
             await execute(configs, naming, line.split())
             print("DONE", line, flush=True)
         except Exception as error:  # The SDK also raises the errors of its HTTP and gRPC libraries.
             print(f"{error!r}\nFAILED", line, flush=True)
+    supervisor.cancel()
 
 
 asyncio.run(main(*sys.argv[1:]))

@@ -2,13 +2,15 @@
 
 use std::fs;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::timeout;
 
 use crate::harness::{Cluster, Options, READY_TIMEOUT, Role, free_addresses, wait_until};
 
@@ -54,14 +56,25 @@ impl Link {
             }
             Ok(())
         };
-        let is_cut = |cut: &Cut| {
-            cut.to_node == Some(self.node) || cut.from_process.is_some_and(|id| may_own(id, ports))
-        };
-        tokio::select! {
-            biased;
-            _ = self.cut.wait_for(is_cut) => Ok(()),
-            result = inbound => result,
-            _ = tokio::io::copy(&mut from_node, &mut to_peer) => Ok(()),
+        let mut copy = pin!(async {
+            tokio::select! {
+                result = inbound => result,
+                _ = tokio::io::copy(&mut from_node, &mut to_peer) => Ok(()),
+            }
+        });
+        loop {
+            let Cut { to_node, from_process } = *self.cut.borrow_and_update();
+            let is_source = move || from_process.is_some_and(|id| may_own(id, ports));
+            if to_node == Some(self.node) || spawn_blocking(is_source).await? {
+                // Stay silent, like a firewall that drops packets.
+                drop(timeout(READY_TIMEOUT, self.cut.changed()).await);
+                return Ok(());
+            }
+            tokio::select! {
+                biased;
+                changed = self.cut.changed() => changed?,
+                result = &mut copy => return result,
+            }
         }
     }
 }
@@ -71,11 +84,14 @@ fn may_own(process: u32, ports: [u16; 2]) -> bool {
     let [local, remote] = ports.map(|port| format!(":{port:04X}"));
     let sockets = fs::read_to_string("/proc/net/tcp").unwrap();
     let mut rows = sockets.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-    rows.find(|row| row[1].ends_with(&local) && row[2].ends_with(&remote)).is_none_or(|row| {
-        let socket = format!("socket:[{}]", row[9]);
-        let mut files = fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten().flatten();
-        files.any(|file| fs::read_link(file.path()).is_ok_and(|it| it.to_str() == Some(&socket)))
-    })
+    rows.find(|row| row[1].ends_with(&local) && row[2].ends_with(&remote) && row[9] != "0")
+        .is_none_or(|row| {
+            let socket = format!("socket:[{}]", row[9]);
+            let mut files =
+                fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten().flatten();
+            files
+                .any(|file| fs::read_link(file.path()).is_ok_and(|it| it.to_str() == Some(&socket)))
+        })
 }
 
 /// The proxies of a cluster.

@@ -65,13 +65,17 @@ async fn restarted_node_serves_nothing_until_it_has_caught_up() {
 
 #[tokio::test]
 async fn wiped_node_serves_nothing_when_restarted_during_first_catch_up() {
-    let (mut cluster, links) = PeerLinks::start(3, &with_dns().long_write_deadline()).await;
+    let (mut cluster, links) = PeerLinks::start(3, &with_dns()).await;
     let [leader, node, _] = roles(&cluster).await;
     cluster.node(node).kill();
     cluster.node(node).wipe();
     for number in 0..40 {
         let key = Key::new(format!("filler-{number}"));
-        cluster.client(leader).publish(&key, &"x".repeat(200 << 10)).await.acknowledged();
+        wait_until("an acknowledged write", READY_TIMEOUT, async || {
+            let outcome = cluster.client(leader).publish(&key, &"x".repeat(200 << 10)).await;
+            outcome.is_acknowledged().then_some(())
+        })
+        .await;
     }
     publish(cluster.client(leader), "new").await;
     links.limit_bytes(node, 6 << 20);

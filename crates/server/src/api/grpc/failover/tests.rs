@@ -67,8 +67,9 @@ fn stranded_client_backs_off_during_long_fault() {
 #[test]
 fn new_clients_leave_although_identical_client_is_stranded() {
     let mut clients = vec![client(0, Some(3))];
-    clients.extend([0, 150, 250, 600, 1000].map(|start| client(start, None)));
-    run(Staleness::Isolated, &mut clients, 1150);
+    // A fourth start in a row within `RETENTION` would pass for a stranded client.
+    clients.extend([0, 150, 250, 600, 1200].map(|start| client(start, None)));
+    run(Staleness::Isolated, &mut clients, 1350);
     assert!(clients[0].connection.is_some());
     assert!(clients[1..].iter().all(|it| it.connection.is_none()), "{clients:#?}");
 }

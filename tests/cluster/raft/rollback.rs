@@ -103,13 +103,12 @@ async fn upgrade_and_roll_back(options: Options) -> AuthCluster {
     // The background writers do not log in.
     admin_ok(&auth.cluster, &["role", "grant", "anonymous", "public:*:*", "rw"]).await;
     auth.wait_applied().await;
+    let writers = Writers::start(&auth.cluster.clients(), 2);
     for (stage, binary) in [QUORATE, &old_binary(), QUORATE].into_iter().enumerate() {
-        let writers = Writers::start(&auth.cluster.clients(), 2);
         for at in 0..3 {
             replace_binary(&mut auth.cluster, at, binary).await;
             writers.progress(100, READY_TIMEOUT).await;
         }
-        let history = writers.stop().await;
         let (user, password) = (format!("user-{stage}"), password.to_str().unwrap());
         admin_ok(&auth.cluster, &["user", "add", &user, "--password-file", password]).await;
         for number in 0..CONFIGS_PER_STAGE {
@@ -120,12 +119,14 @@ async fn upgrade_and_roll_back(options: Options) -> AuthCluster {
         admin_ok(&auth.cluster, &["cluster", "snapshot"]).await;
         auth.wait_applied().await;
         admin_ok(&auth.cluster, &["cluster", "check"]).await;
-        for client in auth.cluster.clients() {
-            history.check(&client).await;
-        }
         for earlier in 0..=stage {
             assert_stage_data(&auth, earlier).await;
         }
+    }
+    let history = writers.stop().await;
+    auth.wait_applied().await;
+    for client in auth.cluster.clients() {
+        history.check(&client).await;
     }
     for node in auth.cluster.nodes() {
         assert!(!node.data_dir().join("sled.bad.1").exists(), "a release rejected the store");

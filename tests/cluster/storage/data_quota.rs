@@ -24,9 +24,10 @@ pub(super) async fn gauge(client: &Client, name: &str) -> u64 {
     client.metric(name).await.unwrap() as u64
 }
 
-/// Returns the wrapper that makes the kernel deny a node more than `bytes` of writable memory.
+/// Returns the wrapper that gives a node a memory limit of `bytes`. The kernel limits mapped
+/// memory, of which a node plans to use half.
 pub(super) fn memory_cap(bytes: u64) -> Vec<String> {
-    vec!["prlimit".to_owned(), format!("--data={bytes}")]
+    vec!["prlimit".to_owned(), format!("--data={}", 2 * bytes)]
 }
 
 pub(super) fn publish(data_id: &str, content: &str) -> Value {

@@ -1,9 +1,14 @@
-//! A node with a full default quota recovers within its memory limit, which the kernel enforces.
+//! A node with a full default quota recovers within its memory limit. The kernel caps its mapped
+//! memory, and the tests check its peak resident memory. Set `QUORATE_BINARY` to measure a release
+//! build.
 
 use std::fs;
 use std::time::{Duration, SystemTime};
 
 use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use super::data_quota::{MIB, QUOTA, USED, gauge, memory_cap, publish};
 use crate::harness::{Client, Cluster, Key, Node, Options, TestRng, wait_until};
@@ -42,6 +47,18 @@ async fn wait_rebuilt(node: &Node, since: SystemTime) {
     wait(node, "a new store", async |_| created().is_ok_and(|time| time > since)).await;
 }
 
+/// Takes a snapshot, which can outlast the test client's timeout.
+async fn take_snapshot(client: &Client) {
+    let address = client.address();
+    let request = format!(
+        "POST /quorate/v1/cluster/snapshot HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"
+    );
+    let (mut stream, mut response) = (TcpStream::connect(address).await.unwrap(), String::new());
+    stream.write_all(request.as_bytes()).await.unwrap();
+    timeout(PHASE_TIMEOUT, stream.read_to_string(&mut response)).await.unwrap().unwrap();
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+}
+
 /// Publishes new configs until the quota rejects them.
 async fn fill(client: &Client, content_bytes: usize, batch: usize) {
     // Contents repeat only at a distance that the compression of snapshot blocks cannot use.
@@ -67,6 +84,9 @@ async fn recover_at_quota(limit: u64, content_bytes: usize, batch: usize) {
     let options = options.with("--log-keep-bytes", "1MiB").with("--segment-bytes", "8MiB");
     let mut cluster = Cluster::prepare(3, &options).await;
     (0..3).for_each(|at| cluster.node(at).set_wrapper(memory_cap(limit)));
+    if let Ok(binary) = std::env::var("QUORATE_BINARY") {
+        (0..3).for_each(|at| cluster.node(at).set_binary(&binary));
+    }
     cluster.start_all();
     cluster.wait_ready().await;
     let (client, padding) = (cluster.client(0).clone(), "x".repeat(512 << 10));
@@ -88,11 +108,8 @@ async fn recover_at_quota(limit: u64, content_bytes: usize, batch: usize) {
     for _ in 0..80 {
         leader.client().publish(&Key::new("padding"), &padding).await;
     }
-    wait(leader, "the log to be purged", async |client| {
-        drop(client.call("POST", "/quorate/v1/cluster/snapshot").await);
-        gauge(client, "quorate_raft_purged_index").await > index + 40
-    })
-    .await;
+    take_snapshot(leader.client()).await;
+    wait_for_metric(leader, "quorate_raft_purged_index", index + 40).await;
     node.signal("CONT");
     wait_rebuilt(node, since).await;
     check_peak(node, "install", limit);

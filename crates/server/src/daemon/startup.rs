@@ -38,7 +38,7 @@ use crate::domain::rollout::controller;
 use crate::domain::rollout::status::RolloutStatus;
 use crate::domain::rollout::timing::RolloutTiming;
 use crate::domain::{backup, events, lock, traffic_history};
-use crate::platform::memory_limit::{data_limits, memory_limit};
+use crate::platform::memory_limit::local_data_limits;
 use crate::platform::tls::expiry::ExpiryMonitor;
 use crate::platform::{clock, fd_limit};
 use crate::settings::schema::unknown_variables;
@@ -267,9 +267,6 @@ fn node_settings(
     max_polls: usize,
 ) -> anyhow::Result<NodeSettings> {
     let raft = settings.raft.clone();
-    let memory_bytes = memory_limit();
-    let data_limits = data_limits(memory_bytes, settings.data_quota_bytes);
-    tracing::info!(memory_bytes, quota_bytes = data_limits.quota_bytes, "local data quota set");
     Ok(NodeSettings {
         data_dir: settings.data_dir.clone(),
         local_member,
@@ -281,7 +278,7 @@ fn node_settings(
         auto_replace_after: settings.auto_replace_after,
         hold_feature_level: settings.hold_feature_level,
         history: settings.history,
-        data_limits,
+        data_limits: local_data_limits(settings.data_quota_bytes),
         secrets: secret_texts(settings),
         certificates: settings.peer_tls.as_ref().map(|tls| tls.certificates.clone()),
         keyring: settings.key_file.clone().map(|file| file.keyring).unwrap_or_default(),

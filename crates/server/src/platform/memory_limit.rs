@@ -19,17 +19,27 @@ const MIN_QUOTA_DIVISOR: u64 = 16;
 /// The history index may use this fraction of the memory. With 2 GiB and keys of up to 85 bytes,
 /// the history's fixed size limit is reached first.
 const HISTORY_DIVISOR: u64 = 12;
+/// Resource limits apply to mapped memory, which with jemalloc is about twice the resident memory.
+const MAPPED_FACTOR: u64 = 2;
+
+/// Returns and logs this node's data limits.
+pub(crate) fn local_data_limits(configured_quota: Option<u64>) -> DataLimits {
+    let memory_bytes = memory_limit();
+    let limits = data_limits(memory_bytes, configured_quota);
+    tracing::info!(memory_bytes, quota_bytes = limits.quota_bytes, "local data quota set");
+    limits
+}
 
 /// Returns the lowest of the cgroup limits, the resource limits and the physical memory.
-pub(crate) fn memory_limit() -> u64 {
+fn memory_limit() -> u64 {
     let rlimits = [Resource::As, Resource::Data].map(|resource| getrlimit(resource).current);
     let system = system_limit(Path::new("/")).unwrap_or(FALLBACK_BYTES);
-    rlimits.into_iter().flatten().fold(system, u64::min)
+    rlimits.into_iter().flatten().map(|mapped| mapped / MAPPED_FACTOR).fold(system, u64::min)
 }
 
 /// Returns the data limits for a memory limit. A configured quota does not affect the history, so
 /// that a mistyped value deletes nothing.
-pub(crate) fn data_limits(memory: u64, configured_quota: Option<u64>) -> DataLimits {
+fn data_limits(memory: u64, configured_quota: Option<u64>) -> DataLimits {
     let quota =
         (memory.saturating_sub(RESERVED_BYTES) / PEAK_FACTOR).max(memory / MIN_QUOTA_DIVISOR);
     DataLimits {

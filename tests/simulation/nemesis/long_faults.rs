@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{crash, leader, set_blocks};
 use crate::client;
+use crate::disk::CrashMode;
 use crate::history::{Action, Outcome};
 use crate::invariant::instances::check_node;
 use crate::invariant::no_missed_change::check_current;
@@ -76,13 +77,23 @@ pub(super) async fn stale_node(world: &Arc<World>, index: usize, random: &mut Ra
     crash(world, healthy, random).await;
 }
 
-/// Separates all nodes from each other, and reconnects one of them later than the others.
+/// Separates all nodes from each other, and reconnects one of them later than the others. For
+/// odd seeds, only one node keeps running meanwhile.
 pub(super) async fn no_quorum(world: &Arc<World>, last: usize) {
     sleep(WARM_UP).await;
     set_blocks(world, |from, to| from != to, 1);
+    let survivor = (last + 1) % world.nodes();
+    let stopped = (0..world.nodes()).filter(|index| world.seed % 2 == 1 && *index != survivor);
+    let stopped: Vec<_> = stopped.collect();
+    for index in &stopped {
+        world.crash(*index, CrashMode::PowerLoss).await;
+    }
     sleep(DURATION).await;
-    (0..world.nodes()).for_each(|index| check_node(world, index));
+    (0..world.nodes()).filter(|it| world.is_up(*it)).for_each(|index| check_node(world, index));
     set_blocks(world, |from, to| from != last && to != last, -1);
+    for index in stopped {
+        world.restart(index).await;
+    }
     sleep(Duration::from_secs(10)).await;
     set_blocks(world, |_, _| true, -1);
 }

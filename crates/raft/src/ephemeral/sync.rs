@@ -267,7 +267,11 @@ impl InstanceSync {
         let reached = membership.voter_ids().filter(|id| live.contains(id)).count();
         // A node that is still starting has not tried its peers yet.
         let is_minority = self.is_settled() && reached <= membership.voter_ids().count() / 2;
-        registry.set_minority(is_minority, now + ORPHAN_GRACE);
+        registry.set_minority(is_minority);
+        if is_minority {
+            // This node cannot tell a dead client from one that uses the other nodes.
+            registry.retain_until(now + ORPHAN_GRACE);
+        }
         registry.expire_instances(now);
         let policy = OrphanPolicy {
             grace: ORPHAN_GRACE,
@@ -372,8 +376,18 @@ impl InstanceSync {
         let request = SyncRequest::Orphans { own: self.registry.local_set() };
         let orphaned = self.routes.send(id, &request).await?;
         let orphaned = serde_json::from_slice(&orphaned)?;
-        let OrphanedSets { own, is_settled, sets } = orphaned;
+        let OrphanedSets { own, is_settled, sets, retained_ms } = orphaned;
+        if let Some(retained_ms) = retained_ms.filter(|_| !self.is_settled()) {
+            // This node's start may end an outage, during which no client could change its owner.
+            let retained_for = Duration::from_millis(retained_ms).min(ORPHAN_GRACE);
+            self.registry.retain_until(Instant::now() + retained_for);
+        }
+        let retains_all = !self.registry.retained_for(Instant::now()).is_zero();
         for (set, orphaned_ms) in sets {
+            if !retains_all && Duration::from_millis(orphaned_ms) >= MAX_ORPHAN_RETENTION {
+                // A minority kept this set, which the majority has already removed.
+                continue;
+            }
             let since = Instant::now().checked_sub(Duration::from_millis(orphaned_ms));
             let mut from = Some(0);
             while let Some(since_version) = from {
@@ -414,6 +428,7 @@ impl InstanceSync {
                     own: registry.local_set(),
                     is_settled,
                     sets,
+                    retained_ms: registry.retained_for(Instant::now()).as_millis().try_into().ok(),
                 });
                 return Ok(Bytes::from(orphaned?));
             }

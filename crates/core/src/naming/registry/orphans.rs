@@ -184,7 +184,9 @@ impl RegistryState {
             if lost > 0 && orphaned * 100 > all * policy.protect_percent && !is_expired {
                 remaining.retained = lost;
             } else {
-                tracing::info!(%service, lost, all, "removed the ephemeral instances of an unreachable node");
+                if lost > 0 {
+                    tracing::info!(%service, lost, all, "removed the ephemeral instances of an unreachable node");
+                }
                 connection_records.iter().for_each(|record| self.drop_orphan(id, record.version));
             }
         }
@@ -225,14 +227,21 @@ impl Registry {
         });
     }
 
-    /// Records whether this node reaches no majority of the voters. Such a node cannot tell a dead
-    /// client from one that uses the other nodes, so it removes none before `retain_until`.
-    pub fn set_minority(&self, is_minority: bool, retain_until: Instant) {
+    /// Records whether this node reaches no majority of the voters.
+    pub fn set_minority(&self, is_minority: bool) {
+        self.state.write().is_minority = is_minority;
+    }
+
+    /// Removes no instance for lack of contact before this time.
+    pub fn retain_until(&self, until: Instant) {
         let mut contents = self.state.write();
-        contents.is_minority = is_minority;
-        if is_minority {
-            contents.retain_until = Some(retain_until);
-        }
+        contents.retain_until = contents.retain_until.max(Some(until));
+    }
+
+    /// Returns the remaining time for which no instance is removed for lack of contact.
+    #[must_use]
+    pub fn retained_for(&self, now: Instant) -> Duration {
+        self.read().retain_until.map_or(Duration::ZERO, |it| it.saturating_duration_since(now))
     }
 
     /// Removes expired orphaned instances. Returns the number that mass-removal protection retains.

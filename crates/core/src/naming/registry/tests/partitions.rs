@@ -29,7 +29,9 @@ async fn minority_removes_no_instance_until_grace_period_after_it_ends() {
     let mut cluster = isolated_node();
     let mut run = |seconds, is_minority| {
         for _ in 0..seconds {
-            cluster.nodes[0].set_minority(is_minority, cluster.now + ORPHAN_POLICY.grace);
+            if is_minority {
+                cluster.nodes[0].retain_until(cluster.now + ORPHAN_POLICY.grace);
+            }
             cluster.advance(1);
             cluster.nodes[0].sweep_orphans(cluster.now, &ORPHAN_POLICY);
         }

@@ -363,6 +363,17 @@ impl Client {
         into_anyhow(self.send(method.parse()?, path, headers, body).await)
     }
 
+    /// Like [`Self::send_bytes`], but with no timeout, for a request that waits in a queue.
+    pub(crate) async fn send_queued(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: Bytes,
+    ) -> Result<TestResponse> {
+        into_anyhow(self.send_without_timeout(method.parse()?, path, headers, body).await)
+    }
+
     async fn send(
         &self,
         method: Method,

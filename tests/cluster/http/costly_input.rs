@@ -80,10 +80,8 @@ impl CappedNode {
 
     /// Sends a POST request, or a GET request if there is no body.
     async fn send(&self, path: &str, body: &str) -> (u16, String) {
-        let response = match body {
-            "" => self.client().get_path(path).await,
-            _ => self.client().post_json(path, body).await,
-        };
+        let method = if body.is_empty() { "GET" } else { "POST" };
+        let response = self.client().send_queued(method, path, &[], body.to_owned().into()).await;
         let response = response.expect("a response");
         (response.status, response.text().to_owned())
     }
@@ -204,7 +202,7 @@ async fn costly_archive_metadata_is_refused() {
     let path = node.as_admin(&format!("{CONFIGS}?import=true"));
     let import = async || {
         let headers = [("Content-Type", "multipart/form-data; boundary=cut")];
-        let sent = node.client().send_bytes("POST", &path, &headers, body.clone().into()).await;
+        let sent = node.client().send_queued("POST", &path, &headers, body.clone().into()).await;
         sent.map(|response| (response.status, response.text().to_owned())).unwrap()
     };
     node.expect_eight(import, 200, "64 MiB").await;
@@ -240,8 +238,9 @@ async fn realistic_documents_are_accepted_and_masked() {
     let merged = ("yaml", format!("defaults: &defaults\n{defaults}{merged}"));
     let documents = ["json", "yaml", "toml", "properties"].map(|it| (it, shapes::routes(it, 5000)));
     for (kind, content) in documents.into_iter().chain([merged]) {
-        node.publish("G", "routes", kind, &content).await;
-        let path = node.as_admin("/quorate/v1/configs/view?group=G&dataId=routes");
+        let data_id = if kind == "properties" { "plain" } else { "routes" };
+        node.publish("G", data_id, kind, &content).await;
+        let path = node.as_admin(&format!("/quorate/v1/configs/view?group=G&dataId={data_id}"));
         let (_, view) = node.send(&path, "").await;
         assert!(view.contains("route-499"), "{view:.500}");
     }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use serde_saphyr::granit_parser::{Event, Parser};
+use serde_saphyr::granit_parser::{Event, Parser, Tag};
 
 use super::bounded_json::{JsonContainer, ParseLimit, RAW_VALUE_KEY, STRING_BYTES};
 
@@ -79,8 +79,14 @@ impl YamlMeter {
         self.bytes += cost.copies + if self.output == YamlOutput::Tree { cost.tree } else { 0 };
     }
 
-    fn start(&mut self, anchor: usize, container: JsonContainer, next: YamlRole) {
-        let cost = YamlCost { values: 1, ..YamlCost::default() };
+    fn start(
+        &mut self,
+        anchor: usize,
+        tag: Option<&Tag>,
+        container: JsonContainer,
+        next: YamlRole,
+    ) {
+        let cost = YamlCost { values: 1, text: tag_bytes(tag), ..YamlCost::default() };
         self.count(cost);
         self.open.push(OpenCollection { anchor, container, next, cost });
     }
@@ -111,7 +117,8 @@ impl YamlMeter {
             YamlRole::Key => {
                 added.tree = parent.container.grow();
                 // To find duplicates, the deserializer keeps the keys until the mapping ends.
-                self.bytes += added.tree;
+                self.bytes +=
+                    added.tree + if self.output == YamlOutput::Tree { 0 } else { cost.text };
                 parent.next = follower;
             }
             YamlRole::Value | YamlRole::Merged => parent.next = YamlRole::Key,
@@ -127,7 +134,7 @@ impl YamlMeter {
             if scalar == RAW_VALUE_KEY || tag.is_some() && is_encoded() {
                 return Err(ParseLimit::ReservedKey);
             }
-            let text = scalar.len();
+            let text = scalar.len() + tag_bytes(tag.as_deref());
             let cost = YamlCost { values: 1, text, tree: text + STRING_BYTES, copies: 0 };
             let is_merge = scalar == "<<" || tag.is_some();
             self.count(cost);
@@ -138,15 +145,20 @@ impl YamlMeter {
             self.count(cost);
             // The alias may stand for a merge key.
             self.complete(0, cost, YamlRole::Merged);
-        } else if let Event::SequenceStart(_, anchor, _) = event {
-            self.start(*anchor, JsonContainer::Array(0), YamlRole::Item);
-        } else if let Event::MappingStart(_, anchor, _) = event {
-            self.start(*anchor, JsonContainer::Object(0), YamlRole::Key);
+        } else if let Event::SequenceStart(_, anchor, tag) = event {
+            self.start(*anchor, tag.as_deref(), JsonContainer::Array(0), YamlRole::Item);
+        } else if let Event::MappingStart(_, anchor, tag) = event {
+            self.start(*anchor, tag.as_deref(), JsonContainer::Object(0), YamlRole::Key);
         } else if matches!(event, Event::SequenceEnd | Event::MappingEnd) {
             self.end();
         }
         Ok(())
     }
+}
+
+/// Returns the size of a tag, which is copied with its value.
+fn tag_bytes(tag: Option<&Tag>) -> usize {
+    tag.map_or(0, |tag| tag.to_string().len() + tag.original_handle().len())
 }
 
 /// Checks that YAML can be deserialized within `memory`, up to its first syntax error. Returns the

@@ -1,7 +1,7 @@
 //! The one concurrency limit for parsing, validating, masking and comparing documents.
 //!
-//! A job runs on a blocking thread, in a slot that allows it a fixed amount of memory. Each
-//! [`WorkClass`] has its own small slots, so ordinary publishes never wait for another class. The
+//! A job runs on a blocking thread, in a slot that allows it a fixed amount of memory. Writes and
+//! drafts have separate small slots, so ordinary publishes never wait for another [`WorkClass`]. The
 //! classes take turns in the one large slot. All slots together have 256 MiB.
 
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(crate) static WORK_QUEUE: WorkQueue = WorkQueue::new();
 pub(crate) enum WorkClass {
     /// A request on a route that needs a write permission.
     Write,
-    /// A masked view, search or diff.
+    /// A masked view, search or diff. It always runs in the large slot.
     Query,
     /// A check of unpublished content, which any user may request.
     Draft,
@@ -107,7 +107,7 @@ impl WorkSlot {
 /// The slots, and the jobs that wait for them.
 pub(crate) struct WorkQueue {
     write: ClassLanes,
-    query: ClassLanes,
+    query: WorkLane,
     draft: ClassLanes,
     large: Semaphore,
 }
@@ -115,18 +115,10 @@ pub(crate) struct WorkQueue {
 impl WorkQueue {
     const fn new() -> Self {
         Self {
-            write: ClassLanes { small: WorkLane::new(10_000, 2), large: WorkLane::new(256, 1) },
-            query: ClassLanes { small: WorkLane::new(256, 1), large: WorkLane::new(256, 1) },
+            write: ClassLanes { small: WorkLane::new(10_000, 3), large: WorkLane::new(256, 1) },
+            query: WorkLane::new(256, 1),
             draft: ClassLanes { small: WorkLane::new(64, 1), large: WorkLane::new(64, 1) },
             large: Semaphore::const_new(1),
-        }
-    }
-
-    const fn lanes(&self, class: WorkClass) -> &ClassLanes {
-        match class {
-            WorkClass::Write => &self.write,
-            WorkClass::Query => &self.query,
-            WorkClass::Draft => &self.draft,
         }
     }
 
@@ -137,9 +129,13 @@ impl WorkQueue {
         input_bytes: usize,
         memory: usize,
     ) -> Result<WorkSlot, WorkError> {
-        let ClassLanes { small, large } = self.lanes(class);
-        let (lane, shared) =
-            if memory <= SMALL_MEMORY { (small, None) } else { (large, Some(&self.large)) };
+        let (lane, shared) = match (class, memory <= SMALL_MEMORY) {
+            (WorkClass::Write, true) => (&self.write.small, None),
+            (WorkClass::Draft, true) => (&self.draft.small, None),
+            (WorkClass::Write, false) => (&self.write.large, Some(&self.large)),
+            (WorkClass::Draft, false) => (&self.draft.large, Some(&self.large)),
+            (WorkClass::Query, _) => (&self.query, Some(&self.large)),
+        };
         lane.enter(input_bytes, shared).await
     }
 

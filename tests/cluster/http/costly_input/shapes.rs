@@ -36,6 +36,11 @@ pub(super) fn drafts() -> Vec<(&'static str, String, &'static str)> {
         ("yaml", copied_yaml(|_| "{<<: ".to_owned(), "}", 20_000), "192 MiB"),
         ("yaml", copied_yaml(|_| "{? ".to_owned(), ": 0}", 20_000), "192 MiB"),
         ("yaml", copied_yaml(|n| format!("&a{n} ["), "]", 20_000), "192 MiB"),
+        (
+            "yaml",
+            format!("[&a !{} x, &b [{}]]", "t".repeat(100_000), "*a,".repeat(5000)),
+            "192 MiB",
+        ),
         ("xml", format!("<a xmlns:p='{}'{attributes}/>", "u".repeat(1 << 20)), "2048 bytes"),
         ("xml", "<!DOCTYPE a [<!ENTITY e 'x'>]><a>&e;</a>".to_owned(), "not allowed"),
     ]

@@ -106,10 +106,7 @@ pub(crate) async fn create(
         let cause = ProposeError::TooLarge { bytes: contents.len(), limit: MAX_CONTENT_BYTES };
         return Err(OperationError::Propose { subject, cause }.into());
     }
-    let started = Instant::now();
     atomic_changes::check(node, &items).await?;
-    // The deadline is meant for consensus, not for the wait in the work queue.
-    let deadline = deadline + started.elapsed();
     let decide = |state: &State| -> Result<_, RolloutError> {
         let mut rollout = draft(node, state, &request, &items)?;
         if let Some(earlier) = find_earlier(state, &rollout)? {

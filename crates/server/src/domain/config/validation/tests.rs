@@ -243,7 +243,7 @@ fn violations_match_those_of_unmetered_validator() {
         json!({"$id": "https://example.invalid/s#", "unevaluatedItems": false}),
         json!({"$schema": draft7, "items": [true], "additionalItems": false}),
         json!({"$schema": draft7, "$id": "#root", "contentMediaType": "application/json"}),
-        json!({"$ref": draft7}),
+        json!({"$schema": draft7, "$ref": draft7}),
         json!({"$ref": "https://json-schema.org/draft/2020-12/schema", "unevaluatedProperties": false}),
     ] {
         let plain = jsonschema::validator_for(&schema).unwrap();

@@ -14,10 +14,12 @@ from writer import INTERVALS
 
 DIVERGENCE = re.compile("diverge|state hash", re.IGNORECASE)
 REBALANCE_SECONDS = 300
-# Limits per application and minute without a quorum. An application has two gRPC connections, and
-# each may try every node twice. An idle 1.x application sends about 60 packets with data.
-MAX_CONNECTS_PER_MINUTE = 12
-MAX_HTTP_PACKETS_PER_MINUTE = 240
+# Without a quorum, an application first searches for a better node: each of its two gRPC connections
+# may try each node about six times. In the last third of the fault, it must have settled.
+MAX_SEARCH_CONNECTS = 40
+MAX_SETTLED_CONNECTS = 3
+# An idle 1.x application sends about one packet with data per second.
+MAX_HTTP_PACKETS_PER_SECOND = 4
 MARKER_PORTS = itertools.count(30000)
 
 
@@ -87,6 +89,7 @@ def served_without_quorum(fleet: Fleet, keys: list[str], seconds: float) -> None
 
     running = [node for node in fleet.cluster.nodes if node.is_running()]
     started = timeline.elapsed()
+    totals = [Counter[str]()]
     with ExitStack() as stack:
         for node in running:
             # Rules without a target only count.
@@ -96,13 +99,16 @@ def served_without_quorum(fleet: Fleet, keys: list[str], seconds: float) -> None
         for number, key in enumerate(keys, 1):
             time.sleep(max(0, started + seconds * number / len(keys) - timeline.elapsed()))
             timeline.expect("not-served", "fleet", 15, lambda: unserved(key))
-        packets = sum((node.matched_packets() for node in running), Counter[str]())
-    minutes = (timeline.elapsed() - started) / 60
-    counts = {app: packets[app.ip] for app in fleet.apps}
-    timeline.log(f"new gRPC connections, or HTTP packets for 1.x, in {minutes:.1f} min: {counts}")
-    for app, count in counts.items():
-        if count > minutes * (MAX_CONNECTS_PER_MINUTE if app.uses_grpc else MAX_HTTP_PACKETS_PER_MINUTE):
-            timeline.violation("reconnect-loop", app, f"{count} attempts in {minutes:.1f} min")
+            totals.append(sum((node.matched_packets() for node in running), Counter[str]()))
+    counts = {app: [new[app.ip] - old[app.ip] for old, new in itertools.pairwise(totals)] for app in fleet.apps}
+    timeline.log(f"new gRPC connections, or HTTP packets for 1.x, per {seconds / len(keys):.0f} s: {counts}")
+    for app, series in counts.items():
+        if app.uses_grpc:
+            loops = sum(series) > MAX_SEARCH_CONNECTS or sum(series[-(len(series) // 3) :]) > MAX_SETTLED_CONNECTS
+        else:
+            loops = sum(series) > MAX_HTTP_PACKETS_PER_SECOND * (timeline.elapsed() - started)
+        if loops:
+            timeline.violation("reconnect-loop", app, f"attempts over time: {series}")
 
 
 def rebalanced(fleet: Fleet) -> None:

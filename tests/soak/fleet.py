@@ -21,7 +21,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from cluster import APP_USER, Cluster, Node
+from cluster import APP_USER, CONFIGS, GROUP, Cluster, Node
 from network import GRPC_PORT, HTTP_PORT, RESET, Host, connections
 from writer import INTERVALS, Writer
 
@@ -242,6 +242,13 @@ class Fleet:
         if missing:
             self.timeline.violation("missing-in-view", app, f"service {service} lacks {missing}")
 
+    def _has_dropped_key(self, app: App, key: str) -> bool:
+        """Returns whether a Go application follows `fast`, but is not registered for another key."""
+        if app.sdk != "go" or app.session.configs.get("fast", 0) < self.writer.value("fast") - 1:
+            return False
+        response = self.cluster.nodes[0].call("GET", f"{CONFIGS}/listener", dataId=key, group=GROUP)
+        return response.status == 200 and app.ip not in response.text
+
     def _check(self) -> None:
         for app in self.apps:
             with self._lock:
@@ -258,4 +265,6 @@ class Fleet:
                 superseded = self.writer.superseded_at(key, value)
                 if superseded and self.timeline.healthy_seconds(max(since, superseded)) > CONVERGENCE_SECONDS:
                     detail = f"{key} is {value} instead of {self.writer.value(key)}, {self._locate(app)}"
+                    if self._has_dropped_key(app, key):
+                        detail += "; no node has this listener: see the Go SDK bug in README.md"
                     self.timeline.violation("stale-listener", app, detail)

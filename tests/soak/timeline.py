@@ -1,5 +1,6 @@
 """The run's clock, active faults and violations."""
 
+import os
 import threading
 import time
 import traceback
@@ -84,6 +85,7 @@ class Timeline:
                 return
             active = ", ".join(name for name, _ in self._active)
             faults = f"{self.scenario}: {active or f'no fault for {now - self._healed_at:.0f} s'}"
+            faults += f"; load average {os.getloadavg()[0]:.0f}"
             episode = Violation(check, str(subject), detail, faults, self._stamp(), now, now)
             self._episodes[check, str(subject)] = episode
             self.violations.append(episode)

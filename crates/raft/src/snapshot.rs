@@ -91,6 +91,8 @@ pub struct SnapshotDir {
     /// The log ID of the newest snapshot that this process has fully read or written.
     verified: Mutex<Option<LogId>>,
     failures: Mutex<BuildFailures>,
+    /// Held during a build, which continues if the request that started it is canceled.
+    building: Mutex<()>,
     incoming: AtomicU64,
     /// Set to abort a build in progress.
     stopping: AtomicBool,
@@ -134,6 +136,7 @@ impl SnapshotDir {
             newest: Mutex::default(),
             verified: Mutex::default(),
             failures: Mutex::default(),
+            building: Mutex::default(),
             incoming: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
         })
@@ -324,6 +327,7 @@ impl SnapshotDir {
                 "cannot take a snapshot: no log entry has been applied yet",
             ));
         };
+        let _one_at_a_time = self.building.lock();
         let path = self.dir.join(file_name(id));
         let temp_path = path.with_extension("tmp");
         let cluster = self.cluster_id.get().copied().unwrap_or_default();

@@ -103,3 +103,15 @@ fn late_build_does_not_replace_newer_snapshot() {
         assert_eq!(newest, Some(log_id(1, current)), "after {index}");
     }
 }
+
+#[test]
+fn concurrent_builds_of_one_snapshot_all_succeed() {
+    let (temp_dir, host) = (tempfile::tempdir().unwrap(), Host::default());
+    let (dir, (state, meta)) = (open_dir(temp_dir.path()), at(5));
+    std::thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| dir.build(&host, &state, meta.clone()).unwrap());
+        }
+    });
+    assert!(open_dir(temp_dir.path()).verify_newest(&host));
+}

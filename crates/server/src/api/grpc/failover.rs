@@ -6,7 +6,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
@@ -37,6 +37,9 @@ const MAX_DOUBLINGS: u32 = 3;
 const ABSENCE_TOLERANCE: Duration = Duration::from_millis(1500);
 /// Number of returns after which a client is stranded however long its absences were.
 const MAX_RETURNS: u32 = 4;
+/// Maximum age of a connection that replaces one that its client has closed. The Python SDK does
+/// this after a slow reconnect, because its health check has started a second one.
+const REPLACEMENT_AGE: Duration = Duration::from_secs(3);
 /// Time after which an absent client is assumed to have found another node.
 const DEPARTED_AFTER: Duration = Duration::from_secs(20);
 /// Time for which closed connections and rejected addresses are remembered. It covers a connect
@@ -100,8 +103,8 @@ impl RejectionPeriod {
 #[derive(Debug, Default)]
 pub(super) struct GrpcFailover {
     staleness: Option<Staleness>,
-    /// The histories of the open connections, by connection number.
-    open: HashMap<u64, ReturnHistory>,
+    /// The fingerprints and histories of the open connections, by connection number.
+    open: HashMap<u64, (u64, ReturnHistory)>,
     /// The closed connections by fingerprint, oldest first. The connection limit and `FIRST_STAY`
     /// bound their number.
     closed: HashMap<u64, VecDeque<(Instant, ReturnHistory)>>,
@@ -140,9 +143,15 @@ impl GrpcFailover {
             closed.retain(|(at, _)| now < *at + RETENTION);
             !closed.is_empty()
         });
+        let mut abandoned = self.abandoned_histories(all);
         let (known, mut selected) = (std::mem::take(&mut self.open), Vec::new());
         for connection in all {
-            let history = known.get(&connection.number).copied();
+            let mut history = known.get(&connection.number).map(|(_, history)| *history);
+            if now < connection.opened_at + REPLACEMENT_AGE
+                && history.is_none_or(|it| it.returns == 0)
+            {
+                history = abandoned.get_mut(&connection.fingerprint).and_then(Vec::pop).or(history);
+            }
             let history = history.unwrap_or_else(|| self.take_history(connection));
             self.has_stranded_client |= history.stranded.is_some();
             let may_reject = self.rejections.get(&connection.address).is_none_or(|period| {
@@ -153,10 +162,22 @@ impl GrpcFailover {
                 self.closed.entry(connection.fingerprint).or_default().push_back((now, history));
                 selected.push(connection.number);
             } else {
-                self.open.insert(connection.number, history);
+                self.open.insert(connection.number, (connection.fingerprint, history));
             }
         }
         selected
+    }
+
+    /// Returns the histories of the connections that their clients have just closed, by fingerprint.
+    fn abandoned_histories(&self, all: &[OpenConnection]) -> HashMap<u64, Vec<ReturnHistory>> {
+        let numbers: HashSet<u64> = all.iter().map(|it| it.number).collect();
+        let mut abandoned: HashMap<u64, Vec<ReturnHistory>> = HashMap::new();
+        for (number, (fingerprint, history)) in &self.open {
+            if history.returns > 0 && !numbers.contains(number) {
+                abandoned.entry(*fingerprint).or_default().push(*history);
+            }
+        }
+        abandoned
     }
 
     /// Returns the history of a new connection, which continues that of the last one like it.

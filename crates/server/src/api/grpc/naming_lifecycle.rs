@@ -48,7 +48,7 @@ impl DisconnectedClients {
                     *until = now;
                 } else if is_isolated {
                     // The client may have registered with the majority, which this node cannot see.
-                    *until = (now + RECONNECT_GRACE).max(*until);
+                    *until = now + MOVE_GRACE;
                 }
                 !is_over
             });

@@ -8,6 +8,8 @@ struct ModelClient {
     next_attempt: Option<u32>,
     /// The time until the client returns, or `None` if it has another node.
     retry_after: Option<u32>,
+    /// Whether the client replaces its connection 3 s after each return.
+    connects_twice: bool,
     connection: Option<OpenConnection>,
     closed_at: Vec<u32>,
 }
@@ -23,6 +25,9 @@ fn run(staleness: Staleness, clients: &mut [ModelClient], duration: u32) {
         for client in clients.iter_mut().filter(|it| it.next_attempt == Some(time)) {
             number += 1;
             if failover.admit(1, now) {
+                if client.connects_twice && client.connection.is_none() {
+                    client.next_attempt = Some(time + 30);
+                }
                 client.connection =
                     Some(OpenConnection { number, address: 1, fingerprint: 1, opened_at: now });
             } else {
@@ -52,6 +57,13 @@ fn stranded_clients_stay_after_two_reconnects() {
             assert!(client.connection.is_some() && client.closed_at.len() == 2, "{client:?}");
         }
     }
+}
+
+#[test]
+fn stranded_client_stays_after_replacing_its_connection() {
+    let mut clients = [ModelClient { connects_twice: true, ..client(0, Some(65)) }];
+    run(Staleness::Isolated, &mut clients, 2900);
+    assert_eq!(clients[0].closed_at.len(), 2);
 }
 
 #[test]

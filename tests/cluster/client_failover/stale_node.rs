@@ -111,7 +111,13 @@ async fn clients_leave_node_with_stalled_disk() {
     let [leader, stale, _] = roles(&cluster).await;
     assert_clients_leave(&cluster, stale, async {
         std::fs::write(&controls[stale], "HANG").unwrap();
-        write_filler(&cluster, leader).await;
+        // The node keeps applying entries from memory for the first seconds of the stall.
+        wait_until("the node to be stale", READY_TIMEOUT, async || {
+            cluster.client(leader).try_publish(&Key::new("filler"), "x").await.ok()?;
+            let path = "/nacos/v1/cs/configs?dataId=filler&group=G";
+            (cluster.client(stale).get_path(path).await.ok()?.status == 503).then_some(())
+        })
+        .await;
     })
     .await;
     assert!(!cluster.client(stale).is_ready().await);

@@ -50,7 +50,7 @@ const MAX_ADDRESSES: usize = 100_000;
 
 /// The attributes of an open connection.
 #[derive(Debug, Clone, Copy)]
-struct OpenConnection {
+struct TrackedConnection {
     number: u64,
     /// A hash of the address that the client reports, which NAT and load balancers do not change.
     address: u64,
@@ -131,7 +131,12 @@ impl GrpcFailover {
     }
 
     /// Returns the numbers of the connections to close now.
-    fn select(&mut self, staleness: Staleness, all: &[OpenConnection], now: Instant) -> Vec<u64> {
+    fn select(
+        &mut self,
+        staleness: Staleness,
+        all: &[TrackedConnection],
+        now: Instant,
+    ) -> Vec<u64> {
         let is_new_fault = self.staleness != Some(staleness);
         if is_new_fault {
             *self = Self { staleness: Some(staleness), ..Self::default() };
@@ -169,7 +174,7 @@ impl GrpcFailover {
     }
 
     /// Returns the histories of the connections that their clients have just closed, by fingerprint.
-    fn abandoned_histories(&self, all: &[OpenConnection]) -> HashMap<u64, Vec<ReturnHistory>> {
+    fn abandoned_histories(&self, all: &[TrackedConnection]) -> HashMap<u64, Vec<ReturnHistory>> {
         let numbers: HashSet<u64> = all.iter().map(|it| it.number).collect();
         let mut abandoned: HashMap<u64, Vec<ReturnHistory>> = HashMap::new();
         for (number, (fingerprint, history)) in &self.open {
@@ -181,7 +186,7 @@ impl GrpcFailover {
     }
 
     /// Returns the history of a new connection, which continues that of the last one like it.
-    fn take_history(&mut self, connection: &OpenConnection) -> ReturnHistory {
+    fn take_history(&mut self, connection: &TrackedConnection) -> ReturnHistory {
         let earlier = self.closed.get_mut(&connection.fingerprint).and_then(|closed| {
             let count = closed.partition_point(|(at, _)| *at < connection.opened_at);
             closed.remove(count.checked_sub(1)?)
@@ -198,11 +203,11 @@ fn hash(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-fn describe(number: u64, connection: &Connection) -> Option<OpenConnection> {
+fn describe(number: u64, connection: &Connection) -> Option<TrackedConnection> {
     let setup = connection.setup().filter(|_| !connection.is_closing())?;
     // The order of the labels can vary.
     let labels = setup.labels.iter().fold(0, |all, label| all ^ hash(label));
-    Some(OpenConnection {
+    Some(TrackedConnection {
         number,
         address: hash(&setup.client_ip),
         fingerprint: hash((&setup.client_ip, &setup.version, &setup.namespace, labels)),

@@ -10,7 +10,7 @@ struct ModelClient {
     retry_after: Option<u32>,
     /// Whether the client replaces its connection 3 s after each return.
     connects_twice: bool,
-    connection: Option<OpenConnection>,
+    connection: Option<TrackedConnection>,
     closed_at: Vec<u32>,
 }
 
@@ -29,7 +29,7 @@ fn run(staleness: Staleness, clients: &mut [ModelClient], duration: u32) {
                     client.next_attempt = Some(time + 30);
                 }
                 client.connection =
-                    Some(OpenConnection { number, address: 1, fingerprint: 1, opened_at: now });
+                    Some(TrackedConnection { number, address: 1, fingerprint: 1, opened_at: now });
             } else {
                 client.next_attempt = client.retry_after.map(|delay| time + delay);
             }

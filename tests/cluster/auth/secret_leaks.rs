@@ -273,12 +273,12 @@ async fn check_starting_node_never_returns_403(auth_cluster: &mut AuthCluster) {
         client.get_path("/nacos/v1/console/health/liveness").await.ok()
     })
     .await;
-    // An authenticated caller with permission can still read.
-    for (user, status) in [("", 503), ("one", 503), ("dev", 200)] {
+    // Even a caller with permission waits, because the node may have missed writes.
+    for user in ["", "one", "dev"] {
         let token = auth_cluster.token(user);
         let header = [("accessToken", token)];
         let response = client.get_with(&config_path("dev", "a"), &header).await.unwrap();
-        assert_eq!(response.status, status, "{user}: {response:?}");
+        assert_eq!(response.status, 503, "{user}: {response:?}");
         let mut grpc = GrpcClient::connect(auth_cluster.cluster.nodes()[0].grpc()).await.unwrap();
         let key = json!({"dataId": "a", "group": "g", "tenant": "dev"});
         let reply = grpc.request_as(token, "ConfigQueryRequest", &key).await.unwrap();

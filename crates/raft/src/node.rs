@@ -7,7 +7,8 @@
 //!   to them.
 //! - `tasks`, `identity_store`, `readiness`, `notifications`: components that belong to no other
 //!   module.
-//! - `catch_up`, `staleness`, `serving`: when the node starts to serve, and when clients must leave.
+//! - `catch_up`, `staleness`, `stopped_peers`, `serving`: when the node starts to serve, and when
+//!   clients must leave.
 //! - `state_machine`, `clock`: the apply path and the cluster time.
 //! - `compaction`, [`history_retention`]: background maintenance.
 //! - [`status`], [`alarms`], `metrics`, [`connection_limit`]: reports and the connection limit.
@@ -36,6 +37,7 @@ mod staleness;
 pub mod startup;
 pub(crate) mod state_machine;
 pub mod status;
+mod stopped_peers;
 pub(crate) mod tasks;
 pub(crate) mod timing;
 pub(crate) mod version;

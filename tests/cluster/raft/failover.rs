@@ -7,8 +7,8 @@ use tokio_util::task::TaskTracker;
 
 use crate::config::long_poll::{NOTIFY_TIMEOUT, POLL_TIMEOUT, hold_polls, poll_response};
 use crate::harness::{
-    Cluster, Key, ListenEntry, READY_TIMEOUT, ReadConsistency, TestRng, Writers, assert_holds,
-    timed, wait_until, within,
+    Cluster, Key, ListenEntry, ReadConsistency, TestRng, Writers, assert_holds, timed, wait_until,
+    within,
 };
 
 /// Maximum response time of a write. The server's own deadline is 5 s.
@@ -72,14 +72,9 @@ async fn reads_and_long_polls_work_without_quorum() {
     assert_eq!(stale.status, 503, "{stale:?}");
 
     assert_eq!(client.read(&key).await.as_deref(), Some("before"));
-    // The survivor cannot tell this from a partition, so the client must first try other nodes.
-    assert_eq!(held.remove(0).await.unwrap().unwrap().status, 503);
-    let differs = wait_until("a served poll", READY_TIMEOUT, async || {
-        let response = client.poll(&[ListenEntry::new(&key, "older")], POLL_TIMEOUT).await.unwrap();
-        (response.status != 503).then_some(response)
-    });
-    assert_eq!(differs.await.text(), key.change_line());
-    let mut held = hold_polls(&client, &[ListenEntry::new(&key, "before")]).await;
+    assert!(!held[0].is_finished(), "nothing has changed");
+    let differs = client.poll(&[ListenEntry::new(&key, "older")], POLL_TIMEOUT);
+    assert_eq!(differs.await.unwrap().text(), key.change_line());
 
     cluster.node(leader).start();
     cluster.wait_ready().await;

@@ -5,7 +5,7 @@
 //! neither directly nor through another member is marked unreachable, and its clients move to the
 //! node that they contact next.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -83,6 +83,8 @@ pub(crate) struct InstanceSync {
     /// initial sync, which shows that the cluster kept running while this node was down.
     has_peer_orphans: AtomicBool,
     retained_orphans: AtomicUsize,
+    /// The peers to which a request has timed out since their last response.
+    timed_out: Mutex<BTreeSet<NodeId>>,
     /// The time of the last periodic check. After a process pause, it advances only once this node
     /// has caught up with its peers.
     last_check: watch::Sender<Instant>,
@@ -113,6 +115,7 @@ impl InstanceSync {
             is_synced: AtomicBool::new(false),
             has_peer_orphans: AtomicBool::new(false),
             retained_orphans: AtomicUsize::new(0),
+            timed_out: Mutex::default(),
             last_check: watch::Sender::new(Instant::now()),
             last_pause: Mutex::new(None),
         }
@@ -149,6 +152,11 @@ impl InstanceSync {
     /// unreachable, because removing them would take away too large a share of their service.
     pub(crate) fn retained_orphans(&self) -> usize {
         self.retained_orphans.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a request to a peer has timed out since that peer's last response.
+    pub(crate) fn has_timed_out(&self, id: NodeId) -> bool {
+        self.timed_out.lock().contains(&id)
     }
 
     pub(crate) fn work_assignment(&self) -> WorkAssignment {
@@ -207,6 +215,7 @@ impl InstanceSync {
                 if !is_member {
                     cancel.cancel();
                     self.routes.forget(*id);
+                    self.timed_out.lock().remove(id);
                     registry.mark_unreachable(*id, now);
                 }
                 is_member
@@ -320,6 +329,7 @@ impl InstanceSync {
             let sent_at = Instant::now();
             match self.fetch_changes(id, &mut fetched_from).await {
                 Ok(delta) => {
+                    self.timed_out.lock().remove(&id);
                     last_response = Instant::now();
                     let is_complete = registry.apply_delta(delta, last_response);
                     if is_complete {
@@ -330,6 +340,9 @@ impl InstanceSync {
                 }
                 Err(reason) => {
                     self.routes.forget(id);
+                    if sent_at.elapsed() >= RESPONSE_SLACK {
+                        self.timed_out.lock().insert(id);
+                    }
                     if last_response.elapsed() > UNREACHABLE_AFTER {
                         tracing::debug!(
                             node = format!("{id:016x}"),

@@ -119,7 +119,7 @@ impl NodeState {
             eligibility: EligibilityMonitor::new(&context, &voters, &transfer),
             catch_up: StartupCatchUp::new(&context, &readiness, &read_index, &settings.data_dir)
                 .await,
-            staleness: StalenessMonitor::new(&context, &readiness),
+            staleness: StalenessMonitor::new(&context, &readiness, &instances),
             bootstrapper: Bootstrapper::new(&context, &handshaker),
             prober: MemberProber::new(&context, &handshaker),
             conflicts: ConflictDetector::new(&context, &readiness, &handshaker),

@@ -1,5 +1,6 @@
 //! Detects that this node receives no updates although other nodes do, or may.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,10 +9,13 @@ use quorate_core::time::Revision;
 use super::base_parts::NodeContext;
 use super::readiness::{Readiness, Staleness};
 use super::state_machine::Replica;
+use super::stopped_peers::StoppedPeers;
 use super::tasks::NodeTasks;
+use crate::ephemeral::sync::InstanceSync;
 use crate::membership::handshake::state::Handshakes;
 use crate::membership::handshake_results::PeerStatuses;
 use crate::peer::pool::{ClusterMember, PeerPool};
+use crate::types::NodeId;
 
 /// The delays below count checks rather than time, so that a pause of this process uses none up.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -57,8 +61,9 @@ impl PeerView {
         self.replica.naming.is_synced_with(&members)
     }
 
-    /// Returns whether the voters that this node cannot reach are enough for a quorum.
-    fn is_majority_unreachable(&self) -> bool {
+    /// Returns whether the voters that this node cannot reach, except the `stopped` ones, are enough
+    /// for a quorum.
+    fn is_majority_unreachable(&self, stopped: &BTreeSet<NodeId>) -> bool {
         let (reachable, mut voters) = (self.handshakes.reachable(), self.peers.members());
         voters.retain(|it| it.is_voter);
         // Instance sync counts too, because a handshake needs a new connection and is the first
@@ -66,7 +71,8 @@ impl PeerView {
         let is_reached = |id| {
             id == self.peers.id || reachable.contains(&id) || self.replica.naming.is_reachable(id)
         };
-        voters.iter().filter(|it| !is_reached(it.id)).count() > voters.len() / 2
+        voters.iter().filter(|it| !is_reached(it.id) && !stopped.contains(&it.id)).count()
+            > voters.len() / 2
     }
 }
 
@@ -125,23 +131,47 @@ impl Symptoms {
 pub(super) struct StalenessMonitor {
     readiness: Arc<Readiness>,
     peers: PeerView,
+    stopped: StoppedPeers,
     tasks: Arc<NodeTasks>,
 }
 
 impl StalenessMonitor {
-    pub(super) fn new(context: &NodeContext, readiness: &Arc<Readiness>) -> Self {
+    pub(super) fn new(
+        context: &NodeContext,
+        readiness: &Arc<Readiness>,
+        instances: &Arc<InstanceSync>,
+    ) -> Self {
         let (readiness, tasks) = (Arc::clone(readiness), Arc::clone(&context.tasks));
-        Self { readiness, peers: PeerView::new(context), tasks }
+        Self {
+            readiness,
+            peers: PeerView::new(context),
+            tasks,
+            stopped: StoppedPeers::new(&context.peers, instances),
+        }
     }
 
     pub(super) async fn run(self) {
-        let Self { readiness, peers, tasks } = self;
+        // A simulation has no sockets to probe.
+        let is_needed = || {
+            !self.tasks.host().is_simulated()
+                && self.peers.is_majority_unreachable(&BTreeSet::new())
+        };
+        tokio::select! {
+            biased;
+            () = self.check_periodically() => {}
+            () = self.stopped.watch(is_needed) => {}
+        }
+    }
+
+    async fn check_periodically(&self) {
+        let Self { readiness, peers, stopped, tasks } = self;
         let mut symptoms = Symptoms::default();
         while tasks.sleep(CHECK_INTERVAL).await {
             let has_leader = readiness.has_leader();
             let staleness = symptoms.check(StalenessSample {
                 has_leader,
-                is_majority_unreachable: !readiness.is_leader() && peers.is_majority_unreachable(),
+                is_majority_unreachable: !readiness.is_leader()
+                    && peers.is_majority_unreachable(&stopped.current()),
                 has_all_instances: peers.has_all_instances(),
                 revision: peers.replica.store.revision(),
                 ready_peer_revision: peers.ready_revision(),

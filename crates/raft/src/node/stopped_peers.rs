@@ -1,0 +1,63 @@
+//! Tells peers whose process has stopped from peers that may be running behind a partition.
+//!
+//! A stopped process closes its connections, and its host then refuses new ones on every port. A
+//! firewall can refuse connections too, but it usually covers one port or lets the open connections
+//! time out.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use crate::ephemeral::sync::InstanceSync;
+use crate::peer::pool::{ClusterMember, PeerPool};
+use crate::types::NodeId;
+
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The peers that are known to have stopped.
+pub(super) struct StoppedPeers {
+    peers: Arc<PeerPool>,
+    instances: Arc<InstanceSync>,
+    stopped: Mutex<BTreeSet<NodeId>>,
+}
+
+impl StoppedPeers {
+    pub(super) fn new(peers: &Arc<PeerPool>, instances: &Arc<InstanceSync>) -> Self {
+        let (peers, instances) = (Arc::clone(peers), Arc::clone(instances));
+        Self { peers, instances, stopped: Mutex::default() }
+    }
+
+    pub(super) fn current(&self) -> BTreeSet<NodeId> {
+        self.stopped.lock().clone()
+    }
+
+    /// Probes the peers whenever `is_needed` returns true. Never returns.
+    pub(super) async fn watch(&self, is_needed: impl Fn() -> bool) {
+        loop {
+            sleep(PROBE_INTERVAL).await;
+            let others = if is_needed() { self.peers.others() } else { Vec::new() };
+            let stopped = join_all(others.into_iter().map(|peer| self.probe(peer))).await;
+            *self.stopped.lock() = stopped.into_iter().flatten().collect();
+        }
+    }
+
+    /// Returns the peer's ID if it has stopped.
+    async fn probe(&self, ClusterMember { id, member, .. }: ClusterMember) -> Option<NodeId> {
+        let is_stopped = !self.instances.has_timed_out(id)
+            && is_refused(&self.peers.address_of(id, &member.peer)).await
+            && is_refused(&member.http).await;
+        is_stopped.then_some(id)
+    }
+}
+
+async fn is_refused(address: &str) -> bool {
+    let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+    matches!(connected, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
+}

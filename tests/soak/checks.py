@@ -15,8 +15,8 @@ from writer import INTERVALS
 DIVERGENCE = re.compile("diverge|state hash", re.IGNORECASE)
 REBALANCE_SECONDS = 300
 # Without a quorum, an application first searches for a better node: each of its two gRPC connections
-# may try each node about six times. In the last third of the fault, it must have settled.
-MAX_SEARCH_CONNECTS = 40
+# may try each node ten times. In the last third of the fault, it must have settled.
+MAX_SEARCH_CONNECTS = 60
 MAX_SETTLED_CONNECTS = 3
 # An idle 1.x application sends about one packet with data per second.
 MAX_HTTP_PACKETS_PER_SECOND = 4

@@ -19,6 +19,8 @@ from timeline import Effect
 
 # Outlasts the listeners' deadline and the 45 s after which a failed node's instances are removed.
 SHORT_SECONDS = 60
+# Without a quorum, clients search for a better node for up to 100 s before they settle.
+NO_QUORUM_SECONDS = 140
 # Outlasts every timer. The longest keeps most of a service's instances for 3 minutes.
 LONG_SECONDS = 200
 # The on-disk store is at most 10 s behind the log.
@@ -60,6 +62,12 @@ class Scenario:
         with self.timeline.fault(f"{node} isolated", Effect.STALE_NODE, *effects):
             with self._cut(node, self.cluster.others(node)):
                 time.sleep(seconds)
+
+    @contextmanager
+    def _all_isolated(self) -> Iterator[None]:
+        with self.timeline.fault("all nodes isolated", Effect.NO_QUORUM):
+            with self._cut(self.steady, [self.victim, self.other]), self._cut(self.victim, [self.other]):
+                yield
 
     def _prepare(self, leader: Node | None = None) -> None:
         self.fleet.populate(self.victim)
@@ -119,9 +127,15 @@ class Scenario:
 
     def no_quorum(self) -> None:
         keys = self._create_everywhere()
-        with self.timeline.fault("all nodes isolated", Effect.NO_QUORUM):
-            with self._cut(self.steady, [self.victim, self.other]), self._cut(self.victim, [self.other]):
-                checks.served_without_quorum(self.fleet, keys, self.seconds)
+        with self._all_isolated():
+            checks.served_without_quorum(self.fleet, keys, self.seconds)
+
+    def brief_no_quorum(self) -> None:
+        """Restores the quorum while the clients still search for a better node."""
+        with self._all_isolated():
+            time.sleep(self.rng.uniform(self.seconds / 2, self.seconds))
+        # The grace periods of the clients' old registrations end only now.
+        time.sleep(CONVERGENCE_SECONDS)
 
     def two_down(self) -> None:
         keys = self._create_everywhere()
@@ -265,9 +279,13 @@ _LASTING: dict[str, Callable[[Scenario], None]] = {
     "two-down": Scenario.two_down,
     "broken-link": Scenario.broken_link,
 }
-SHORT = {name: Fault(inject, SHORT_SECONDS) for name, inject in _LASTING.items()}
+SHORT = {
+    name: Fault(inject, NO_QUORUM_SECONDS if name in ("no-quorum", "two-down") else SHORT_SECONDS)
+    for name, inject in _LASTING.items()
+}
 LONG = {f"long-{name}": Fault(inject, LONG_SECONDS) for name, inject in _LASTING.items()}
 LINKS = {
+    "brief-no-quorum": Fault(Scenario.brief_no_quorum, SHORT_SECONDS),
     "one-way-link": Fault(partial(Scenario.broken_link, is_one_way=True), SHORT_SECONDS),
     "broken-leader-link": Fault(partial(Scenario.broken_link, is_to_leader=True), SHORT_SECONDS),
     "one-way-leader-link": Fault(partial(Scenario.broken_link, is_one_way=True, is_to_leader=True), SHORT_SECONDS),
@@ -287,7 +305,7 @@ SECOND_FAULTS = {
 }
 FULL_RESTARTS = {
     "kill-all": Fault(Scenario.kill_all, 10),
-    "restart-alone": Fault(Scenario.restart_alone, SHORT_SECONDS),
+    "restart-alone": Fault(Scenario.restart_alone, NO_QUORUM_SECONDS),
     "rolling-restart": Fault(Scenario.rolling_restart, 120),
 }
 LOST_TAIL = {f"lost-tail-{kind}": Fault(partial(Scenario.lost_tail, kind=kind), 35) for kind in DAMAGE}

@@ -15,7 +15,8 @@ SAMPLE_SECONDS = 5
 MIN_SAMPLES = 20
 # Growth between the last two thirds of a run that counts as noise: a share plus an amount.
 NOISE_SHARE = 0.1
-NOISE = {"memory_mib": 4.0, "descriptors": 3.0, "disk_mib": 6.0}
+# A node has about 10 descriptors fewer while its peers are down.
+NOISE = {"memory_mib": 4.0, "descriptors": 8.0, "disk_mib": 6.0}
 # The history files form a slow sawtooth, so they are compared with a bound instead. Compaction
 # starts at twice the sum of the live history (7 MiB here) and one 32 MiB file.
 MAX_HISTORY_MIB = 100

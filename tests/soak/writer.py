@@ -32,6 +32,7 @@ class Writer:
         self.lock = threading.RLock()
         # For each key, the acknowledged values and their times, in order.
         self._acknowledged: dict[str, list[tuple[int, float]]] = defaultdict(list)
+        self._failed: Node | None = None
         self._due = dict.fromkeys(INTERVALS, 0.0)
         for key in INTERVALS:
             self.write(key)
@@ -64,7 +65,8 @@ class Writer:
         return next(([key] for key in list(self._acknowledged) if self._read(node, key) is None), [])
 
     def _pick(self) -> Node:
-        nodes = self.cluster.nodes
+        """Returns a random ready node. Like an SDK, it tries another node after a failure."""
+        nodes = [node for node in self.cluster.nodes if node is not self._failed]
         return random.choice([node for node in nodes if node.was_ready] or nodes)
 
     def _read(self, node: Node, key: str) -> int | None:
@@ -78,12 +80,14 @@ class Writer:
         return found
 
     def _increase(self, node: Node, key: str) -> bool:
+        self._failed = node
         found = self._read(node, key)
         if found is None:
             return False
         value = max(found, self.value(key)) + 1
         if not node.publish(key, str(value), hashlib.md5(str(found).encode()).hexdigest() if found else ""):
             return False
+        self._failed = None
         self.count += 1
         self.last_acknowledged = self.timeline.now()
         self._acknowledged[key].append((value, self.last_acknowledged))
@@ -100,4 +104,7 @@ class Writer:
                         self.timeline.violation("write-gap", "cluster", f"no write for {MAX_GAP_SECONDS} s")
                     return
                 self._due[key] = self.timeline.now() + interval
-            self.count += node.publish("filler", random.randbytes(FILLER_BYTES // 2).hex())
+            if node.publish("filler", random.randbytes(FILLER_BYTES // 2).hex()):
+                self.count += 1
+            else:
+                self._failed = node

@@ -147,7 +147,8 @@ async fn moved_instances_stay_listed_during_and_after_long_partition() {
 #[tokio::test]
 #[ignore = "long: watches for reconnects, and waits for a heartbeat timeout"]
 async fn clients_settle_on_last_running_node() {
-    let mut cluster = Cluster::start(3).await;
+    // The proxies still accept connections, so the node cannot tell that its peers have stopped.
+    let (mut cluster, _links) = PeerLinks::start(3, &Options::default()).await;
     let client = cluster.client(0).clone();
     publish(&client, "old").await;
     let grpc = Application::grpc(&cluster, &[0, 1, 2], 1);

@@ -114,10 +114,12 @@ async fn open(app: &App, caller: Caller, parts: &Parts) -> Result<Response, Earl
     });
     let mut response = respond(StatusCode::OK, &EVENT_STREAM, "");
     response.headers_mut().insert(&PROXY_BUFFERING, HeaderValue::from_static("no"));
-    attach_stream(
-        &mut response,
-        chunks.take_until(poll.wait(Instant::now() + MAX_STREAM_TIME)).boxed(),
-    );
+    // A node that becomes stale interrupts its polls, before the watch itself reports the reason.
+    let reason = stream::iter([app.node.clone()]).flat_map(|node| {
+        stream::iter(node.staleness().map(|_| Bytes::from(format!(": {}\n\n", WatchEnd::NoLeader))))
+    });
+    let chunks = chunks.take_until(poll.wait(Instant::now() + MAX_STREAM_TIME)).chain(reason);
+    attach_stream(&mut response, chunks.boxed());
     Ok(response)
 }
 

@@ -21,6 +21,8 @@ pub(super) struct Cut {
     pub(super) to_node: Option<usize>,
     /// Those from the process with this ID.
     pub(super) from_process: Option<u32>,
+    /// Limits `from_process` to its connections to the node with this index.
+    pub(super) only_to: Option<usize>,
 }
 
 #[derive(Clone)]
@@ -63,7 +65,8 @@ impl Link {
             }
         });
         loop {
-            let Cut { to_node, from_process } = *self.cut.borrow_and_update();
+            let Cut { to_node, from_process, only_to } = *self.cut.borrow_and_update();
+            let from_process = from_process.filter(|_| only_to.is_none_or(|to| to == self.node));
             let is_source = move || from_process.is_some_and(|id| may_own(id, ports));
             if to_node == Some(self.node) || spawn_blocking(is_source).await? {
                 // Stay silent, like a firewall that drops packets.

@@ -56,7 +56,7 @@ async fn restarted_node_serves_nothing_until_it_has_caught_up() {
     publish(cluster.client(node), "old").await;
     cluster.node(node).stop().await;
     publish(cluster.client(leader), "new").await;
-    links.set(Cut { to_node: Some(node), from_process: None });
+    links.set(Cut { to_node: Some(node), ..Cut::default() });
     cluster.node(node).start();
     assert_serves_nothing(&cluster.nodes()[node]).await;
     links.set(Cut::default());

@@ -41,7 +41,7 @@ async fn assert_clients_leave(
 }
 
 fn isolate(cluster: &Cluster, node: usize) -> Cut {
-    Cut { to_node: Some(node), from_process: Some(cluster.nodes()[node].id()) }
+    Cut { to_node: Some(node), from_process: Some(cluster.nodes()[node].id()), only_to: None }
 }
 
 #[tokio::test]
@@ -60,7 +60,7 @@ async fn old_and_new_clients_leave_isolated_leader() {
 async fn clients_leave_follower_that_peers_cannot_reach() {
     let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
     let [_, stale, _] = roles(&cluster).await;
-    let cut = Cut { to_node: Some(stale), from_process: None };
+    let cut = Cut { to_node: Some(stale), ..Cut::default() };
     assert_clients_leave(&cluster, stale, async { links.set(cut) }).await;
     let path = format!("/nacos/v1/cs/configs?dataId={}&group={}", key().data_id, key().group);
     wait_until_eq(503, async || cluster.client(stale).get_path(&path).await.unwrap().status).await;
@@ -74,6 +74,16 @@ async fn clients_leave_follower_that_cannot_reach_peers() {
     let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
     let [_, stale, _] = roles(&cluster).await;
     let cut = Cut { to_node: None, ..isolate(&cluster, stale) };
+    assert_clients_leave(&cluster, stale, async { links.set(cut) }).await;
+    assert!(!cluster.client(stale).is_ready().await);
+}
+
+#[tokio::test]
+#[ignore = "long: waits for the alarm about a broken link"]
+async fn clients_leave_follower_that_cannot_forward_writes() {
+    let (cluster, links) = PeerLinks::start(3, &Options::default().stable_leader()).await;
+    let [leader, stale, _] = roles(&cluster).await;
+    let cut = Cut { to_node: None, only_to: Some(leader), ..isolate(&cluster, stale) };
     assert_clients_leave(&cluster, stale, async { links.set(cut) }).await;
     assert!(!cluster.client(stale).is_ready().await);
 }

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use quorate_core::time::Revision;
 
+use super::alarms::{AlarmKind, Alarms};
 use super::base_parts::NodeContext;
 use super::readiness::{Readiness, Staleness};
 use super::state_machine::Replica;
 use super::stopped_peers::StoppedPeers;
 use super::tasks::NodeTasks;
 use crate::ephemeral::sync::InstanceSync;
+use crate::membership::current_leader::Leadership;
 use crate::membership::handshake::state::Handshakes;
 use crate::membership::handshake_results::PeerStatuses;
 use crate::peer::pool::{ClusterMember, PeerPool};
@@ -132,6 +134,8 @@ pub(super) struct StalenessMonitor {
     readiness: Arc<Readiness>,
     peers: PeerView,
     stopped: StoppedPeers,
+    leadership: Arc<Leadership>,
+    alarms: Arc<Alarms>,
     tasks: Arc<NodeTasks>,
 }
 
@@ -147,6 +151,8 @@ impl StalenessMonitor {
             peers: PeerView::new(context),
             tasks,
             stopped: StoppedPeers::new(&context.peers, instances),
+            leadership: Arc::clone(&context.leadership),
+            alarms: Arc::clone(&context.alarms),
         }
     }
 
@@ -164,10 +170,14 @@ impl StalenessMonitor {
     }
 
     async fn check_periodically(&self) {
-        let Self { readiness, peers, stopped, tasks } = self;
+        let Self { readiness, peers, stopped, leadership, alarms, tasks } = self;
         let mut symptoms = Symptoms::default();
         while tasks.sleep(CHECK_INTERVAL).await {
-            let has_leader = readiness.has_leader();
+            // A follower that cannot connect to its leader gets updates, but forwards no writes.
+            let link = leadership.current().as_ref().map(|leader| AlarmKind::BrokenLink(leader.id));
+            let is_link_broken =
+                link.is_some_and(|link| alarms.active_by_kind().contains_key(&link));
+            let has_leader = readiness.has_leader() && !is_link_broken;
             let staleness = symptoms.check(StalenessSample {
                 has_leader,
                 is_majority_unreachable: !readiness.is_leader()

@@ -15,7 +15,7 @@ permissions:
 jobs:
   check:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 300
     # The scripts install Debian packages, and the tests create network and mount namespaces.
     container:
       image: rust:1.95-bookworm

@@ -263,9 +263,6 @@ impl Settings {
         };
         let auto_replace = reader.value("auto_replace", units::parse_bool).unwrap_or(true);
         let auto_replace_after = reader.duration("auto_replace_after", 1_000..=86_400_000, 30_000);
-        let history = reader.history();
-        let data_quota_bytes =
-            reader.value("data_quota_bytes", value_parsers::data_quota).flatten();
         reader.require_secret(&peer_listen, cluster_secret.as_ref());
         let auth = initial_auth_mode(reader, peers.len() > 1 && cluster_secret.is_none());
         let first_password_file = reader.value("first_password_file", password_file);
@@ -304,8 +301,8 @@ impl Settings {
             auto_replace,
             auto_replace_after,
             hold_feature_level: reader.value("hold_feature_level", units::parse_bool) == Some(true),
-            history,
-            data_quota_bytes,
+            history: reader.history(),
+            data_quota_bytes: reader.value("data_quota_bytes", value_parsers::data_quota).flatten(),
             ai,
             auth,
             first_password_file,

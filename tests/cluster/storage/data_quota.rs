@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use tokio_util::task::TaskTracker;
 
 use crate::auth::fixture::{AuthCluster, PASSWORD, admin_ok, log_in};
 use crate::harness::{
@@ -21,7 +22,7 @@ fn options() -> Options {
 }
 
 pub(super) async fn gauge(client: &Client, name: &str) -> u64 {
-    client.metric(name).await.unwrap() as u64
+    client.metric(name).await.unwrap().to_string().parse().unwrap()
 }
 
 /// Returns the wrapper that gives a node a memory limit of `bytes`. The kernel limits mapped
@@ -191,7 +192,8 @@ async fn operations_without_growth_continue_over_quota() {
 
     assert_eq!(client.read(&Key::new("large")).await.unwrap().len(), 2 << 20);
     assert_rejected(&client.try_publish(&key, "four").await.unwrap());
-    let poll = tokio::spawn(client.poll(&[ListenEntry::new(&key, "one")], READY_TIMEOUT));
+    let poll =
+        TaskTracker::new().spawn(client.poll(&[ListenEntry::new(&key, "one")], READY_TIMEOUT));
     wait_until_eq(1, || client.held_polls()).await;
     let longer_address = client.with_source_ip([127, 100, 100, 100].into());
     longer_address.publish(&key, "two").await.acknowledged();

@@ -39,7 +39,7 @@ async fn wait(node: &Node, description: &str, holds: impl AsyncFn(&Client) -> bo
 }
 
 async fn wait_for_metric(node: &Node, name: &str, minimum: u64) {
-    wait(node, name, async |it| it.metric(name).await.is_ok_and(|it| it as u64 >= minimum)).await;
+    wait(node, name, async |it| it.metric(name).await.is_ok_and(|it| it >= minimum as f64)).await;
 }
 
 async fn wait_rebuilt(node: &Node, since: SystemTime) {

@@ -84,11 +84,7 @@ fn gauge_values(inner: &NodeState) -> Vec<(&'static str, &'static str, i64)> {
     let is_leader = metrics.state == ServerState::Leader && has_majority;
     let usage = context.replica.store.with_state(|state| context.peers.local.quota.usage(state));
     vec![
-        (
-            "quorate_data_bytes",
-            "Size of the data that counts against the quota",
-            int(usage.used_bytes),
-        ),
+        ("quorate_data_bytes", "Data size that counts against the quota", int(usage.used_bytes)),
         ("quorate_data_quota_bytes", "Lowest data quota among the voters", int(usage.quota_bytes)),
         (
             "quorate_raft_is_leader",

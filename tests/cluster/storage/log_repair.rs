@@ -160,6 +160,31 @@ async fn cluster_waits_for_operator_when_every_copy_is_damaged() {
 }
 
 #[tokio::test]
+async fn entries_before_corruption_survive_when_all_logs_are_corrupt() {
+    let mut cluster = Cluster::start_with(3, &Options::default().long_write_deadline()).await;
+    let before = publish(&cluster, 0, "before the corruption").await;
+    for at in 0..6 {
+        let content = at.to_string().repeat(2000);
+        cluster.client(at % 3).publish(&Key::new("later"), &content).await.acknowledged();
+    }
+    cluster.wait_converged().await;
+    cluster.kill_all();
+    for node in cluster.nodes() {
+        let (path, mut bytes, end) = end_of_log(&node.data_dir());
+        bytes[end - 10_000] ^= 1;
+        fs::write(path, bytes).unwrap();
+    }
+    cluster.start_all();
+    assert_no_leader(&cluster).await;
+    cluster.kill_all();
+    for node in cluster.nodes() {
+        fs::remove_file(node.data_dir().join("log.watermark")).unwrap();
+    }
+    cluster.start_all();
+    assert_repaired(&cluster, &before).await;
+}
+
+#[tokio::test]
 async fn only_voter_reports_lost_entries_and_rejects_missing_log() {
     let mut cluster = Cluster::start_standalone(&Options::default()).await;
     let data = cluster.nodes()[0].data_dir();

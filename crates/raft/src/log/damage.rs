@@ -80,12 +80,19 @@ pub(crate) fn open_checked(
     };
     let (store, handle) = match opened {
         Err(error @ LogError::Corrupt { .. }) if record.has_peers && owner.is_member => {
-            tracing::error!(%error, "replacing the Raft log from the other members");
+            tracing::error!(%error, "repairing the Raft log from the other members");
             // Save the floor first, because the new log shows no sign of the damage.
             record.raise_floor(floor);
             save(record)?;
-            set_segments_aside(host, &dir)?;
-            open()?
+            cut_at_corruption(host, &dir, &error)?;
+            match open() {
+                // The rest is unusable too, for example because the record of a purge was cut off.
+                Err(LogError::Corrupt { .. }) => {
+                    set_aside(host, &dir, |_| true)?;
+                    open()?
+                }
+                opened => opened?,
+            }
         }
         opened => opened?,
     };
@@ -102,13 +109,31 @@ pub(crate) fn open_checked(
     Ok(CheckedLog { store, handle, watermark, permanent_loss })
 }
 
-/// Moves the segments into [`DAMAGED_DIR`]. An interrupted move leaves a log that is still corrupt
+/// Removes a corrupt record and everything after it. The earlier entries stay, because the other
+/// copies of them may be damaged too.
+fn cut_at_corruption(host: &Host, dir: &Path, error: &LogError) -> Result<(), LogError> {
+    use LogCorruption::{InvalidRecord, InvalidRecordInOlderSegment};
+    let LogError::Corrupt { path, offset, reason } = error else { return Ok(()) };
+    if !matches!(reason, InvalidRecord | InvalidRecordInOlderSegment) {
+        return set_aside(host, dir, |segment| segment >= path.as_path());
+    }
+    set_aside(host, dir, |segment| segment > path.as_path())?;
+    let copy = dir.join(DAMAGED_DIR).join(path.file_name().unwrap_or_default());
+    if let Err(error) = fs::copy(path, copy.with_extension("uncut")) {
+        tracing::warn!(%error, "failed to keep a copy of the corrupt segment");
+    }
+    let file = fs::File::options().read(true).write(true).open(path);
+    file.and_then(|file| file.set_len(*offset).and_then(|()| host.sync(&file)))
+        .map_err(|e| LogError::io(path, "truncate", e))
+}
+
+/// Moves some segments into [`DAMAGED_DIR`]. An interrupted move leaves a log that is still corrupt
 /// or ends early, and the next start handles both.
-fn set_segments_aside(host: &Host, dir: &Path) -> Result<(), LogError> {
+fn set_aside(host: &Host, dir: &Path, selects: impl Fn(&Path) -> bool) -> Result<(), LogError> {
     let aside = dir.join(DAMAGED_DIR);
     let wrap = |e| LogError::io(&aside, "move the damaged segments to", e);
     fs::create_dir_all(&aside).map_err(wrap)?;
-    for path in segment::paths(dir)?.iter().rev() {
+    for path in segment::paths(dir)?.iter().rev().filter(|path| selects(path)) {
         host.rename(path, &aside.join(path.file_name().unwrap_or_default())).map_err(wrap)?;
     }
     host.sync_dir(&aside).map_err(wrap)

@@ -269,7 +269,10 @@ impl SledTree {
     ) -> Result<(), StorageError> {
         let mut rows = self.rows.lock();
         let row = rows.cipher.encrypt(entry, row)?;
-        rows::put(batch, &mut rows.totals, entry, Some(&*row), None)
+        // The row is new, but the read matters: sled frees replaced nodes and I/O buffers only every
+        // so many calls, and a batch is one call. Without it, memory grows by over 1 KiB per row.
+        let old = rows.db.get(entry)?;
+        rows::put(batch, &mut rows.totals, entry, Some(&*row), old.as_deref())
     }
 
     /// Buffers a history entry during a rebuild. Returns whether the buffer was written.

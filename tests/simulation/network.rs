@@ -442,7 +442,7 @@ impl FrameDelivery {
                 "call {} n{from}>n{to} {} bytes {:08x}",
                 wire.number,
                 bytes.len(),
-                digest(bytes)
+                digest(bytes, wire.world.dir.path())
             );
             let is_duplicated = wire.method == "Forward" && network.should_duplicate(from, to);
             if is_duplicated && let Some(data) = part.data() {

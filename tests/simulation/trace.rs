@@ -73,10 +73,16 @@ impl Trace {
     }
 }
 
-/// Returns a short hash of `bytes` for use in a trace line.
-pub(crate) fn digest(bytes: &[u8]) -> u64 {
+/// Returns a short hash of `bytes` for use in a trace line. Leaves out the name of the run's
+/// directory, which differs between runs and appears in the paths of a key report.
+pub(crate) fn digest(bytes: &[u8], dir: &std::path::Path) -> u64 {
     let mut hasher = DefaultHasher::new();
-    hasher.write(bytes);
+    let (name, mut start) = (dir.as_os_str().as_encoded_bytes(), 0);
+    for at in memchr::memmem::find_iter(bytes, name) {
+        hasher.write(&bytes[start..at]);
+        start = at + name.len();
+    }
+    hasher.write(&bytes[start..]);
     hasher.finish() & 0xffff_ffff
 }
 

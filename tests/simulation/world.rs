@@ -62,7 +62,7 @@ pub(crate) struct World {
     slots: Vec<NodeSlot>,
     scheduler: Arc<Scheduler>,
     failure: Mutex<Option<String>>,
-    _dir: TempDir,
+    pub(crate) dir: TempDir,
 }
 
 struct NodeSlot {
@@ -132,7 +132,7 @@ impl World {
                 slots,
                 scheduler,
                 failure: Mutex::new(None),
-                _dir: dir,
+                dir,
                 plan,
             }
         })

@@ -42,6 +42,10 @@ pub(super) struct OrphanedSets {
     pub(super) is_settled: bool,
     /// Each orphaned set, with the milliseconds since its owner became unreachable.
     pub(super) sets: Vec<(SetId, u64)>,
+    /// The sets whose owner the responding node still counts as reachable. Absent in earlier
+    /// releases.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) live: Vec<SetId>,
     /// The milliseconds for which the responding node still removes no instance, because it has
     /// been in a minority. Absent in earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]

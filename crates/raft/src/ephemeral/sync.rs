@@ -357,6 +357,7 @@ impl InstanceSync {
                             .checked_sub(LONG_POLL_TIMEOUT + RESPONSE_SLACK + UNREACHABLE_AFTER)
                             .unwrap_or(now);
                         registry.mark_unreachable(id, last_response.max(earliest));
+                        fetched_from = None;
                     }
                     sleep_until(sent_at + RETRY_DELAY).await;
                 }
@@ -373,8 +374,8 @@ impl InstanceSync {
     ) -> Result<Delta, InstanceSyncError> {
         self.routes.select(id).await?;
         let known = self.registry.synced_version(id);
-        // Fetch the peer's orphaned sets at first contact and after each restart of the peer, whose
-        // cache file may have sets that this node missed.
+        // Fetch the peer's orphaned sets at first contact, and after each outage or restart of the
+        // peer, which may have sets that this node missed.
         if fetched_from.is_none_or(|fetched_from| fetched_from < known.set) {
             *fetched_from = self.fetch_orphaned_sets(id).await.ok().flatten();
         }
@@ -389,14 +390,17 @@ impl InstanceSync {
         let request = SyncRequest::Orphans { own: self.registry.local_set() };
         let orphaned = self.routes.send(id, &request).await?;
         let orphaned = serde_json::from_slice(&orphaned)?;
-        let OrphanedSets { own, is_settled, sets, retained_ms } = orphaned;
+        let OrphanedSets { own, is_settled, sets, live, retained_ms } = orphaned;
         if let Some(retained_ms) = retained_ms.filter(|_| !self.is_settled()) {
             // This node's start may end an outage, during which no client could change its owner.
             let retained_for = Duration::from_millis(retained_ms).min(ORPHAN_GRACE);
             self.registry.retain_until(Instant::now() + retained_for);
         }
         let retains_all = !self.registry.retained_for(Instant::now()).is_zero();
-        for (set, orphaned_ms) in sets {
+        // The owner of a live set may have failed a moment ago, before this node could reach it.
+        let unreached = live.into_iter().filter(|set| !self.registry.is_reachable(set.node));
+        let unreached: Vec<_> = unreached.map(|set| (set, 0)).collect();
+        for (set, orphaned_ms) in sets.into_iter().chain(unreached) {
             if !retains_all && Duration::from_millis(orphaned_ms) >= MAX_ORPHAN_RETENTION {
                 // A minority kept this set, which the majority has already removed.
                 continue;
@@ -435,12 +439,14 @@ impl InstanceSync {
                 let ago = |since: Instant| since.elapsed().as_millis();
                 let ago = |since| u64::try_from(ago(since)).unwrap_or(u64::MAX);
                 let known = registry.peer_sets().into_iter();
+                let live = known.clone().filter(|it| it.1.is_none()).map(|it| it.0).collect();
                 let sets = known.filter_map(|(set, since)| Some((set, ago(since?)))).collect();
                 let is_settled = *self.initial_sync.borrow();
                 let orphaned = serde_json::to_vec(&OrphanedSets {
                     own: registry.local_set(),
                     is_settled,
                     sets,
+                    live,
                     retained_ms: registry.retained_for(Instant::now()).as_millis().try_into().ok(),
                 });
                 return Ok(Bytes::from(orphaned?));

@@ -38,6 +38,12 @@ pub enum StartError {
     /// The log cannot be read.
     #[error(transparent)]
     Log(#[from] LogError),
+    /// The log is corrupt, and the node knows no peer that could repair it.
+    #[error(
+        "{0}; if the cluster has other voters, list them in `peers` so that they repair the log. \
+         Otherwise, restore a backup"
+    )]
+    Unrepairable(LogError),
     /// A file's encryption key is missing or wrong, or the file was modified.
     #[error(transparent)]
     Encryption(#[from] EncryptionError),
@@ -154,7 +160,11 @@ pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
     let cache_bytes = log_options.cache_bytes.min(segment_bytes);
     let log_options = LogOptions { cache_bytes, ..log_options };
     let owner = log_owner(settings, &identity);
-    let checked = open_checked(&settings.host, &settings.data_dir, owner, &log_options)?;
+    let checked = open_checked(&settings.host, &settings.data_dir, owner, &log_options);
+    let checked = checked.map_err(|error| {
+        let is_corrupt = matches!(error, LogError::Corrupt { .. });
+        if is_corrupt { StartError::Unrepairable(error) } else { error.into() }
+    })?;
     let snapshot_dir = settings.data_dir.join("snapshot");
     let snapshots = SnapshotDir::open(&snapshot_dir, Arc::clone(&cluster))
         .map_err(io_error("open the snapshot directory"))?

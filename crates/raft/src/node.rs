@@ -290,8 +290,8 @@ impl Node {
 
     /// Returns whether a release with access control created this data directory. If not, the
     /// cluster does not count as new when access control is initialized.
-    pub async fn was_created_with_auth(&self) -> bool {
-        self.inner.context.identity.was_created_with_auth().await
+    pub fn was_created_with_auth(&self) -> bool {
+        self.inner.context.identity.was_created_with_auth()
     }
 
     /// Waits until the cluster reaches a feature level, and returns whether it did by the deadline.

@@ -167,7 +167,7 @@ impl Bootstrapper {
     }
 
     async fn step(&self) -> BootstrapStep {
-        if let Some(target) = self.identity.join_target().await {
+        if let Some(target) = self.identity.join_target() {
             return self.find_join_target(&target).await;
         }
         let LocalNode { peers, join_only, member: me, .. } = &*self.local;

@@ -184,7 +184,7 @@ impl ConflictDetector {
     /// Blocks client requests at startup if this is a single-node cluster whose `peers` setting has
     /// changed. [`Self::check`] lifts the block once it finds no conflict.
     pub(crate) async fn await_peers(&self) {
-        let known_peers = self.identity.known_peers().await;
+        let known_peers = self.identity.known_peers();
         let is_settled =
             known_peers.is_none_or(|known_peers| known_peers.served == self.local.peers);
         // `is_initialized` returns only after Raft has loaded the membership, so the member count
@@ -243,7 +243,7 @@ impl ConflictDetector {
     /// Records in `node.json` which addresses of the `peers` setting are current members, so that
     /// they are not reported as conflicts after they leave. Returns the updated record.
     async fn update_known_peers(&self, members: &[ClusterMember]) -> KnownPeers {
-        let saved = self.identity.known_peers().await;
+        let saved = self.identity.known_peers();
         let peers = &self.local.peers;
         let are_members: BTreeSet<&String> =
             members.iter().map(|it| &it.member.peer).filter(|it| peers.contains(it)).collect();
@@ -270,7 +270,7 @@ impl ConflictDetector {
     /// Records the current `peers` setting as accepted. From now on, a node of another cluster at
     /// one of its addresses raises an alarm but does not block clients.
     async fn accept_peers(&self) {
-        let mut known_peers = self.identity.known_peers().await.unwrap_or_default();
+        let mut known_peers = self.identity.known_peers().unwrap_or_default();
         known_peers.served.clone_from(&self.local.peers);
         self.save_known_peers(known_peers).await;
     }

@@ -159,9 +159,7 @@ impl Handshaker {
             cluster_id,
             member: Some(member_to_wire(&self.local.member)),
             peers: self.local.peers.clone(),
-            join_only: self.local.join_only
-                || is_leaving
-                || self.identity.join_target().await.is_some(),
+            join_only: self.local.join_only || is_leaving || self.identity.join_target().is_some(),
             is_ready: local_info.is_ready,
             term_starts: self.replica.term_starts.all().iter().map(log_id_to_wire).collect(),
             run: Some(self.local.incarnation_to_wire()),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use super::conflict::ConflictDetector;
@@ -59,6 +60,18 @@ impl MemberProber {
     /// stops. Each response takes effect at once, so an address that times out delays no other
     /// handshake.
     pub(crate) async fn run(self, mut conflicts: ConflictDetector) {
+        // A conflict check can wait for a write to `node.json`. The handshakes must continue
+        // meanwhile, because they tell a node with a stalled disk that it is behind.
+        let check_due = Notify::new();
+        let check_conflicts = async {
+            while self.tasks.run_until_stopped(check_due.notified()).await.is_some() {
+                conflicts.check().await;
+            }
+        };
+        tokio::join!(biased; self.probe_members(&check_due), check_conflicts);
+    }
+
+    async fn probe_members(&self, check_due: &Notify) {
         let mut in_flight = FuturesUnordered::new();
         let (mut pending, mut results) = (BTreeSet::<String>::new(), BTreeMap::new());
         let mut last_round = Instant::now();
@@ -75,7 +88,7 @@ impl MemberProber {
                     results.insert(address, result);
                     self.publish_probes(&results);
                     if pending.is_empty() {
-                        conflicts.check().await;
+                        check_due.notify_one();
                     }
                 }
                 () = self.hello_requested(), if requested.is_none() => {
@@ -90,7 +103,7 @@ impl MemberProber {
                     // handshakes of the previous round are still pending. Otherwise, the check runs
                     // after this round's last response.
                     if addresses.is_empty() || !pending.is_empty() {
-                        conflicts.check().await;
+                        check_due.notify_one();
                     }
                     let idle = addresses.into_iter().filter(|it| pending.insert(it.clone()));
                     in_flight.extend(idle.map(|address| self.handshaker.probe(address)));

@@ -275,8 +275,7 @@ impl Reconciler {
             }
         }
         let mut levels = MemberLevels::last_reported(&self.peers);
-        let is_new =
-            self.replica.store.is_new_cluster() && self.identity.was_created_with_auth().await;
+        let is_new = self.replica.store.is_new_cluster() && self.identity.was_created_with_auth();
         let common = if is_new {
             quorate_core::failpoint::point("first-level");
             // Writes wait for the first level, so a member that has failed must not delay it. The

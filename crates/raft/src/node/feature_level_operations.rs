@@ -44,8 +44,7 @@ impl Node {
         }
         let wait = async {
             // A small cluster of release 0.1 has no level either, but its directories are older.
-            if !identity.was_created_with_auth().await
-                || wait_for_history(peers, replica, deadline).await
+            if !identity.was_created_with_auth() || wait_for_history(peers, replica, deadline).await
             {
                 Ok(())
             } else if log.has_space_for(1) {

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use quorate_core::model::kv::AUTH_LEVEL;
 
 use super::identity::{Identity, IdentityError, JoinTarget, KnownPeers};
@@ -10,7 +11,9 @@ use crate::host::Host;
 
 /// The identity of a running node.
 pub(crate) struct IdentityStore {
-    identity: tokio::sync::Mutex<Identity>,
+    identity: Mutex<Identity>,
+    /// Serializes updates. It is separate from `identity`, so that a stalled disk blocks no reader.
+    updating: tokio::sync::Mutex<()>,
     /// The cluster ID, shared so that other components can read it without locking `identity`.
     cluster: Arc<OnceLock<u64>>,
     host: Host,
@@ -18,7 +21,12 @@ pub(crate) struct IdentityStore {
 
 impl IdentityStore {
     pub(super) fn new(identity: Identity, cluster: Arc<OnceLock<u64>>, host: Host) -> Self {
-        Self { identity: tokio::sync::Mutex::new(identity), cluster, host }
+        Self {
+            identity: Mutex::new(identity),
+            updating: tokio::sync::Mutex::new(()),
+            cluster,
+            host,
+        }
     }
 
     /// Changes the node's identity and persists it.
@@ -26,15 +34,15 @@ impl IdentityStore {
         &self,
         change: impl FnOnce(&mut Identity) -> Result<(), IdentityError> + Send + 'static,
     ) -> Result<(), IdentityError> {
-        let mut identity = self.identity.lock().await;
-        let mut updated = identity.clone();
+        let _updating = self.updating.lock().await;
+        let mut updated = self.identity.lock().clone();
         let written = self.host.run_blocking(move || change(&mut updated).map(|()| updated));
         let written = written.await.map_err(|error| IdentityError::Io {
             op: "write",
             path: PathBuf::from("node.json"),
             source: std::io::Error::other(error),
         })?;
-        *identity = written?;
+        *self.identity.lock() = written?;
         Ok(())
     }
 
@@ -46,28 +54,28 @@ impl IdentityStore {
             None => identity.set_cluster(cluster),
         };
         self.update(set).await?;
-        let stored = self.identity.lock().await.cluster_id().unwrap_or(cluster);
+        let stored = self.identity.lock().cluster_id().unwrap_or(cluster);
         Ok(*self.cluster.get_or_init(|| stored))
     }
 
     /// Returns whether a release with access control created the data directory.
-    pub(crate) async fn was_created_with_auth(&self) -> bool {
-        self.identity.lock().await.created_at_level() >= AUTH_LEVEL
+    pub(crate) fn was_created_with_auth(&self) -> bool {
+        self.identity.lock().created_at_level() >= AUTH_LEVEL
     }
 
     /// Returns the cluster that this node was instructed to join and has not joined yet.
-    pub(crate) async fn join_target(&self) -> Option<JoinTarget> {
-        self.identity.lock().await.target().cloned()
+    pub(crate) fn join_target(&self) -> Option<JoinTarget> {
+        self.identity.lock().target().cloned()
     }
 
     /// Returns the recorded history of the `peers` setting, or `None` if an earlier release ran
     /// here last.
-    pub(crate) async fn known_peers(&self) -> Option<KnownPeers> {
-        self.identity.lock().await.known_peers().cloned()
+    pub(crate) fn known_peers(&self) -> Option<KnownPeers> {
+        self.identity.lock().known_peers().cloned()
     }
 
     /// Returns the directory to which this node's data moves when it joins another cluster.
-    pub(crate) async fn set_aside_dir(&self) -> PathBuf {
-        self.identity.lock().await.set_aside_dir()
+    pub(crate) fn set_aside_dir(&self) -> PathBuf {
+        self.identity.lock().set_aside_dir()
     }
 }

@@ -133,7 +133,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         http: http_settings(&settings),
         backup: settings.backup.clone(),
         ai_settings: settings.ai.clone(),
-        auth: auth_settings(&settings, &node, &metrics).await,
+        auth: auth_settings(&settings, &node, &metrics),
         metrics,
         rollouts: RolloutStatus::register(&mut registry),
         registry: Arc::new(registry),
@@ -420,7 +420,7 @@ fn secret_texts(settings: &Settings) -> Vec<String> {
 
 /// Builds the node-local auth settings. If a key cannot be stored, a temporary one is used, and
 /// users must log in again after a restart.
-async fn auth_settings(settings: &Settings, node: &Node, metrics: &Metrics) -> auth::AuthSettings {
+fn auth_settings(settings: &Settings, node: &Node, metrics: &Metrics) -> auth::AuthSettings {
     let failed = |error: std::io::Error| {
         tracing::warn!(%error, "cannot store a key in the data directory; using a temporary key until restart");
         random_string(43).unwrap_or_default()
@@ -450,7 +450,7 @@ async fn auth_settings(settings: &Settings, node: &Node, metrics: &Metrics) -> a
     auth::AuthSettings {
         is_exposed: settings.is_exposed(),
         waits_for_mode: settings.is_exposed() || settings.auth.is_some(),
-        was_created_with_auth: node.was_created_with_auth().await,
+        was_created_with_auth: node.was_created_with_auth(),
         is_secret_shared: settings.cluster_secret.is_some(),
         secrets: if secrets.is_empty() { vec![own()] } else { secrets },
         operator_key: prepare_data_dir::operator_key(&settings.data_dir).unwrap_or_else(failed),

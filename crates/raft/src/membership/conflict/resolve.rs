@@ -135,7 +135,7 @@ impl ConflictResolver {
             "setting local data aside to join another cluster, as requested by an operator"
         );
         self.restart.cancel();
-        let set_aside_dir = self.identity.set_aside_dir().await;
+        let set_aside_dir = self.identity.set_aside_dir();
         let text = format!(
             "this node's data will be set aside in {}; the node restarts and joins the cluster \
              of {address}",

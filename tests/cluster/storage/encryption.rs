@@ -175,7 +175,8 @@ async fn rotation_is_rejected_until_every_member_has_the_key() {
     let server = format!("http://{}", cluster.client(1).address());
     let command =
         ["encryption", "rotate", "new", "--wait", "--timeout", "60s", "--server", &server];
-    quorate(&command).await.expect_success();
+    let text = quorate(&command).await.expect_success();
+    assert!(text.contains("given-up.0a is never rewritten"), "{text}");
     let text = quorate(&["encryption", "status", "--server", &server]).await.expect_success();
     assert!(text.contains("Active key: new. All files"), "{text}");
     assert!(text.contains("given-up.0a is never rewritten, and uses k1"), "{text}");

@@ -61,14 +61,15 @@ impl EncryptionTask {
                 let request = RotateKey { key_id: id.clone() };
                 let rotated: KeyRotated =
                     server.post_json(&format!("{ROUTE}/rotate"), &request).await?;
-                let progress = if *wait {
-                    wait_until_complete(&server, id, *timeout).await?;
-                    "Every node has rewritten its files"
+                let (progress, leftovers) = if *wait {
+                    let status = wait_until_complete(&server, id, *timeout).await?;
+                    let leftovers = output::escape_control_chars(&describe_leftovers(&status));
+                    ("Every node has rewritten its files", leftovers)
                 } else {
-                    "The nodes now rewrite their files, one at a time"
+                    ("The nodes now rewrite their files, one at a time", String::new())
                 };
                 let text = format!(
-                    "Key {id} is active. {progress}.\n\
+                    "Key {id} is active. {progress}.\n{leftovers}\
                      Remove an old key only when `quorate encryption status` shows that nothing \
                      needs it.\n"
                 );
@@ -131,7 +132,11 @@ fn append(path: &Path, id: &KeyId, line: &str) -> Result<()> {
     Ok(File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?)
 }
 
-async fn wait_until_complete(server: &ApiClient, id: &KeyId, timeout: Duration) -> Result<()> {
+async fn wait_until_complete(
+    server: &ApiClient,
+    id: &KeyId,
+    timeout: Duration,
+) -> Result<EncryptionStatus> {
     let deadline = Instant::now() + timeout;
     loop {
         let status: EncryptionStatus = server
@@ -139,7 +144,7 @@ async fn wait_until_complete(server: &ApiClient, id: &KeyId, timeout: Duration) 
             .await
             .with_context(|| format!("key {id} is active, but the nodes' progress is unknown"))?;
         if status.is_complete && status.active_key.as_deref() == Some(id.as_str()) {
-            return Ok(());
+            return Ok(status);
         }
         if Instant::now() >= deadline {
             bail!(
@@ -156,6 +161,20 @@ async fn wait_until_complete(server: &ApiClient, id: &KeyId, timeout: Duration) 
 fn key_list(keys: &[String], has_plaintext: bool) -> String {
     let names = keys.iter().map(String::as_str).chain(has_plaintext.then_some("(plaintext)"));
     output::or_dash(&names.collect::<Vec<_>>().join(", ")).to_owned()
+}
+
+fn describe_leftovers(status: &EncryptionStatus) -> String {
+    let mut notes = String::new();
+    for node in &status.nodes {
+        for leftover in &node.leftovers {
+            let keys = key_list(&leftover.keys, leftover.has_plaintext);
+            notes.push_str(&format!(
+                "{}: {} is never rewritten, and uses {keys}; delete it when you no longer need it\n",
+                node.address, leftover.path
+            ));
+        }
+    }
+    notes
 }
 
 fn describe(status: &EncryptionStatus) -> String {
@@ -179,14 +198,8 @@ fn describe(status: &EncryptionStatus) -> String {
             node.pending_files.to_string(),
         ]));
         notes.extend(node.error.iter().map(|error| format!("{}: {error}\n", node.address)));
-        for leftover in &node.leftovers {
-            let keys = key_list(&leftover.keys, leftover.has_plaintext);
-            notes.push_str(&format!(
-                "{}: {} is never rewritten, and uses {keys}; delete it when you no longer need it\n",
-                node.address, leftover.path
-            ));
-        }
     }
+    notes.push_str(&describe_leftovers(status));
     if !status.backup_keys.is_empty() || status.has_plaintext_backups {
         let keys = key_list(&status.backup_keys, status.has_plaintext_backups);
         notes.push_str(&format!("Scheduled backups use: {keys}\n"));

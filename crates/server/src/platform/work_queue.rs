@@ -4,11 +4,11 @@
 //! drafts have separate small slots, so ordinary publishes never wait for another [`WorkClass`]. The
 //! classes take turns in the one large slot. All slots together have 256 MiB.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 /// The memory of each of the four small slots.
@@ -61,7 +61,7 @@ impl WorkLane {
     async fn enter(
         &'static self,
         input_bytes: usize,
-        shared: Option<&'static Semaphore>,
+        shared: Option<&'static LargeSlot>,
     ) -> Result<WorkSlot, WorkError> {
         let places = u32::try_from(1 + input_bytes / PLACE_BYTES).unwrap_or(u32::MAX);
         let places = self.places.try_acquire_many(places.min(self.capacity));
@@ -69,10 +69,11 @@ impl WorkLane {
         let acquire = async {
             let _lane = self.running.acquire().await.ok()?;
             let _shared = match shared {
-                Some(shared) => Some(shared.acquire().await.ok()?),
+                Some(shared) => Some(shared.turn.acquire().await.ok()?),
                 None => None,
             };
-            Some(WorkSlot { _lane, _shared })
+            let pool = shared.and_then(|shared| shared.pool.as_ref());
+            Some(WorkSlot { _lane, _shared, pool })
         };
         timeout(MAX_WAIT, acquire).await.ok().flatten().ok_or(WorkError::Overloaded)
     }
@@ -84,10 +85,28 @@ struct ClassLanes {
     large: WorkLane,
 }
 
+struct LargeSlot {
+    turn: Semaphore,
+    /// A pool of one thread, so that each job reuses the memory of the previous one. The allocator
+    /// spreads threads over arenas, and each arena keeps the address space that it has used.
+    pool: LazyLock<Option<Runtime>>,
+}
+
+fn single_thread_pool() -> Option<Runtime> {
+    Builder::new_current_thread()
+        .max_blocking_threads(1)
+        .thread_keep_alive(Duration::MAX)
+        .thread_name("large-work")
+        .build()
+        .inspect_err(|error| tracing::warn!(%error, "cannot reserve a thread for large documents"))
+        .ok()
+}
+
 /// The right to run one job.
 pub(crate) struct WorkSlot {
     _lane: SemaphorePermit<'static>,
     _shared: Option<SemaphorePermit<'static>>,
+    pool: Option<&'static Runtime>,
 }
 
 impl WorkSlot {
@@ -96,8 +115,10 @@ impl WorkSlot {
         self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, WorkError> {
-        let job = spawn_blocking(move || {
-            let _slot = self;
+        let caller = Handle::current();
+        let pool = self.pool.map_or(&caller, Runtime::handle).clone();
+        let job = pool.spawn_blocking(move || {
+            let (_slot, _context) = (self, caller.enter());
             work()
         });
         job.await.map_err(|_| WorkError::Interrupted)
@@ -109,7 +130,7 @@ pub(crate) struct WorkQueue {
     write: ClassLanes,
     query: WorkLane,
     draft: ClassLanes,
-    large: Semaphore,
+    large: LargeSlot,
 }
 
 impl WorkQueue {
@@ -118,7 +139,10 @@ impl WorkQueue {
             write: ClassLanes { small: WorkLane::new(10_000, 3), large: WorkLane::new(256, 1) },
             query: WorkLane::new(256, 1),
             draft: ClassLanes { small: WorkLane::new(64, 1), large: WorkLane::new(64, 1) },
-            large: Semaphore::const_new(1),
+            large: LargeSlot {
+                turn: Semaphore::const_new(1),
+                pool: LazyLock::new(single_thread_pool),
+            },
         }
     }
 

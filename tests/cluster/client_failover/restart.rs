@@ -5,7 +5,7 @@ use std::time::Duration;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 
-use super::application::{Application, LIST, key, publish};
+use super::application::{Application, LIST, key, listed, publish};
 use super::peer_links::{Cut, PeerLinks, roles};
 use crate::harness::{
     Cluster, GrpcClient, Key, ListenEntry, Node, Options, READY_TIMEOUT, ReadConsistency,
@@ -114,4 +114,19 @@ async fn node_restarted_without_quorum_serves_last_state_on_all_protocols() {
     let mut client = GrpcClient::set_up(node.grpc()).await.unwrap();
     assert_eq!(client.query(&key()).await.unwrap().as_deref(), Some("old"));
     Application::http(&cluster, &[0], 8002).wait_for_config("old").await;
+}
+
+#[tokio::test]
+async fn returning_node_lists_instances_of_node_that_just_failed() {
+    let mut cluster = Cluster::start_with(3, &Options::default().stable_leader()).await;
+    let [leader, returning, failing] = roles(&cluster).await;
+    cluster.node(returning).kill();
+    let _app = Application::grpc(&cluster, &[failing], 1);
+    let is_listed = async || listed(cluster.client(leader)).await.contains(&1).then_some(());
+    wait_until("the instance", READY_TIMEOUT, is_listed).await;
+    // The leader counts a paused node as reachable until its request times out.
+    cluster.nodes()[failing].signal("STOP");
+    cluster.node(returning).start();
+    cluster.nodes()[returning].wait_ready().await;
+    assert!(listed(cluster.client(returning)).await.contains(&1));
 }

@@ -5,8 +5,8 @@ use quorate_core::store::{Store, snapshot};
 use quorate_core::time::Timestamp;
 
 use crate::harness::{
-    Cluster, Key, Options, READY_TIMEOUT, ReadConsistency, cluster_command, cluster_status,
-    quorate, wait_until,
+    Cluster, Key, Options, READY_TIMEOUT, ReadConsistency, Writers, cluster_command,
+    cluster_status, quorate, wait_until,
 };
 use crate::storage::corruption::files_under;
 
@@ -101,8 +101,8 @@ async fn snapshot_does_not_overwrite_contradicted_node() {
     check_contradicted_node(Options::small_log(), 90_000).await;
 }
 
-#[tokio::test]
-async fn hash_mismatch_fails_readiness_until_node_is_replaced() {
+/// Returns a cluster whose node 0 is stopped, and has the right log but a wrong state.
+async fn start_with_wrong_state() -> Cluster {
     let options = Options::default().long_write_deadline().with("--auto-replace-after", "2s");
     let mut cluster = Cluster::start_with(3, &options).await;
     cluster.client(0).publish(&Key::new("kept"), "kept").await.acknowledged();
@@ -123,7 +123,25 @@ async fn hash_mismatch_fails_readiness_until_node_is_replaced() {
         .unwrap();
     std::fs::rename(data.join("changed"), path).unwrap();
     std::fs::remove_dir_all(data.join("sled")).unwrap();
+    cluster
+}
 
+#[tokio::test]
+async fn hash_mismatch_is_detected_during_constant_writes() {
+    let mut cluster = start_with_wrong_state().await;
+    let writers = Writers::start(&cluster.clients()[1..], 64);
+    writers.progress(100, READY_TIMEOUT).await;
+    cluster.node(0).start();
+    // The nodes sample their hashes every 4,096 revisions.
+    writers.progress(4096, 4 * READY_TIMEOUT).await;
+    wait_for_alarm(&cluster, 0, "data diverged: this node").await;
+    writers.stop().await.check(cluster.client(1)).await;
+    assert_fenced(&cluster).await;
+}
+
+#[tokio::test]
+async fn hash_mismatch_fails_readiness_until_node_is_replaced() {
+    let mut cluster = start_with_wrong_state().await;
     for _restart in 0..2 {
         cluster.node(0).start();
         assert_fenced(&cluster).await;

@@ -271,7 +271,7 @@ impl Settings {
         let audit = audit_retention(reader);
         let (issuer_authorities, issuer_files) = reader.issuers();
         let oidc_revalidation_interval =
-            reader.duration("issuer_ask_every", 1_000..=86_400_000, 300_000);
+            reader.duration("issuer_revalidate_interval", 1_000..=86_400_000, 300_000);
         let ldap = reader.ldap(&issuer_authorities);
         let stays_ready = reader.value("ready_without_leader", units::parse_bool);
         let log = reader.value("log", log::filter);

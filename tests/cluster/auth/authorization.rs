@@ -346,7 +346,7 @@ async fn observe_mode_records_denials_before_enforcement() {
     }
     assert_eq!(denials.matches("orders/1.0").count(), 1, "expected one denial: {denials}");
     let error = admin_command(&cluster, &["auth", "enforce"]).await.expect_failure();
-    assert!(error.contains("--anyway") && error.contains("orders/1.0: w prod:orders"), "{error}");
+    assert!(error.contains("--force") && error.contains("orders/1.0: w prod:orders"), "{error}");
     let mut grpc = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
     let key = json!({"dataId": "a", "group": "payments", "tenant": "prod"});
     assert_eq!(grpc.request("ConfigQueryRequest", &key).await.unwrap().error_code(), 300);

@@ -83,20 +83,20 @@ async fn standalone_nodes_merge_after_join_command() {
     })
     .await;
 
-    // No data is discarded without `--give-up-data`.
+    // No data is discarded without `--discard-data`.
     let log = cluster.nodes()[1].log();
     let line = log.lines().filter(|line| line.contains("until you choose which data to keep"));
     let line: Vec<_> = line.collect();
     assert_eq!(line.len(), 1, "{log}");
     let mut join = suggested_command(line[0], "join");
-    assert_eq!(join.pop().as_deref(), Some("--give-up-data"));
+    assert_eq!(join.pop().as_deref(), Some("--discard-data"));
     let args: Vec<_> = join.iter().map(String::as_str).collect();
     let error = quorate(&args).await.expect_failure();
-    assert!(error.contains("1 configuration ") && error.contains("--give-up-data"), "{error}");
+    assert!(error.contains("1 configuration ") && error.contains("--discard-data"), "{error}");
 
     let first = cluster.nodes()[0].peer();
     for at in [1, 2] {
-        let output = cluster_command(cluster.client(at), &["join", &first, "--give-up-data"])
+        let output = cluster_command(cluster.client(at), &["join", &first, "--discard-data"])
             .await
             .expect_success();
         assert!(output.contains("set aside in "), "{output}");

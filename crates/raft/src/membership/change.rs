@@ -168,7 +168,7 @@ impl MembershipChanger {
             }
             return ChangeOutcome::Rejected(format!(
                 "the node at {address} belongs to another cluster ({cluster:016x}): to set its \
-                 data aside and join this cluster, run `quorate cluster join {} --give-up-data` \
+                 data aside and join this cluster, run `quorate cluster join {} --discard-data` \
                  on that node; or stop it, move its data directory aside and start it with \
                  --join-only",
                 self.local.member.peer

@@ -88,7 +88,7 @@ fn conflict_alarm(
 ) -> Option<Alarm> {
     let ConflictingPeer { address: best, info: best_peer } =
         conflicting_peers.iter().max_by_key(|it| rank(&it.info))?;
-    let join = command(&format!("join {best} --give-up-data"));
+    let join = command(&format!("join {best} --discard-data"));
     let others: Vec<_> = conflicting_peers.iter().map(|it| it.address.as_str()).collect();
     let others = join_names(&others);
     if is_unresolved {
@@ -107,7 +107,7 @@ fn conflict_alarm(
         let remedy = if rank(local) > rank(best_peer) {
             format!(
                 "to keep this node's data, run `{keep_data}` here and `quorate cluster join \
-                 {my_address} --give-up-data` on the other nodes; to set it aside and join \
+                 {my_address} --discard-data` on the other nodes; to set it aside and join \
                  {best}, run `{join}`"
             )
         } else {
@@ -124,7 +124,7 @@ fn conflict_alarm(
     );
     let remedy = if rank(local) > rank(best_peer) {
         format!(
-            "correct `peers`, or run `quorate cluster join {my_address} --give-up-data` on each \
+            "correct `peers`, or run `quorate cluster join {my_address} --discard-data` on each \
              of those nodes"
         )
     } else {

@@ -56,7 +56,7 @@ pub enum IdentityError {
     )]
     MissingIdentity(PathBuf),
     /// A restore into this directory was interrupted.
-    #[error("{0} contains an interrupted restore: run `quorate restore` again")]
+    #[error("{0} contains an interrupted restore: run `quorate backup restore` again")]
     InterruptedRestore(PathBuf),
 }
 

@@ -57,8 +57,8 @@ impl ClusterCommand {
         let server = ApiClient::open(&self.connect_options)?;
         let change: Received<ChangeBody> = match &self.action {
             ClusterAction::Status => return self.show_status(&server).await,
-            ClusterAction::Join { address, give_up_data, wait } => {
-                let request = Join { address: address.clone(), give_up_data: *give_up_data };
+            ClusterAction::Join { address, discard_data, wait } => {
+                let request = Join { address: address.clone(), give_up_data: *discard_data };
                 let response: Received<ChangeBody> =
                     server.post_json("/quorate/v1/cluster/join", &request).await?;
                 wait_until_joined(&server, response.cluster_id, wait.timeout).await?;

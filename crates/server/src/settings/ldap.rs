@@ -26,7 +26,8 @@ impl SettingsReader {
         let filter = self.value("ldap_filter", filter).unwrap_or_else(|| "(uid={})".to_owned());
         let bind = self.value("ldap_bind", parse_dn);
         let password = self.value("ldap_password_file", password);
-        let revalidation_interval = self.duration("ldap_ask_every", 1_000..=86_400_000, 300_000);
+        let revalidation_interval =
+            self.duration("ldap_revalidate_interval", 1_000..=86_400_000, 300_000);
         let user_attribute =
             self.value(USER_ATTRIBUTE, |text| Ok::<_, Infallible>(text.trim().to_owned()));
         let group_base = self.value("ldap_group_base", parse_dn);
@@ -39,7 +40,7 @@ impl SettingsReader {
             "ldap_filter",
             "ldap_bind",
             "ldap_password_file",
-            "ldap_ask_every",
+            "ldap_revalidate_interval",
             USER_ATTRIBUTE,
             "ldap_group_base",
             "ldap_nested_group_depth",

@@ -22,6 +22,8 @@ const RENAMED: &[(&str, &str, &str)] = &[
     ("election_max", "election-max", "raft_election_max"),
     ("log_keep_bytes", "log-keep-bytes", "raft_log_keep_bytes"),
     ("segment_bytes", "segment-bytes", "raft_segment_bytes"),
+    ("issuer_ask_every", "issuer-ask-every", "issuer_revalidate_interval"),
+    ("ldap_ask_every", "ldap-ask-every", "ldap_revalidate_interval"),
 ];
 
 impl Setting {

@@ -82,7 +82,7 @@ impl ConflictResolver {
         self.handshakes.request_hellos();
         Ok(format!(
             "this node keeps its data and serves clients; to add the other nodes, run `quorate \
-             cluster join {} --give-up-data` on each of them",
+             cluster join {} --discard-data` on each of them",
             self.local.member.peer
         ))
     }
@@ -201,7 +201,7 @@ impl ConflictResolver {
         if !discard_data {
             return reject(format!(
                 "this node has its own data ({} and any other stored data), which it stops \
-                 serving when it joins: pass --give-up-data to set the data aside",
+                 serving when it joins: pass --discard-data to set the data aside",
                 format_config_count(self.handshaker.local_peer_info().configs)
             ));
         }

@@ -62,7 +62,7 @@ fn all_nodes_recommend_the_same_cluster() {
         [peer_info(1, 2, false), peer_info(2, 9, false), peer_info(3, 0, false)];
     let text = advice(&few, &[many.clone(), none.clone()], true);
     assert!(text.contains("b:1 with 9 and c:1 with 0"), "{text}");
-    assert!(text.contains("join b:1, run `q join b:1 --give-up-data`; to keep it, run `q keep`"));
+    assert!(text.contains("join b:1, run `q join b:1 --discard-data`; to keep it, run `q keep`"));
     let text = advice(&many, &[few.clone(), none.clone()], true);
     assert!(text.contains("to keep this node's data, run `q keep`"), "{text}");
     // A ready cluster ranks above one with more configs.
@@ -85,6 +85,6 @@ fn serving_cluster_only_raises_alarm() {
     assert!(text.contains("belong to other clusters (b:1)") && text.contains("join a:1"), "{text}");
     let lost = PeerInfo { is_ready: false, ..local };
     let text = advice(&lost, &[peer_info(2, 0, true)], false);
-    assert!(text.contains("`q join b:1 --give-up-data`"), "{text}");
+    assert!(text.contains("`q join b:1 --discard-data`"), "{text}");
     assert_eq!(advice(&lost, &[], false), "");
 }

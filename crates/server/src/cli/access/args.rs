@@ -43,12 +43,12 @@ pub(in crate::cli) enum AuthCommand {
     #[command(visible_alias = "enable", alias = "on")]
     Enforce {
         /// Enforce even if clients may be locked out
-        #[arg(long, alias = "force")]
-        anyway: bool,
+        #[arg(long, alias = "anyway")]
+        force: bool,
     },
     /// List the requests that were denied, or would be in enforce mode
-    #[command(alias = "denials")]
-    Refusals,
+    #[command(alias = "refusals")]
+    Denials,
     /// Rotate the token signing key; existing tokens stay valid
     RotateKeys,
 }
@@ -63,8 +63,8 @@ impl From<AuthCommand> for AccessAction {
             AuthCommand::Status => list(AccessListing::Status),
             AuthCommand::Off => set_mode(AuthMode::Off, false),
             AuthCommand::Observe => set_mode(AuthMode::Observe, false),
-            AuthCommand::Enforce { anyway } => set_mode(AuthMode::Enforce, anyway),
-            AuthCommand::Refusals => Self::Denials,
+            AuthCommand::Enforce { force } => set_mode(AuthMode::Enforce, force),
+            AuthCommand::Denials => Self::Denials,
             AuthCommand::RotateKeys => {
                 let success = "rotated the token signing key".to_owned();
                 change(AccessChange::RotateKeys, success, String::new())

@@ -62,8 +62,8 @@ pub(crate) enum ClusterAction {
         #[arg(value_name = "HOST:PORT")]
         address: String,
         /// Move the node's current data to a given-up.* directory in its data directory
-        #[arg(long)]
-        give_up_data: bool,
+        #[arg(long, alias = "give-up-data")]
+        discard_data: bool,
         #[command(flatten)]
         wait: CatchUpFlag,
     },

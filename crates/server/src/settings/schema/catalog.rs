@@ -275,7 +275,8 @@ settings! {
             "File with the OIDC client secrets for single sign-on. Each line has an issuer URL, a \
              client ID and a secret. Clients without a line are public clients. Use the same file \
              on every node; it is reloaded when it changes.";
-        "issuer_ask_every" "issuer-ask-every" "QUORATE_ISSUER_ASK_EVERY" "DURATION" "5m"
+        "issuer_revalidate_interval" "issuer-revalidate-interval"
+        "QUORATE_ISSUER_REVALIDATE_INTERVAL" "DURATION" "5m"
             "Interval for revalidating single sign-on users with their OIDC provider, 1s to 24h. \
              A removed user loses access within this time. Keep it below the provider's session \
              idle timeout (30 minutes in Keycloak), or sessions end at the first check.";
@@ -309,7 +310,8 @@ settings! {
         "ldap_password_file" "ldap-password-file" "QUORATE_LDAP_PASSWORD_FILE" "FILE" "none"
             "File with the password of ldap_bind. Changes apply without a restart."
             nacos "nacos.core.auth.ldap.password";
-        "ldap_ask_every" "ldap-ask-every" "QUORATE_LDAP_ASK_EVERY" "DURATION" "5m"
+        "ldap_revalidate_interval" "ldap-revalidate-interval"
+        "QUORATE_LDAP_REVALIDATE_INTERVAL" "DURATION" "5m"
             "Interval for revalidating LDAP users, 1s to 24h. Deleted, locked and disabled users \
              lose access within this time.";
     }

@@ -100,7 +100,10 @@ export function BackupPage(): JSX.Element {
       <Card title={t("backupRestore")}>
         <Snippet label={t("backupVerifyStep")} text={`quorate check ${name}`} />
         <p>{t("backupRestoreStep")}</p>
-        <Snippet label={t("backupRestoreCommand")} text={`quorate restore ${name} --data-dir /var/lib/quorate`} />
+        <Snippet
+          label={t("backupRestoreCommand")}
+          text={`quorate backup restore ${name} --data-dir /var/lib/quorate`}
+        />
       </Card>
     </Page>
   );

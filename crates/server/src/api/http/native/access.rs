@@ -328,7 +328,7 @@ async fn check_safe_to_enforce(app: &App) -> Result<(), AccessChangeError> {
         return Ok(());
     }
     let rejection =
-        |reason: &str| Err(AccessChangeError::Invalid(format!("{reason}, or pass --anyway")));
+        |reason: &str| Err(AccessChangeError::Invalid(format!("{reason}, or pass --force")));
     if auth_state == AuthState::Off {
         return rejection(
             "enforcing now may lock out clients; run `quorate auth observe` for a while first to \
@@ -356,10 +356,10 @@ async fn check_safe_to_enforce(app: &App) -> Result<(), AccessChangeError> {
         text.push_str(&format!("\n  {}: {action} {resource}, last at {last}", actor.trim()));
     }
     if let Some(more) = recent.len().checked_sub(MAX_LISTED_DENIALS).filter(|more| *more > 0) {
-        text.push_str(&format!("\n  and {more} more; see `quorate auth refusals`"));
+        text.push_str(&format!("\n  and {more} more; see `quorate auth denials`"));
     }
     Err(AccessChangeError::Invalid(format!(
-        "{text}\ngrant the missing permissions, then pass --anyway (these records remain for 24 \
+        "{text}\ngrant the missing permissions, then pass --force (these records remain for 24 \
          hours)"
     )))
 }

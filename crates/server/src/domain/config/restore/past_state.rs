@@ -18,7 +18,7 @@ use crate::codec::date::iso8601;
 use crate::domain::config::history;
 use crate::domain::query_snapshot::QuerySnapshot;
 
-/// The least amount by which `quorate restore` raises the revision by default.
+/// The least amount by which `quorate backup restore` raises the revision by default.
 const MIN_CLUSTER_RESTORE_BUMP: u64 = 1_000_000_000;
 /// The highest revision at which a new cluster is expected to start its history.
 const MAX_BOOTSTRAP_REVISION: Revision = Revision(100);

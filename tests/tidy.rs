@@ -14,6 +14,8 @@ mod filters;
 mod imports;
 #[path = "tidy/layers.rs"]
 mod layers;
+#[path = "tidy/portability.rs"]
+mod portability;
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -6,6 +6,7 @@
 //! itself.
 
 mod condvar;
+mod os;
 mod runtime;
 
 use std::fmt;
@@ -181,11 +182,7 @@ impl Host {
     /// Returns a number that changes when the operating system restarts and loses unsynced writes,
     /// or 0 if the system reports none.
     pub(crate) fn boot_id(&self) -> u64 {
-        let from_kernel = || {
-            let uuid = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-            u64::from_str_radix(uuid.replace('-', "").get(..16)?, 16).ok()
-        };
-        self.0.as_ref().map_or_else(|| from_kernel().unwrap_or(0), |it| it.boot_id())
+        self.0.as_ref().map_or_else(|| os::boot_id().unwrap_or(0), |it| it.boot_id())
     }
 
     /// Fills `bytes` with random data that is suitable for keys and nonces, unless simulated.

@@ -95,13 +95,9 @@ fn serve(settings: Settings) -> ExitCode {
 fn reexec() -> io::Error {
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_else(|| OsString::from("quorate"));
-    let arguments: Vec<_> = arguments.collect();
-    let exec = |program: OsString| Command::new(program).arg0(&name).args(&arguments).exec();
-    match std::env::current_exe() {
-        Ok(program) if program.exists() => exec(program.into()),
-        // The executable was replaced or deleted, but `/proc/self/exe` still refers to the running
-        // binary.
-        Ok(_) | Err(_) => exec(OsString::from("/proc/self/exe")),
+    match crate::platform::os::own_executable() {
+        Ok(program) => Command::new(program).arg0(name).args(arguments).exec(),
+        Err(error) => error,
     }
 }
 

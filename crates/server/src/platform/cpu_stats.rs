@@ -1,8 +1,8 @@
 //! Host load, memory and CPU usage from Linux's proc(5). Unavailable values are -1, as in Nacos.
 
-use std::fs::read_to_string;
-
 use parking_lot::Mutex;
+
+use super::os::read_proc;
 
 const UNKNOWN: f64 = -1.0;
 
@@ -13,13 +13,13 @@ pub(crate) const fn unknown() -> f64 {
 
 /// Returns the one-minute load average.
 pub(crate) fn load() -> f64 {
-    let text = read_to_string("/proc/loadavg").unwrap_or_default();
+    let text = read_proc("loadavg");
     text.split(' ').next().and_then(|load| load.parse().ok()).unwrap_or(UNKNOWN)
 }
 
 /// Returns the fraction of memory in use, from 0 to 1.
 pub(crate) fn memory() -> f64 {
-    parse_meminfo(&read_to_string("/proc/meminfo").unwrap_or_default()).unwrap_or(UNKNOWN)
+    parse_meminfo(&read_proc("meminfo")).unwrap_or(UNKNOWN)
 }
 
 fn parse_meminfo(text: &str) -> Option<f64> {
@@ -50,7 +50,7 @@ impl Default for CpuUsage {
 impl CpuUsage {
     /// Takes a sample. Call it about once a second.
     pub(crate) fn sample(&self) {
-        let Some(now) = parse_ticks(&read_to_string("/proc/stat").unwrap_or_default()) else {
+        let Some(now) = parse_ticks(&read_proc("stat")) else {
             return;
         };
         let mut last = self.0.lock();

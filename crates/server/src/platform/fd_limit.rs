@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use quorate_raft::node::connection_limit::ConnectionLimiter;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use super::os::highest_file_limit;
+
 /// Accept queue length of a listener, sized for many clients that reconnect at once.
 pub(crate) const LISTEN_BACKLOG: u32 = 4096;
 /// File descriptors reserved for the log, the store, snapshots, listeners and outgoing connections.
@@ -12,10 +14,11 @@ const RESERVED_FILES: u64 = 384;
 /// Number of connections reserved for other Quorate nodes.
 const PEER_CONNECTIONS: usize = 128;
 
-/// Raises the soft open file limit to the hard limit, and returns the resulting limit.
+/// Raises the soft open file limit as far as possible, and returns the resulting limit.
 pub(crate) fn raise_file_limit() -> u64 {
-    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+    let limit = getrlimit(Resource::Nofile);
+    let raised = Rlimit { current: highest_file_limit(limit), ..limit };
+    if let Err(error) = setrlimit(Resource::Nofile, raised) {
         tracing::warn!(%error, "cannot raise the open file limit");
     }
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)

@@ -13,7 +13,6 @@ use hyper::server::conn::http1;
 use hyper::service::Service;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use quorate_raft::node::connection_limit::{ConnectionClass, ConnectionPermit, accept};
-use rustix::net::sockopt::set_tcp_user_timeout;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -27,6 +26,7 @@ use super::response_body::SentBody;
 use super::response_future::SentResponseFuture;
 use crate::api::state::App;
 use crate::auth::LastCaller;
+use crate::platform::os::set_send_timeout;
 use crate::platform::tls::{AcceptedStream, Protocol};
 use crate::telemetry::metrics::Metrics;
 
@@ -129,7 +129,7 @@ async fn accept_all(
         if let Err(error) = stream.set_nodelay(true) {
             debug!(%error, "failed to set TCP_NODELAY");
         }
-        if let Err(error) = set_tcp_user_timeout(&stream, SEND_TIMEOUT_MS) {
+        if let Err(error) = set_send_timeout(&stream, SEND_TIMEOUT_MS) {
             debug!(%error, "failed to set TCP_USER_TIMEOUT");
         }
         let is_overflow = permit.class() == ConnectionClass::Overflow;

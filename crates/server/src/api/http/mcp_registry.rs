@@ -13,7 +13,6 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use quorate_raft::node::connection_limit::{ConnectionClass, accept};
-use rustix::net::sockopt::set_tcp_user_timeout;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -23,6 +22,7 @@ use tracing::debug;
 
 use self::handler::McpRegistryHandler;
 use crate::api::state::App;
+use crate::platform::os::set_send_timeout;
 use crate::platform::tls::{AcceptedStream, Protocol};
 
 /// Maximum number of connections. They also count toward the node's connection limit, of which
@@ -67,7 +67,7 @@ async fn serve_connection(
     stream: TcpStream,
     peer: IpAddr,
 ) {
-    if let Err(error) = set_tcp_user_timeout(&stream, SEND_TIMEOUT_MS) {
+    if let Err(error) = set_send_timeout(&stream, SEND_TIMEOUT_MS) {
         debug!(%error, "failed to set TCP_USER_TIMEOUT");
     }
     let accepted = match &app.http.tls {

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use quorate_core::failpoint;
 use quorate_core::file_io::read_range;
-use rustix::fs::{Advice, fadvise};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::error::StorageFailure;
 use super::name::PARTIAL_SUFFIX;
 use super::transfer::{ListedFile, MAX_LISTED_ENTRIES, StorageListing, UploadSource};
+use crate::platform::os::bypass_page_cache;
 
 /// Bytes written between two syncs. One large sync would stall the Raft log on a shared disk.
 const CHUNK_BYTES: usize = 4 << 20;
@@ -86,7 +86,7 @@ impl DirectoryStorage {
                 file.sync_data()?;
                 // Drop the cached pages, so that the comparison reads from the storage. This is
                 // only advice, so ignore a failure.
-                drop(fadvise(&*file, 0, None, Advice::DontNeed).map_err(io::Error::from));
+                drop(bypass_page_cache(&file));
                 Ok(read_range(&file, offset, CHUNK_BYTES)? == chunk)
             };
             if !self.call(write_and_read_back).await? {

@@ -1,4 +1,5 @@
-# Runs .ci/run for every change, and .ci/full once a week or on request.
+# Runs .ci/run and builds for the other platforms on every change. Once a week or on request, it also
+# runs each further step of .ci/full as a job of its own.
 name: CI
 
 on:
@@ -13,9 +14,32 @@ permissions:
   contents: read
 
 jobs:
-  check:
+  plan:
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    timeout-minutes: 5
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: list
+        shell: bash
+        run: |
+          parts=required
+          case $GITHUB_EVENT_NAME in schedule | workflow_dispatch)
+            parts+=" $(.ci/full --list | grep -vxFf <(.ci/run --list) | cut -d ' ' -f 1 | xargs)" ;;
+          esac
+          echo "parts=[\"${parts// /\",\"}\"]" >>"$GITHUB_OUTPUT"
+
+  check:
+    needs: plan
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.plan.outputs.parts) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
     # The scripts install Debian packages, and the tests create network and mount namespaces.
     container:
       image: rust:1.95-bookworm
@@ -26,25 +50,48 @@ jobs:
           # The upgrade test builds earlier releases from their commits.
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 20
-      - uses: actions/setup-go@v5
-        with:
-          go-version: stable
-          cache: false
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - name: Install the client toolchains
+      - uses: actions/cache@v4
+        with:
+          path: |
+            /usr/local/cargo/registry
+            target/debug
+          key: debug-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}-${{ matrix.part }}
+        if: matrix.part == 'required'
+      - uses: actions/cache/restore@v4
+        with:
+          path: |
+            /usr/local/cargo/registry
+            target/debug
+          key: debug-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}-required
+        if: matrix.part != 'required'
+      - name: Run the checks
+        env:
+          PART: ${{ matrix.part }}
         run: |
           apt-get update -qq
-          apt-get install -y -qq openjdk-17-jdk-headless maven python3-venv python3-pip iproute2
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - name: Run the checks
-        if: github.event_name == 'push' || github.event_name == 'pull_request'
-        run: .ci/run
-      - name: Run the checks and the long tests
-        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-        run: .ci/full
+          if [ "$PART" = required ]; then .ci/run; else .ci/full "$PART"; fi
+
+  platforms:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - if: runner.os == 'Linux'
+        run: cargo test --workspace --locked
+      # The test harness needs /proc and all of 127.0.0.0/8.
+      - if: runner.os == 'macOS'
+        run: cargo build --locked && .ci/smoke target/debug/quorate

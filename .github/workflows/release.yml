@@ -40,8 +40,28 @@ jobs:
           path: dist
           if-no-files-found: error
 
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Build and check the binary
+        run: |
+          rustup toolchain install 1.95 --profile minimal
+          cargo +1.95 build --release --locked
+          .ci/smoke target/release/quorate
+          mkdir dist
+          tar -czf "dist/quorate-${GITHUB_REF_NAME#v}-macos-aarch64.tar.gz" LICENSE -C target/release quorate
+      - uses: actions/upload-artifact@v4
+        with:
+          name: macos
+          path: dist
+          if-no-files-found: error
+
   publish:
-    needs: build
+    needs: [build, macos]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -3,5 +3,6 @@
 mod application;
 mod peer_links;
 mod rebalance;
+mod replaced_connection;
 mod restart;
 mod stale_node;

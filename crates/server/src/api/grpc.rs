@@ -32,7 +32,7 @@ mod status;
 mod stream;
 mod unary;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -92,7 +92,8 @@ pub(crate) struct ConnectionLimits {
 /// The state behind [`Server`].
 pub(crate) struct GrpcState {
     app: App,
-    connections: Mutex<HashMap<u64, Arc<Connection>>>,
+    /// The open connections by number, which is the order in which they were accepted.
+    connections: Mutex<BTreeMap<u64, Arc<Connection>>>,
     /// Whether the server is shutting down. It is set while `connections` is locked, so that a
     /// connection added afterward sees it and is closed too.
     is_stopping: AtomicBool,

@@ -14,7 +14,7 @@ use quorate_raft::node::Staleness;
 use tokio::time::Instant;
 
 use super::Server;
-use super::connection::Connection;
+use super::connection::{Connection, Setup};
 use super::payload::Payload;
 use super::status::{GrpcCode, Status};
 use crate::api::http_failover::STALE;
@@ -203,14 +203,18 @@ fn hash(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-fn describe(number: u64, connection: &Connection) -> Option<TrackedConnection> {
-    let setup = connection.setup().filter(|_| !connection.is_closing())?;
+fn fingerprint(setup: &Setup) -> u64 {
     // The order of the labels can vary.
     let labels = setup.labels.iter().fold(0, |all, label| all ^ hash(label));
+    hash((&setup.client_ip, &setup.version, &setup.namespace, labels))
+}
+
+fn describe(number: u64, connection: &Connection) -> Option<TrackedConnection> {
+    let setup = connection.setup().filter(|_| !connection.is_closing())?;
     Some(TrackedConnection {
         number,
         address: hash(&setup.client_ip),
-        fingerprint: hash((&setup.client_ip, &setup.version, &setup.namespace, labels)),
+        fingerprint: fingerprint(setup),
         opened_at: connection.opened_at,
     })
 }
@@ -234,6 +238,27 @@ impl Server {
             return Err(Status::new(GrpcCode::Unavailable, STALE));
         }
         Ok(())
+    }
+
+    /// Returns whether a Python SDK closed this connection because it has just opened another one,
+    /// on which it has not registered yet. See [`REPLACEMENT_AGE`].
+    pub(super) fn is_replaced(&self, closed: &Connection) -> bool {
+        let Some(setup) = closed.setup().filter(|_| closed.is_client(&["Nacos-Python-Client"]))
+        else {
+            return false;
+        };
+        let connections = self.connections.lock();
+        let recent = connections.values().rev().take_while(|it| {
+            it.opened_at > closed.opened_at && it.opened_at.elapsed() < REPLACEMENT_AGE
+        });
+        let recent: Vec<_> =
+            recent.filter(|it| it.peer.ip() == closed.peer.ip()).cloned().collect();
+        drop(connections);
+        recent.iter().any(|it| {
+            it.setup().map(fingerprint) == Some(fingerprint(setup))
+                && it.with_services(|it| it.published.is_empty() && it.subscribed.is_empty())
+                    == Some(true)
+        })
     }
 
     /// Closes the connections that should leave, if this node is stale.

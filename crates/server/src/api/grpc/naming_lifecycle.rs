@@ -108,7 +108,9 @@ pub(super) fn clean_up(server: &Server, connection: &Connection) {
     let Some(services) = connection.end_services() else { return };
     let (node, client) = (&server.app.node, &connection.client);
     // A client also leaves by itself if this node rejects its requests.
-    let is_moving = connection.moving_since.get().is_some() || !node.may_serve();
+    let is_moving = connection.moving_since.get().is_some()
+        || !node.may_serve()
+        || !services.published.is_empty() && server.is_replaced(connection);
     let grace = if is_moving {
         MOVE_GRACE
     } else if connection.is_reconnect_forced() {

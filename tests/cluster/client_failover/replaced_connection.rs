@@ -1,0 +1,37 @@
+//! The Python SDK can replace a working connection, and registers on the new one only 30 s later.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::application::listed;
+use crate::harness::{Cluster, GrpcClient, assert_holds, wait_until_eq};
+
+async fn connect(cluster: &Cluster) -> GrpcClient {
+    let address = cluster.nodes()[0].grpc();
+    GrpcClient::set_up_with_version(address, "Nacos-Python-Client:v3.2.0").await.expect("a setup")
+}
+
+async fn register(client: &mut GrpcClient, port: u16) {
+    let body = json!({"namespace": "public", "groupName": "DEFAULT_GROUP", "serviceName": "app",
+        "type": "registerInstance", "instance": {"ip": "127.0.0.1", "port": port}});
+    assert!(client.request("InstanceRequest", &body).await.expect("a response").is_success());
+}
+
+#[tokio::test]
+async fn instance_stays_listed_only_if_its_connection_was_replaced() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(0);
+    let (mut exiting, mut replaced) = (connect(&cluster).await, connect(&cluster).await);
+    register(&mut exiting, 1).await;
+    register(&mut replaced, 2).await;
+    // The newer connection has its own instance, so it belongs to another process on the host.
+    drop(exiting);
+    wait_until_eq(vec![2], async || Vec::from_iter(listed(client).await)).await;
+
+    let replacement = connect(&cluster).await;
+    drop(replaced);
+    let is_listed = async || listed(client).await.contains(&2);
+    assert_holds("the instance", Duration::from_secs(2), is_listed).await;
+    drop(replacement);
+}

@@ -1,6 +1,6 @@
-//! The Python SDK can replace a working connection, and registers on the new one only 30 s later.
+//! The Python and Go SDKs can replace a working connection before they register on the new one.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 
@@ -34,4 +34,16 @@ async fn instance_stays_listed_only_if_its_connection_was_replaced() {
     let is_listed = async || listed(client).await.contains(&2);
     assert_holds("the instance", Duration::from_secs(2), is_listed).await;
     drop(replacement);
+}
+
+#[tokio::test]
+async fn instance_outlasts_brief_go_connection() {
+    let cluster = Cluster::start(1).await;
+    let address = cluster.nodes()[0].grpc();
+    let mut go = GrpcClient::set_up_with_version(address, "Nacos-Go-Client:v2.3.5").await.unwrap();
+    register(&mut go, 1).await;
+    let closed_at = Instant::now();
+    drop(go);
+    wait_until_eq(0, async || listed(cluster.client(0)).await.len()).await;
+    assert!(closed_at.elapsed() >= Duration::from_secs(1));
 }

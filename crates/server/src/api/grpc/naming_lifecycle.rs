@@ -21,6 +21,11 @@ const RECONNECT_GRACE: Duration = Duration::from_secs(15);
 /// Time for which the instances of a client that moves to another node stay registered. The Python
 /// SDK registers again only every 30 s, and misses one turn if it is reconnecting at that moment.
 const MOVE_GRACE: Duration = Duration::from_secs(65);
+/// The Go SDK reconnects twice if both its stream and its health check fail. It closes the first new
+/// connection within this time, which allows for one connect timeout.
+const SECOND_RECONNECT_AGE: Duration = Duration::from_secs(4);
+/// Time for that client's next registration to reach all nodes.
+const SECOND_RECONNECT_GRACE: Duration = Duration::from_secs(1);
 /// Delay before a new subscriber gets the instance list as a push, in addition to the response.
 const FIRST_PUSH_DELAY: Duration = Duration::from_millis(200);
 
@@ -115,6 +120,10 @@ pub(super) fn clean_up(server: &Server, connection: &Connection) {
         MOVE_GRACE
     } else if connection.is_reconnect_forced() {
         RECONNECT_GRACE
+    } else if connection.is_client(&["Nacos-Go-Client"])
+        && connection.opened_at.elapsed() < SECOND_RECONNECT_AGE
+    {
+        SECOND_RECONNECT_GRACE.max(node.disconnect_grace())
     } else {
         node.disconnect_grace()
     };

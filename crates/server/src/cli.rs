@@ -54,6 +54,7 @@ mod serve;
 mod service;
 pub(crate) mod session;
 mod sql_dump;
+mod time_arg;
 mod watch_loop;
 
 use std::ffi::OsString;

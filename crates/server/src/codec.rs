@@ -1,7 +1,7 @@
 //! Parsers and formatters. They do not depend on the rest of the server.
 //!
 //! - [`form`], [`lenient_json`], [`boolean`]: request parameters.
-//! - [`base64`], [`date`], [`format`](mod@format), [`text_encoding`]: Base64, dates, numbers and text files.
+//! - [`base64`], [`date`], [`time`], [`text_encoding`]: Base64, date formats, time parsing and text files.
 //! - [`bounded_json`], [`yaml_cost`]: memory limits for parsing.
 //! - [`glob`], [`line_column`]: wildcard patterns and positions in text.
 //! - [`archive`], [`properties`]: Nacos's ZIP archives and Java properties files.
@@ -21,4 +21,5 @@ pub(crate) mod line_column;
 pub(crate) mod name_filter;
 pub(crate) mod properties;
 pub(crate) mod text_encoding;
+pub(crate) mod time;
 pub(crate) mod yaml_cost;

@@ -167,7 +167,7 @@ async fn freeze_command_extends_policy_without_approval() {
     ok(&caller.publish("app", "old").await);
     for (args, message) in [
         (&["--until", "2020-01-01T00:00:00Z"][..], "until: must be in the future"),
-        (&["--until", "tomorrow"], "until: expected an RFC 3339 time"),
+        (&["--until", "tomorrow"], "--until: expected a time such as"),
         (&["--weekly", "Friday", "--utc-offset", "-05:00"], "weekly: expected"),
     ] {
         let error = freeze(args).await.expect_failure();

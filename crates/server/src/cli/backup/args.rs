@@ -7,11 +7,12 @@ use clap::error::ErrorKind;
 use clap::{ArgGroup, Args, Subcommand};
 
 use super::scheduled::ScheduledAction;
-use super::source::{BackupChoice, BackupSource, StorageArgs, parse_time};
+use super::source::{BackupChoice, BackupSource, StorageArgs};
 use super::{FileAction, FileTask};
 use crate::cli::client::args::ClientFlags;
 use crate::cli::key_file_args::KeyFileArgs;
 use crate::cli::output::args::OutputArgs;
+use crate::cli::time_arg;
 use crate::settings::duration;
 
 /// Words that `quorate backup` rejects as its file argument, because they are more likely a guessed
@@ -85,8 +86,8 @@ struct BackupSourceArgs {
     /// Use the newest scheduled backup at the destination
     #[arg(long, conflicts_with = "before")]
     latest: bool,
-    /// Use the last scheduled backup before this time, such as 2026-03-01T14:30:00Z
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    /// Use the last scheduled backup before this time, such as "2026-03-01 14:30 +08:00" or "2d ago"
+    #[arg(long, value_name = "TIME", value_parser = time_arg::unix_ms)]
     before: Option<u64>,
     #[command(flatten)]
     storage: StorageArgs,

@@ -5,7 +5,6 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use chrono::DateTime;
 use clap::Args;
 
 use crate::api::native_types::backup::BackupRow;
@@ -107,19 +106,6 @@ impl BackupSource {
     pub(super) async fn fetch(&self) -> Result<FetchedBackup> {
         fetch(&self.from, self.choice, &self.storage).await
     }
-}
-
-/// A time that is not in RFC 3339 format.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "expected a time with a time zone, such as 2026-03-01T14:30:00Z or 2026-03-01T22:30:00+08:00"
-)]
-pub(crate) struct InvalidBackupTime;
-
-/// Parses an RFC 3339 time into a Unix time in milliseconds.
-pub(in crate::cli) fn parse_time(text: &str) -> Result<u64, InvalidBackupTime> {
-    let time = DateTime::parse_from_rfc3339(text.trim()).map_err(|_| InvalidBackupTime)?;
-    u64::try_from(time.timestamp_millis()).map_err(|_| InvalidBackupTime)
 }
 
 /// A backup in a local file. A downloaded file is deleted on drop.
@@ -321,11 +307,5 @@ mod tests {
     fn choose_rejects_several_clusters() {
         let error = choose("x", &[cluster("aa"), cluster("bb")], BackupChoice::Latest).unwrap_err();
         assert!(error.to_string().contains("--cluster-id\n  aa, newest"), "{error}");
-    }
-
-    #[test]
-    fn time_requires_zone() {
-        assert_eq!(parse_time("2023-11-15T06:13:20+08:00").unwrap(), 1_700_000_000_000);
-        assert!(parse_time("2023-11-14T22:13:20").is_err());
     }
 }

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args};
 
 use crate::api::native_types::policy::{FreezeRequest, FreezeResult, StoredFreeze};
 use crate::cli::command_context::CommandContext;
 use crate::cli::response::Received;
+use crate::cli::time_arg;
 use crate::settings::duration;
 
 #[derive(Debug, Clone, Args)]
@@ -20,10 +21,10 @@ use crate::settings::duration;
 pub(crate) struct FreezeArgs {
     /// Namespace ID
     pub(super) id: String,
-    /// Start of the freeze, such as 2027-02-05T00:00:00+08:00 [default: now]
+    /// Start of the freeze, such as "2027-02-05 00:00 +08:00" [default: now]
     #[arg(long, value_name = "TIME", conflicts_with = "weekly")]
     from: Option<String>,
-    /// End of the freeze, such as 2027-02-13T00:00:00+08:00
+    /// End of the freeze, such as "2027-02-13 00:00 +08:00"
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
     /// Length of the freeze, such as 2h or 3d
@@ -44,6 +45,9 @@ pub(crate) struct FreezeArgs {
 impl FreezeArgs {
     pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
         let Self { id, from, until, duration, weekly, utc_offset, reason } = self;
+        let from = from.as_deref().map(time_arg::rfc3339).transpose().context("invalid --from")?;
+        let until =
+            until.as_deref().map(time_arg::rfc3339).transpose().context("invalid --until")?;
         let duration_ms = duration.map(|it| it.as_millis().try_into()).transpose()?;
         let namespace = id.clone();
         let request =

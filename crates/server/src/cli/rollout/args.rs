@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use chrono::DateTime;
 use clap::{Args, Subcommand};
 
 use crate::cli::data_args::LimitFlag;
+use crate::cli::time_arg;
 use crate::settings::units;
 
 #[derive(Debug, Clone, Subcommand)]
@@ -73,8 +73,8 @@ pub(crate) struct RolloutFlags {
     #[arg(long, value_name = "STRATEGY", num_args = 0..=1, conflicts_with = "emergency")]
     #[arg(default_missing_value = "default")]
     pub(super) rollout: Option<String>,
-    /// Schedule the change for this time, such as 2027-02-05T02:00:00+08:00
-    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "emergency")]
+    /// Schedule the change for this time, such as "2027-02-05 02:00 +08:00"
+    #[arg(long, value_name = "TIME", value_parser = time_arg::unix_ms, conflicts_with = "emergency")]
     pub(super) at: Option<u64>,
     /// Wait until the rollout ends, and exit with 1 unless it completes. Without a rollout, wait up
     /// to 5 seconds for listeners to receive the change
@@ -87,12 +87,6 @@ impl RolloutFlags {
     pub(in crate::cli) const fn is_requested(&self) -> bool {
         self.rollout.is_some() || self.at.is_some()
     }
-}
-
-fn parse_time(text: &str) -> Result<u64, &'static str> {
-    let time = DateTime::parse_from_rfc3339(text.trim()).ok();
-    time.and_then(|time| u64::try_from(time.timestamp_millis()).ok())
-        .ok_or("expected a time with a UTC offset, such as 2027-02-05T02:00:00+08:00")
 }
 
 fn parse_timeout(text: &str) -> Result<Duration, &'static str> {

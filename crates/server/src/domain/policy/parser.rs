@@ -11,13 +11,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chrono::DateTime;
 use quorate_core::key::is_key_character;
 use serde_json::Value;
 
 use super::document::{PolicyDocument, PolicyRule};
 use super::fields::{InvalidPolicy, PolicyObject, parse_json};
 use super::freeze::{Freeze, FreezeWindow, parse_utc_offset};
+use crate::codec::time::rfc3339_ms;
 use crate::domain::rollout::strategy::{InvalidStrategy, RESERVED_NAMES, STANDARD, Strategy};
 use crate::domain::rollout::timing::RolloutTiming;
 
@@ -171,18 +171,13 @@ fn dated_window(freeze: &PolicyObject<'_>) -> Result<FreezeWindow, InvalidPolicy
         return Err(freeze.invalid("utcOffset", "applies only to a weekly freeze"));
     }
     let expected = "an RFC 3339 time with an offset, such as 2027-02-05T00:00:00+08:00";
-    let unix_ms = |value: &Value| parse_time(value.as_str()?);
+    let unix_ms = |value: &Value| rfc3339_ms(value.as_str()?);
     let from_ms = freeze.optional("from", expected, unix_ms)?.unwrap_or_default();
     let until_ms = freeze.required("until", expected, unix_ms)?;
     if until_ms <= from_ms {
         return Err(freeze.invalid("until", "must be later than from"));
     }
     Ok(FreezeWindow::Dated { from_ms, until_ms })
-}
-
-/// Parses an RFC 3339 time into Unix milliseconds.
-pub(crate) fn parse_time(text: &str) -> Option<u64> {
-    DateTime::parse_from_rfc3339(text).ok()?.timestamp_millis().try_into().ok()
 }
 
 #[cfg(test)]

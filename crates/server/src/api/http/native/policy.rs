@@ -32,11 +32,11 @@ use crate::api::state::App;
 use crate::auth::Caller;
 use crate::codec::date::iso8601;
 use crate::codec::form::{Form, FormError, FormParams};
+use crate::codec::time::rfc3339_ms;
 use crate::domain::config::freezes::{self, AddedFreeze, NewFreeze};
 use crate::domain::config::{await_consistency, read_note};
 use crate::domain::error::OperationError;
 use crate::domain::policy::fields::InvalidPolicy;
-use crate::domain::policy::parser::parse_time;
 use crate::domain::policy::stored::NamespacePolicy;
 use crate::domain::query_snapshot::QuerySnapshot;
 use crate::platform::work_queue::{SMALL_MEMORY, WORK_QUEUE, WorkClass};
@@ -201,7 +201,7 @@ fn stored_freeze(request: FreezeRequest, now_ms: u64) -> Result<StoredFreeze, In
             return Err(InvalidPolicy::new("durationMs", "must be at least 1"));
         }
         // An invalid `from` is reported when the freeze is validated.
-        let start_ms = from.as_deref().and_then(parse_time).unwrap_or(now_ms);
+        let start_ms = from.as_deref().and_then(rfc3339_ms).unwrap_or(now_ms);
         until = Some(iso8601(start_ms.saturating_add(duration_ms)));
     }
     // A freeze that starts now stores no start, so that it also holds on a node whose date is

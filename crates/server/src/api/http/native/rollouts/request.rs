@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use chrono::DateTime;
 use quorate_core::command::WriteSource;
 use quorate_core::key::NamespaceId;
 use serde::Deserialize;
@@ -12,6 +11,7 @@ use serde_json::Value;
 use crate::api::http::native::changes::{ChangePart, read_part};
 use crate::auth::Caller;
 use crate::codec::form::FormParams;
+use crate::codec::time::rfc3339_ms;
 use crate::domain::config::atomic_changes::MAX_PARTS;
 use crate::domain::config::{check_author, read_note};
 use crate::domain::error::OperationError;
@@ -128,9 +128,7 @@ fn strategy_choice(value: Option<Value>) -> Result<StrategyChoice, RolloutError>
 
 fn time(field: &str, value: &Value) -> Result<u64, RolloutError> {
     const EXPECTED: &str = "must be Unix milliseconds, or a time such as 2027-02-05T02:00:00+08:00";
-    let from_text = || {
-        u64::try_from(DateTime::parse_from_rfc3339(value.as_str()?).ok()?.timestamp_millis()).ok()
-    };
+    let from_text = || rfc3339_ms(value.as_str()?);
     value.as_u64().or_else(from_text).ok_or_else(|| RolloutError::invalid(field, EXPECTED))
 }
 

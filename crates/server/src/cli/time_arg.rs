@@ -1,0 +1,17 @@
+//! The value of every flag that takes a point in time.
+
+use crate::codec::time::{self, InvalidTime, ZonedTime};
+use crate::platform::clock;
+
+/// Converts the value to Unix milliseconds.
+pub(super) fn unix_ms(text: &str) -> Result<u64, InvalidTime> {
+    time::parse(text, clock::unix_ms()).map(ZonedTime::unix_ms)
+}
+
+/// Converts the value to RFC 3339. A value in that format keeps its spelling.
+pub(super) fn rfc3339(text: &str) -> Result<String, InvalidTime> {
+    match time::rfc3339_ms(text) {
+        Some(_) => Ok(text.to_owned()),
+        None => time::parse(text, clock::unix_ms()).map(ZonedTime::to_rfc3339),
+    }
+}

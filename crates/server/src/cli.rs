@@ -104,8 +104,8 @@ const DATA_JSON_HELP: &str = "Print JSON instead of a table";
     version,
     after_help = "Run `quorate COMMAND --help` for the options of a command. Connection options such \
         as --server, and -o json, can come before or after the command.\n\
-        `snapshot save` and `snapshot restore` are accepted for `backup` and `restore`, and `gray` \
-        for `config gray`."
+        `snapshot save` is accepted for `backup`, `restore` and `snapshot restore` for `backup \
+        restore`, and `gray` for `config gray`."
 )]
 struct CommandLine {
     #[command(subcommand)]
@@ -159,9 +159,10 @@ enum RootCommand {
     /// Inspect the cluster and manage its members
     #[command(visible_alias = "member", aliases = ["members", "node", "nodes"])]
     Cluster(RemoteArgs<Nested<ClusterAction>>),
-    /// Save a verified backup to a file, or manage scheduled backups
+    /// Save, list, verify and restore backups
     Backup(RemoteArgs<BackupArgs>),
     /// Restore a backup into the data directory of a new single-node cluster
+    #[command(hide = true)]
     Restore(RestoreArgs),
     /// Verify a stopped node's data directory or a backup file; exit with 1 if corrupt
     Check(CheckArgs),

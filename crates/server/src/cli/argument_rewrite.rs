@@ -16,6 +16,7 @@ pub(super) const SHORTCUTS: &[(&[&str], &[&str])] = &[
     (&["snapshot", "inspect"], &["check"]),
     (&["backup", "save"], &["backup"]),
     (&["backup", "create"], &["backup"]),
+    // A restore contacts no server, so it must not inherit the connection options of `backup`.
     (&["backup", "restore"], &["restore"]),
     (&["endpoint", "health"], &["health"]),
     (&["endpoint", "status"], &["status"]),

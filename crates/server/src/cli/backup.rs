@@ -1,4 +1,4 @@
-//! `quorate backup`, `restore` and `check`: backup files and the data directories of stopped nodes.
+//! `quorate backup` and `check`: backup files and the data directories of stopped nodes.
 //!
 //! [`scheduled`] has the commands for scheduled backups, and [`source`] finds a backup by its URL.
 

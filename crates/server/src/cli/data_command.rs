@@ -25,6 +25,7 @@ use super::service::ServiceTask;
 #[derive(Debug, Clone)]
 pub(crate) enum DataCommand {
     Config(ConfigTask),
+    Revert(RollbackTask),
     Rollback(RollbackTask),
     Restore(Box<ConfigRestoreTask>),
     Gray(GrayTask),
@@ -57,7 +58,11 @@ impl DataCommand {
     async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         match self {
             Self::Config(task) => task.perform(ctx).await,
-            Self::Rollback(task) => task.perform(ctx).await.map(CommandOutput::from),
+            Self::Revert(task) => task.perform(ctx).await.map(CommandOutput::from),
+            Self::Rollback(task) => {
+                task.warn_if_revert();
+                task.perform(ctx).await.map(CommandOutput::from)
+            }
             Self::Restore(task) => task.perform(ctx).await,
             Self::Gray(task) => task.perform(ctx).await.map(CommandOutput::from),
             Self::Rollout(command) => command.perform(ctx).await,

@@ -99,20 +99,26 @@ fn section(page: &mut String, parents: &[&str], command: &Command) {
 fn page() -> String {
     let root = command();
     let mut page = format!("{INTRODUCTION}\n| Command | Purpose |\n|---|---|\n");
-    for command in root.get_subcommands() {
+    for command in root.get_subcommands().filter(|it| !it.is_hide_set()) {
         page.push_str(&format!("| [`{0}`](#{0}) | {1} |\n", command.get_name(), about(command)));
     }
     page.push_str(
         "\n## Common options\n\nEvery command that contacts a server accepts these options, before or \
-         after the command name.\n`restore` and `check` accept only `--json` and `--output`.\n\n",
+         after the command name.\n`backup restore` and `check` accept only `--json` and `--output`.\n\n",
     );
     let status = root.find_subcommand("status").unwrap();
     page.push_str(&list("", status.get_arguments().filter(|arg| is_common(arg))));
     page.push_str("\n## Other spellings\n\n| Spelling | Runs |\n|---|---|\n");
     for (spelling, command) in SHORTCUTS {
-        page.push_str(&format!("| `{}` | `{}` |\n", spelling.join(" "), command.join(" ")));
+        // `backup restore` is the documented name of the hidden command `restore`.
+        let [spelling, command] = [spelling, command].map(|words| match **words {
+            ["restore"] => "backup restore".to_owned(),
+            ["backup", "restore"] => "restore".to_owned(),
+            _ => words.join(" "),
+        });
+        page.push_str(&format!("| `{spelling}` | `{command}` |\n"));
     }
-    for command in root.get_subcommands() {
+    for command in root.get_subcommands().filter(|it| !it.is_hide_set()) {
         section(&mut page, &[], command);
     }
     page

@@ -1,4 +1,4 @@
-//! Arguments of `quorate backup`, `restore` and `check`.
+//! Arguments of `quorate backup` and `check`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -78,6 +78,8 @@ enum BackupCommand {
         #[command(flatten)]
         source: BackupSourceArgs,
     },
+    /// Restore a backup into the data directory of a new single-node cluster
+    Restore(Box<RestoreArgs>),
 }
 
 /// The flags that choose a backup at a destination.
@@ -125,6 +127,7 @@ impl BackupArgs {
                 connect_options: flags.connect_options(),
                 timeout,
             }),
+            Some(BackupCommand::Restore(args)) => return args.task(),
             Some(BackupCommand::Verify { url, source }) => {
                 // Like `quorate check`, this command also accepts a data directory.
                 let from = url.or_else(|| flags.connection.node_data_dir.clone());
@@ -138,7 +141,11 @@ impl BackupArgs {
 }
 
 #[derive(Debug, Clone, Args)]
-#[command(group = one_file())]
+#[command(
+    group = one_file(),
+    override_usage = "quorate backup restore [OPTIONS] --data-dir <DIR> <FILE|--from <FILE>>",
+    after_help = "To restore configurations in a running cluster, use `config restore`."
+)]
 pub(in crate::cli) struct RestoreArgs {
     /// Path or URL of a backup or, with --latest or --before, of a destination
     file: Option<String>,
@@ -146,7 +153,8 @@ pub(in crate::cli) struct RestoreArgs {
     #[arg(long = "from", value_name = "FILE")]
     file_flag: Option<String>,
     /// Data directory to create; must be empty or absent
-    #[arg(long, value_name = "DIR")]
+    // The ID is that of the global --data-dir of `backup`, which this flag replaces.
+    #[arg(id = "node_data_dir", long = "data-dir", value_name = "DIR")]
     data_dir: String,
     /// Amount to add to the backup's revision, so that lock fencing tokens never go backward; 0 keeps
     /// the revision [default: raise it to the current time in microseconds]

@@ -76,8 +76,31 @@ pub(in crate::cli) enum ConfigCommand {
         #[command(flatten)]
         limit: LimitFlag,
     },
-    /// Revert a change, or restore an earlier version of a configuration
-    #[command(aliases = ["revert", "undo"])]
+    // `revert` and `rollback` were one command, so each still accepts the other's hidden flag.
+    /// Undo one change, or all changes of one revision
+    #[command(
+        alias = "undo",
+        override_usage = "\
+            quorate config revert [OPTIONS] NAME          (undo the last change)\n       \
+            quorate config revert [OPTIONS] --revision N  (undo the changes made by N)\n       \
+            quorate config revert [OPTIONS] --id ID       (undo one history entry)",
+        after_help = "Lists the affected configurations, and asks for confirmation if standard input \
+            is a terminal. With --revision or --id, only configurations in the selected namespace \
+            (-n) and group (-g) are changed. To return to a version, use `config rollback`.",
+        mut_arg("to_revision", |flag| flag.hide(true))
+    )]
+    Revert(RollbackArgs),
+    /// Return a configuration to an earlier version
+    #[command(
+        override_usage = "\
+            quorate config rollback [OPTIONS] NAME                  (the previous version)\n       \
+            quorate config rollback [OPTIONS] NAME --to-revision N  (the version at N)\n       \
+            quorate config rollback [OPTIONS] --id ID --force       (the version in a history entry)",
+        after_help = "Asks for confirmation if standard input is a terminal. Without --to-revision, \
+            a NAME whose last change created it is deleted. To undo the changes of a revision, use \
+            `config revert`.",
+        mut_arg("revision", |flag| flag.hide(true))
+    )]
     Rollback(RollbackArgs),
     /// Restore the configurations of a namespace to an earlier time or revision
     Restore(Box<ConfigRestoreArgs>),
@@ -107,7 +130,7 @@ impl ConfigCommand {
         match self {
             Self::Publish(args) | Self::Create(args) => Some(&args.note),
             Self::Delete { note, .. } | Self::Edit { note, .. } => Some(note),
-            Self::Rollback(args) => Some(&args.note),
+            Self::Revert(args) | Self::Rollback(args) => Some(&args.note),
             Self::Restore(args) => Some(&args.note),
             Self::Gray(args) => args.note(),
             Self::Import(args) => Some(&args.common.note),
@@ -254,27 +277,17 @@ impl DiffArgs {
 }
 
 #[derive(Debug, Clone, Args)]
-#[command(
-    override_usage = "\
-        quorate config rollback [OPTIONS] NAME                  (revert the last change)\n       \
-        quorate config rollback [OPTIONS] NAME --to-revision N  (restore the version at N)\n       \
-        quorate config rollback [OPTIONS] --revision N          (revert the changes made by N)\n       \
-        quorate config rollback [OPTIONS] --id ID               (revert one history entry)",
-    after_help = "Lists the affected configurations, and asks for confirmation if standard input is a \
-        terminal. With --revision or --id, only configurations in the selected namespace (-n) and \
-        group (-g) are changed.",
-    group = ArgGroup::new("target").args(["name", "id", "revision"]).required(true)
-)]
+#[command(group = ArgGroup::new("target").args(["name", "id", "revision"]).required(true))]
 pub(in crate::cli) struct RollbackArgs {
     #[command(flatten)]
     config: OptionalConfigNameArg,
-    /// Restore the version of NAME that `config get --revision N` prints
+    /// Return to the version of NAME that `config get --revision N` prints
     #[arg(long, value_name = "N", requires = "name", conflicts_with_all = ["id", "revision"])]
     to_revision: Option<u64>,
-    /// Revert the changes made by revision N, deleting the configurations it created
+    /// Undo the changes made by revision N, deleting the configurations it created
     #[arg(long, value_name = "N")]
     revision: Option<u64>,
-    /// Revert the history entry with this ID
+    /// ID of a history entry
     #[arg(long)]
     id: Option<u64>,
     /// Overwrite later changes. With --id, restore the content stored in the entry

@@ -268,7 +268,7 @@ fn summarize(changes: &str, results: &[RestoreResult]) -> String {
     let revisions: Vec<_> = results.iter().map(|result| result.revision.to_string()).collect();
     match &revisions[..] {
         [revision] => format!(
-            "made {changes} at revision {revision}; to undo, run: quorate config rollback --revision \
+            "made {changes} at revision {revision}; to undo, run: quorate config revert --revision \
              {revision}\n"
         ),
         _ => format!("made {changes} at revisions {}\n", revisions.join(", ")),

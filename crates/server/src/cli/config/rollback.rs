@@ -1,4 +1,4 @@
-//! `quorate config rollback`: plans a rollback, asks for confirmation and commits it.
+//! `quorate config revert` and `rollback`: plans the change, asks for confirmation and commits it.
 
 mod plan;
 
@@ -33,7 +33,7 @@ pub(crate) enum RollbackSelector {
     Revision(u64),
 }
 
-/// The arguments of `config rollback`.
+/// The arguments of `config revert` and `config rollback`.
 #[derive(Debug, Clone)]
 pub(crate) struct RollbackTask {
     pub(crate) target: RollbackSelector,
@@ -82,6 +82,16 @@ impl RollbackBody<'_> {
 const MISSING_ENTRIES: &str = "the history has expired, or you lack read permission";
 
 impl RollbackTask {
+    /// Warns that `config rollback --revision N` does not return to revision N.
+    pub(in crate::cli) fn warn_if_revert(&self) {
+        if let RollbackSelector::Revision(revision) = self.target {
+            print_error(&format!(
+                "warning: this undoes revision {revision}, like `config revert --revision \
+                 {revision}`. To return to it, use `config rollback NAME --to-revision {revision}`"
+            ));
+        }
+    }
+
     pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<String> {
         let should_prompt =
             !self.is_confirmed && !self.is_dry_run && std::io::stdin().is_terminal();
@@ -142,7 +152,7 @@ impl RollbackTask {
         if let (Some(other), true) = (plan.skipped.first(), plan.steps.is_empty()) {
             ctx.namespace.iter().for_each(|id| seen_namespaces::note(id));
             bail!(
-                "{subject} changed nothing in {scope}. It changed {} elsewhere, such as {other}. Nothing was rolled back",
+                "{subject} changed nothing in {scope}. It changed {} elsewhere, such as {other}. Nothing was reverted",
                 pluralize(plan.skipped.len(), "configuration")
             );
         }
@@ -163,19 +173,20 @@ impl RollbackTask {
                 "Check `quorate config history` and try again"
             }
         };
-        format!("cannot revert {subject}: {changed} changed afterward. {advice}")
+        let verb = if self.restores() { "roll back to" } else { "revert" };
+        format!("cannot {verb} {subject}: {changed} changed afterward. {advice}")
     }
 
     /// Shows the plan, asks for confirmation, and checks that the plan is still current.
     async fn confirm(&self, ctx: &CommandContext, plan: &RollbackPlan) -> Result<()> {
         let text = preview(ctx, plan).await?;
         std::io::stderr().write_all(text.as_bytes()).context("cannot show the rollback plan")?;
-        let question = format!("Roll back {}? [y/N]", pluralize(plan.steps.len(), "configuration"));
+        let question = format!("Change {}? [y/N]", pluralize(plan.steps.len(), "configuration"));
         let reply = prompt_choice(&question, "ny")?;
-        ensure!(reply == 'y', "rollback canceled; nothing was changed");
+        ensure!(reply == 'y', "canceled; nothing was changed");
         ensure!(
             RollbackPlan::build(ctx, self).await? == *plan,
-            "rollback canceled: a configuration changed while waiting for confirmation. Run the \
+            "canceled: a configuration changed while waiting for confirmation. Run the \
              command again to see the new plan"
         );
         Ok(())
@@ -219,7 +230,7 @@ impl RollbackTask {
             }
         })?;
         if !plan.is_complete {
-            print_error("warning: the rollback also changed configurations that you cannot read");
+            print_error("warning: the command also changed configurations that you cannot read");
         }
         Ok(result)
     }
@@ -255,7 +266,7 @@ async fn diff(ctx: &CommandContext, plan: &RollbackPlan) -> Result<String> {
         RollbackAction::Delete => None,
         RollbackAction::Restore | RollbackAction::Recreate => Some(step.entry.stored(ctx).await?),
     };
-    let (before, label) = (live.side(&name, "current"), "after rollback");
+    let (before, label) = (live.side(&name, "current"), "planned");
     let after = stored.as_ref().map_or(before.with(label, None), |it| it.side(&name, label));
     let diff = ctx.local_diff(before, after).await?;
     // `local_diff` escapes control characters only if stdout is a terminal, but this diff may be

@@ -120,6 +120,7 @@ fn config_command(
         }
         ConfigCommand::Listeners(config) => ConfigTask::Listeners { name: config.qualified(group) },
         ConfigCommand::Watch(config) => ConfigTask::Watch { name: config.qualified(group) },
+        ConfigCommand::Revert(args) => return DataCommand::Revert(rollback_task(&args, group)),
         ConfigCommand::Rollback(args) => return DataCommand::Rollback(rollback_task(&args, group)),
         ConfigCommand::Restore(args) => {
             let task = ConfigRestoreTask { args: *args, group: group.selected() };

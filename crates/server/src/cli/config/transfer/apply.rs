@@ -178,7 +178,7 @@ impl ApplyPlan {
             )),
             (None, []) => format!("{changes} would be made"),
             (None, [revision]) => format!(
-                "made {changes} at revision {revision}; to undo, run: quorate config rollback \
+                "made {changes} at revision {revision}; to undo, run: quorate config revert \
                  --revision {revision}"
             ),
             (None, _) => format!("made {changes} at revisions {}", joined(revisions)),

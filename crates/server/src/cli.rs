@@ -32,6 +32,7 @@ pub(crate) mod data_command;
 mod encryption;
 mod exit_code;
 mod health;
+mod help_groups;
 mod integrations;
 mod key_file_args;
 mod kubernetes;
@@ -59,7 +60,7 @@ mod watch_loop;
 
 use std::ffi::OsString;
 
-use clap::{Command, CommandFactory as _, Parser, Subcommand};
+use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 
 use self::access::AccessTask;
@@ -247,8 +248,10 @@ fn read(
     arguments: impl IntoIterator<Item = OsString>,
     environment: impl Fn(&str) -> Option<String>,
 ) -> Result<Invocation, clap::Error> {
-    let line = CommandLine::try_parse_from(argument_rewrite::expand(arguments))?;
-    line.command.invocation(&environment).map_err(|error| error.format(&mut command()))
+    let mut matches = command().try_get_matches_from(argument_rewrite::expand(arguments))?;
+    CommandLine::from_arg_matches_mut(&mut matches)
+        .and_then(|line| line.command.invocation(&environment))
+        .map_err(|error| error.format(&mut command()))
 }
 
 impl RootCommand {
@@ -315,155 +318,8 @@ pub(crate) fn completion(shell: Shell) -> Vec<u8> {
 }
 
 fn command() -> Command {
-    CommandLine::command()
+    help_groups::apply(CommandLine::command())
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use clap::error::ErrorKind;
-
-    use super::*;
-    use crate::settings::Settings;
-    use crate::settings::schema::default_value;
-
-    fn parse(words: &[&str], environment: &[(&str, &str)]) -> Result<Invocation, clap::Error> {
-        let words = std::iter::once("quorate").chain(words.iter().copied()).map(OsString::from);
-        read(words, |name| {
-            let found = environment.iter().find(|(key, _)| *key == name);
-            found.map(|(_, value)| (*value).to_owned())
-        })
-    }
-
-    fn serve(words: &[&str], environment: &[(&str, &str)]) -> Settings {
-        let invocation = parse(&[&["serve"], words].concat(), environment).expect("known flags");
-        let Invocation::Serve(settings) = invocation else { panic!("{invocation:?}") };
-        Settings::from_raw(settings).expect("valid settings")
-    }
-
-    #[test]
-    fn flag_wins_over_environment_over_file() {
-        let directory = tempfile::tempdir().unwrap();
-        let file = directory.path().join("quorate.toml");
-        std::fs::write(&file, "data_dir = \"f\"\nheartbeat = \"31ms\"\nlog = \"warn\"\n").unwrap();
-        let file = file.to_str().unwrap();
-        let environment =
-            [("QUORATE_CONFIG", file), ("QUORATE_DATA_DIR", "e"), ("QUORATE_LOG", "error")];
-        let config = serve(&["--data-dir", "c"], &environment);
-        assert_eq!(config.data_dir.to_str(), Some("c"));
-        assert_eq!(config.log, "error");
-        assert_eq!(config.raft.heartbeat, Duration::from_millis(31));
-        // --config wins over QUORATE_CONFIG; an empty variable counts as unset.
-        let environment = [("QUORATE_CONFIG", "/nowhere"), ("QUORATE_LOG", "")];
-        assert_eq!(serve(&["--config", file], &environment).log, "warn");
-        assert_eq!(
-            serve(&[], &[("QUORATE_CONFIG", ""), ("QUORATE_PEER", "?")]).log,
-            default_value("log")
-        );
-    }
-
-    /// The Docker image's default command must listen on all interfaces, so that published ports
-    /// reach the node. An explicit setting still overrides that.
-    #[test]
-    fn image_default_command_listens_on_all_interfaces() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/Dockerfile");
-        let text = std::fs::read_to_string(path).unwrap();
-        let command = text.lines().find_map(|line| line.strip_prefix("CMD ")).unwrap();
-        let words: Vec<&str> = serde_json::from_str(command).unwrap();
-        let (first, rest) = words.split_first().unwrap();
-        assert_eq!(*first, "serve");
-        let listens = |environment: &[(&str, &str)]| {
-            let config = serve(rest, environment);
-            [config.http_listen, config.grpc_listen, config.peer_listen].map(|it| it.to_string())
-        };
-        assert_eq!(listens(&[]), ["0.0.0.0:8848", "0.0.0.0:9848", "127.0.0.1:7848"]);
-        assert_eq!(
-            listens(&[("QUORATE_HTTP_LISTEN", "127.0.0.1:9000")]),
-            ["127.0.0.1:9000", "127.0.0.1:10000", "127.0.0.1:8000"]
-        );
-    }
-
-    #[test]
-    fn boolean_flag_needs_no_value() {
-        let peers = ["--peers", "127.0.0.1:7848,b:7848"];
-        for (words, expected) in [
-            (vec!["--join-only"], true),
-            (vec!["--join-only=true"], true),
-            (vec!["--join-only=false"], false),
-            (vec![], false),
-        ] {
-            let words = [&words[..], &peers].concat();
-            assert_eq!(serve(&words, &[]).join_only, expected, "{words:?}");
-        }
-        assert!(serve(&peers, &[("QUORATE_JOIN_ONLY", "1")]).join_only);
-    }
-
-    #[test]
-    fn health_prefers_own_node_to_server_variable() {
-        let health = |words: &[&str], environment: &[(&str, &str)]| {
-            let invocation = parse(&[&["health"], words].concat(), environment).unwrap();
-            let Invocation::Health(check) = invocation else { panic!("{invocation:?}") };
-            check
-        };
-        let check = health(&["--http", "127.0.0.1:1", "--timeout", "300ms"], &[]);
-        assert_eq!(check.server.as_deref(), Some("127.0.0.1:1"));
-        assert_eq!(check.timeout, Duration::from_millis(300));
-        assert_eq!(health(&[], &[]).connect_options.data_dir.to_str(), Some("./quorate-data"));
-        let both = [("QUORATE_DATA_DIR", "e"), ("QUORATE_SERVER", "s")];
-        assert_eq!(health(&[], &both).connect_options.data_dir.to_str(), Some("e"));
-        assert_eq!(
-            health(&["--data-dir", "d"], &both).connect_options.data_dir.to_str(),
-            Some("d")
-        );
-        assert_eq!(health(&[], &both).server, None);
-        assert_eq!(health(&[], &both[1..]).server.as_deref(), Some("s"));
-        assert_eq!(health(&["--server", "f"], &both).server.as_deref(), Some("f"));
-    }
-
-    #[test]
-    fn output_flag_sets_json_in_any_position() {
-        for (line, expected) in [
-            ("-o json config ls", true),
-            ("config -o json ls", true),
-            ("config ls --output=json", true),
-            ("config ls --json -o json", true),
-            ("config --json ls", true),
-            ("config ls -o table", false),
-            ("config ls", false),
-        ] {
-            let words: Vec<_> = line.split(' ').chain(["--server", "127.0.0.1:1"]).collect();
-            let Invocation::Data(task) = parse(&words, &[]).unwrap() else { panic!("{line}") };
-            assert_eq!(task.is_json, expected, "{line}");
-        }
-    }
-
-    #[test]
-    fn invalid_arguments_are_rejected() {
-        for (words, expected) in [
-            (vec![], ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand),
-            (vec!["--help"], ErrorKind::DisplayHelp),
-            (vec!["--version"], ErrorKind::DisplayVersion),
-            (vec!["server"], ErrorKind::InvalidSubcommand),
-            (vec!["serve", "--port", "1"], ErrorKind::UnknownArgument),
-            (vec!["serve", "--peers"], ErrorKind::InvalidValue),
-            (vec!["status", "--json", "-o", "table"], ErrorKind::ArgumentConflict),
-            (vec!["status", "-o", "yaml"], ErrorKind::InvalidValue),
-            (vec!["status", "--server", ""], ErrorKind::InvalidValue),
-            (vec!["backup", "show"], ErrorKind::ValueValidation),
-            (vec!["backup", "--stale", "now"], ErrorKind::ArgumentConflict),
-            (vec!["backup", "verify"], ErrorKind::MissingRequiredArgument),
-            (vec!["backup", "restore"], ErrorKind::MissingRequiredArgument),
-            (vec!["role", "add", "r", "dev:*:*"], ErrorKind::MissingRequiredArgument),
-            (vec!["health", "--timeout", "soon"], ErrorKind::ValueValidation),
-        ] {
-            let error = parse(&words, &[]).expect_err("should be refused");
-            assert_eq!(error.kind(), expected, "{words:?}: {error}");
-        }
-    }
-
-    #[test]
-    fn command_definitions_are_consistent() {
-        command().debug_assert();
-    }
-}
+mod tests;

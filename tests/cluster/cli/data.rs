@@ -3,6 +3,7 @@
 mod gray;
 mod notes;
 mod rollback;
+mod spellings;
 
 use std::net::TcpListener;
 

@@ -10,7 +10,7 @@ use anyhow::{Result, bail};
 use super::agent_card::args::AgentCardCommand;
 use super::client::{ApiClient, ConnectOptions};
 use super::command_context::CommandContext;
-use super::config::gray::{GrayAction, GrayTask};
+use super::config::gray::GrayTask;
 use super::config::restore::ConfigRestoreTask;
 use super::config::rollback::RollbackTask;
 use super::config::{ConfigTask, DiffTarget, text_file, transfer};
@@ -51,7 +51,7 @@ impl DataCommand {
         }
         matches!(self,
             Self::Config(ConfigTask::Diff { target: DiffTarget::File(source), .. })
-            | Self::Gray(GrayTask { action: GrayAction::Start { source, .. }, .. })
+            | Self::Gray(GrayTask::Start { source, .. })
             if text_file::is_stdin(&source.file))
     }
 

@@ -49,14 +49,14 @@ async fn tag_release_is_never_confused_with_other_versions() {
     let listed = cli.json("config gray list").await;
     let names = [0, 1, 2].map(|at| listed[at]["release"].as_str().unwrap());
     assert_eq!(names, ["beta", "tag_blue", "tag_green"]);
-    cli.fails("config gray promote a --tag blue", "Stop the beta release first").await;
+    assert_eq!(cli.ok("config gray get a --tag blue").await, "blue");
     cli.fails("config gray stop a --tag red", "not found").await;
     cli.ok("config gray stop a --tag green").await;
     cli.ok("config gray stop a").await;
     assert_eq!(cli.ok("config get a").await, "regular");
 
     cli.fails("config gray get a --tag green", "not found").await;
-    cli.fails("config gray get a --tag blue --context-path /other", "--context-path").await;
+    assert_eq!(cli.ok("config gray get a --tag blue --context-path /other").await, "blue");
     cli.ok("config gray promote a --tag blue").await;
     assert_eq!(cli.ok("config get a").await, "blue");
     assert_eq!(cli.json("config gray list a").await, json!([]));

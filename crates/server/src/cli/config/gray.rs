@@ -1,10 +1,10 @@
 //! `quorate config gray`: starts, lists, promotes and stops gray releases.
 //!
 //! A configuration has at most one gray release by IP address (the beta release), one per tag and
-//! one per label expression. Beta and tag releases use the Nacos routes.
+//! one per label expression. Beta and tag releases are changed through the Nacos routes.
 //!
-//! Older servers cannot list tag releases, so for them the tags are taken from the history. The
-//! content of a tag release is read as a client with that tag would read it.
+//! Older servers cannot list or return tag releases. For them, the tags are taken from the history,
+//! which is enough to list and stop a release.
 
 pub(in crate::cli) mod args;
 mod labels;
@@ -12,7 +12,7 @@ mod list;
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use hyper::Method;
 use quorate_core::content::Md5;
 use quorate_core::model::gray::{BETA, LABELS_PREFIX, TAG_PREFIX};
@@ -24,7 +24,9 @@ use super::change_request::{is_up_to_date, publish};
 use super::metadata::{FileMetadata, content_type_for};
 use super::publishing::warn_if_invalid;
 use super::{ContentSource, NOTES_UNSUPPORTED, history, text_file};
-use crate::api::native_types::config::{ChangesResult, HistoryOperation, LabelReleaseRequest};
+use crate::api::native_types::config::{
+    ChangesResult, GrayWithContent, HistoryOperation, LabelReleaseRequest,
+};
 use crate::cli::client::{FORM, OutgoingRequest};
 use crate::cli::command_context::CommandContext;
 use crate::cli::output::print_error;
@@ -36,17 +38,9 @@ use crate::codec::form::encoded;
 const CONFIG: &str = "/v3/console/cs/config";
 const GRAY_LIST: &str = "/quorate/v1/gray";
 
-/// A `gray` subcommand with its options.
-#[derive(Debug, Clone)]
-pub(crate) struct GrayTask {
-    pub(crate) action: GrayAction,
-    /// The server's context path, which is needed to read a tag release.
-    pub(crate) context_path: String,
-}
-
 /// A `gray` subcommand.
 #[derive(Debug, Clone)]
-pub(crate) enum GrayAction {
+pub(crate) enum GrayTask {
     Start { name: String, source: ContentSource, rule: GrayTarget },
     List { name: Option<String>, group: Option<String>, limit: usize },
     Get { name: String, selector: ReleaseSelector },
@@ -92,12 +86,20 @@ impl GrayTarget {
 #[derive(Debug, PartialEq, Eq)]
 struct Release {
     rule: GrayTarget,
-    /// The content. `None` for a tag release if reading it returned the same content as the beta
-    /// release.
+    /// `None` for a tag release on an older server.
     content: Option<String>,
-    /// The data key of encrypted content. `None` for a tag release, because the request that reads
-    /// its content returns the key only in a response header.
-    encrypted_data_key: Option<String>,
+    /// The data key of encrypted content, or "".
+    encrypted_data_key: String,
+}
+
+impl Release {
+    fn new(rule: GrayTarget, found: GrayWithContent) -> Self {
+        Self { rule, content: Some(found.content), encrypted_data_key: found.encrypted_data_key }
+    }
+
+    const fn from_history(tag: String) -> Self {
+        Self { rule: GrayTarget::Tag(tag), content: None, encrypted_data_key: String::new() }
+    }
 }
 
 /// A row of `gray list`.
@@ -142,27 +144,25 @@ struct RuleExpression {
 
 impl GrayTask {
     pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<String> {
-        let releases = Releases { ctx, context_path: &self.context_path };
+        let releases = Releases { ctx };
         let parse = |name: &str| ctx.name(name);
-        match self.action {
-            GrayAction::Start { name, source, rule } => {
-                start(ctx, &parse(&name)?, &source, rule).await
-            }
-            GrayAction::List { name, group, limit } => {
+        match self {
+            Self::Start { name, source, rule } => start(ctx, &parse(&name)?, &source, rule).await,
+            Self::List { name, group, limit } => {
                 let name = name.as_deref().map(parse).transpose()?;
                 releases.list(name, group.as_deref(), limit).await
             }
-            GrayAction::Get { name, selector } => {
+            Self::Get { name, selector } => {
                 let name = parse(&name)?;
                 let release = releases.existing(&name, &selector).await?;
                 let content = readable_content(&name, &release)?;
                 let result = json!({"release": release.rule.release_name(), "content": content});
                 Ok(ctx.format_result(&result, content.to_owned()))
             }
-            GrayAction::Promote { name, selector, is_dry_run } => {
+            Self::Promote { name, selector, is_dry_run } => {
                 releases.promote(&parse(&name)?, &selector, is_dry_run).await
             }
-            GrayAction::Stop { name, selector } => {
+            Self::Stop { name, selector } => {
                 let name = parse(&name)?;
                 let release = releases.existing(&name, &selector).await?;
                 stop(ctx, &name, &release.rule).await?;
@@ -199,7 +199,7 @@ async fn start(
             "warning: {name} has no regular version, so other clients will not find it"
         ));
     }
-    let release = Release { rule, content: Some(content), encrypted_data_key: None };
+    let release = Release { rule, content: Some(content), encrypted_data_key: data_key.to_owned() };
     let started = ReleaseRow::new(name, &release);
     let message = format!("started gray release {} of {name} for {clients}\n", started.release);
     Ok(ctx.format_result(&json!(started), message))
@@ -282,22 +282,24 @@ async fn stop(ctx: &CommandContext, name: &ResourceName, rule: &GrayTarget) -> R
     Ok(())
 }
 
+/// Returns whether the server lacks Quorate's own routes for gray releases.
+async fn is_older_server(ctx: &CommandContext) -> Result<bool> {
+    Ok(ctx.server.get(&format!("{GRAY_LIST}?limit=1")).await?.status == 404)
+}
+
 /// Returns `--note` as a parameter of a Nacos route. Fails for an older server, which would
-/// silently ignore the note. Such a server is recognized by its 404 for the list of gray releases.
+/// silently ignore the note.
 async fn note_parameter(ctx: &CommandContext) -> Result<String> {
     let Some(note) = &ctx.note else { return Ok(String::new()) };
-    ensure!(
-        ctx.server.get(&format!("{GRAY_LIST}?limit=1")).await?.status != 404,
-        NOTES_UNSUPPORTED
-    );
+    ensure!(!is_older_server(ctx).await?, NOTES_UNSUPPORTED);
     Ok(format!("&note={}", encoded(note)))
 }
 
 fn readable_content<'a>(name: &ResourceName, release: &'a Release) -> Result<&'a str> {
     release.content.as_deref().with_context(|| {
         format!(
-            "cannot read gray release {} of {name}: the beta release selects this host or has the \
-             same content. Stop the beta release first",
+            "cannot read gray release {} of {name}: the server is too old to return a tag \
+             release. Upgrade it",
             release.rule.release_name()
         )
     })
@@ -306,7 +308,6 @@ fn readable_content<'a>(name: &ResourceName, release: &'a Release) -> Result<&'a
 /// Reads the gray releases of configurations.
 struct Releases<'a> {
     ctx: &'a CommandContext,
-    context_path: &'a str,
 }
 
 impl Releases<'_> {
@@ -322,46 +323,20 @@ impl Releases<'_> {
         Ok(Some(Release {
             rule: GrayTarget::Ips(rule.expr.split(',').map(str::to_owned).collect()),
             content: Some(beta.content),
-            encrypted_data_key: Some(beta.encrypted_data_key.unwrap_or_default()),
+            encrypted_data_key: beta.encrypted_data_key.unwrap_or_default(),
         }))
     }
 
-    /// Reads a tag release as a client with that tag would. If the beta release selects this host,
-    /// the server returns that instead. Content that equals the content of `beta` is therefore
-    /// reported as unknown.
-    async fn tagged(
-        &self,
-        name: &ResourceName,
-        tag: &str,
-        beta: Option<&Release>,
-    ) -> Result<Option<Release>> {
-        let [namespace, group, data_id, encoded_tag] =
-            [&name.namespace, &name.group, &name.name, tag].map(encoded);
-        let path = format!(
-            "{}/v1/cs/configs?tenant={namespace}&group={group}&dataId={data_id}&tag={encoded_tag}",
-            self.context_path
-        );
-        let response = self.ctx.server.get(&path).await?;
-        let content = match response.status {
-            200 => String::from_utf8_lossy(&response.body).into_owned(),
-            // This is Nacos's text for a missing configuration. Any other 404 means a missing
-            // route.
-            404 if response.body.starts_with(b"config data not exist") => return Ok(None),
-            404 => bail!(
-                "cannot read the tag releases of {name}: route not found. Check --context-path"
-            ),
-            status => {
-                check_response(&response)?;
-                bail!("cannot read the tag releases of {name}: unexpected status {status}")
-            }
-        };
-        let content =
-            Some(content).filter(|it| beta.is_none_or(|beta| beta.content.as_ref() != Some(it)));
-        Ok(Some(Release {
-            rule: GrayTarget::Tag(tag.to_owned()),
-            content,
-            encrypted_data_key: None,
-        }))
+    async fn tagged(&self, name: &ResourceName, tag: &str) -> Result<Option<Release>> {
+        let rule = GrayTarget::Tag(tag.to_owned());
+        let (query, release) = (name.query("dataId"), encoded(&rule.release_name()));
+        let response =
+            self.ctx.server.get(&format!("{GRAY_LIST}/release?{query}&name={release}")).await?;
+        if response.status != 404 {
+            return Ok(Some(Release::new(rule, parse_response(&response)?)));
+        }
+        let exists = is_older_server(self.ctx).await? && self.tags(name).await?.contains(tag);
+        Ok(exists.then(|| Release::from_history(tag.to_owned())))
     }
 
     /// Returns the tags whose latest history entry is not a removal.
@@ -385,23 +360,14 @@ impl Releases<'_> {
         name: &ResourceName,
         selector: &ReleaseSelector,
     ) -> Result<Option<Release>> {
-        let tag = match selector {
-            ReleaseSelector::Beta => return self.beta(name).await,
-            ReleaseSelector::Tag(tag) => tag,
+        match selector {
+            ReleaseSelector::Beta => self.beta(name).await,
+            ReleaseSelector::Tag(tag) => self.tagged(name, tag).await,
             ReleaseSelector::Labels(labels) => {
-                return Ok(labels::find(self.ctx, name, labels).await?.map(|found| Release {
-                    rule: GrayTarget::Labels(labels.clone()),
-                    content: Some(found.content),
-                    encrypted_data_key: Some(found.encrypted_data_key),
-                }));
+                let found = labels::find(self.ctx, name, labels).await?;
+                Ok(found.map(|found| Release::new(GrayTarget::Labels(labels.clone()), found)))
             }
-        };
-        let beta = self.beta(name).await?;
-        let release = self.tagged(name, tag, beta.as_ref()).await?;
-        // If the read may have returned the beta release, check in the history that the tag release
-        // exists.
-        let is_uncertain = release.as_ref().is_some_and(|it| it.content.is_none());
-        if is_uncertain && !self.tags(name).await?.contains(tag) { Ok(None) } else { Ok(release) }
+        }
     }
 
     async fn existing(&self, name: &ResourceName, selector: &ReleaseSelector) -> Result<Release> {
@@ -435,12 +401,6 @@ impl Releases<'_> {
         let (content, release_name) =
             (readable_content(name, &release)?, release.rule.release_name());
         let live = ctx.fetch_current(name).await?;
-        let is_encrypted = name.name.starts_with("cipher-") || live.has_data_key();
-        ensure!(
-            !is_encrypted || release.encrypted_data_key.is_some(),
-            "cannot promote a tag release of the encrypted configuration {name}: publish the content \
-             with the client that encrypts it, then stop the release"
-        );
         if is_dry_run {
             let title = name.to_string();
             let before = live.side(name, &title);
@@ -449,7 +409,7 @@ impl Releases<'_> {
             return Ok(ctx.format_result(&json!({"difference": diff}), message));
         }
         let metadata = FileMetadata {
-            encrypted_data_key: release.encrypted_data_key.clone(),
+            encrypted_data_key: Some(release.encrypted_data_key.clone()),
             ..FileMetadata::default()
         };
         let result = if is_up_to_date(content, &metadata, &live) {

@@ -79,15 +79,11 @@ pub(in crate::cli) fn config(
         note,
         emergency,
         is_revealed,
-        ..task(config_command(command, &group, flags), namespace, flags)
+        ..task(config_command(command, &group), namespace, flags)
     }
 }
 
-fn config_command(
-    command: ConfigCommand,
-    group: &GroupFlag,
-    flags: &ClientFlags<'_>,
-) -> DataCommand {
+fn config_command(command: ConfigCommand, group: &GroupFlag) -> DataCommand {
     DataCommand::Config(match command {
         ConfigCommand::List(args) => args.task(group),
         ConfigCommand::Get { config, revision } => {
@@ -126,7 +122,7 @@ fn config_command(
             let task = ConfigRestoreTask { args: *args, group: group.selected() };
             return DataCommand::Restore(Box::new(task));
         }
-        ConfigCommand::Gray(args) => return DataCommand::Gray(args.task(group, flags)),
+        ConfigCommand::Gray(args) => return DataCommand::Gray(args.task(group)),
         ConfigCommand::Import(args) => return DataCommand::Transfer(args.task(group)),
         ConfigCommand::Export(args) => return DataCommand::Transfer(args.task(group)),
     })

@@ -5,18 +5,17 @@ use std::net::{AddrParseError, IpAddr};
 use clap::{ArgGroup, Args, Subcommand};
 use quorate_core::model::label_expression::LabelExpression;
 
-use super::{GrayAction, GrayTarget, GrayTask, ReleaseSelector};
+use super::{GrayTarget, GrayTask, ReleaseSelector};
 use crate::api::params;
-use crate::cli::client::args::ClientFlags;
 use crate::cli::config::content_args::{ConfigNameArg, OptionalConfigNameArg, SourceArgs};
-use crate::cli::data_args::{ContextPathFlag, GroupFlag, LimitFlag, NoteFlag};
+use crate::cli::data_args::{GroupFlag, LimitFlag, NoteFlag};
 
 /// The arguments of `gray`, which inherits the global flags of `config`.
 #[derive(Debug, Clone, Args)]
-#[command(mut_arg("context_path", |flag| flag.global(true)))]
 pub(in crate::cli) struct GrayArgs {
-    #[command(flatten)]
-    context_path: ContextPathFlag,
+    /// Ignored; earlier releases needed it for tag releases
+    #[arg(long = "context-path", value_name = "PATH", global = true, hide = true)]
+    _context_path: Option<String>,
     #[command(subcommand)]
     command: GrayCommand,
 }
@@ -124,9 +123,9 @@ impl GrayArgs {
         }
     }
 
-    pub(in crate::cli) fn task(self, group: &GroupFlag, flags: &ClientFlags<'_>) -> GrayTask {
-        let action = match self.command {
-            GrayCommand::Start { config, source, ips, tag, labels, .. } => GrayAction::Start {
+    pub(in crate::cli) fn task(self, group: &GroupFlag) -> GrayTask {
+        match self.command {
+            GrayCommand::Start { config, source, ips, tag, labels, .. } => GrayTask::Start {
                 name: config.qualified(group),
                 source: source.into(),
                 rule: tag
@@ -134,25 +133,24 @@ impl GrayArgs {
                     .or(labels.map(GrayTarget::Labels))
                     .unwrap_or(GrayTarget::Ips(ips)),
             },
-            GrayCommand::List { config, limit } => GrayAction::List {
+            GrayCommand::List { config, limit } => GrayTask::List {
                 name: config.qualified(group),
                 group: group.selected(),
                 limit: limit.rows,
             },
-            GrayCommand::Get(release) => GrayAction::Get {
+            GrayCommand::Get(release) => GrayTask::Get {
                 selector: release.selector(),
                 name: release.config.qualified(group),
             },
-            GrayCommand::Promote { release, dry_run, .. } => GrayAction::Promote {
+            GrayCommand::Promote { release, dry_run, .. } => GrayTask::Promote {
                 selector: release.selector(),
                 name: release.config.qualified(group),
                 is_dry_run: dry_run,
             },
-            GrayCommand::Stop { release, .. } => GrayAction::Stop {
+            GrayCommand::Stop { release, .. } => GrayTask::Stop {
                 selector: release.selector(),
                 name: release.config.qualified(group),
             },
-        };
-        GrayTask { action, context_path: self.context_path.resolve(flags) }
+        }
     }
 }

@@ -95,10 +95,8 @@ impl Releases<'_> {
     }
 
     async fn all(&self, name: &ResourceName) -> Result<Vec<Release>> {
-        let (beta, mut tagged) = (self.beta(name).await?, Vec::new());
-        for tag in self.tags(name).await? {
-            tagged.extend(self.tagged(name, &tag, beta.as_ref()).await?);
-        }
+        let beta = self.beta(name).await?;
+        let tagged = self.tags(name).await?.into_iter().map(Release::from_history);
         Ok(beta.into_iter().chain(tagged).collect())
     }
 }

@@ -4,6 +4,7 @@ mod gray;
 mod notes;
 mod rollback;
 mod spellings;
+mod stale_node;
 mod tag_release;
 
 use std::net::TcpListener;

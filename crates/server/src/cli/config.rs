@@ -87,7 +87,15 @@ pub(crate) enum DiffTarget {
 
 impl CommandContext {
     async fn fetch_details(&self, name: &ResourceName) -> Result<Option<Received<CurrentConfig>>> {
-        let path = format!("/v3/console/cs/config?{}", name.v3_query("dataId"));
+        self.fetch_with(name, "").await
+    }
+
+    async fn fetch_with(
+        &self,
+        name: &ResourceName,
+        query: &str,
+    ) -> Result<Option<Received<CurrentConfig>>> {
+        let path = format!("/v3/console/cs/config?{query}{}", name.v3_query("dataId"));
         let details = self.server.get_json::<DataEnvelope<Option<_>>>(&path).await?.data;
         if details.is_none() {
             seen_namespaces::note(&name.namespace);
@@ -99,10 +107,17 @@ impl CommandContext {
         Ok(self.fetch_details(name).await?.map(Received::into_inner).unwrap_or_default())
     }
 
+    /// Reads a configuration with every acknowledged write. A command that skips a write because of
+    /// the result needs this: no compare-and-set would detect that the node was stale.
+    pub(super) async fn fetch_latest(&self, name: &ResourceName) -> Result<CurrentConfig> {
+        let details = self.fetch_with(name, "consistency=linearizable&").await?;
+        Ok(details.map(Received::into_inner).unwrap_or_default())
+    }
+
     /// Reads a configuration that the command is about to change. If the user may neither read nor
     /// write it, the error names the write permission, because that is what the user attempted.
     pub(super) async fn fetch_for_write(&self, name: &ResourceName) -> Result<CurrentConfig> {
-        let error = match self.fetch_current(name).await {
+        let error = match self.fetch_latest(name).await {
             Err(error)
                 if error_status(&error) == Some(403)
                     && error.to_string().starts_with("permission denied") =>

@@ -397,10 +397,11 @@ impl Releases<'_> {
         is_dry_run: bool,
     ) -> Result<String> {
         let ctx = self.ctx;
+        // This read comes first, so that the node has caught up before it returns the release.
+        let live = ctx.fetch_latest(name).await?;
         let release = self.existing(name, selector).await?;
         let (content, release_name) =
             (readable_content(name, &release)?, release.rule.release_name());
-        let live = ctx.fetch_current(name).await?;
         if is_dry_run {
             let title = name.to_string();
             let before = live.side(name, &title);

@@ -91,7 +91,7 @@ pub(super) async fn edit_and_publish(
     name: &ResourceName,
     is_confirmed: bool,
 ) -> Result<String> {
-    let current = ctx.fetch_current(name).await?;
+    let current = ctx.fetch_latest(name).await?;
     namespace_check::warn(ctx).await;
     if current.content().is_some() {
         ctx.audit_reveal(name).await?;
@@ -101,7 +101,7 @@ pub(super) async fn edit_and_publish(
     };
     // Read the configuration again, so that a concurrent change to its metadata is kept. If its
     // content has changed, publish against the original MD5, so that the server reports a conflict.
-    let latest = ctx.fetch_current(name).await.map_err(|error| draft.with_saved_path(error))?;
+    let latest = ctx.fetch_latest(name).await.map_err(|error| draft.with_saved_path(error))?;
     let base = if latest.reported_md5 == current.reported_md5 { &latest } else { &current };
     let change = publish(name, draft.content(), &FileMetadata::default(), base);
     let result = ctx

@@ -321,7 +321,11 @@ impl ApplyTask {
             if !prune && !input.configs.keys().any(|name| name.namespace == *namespace) {
                 continue;
             }
-            let path = format!("/quorate/v1/configs?namespace={}&", encoded(namespace));
+            // A stale list would make a file look as if it were already published.
+            let path = format!(
+                "/quorate/v1/configs?consistency=linearizable&namespace={}&",
+                encoded(namespace)
+            );
             let listed = ctx.all_rows::<ConfigSummary>(&path).await?;
             for row in listed.into_iter().filter(ConfigSummary::is_readable) {
                 rows.insert(ResourceName::new(namespace, &row.name.group, &row.name.data_id), row);
@@ -350,7 +354,7 @@ impl ApplyTask {
         name: &ResourceName,
         config: &InputConfig,
     ) -> Result<()> {
-        let live = ctx.fetch_current(name).await?;
+        let live = ctx.fetch_latest(name).await?;
         let content = content_for(layout, config, live.content());
         if is_up_to_date(&content, &config.metadata, &live) {
             return Ok(());

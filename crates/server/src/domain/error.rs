@@ -39,6 +39,17 @@ pub(crate) enum Subject {
     Rollout(u64),
 }
 
+impl Subject {
+    /// Returns the field that names the target in an error message.
+    fn as_field(&self) -> String {
+        if let Self::Changes(count) = self {
+            format!("changes={count}")
+        } else {
+            format!("key={self}")
+        }
+    }
+}
+
 impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -49,6 +60,7 @@ impl fmt::Display for Subject {
             Self::Backup => f.write_str("backup"),
             Self::EncryptionKey => f.write_str("encryption key"),
             Self::Capacity => f.write_str("capacity"),
+            Self::Changes(1) => f.write_str("1 change"),
             Self::Changes(count) => write!(f, "{count} changes"),
             Self::Integrations => f.write_str("integrations"),
             Self::Access => f.write_str("access-control"),
@@ -303,7 +315,9 @@ impl OperationError {
                 "{self}; upgrade all members first, and run `quorate cluster finish-upgrade` if \
                  the level is held"
             ),
-            Self::Superseded { subject } => format!("data publish outcome unknown, key={subject}"),
+            Self::Superseded { subject } => {
+                format!("data publish outcome unknown, {}", subject.as_field())
+            }
             Self::Propose { subject, cause } => propose_message(subject, cause),
             Self::Read(cause) => read_message(cause),
             Self::Work(_) | Self::BodiesInFlight | Self::ResponsesInFlight => {
@@ -314,28 +328,29 @@ impl OperationError {
     }
 }
 
-fn propose_message(key: &Subject, cause: &ProposeError) -> String {
+fn propose_message(subject: &Subject, cause: &ProposeError) -> String {
+    let field = subject.as_field();
     match cause {
         ProposeError::NoLeader => "no leader".to_owned(),
         ProposeError::Overloaded { .. } => {
-            format!("too many writes in progress, data not published, key={key}")
+            format!("too many writes in progress, data not published, {field}")
         }
-        ProposeError::TooLarge { .. } => format!("{cause}, nothing was written, key={key}"),
+        ProposeError::TooLarge { .. } => format!("{cause}, nothing was written, {field}"),
         ProposeError::OverQuota(_) => format!(
-            "{cause}, nothing was written, key={key}; delete unused data, or raise the memory \
+            "{cause}, nothing was written, {field}; delete unused data, or raise the memory \
              limit or data_quota_bytes on every voter"
         ),
         ProposeError::DiskFull | ProposeError::TooManyOpenFiles => {
-            format!("{cause}, data not published, key={key}")
+            format!("{cause}, data not published, {field}")
         }
         ProposeError::NoMajority { .. } => {
-            format!("data publish failed, caused failed to notify majority, key={key}")
+            format!("data publish failed, caused failed to notify majority, {field}")
         }
         ProposeError::OutcomeUnknown { .. } => {
-            format!("data publish outcome unknown, key={key}")
+            format!("data publish outcome unknown, {field}")
         }
         ProposeError::Stopped => {
-            format!("node is stopping, data publish outcome unknown, key={key}")
+            format!("node is stopping, data publish outcome unknown, {field}")
         }
     }
 }

@@ -139,7 +139,7 @@ mod tests {
     fn unknown_outcome_is_reported_as_unknown() {
         let cause = ProposeError::OutcomeUnknown { waited: Duration::from_secs(5) };
         let error = AiError::from(OperationError::Propose { subject: Subject::Changes(3), cause });
-        assert_eq!(error.client_message(), "data publish outcome unknown, key=3 changes");
+        assert_eq!(error.client_message(), "data publish outcome unknown, changes=3");
         assert_eq!((error.status().as_u16(), error.grpc_code()), (503, 500));
     }
 }

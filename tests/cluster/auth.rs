@@ -11,7 +11,7 @@ mod information_disclosure;
 mod login_limits;
 mod masking;
 mod nacos_import;
-mod oidc_login;
+pub(crate) mod oidc_login;
 mod oidc_providers;
 pub(crate) mod oidc_tokens;
 mod permission_scope;

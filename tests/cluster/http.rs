@@ -3,6 +3,7 @@
 mod console;
 mod costly_input;
 mod error_codes;
+mod openapi;
 mod query_api;
 mod request_handling;
 mod server_list;

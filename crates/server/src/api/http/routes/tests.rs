@@ -1,5 +1,7 @@
 //! Tests of the route table's invariants and lookup, and the generator of docs/routes.md.
 
+use std::collections::BTreeSet;
+
 use hyper::Request;
 use hyper::header::CONTENT_TYPE;
 
@@ -125,20 +127,18 @@ fn list_of_routes_is_current() {
 }
 
 #[test]
-fn console_routes_are_in_openapi() {
+fn openapi_describes_exactly_the_native_routes() {
     let text = include_str!("../../../../../../docs/openapi.json");
-    let described: serde_json::Value = serde_json::from_str(text).unwrap();
-    for route_spec in routes().filter(|route_spec| {
-        matches!(route_spec.route, HandlerId::View(_) | HandlerId::Events | HandlerId::Rollouts(_))
-    }) {
-        let method = route_spec.method.as_str().to_lowercase();
-        assert!(
-            described["paths"][route_spec.path][&method].is_object(),
-            "{} {}",
-            route_spec.method,
-            route_spec.path
-        );
+    let document: serde_json::Value = serde_json::from_str(text).unwrap();
+    let mut described = BTreeSet::new();
+    for (path, item) in document["paths"].as_object().unwrap() {
+        let methods = item.as_object().unwrap().keys();
+        described.extend(methods.map(|method| format!("{} {path}", method.to_uppercase())));
     }
+    let native = routes().filter(|spec| spec.path.starts_with("/quorate/"));
+    let served: BTreeSet<_> = native.map(|spec| format!("{} {}", spec.method, spec.path)).collect();
+    let different: Vec<_> = served.symmetric_difference(&described).collect();
+    assert!(different.is_empty(), "docs/openapi.json and the route table differ: {different:#?}");
 }
 
 #[test]

@@ -70,6 +70,15 @@ async fn clients_leave_follower_that_peers_cannot_reach() {
 }
 
 #[tokio::test]
+async fn clients_leave_leader_that_peers_cannot_reach() {
+    let (cluster, links) = PeerLinks::start(3, &Options::default().stable_leader()).await;
+    let [stale, ..] = roles(&cluster).await;
+    let cut = Cut { to_node: Some(stale), ..Cut::default() };
+    assert_clients_leave(&cluster, stale, async { links.set(cut) }).await;
+    assert!(!cluster.client(stale).is_ready().await);
+}
+
+#[tokio::test]
 async fn clients_leave_follower_that_cannot_reach_peers() {
     let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
     let [_, stale, _] = roles(&cluster).await;

@@ -1,4 +1,4 @@
-//! Keeps a node with a full or stalled disk from leading the cluster.
+//! Keeps a node with a full or stalled disk, or one that no peer can call, from leading.
 //!
 //! A full or stalled disk must affect only its own node. Members report their disk space in every
 //! append response. A leader transfers leadership to a voter with more space, and an ineligible
@@ -27,8 +27,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The disk counts as stalled once the log writer has spent this long on one batch. A disk that is
 /// merely busy takes up to a second.
 const DISK_STALL_THRESHOLD: Duration = Duration::from_secs(2);
+/// Checks without a call from any peer after which a leader counts as unreachable (6 s). Peers
+/// normally call every second. Counting checks keeps a pause of this process from using up the time.
+const UNREACHABLE_CHECKS: u32 = 30;
 
-/// The task that watches this node's disk.
+/// The task that decides whether this node is fit to lead.
 pub(crate) struct EligibilityMonitor {
     raft: Raft,
     fence: Arc<Fence>,
@@ -90,7 +93,17 @@ impl EligibilityMonitor {
         // the eligible nodes time to elect one of themselves first.
         let election_delay = self.peers.timing().election_max * 3;
         let mut ineligible_since = None;
+        let mut silent_checks = 0;
         while self.tasks.sleep(CHECK_INTERVAL).await {
+            // A firewall that blocks only inbound connections lets a leader replicate, so Raft
+            // elects no other. But no follower can forward a write to it.
+            let is_silent = !self.handshakes.take_was_called() && self.voters.have_own_quorum();
+            silent_checks = if is_silent { silent_checks + 1 } else { 0 };
+            if silent_checks >= UNREACHABLE_CHECKS {
+                tracing::warn!("transferring leadership because no peer can connect to this node");
+                self.transfer.run(None).await;
+                silent_checks = 0;
+            }
             let space = self.log.space();
             // A writer that is waiting for free space also looks busy. Report that as a full disk,
             // not as a stall.

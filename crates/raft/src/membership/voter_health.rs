@@ -145,6 +145,18 @@ impl Voters {
         successor(own, last, &others)
     }
 
+    /// Returns whether this node leads, and the other voters could form a quorum without it. Counts
+    /// only releases that perform periodic handshakes.
+    pub(super) fn have_own_quorum(&self) -> bool {
+        let Some((_, others)) = self.other_voters() else { return false };
+        let is_able = |it: &&VoterStatus| {
+            it.is_responsive == Some(true)
+                && it.space == SpaceLevel::Enough
+                && self.handshakes.completed_with(it.id).is_some()
+        };
+        others.iter().filter(is_able).count() > others.len().div_ceil(2)
+    }
+
     /// Returns the targets of a leadership transfer, best first: `requested`, or all other voters.
     /// Returns `None` if this node does not lead.
     pub(super) fn transfer_targets(&self, requested: Option<NodeId>) -> Option<Vec<NodeId>> {

@@ -88,6 +88,7 @@ impl PeerAuthenticator {
             self.record_secret_mismatch(caller.address(), caller.ip);
             return Err(Status::unauthenticated(WRONG_SECRET));
         }
+        self.handshakes.record_call();
         hex(caller.metadata, FROM_KEY)
             .ok_or_else(|| Status::unauthenticated("the request has no sender node ID"))
     }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, futures::Notified, watch};
@@ -148,6 +149,8 @@ pub(crate) struct Handshakes {
     callers: Mutex<BTreeSet<String>>,
     /// The members whose last handshake succeeded.
     reachable: Mutex<BTreeSet<NodeId>>,
+    /// Whether a peer has called since [`Self::take_was_called`] last ran.
+    was_called: AtomicBool,
     /// Wakes the task that performs handshakes.
     hello_needed: Arc<Notify>,
     /// The reason why the cluster rejected this process, if it has.
@@ -161,6 +164,7 @@ impl Handshakes {
             completed: Mutex::default(),
             callers: Mutex::default(),
             reachable: Mutex::default(),
+            was_called: AtomicBool::new(false),
             hello_needed,
             rejection: watch::Sender::new(None),
         }
@@ -175,6 +179,16 @@ impl Handshakes {
     /// Returns the process of peer `id` with which this node last completed a handshake.
     pub(crate) fn completed_with(&self, id: NodeId) -> Option<Incarnation> {
         self.completed.lock().get(&id).copied()
+    }
+
+    /// Records that a peer's call has reached this node.
+    pub(crate) fn record_call(&self) {
+        self.was_called.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether a peer has called since the last time that this function ran.
+    pub(in crate::membership) fn take_was_called(&self) -> bool {
+        self.was_called.swap(false, Ordering::Relaxed)
     }
 
     /// Starts a round of handshakes ahead of schedule.

@@ -164,6 +164,26 @@ async fn moved_instances_stay_listed_during_and_after_long_partition() {
 }
 
 #[tokio::test]
+#[ignore = "long: outlasts the grace period of a moved client"]
+async fn client_that_exited_during_partition_gets_no_second_grace_period() {
+    let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
+    let [_, stale, _] = roles(&cluster).await;
+    let app = Application::grpc(&cluster, &[stale], 1);
+    app.wait_for("the registration", |it| it.node.is_some()).await;
+    links.set(isolate(&cluster, stale));
+    app.wait_for("the disconnect", |it| it.node.is_none()).await;
+    drop(app);
+    let is_kept = async || listed(cluster.client(stale)).await.contains(&1);
+    assert_holds("the instance", Duration::from_secs(95), is_kept).await;
+    links.set(Cut::default());
+    cluster.wait_ready().await;
+    for client in cluster.clients() {
+        let is_empty = async || listed(&client).await.is_empty().then_some(());
+        wait_until("no instances", READY_TIMEOUT, is_empty).await;
+    }
+}
+
+#[tokio::test]
 #[ignore = "long: watches for reconnects, and waits for a heartbeat timeout"]
 async fn clients_settle_on_last_running_node() {
     // The proxies still accept connections, so the node cannot tell that its peers have stopped.

@@ -355,7 +355,7 @@ async fn run_maintenance(server: Server, stop: CancellationToken) {
         let (open, limit) =
             (server.app.metrics.open_connections(), server.app.connection_limiter().client_limit());
         server.app.node.set_connection_alarm((open >= limit).then_some(limit));
-        server.disconnected.lock().deregister_expired(&server.app.node, now);
+        naming_lifecycle::deregister_expired(&server, now);
         inactive = all;
         inactive.retain(|connection| connection.outbox.lock().renotify(now));
     }

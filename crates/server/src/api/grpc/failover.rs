@@ -114,10 +114,15 @@ pub(super) struct GrpcFailover {
 }
 
 impl GrpcFailover {
+    /// Returns whether another node is known to serve clients.
+    pub(super) fn has_alternative(&self) -> bool {
+        self.staleness == Some(Staleness::Behind)
+            || self.has_departed_client && !self.has_stranded_client
+    }
+
     /// Returns whether a new connection from `address` is accepted.
     fn admit(&mut self, address: u64, now: Instant) -> bool {
-        let has_alternative = self.staleness == Some(Staleness::Behind)
-            || self.has_departed_client && !self.has_stranded_client;
+        let has_alternative = self.has_alternative();
         if has_alternative && self.rejections.len() < MAX_ADDRESSES {
             self.rejections.entry(address).or_insert_with(|| RejectionPeriod::new(now));
         }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use quorate_core::naming::{ClientId, ServiceKey};
-use quorate_raft::node::{Node, Staleness};
+use quorate_raft::node::Staleness;
 use tokio::time::Instant;
 
 use super::Server;
@@ -21,6 +21,8 @@ const RECONNECT_GRACE: Duration = Duration::from_secs(15);
 /// Time for which the instances of a client that moves to another node stay registered. The Python
 /// SDK registers again only every 30 s, and misses one turn if it is reconnecting at that moment.
 const MOVE_GRACE: Duration = Duration::from_secs(65);
+/// Time for a node whose isolation has ended to learn where its former clients have registered.
+const RESYNC_GRACE: Duration = Duration::from_secs(5);
 /// The Go SDK reconnects twice if both its stream and its health check fail. It closes the first new
 /// connection within this time, which allows for one connect timeout.
 const SECOND_RECONNECT_AGE: Duration = Duration::from_secs(4);
@@ -35,31 +37,33 @@ const FIRST_PUSH_DELAY: Duration = Duration::from_millis(200);
 #[derive(Debug, Default)]
 pub(super) struct DisconnectedClients(HashMap<ServiceKey, Vec<(ClientId, Instant)>>);
 
-impl DisconnectedClients {
-    /// Deregisters the old instances of clients that have registered again or whose deadline has
-    /// passed.
-    pub(super) fn deregister_expired(&mut self, node: &Node, now: Instant) {
-        let is_isolated = node.staleness() == Some(Staleness::Isolated);
-        self.0.retain(|service, clients| {
-            let succeeded = node.naming().superseded_clients(service);
-            clients.retain_mut(|(client, until)| {
-                let is_over = now >= *until;
-                if is_over {
-                    let service = Allowed::unchecked(service.clone());
-                    instances::deregister(node, &service, client, None);
-                } else if succeeded.contains(client) {
-                    // Wait for the next pass. A third node could otherwise receive the removal
-                    // before the new registration.
-                    *until = now;
-                } else if is_isolated {
-                    // The client may have registered with the majority, which this node cannot see.
-                    *until = now + MOVE_GRACE;
-                }
-                !is_over
-            });
-            !clients.is_empty()
+/// Deregisters the old instances of clients that have registered again or whose deadline has passed.
+pub(super) fn deregister_expired(server: &Server, now: Instant) {
+    let node = &server.app.node;
+    // Clients without another node may still be searching when the isolation ends. The others have
+    // registered elsewhere by their deadline, or are dead.
+    let extension =
+        if server.failover.lock().has_alternative() { RESYNC_GRACE } else { MOVE_GRACE };
+    let is_isolated = node.staleness() == Some(Staleness::Isolated);
+    server.disconnected.lock().0.retain(|service, clients| {
+        let succeeded = node.naming().superseded_clients(service);
+        clients.retain_mut(|(client, until)| {
+            let is_over = now >= *until;
+            if is_over {
+                let service = Allowed::unchecked(service.clone());
+                instances::deregister(node, &service, client, None);
+            } else if succeeded.contains(client) {
+                // Wait for the next pass. A third node could otherwise receive the removal
+                // before the new registration.
+                *until = now;
+            } else if is_isolated {
+                // The client may have registered with the majority, which this node cannot see.
+                *until = (*until).max(now + extension);
+            }
+            !is_over
         });
-    }
+        !clients.is_empty()
+    });
 }
 
 /// Pushes the instance list of each subscription that is [`FIRST_PUSH_DELAY`] old, although the

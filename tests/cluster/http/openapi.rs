@@ -134,7 +134,7 @@ async fn access_and_login_routes_match_openapi() {
 
 #[tokio::test]
 async fn cluster_routes_match_openapi() {
-    let cluster = Cluster::start(1).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     cluster.wait_for_feature_level().await;
     let api = CheckedClient::new(cluster.client(0), &[]);
     let id = api.get("cluster").await["nodeId"].take();
@@ -164,7 +164,7 @@ async fn cluster_routes_match_openapi() {
 
 #[tokio::test]
 async fn reads_without_parameters_match_openapi() {
-    let cluster = Cluster::start(1).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     cluster.wait_for_feature_level().await;
     cluster.client(0).publish(&Key::new("a"), "1").await.acknowledged();
     let api = CheckedClient::new(cluster.client(0), &[]);

@@ -1,11 +1,18 @@
 //! The CLI reads a tag release by its name, not as one of its clients.
 
 use super::Cli;
-use crate::harness::{Cluster, Options};
+use crate::harness::{Cluster, Options, READY_TIMEOUT, wait_until};
 
 #[tokio::test]
 async fn tag_release_is_promoted_with_data_key_despite_beta_and_context_path() {
-    let cluster = Cluster::start_with(1, &Options::default().with("--context-path", "/ctx")).await;
+    let options = Options::default().with("--context-path", "/ctx");
+    let mut cluster = Cluster::prepare_standalone(&options).await;
+    cluster.start_all();
+    wait_until("readiness", READY_TIMEOUT, async || {
+        let response = cluster.client(0).get_path("/v1/console/health/readiness").await.ok()?;
+        (response.status == 200).then_some(())
+    })
+    .await;
     let cli = Cli::new(&cluster);
     for version in
         ["content=regular&encryptedDataKey=k1", "content=blue&encryptedDataKey=k2&tag=blue"]

@@ -159,6 +159,13 @@ class Scenario:
                 if not is_to_leader and not any(target.ip in alarm and "link" in alarm for alarm in alarms):
                     self.timeline.violation("no-link-alarm", source, f"no alarm names the link to {target}")
 
+    def blocked_leader(self) -> None:
+        """Blocks the peers' connections to the leader, which can still replicate over its own."""
+        self._prepare(self.victim)
+        with self.timeline.fault(f"peer port of {self.victim} blocked", Effect.STALE_NODE):
+            with self.victim.filtering(self.cluster.others(self.victim), f"--dport {PEER_PORT} -j DROP"):
+                time.sleep(self.seconds)
+
     def restart(self) -> None:
         """Restarts a node that missed writes, delays its peers, and sends HTTP clients to it."""
         node, fleet = self.victim, self.fleet
@@ -289,6 +296,7 @@ LINKS = {
     "one-way-link": Fault(partial(Scenario.broken_link, is_one_way=True), SHORT_SECONDS),
     "broken-leader-link": Fault(partial(Scenario.broken_link, is_to_leader=True), SHORT_SECONDS),
     "one-way-leader-link": Fault(partial(Scenario.broken_link, is_one_way=True, is_to_leader=True), SHORT_SECONDS),
+    "blocked-leader": Fault(Scenario.blocked_leader, SHORT_SECONDS),
 }
 CRASHES = {
     "restart": Fault(Scenario.restart, 15),

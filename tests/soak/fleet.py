@@ -75,6 +75,7 @@ class App(Host):
         if self.sdk == "python":
             return [f"{directory}/bin/python", str(Path(__file__).parent / "apps/app.py")]
         options = "-Xmx96m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData -Duser.home=."
+        options += " -Dorg.slf4j.simpleLogger.showDateTime=true -Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS"
         return ["java", *options.split(), "-cp", f"{directory}:{(directory / 'classpath').read_text()}", "App"]
 
 
@@ -243,8 +244,8 @@ class Fleet:
             self.timeline.violation("missing-in-view", app, f"service {service} lacks {missing}")
 
     def _has_dropped_key(self, app: App, key: str) -> bool:
-        """Returns whether a Go application follows `fast`, but is not registered for another key."""
-        if app.sdk != "go" or app.session.configs.get("fast", 0) < self.writer.value("fast") - 1:
+        """Returns whether a gRPC application follows `fast`, but is not registered for another key."""
+        if not app.uses_grpc or app.session.configs.get("fast", 0) < self.writer.value("fast") - 1:
             return False
         response = self.cluster.nodes[0].call("GET", f"{CONFIGS}/listener", dataId=key, group=GROUP)
         return response.status == 200 and app.ip not in response.text
@@ -266,5 +267,5 @@ class Fleet:
                 if superseded and self.timeline.healthy_seconds(max(since, superseded)) > CONVERGENCE_SECONDS:
                     detail = f"{key} is {value} instead of {self.writer.value(key)}, {self._locate(app)}"
                     if self._has_dropped_key(app, key):
-                        detail += "; no node has this listener: see the Go SDK bug in README.md"
+                        detail += "; no node has this listener: see the limits in README.md"
                     self.timeline.violation("stale-listener", app, detail)

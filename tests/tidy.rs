@@ -16,6 +16,8 @@ mod imports;
 mod layers;
 #[path = "tidy/portability.rs"]
 mod portability;
+#[path = "tidy/tiers.rs"]
+mod tiers;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -431,18 +433,15 @@ fn path_attributes_reference_existing_files() {
 /// tests/simulation/mutants.sh applies this patch to check that the simulation detects injected
 /// bugs.
 #[test]
+#[ignore = "system: needs git"]
 fn mutants_patch_applies_cleanly() {
     let patch = root().join("tests/simulation/mutants.patch");
     let mut apply = std::process::Command::new("git");
     // `git apply` also works outside a repository.
     apply.args(["apply", "--check"]).arg(&patch).current_dir(root());
-    match apply.output() {
-        Ok(applied) => {
-            let stderr = String::from_utf8_lossy(&applied.stderr).into_owned();
-            assert!(applied.status.success(), "update {}:\n{stderr}", patch.display());
-        }
-        Err(error) => println!("SKIP the mutants: no git ({error})"),
-    }
+    let applied = apply.output().expect("git is installed");
+    let stderr = String::from_utf8_lossy(&applied.stderr).into_owned();
+    assert!(applied.status.success(), "update {}:\n{stderr}", patch.display());
 }
 
 #[test]

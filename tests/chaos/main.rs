@@ -33,7 +33,7 @@ const INSIDE: &str = "QUORATE_CHAOS_INSIDE";
 /// Runs this test binary again in new Linux namespaces, so that everything it creates is removed
 /// when it exits.
 #[test]
-#[ignore = "long: a minute of faults"]
+#[ignore = "chaos: a minute of faults"]
 fn invariants_hold_with_real_processes() {
     if std::env::var_os(INSIDE).is_some() {
         return world::run(seconds());

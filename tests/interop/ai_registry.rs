@@ -26,7 +26,7 @@ async fn start_cluster(options: Options) -> Cluster {
 
 /// Runs a Python script against a new cluster.
 async fn check_script(name: &str) {
-    let Some(command) = python_script(name).await else { return };
+    let command = python_script(name).await;
     let cluster = start_cluster(Options::default()).await;
     Program::start(command, &cluster).finish().await;
 }
@@ -85,59 +85,59 @@ async fn check_mcp_servers(command: Command) {
 }
 
 #[tokio::test]
-#[ignore = "long: AI registry clients"]
+#[ignore = "applications: AI registry clients"]
 async fn python_sdk_releases_and_discovers_mcp_servers() {
-    let Some(command) = python_script("mcp_servers.py").await else { return };
+    let command = python_script("mcp_servers.py").await;
     check_mcp_servers(command).await;
 }
 
 #[tokio::test]
-#[ignore = "long: AI registry clients"]
+#[ignore = "applications: AI registry clients"]
 async fn java_sdk_releases_and_discovers_mcp_servers() {
-    let Some(command) = java_class("McpClient").await else { return };
+    let command = java_class("McpClient").await;
     check_mcp_servers(command).await;
 }
 
 #[tokio::test]
-#[ignore = "long: AI registry clients"]
+#[ignore = "applications: AI registry clients"]
 async fn python_connection_survives_invalid_and_unsupported_calls() {
     check_script("rejections.py").await;
 }
 
 #[tokio::test]
-#[ignore = "long: AI registry clients"]
+#[ignore = "applications: AI registry clients"]
 async fn maintainer_sdk_manages_servers_and_agents() {
     check_script("maintainer_sdk.py").await;
 }
 
 #[tokio::test]
-#[ignore = "long: AI registry clients"]
+#[ignore = "applications: AI registry clients"]
 async fn wrapper_application_is_discovered_called_and_edited() {
     check_script("wrapper.py").await;
 }
 
 #[tokio::test]
-#[ignore = "long: AI registry clients"]
+#[ignore = "applications: AI registry clients"]
 async fn router_lists_servers_and_writes_tools_with_authorization() {
-    let Some(mut command) = python_script("router.py").await else { return };
+    let mut command = python_script("router.py").await;
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let cluster = start_enforcing_cluster(&home, &mut command).await;
     Program::start(command, &cluster).finish().await;
 }
 
 #[tokio::test]
-#[ignore = "long: AI registry clients"]
+#[ignore = "applications: AI registry clients"]
 async fn config_and_naming_clients_are_pushed_whole_versions() {
     check_script("gateway.py").await;
 }
 
 #[tokio::test]
-#[ignore = "long: AI registry clients"]
+#[ignore = "applications: AI registry clients"]
 async fn written_imported_and_restored_configs_are_served_without_restart() {
-    let Some(write) = python_script("documents_write.py").await else { return };
+    let write = python_script("documents_write.py").await;
     let cluster = start_cluster(Options::default()).await;
     let assert_served = async |namespaces: &str| {
-        let mut read = python_script("documents_read.py").await.expect("installed");
+        let mut read = python_script("documents_read.py").await;
         read.env("NAMESPACES", namespaces);
         Program::start(read, &cluster).finish().await;
     };
@@ -163,9 +163,9 @@ async fn written_imported_and_restored_configs_are_served_without_restart() {
 }
 
 #[tokio::test]
-#[ignore = "long: AI registry clients"]
+#[ignore = "applications: AI registry clients"]
 async fn releases_are_atomic_under_concurrency_and_leader_kills() {
-    let Some(command) = python_script("races.py").await else { return };
+    let command = python_script("races.py").await;
     let mut cluster = start_cluster(Options::default()).await;
     let mut program = Program::start(command, &cluster);
     for _ in 0..3 {
@@ -183,16 +183,16 @@ async fn releases_are_atomic_under_concurrency_and_leader_kills() {
 }
 
 #[tokio::test]
-#[ignore = "long: AI registry clients"]
+#[ignore = "applications: AI registry clients"]
 async fn python_agent_replicas_share_a_card_and_notify_subscribers() {
     check_script("agent_cards.py").await;
 }
 
 #[tokio::test]
-#[ignore = "long: AI registry clients"]
+#[ignore = "applications: AI registry clients"]
 async fn java_agent_card_is_read_by_python_and_notifies_subscribers() {
-    let Some(java) = java_class("AgentClient").await else { return };
-    let Some(python) = python_script("java_card.py").await else { return };
+    let java = java_class("AgentClient").await;
+    let python = python_script("java_card.py").await;
     let cluster = start_cluster(Options::default()).await;
     let mut program = Program::start(java, &cluster);
     program.wait_for_request("READ").await;
@@ -202,9 +202,9 @@ async fn java_agent_card_is_read_by_python_and_notifies_subscribers() {
 }
 
 #[tokio::test]
-#[ignore = "long: AI registry clients"]
+#[ignore = "applications: AI registry clients"]
 async fn read_permission_on_one_name_allows_nothing_else() {
-    let Some(mut command) = python_script("permissions.py").await else { return };
+    let mut command = python_script("permissions.py").await;
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let cluster = start_enforcing_cluster(&home, &mut command).await;
     let password = cli(&cluster, &["user", "add", "reader", "--generate"]).await;
@@ -215,10 +215,10 @@ async fn read_permission_on_one_name_allows_nothing_else() {
 }
 
 #[tokio::test]
-#[ignore = "long: AI registry clients"]
+#[ignore = "applications: AI registry clients"]
 async fn sdk_calls_fail_locally_when_registry_is_off() {
-    let Some(java) = java_class("DisabledClient").await else { return };
-    let Some(python) = python_script("disabled.py").await else { return };
+    let java = java_class("DisabledClient").await;
+    let python = python_script("disabled.py").await;
     let cluster = start_cluster(Options::default().switch("--ai-registry=false")).await;
     Program::start(java, &cluster).finish().await;
     Program::start(python, &cluster).finish().await;

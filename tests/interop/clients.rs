@@ -14,9 +14,6 @@ use tokio::sync::OnceCell;
 /// Timeout for downloading and compiling a client while other tests run.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(400);
 
-/// The one client that CI may skip, because not all of its Maven artifacts resolve yet.
-const OPTIONAL: &str = "java-3.3.0";
-
 /// A client and its version.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Client {
@@ -40,24 +37,19 @@ type Installed = Result<PathBuf, String>;
 /// Installation results, by directory name.
 static INSTALLED: Mutex<BTreeMap<String, Arc<OnceCell<Installed>>>> = Mutex::new(BTreeMap::new());
 
-/// Runs `install` at most once per name, with a directory that is kept between runs. A failure
-/// panics if `INTEROP_REQUIRED` is set, so that CI never skips a client unnoticed.
+/// Runs `install` at most once per name, with a directory that is kept between runs. Panics if
+/// the installation fails.
 pub(crate) async fn install_once(
     name: &str,
     install: impl AsyncFnOnce(PathBuf) -> Installed,
-) -> Installed {
+) -> PathBuf {
     let cell = Arc::clone(INSTALLED.lock().unwrap().entry(name.to_owned()).or_default());
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("interop").join(name);
     let installed = cell.get_or_init(async || {
         fs::create_dir_all(&directory).map_err(|error| error.to_string())?;
         install(directory).await
     });
-    let installed = installed.await.clone();
-    if let Err(reason) = &installed {
-        let is_required = std::env::var_os("INTEROP_REQUIRED").is_some() && name != OPTIONAL;
-        assert!(!is_required, "cannot install {name}: {reason}");
-    }
-    installed
+    installed.await.clone().unwrap_or_else(|reason| panic!("cannot install {name}: {reason}"))
 }
 
 /// Runs a command to completion. On failure, the error includes its output.
@@ -91,16 +83,16 @@ impl Client {
     }
 
     /// Returns the command that runs the client. The caller appends the node addresses.
-    pub(crate) async fn command(self, suite: Suite) -> Result<Command, String> {
+    pub(crate) async fn command(self, suite: Suite) -> Command {
         let is_naming = suite == Suite::Naming;
         let mut command;
         match self {
             Self::Java(version) => {
-                command = java(&java_client(version).await?);
+                command = java(&java_client(version).await);
                 command.arg(if is_naming { "NamingClient" } else { "ConfigClient" });
             }
             Self::Python(version) => {
-                command = Command::new(python(version).await?);
+                command = Command::new(python(version).await);
                 let script = match (version, is_naming) {
                     ("1.0.0", false) => "python_client.py",
                     ("1.0.0", true) => "python_naming.py",
@@ -112,7 +104,7 @@ impl Client {
             }
             Self::Go | Self::Rust => {
                 let is_go = matches!(self, Self::Go);
-                command = Command::new(if is_go { go().await? } else { rust().await? });
+                command = Command::new(if is_go { go().await } else { rust().await });
                 command.arg(if is_naming { "naming" } else { "config" });
             }
             Self::Node => {
@@ -122,15 +114,15 @@ impl Client {
                 // the default 7777.
                 let free = TcpListener::bind("0.0.0.0:0").unwrap();
                 let port = free.local_addr().unwrap().port().to_string();
-                command.arg(node().await?.join(script)).env("NODE_CLUSTER_CLIENT_PORT", port);
+                command.arg(node().await.join(script)).env("NODE_CLUSTER_CLIENT_PORT", port);
             }
         }
-        Ok(command)
+        command
     }
 }
 
 /// Installs the client in its own virtual environment.
-pub(crate) async fn python(version: &str) -> Installed {
+pub(crate) async fn python(version: &str) -> PathBuf {
     install_once(&format!("python-{version}"), async |directory| {
         let python = directory.join("bin/python");
         run(Command::new("python3").args(["-m", "venv"]).arg(&directory)).await?;
@@ -143,7 +135,7 @@ pub(crate) async fn python(version: &str) -> Installed {
 }
 
 /// Compiles a program with Maven and returns its class path.
-pub(crate) async fn compile(name: &str, program: &str, defines: &[&str]) -> Result<String, String> {
+pub(crate) async fn compile(name: &str, program: &str, defines: &[&str]) -> String {
     let directory = install_once(name, async |directory| {
         let copy = [sources().join(program), directory.clone()];
         run(Command::new("cp").arg("-rT").args(copy)).await?;
@@ -153,9 +145,9 @@ pub(crate) async fn compile(name: &str, program: &str, defines: &[&str]) -> Resu
         run(maven.current_dir(&directory)).await?;
         Ok(directory)
     })
-    .await?;
-    let libraries = fs::read_to_string(directory.join("classpath")).map_err(|e| e.to_string())?;
-    Ok(format!("{}:{libraries}", directory.join("target/classes").display()))
+    .await;
+    let libraries = fs::read_to_string(directory.join("classpath")).expect("a class path");
+    format!("{}:{libraries}", directory.join("target/classes").display())
 }
 
 /// Returns a Java command that uses its working directory as the home directory.
@@ -167,7 +159,7 @@ pub(crate) fn java(class_path: &str) -> Command {
     command
 }
 
-pub(crate) async fn java_client(version: &str) -> Result<String, String> {
+pub(crate) async fn java_client(version: &str) -> String {
     let is_newer = version.starts_with('3');
     let defines = [
         &*format!("-Dnacos.version={version}"),
@@ -177,7 +169,7 @@ pub(crate) async fn java_client(version: &str) -> Result<String, String> {
     compile(&format!("java-{version}"), "java", &defines).await
 }
 
-pub(crate) async fn go() -> Installed {
+pub(crate) async fn go() -> PathBuf {
     install_once("go", async |directory| {
         let copy = [sources().join("go"), directory.clone()];
         run(Command::new("cp").arg("-rT").args(copy)).await?;
@@ -188,7 +180,7 @@ pub(crate) async fn go() -> Installed {
     .await
 }
 
-async fn rust() -> Installed {
+async fn rust() -> PathBuf {
     install_once("rust", async |directory| {
         let mut build = Command::new(env!("CARGO"));
         build.args(["build", "--quiet", "--locked"]).current_dir(sources().join("rust"));
@@ -201,7 +193,7 @@ async fn rust() -> Installed {
     .await
 }
 
-async fn node() -> Installed {
+async fn node() -> PathBuf {
     install_once("node", async |directory| {
         // Node.js resolves modules relative to the script, so copy the scripts.
         for name in ["package.json", "node_client.mjs", "node_naming.mjs"] {

@@ -29,9 +29,9 @@ async fn balance(listener: TcpListener, nodes: [SocketAddr; 2]) {
 /// Replaces the only node that the client knows. The load balancer has no gRPC port, so the client
 /// can reach the new node only by reading the server list again.
 #[tokio::test]
-#[ignore = "long: the client refreshes the list every 30 s"]
+#[ignore = "all-clients: the client refreshes the list every 30 s"]
 async fn java_client_follows_a_membership_change_through_the_endpoint() {
-    let class_path = java_client("2.5.1").await.unwrap();
+    let class_path = java_client("2.5.1").await;
     let mut all = Cluster::start(1).await;
     let new = all.add_node(&Options::default());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

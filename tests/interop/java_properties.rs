@@ -126,19 +126,14 @@ fn parse(text: &str) -> Result<String, PropertiesError> {
 }
 
 #[tokio::test]
+#[ignore = "clients: needs a JDK"]
 async fn properties_parser_agrees_with_java() {
     let compiled = install_once("java-properties", async |directory| {
         fs::write(directory.join("Load.java"), PROGRAM).unwrap();
         run(Command::new("javac").arg("Load.java").current_dir(&directory)).await?;
         Ok(directory)
     });
-    let classes = match compiled.await {
-        Ok(directory) => directory,
-        Err(reason) => {
-            println!("SKIP java.util.Properties: {reason}");
-            return;
-        }
-    };
+    let classes = compiled.await;
     let mut seed = TestRng::new("properties files");
     let files: Vec<_> = (0..FILES).map(|_| generate(&mut seed)).collect();
     let input = tempfile::NamedTempFile::new().unwrap();

@@ -29,7 +29,7 @@ fn fixture(name: &str) -> String {
 
 /// Installs kube-apiserver and etcd from conda-forge, and returns the directory of the executables.
 async fn install() -> PathBuf {
-    let installed = install_once("kubernetes", async |directory| {
+    install_once("kubernetes", async |directory| {
         let (prefix, marker) = (directory.join("env"), directory.join("installed"));
         if !marker.exists() {
             let mut create = Command::new("micromamba");
@@ -38,8 +38,8 @@ async fn install() -> PathBuf {
             fs::write(marker, "").unwrap();
         }
         Ok(prefix.join("bin"))
-    });
-    installed.await.expect("cannot install kube-apiserver and etcd with micromamba")
+    })
+    .await
 }
 
 /// A kube-apiserver and its etcd, both on loopback. They are killed when this is dropped.
@@ -181,7 +181,7 @@ async fn run_cli(cluster: &Cluster, command: &str) -> CommandOutput {
 }
 
 #[tokio::test]
-#[ignore = "long: installs and starts kube-apiserver and etcd"]
+#[ignore = "services: installs and starts kube-apiserver and etcd"]
 async fn service_account_token_authenticates_with_kube_apiserver_as_issuer() {
     let kubernetes = ApiServer::start().await;
     kubernetes.create("/api/v1/namespaces", json!({"metadata": {"name": "shop"}})).await;

@@ -84,6 +84,7 @@ async fn wait_for_close(mut client: GrpcClient, deadline: Duration) {
 
 /// Checks 36 and 37 in tests/cluster/README.md.
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn login_checks_password_and_applies_role_mappings() {
     let slapd = Slapd::start(&ada_and_bob()).await;
     for url in [&slapd.secure, &slapd.plain] {
@@ -118,6 +119,7 @@ async fn login_checks_password_and_applies_role_mappings() {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn deleted_user_loses_access() {
     let slapd = Slapd::start(&ada_and_bob()).await;
     let cluster = slapd.node(&[], OPS_MAPPING).await;
@@ -128,6 +130,7 @@ async fn deleted_user_loses_access() {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn console_session_ends_when_user_is_deleted() {
     let slapd = Slapd::start(&ada_and_bob()).await;
     let cluster = slapd.node(&[], OPS_MAPPING).await;
@@ -151,6 +154,7 @@ async fn console_session_ends_when_user_is_deleted() {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn locked_or_disabled_account_loses_tokens_connections_and_logins() {
     let now = run(Command::new("date").args(["-u", "+%Y%m%d%H%M%SZ"])).await.unwrap().stdout;
     let now = String::from_utf8(now).unwrap();
@@ -199,6 +203,7 @@ async fn locked_or_disabled_account_loses_tokens_connections_and_logins() {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn login_succeeds_after_temporary_lockout_has_ended() {
     let slapd = Slapd::start(&ada_and_bob()).await;
     slapd.replace(ADA, "pwdAccountLockedTime", &["20010101000000Z"]).await;
@@ -208,6 +213,7 @@ async fn login_succeeds_after_temporary_lockout_has_ended() {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn restarted_node_rechecks_token_on_first_use() {
     let slapd = Slapd::start(&ada_and_bob()).await;
     let mut cluster = slapd.node(&[("--ldap-ask-every", "24h")], OPS_MAPPING).await;
@@ -222,7 +228,7 @@ async fn restarted_node_rechecks_token_on_first_use() {
 }
 
 #[tokio::test]
-#[ignore = "long: waits for a token to expire"]
+#[ignore = "services: waits for a token to expire"]
 async fn connection_closes_when_its_latest_token_expires() {
     let slapd = Slapd::start(&ada_and_bob()).await;
     let mut cluster = slapd.node(&[], OPS_MAPPING).await;
@@ -258,6 +264,7 @@ fn groups_with_same_name() -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn ambiguous_group_name_grants_no_role() {
     let slapd = Slapd::start(&groups_with_same_name()).await;
     let cluster = slapd.node(&[], OPS_MAPPING).await;
@@ -268,6 +275,7 @@ async fn ambiguous_group_name_grants_no_role() {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn group_base_restricts_group_names() {
     let slapd = Slapd::start(&groups_with_same_name()).await;
     let base = format!("ou=groups,{SUFFIX}");
@@ -277,6 +285,7 @@ async fn group_base_restricts_group_names() {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn group_dn_matches_only_that_group() {
     let slapd = Slapd::start(&groups_with_same_name()).await;
     let mappings = [
@@ -295,6 +304,7 @@ async fn group_dn_matches_only_that_group() {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn nested_groups_resolve_to_configured_depth_despite_cycles() {
     let [g0, g1, g2, g3] = [0, 1, 2, 3].map(|level| format!("cn=g{level},ou=groups"));
     let posix = format!(
@@ -331,6 +341,7 @@ async fn nested_groups_resolve_to_configured_depth_despite_cycles() {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn truncated_search_does_not_hide_duplicate_group_name() {
     let mut entries = vec![user("eve")];
     for name in ["a", "b", "ops"] {
@@ -345,6 +356,7 @@ async fn truncated_search_does_not_hide_duplicate_group_name() {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn every_login_spelling_yields_same_user() {
     let twin = user("twin").replace("twin,ou=people", "twin,ou=projects").replace("twin@", "t2@");
     let entries = [user("ada") + "uid: a.lovelace\n", user("bob"), user("twin"), twin];
@@ -367,6 +379,7 @@ async fn every_login_spelling_yields_same_user() {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn user_attribute_may_differ_from_login_attribute() {
     let slapd = Slapd::start(&ada_and_bob()).await;
     let flags = [("--ldap-filter", "(mail={})"), ("--ldap-user-attribute", "userid")];
@@ -383,6 +396,7 @@ async fn user_attribute_may_differ_from_login_attribute() {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn bind_password_is_reloaded_without_restart() {
     let slapd = Slapd::start(&[user("ada"), user("bob")]).await;
     let cluster = slapd.node(&[], &[("dev", "sub=*")]).await;
@@ -395,6 +409,7 @@ async fn bind_password_is_reloaded_without_restart() {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn start_tls_accepts_self_signed_certificate_from_ca_file() {
     let home = tempfile::tempdir().unwrap();
     let mut openssl = Command::new("openssl");
@@ -414,6 +429,7 @@ async fn start_tls_accepts_self_signed_certificate_from_ca_file() {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads OpenLDAP"]
 async fn rejected_server_certificate_fails_login_and_is_explained() {
     let trusted = Slapd::start(&ada_and_bob()).await;
     let other = Slapd::start_with(&ada_and_bob(), &fixture("other"), "").await;

@@ -2,9 +2,8 @@
 //! cases against three nodes, one of which is killed midway. The results are printed as two tables,
 //! for config and for naming.
 //!
-//! The default run uses one gRPC client (Java) and one HTTP client (Python); `.ci/full` uses all.
-//!
-//! A client that cannot be installed is skipped with the reason, unless `INTEROP_REQUIRED` is set.
+//! Every test installs third-party software, so none is in the default suite. The `clients` tier uses
+//! one gRPC client (Java) and one HTTP client (Python), and `all-clients` uses the others.
 
 #![cfg(test)]
 
@@ -109,73 +108,68 @@ fn assert_no_failure(name: &str, output: &[String]) {
 /// Runs a client's cases against `nodes` nodes. One node is killed if there are several.
 async fn check(client: Client, suite: Suite, nodes: usize) {
     let name = client.name();
-    match client.command(suite).await {
-        Ok(command) => {
-            let output = run_with_new_cluster(&name, command, nodes).await;
-            matrix::record(&name, suite, &output, nodes > 1);
-            assert_no_failure(&name, &output);
-        }
-        Err(reason) => {
-            println!("SKIP {name}: {reason}");
-            matrix::skip(&name, suite, &reason);
-        }
-    }
+    let command = client.command(suite).await;
+    let output = run_with_new_cluster(&name, command, nodes).await;
+    matrix::record(&name, suite, &output, nodes > 1);
+    assert_no_failure(&name, &output);
 }
 
 #[tokio::test]
-#[ignore = "long: additional client version"]
+#[ignore = "all-clients: additional client version"]
 async fn java_1_client_passes_config_cases() {
     check(Client::Java("1.4.8"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads the client"]
 async fn java_2_client_passes_config_cases() {
     check(Client::Java("2.5.1"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
-#[ignore = "long: additional client version"]
+#[ignore = "all-clients: additional client version"]
 async fn java_3_client_passes_config_cases() {
     check(Client::Java("3.2.1-2026.03.30"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
-#[ignore = "long: additional client version"]
+#[ignore = "all-clients: additional client version"]
 async fn latest_java_client_passes_config_cases() {
     check(Client::Java("3.3.0"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads the client"]
 async fn python_1_client_passes_config_cases() {
     check(Client::Python("1.0.0"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
-#[ignore = "long: additional client version"]
+#[ignore = "all-clients: additional client version"]
 async fn python_2_client_passes_config_cases() {
     check(Client::Python("2.0.11"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
-#[ignore = "long: additional client version"]
+#[ignore = "all-clients: additional client version"]
 async fn python_3_client_passes_config_cases() {
     check(Client::Python("3.2.0"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
-#[ignore = "long: additional client version"]
+#[ignore = "all-clients: additional client version"]
 async fn go_client_passes_config_cases() {
     check(Client::Go, Suite::Config, 3).await;
 }
 
 #[tokio::test]
-#[ignore = "long: additional client version"]
+#[ignore = "all-clients: additional client version"]
 async fn rust_client_passes_config_cases() {
     check(Client::Rust, Suite::Config, 3).await;
 }
 
 #[tokio::test]
-#[ignore = "long: additional client version"]
+#[ignore = "all-clients: additional client version"]
 async fn node_client_passes_config_cases() {
     check(Client::Node, Suite::Config, 3).await;
 }
@@ -198,13 +192,7 @@ async fn check_with_authorization(suite: Suite) {
     let options = enforcing_options(home.path());
     for client in AUTHENTICATING_CLIENTS {
         let name = client.name();
-        let mut command = match client.command(suite).await {
-            Ok(command) => command,
-            Err(reason) => {
-                println!("SKIP {name}: {reason}");
-                continue;
-            }
-        };
+        let mut command = client.command(suite).await;
         let mut cluster = Cluster::start_with(1, &options).await;
         let (address, data) = (cluster.client(0).address(), cluster.nodes()[0].data_dir());
         let (server, data) = (format!("http://{address}"), data.to_str().unwrap());
@@ -243,13 +231,13 @@ const AUTHENTICATING_CLIENTS: [Client; 10] = [
 ];
 
 #[tokio::test]
-#[ignore = "long: all clients"]
+#[ignore = "all-clients: all clients"]
 async fn all_clients_pass_config_cases_with_authorization() {
     check_with_authorization(Suite::Config).await;
 }
 
 #[tokio::test]
-#[ignore = "long: all clients"]
+#[ignore = "all-clients: all clients"]
 async fn all_clients_pass_naming_cases_with_authorization() {
     check_with_authorization(Suite::Naming).await;
 }
@@ -292,13 +280,7 @@ async fn check_tls(client: Client) {
         .with("--tls-certificate-file", file("server.pem"))
         .with("--tls-key-file", file("server.key"));
     let name = format!("{} over TLS", client.name());
-    let mut command = match client.command(Suite::Config).await {
-        Ok(command) => command,
-        Err(reason) => {
-            println!("SKIP {name}: {reason}");
-            return;
-        }
-    };
+    let mut command = client.command(Suite::Config).await;
     let ca = file("ca.pem");
     let flags = format!(
         "-Dnacos.remote.client.rpc.tls.enable=true -Dnacos.remote.client.rpc.tls.trustAll=false \
@@ -315,18 +297,19 @@ async fn check_tls(client: Client) {
 }
 
 #[tokio::test]
+#[ignore = "clients: downloads the client"]
 async fn java_2_client_passes_config_cases_over_tls() {
     check_tls(Client::Java("2.5.1")).await;
 }
 
 #[tokio::test]
-#[ignore = "long: additional client version"]
+#[ignore = "all-clients: additional client version"]
 async fn go_client_passes_config_cases_over_tls() {
     check_tls(Client::Go).await;
 }
 
 #[tokio::test]
-#[ignore = "long: additional client version"]
+#[ignore = "all-clients: additional client version"]
 async fn python_2_client_passes_config_cases_over_tls() {
     check_tls(Client::Python("2.0.11")).await;
 }
@@ -338,7 +321,7 @@ const TOKEN_TTL: &str = "100s";
 /// Rotating the signing key must not interrupt them.
 /// Check 41 in tests/cluster/README.md.
 #[tokio::test]
-#[ignore = "long: runs for two token lifetimes"]
+#[ignore = "all-clients: runs for two token lifetimes"]
 async fn clients_keep_working_after_signing_key_rotation() {
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let options = enforcing_options(home.path()).with("--token-ttl", TOKEN_TTL);
@@ -350,13 +333,7 @@ async fn clients_keep_working_after_signing_key_rotation() {
         (Client::Python("2.0.11"), "lasting-python"),
         (Client::Go, "lasting-go"),
     ] {
-        let mut command = match client.command(Suite::Config).await {
-            Ok(command) => command,
-            Err(reason) => {
-                println!("SKIP {}: {reason}", client.name());
-                continue;
-            }
-        };
+        let mut command = client.command(Suite::Config).await;
         let client_home = home.path().join(key);
         std::fs::create_dir(&client_home).unwrap();
         command

@@ -128,16 +128,16 @@ async fn copy(cluster: &Cluster, path: &Path) -> serde_json::Value {
 }
 
 async fn install(name: &str, packages: &[&str]) {
-    let installed = install_once(name, async |directory| {
+    install_once(name, async |directory| {
         let mut install = Command::new("apt-get");
         install.args(["install", "-y", "-qq", "--no-install-recommends"]).args(packages);
         run(install.env("DEBIAN_FRONTEND", "noninteractive")).await.map(|_| directory)
-    });
-    installed.await.expect(name);
+    })
+    .await;
 }
 
 #[tokio::test]
-#[ignore = "long: installs a database"]
+#[ignore = "services: installs a database"]
 async fn mariadb_exports_are_imported_exactly() {
     install("mariadb", &PACKAGES).await;
     let server = populated_database().await;
@@ -220,7 +220,7 @@ INSERT INTO config_info SET data_id = 'path', group_id = 'G', content = 'C:\temp
 "#;
 
 #[tokio::test]
-#[ignore = "long: installs a database"]
+#[ignore = "services: installs a database"]
 async fn script_import_matches_mariadb() {
     install("mariadb", &PACKAGES).await;
     let (server, cluster) = (MariaDb::start().await, Cluster::start(1).await);

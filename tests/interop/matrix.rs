@@ -1,5 +1,5 @@
 //! Result tables of clients and cases. Each client must pass each case or report why it is
-//! unsupported. A table is printed when its last client finishes.
+//! unsupported. A table is printed whenever it gains a row.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -13,11 +13,10 @@ struct Table {
     cases: &'static [(&'static str, &'static str)],
     /// The number of final entries in `cases` that kill a node, and so require a multi-node cluster.
     with_kill: usize,
-    clients: usize,
     rows: Mutex<BTreeMap<String, Row>>,
 }
 
-/// One client's results: a cell per case (none if the client was skipped), and notes.
+/// One client's results: a cell per case, and notes.
 #[derive(Debug, Default)]
 struct Row {
     cells: Vec<&'static str>,
@@ -40,7 +39,6 @@ static CONFIG_TABLE: Table = Table {
         ("a listener is notified with a node killed", "relisten"),
     ],
     with_kill: 2,
-    clients: 9,
     rows: Mutex::new(BTreeMap::new()),
 };
 
@@ -62,7 +60,6 @@ static NAMING_TABLE: Table = Table {
         ("no instance is missed with a node killed", "missed"),
     ],
     with_kill: 3,
-    clients: 9,
     rows: Mutex::new(BTreeMap::new()),
 };
 
@@ -104,19 +101,11 @@ pub(crate) fn record(client: &str, suite: Suite, output: &[String], with_kill: b
     assert!(missing.is_empty(), "{client} did not pass {missing:?}: {output:#?}");
 }
 
-/// Records that a client could not be installed.
-pub(crate) fn skip(client: &str, suite: Suite, reason: &str) {
-    let reason = reason.lines().next().unwrap_or_default();
-    table(suite).put(client, Row { cells: Vec::new(), notes: vec![format!("SKIP: {reason}")] });
-}
-
 impl Table {
     fn put(&self, client: &str, row: Row) {
         let mut rows = self.rows.lock().unwrap();
         rows.insert(client.to_owned(), row);
-        if rows.len() == self.clients {
-            println!("{}", self.shown(&rows));
-        }
+        println!("{}", self.shown(&rows));
     }
 
     fn shown(&self, rows: &BTreeMap<String, Row>) -> String {

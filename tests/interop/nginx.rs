@@ -33,7 +33,7 @@ const FORGERIES: &[&[(&str, &str)]] = &[
 /// Returns the path of the nginx binary. If nginx is not installed, unpacks its package, because
 /// installing it would start a server on port 80.
 async fn install() -> PathBuf {
-    let installed = install_once("nginx", async |directory| {
+    install_once("nginx", async |directory| {
         if Path::new("/").join(NGINX).exists() {
             return Ok(Path::new("/").join(NGINX));
         }
@@ -43,8 +43,8 @@ async fn install() -> PathBuf {
             "apt-get download nginx-light nginx && for deb in *.deb; do dpkg -x $deb .; done";
         run(Command::new("sh").args(["-ec", script]).current_dir(&directory)).await?;
         Ok(directory.join(NGINX))
-    });
-    installed.await.expect("nginx")
+    })
+    .await
 }
 
 /// An nginx process in front of one node.
@@ -127,13 +127,13 @@ async fn check(options: Options, directives: &str, expected: Ipv4Addr) {
 }
 
 #[tokio::test]
-#[ignore = "long: installs nginx"]
+#[ignore = "services: installs nginx"]
 async fn trusted_proxy_sets_only_x_forwarded_for() {
     check(observing().with("--trusted-proxies", "127.0.0.1"), FORWARDED_FOR, CLIENT).await;
 }
 
 #[tokio::test]
-#[ignore = "long: installs nginx"]
+#[ignore = "services: installs nginx"]
 async fn trusted_proxy_sets_only_configured_header() {
     for (header, directive) in [("X-Real-IP", REAL_IP), ("Forwarded", FORWARDED)] {
         let options = observing().with("--trusted-proxies", "127.0.0.1");
@@ -142,7 +142,7 @@ async fn trusted_proxy_sets_only_configured_header() {
 }
 
 #[tokio::test]
-#[ignore = "long: installs nginx"]
+#[ignore = "services: installs nginx"]
 async fn trusted_proxy_uses_documented_configuration() {
     let directives = "proxy_bind 127.0.0.2; proxy_set_header Host $http_host; \
         proxy_set_header X-Forwarded-For $remote_addr; proxy_read_timeout 120s;";
@@ -150,7 +150,7 @@ async fn trusted_proxy_uses_documented_configuration() {
 }
 
 #[tokio::test]
-#[ignore = "long: installs nginx"]
+#[ignore = "services: installs nginx"]
 async fn untrusted_proxy_on_loopback_is_recorded_itself() {
     for proxies in ["none", "10.0.0.0/8"] {
         let options = observing().with("--trusted-proxies", proxies);
@@ -159,7 +159,7 @@ async fn untrusted_proxy_on_loopback_is_recorded_itself() {
 }
 
 #[tokio::test]
-#[ignore = "long: installs nginx"]
+#[ignore = "services: installs nginx"]
 async fn proxy_without_headers_is_not_local() {
     let cluster = Cluster::start_standalone(&observing()).await;
     for directives in ["proxy_http_version 1.0;", "proxy_http_version 1.1; proxy_bind 127.0.0.2;"] {

@@ -27,7 +27,7 @@ struct Deployment {
 impl Deployment {
     /// Starts two clients each of Java 1.4, Java 2 and Python, in this order, and 14 Go clients.
     /// Those at even indexes have the label `zone=a`.
-    async fn start(cluster: &Cluster) -> Option<Self> {
+    async fn start(cluster: &Cluster) -> Self {
         let (client, key, content) = (cluster.client(0).clone(), Key::new(DATA_ID), "v1");
         client.publish(&key, content).await.acknowledged();
         cluster.wait_converged().await;
@@ -36,12 +36,12 @@ impl Deployment {
         for (sdk, number) in sdks.into_iter().chain([GO; 14]).zip(0..) {
             let labels = if number % 2 == 0 { "zone=a" } else { "zone=b" };
             apps.push(
-                App::start(cluster, AppSpec { sdk, number, labels, data_ids: DATA_ID }).await?,
+                App::start(cluster, AppSpec { sdk, number, labels, data_ids: DATA_ID }).await,
             );
         }
         let deployment = Self { apps, client, key, content };
         deployment.wait_until_healthy().await;
-        Some(deployment)
+        deployment
     }
 
     /// Waits until all applications listen with the formal content and have registered.
@@ -141,11 +141,11 @@ impl Deployment {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: 20 clients and five minutes of rollouts"]
+#[ignore = "applications: 20 clients and five minutes of rollouts"]
 async fn rollouts_reach_only_their_cohort_and_roll_back_bad_changes() {
     let cluster = Cluster::start(3).await;
     cluster.wait_for_feature_level().await;
-    let Some(mut deployment) = Deployment::start(&cluster).await else { return };
+    let mut deployment = Deployment::start(&cluster).await;
     deployment.check_steps_reach_1_then_5_then_20().await;
     deployment.check_label_step_reaches_only_matching_grpc_clients().await;
 

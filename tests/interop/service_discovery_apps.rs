@@ -16,39 +16,32 @@ const POLICY: &str = r#"{
 }"#;
 
 async fn check(name: &str, program: &str) {
-    match compile(program, program, &[]).await {
-        Ok(class_path) => {
-            let mut command = java(&class_path);
-            command.arg("pair.Pair");
-            let output = run_with_new_cluster(name, command, 3).await;
-            assert_no_failure(name, &output);
-            let done = output.iter().filter(|line| line.starts_with("ok   ")).count();
-            assert_eq!(done, 4, "{name}: {output:#?}");
-        }
-        Err(reason) => println!("SKIP {name}: {reason}"),
-    }
+    let class_path = compile(program, program, &[]).await;
+    let mut command = java(&class_path);
+    command.arg("pair.Pair");
+    let output = run_with_new_cluster(name, command, 3).await;
+    assert_no_failure(name, &output);
+    let done = output.iter().filter(|line| line.starts_with("ok   ")).count();
+    assert_eq!(done, 4, "{name}: {output:#?}");
 }
 
 #[tokio::test]
-#[ignore = "long: builds a Java application"]
+#[ignore = "applications: builds a Java application"]
 async fn spring_cloud_consumer_discovers_providers() {
     check("Spring Cloud", "spring").await;
 }
 
 #[tokio::test]
-#[ignore = "long: builds a Java application"]
+#[ignore = "applications: builds a Java application"]
 async fn dubbo_consumer_discovers_providers() {
     check("Apache Dubbo", "dubbo").await;
 }
 
 #[tokio::test]
-#[ignore = "long: builds a Java application"]
+#[ignore = "applications: builds a Java application"]
 async fn dubbo_provider_starts_under_example_policy() {
     let name = "Apache Dubbo with a policy";
-    let class_path = match compile("dubbo", "dubbo", &[]).await {
-        Ok(class_path) => class_path,
-        Err(reason) => return println!("SKIP {name}: {reason}"),
-    };
+    let class_path = compile("dubbo", "dubbo", &[]).await;
     let mut cluster = Cluster::start(3).await;
     let client = cluster.client(1).clone();
     let policy = Key { group: "QUORATE".to_owned(), data_id: "policy.json".to_owned() };

@@ -37,12 +37,9 @@ async fn wait_for_greeting(app: &Client, expected: &str) {
 }
 
 #[tokio::test]
-#[ignore = "long: builds a Java application"]
+#[ignore = "applications: builds a Java application"]
 async fn spring_boot_application_registers_and_refreshes_config() {
-    let class_path = match compile("spring", "spring", &[]).await {
-        Ok(class_path) => class_path,
-        Err(reason) => return println!("SKIP a Spring Boot application: {reason}"),
-    };
+    let class_path = compile("spring", "spring", &[]).await;
     let mut cluster = Cluster::start(3).await;
     let content = "greeting: hello\nlimits:\n  max: 3\n";
     cluster.client(1).publish(&key(), content).await.acknowledged();

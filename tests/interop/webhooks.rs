@@ -9,7 +9,7 @@ use crate::harness::deliver_through_faults;
 const PACKAGE: &str = "standardwebhooks==1.0.0";
 
 #[tokio::test]
-#[ignore = "long: 1,000 changes and two leader kills"]
+#[ignore = "applications: 1,000 changes and two leader kills"]
 async fn reference_library_verifies_every_webhook_request() {
     let python = install_once("standardwebhooks", async |directory| {
         let python = directory.join("bin/python");
@@ -19,13 +19,7 @@ async fn reference_library_verifies_every_webhook_request() {
             .await?;
         Ok(python)
     });
-    let python = match python.await {
-        Ok(python) => python,
-        Err(reason) => {
-            println!("SKIP {PACKAGE}: {reason}");
-            return;
-        }
-    };
+    let python = python.await;
     let deliveries = deliver_through_faults(1000, 2).await;
     let requests = deliveries.requests.iter();
     let requests: Vec<_> =

@@ -56,49 +56,41 @@ fn script(lines: Vec<String>) -> String {
     script
 }
 
-/// Runs the page and then `check`, and returns their standard output. Returns `None` if this
-/// machine does not allow network namespaces.
-fn run(page: &str, check: &str) -> Option<String> {
-    run_lines(page, Page::read(page).shell_lines(), check)
+/// Runs the page and then `check`, and returns their standard output.
+fn run(page: &str, check: &str) -> String {
+    run_lines(Page::read(page).shell_lines(), check)
 }
 
 /// Like [`run`], for a selection of the page's commands.
-fn run_lines(page: &str, lines: Vec<String>, check: &str) -> Option<String> {
-    let in_namespace = || {
-        let mut command = Command::new("timeout");
-        command.args(["120", "unshare", "--map-root-user", "--net"]);
-        command
-    };
-    let probe = in_namespace().args(["ip", "link", "set", "lo", "up"]).output();
-    if !probe.is_ok_and(|output| output.status.success()) {
-        println!("SKIP the commands of {page}: cannot create a network namespace");
-        return None;
-    }
+fn run_lines(lines: Vec<String>, check: &str) -> String {
     let directory = tempfile::tempdir().unwrap();
     let binaries = directory.path().join("target/release");
     fs::create_dir_all(&binaries).unwrap();
     symlink(env!("CARGO_BIN_EXE_quorate"), binaries.join("quorate")).unwrap();
     symlink(repository_root().join("examples"), directory.path().join("examples")).unwrap();
     let path = format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap());
-    let mut command = in_namespace();
+    let mut command = Command::new("timeout");
+    command.args(["120", "unshare", "--map-root-user", "--net"]);
     command.args(["bash", "-xc", &(script(lines) + check)]);
     command.env_clear().env("PATH", path).env("HOME", directory.path());
     let output = command.current_dir(directory.path()).output().unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{stdout}\n{}", String::from_utf8_lossy(&output.stderr));
-    Some(stdout)
+    stdout
 }
 
 #[test]
+#[ignore = "system: needs a network namespace, ip and curl"]
 fn readme_starts_a_node_that_serves_the_console() {
-    let Some(output) = run("README.md", "curl -fsS http://127.0.0.1:8848/console/") else { return };
+    let output = run("README.md", "curl -fsS http://127.0.0.1:8848/console/");
     assert!(output.to_lowercase().contains("<!doctype html>"), "{output}");
 }
 
 #[test]
+#[ignore = "system: needs a network namespace, ip and curl"]
 fn quick_start_publishes_rolls_back_and_registers() {
     let check = r#"echo "final: $(quorate config get app.yaml)""#;
-    let Some(output) = run("docs/getting-started/quick-start.md", check) else { return };
+    let output = run("docs/getting-started/quick-start.md", check);
     for expected in [
         "greeting: hello\ngreeting: hello\n",
         "-greeting: hello\n+greeting: hi\n",
@@ -110,18 +102,20 @@ fn quick_start_publishes_rolls_back_and_registers() {
 }
 
 #[test]
+#[ignore = "system: needs a network namespace, ip and curl"]
 fn install_page_starts_a_node_that_requires_authentication() {
     let check = "curl -s -w 'read %{http_code}\n' \
                  'http://127.0.0.1:8848/nacos/v1/cs/configs?dataId=a&group=g'
                  curl -fsS -d 'username=nacos&password=correct-horse-battery' \
                  http://127.0.0.1:8848/nacos/v1/auth/login";
-    let Some(output) = run("docs/getting-started/install.md", check) else { return };
+    let output = run("docs/getting-started/install.md", check);
     assert!(output.contains("read 403") && output.contains("accessToken"), "{output}");
 }
 
 #[test]
+#[ignore = "system: needs a network namespace, ip and curl"]
 fn rollback_example_stops_the_change_after_one_application() {
-    let Some(output) = run("examples/rollback/README.md", "") else { return };
+    let output = run("examples/rollback/README.md", "");
     assert_eq!(output.matches("running with \"pool_size: 10\"").count(), 5, "{output}");
     assert_eq!(output.matches("cannot parse \"pool_size: ten\"").count(), 1, "{output}");
     assert!(output.ends_with("app.yaml is still: pool_size: 10\n"), "{output}");
@@ -136,10 +130,11 @@ fn ai_guide_outputs() -> [String; 2] {
 }
 
 #[test]
+#[ignore = "system: needs a network namespace, ip and curl"]
 fn ai_registry_guide_publishes_compares_and_promotes() {
     let mut lines = Page::read(AI_GUIDE).shell_lines();
     lines.retain(|line| !line.contains("venv") && !line.contains("calculator"));
-    let Some(output) = run_lines(AI_GUIDE, lines, "quorate mcp get weather") else { return };
+    let output = run_lines(lines, "quorate mcp get weather");
     let [_, diff] = ai_guide_outputs();
     for expected in [&diff, "2.0.0 (latest)", "http://127.0.0.1:8002/mcp"] {
         assert!(output.contains(expected), "{expected:?} is not in:\n{output}");
@@ -147,27 +142,24 @@ fn ai_registry_guide_publishes_compares_and_promotes() {
 }
 
 /// Installs the Python packages of the MCP example, and returns the virtual environment.
-fn install_mcp_example() -> Option<PathBuf> {
+fn install_mcp_example() -> PathBuf {
     let venv = Path::new(env!("CARGO_TARGET_TMPDIR")).join("mcp-example-venv");
     let mut create = Command::new("python3");
     create.args(["-m", "venv"]).arg(&venv);
     let mut install = Command::new(venv.join("bin/pip"));
     install.args(["install", "--quiet", "--requirement", "examples/mcp/requirements.txt"]);
     for command in [&mut create, &mut install] {
-        let output = command.current_dir(repository_root()).output();
-        if !output.as_ref().is_ok_and(|output| output.status.success()) {
-            println!("SKIP the MCP example: cannot install its Python packages: {output:?}");
-            return None;
-        }
+        let output = command.current_dir(repository_root()).output().expect("Python is installed");
+        assert!(output.status.success(), "{command:?}: {output:?}");
     }
-    Some(venv)
+    venv
 }
 
 #[test]
-#[ignore = "long: installs Python packages"]
+#[ignore = "applications: installs Python packages"]
 fn ai_registry_guide_calls_a_tool() {
     // The guide's commands run without a network, so the packages are installed in advance.
-    let Some(venv) = install_mcp_example() else { return };
+    let venv = install_mcp_example();
     let adapt = |line: String| match line.as_str() {
         "python3 -m venv venv" => format!("ln -s '{}' venv", venv.display()),
         // The Python SDK does not connect unless the host has an address other than 127.x.
@@ -181,7 +173,7 @@ fn ai_registry_guide_calls_a_tool() {
         _ => line,
     };
     let lines = Page::read(AI_GUIDE).shell_lines().into_iter().map(adapt).collect();
-    let Some(output) = run_lines(AI_GUIDE, lines, "") else { return };
+    let output = run_lines(lines, "");
     for expected in ai_guide_outputs() {
         assert!(output.contains(&expected), "{expected:?} is not in:\n{output}");
     }

@@ -71,7 +71,7 @@ fn invariants_hold_for_default_seeds() {
 }
 
 #[test]
-#[ignore = "long: runs the additional seeds"]
+#[ignore = "simulation: runs the additional seeds"]
 fn invariants_hold_for_extended_seeds() {
     check(EXTENDED_SEEDS, false);
 }
@@ -84,7 +84,7 @@ fn invariants_hold_with_encryption_and_key_rotation() {
 }
 
 #[test]
-#[ignore = "long: runs more seeds and the dedicated seeds with encryption"]
+#[ignore = "simulation: runs more seeds and the dedicated seeds with encryption"]
 fn invariants_hold_with_encryption_for_extended_seeds() {
     check(plan::encrypted(5..61), false);
     for fault in
@@ -181,7 +181,7 @@ fn rollouts_stay_consistent_under_partitions_and_clock_jumps() {
 }
 
 #[test]
-#[ignore = "long: runs additional seeds with rollouts"]
+#[ignore = "simulation: runs additional seeds with rollouts"]
 fn rollouts_stay_consistent_for_extended_seeds() {
     check(plan::FIRST_ROLLOUT_SEED + 4..plan::FIRST_ROLLOUT_SEED + 20, false);
 }

@@ -55,7 +55,7 @@ fn instances_stay_listed_while_no_node_has_quorum() {
 }
 
 #[test]
-#[ignore = "long: runs additional seeds with log damage and long faults"]
+#[ignore = "simulation: runs additional seeds with log damage and long faults"]
 fn damage_and_long_faults_are_survived_for_extended_seeds() {
     use Fault::{BrokenLink, LostEntries, NoQuorum, StaleNode};
     for (fault, count) in [(LostEntries, 40), (BrokenLink, 4), (StaleNode, 6), (NoQuorum, 4)] {

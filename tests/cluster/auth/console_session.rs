@@ -218,7 +218,7 @@ async fn session_ends_with_its_credential() {
 }
 
 #[tokio::test]
-#[ignore = "long: waits for a token to expire"]
+#[ignore = "long-faults: waits for a token to expire"]
 async fn session_expires_with_token_ttl() {
     let auth = AuthCluster::start_with(1, Options::default().with("--token-ttl", "60s")).await;
     let client = auth.cluster.client(0);

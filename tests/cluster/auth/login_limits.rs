@@ -103,7 +103,7 @@ async fn check_unauthenticated_uploads_share_budget(auth_cluster: &AuthCluster) 
 /// attempt.
 /// Check 43 in tests/cluster/README.md.
 #[tokio::test]
-#[ignore = "long: ten thousand logins"]
+#[ignore = "long-faults: ten thousand logins"]
 async fn wrong_password_is_verified_once_a_minute() {
     let auth_cluster = AuthCluster::start(1).await;
     let before = password_checks(&auth_cluster).await;

@@ -271,7 +271,7 @@ async fn login_is_revoked_when_provider_removes_user() {
 }
 
 #[tokio::test]
-#[ignore = "long: waits for a token to expire"]
+#[ignore = "long-faults: waits for a token to expire"]
 async fn browser_login_connection_closes_when_token_expires() {
     let auth_cluster =
         AuthCluster::start_with(1, Options::default().with("--token-ttl", "60s")).await;

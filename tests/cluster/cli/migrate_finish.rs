@@ -6,7 +6,7 @@ use super::migrate_fixture::{MigrationFixture, start_mock_server};
 use crate::harness::{Client, Key};
 
 #[tokio::test]
-#[ignore = "long: Nacos lists listeners slowly"]
+#[ignore = "long-faults: Nacos lists listeners slowly"]
 async fn finish_finds_last_listener_on_slow_server() {
     let mut migration = MigrationFixture::new().await;
     let old = migration.old.client(0);

@@ -27,7 +27,7 @@ async fn reload_moves_clients_that_ignore_reset() {
 }
 
 #[tokio::test]
-#[ignore = "long: rebalancing is gradual"]
+#[ignore = "long-faults: rebalancing is gradual"]
 async fn connections_even_out_after_rolling_restart() {
     let mut cluster = Cluster::start(3).await;
     let apps: Vec<_> = (1..=15).map(|port| Application::grpc(&cluster, &[0, 1, 2], port)).collect();

@@ -88,7 +88,7 @@ async fn clients_leave_follower_that_cannot_reach_peers() {
 }
 
 #[tokio::test]
-#[ignore = "long: waits for the alarm about a broken link"]
+#[ignore = "long-faults: waits for the alarm about a broken link"]
 async fn clients_leave_follower_that_cannot_forward_writes() {
     let (cluster, links) = PeerLinks::start(3, &Options::default().stable_leader()).await;
     let [leader, stale, _] = roles(&cluster).await;
@@ -109,10 +109,10 @@ async fn write_filler(cluster: &Cluster, node: usize) {
 }
 
 #[tokio::test]
-#[ignore = "long: needs root to mount a small file system"]
+#[ignore = "long-faults: needs root to mount a small file system"]
 async fn clients_leave_node_with_full_disk() {
     let mut cluster = Cluster::prepare(3, &Options::small_log()).await;
-    let disk = SmallDisk::mount(cluster.nodes()[0].data_dir()).expect("a mounted tmpfs");
+    let disk = SmallDisk::mount(cluster.nodes()[0].data_dir());
     cluster.start_all();
     cluster.wait_ready().await;
     assert_clients_leave(&cluster, 0, async {
@@ -123,10 +123,10 @@ async fn clients_leave_node_with_full_disk() {
 }
 
 #[tokio::test]
+#[ignore = "faults: injects fsync faults"]
 async fn clients_leave_node_with_stalled_disk() {
     let dir = tempfile::tempdir().unwrap();
-    let (controls, cluster) =
-        with_shim(dir.path(), &Options::small_log()).await.expect("a C compiler");
+    let (controls, cluster) = with_shim(dir.path(), &Options::small_log()).await;
     let [leader, stale, _] = roles(&cluster).await;
     assert_clients_leave(&cluster, stale, async {
         std::fs::write(&controls[stale], "HANG").unwrap();
@@ -143,7 +143,7 @@ async fn clients_leave_node_with_stalled_disk() {
 }
 
 #[tokio::test]
-#[ignore = "long: outlasts the grace periods of instances twice"]
+#[ignore = "long-faults: outlasts the grace periods of instances twice"]
 async fn moved_instances_stay_listed_during_and_after_long_partition() {
     let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
     let [_, stale, _] = roles(&cluster).await;
@@ -164,7 +164,7 @@ async fn moved_instances_stay_listed_during_and_after_long_partition() {
 }
 
 #[tokio::test]
-#[ignore = "long: outlasts the grace period of a moved client"]
+#[ignore = "long-faults: outlasts the grace period of a moved client"]
 async fn client_that_exited_during_partition_gets_no_second_grace_period() {
     let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
     let [_, stale, _] = roles(&cluster).await;
@@ -184,7 +184,7 @@ async fn client_that_exited_during_partition_gets_no_second_grace_period() {
 }
 
 #[tokio::test]
-#[ignore = "long: watches for reconnects, and waits for a heartbeat timeout"]
+#[ignore = "long-faults: watches for reconnects, and waits for a heartbeat timeout"]
 async fn clients_settle_on_last_running_node() {
     // The proxies still accept connections, so the node cannot tell that its peers have stopped.
     let (mut cluster, _links) = PeerLinks::start(3, &Options::default()).await;

@@ -210,7 +210,7 @@ async fn watch_follows_current_permissions() {
 }
 
 #[tokio::test]
-#[ignore = "long: waits for the history to expire"]
+#[ignore = "long-faults: waits for the history to expire"]
 async fn cursor_expires_with_history_for_watch_and_webhook() {
     let cluster = Cluster::start_standalone(&Options::default().with("--history-keep", "1m")).await;
     let (client, receiver) = (cluster.client(0), WebhookReceiver::start().await);

@@ -50,7 +50,7 @@ impl LatencyProbe {
 /// Prints the slowest write during a rollout and during a plain publish. For meaningful times, set
 /// `QUORATE_RELEASE_BINARY` to an optimized server.
 #[tokio::test]
-#[ignore = "long: 10,000 listeners and a minute of baking"]
+#[ignore = "memory: 10,000 listeners and a minute of baking"]
 async fn rollout_to_10000_listeners_completes_during_writes() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();

@@ -247,7 +247,7 @@ async fn realistic_documents_are_accepted_and_masked() {
 }
 
 #[tokio::test]
-#[ignore = "long: parses documents of 10 MB in a debug build"]
+#[ignore = "memory: parses documents of 10 MB in a debug build"]
 async fn largest_realistic_documents_are_accepted() {
     let node = CappedNode::start().await;
     for kind in ["json", "yaml", "toml", "xml", "properties"] {
@@ -258,7 +258,7 @@ async fn largest_realistic_documents_are_accepted() {
 }
 
 #[tokio::test]
-#[ignore = "long: fills the large slot eight times for each format"]
+#[ignore = "memory: fills the large slot eight times for each format"]
 async fn documents_just_within_limits_fit_in_memory() {
     let node = CappedNode::start().await;
     node.expect(CHECK, &draft("toml", &dotted_toml(40_000)), 200, "192 MiB").await;

@@ -58,36 +58,28 @@ async fn register_mixed(client: &mut GrpcClient) {
     register(client, "DEFAULT_GROUP", "com.x.Orders", instances).await;
 }
 
-/// Returns the output of `dig`. If it is not installed, prints SKIP and returns `None`.
-fn dig(server: SocketAddr, arguments: &[&str]) -> Option<String> {
+/// Returns the output of `dig`.
+fn dig(server: SocketAddr, arguments: &[&str]) -> String {
     let (at, port) = (format!("@{}", server.ip()), server.port().to_string());
     let mut command = Command::new("dig");
     command.args([&at, "-p", &port, "+time=5", "+tries=1"]).args(arguments);
-    match command.output() {
-        Ok(output) => Some(String::from_utf8(output.stdout).expect("UTF-8")),
-        Err(error) => {
-            println!("SKIP: no dig ({error}): install bind9-dnsutils");
-            None
-        }
-    }
+    String::from_utf8(command.output().expect("dig is installed").stdout).expect("UTF-8")
 }
 
 /// Returns the lines of `dig +short`.
-fn dig_short(server: SocketAddr, name: &str, kind: &str) -> Option<BTreeSet<String>> {
-    Some(dig(server, &["+short", name, kind])?.lines().map(str::to_owned).collect())
+fn dig_short(server: SocketAddr, name: &str, kind: &str) -> BTreeSet<String> {
+    dig(server, &["+short", name, kind]).lines().map(str::to_owned).collect()
 }
 
-fn set(lines: &[&str]) -> Option<BTreeSet<String>> {
-    Some(lines.iter().map(|line| (*line).to_owned()).collect())
+fn set(lines: &[&str]) -> BTreeSet<String> {
+    lines.iter().map(|line| (*line).to_owned()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs dig"]
 async fn dns_returns_only_routable_instances() {
     let (_cluster, mut client, server) = start().await;
     register_mixed(&mut client).await;
-    if dig(server, &["-v"]).is_none() {
-        return;
-    }
     let name = "com.x.orders.default_group.public.quorate";
     assert_eq!(dig_short(server, name, "A"), set(&["10.0.0.1", "10.0.0.2"]));
     assert_eq!(dig_short(server, name, "AAAA"), set(&["2001:db8::1"]));
@@ -98,7 +90,7 @@ async fn dns_returns_only_routable_instances() {
     ]);
     assert_eq!(dig_short(server, name, "SRV"), srv_records);
     assert_eq!(dig_short(server, "10-0-0-1.IP.Quorate", "A"), set(&["10.0.0.1"]));
-    let full = dig(server, &[name, "SRV"]).unwrap_or_default();
+    let full = dig(server, &[name, "SRV"]);
     assert!(full.contains("ADDITIONAL: 4") && full.contains("flags: qr aa rd;"), "{full}");
     assert!(full.contains("; EDNS: version: 0, flags:; udp: 1232"), "{full}");
     for (name, kind, status, authority) in [
@@ -108,7 +100,7 @@ async fn dns_returns_only_routable_instances() {
         ("public.quorate", "A", "NOERROR", "AUTHORITY: 1"),
         ("example.org", "A", "REFUSED", "AUTHORITY: 0"),
     ] {
-        let response = dig(server, &[name, kind]).unwrap_or_default();
+        let response = dig(server, &[name, kind]);
         let is_expected = response.contains(&format!("status: {status},"))
             && response.contains("ANSWER: 0")
             && response.contains(authority);

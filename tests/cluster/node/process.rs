@@ -50,12 +50,10 @@ async fn second_process_reports_locked_data_directory() {
 /// The node must start on a full disk, because clients still need to read, and the node itself may
 /// have to free the space.
 #[tokio::test]
+#[ignore = "system: needs root to mount a file system"]
 async fn node_starts_on_full_disk() {
     let mut cluster = Cluster::prepare_standalone(&Options::small_log()).await;
-    let Some(disk) = SmallDisk::mount(cluster.nodes()[0].data_dir()) else {
-        println!("SKIP full disks: no small file system can be mounted here");
-        return;
-    };
+    let disk = SmallDisk::mount(cluster.nodes()[0].data_dir());
     cluster.start_all();
     cluster.wait_ready().await;
     let key = Key::new("kept");

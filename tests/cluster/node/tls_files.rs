@@ -94,6 +94,7 @@ fn assert_reasons(errors: &[(String, &str)]) {
 }
 
 #[tokio::test]
+#[ignore = "system: needs openssl"]
 async fn cli_accepts_self_signed_certificate_from_ca_file_or_system_store() {
     let (files, mut cluster) = Variants::with_node().await;
     files.serve(&mut cluster, &[("--tls-certificate-file", "key-first.ok")]).await;
@@ -105,6 +106,7 @@ async fn cli_accepts_self_signed_certificate_from_ca_file_or_system_store() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs openssl"]
 async fn cli_trusts_ca_in_system_store() {
     let (files, mut cluster) = Variants::with_node().await;
     let flags = [("--tls-certificate-file", "direct.pem"), ("--tls-key-file", "direct.key")];
@@ -121,6 +123,7 @@ async fn cli_trusts_ca_in_system_store() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs openssl"]
 async fn cli_states_why_server_certificate_is_rejected() {
     let files = Variants::generate([127, 0, 0, 1].into()).await;
     let mut errors = Vec::new();
@@ -152,6 +155,7 @@ async fn cli_states_why_server_certificate_is_rejected() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs openssl"]
 async fn server_states_why_files_are_rejected() {
     let files = Variants::generate([127, 0, 0, 1].into()).await;
     let mut errors = Vec::new();
@@ -200,6 +204,7 @@ async fn server_states_why_files_are_rejected() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs openssl"]
 async fn server_and_cli_accept_common_pem_variations() {
     let (files, mut cluster) = Variants::with_node().await;
     for name in ["bag-attributes", "text", "crlf", "indented", "bom", "no-newline", "ec-parameters"]
@@ -211,6 +216,7 @@ async fn server_and_cli_accept_common_pem_variations() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs openssl"]
 async fn server_sends_chain_in_issuing_order() {
     let (files, mut cluster) = Variants::with_node().await;
     files.serve(&mut cluster, &[("--tls-certificate-file", "unordered.ok")]).await;
@@ -224,6 +230,7 @@ async fn server_sends_chain_in_issuing_order() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs openssl"]
 async fn server_accepts_only_client_certificates_covered_by_its_ca_file() {
     let (files, mut cluster) = Variants::with_node().await;
     let system_store = format!("SSL_CERT_FILE={}", files.path("root.pem"));

@@ -53,8 +53,9 @@ async fn invalid_policy_is_rejected_and_changes_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "upgrade: needs an earlier release's binary"]
 async fn policy_from_earlier_release_fails_closed_after_upgrade() {
-    let Some(old) = old_binary() else { return };
+    let old = old_binary();
     let mut cluster = Cluster::prepare(3, &Options::default().long_write_deadline()).await;
     cluster.node(2).set_binary(&old);
     cluster.start_all();

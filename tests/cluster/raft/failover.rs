@@ -159,7 +159,7 @@ async fn linearizable_read_is_fresh_after_repeated_leader_pauses() {
 }
 
 #[tokio::test]
-#[ignore = "long: pauses the leader for 30 s"]
+#[ignore = "long-faults: pauses the leader for 30 s"]
 async fn linearizable_read_is_fresh_after_long_leader_pause() {
     check_paused_leaders(&[Duration::from_secs(30)]).await;
 }

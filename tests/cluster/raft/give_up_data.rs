@@ -50,6 +50,7 @@ async fn give_up_data_leaves_operator_files_in_place() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs root to mount a file system"]
 async fn give_up_data_keeps_mount_points() {
     let options = Options::small_log().long_write_deadline();
     let target = Cluster::start_standalone(&options).await;
@@ -60,11 +61,7 @@ async fn give_up_data_keeps_mount_points() {
     let (data, copy) = (leaving.nodes()[0].data_dir(), leaving.nodes()[0].copy_data_dir("copy"));
     let mut disks = Vec::new();
     for name in ["raft", "snapshot"] {
-        let Some(disk) = SmallDisk::mount(data.join(name)) else {
-            println!("SKIP mount points: mounting a file system needs root");
-            return;
-        };
-        disks.push(disk);
+        disks.push(SmallDisk::mount(data.join(name)));
         for entry in fs::read_dir(copy.join(name)).unwrap().map(Result::unwrap) {
             fs::copy(entry.path(), data.join(name).join(entry.file_name())).unwrap();
         }

@@ -58,13 +58,14 @@ async fn transfer_to_dead_voter_is_rejected_and_writes_continue() {
 }
 
 #[tokio::test]
+#[ignore = "faults: injects fsync faults"]
 async fn former_leader_with_hung_disk_does_not_retain_failed_writes() {
     const WRITES_PER_BATCH: usize = 16;
     const BATCHES: usize = 10;
     const CONTENT_BYTES: usize = 1_000_000;
     let dir = tempfile::tempdir().unwrap();
     let options = Options::default().with("--proposal-deadline", "500ms");
-    let Some((fsync, cluster)) = with_shim(dir.path(), &options).await else { return };
+    let (fsync, cluster) = with_shim(dir.path(), &options).await;
     let hung = cluster.leader().await;
     let (node, other) = (&cluster.nodes()[hung], cluster.client((hung + 1) % 3));
     let key = Key::new("large");

@@ -274,12 +274,13 @@ fn alarms(log: &str) -> Vec<&str> {
 }
 
 #[tokio::test]
+#[ignore = "system: needs root to mount a file system"]
 async fn bootstrap_logs_addresses_and_no_warnings() {
     let mut cluster = Cluster::prepare(3, &Options::small_log()).await;
     // Use tmpfs, because a slow host disk would cause a warning.
     let _disks: Vec<_> =
         cluster.nodes().iter().map(|node| SmallDisk::mount(node.data_dir())).collect();
-    for node in cluster.nodes().iter().filter(|node| node.data_dir().exists()) {
+    for node in cluster.nodes() {
         // Restrict the mode, because a new tmpfs is world-writable and would cause a warning.
         std::fs::set_permissions(node.data_dir(), PermissionsExt::from_mode(0o700)).unwrap();
     }

@@ -190,7 +190,7 @@ async fn cluster_serves_at_250_ms_with_default_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: bootstrap and failover at a round trip of 600 ms"]
+#[ignore = "long-faults: bootstrap and failover at a round trip of 600 ms"]
 async fn cluster_serves_at_600_ms_with_documented_settings() {
     let options = Options::default()
         .with("--raft-election-min", "1200ms")

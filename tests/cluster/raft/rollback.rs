@@ -5,17 +5,13 @@ use quorate_raft::membership::FEATURE_LEVEL;
 use serde_json::Value;
 
 use super::held_upgrade::{hold_level, wait_for_pending_level};
-use super::upgrade::{feature_level, write_all_kinds};
+use super::upgrade::{feature_level, old_binary, write_all_kinds};
 use crate::auth::fixture::{
     AuthCluster, FORBIDDEN, PASSWORD, UNAUTHENTICATED, admin_ok, config_path, log_in,
 };
 use crate::harness::{
     Cluster, Options, QUORATE, READY_TIMEOUT, Writers, cluster_command, quorate, wait_until,
 };
-
-fn old_binary() -> String {
-    std::env::var("QUORATE_OLD_BIN").expect("QUORATE_OLD_BIN, which tests/upgrade/run sets")
-}
 
 async fn start_old(options: &Options) -> Cluster {
     let mut cluster = Cluster::prepare(3, options).await;
@@ -42,7 +38,7 @@ async fn replace_binary(cluster: &mut Cluster, at: usize, binary: &str) {
 }
 
 #[tokio::test]
-#[ignore = "long: needs an earlier release's binary; run tests/upgrade/run"]
+#[ignore = "upgrade: needs an earlier release's binary"]
 async fn held_level_allows_rollback_of_all_nodes() {
     let mut cluster = start_old(&Options::small_log().long_write_deadline()).await;
     let old_level = wait_until("the first feature level", READY_TIMEOUT, async || {
@@ -78,13 +74,13 @@ async fn held_level_allows_rollback_of_all_nodes() {
 }
 
 #[tokio::test]
-#[ignore = "long: needs an earlier release's binary; run tests/upgrade/run"]
+#[ignore = "upgrade: needs an earlier release's binary"]
 async fn authenticated_cluster_loses_nothing() {
     upgrade_and_roll_back(Options::small_log()).await;
 }
 
 #[tokio::test]
-#[ignore = "long: needs an earlier release's binary; run tests/upgrade/run"]
+#[ignore = "upgrade: needs an earlier release's binary"]
 async fn encrypted_cluster_loses_nothing() {
     let home = tempfile::tempdir().unwrap();
     let keys = home.path().join("keys");

@@ -260,8 +260,9 @@ async fn snapshot_transfer_resumes_after_disconnect() {
 }
 
 #[tokio::test]
+#[ignore = "upgrade: needs an earlier release's binary"]
 async fn snapshot_transfer_works_with_earlier_release() {
-    let Some(old) = old_binary() else { return };
+    let old = old_binary();
     for (sender, receiver) in [(QUORATE, old.as_str()), (old.as_str(), QUORATE)] {
         let mut cluster = Cluster::prepare(3, &Options::small_log().stable_leader()).await;
         for (at, binary) in [sender, sender, receiver].into_iter().enumerate() {

@@ -26,6 +26,7 @@ async fn wait_for_metric(client: &Client, name: &str, is_expected: impl Fn(f64) 
 }
 
 #[tokio::test]
+#[ignore = "system: needs root to mount a file system"]
 async fn writes_resume_within_3s_when_freed_follower_is_needed_for_quorum() {
     let mut cluster =
         Cluster::start_with(3, &Options::small_log().stable_leader().long_write_deadline()).await;
@@ -34,10 +35,7 @@ async fn writes_resume_within_3s_when_freed_follower_is_needed_for_quorum() {
     cluster.node(full).stop().await;
     let (data, copy) =
         (cluster.nodes()[full].data_dir(), cluster.nodes()[full].copy_data_dir("copy"));
-    let Some(disk) = SmallDisk::mount(data.clone()) else {
-        println!("SKIP full disk: mounting a file system needs root");
-        return;
-    };
+    let disk = SmallDisk::mount(data.clone());
     let mut copy_back = std::process::Command::new("cp");
     assert!(copy_back.arg("-a").arg(copy.join(".")).arg(&data).status().unwrap().success());
     cluster.node(full).start();

@@ -14,19 +14,12 @@ use crate::harness::{
     cluster_status, quorate, wait_until,
 };
 
-/// Environment variable with the path of an earlier release's binary (`tests/upgrade/run` builds
-/// one).
-const OLD_BINARY: &str = "QUORATE_OLD_BIN";
 /// The feature levels that have fixtures.
 const LEVELS: [u32; 8] = [1, 2, 3, 4, 5, 6, 7, 9];
 
-/// Returns the path of an earlier release's binary. If none is set, prints SKIP and returns `None`.
-pub(crate) fn old_binary() -> Option<String> {
-    let named = std::env::var(OLD_BINARY).ok();
-    if named.is_none() {
-        println!("SKIP: {OLD_BINARY} names no binary (tests/upgrade/run builds one)");
-    }
-    named
+/// Returns the path of an earlier release's binary.
+pub(crate) fn old_binary() -> String {
+    std::env::var("QUORATE_OLD_BIN").expect("QUORATE_OLD_BIN, which tests/upgrade/run sets")
 }
 
 pub(super) fn data() -> PathBuf {
@@ -288,8 +281,9 @@ pub(super) const PUBLISH_WITH_NOTE: &str =
 /// Replaces an earlier release with this one, a node at a time, while clients keep writing.
 /// Check 50 in tests/cluster/README.md.
 #[tokio::test]
+#[ignore = "upgrade: needs an earlier release's binary"]
 async fn rolling_upgrade_works_under_load() {
-    let Some(old) = old_binary() else { return };
+    let old = old_binary();
     let home = tempfile::tempdir().unwrap();
     // With a cluster secret, nodes of this release use TLS, which older nodes do not support.
     let options = Options::small_log().with("--cluster-secret-file", secret_file(&home, "right"));

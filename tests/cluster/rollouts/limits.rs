@@ -46,7 +46,7 @@ async fn check_max_changes(client: &Client, keys: &[Key], mut extra: Value) {
 }
 
 #[tokio::test]
-#[ignore = "long: a thousand rollouts"]
+#[ignore = "long-faults: a thousand rollouts"]
 async fn pending_and_ended_rollouts_are_limited_to_one_thousand() {
     let cluster = start_standalone("1s").await;
     let client = cluster.client(0);

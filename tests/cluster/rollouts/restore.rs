@@ -53,8 +53,9 @@ async fn restored_cluster_advances_no_rollout_until_resumed() {
 }
 
 #[tokio::test]
+#[ignore = "upgrade: needs an earlier release's binary"]
 async fn mixed_version_cluster_rejects_rollouts() {
-    let Some(old) = old_binary() else { return };
+    let old = old_binary();
     let mut cluster = Cluster::prepare(3, &Options::default()).await;
     cluster.node(2).set_binary(&old);
     cluster.start_all();

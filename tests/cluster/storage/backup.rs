@@ -183,6 +183,7 @@ async fn restore_rejects_corrupt_backup_without_leaving_files() {
 /// Restore must work although a mount point cannot be renamed or replaced, and a new volume
 /// contains `lost+found`.
 #[tokio::test]
+#[ignore = "system: needs root to mount a file system"]
 async fn restore_works_on_mounted_volume() {
     let cluster = Cluster::start_standalone(&Options::small_log()).await;
     cluster.client(0).publish(&Key::new("k"), "kept").await.acknowledged();
@@ -191,10 +192,7 @@ async fn restore_works_on_mounted_volume() {
     backup(&cluster, 0, &file).await.expect_success();
     let mut new = cluster.prepare_second(&Options::small_log());
     let data = new.nodes()[0].data_dir();
-    let Some(volume) = SmallDisk::mount(data.clone()) else {
-        println!("SKIP mounted volumes: no small file system can be mounted here");
-        return;
-    };
+    let volume = SmallDisk::mount(data.clone());
     std::fs::create_dir(data.join("lost+found")).unwrap();
     restore(&file, &data).await.expect_success();
     new.start_all();

@@ -242,6 +242,7 @@ async fn logins_and_access_changes_continue_over_quota() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs prlimit"]
 async fn default_quota_follows_smallest_voter_even_while_it_is_down() {
     let mut cluster = Cluster::prepare(3, &Options::default().with(FLAG, "1GiB")).await;
     cluster.node(2).set_flag(FLAG, "auto");

@@ -1,8 +1,7 @@
 //! Full, slow, hung and failing disks.
 //!
 //! A full disk is a small tmpfs, which only root can mount. The other faults are injected by an
-//! `LD_PRELOAD` shim around fsync, which needs a C compiler. A test prints SKIP if its prerequisite
-//! is missing.
+//! `LD_PRELOAD` shim around fsync, which needs a C compiler.
 
 mod all_full;
 
@@ -23,12 +22,13 @@ use crate::harness::{
 pub(crate) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    pub(crate) fn mount(data: PathBuf) -> Option<Self> {
+    pub(crate) fn mount(data: PathBuf) -> Self {
         fs::create_dir_all(&data).unwrap();
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", "size=32m", "tmpfs"]).arg(&data);
-        let mounted = mount.output().is_ok_and(|output| output.status.success());
-        mounted.then_some(Self(data))
+        let output = mount.output().expect("mount runs");
+        assert!(output.status.success(), "mounting a tmpfs needs root: {output:?}");
+        Self(data)
     }
 
     /// Fills the remaining space, using smaller and smaller blocks.
@@ -56,19 +56,12 @@ impl Drop for SmallDisk {
 }
 
 /// Starts three nodes on small disks.
-async fn on_small_disks(options: &Options) -> Option<(Vec<SmallDisk>, Cluster)> {
+async fn on_small_disks(options: &Options) -> (Vec<SmallDisk>, Cluster) {
     let mut cluster = Cluster::prepare(3, options).await;
-    let mut disks = Vec::new();
-    for node in cluster.nodes() {
-        let Some(disk) = SmallDisk::mount(node.data_dir()) else {
-            println!("SKIP full disks: no small file system can be mounted here");
-            return None;
-        };
-        disks.push(disk);
-    }
+    let disks = cluster.nodes().iter().map(|node| SmallDisk::mount(node.data_dir())).collect();
     cluster.start_all();
     cluster.wait_ready().await;
-    Some((disks, cluster))
+    (disks, cluster)
 }
 
 /// A content size at which three entries fit in one segment.
@@ -125,8 +118,9 @@ async fn assert_disk_full_immediately(client: &Client, content: &str) -> TestRes
 }
 
 #[tokio::test]
+#[ignore = "system: needs root to mount a file system"]
 async fn writes_continue_with_one_full_disk() {
-    let Some((disks, cluster)) = on_small_disks(&Options::small_log()).await else { return };
+    let (disks, cluster) = on_small_disks(&Options::small_log()).await;
     let leader = cluster.leader().await;
     for at in [(leader + 1) % 3, leader] {
         disks[at].fill();
@@ -146,11 +140,12 @@ async fn writes_continue_with_one_full_disk() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs root to mount a file system"]
 async fn leader_with_full_disk_transfers_leadership_and_does_not_campaign() {
     // A node with a full disk campaigns only after three maximum election timeouts without a
     // leader, long after the others.
     let options = Options::small_log().stable_leader();
-    let Some((disks, mut cluster)) = on_small_disks(&options).await else { return };
+    let (disks, mut cluster) = on_small_disks(&options).await;
     let full = cluster.leader().await;
     let others: Vec<_> = (0..3).filter(|at| *at != full).collect();
     let client = cluster.client(others[0]).clone();
@@ -199,8 +194,9 @@ async fn leader_with_full_disk_transfers_leadership_and_does_not_campaign() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs root to mount a file system"]
 async fn leader_purges_log_when_follower_disk_is_full() {
-    let Some((disks, cluster)) = on_small_disks(&Options::small_log()).await else { return };
+    let (disks, cluster) = on_small_disks(&Options::small_log()).await;
     let leader = cluster.leader().await;
     let full = (leader + 1) % 3;
     disks[full].fill();
@@ -231,13 +227,11 @@ async fn assert_store_layout(cluster: &Cluster) {
 }
 
 #[tokio::test]
+#[ignore = "system: needs root to mount a file system"]
 async fn store_works_on_separate_volume() {
     let mut cluster = Cluster::prepare_standalone(&Options::small_log()).await;
     let data = cluster.nodes()[0].data_dir();
-    let Some(disk) = SmallDisk::mount(data.join("sled")) else {
-        println!("SKIP a disk for the store: no file system can be mounted here");
-        return;
-    };
+    let disk = SmallDisk::mount(data.join("sled"));
     fs::create_dir(data.join("sled/lost+found")).unwrap();
     cluster.start_all();
     cluster.wait_ready().await;
@@ -309,15 +303,12 @@ int fsync(int fd) { return fault() ? -1 : (int)syscall(SYS_fsync, fd); }
 "#;
 
 /// Starts three nodes with the fsync shim. Returns each node's control file and the cluster.
-pub(crate) async fn with_shim(dir: &Path, options: &Options) -> Option<(Vec<PathBuf>, Cluster)> {
+pub(crate) async fn with_shim(dir: &Path, options: &Options) -> (Vec<PathBuf>, Cluster) {
     let (source, library) = (dir.join("shim.c"), dir.join("shim.so"));
     fs::write(&source, SHIM).unwrap();
     let mut cc = Command::new("cc");
     cc.args(["-shared", "-fPIC", "-o"]).arg(&library).arg(&source);
-    if !cc.status().is_ok_and(|status| status.success()) {
-        println!("SKIP slow and broken disks: no C compiler");
-        return None;
-    }
+    assert!(cc.status().expect("a C compiler").success(), "{cc:?}");
     let mut cluster = Cluster::prepare(3, options).await;
     let control_files: Vec<_> = (0..3).map(|at| dir.join(format!("fsync-{at}"))).collect();
     for (at, control_files) in control_files.iter().enumerate() {
@@ -327,17 +318,15 @@ pub(crate) async fn with_shim(dir: &Path, options: &Options) -> Option<(Vec<Path
     }
     cluster.start_all();
     cluster.wait_ready().await;
-    Some((control_files, cluster))
+    (control_files, cluster)
 }
 
 #[tokio::test]
+#[ignore = "faults: injects fsync faults"]
 async fn slow_follower_disk_causes_no_election() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((control_files, cluster)) =
-        with_shim(dir.path(), &Options::default().long_write_deadline()).await
-    else {
-        return;
-    };
+    let (control_files, cluster) =
+        with_shim(dir.path(), &Options::default().long_write_deadline()).await;
     let slow = cluster.followers().await[0];
     let others: Vec<_> = (0..3).filter(|it| *it != slow).collect();
     let slow_peer = cluster.nodes()[slow].peer();
@@ -362,11 +351,10 @@ async fn slow_follower_disk_causes_no_election() {
 }
 
 #[tokio::test]
+#[ignore = "faults: injects fsync faults"]
 async fn leader_transfers_leadership_when_disk_hangs() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((control_files, cluster)) = with_shim(dir.path(), &Options::default()).await else {
-        return;
-    };
+    let (control_files, cluster) = with_shim(dir.path(), &Options::default()).await;
     let hanging = cluster.leader().await;
     let others: Vec<_> =
         (0..3).filter(|at| *at != hanging).map(|at| cluster.client(at).clone()).collect();
@@ -395,11 +383,10 @@ async fn leader_transfers_leadership_when_disk_hangs() {
 }
 
 #[tokio::test]
+#[ignore = "faults: injects fsync faults"]
 async fn leader_purges_log_when_follower_disk_hangs() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((control_files, cluster)) = with_shim(dir.path(), &Options::small_log()).await else {
-        return;
-    };
+    let (control_files, cluster) = with_shim(dir.path(), &Options::small_log()).await;
     let leader = cluster.leader().await;
     let hanging = (leader + 1) % 3;
     fs::write(&control_files[hanging], "HANG").unwrap();
@@ -411,12 +398,10 @@ async fn leader_purges_log_when_follower_disk_hangs() {
 }
 
 #[tokio::test]
+#[ignore = "faults: injects fsync faults"]
 async fn node_exits_without_data_loss_when_fsync_fails() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((control_files, mut cluster)) = with_shim(dir.path(), &Options::default()).await
-    else {
-        return;
-    };
+    let (control_files, mut cluster) = with_shim(dir.path(), &Options::default()).await;
     let broken = cluster.leader().await;
     let writers = Writers::start(&cluster.clients(), 4);
     writers.progress(50, READY_TIMEOUT).await;

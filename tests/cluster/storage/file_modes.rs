@@ -94,15 +94,13 @@ async fn startup_warning_gives_command_that_fixes_wide_modes() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs root to change the owner"]
 async fn startup_warning_accepts_group_access_on_fs_group_volume() {
     let mut cluster = Cluster::prepare_standalone(&Options::small_log()).await;
     let data = cluster.nodes()[0].data_dir();
     fs::create_dir(&data).unwrap();
     // As in a pod, the volume belongs to a user other than the node's.
-    if chown(&data, Some(65_533), None).is_err() {
-        println!("SKIP fsGroup volume: changing the owner needs root");
-        return;
-    }
+    chown(&data, Some(65_533), None).expect("changing the owner needs root");
     fs::set_permissions(&data, Permissions::from_mode(0o2775)).unwrap();
     assert_eq!(suggested_fix(&mut cluster).await, None);
     shell(&format!("chmod -R g+rwX {}", data.display()));

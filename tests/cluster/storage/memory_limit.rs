@@ -133,13 +133,13 @@ async fn recover_at_quota(limit: u64, content_bytes: usize, batch: usize) {
 }
 
 #[tokio::test]
-#[ignore = "long: fills the quota of three 2 GiB nodes"]
+#[ignore = "memory: fills the quota of three 2 GiB nodes"]
 async fn node_recovers_at_quota_with_large_configs() {
     recover_at_quota(2048 * MIB, 512 << 10, 4).await;
 }
 
 #[tokio::test]
-#[ignore = "long: fills the quota of three 2 GiB nodes"]
+#[ignore = "memory: fills the quota of three 2 GiB nodes"]
 async fn node_recovers_at_quota_with_tiny_configs() {
     recover_at_quota(2048 * MIB, 1, 1000).await;
 }

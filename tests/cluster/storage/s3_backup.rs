@@ -52,8 +52,8 @@ fn write_credentials(home: &TempDir, secret: &str) -> String {
 }
 
 impl S3Cluster {
-    async fn start() -> Option<Self> {
-        let (s3, home) = (SeaweedFs::start().await?, tempfile::tempdir().unwrap());
+    async fn start() -> Self {
+        let (s3, home) = (SeaweedFs::start().await, tempfile::tempdir().unwrap());
         let proxy = FaultyProxy::start(s3.client.address()).await;
         let options = Options::default()
             .long_write_deadline()
@@ -72,7 +72,7 @@ impl S3Cluster {
         let revision = cluster.client(0).publish(&Key::new("large"), &content).await.acknowledged();
         wait_for_backup(cluster.client(0), revision).await;
         let id = text(&cluster_status(cluster.client(0)).await, "clusterId").to_owned();
-        Some(Self { cluster, id, s3, proxy, home })
+        Self { cluster, id, s3, proxy, home }
     }
 
     fn client(&self) -> &Client {
@@ -260,9 +260,9 @@ impl S3Cluster {
 }
 
 #[tokio::test]
-#[ignore = "long: starts an S3 server"]
+#[ignore = "services: starts an S3 server"]
 async fn config_restore_reads_backups_from_s3() {
-    let Some(s3) = SeaweedFs::start().await else { return };
+    let s3 = SeaweedFs::start().await;
     let home = tempfile::tempdir().unwrap();
     let endpoint = format!("http://{}", s3.client.address());
     let credentials = write_credentials(&home, SECRET_KEY);
@@ -301,8 +301,9 @@ async fn config_restore_reads_backups_from_s3() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "system: needs SeaweedFS"]
 async fn s3_backups_survive_faults_and_restore_to_recorded_hash() {
-    let Some(mut s3_cluster) = S3Cluster::start().await else { return };
+    let mut s3_cluster = S3Cluster::start().await;
     s3_cluster.check_leader_killed_during_upload().await;
     s3_cluster.check_failures_delete_nothing().await;
     s3_cluster.check_restore().await;

@@ -18,8 +18,8 @@ use crate::harness::Cluster;
 /// under test also runs on 3.11.
 const ROUTER: &str = "nacos-mcp-router==0.2.2";
 
-/// Returns the command for a Python script, or `None` if the clients cannot be installed.
-pub(super) async fn python_script(name: &str) -> Option<Command> {
+/// Returns the command for a Python script.
+pub(super) async fn python_script(name: &str) -> Command {
     let installed = install_once("python-ai", async |directory| {
         let python = directory.join("bin/python");
         run(Command::new("python3").args(["-m", "venv"]).arg(&directory)).await?;
@@ -32,19 +32,19 @@ pub(super) async fn python_script(name: &str) -> Option<Command> {
         run(pip().args(["--no-deps", "--ignore-requires-python", ROUTER])).await?;
         Ok(python)
     });
-    let python = installed.await.inspect_err(|reason| println!("SKIP {name}: {reason}")).ok()?;
+    let python = installed.await;
     let mut command = Command::new(python);
     command.arg(sources().join("ai").join(name));
     command.env("PYTHONPATH", sources()).env("PYTHONDONTWRITEBYTECODE", "1");
-    Some(command)
+    command
 }
 
-/// Returns the command for a Java class, or `None` if the client cannot be installed.
-pub(super) async fn java_class(name: &str) -> Option<Command> {
-    let compiled = compile("java-ai", "java-ai", &[]).await;
-    let mut command = java(&compiled.inspect_err(|reason| println!("SKIP {name}: {reason}")).ok()?);
+/// Returns the command for a Java class.
+pub(super) async fn java_class(name: &str) -> Command {
+    let class_path = compile("java-ai", "java-ai", &[]).await;
+    let mut command = java(&class_path);
     command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", name]);
-    Some(command)
+    command
 }
 
 /// A running client program. Dropping it kills the process.

@@ -24,6 +24,47 @@
       <version>2.0.13</version>
     </dependency>
   </dependencies>
+  <profiles>
+    <!-- Maven Central has nacos-client 3.3.0, but not these dependencies in the same version. -->
+    <profile>
+      <id>incomplete-release</id>
+      <activation>
+        <property>
+          <name>nacos.version</name>
+          <value>3.3.0</value>
+        </property>
+      </activation>
+      <dependencyManagement>
+        <dependencies>
+          <dependency>
+            <groupId>com.alibaba.nacos</groupId>
+            <artifactId>nacos-client</artifactId>
+            <version>3.3.0</version>
+            <exclusions>
+              <exclusion>
+                <groupId>com.alibaba.nacos</groupId>
+                <artifactId>nacos-logback-adapter-12</artifactId>
+              </exclusion>
+              <exclusion>
+                <groupId>com.alibaba.nacos</groupId>
+                <artifactId>nacos-log4j2-adapter</artifactId>
+              </exclusion>
+            </exclusions>
+          </dependency>
+          <dependency>
+            <groupId>com.alibaba.nacos</groupId>
+            <artifactId>nacos-client-basic</artifactId>
+            <version>3.2.1-2026.03.30</version>
+          </dependency>
+          <dependency>
+            <groupId>com.alibaba.nacos</groupId>
+            <artifactId>nacos-encryption-plugin</artifactId>
+            <version>3.2.1-2026.03.30</version>
+          </dependency>
+        </dependencies>
+      </dependencyManagement>
+    </profile>
+  </profiles>
   <build>
     <plugins>
       <plugin>

@@ -82,7 +82,7 @@ pub(super) fn fixture(name: &str) -> String {
 
 /// Unpacks the packages instead of installing them, which would start a system service.
 async fn unpacked() -> PathBuf {
-    let unpacked = install_once("slapd", async |directory| {
+    install_once("slapd", async |directory| {
         let mut download = Command::new("apt-get");
         run(download.arg("download").args(PACKAGES).current_dir(&directory)).await?;
         for package in std::fs::read_dir(&directory).unwrap().map(|it| it.unwrap().path()) {
@@ -92,8 +92,8 @@ async fn unpacked() -> PathBuf {
             }
         }
         Ok(directory.join("root"))
-    });
-    unpacked.await.expect("slapd can be downloaded")
+    })
+    .await
 }
 
 pub(super) struct Slapd {

@@ -68,7 +68,7 @@ impl Drop for Postgres {
 }
 
 #[tokio::test]
-#[ignore = "long: installs a database"]
+#[ignore = "services: installs a database"]
 async fn pg_dump_output_is_imported_exactly() {
     let (server, cluster) = (Postgres::start().await, Cluster::start(1).await);
     let hash = bcrypt::hash("secret", 4).unwrap();

@@ -61,12 +61,11 @@ pub(super) struct App {
 }
 
 impl App {
-    /// Starts an application. Returns `None` if its SDK cannot be installed.
-    pub(super) async fn start(cluster: &Cluster, spec: AppSpec<'_>) -> Option<Self> {
+    /// Starts an application.
+    pub(super) async fn start(cluster: &Cluster, spec: AppSpec<'_>) -> Self {
         let AppSpec { sdk, number, labels, data_ids } = spec;
         let address = format!("127.0.1.{}", 10 + number);
-        let skip = |reason: &String| println!("SKIP {}: {reason}", sdk.name());
-        let mut command = command(sdk, &address, labels).await.inspect_err(skip).ok()?;
+        let mut command = command(sdk, &address, labels).await;
         let (mut tasks, relayed) = (JoinSet::new(), Arc::default());
         let mut server = cluster.client(usize::from(number) % cluster.nodes().len()).address();
         let is_http = matches!(sdk, Client::Java(JAVA_HTTP_VERSION));
@@ -82,7 +81,7 @@ impl App {
         command.envs(instance_ip.iter().map(|ip| ("INSTANCE_IP", ip)));
         let (received, restart) = (Arc::default(), Arc::default());
         tasks.spawn(supervise(command, Arc::clone(&received), Arc::clone(&restart)));
-        Some(Self { address, instance_ip, received, restart, relayed, _tasks: tasks })
+        Self { address, instance_ip, received, restart, relayed, _tasks: tasks }
     }
 
     /// Returns the content that the running application has.
@@ -108,27 +107,27 @@ impl App {
     }
 }
 
-async fn command(sdk: Client, address: &str, labels: &str) -> Result<Command, String> {
+async fn command(sdk: Client, address: &str, labels: &str) -> Command {
     let mut command;
     match sdk {
         Client::Java(version) => {
-            command = java(&java_client(version).await?);
+            command = java(&java_client(version).await);
             // The JVMs mostly wait, so spare them the optimizing compiler and the GC threads.
             command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
             command.arg(format!("-Dcom.alibaba.nacos.client.local.ip={address}"));
             command.arg(format!("-Dnacos.app.conn.labels={labels}")).arg("RolloutApp");
         }
         Client::Python(version) => {
-            command = Command::new(python(version).await?);
+            command = Command::new(python(version).await);
             command.arg(sources().join("python3_rollout_app.py"));
         }
         Client::Go => {
-            command = Command::new(go().await?);
+            command = Command::new(go().await);
             command.arg("rollout");
         }
         Client::Rust | Client::Node => unreachable!("no application for {sdk:?}"),
     }
-    Ok(command)
+    command
 }
 
 /// Runs the application and records its output. Each run has a new home directory, like a container.

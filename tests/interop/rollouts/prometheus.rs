@@ -23,7 +23,7 @@ const DATA_IDS: &str = "good,high,empty,nan,stopped";
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Unpacks Debian's package, because installing it would start a server on port 9090.
-async fn install() -> Result<PathBuf, String> {
+async fn install() -> PathBuf {
     const BINARY: &str = "usr/bin/prometheus";
     install_once("prometheus", async |directory| {
         let found = [Path::new("/"), &directory].map(|root| root.join(BINARY));
@@ -105,12 +105,9 @@ async fn assert_pauses(rollout: &StagedChange, code: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: installs Prometheus and waits for gates to time out"]
+#[ignore = "services: installs Prometheus and waits for gates to time out"]
 async fn prometheus_gate_rolls_back_bad_values_and_pauses_without_values() {
-    let Ok(binary) = install().await.inspect_err(|reason| println!("SKIP Prometheus: {reason}"))
-    else {
-        return;
-    };
+    let binary = install().await;
     let options = Options::default().stable_leader().with("--rollout-check-interval", "500ms");
     let cluster = Cluster::start_with(3, &options).await;
     cluster.wait_for_feature_level().await;
@@ -121,7 +118,7 @@ async fn prometheus_gate_rolls_back_bad_values_and_pauses_without_values() {
     let mut apps = Vec::new();
     for number in 0..3 {
         let spec = AppSpec { sdk: GO, number, labels: "", data_ids: DATA_IDS };
-        let Some(app) = App::start(&cluster, spec).await else { return };
+        let app = App::start(&cluster, spec).await;
         apps.push(app);
     }
     let apps = Arc::new(apps);

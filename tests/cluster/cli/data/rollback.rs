@@ -206,6 +206,7 @@ async fn on_terminal(cli: &Cli, line: &str, meanwhile: impl Future, reply: &str)
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
+#[ignore = "system: needs script from util-linux"]
 async fn rollback_on_terminal_does_only_what_was_confirmed() {
     let cluster = Cluster::start(1).await;
     let cli = Cli::new(&cluster);

@@ -67,8 +67,9 @@ async fn fill_all_under_one_leader(disks: &[SmallDisk], cluster: &Cluster) -> us
 }
 
 #[tokio::test]
+#[ignore = "system: needs root to mount a file system"]
 async fn cluster_rejects_only_writes_when_all_disks_are_full() {
-    let Some((disks, mut cluster)) = on_small_disks(&Options::small_log()).await else { return };
+    let (disks, mut cluster) = on_small_disks(&Options::small_log()).await;
     let key = Key::new("kept");
     cluster.client(0).publish(&key, "before").await.acknowledged();
     let leader = fill_all_under_one_leader(&disks, &cluster).await;

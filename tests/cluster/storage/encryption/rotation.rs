@@ -98,7 +98,7 @@ async fn enabling_and_rotating_lose_no_write_when_nodes_crash() {
 }
 
 #[tokio::test]
-#[ignore = "long: crashes at the remaining stages of enabling and rotating"]
+#[ignore = "long-faults: crashes at the remaining stages of enabling and rotating"]
 async fn enabling_and_rotating_lose_no_write_at_any_stage() {
     for stage in 1..STAGES.len() {
         enable_and_rotate(STAGES[stage], STAGES[(stage + 1) % STAGES.len()]).await;

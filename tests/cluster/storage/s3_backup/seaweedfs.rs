@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::Duration;
@@ -58,8 +57,8 @@ impl Drop for SeaweedFs {
 }
 
 impl SeaweedFs {
-    /// Starts the server. Returns `None` if `weed` is not installed, except in CI, which installs it.
-    pub(super) async fn start() -> Option<Self> {
+    /// Starts the server.
+    pub(super) async fn start() -> Self {
         let home = tempfile::tempdir().unwrap();
         let identities = json!({"identities": [{
             "name": "test",
@@ -79,16 +78,7 @@ impl SeaweedFs {
         let ports = PORT_FLAGS.iter().zip(&addresses);
         command.args(ports.map(|(flag, address)| format!("-{flag}={}", address.port())));
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        let process = match command.kill_on_drop(true).spawn() {
-            Err(error)
-                if error.kind() == ErrorKind::NotFound
-                    && std::env::var_os("INTEROP_REQUIRED").is_none() =>
-            {
-                println!("SKIP backups to S3: install SeaweedFS (conda-forge: seaweedfs)");
-                return None;
-            }
-            spawned => spawned.expect("weed starts"),
-        };
+        let process = command.kill_on_drop(true).spawn().expect("weed (SeaweedFS) is installed");
         let endpoint = format!("http://{}", addresses[0]).parse().unwrap();
         let server = Self {
             client: Client::new(addresses[0]),
@@ -103,7 +93,7 @@ impl SeaweedFs {
             matches!(server.send("PUT", &url).await?.status, 200 | 409).then_some(())
         })
         .await;
-        Some(server)
+        server
     }
 
     async fn send(&self, method: &str, url: &reqwest::Url) -> Option<TestResponse> {

@@ -30,14 +30,11 @@ fn nth_with_history(index: u64) -> Command {
     }
 }
 
-/// The child process of the compaction crash test, which aborts it at a failpoint. Does nothing
-/// when run directly.
-#[test]
-fn compaction_child() {
-    let Some(dir) = std::env::var_os(CHILD).map(PathBuf::from) else { return };
-    let state = load(&dir);
+/// The child process of the compaction crash test, which aborts it at a failpoint.
+fn compaction_child(dir: &Path) {
+    let state = load(dir);
     run(async {
-        let disk = DiskStore::open(&dir, &small(), &state).unwrap();
+        let disk = DiskStore::open(dir, &small(), &state).unwrap();
         let mut source = BatchSource::from(state);
         let next = source.state().applied_index() + 1;
         // Far more entries than are needed to reach the failpoint.
@@ -50,6 +47,9 @@ fn compaction_child() {
 
 #[test]
 fn history_survives_crash_during_compaction() {
+    if let Some(dir) = std::env::var_os(CHILD) {
+        return compaction_child(Path::new(&dir));
+    }
     let temp_dir = tempfile::tempdir().unwrap();
     let dir = temp_dir.path().join("sled");
     // Write a single history file, as an earlier release did.
@@ -67,7 +67,10 @@ fn history_survives_crash_during_compaction() {
     let points = ["history-rolled", "history-copied", "history-durable", "history-deleted"];
     for (round, point) in (1..4).flat_map(|round| points.map(|point| (round * 3, point))) {
         let child = Process::new(std::env::current_exe().unwrap())
-            .args(["--exact", "store::disk::tests::compaction::compaction_child"])
+            .args([
+                "--exact",
+                "store::disk::tests::compaction::history_survives_crash_during_compaction",
+            ])
             .env(CHILD, &dir)
             .env("QUORATE_CRASH_AT", format!("{point}:{round}"))
             .stdout(Stdio::null())

@@ -7,17 +7,15 @@ use super::*;
 
 const CHILD: &str = "QUORATE_TEST_DISK_CHILD";
 
-/// The child process that [`store_survives_sigkill`] kills. Does nothing when run directly.
-#[test]
-fn killed_child() {
-    let Some(dir) = std::env::var_os(CHILD).map(PathBuf::from) else { return };
-    let state = match DiskStore::load(&dir, &options()) {
+/// The child process that [`store_survives_sigkill`] kills.
+fn killed_child(dir: &Path) {
+    let state = match DiskStore::load(dir, &options()) {
         LoadResult::Valid(state) => state,
         LoadResult::Empty => State::default(),
         LoadResult::Unusable { .. } | LoadResult::Undecryptable(_) => std::process::exit(3),
     };
     run(async {
-        let disk = DiskStore::open(&dir, &options(), &state).unwrap();
+        let disk = DiskStore::open(dir, &options(), &state).unwrap();
         let mut source = BatchSource::from(state);
         for index in source.state().header().applied.map_or(0, |(_, index)| index + 1).. {
             disk.submit(source.step(nth_command(index))).await;
@@ -39,12 +37,19 @@ fn expected_states(count: u64) -> Vec<State> {
 
 #[test]
 fn store_survives_sigkill() {
+    if let Some(dir) = std::env::var_os(CHILD) {
+        return killed_child(Path::new(&dir));
+    }
     let temp_dir = tempfile::tempdir().unwrap();
     let dir = temp_dir.path().join("sled");
     let mut last = 0;
-    for round in 0..6_u64 {
+    for round in 0..30_u64 {
+        // On a busy machine, the first children are killed before they write.
+        if round >= 6 && last > 0 {
+            break;
+        }
         let mut child = Process::new(std::env::current_exe().unwrap())
-            .args(["--exact", "store::disk::tests::corruption::killed_child"])
+            .args(["--exact", "store::disk::tests::corruption::store_survives_sigkill"])
             .env(CHILD, &dir)
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -197,7 +202,7 @@ fn load_detects_corruption() {
 }
 
 #[test]
-#[ignore = "minutes"]
+#[ignore = "corruption: repeats the default test with 3,000 seeds"]
 fn corruption_is_detected_with_many_seeds() {
     run_corruption_rounds(48..3000);
 }

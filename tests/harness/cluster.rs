@@ -12,15 +12,15 @@ use super::node::{DEFAULT_KEY_FILE, Node, Options, signal};
 use super::raft_state::{RaftState, Role};
 use super::wait::{READY_TIMEOUT, wait_until};
 
-/// Limits the number of concurrent clusters in one test process. Four fit on two cores, because
-/// they mostly wait for elections and timeouts.
-static CLUSTER_PERMITS: Semaphore = Semaphore::const_new(4);
+/// Limits the number of concurrent nodes in one test process. Twelve fit on two cores, because they
+/// mostly wait for elections and timeouts.
+static NODE_PERMITS: Semaphore = Semaphore::const_new(12);
 
 /// Nodes configured as each other's peers. They may be running or stopped.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     nodes: Vec<Node>,
-    /// This cluster's permit from [`CLUSTER_PERMITS`]. A test's second cluster has none, because
+    /// This cluster's share of [`NODE_PERMITS`]. A test's second cluster has none, because
     /// tests that hold one permit and wait for another could deadlock.
     _permit: Option<SemaphorePermit<'static>>,
 }
@@ -40,10 +40,11 @@ impl Cluster {
 
     /// Creates `count` nodes without starting them.
     pub(crate) async fn prepare(count: usize, options: &Options) -> Self {
+        let permit = reserve(count).await;
         let addresses = free_nodes(count);
         let peers: Vec<_> = addresses.iter().map(|own| own[0]).collect();
         let nodes = addresses.into_iter().map(|own| Node::new(own, &peers, options)).collect();
-        Self { nodes, _permit: Some(CLUSTER_PERMITS.acquire().await.expect("never closed")) }
+        Self { nodes, _permit: Some(permit) }
     }
 
     /// Starts a single node without `--peers` and waits until it is ready.
@@ -56,10 +57,8 @@ impl Cluster {
 
     /// Creates a single node without `--peers`, and does not start it.
     pub(crate) async fn prepare_standalone(options: &Options) -> Self {
-        Self {
-            nodes: standalone_node(options),
-            _permit: Some(CLUSTER_PERMITS.acquire().await.expect("never closed")),
-        }
+        let permit = reserve(1).await;
+        Self { nodes: standalone_node(options), _permit: Some(permit) }
     }
 
     /// Creates a second, single-node cluster in the same test, and does not start it.
@@ -181,6 +180,10 @@ impl Cluster {
     fn running(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| node.is_running())
     }
+}
+
+async fn reserve(nodes: usize) -> SemaphorePermit<'static> {
+    NODE_PERMITS.acquire_many(nodes.try_into().expect("a few nodes")).await.expect("never closed")
 }
 
 fn standalone_node(options: &Options) -> Vec<Node> {

@@ -8,6 +8,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::client::Client;
@@ -17,6 +18,10 @@ use super::wait::{READY_TIMEOUT, wait_until};
 pub(crate) const QUORATE: &str = env!("CARGO_BIN_EXE_quorate");
 
 const LOG_LINES_SHOWN: usize = 80;
+
+/// The size of a log segment unless a test sets one. A node fills each segment with zeros, so at the
+/// default of 64 MiB, starting nodes delay the fsyncs of all other tests.
+const SEGMENT_BYTES: u32 = 1 << 20;
 
 /// `quorate serve` flags other than the addresses and the data directory.
 #[derive(Debug, Clone, Default)]
@@ -52,6 +57,12 @@ impl Options {
         self.with("--proposal-deadline", "9s")
     }
 
+    /// Uses log segments of the size that the server uses by default.
+    #[must_use]
+    pub(crate) fn full_size_segments(self) -> Self {
+        self.with("--segment-bytes", "64MiB")
+    }
+
     /// Returns options that take a snapshot every 256 KiB and retain little of the log.
     #[must_use]
     pub(crate) fn small_log() -> Self {
@@ -64,12 +75,16 @@ impl Options {
 
 /// Sends a signal to several running nodes at the same moment.
 pub(crate) fn signal<'a>(name: &str, nodes: impl IntoIterator<Item = &'a Node>) {
-    let mut kill = Command::new("kill");
-    kill.arg(format!("-{name}"));
+    let signal = match name {
+        "STOP" => Signal::STOP,
+        "CONT" => Signal::CONT,
+        "TERM" => Signal::TERM,
+        _ => panic!("unknown signal {name}"),
+    };
     for node in nodes {
-        kill.arg(node.child.as_ref().expect("a running node").id().to_string());
+        let child = node.child.as_ref().expect("a running node");
+        kill_process(Pid::from_child(child), signal).expect("a child of this process");
     }
-    assert!(kill.status().expect("kill runs").success(), "{kill:?}");
 }
 
 /// The key file of all nodes and commands if `QUORATE_TEST_ENCRYPTION` is set. Every new cluster
@@ -134,6 +149,9 @@ impl Node {
             flags.extend(["--peers".to_owned(), peers.join(",")]);
         }
         flags.extend(options.flags.iter().cloned());
+        if !flags.iter().any(|flag| flag.contains("segment-bytes")) {
+            flags.extend(["--segment-bytes".to_owned(), SEGMENT_BYTES.to_string()]);
+        }
         let binary = PathBuf::from(QUORATE);
         let client = Client::new(http);
         Self {

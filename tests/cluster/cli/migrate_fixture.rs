@@ -9,6 +9,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
@@ -109,8 +110,8 @@ pub(crate) async fn start_mock_server<F: Future<Output = (u16, Bytes)> + Send + 
 
 /// Stops `follow` with SIGTERM and checks that it exits cleanly.
 pub(crate) async fn stop_follow(mut following: Child) {
-    let id = following.id().unwrap().to_string();
-    assert!(Command::new("kill").arg(id).status().await.unwrap().success());
+    let id = Pid::from_raw(following.id().unwrap().cast_signed()).unwrap();
+    kill_process(id, Signal::TERM).unwrap();
     assert!(following.wait().await.unwrap().success());
 }
 

@@ -24,7 +24,9 @@ mod vector;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::harness::{Client, Cluster, GrpcClient, Key, ListenEntry, Options, timed, wait_until};
+use crate::harness::{
+    Client, Cluster, GrpcClient, Key, ListenEntry, Options, READY_TIMEOUT, timed, wait_until,
+};
 use crate::vector::{Step, Vector};
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -63,7 +65,7 @@ async fn run_step(label: &str, step: &Step, client: &Client) {
     let response = exchange::exchange(client.address(), &step.send);
     let others = async {
         if !step.while_held.is_empty() {
-            wait_until("a held poll", Duration::from_secs(5), async || {
+            wait_until("a held poll", READY_TIMEOUT, async || {
                 (client.held_polls().await > 0).then_some(())
             })
             .await;
@@ -194,7 +196,7 @@ async fn long_polls_complete_on_shutdown() {
             client.poll(&[ListenEntry::absent(&Key::new(format!("stop{number}")))], POLL_TIMEOUT),
         );
     }
-    wait_until("held polls", Duration::from_secs(5), async || {
+    wait_until("held polls", READY_TIMEOUT, async || {
         (client.held_polls().await == polls.len()).then_some(())
     })
     .await;

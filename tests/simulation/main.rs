@@ -46,8 +46,10 @@ use crate::plan::Fault;
 use crate::run::Report;
 
 /// Seeds that run by default.
-const DEFAULT_SEEDS: std::ops::Range<u64> = 1..25;
-/// Additional seeds that run with `--ignored`, as in CI.
+const DEFAULT_SEEDS: std::ops::Range<u64> = 1..5;
+/// Additional seeds of the `faults` tier.
+const STANDARD_SEEDS: std::ops::Range<u64> = 5..25;
+/// Additional seeds of the `simulation` tier.
 const EXTENDED_SEEDS: std::ops::Range<u64> = 25..201;
 /// Number of failures after which no more seeds are started.
 const MAX_FAILURES: usize = 3;
@@ -71,12 +73,19 @@ fn invariants_hold_for_default_seeds() {
 }
 
 #[test]
+#[ignore = "faults: runs 20 more seeds"]
+fn invariants_hold_for_standard_seeds() {
+    check(STANDARD_SEEDS, false);
+}
+
+#[test]
 #[ignore = "simulation: runs the additional seeds"]
 fn invariants_hold_for_extended_seeds() {
     check(EXTENDED_SEEDS, false);
 }
 
 #[test]
+#[ignore = "faults: runs several seeds"]
 fn invariants_hold_with_encryption_and_key_rotation() {
     check(plan::encrypted(1..5), false);
     let seed = plan::encrypted(3..4).start;
@@ -167,6 +176,7 @@ fn run_all(seeds: std::ops::Range<u64>) -> Vec<Report> {
 }
 
 #[test]
+#[ignore = "faults: runs several seeds"]
 fn registry_converges_under_instance_churn() {
     run::record_panics();
     for seed in 1..3 {
@@ -176,6 +186,7 @@ fn registry_converges_under_instance_churn() {
 }
 
 #[test]
+#[ignore = "faults: runs several seeds"]
 fn rollouts_stay_consistent_under_partitions_and_clock_jumps() {
     check(plan::FIRST_ROLLOUT_SEED..plan::FIRST_ROLLOUT_SEED + 4, false);
 }
@@ -187,6 +198,7 @@ fn rollouts_stay_consistent_for_extended_seeds() {
 }
 
 #[test]
+#[ignore = "faults: runs several seeds"]
 fn simulation_is_deterministic_for_same_seed() {
     for seed in [3, 7, 11, 19] {
         let (one, other) = (run::run(seed), run::run(seed));

@@ -1,7 +1,5 @@
 //! Revoking and restoring roles and credentials.
 
-use std::time::Duration;
-
 use serde_json::json;
 
 use super::fixture::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path, log_in};
@@ -120,7 +118,7 @@ async fn denials_survive_restart_and_are_counted_per_client() {
         "/nacos/v3/admin/cs/config/list?pageNo=1&pageSize=9&namespaceId=prod&dataId=&groupName=";
     let agent = [("User-Agent", "lists/1")];
     assert_eq!(cluster.client(0).get_with(list, &agent).await.unwrap().status, 200);
-    wait_until("a denial for the filtered list", Duration::from_secs(5), async || {
+    wait_until("a denial for the filtered list", READY_TIMEOUT, async || {
         let denials = admin_ok(&cluster, &["auth", "refusals"]).await;
         denials
             .lines()

@@ -50,6 +50,7 @@ async fn first_read(node: &Node) -> String {
 }
 
 #[tokio::test]
+#[ignore = "faults: restarts nodes with connected clients"]
 async fn restarted_node_serves_nothing_until_it_has_caught_up() {
     let (mut cluster, links) = PeerLinks::start(3, &with_dns()).await;
     let [leader, node, _] = roles(&cluster).await;
@@ -64,6 +65,7 @@ async fn restarted_node_serves_nothing_until_it_has_caught_up() {
 }
 
 #[tokio::test]
+#[ignore = "faults: restarts nodes with connected clients"]
 async fn wiped_node_serves_nothing_when_restarted_during_first_catch_up() {
     let (mut cluster, links) = PeerLinks::start(3, &with_dns()).await;
     let [leader, node, _] = roles(&cluster).await;
@@ -94,6 +96,7 @@ async fn wiped_node_serves_nothing_when_restarted_during_first_catch_up() {
 }
 
 #[tokio::test]
+#[ignore = "faults: restarts nodes with connected clients"]
 async fn node_restarted_without_quorum_serves_last_state_on_all_protocols() {
     let mut cluster = Cluster::start_with(3, &with_dns()).await;
     publish(cluster.client(0), "old").await;
@@ -117,6 +120,7 @@ async fn node_restarted_without_quorum_serves_last_state_on_all_protocols() {
 }
 
 #[tokio::test]
+#[ignore = "faults: restarts nodes with connected clients"]
 async fn returning_node_lists_instances_of_node_that_just_failed() {
     let mut cluster = Cluster::start_with(3, &Options::default().stable_leader()).await;
     let [leader, returning, failing] = roles(&cluster).await;

@@ -45,6 +45,7 @@ fn isolate(cluster: &Cluster, node: usize) -> Cut {
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for a node to become stale"]
 async fn old_and_new_clients_leave_isolated_leader() {
     let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
     let [stale, healthy, _] = roles(&cluster).await;
@@ -57,6 +58,7 @@ async fn old_and_new_clients_leave_isolated_leader() {
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for a node to become stale"]
 async fn clients_leave_follower_that_peers_cannot_reach() {
     let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
     let [_, stale, _] = roles(&cluster).await;
@@ -213,6 +215,7 @@ async fn clients_settle_on_last_running_node() {
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for a node to become stale"]
 async fn clients_stay_when_node_knows_that_there_is_no_quorum() {
     let mut cluster = Cluster::start(2).await;
     publish(cluster.client(0), "old").await;

@@ -17,6 +17,7 @@ const ROUNDS: usize = 2;
 type ClientContents = Arc<Mutex<Vec<String>>>;
 
 #[tokio::test]
+#[ignore = "faults: restarts the cluster repeatedly"]
 async fn listeners_miss_no_change_across_cluster_restarts() {
     let mut cluster = Cluster::start(3).await;
     let keys: Arc<[Key]> = (0..KEYS).map(|number| Key::new(format!("r{number}"))).collect();

@@ -81,6 +81,7 @@ async fn publish(client: &Client, data_id: &str, count: usize) -> Vec<u64> {
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for a node without a leader to close the watch"]
 async fn watch_resumes_on_any_node_and_reports_what_it_cannot_send() {
     let mut cluster = Cluster::start_with(3, &Options::default().stable_leader()).await;
     cluster.wait_for_feature_level().await;

@@ -223,6 +223,7 @@ async fn push_is_retried_when_unacknowledged() {
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for repeated pushes"]
 async fn push_is_repeated_for_go_and_csharp_clients() {
     let cluster = Cluster::start(1).await;
     let (key, address) = (Key::new("forgotten"), cluster.nodes()[0].grpc());
@@ -264,6 +265,7 @@ async fn listener_is_notified_when_content_reverts() {
 }
 
 #[tokio::test]
+#[ignore = "faults: fills the buffers of a connection"]
 async fn slow_reader_does_not_delay_other_clients() {
     let cluster = Cluster::start(1).await;
     let keys: Vec<Key> = (0..2000).map(|number| Key::new(format!("slow-{number}"))).collect();
@@ -318,6 +320,7 @@ async fn content_round_trips_when_larger_than_flow_control_window() {
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for the 20 s liveness probe"]
 async fn idle_connection_is_probed_then_closed() {
     let cluster = Cluster::start(1).await;
     let mut client = clients(&cluster).await.remove(0);
@@ -349,6 +352,7 @@ async fn health_check_error_escalates_for_unregistered_connection() {
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for the 20 s liveness probe"]
 async fn server_check_counts_as_activity() {
     let cluster = Cluster::start(1).await;
     let mut client = clients(&cluster).await.remove(0);

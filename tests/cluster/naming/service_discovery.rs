@@ -182,9 +182,11 @@ async fn batch_register_accepts_both_request_types() {
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for two merge windows"]
 async fn changes_are_coalesced_within_merge_window() {
-    let window = Duration::from_secs(2);
-    let options = Options::default().with("--push-merge-window", "2s");
+    // Long enough to tell an immediate push from a merged one on a busy machine.
+    let window = Duration::from_secs(5);
+    let options = Options::default().with("--push-merge-window", "5s");
     let cluster = Cluster::start_with(1, &options).await;
     let mut subscriber = NamingClient::connect(&cluster, 0).await;
     subscriber.subscribe("s").await;
@@ -211,6 +213,7 @@ async fn changes_are_coalesced_within_merge_window() {
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for the grace period of instances"]
 async fn expiry_is_held_back_when_most_instances_are_lost() {
     let mut cluster = Cluster::start(3).await;
     let mut lost = Vec::new();
@@ -233,6 +236,7 @@ async fn expiry_is_held_back_when_most_instances_are_lost() {
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for the grace period of instances"]
 async fn node_recovers_own_instances_after_quick_restart() {
     let mut cluster = Cluster::start(3).await;
     for (node, service) in ["a", "b", "c", "d", "e", "f"].into_iter().enumerate() {
@@ -312,6 +316,7 @@ async fn instances_survive_graceful_node_shutdown() {
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for the grace period of instances"]
 async fn instance_gets_grace_period_when_client_leaves_paused_node() {
     let cluster = Cluster::start(3).await;
     let mut client = NamingClient::connect(&cluster, 0).await;

@@ -138,6 +138,7 @@ async fn port_accepts_plaintext_and_tls() {
 }
 
 #[tokio::test]
+#[ignore = "faults: opens many connections"]
 async fn idle_tls_listener_uses_little_memory() {
     const LISTENERS: u64 = 400;
     const MAX_BYTES: u64 = 25_000;
@@ -211,6 +212,7 @@ async fn client_certificate_admits_but_does_not_authenticate() {
 
 /// Check 56 in tests/cluster/README.md.
 #[tokio::test]
+#[ignore = "faults: waits for certificate reloads"]
 async fn certificate_is_reloaded_unless_invalid() {
     let home = tempfile::tempdir().unwrap();
     // The key and the certificate are in one file.
@@ -240,6 +242,7 @@ async fn certificate_is_reloaded_unless_invalid() {
 /// Opens more idle connections than the limit on concurrent handshakes.
 /// Check 28 in tests/cluster/README.md.
 #[tokio::test]
+#[ignore = "faults: waits for the handshake timeout"]
 async fn idle_connections_time_out_without_blocking_others() {
     let cluster = Cluster::start_standalone(&with_certificate()).await;
     let http = cluster.client(0).address();

@@ -23,6 +23,7 @@ async fn node_bootstraps_alone_without_peers() {
 }
 
 #[tokio::test]
+#[ignore = "faults: bootstraps several clusters"]
 async fn three_nodes_bootstrap_in_any_start_order() {
     let mut cluster = Cluster::prepare(3, &Options::default().stable_leader()).await;
     for at in [2, 0] {
@@ -55,6 +56,7 @@ async fn three_nodes_bootstrap_in_any_start_order() {
 }
 
 #[tokio::test]
+#[ignore = "faults: bootstraps several clusters"]
 async fn writes_sent_during_bootstrap_are_recorded_in_history() {
     // Whether a write overtakes the feature level depends on timing, so form several clusters.
     for _ in 0..4 {

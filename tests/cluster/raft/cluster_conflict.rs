@@ -62,6 +62,7 @@ async fn start_conflicting_nodes(key: &Key) -> Cluster {
 }
 
 #[tokio::test]
+#[ignore = "faults: restarts nodes of conflicting clusters"]
 async fn standalone_nodes_merge_after_join_command() {
     let key = Key::new("mine");
     let mut cluster = start_conflicting_nodes(&key).await;
@@ -132,6 +133,7 @@ async fn standalone_nodes_merge_after_join_command() {
 }
 
 #[tokio::test]
+#[ignore = "faults: restarts nodes of conflicting clusters"]
 async fn node_serves_and_warns_after_keep_command() {
     let key = Key::new("mine");
     let mut cluster = start_conflicting_nodes(&key).await;
@@ -186,6 +188,7 @@ fn remove_peer_history(data: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "faults: restarts nodes of conflicting clusters"]
 async fn standalone_node_from_earlier_release_keeps_serving() {
     let key = Key::new("mine");
     let mut cluster = start_conflicting_nodes(&key).await;
@@ -203,6 +206,7 @@ async fn standalone_node_from_earlier_release_keeps_serving() {
 }
 
 #[tokio::test]
+#[ignore = "faults: restarts nodes of conflicting clusters"]
 async fn node_does_not_serve_with_data_from_other_cluster() {
     let cluster = Cluster::start(3).await;
     let mut other = cluster.prepare_second(&Options::default());
@@ -232,6 +236,7 @@ async fn node_does_not_serve_with_data_from_other_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "faults: restarts nodes of conflicting clusters"]
 async fn quorum_alarm_reports_address_taken_by_other_node() {
     let mut cluster = Cluster::start(3).await;
     let taken = cluster.nodes()[1].peer();
@@ -249,6 +254,7 @@ async fn quorum_alarm_reports_address_taken_by_other_node() {
 }
 
 #[tokio::test]
+#[ignore = "faults: restarts nodes of conflicting clusters"]
 async fn alarm_reports_foreign_peers_but_not_former_members() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;

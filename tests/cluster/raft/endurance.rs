@@ -26,6 +26,7 @@ fn victims(seed: &mut TestRng, leader: usize) -> Vec<usize> {
 }
 
 #[tokio::test]
+#[ignore = "faults: a minute of faults under load"]
 async fn cluster_loses_no_write_under_random_kills() {
     let seconds = std::env::var("QUORATE_ENDURANCE_SECONDS").ok();
     let seconds = seconds.map_or(60, |text| text.parse().expect("a number of seconds"));

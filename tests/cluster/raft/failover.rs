@@ -7,8 +7,8 @@ use tokio_util::task::TaskTracker;
 
 use crate::config::long_poll::{NOTIFY_TIMEOUT, POLL_TIMEOUT, hold_polls, poll_response};
 use crate::harness::{
-    Cluster, Key, ListenEntry, ReadConsistency, TestRng, Writers, assert_holds, timed, wait_until,
-    within,
+    Cluster, Key, ListenEntry, Options, READY_TIMEOUT, ReadConsistency, TestRng, Writers,
+    assert_holds, timed, wait_until, within,
 };
 
 /// Maximum response time of a write. The server's own deadline is 5 s.
@@ -21,14 +21,14 @@ const MAX_WRITE_GAP: Duration = Duration::from_secs(10);
 async fn writes_survive_leader_failure() {
     let mut cluster = Cluster::start(3).await;
     let writers = Writers::start(&cluster.clients(), 8);
-    writers.progress(100, MAX_WRITE_GAP).await;
+    writers.progress(100, READY_TIMEOUT * 2).await;
     let leader = cluster.leader().await;
     cluster.node(leader).kill();
-    writers.progress(100, MAX_WRITE_GAP).await;
+    writers.progress(100, READY_TIMEOUT * 2).await;
     cluster.leader().await;
     cluster.node(leader).start();
     cluster.wait_ready().await;
-    writers.progress(100, MAX_WRITE_GAP).await;
+    writers.progress(100, READY_TIMEOUT * 2).await;
     let history = writers.stop().await;
     assert!(history.longest_gap < MAX_WRITE_GAP, "{:?}", history.longest_gap);
     cluster.wait_converged().await;
@@ -127,7 +127,7 @@ async fn check_paused_leaders(pauses: &[Duration]) {
         // With writes in flight, followers' acknowledgments also wait in the paused leader's
         // sockets.
         let writers = Writers::start(&[cluster.client(stopped).clone()], 16);
-        writers.progress(100, MAX_WRITE_GAP).await;
+        writers.progress(100, READY_TIMEOUT * 2).await;
         cluster.nodes()[stopped].signal("STOP");
         let began = Instant::now();
         wait_until("a write at another leader", MAX_WRITE_GAP * 2, async || {
@@ -154,6 +154,7 @@ async fn check_paused_leaders(pauses: &[Duration]) {
 }
 
 #[tokio::test]
+#[ignore = "faults: pauses the leader ten times"]
 async fn linearizable_read_is_fresh_after_repeated_leader_pauses() {
     check_paused_leaders(&[Duration::from_millis(1500); 10]).await;
 }
@@ -165,11 +166,12 @@ async fn linearizable_read_is_fresh_after_long_leader_pause() {
 }
 
 #[tokio::test]
+#[ignore = "faults: writes log segments of the full size"]
 async fn acknowledged_writes_survive_killing_all_nodes() {
     let mut seed = TestRng::new("all killed");
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_with(3, &Options::default().full_size_segments()).await;
     let writers = Writers::start(&cluster.clients(), 8);
-    writers.progress(300, MAX_WRITE_GAP * 2).await;
+    writers.progress(300, READY_TIMEOUT * 2).await;
     cluster.kill_all();
     let history = writers.stop().await;
     for at in seed.permutation(3) {

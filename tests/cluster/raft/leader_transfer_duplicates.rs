@@ -42,6 +42,7 @@ async fn extra_entries(binary: Option<&str>) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "faults: transfers leadership under heavy load"]
 async fn in_flight_write_is_logged_once_across_leader_transfer() {
     if let Ok(old) = std::env::var(OLD_BINARY) {
         println!("the earlier release: {} entries too many", extra_entries(Some(&old)).await);

@@ -85,12 +85,14 @@ async fn transfer_leadership(cluster: &Cluster, to: usize) {
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for locks to expire"]
 async fn lock_lasts_its_ttl_when_paused_node_returns_after_majority_restart() {
     let (cluster, lock) = acquire_while_one_node_is_paused().await;
     assert_expires_on_time(cluster.client(0), &lock).await;
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for locks to expire"]
 async fn lock_lasts_its_ttl_when_paused_node_becomes_leader() {
     let (cluster, lock) = acquire_while_one_node_is_paused().await;
     transfer_leadership(&cluster, 2).await;
@@ -99,6 +101,7 @@ async fn lock_lasts_its_ttl_when_paused_node_becomes_leader() {
 
 /// No log entry records idle time, so the restarted nodes must learn it from the third node.
 #[tokio::test]
+#[ignore = "faults: waits for locks to expire"]
 async fn lock_expires_on_time_when_majority_of_idle_cluster_restarts() {
     let mut cluster = Cluster::start(3).await;
     cluster.wait_for_feature_level().await;

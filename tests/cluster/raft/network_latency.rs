@@ -184,6 +184,7 @@ async fn alarms(client: &Client) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "faults: delays peer traffic"]
 async fn cluster_serves_at_250_ms_with_default_settings() {
     let mut delayed = DelayedCluster::start(250, Options::default()).await;
     delayed.assert_survives_leader_failure().await;
@@ -201,6 +202,7 @@ async fn cluster_serves_at_600_ms_with_documented_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "faults: delays peer traffic"]
 async fn status_and_metrics_report_round_trip_to_each_peer() {
     let delayed = DelayedCluster::start(0, Options::default().stable_leader()).await;
     delayed.delay.set(160);
@@ -231,6 +233,7 @@ async fn status_and_metrics_report_round_trip_to_each_peer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "faults: delays peer traffic"]
 async fn alarm_names_latency_while_round_trip_exceeds_timeouts() {
     let delayed = DelayedCluster::start(0, Options::default()).await;
     delayed.delay.set(600);

@@ -48,6 +48,7 @@ async fn assert_restarts_with(cluster: &mut Cluster, configs: &[(Key, String)]) 
 }
 
 #[tokio::test]
+#[ignore = "faults: corrupts files and restarts nodes"]
 async fn corrupt_store_is_rebuilt() {
     let mut seed = TestRng::new("damaged store");
     // Once with snapshots and a purged log, and once with neither.
@@ -74,6 +75,7 @@ async fn corrupt_store_is_rebuilt() {
 }
 
 #[tokio::test]
+#[ignore = "faults: corrupts files and restarts nodes"]
 async fn follower_converges_after_store_corruption() {
     let mut cluster = Cluster::start(3).await;
     for number in 0..100 {
@@ -130,6 +132,7 @@ fn find_in_log(data: &Path, number: usize) -> (PathBuf, Vec<u8>, usize) {
 }
 
 #[tokio::test]
+#[ignore = "faults: corrupts files and restarts nodes"]
 async fn torn_last_record_is_truncated() {
     let (mut cluster, configs) = killed_node(&Options::default(), 20).await;
     // Simulate a torn last write: the second half of the record never reached the disk.
@@ -144,6 +147,7 @@ async fn torn_last_record_is_truncated() {
 }
 
 #[tokio::test]
+#[ignore = "faults: corrupts files and restarts nodes"]
 async fn partial_trailing_record_is_truncated() {
     let (mut cluster, configs) = killed_node(&Options::default(), 20).await;
     let (path, mut bytes, end) = end_of_log(&cluster.nodes()[0].data_dir());
@@ -157,6 +161,7 @@ async fn partial_trailing_record_is_truncated() {
 }
 
 #[tokio::test]
+#[ignore = "faults: corrupts files and restarts nodes"]
 async fn startup_fails_on_corruption_in_middle_of_log() {
     let (mut cluster, configs) = killed_node(&Options::default(), 50).await;
     let data = cluster.nodes()[0].data_dir();

@@ -91,6 +91,7 @@ async fn crash_during_snapshot_install(point: &str) {
 macro_rules! crashes {
     ($how:ident: $($test:ident at $point:literal),* $(,)?) => {
         $(#[tokio::test]
+        #[ignore = "faults: crashes a node at a failpoint"]
         async fn $test() {
             $how($point).await;
         })*
@@ -122,6 +123,7 @@ crashes!(crash_during_snapshot_install:
 
 /// Entries that a deposed leader never replicated are truncated when it returns.
 #[tokio::test]
+#[ignore = "faults: crashes a node at a failpoint"]
 async fn log_truncation_recovers_after_write() {
     // With long election timeouts, an isolated leader stays leader long enough to append the write.
     let mut cluster = Cluster::start_with(3, &Options::default().stable_leader()).await;

@@ -10,7 +10,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::backup::{backup, restore};
 use crate::harness::{
@@ -341,10 +341,17 @@ async fn slow_follower_disk_causes_no_election() {
         states.len() == 3 && votes.all(|candidate| *candidate != slow_peer)
     })
     .await;
-    let written = writers.acknowledged();
+    // If commits waited for the slow disk, ten consecutive writes would always take at least 5 s.
+    wait_until("writes that the slow node does not delay", READY_TIMEOUT * 2, async || {
+        let started = Instant::now();
+        for number in 0..10 {
+            clients[0].publish(&Key::new("probe"), &number.to_string()).await.acknowledged();
+        }
+        (started.elapsed() < Duration::from_secs(2)).then_some(())
+    })
+    .await;
     let history = writers.stop().await;
     assert_eq!((history.rejected, history.unknown), (0, 0));
-    assert!(written > 200, "only {written} writes: the slow node delays the cluster");
     fs::remove_file(&control_files[slow]).unwrap();
     cluster.wait_converged().await;
     history.check(cluster.client(slow)).await;

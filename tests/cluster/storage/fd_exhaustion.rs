@@ -63,6 +63,7 @@ async fn write_until_new_segment_and_snapshot(node: &Node) {
 }
 
 #[tokio::test]
+#[ignore = "faults: exhausts file descriptors"]
 async fn connection_limit_reserves_descriptors_for_log() {
     let cluster = start().await;
     let node = &cluster.nodes()[0];
@@ -102,6 +103,7 @@ async fn connection_limit_reserves_descriptors_for_log() {
 }
 
 #[tokio::test]
+#[ignore = "faults: exhausts file descriptors"]
 async fn writes_recover_after_descriptor_exhaustion() {
     let cluster = start().await;
     let node = &cluster.nodes()[0];
@@ -144,6 +146,7 @@ async fn writes_recover_after_descriptor_exhaustion() {
 
 /// Unauthenticated clients must not be able to take and hold every connection.
 #[tokio::test]
+#[ignore = "faults: exhausts file descriptors"]
 async fn authenticated_client_connects_during_anonymous_flood() {
     let home = tempfile::tempdir().unwrap();
     let options = AuthCluster::options(&home, Options::small_log());

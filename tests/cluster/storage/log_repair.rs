@@ -81,6 +81,7 @@ async fn publish_on_two_nodes(cluster: &mut Cluster, name: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "faults: damages the log and waits for its repair"]
 async fn damaged_node_elects_no_leader_that_lacks_acknowledged_write() {
     let mut cluster = Cluster::start_with(3, &Options::default().long_write_deadline()).await;
     let data = cluster.nodes()[1].data_dir();
@@ -109,6 +110,7 @@ async fn damaged_node_elects_no_leader_that_lacks_acknowledged_write() {
 }
 
 #[tokio::test]
+#[ignore = "faults: damages the log and waits for its repair"]
 async fn running_leader_repairs_damaged_follower() {
     let options = Options::small_log().stable_leader().long_write_deadline();
     let mut cluster = Cluster::start_with(3, &options).await;
@@ -130,6 +132,7 @@ async fn running_leader_repairs_damaged_follower() {
 }
 
 #[tokio::test]
+#[ignore = "faults: damages the log and waits for its repair"]
 async fn missing_log_is_repaired_without_watermark() {
     let mut cluster = Cluster::start_with(3, &Options::default().long_write_deadline()).await;
     let content = publish_on_two_nodes(&mut cluster, "earlier release").await;
@@ -144,6 +147,7 @@ async fn missing_log_is_repaired_without_watermark() {
 }
 
 #[tokio::test]
+#[ignore = "faults: damages the log and waits for its repair"]
 async fn cluster_waits_for_operator_when_every_copy_is_damaged() {
     let mut cluster = Cluster::start_with(3, &Options::default().long_write_deadline()).await;
     let before = publish(&cluster, 2, "on three nodes").await;
@@ -160,6 +164,7 @@ async fn cluster_waits_for_operator_when_every_copy_is_damaged() {
 }
 
 #[tokio::test]
+#[ignore = "faults: damages the log and waits for its repair"]
 async fn entries_before_corruption_survive_when_all_logs_are_corrupt() {
     let mut cluster = Cluster::start_with(3, &Options::default().long_write_deadline()).await;
     let before = publish(&cluster, 0, "before the corruption").await;
@@ -185,6 +190,7 @@ async fn entries_before_corruption_survive_when_all_logs_are_corrupt() {
 }
 
 #[tokio::test]
+#[ignore = "faults: damages the log and waits for its repair"]
 async fn only_voter_reports_lost_entries_and_rejects_missing_log() {
     let mut cluster = Cluster::start_standalone(&Options::default()).await;
     let data = cluster.nodes()[0].data_dir();

@@ -131,6 +131,7 @@ async fn peer_port_rejects_connection_without_secret() {
 }
 
 #[tokio::test]
+#[ignore = "faults: restarts every node under load"]
 async fn secret_rotation_works_under_load() {
     let home = tempfile::tempdir().unwrap();
     let [old, new] = ["old", "new"].map(|name| secret_file(&home, name));

@@ -92,11 +92,13 @@ async fn check_contradicted_node(options: Options, filler_bytes: usize) {
 }
 
 #[tokio::test]
+#[ignore = "faults: makes nodes diverge"]
 async fn node_stops_when_leader_contradicts_committed_entry() {
     check_contradicted_node(Options::default(), 1).await;
 }
 
 #[tokio::test]
+#[ignore = "faults: makes nodes diverge"]
 async fn snapshot_does_not_overwrite_contradicted_node() {
     check_contradicted_node(Options::small_log(), 90_000).await;
 }
@@ -127,6 +129,7 @@ async fn start_with_wrong_state() -> Cluster {
 }
 
 #[tokio::test]
+#[ignore = "faults: makes nodes diverge"]
 async fn hash_mismatch_is_detected_during_constant_writes() {
     let mut cluster = start_with_wrong_state().await;
     let writers = Writers::start(&cluster.clients()[1..], 64);
@@ -140,6 +143,7 @@ async fn hash_mismatch_is_detected_during_constant_writes() {
 }
 
 #[tokio::test]
+#[ignore = "faults: makes nodes diverge"]
 async fn hash_mismatch_fails_readiness_until_node_is_replaced() {
     let mut cluster = start_with_wrong_state().await;
     for _restart in 0..2 {

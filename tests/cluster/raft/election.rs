@@ -56,6 +56,7 @@ fn common_term(states: &[RaftState]) -> Option<u64> {
 }
 
 #[tokio::test]
+#[ignore = "faults: forces many elections"]
 async fn four_voters_elect_one_leader_per_term() {
     // Nearly equal election timeouts make nodes campaign before they hear from each other.
     let options = Options::default()

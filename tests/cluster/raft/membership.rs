@@ -20,6 +20,7 @@ async fn wait_for_voters(cluster: &Cluster, at: usize, count: usize) {
 }
 
 #[tokio::test]
+#[ignore = "faults: changes the membership under load"]
 async fn cluster_grows_and_shrinks_under_load() {
     let options = Options::small_log().long_write_deadline();
     let mut cluster = Cluster::start_standalone(&options).await;
@@ -341,6 +342,7 @@ async fn status_shows_versions_and_queried_node() {
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for the quorum alarm"]
 async fn leader_logs_quorum_loss_last() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -350,6 +352,7 @@ async fn leader_logs_quorum_loss_last() {
 /// openraft does not notify a follower that there is no leader, so the follower must detect the
 /// quorum loss itself.
 #[tokio::test]
+#[ignore = "faults: waits for the quorum alarm"]
 async fn follower_logs_quorum_loss_last() {
     let cluster = Cluster::start(3).await;
     let follower = (cluster.leader().await + 1) % 3;

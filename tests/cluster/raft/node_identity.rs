@@ -26,6 +26,7 @@ async fn members(cluster: &Cluster, at: usize) -> Vec<(String, String, bool)> {
 }
 
 #[tokio::test]
+#[ignore = "faults: wipes, copies or moves nodes"]
 async fn membership_follows_node_address_change() {
     let mut cluster = Cluster::start(3).await;
     let key = Key::new("moved");
@@ -53,6 +54,7 @@ async fn membership_follows_node_address_change() {
 }
 
 #[tokio::test]
+#[ignore = "faults: wipes, copies or moves nodes"]
 async fn cluster_recovers_when_all_addresses_change() {
     let mut cluster = Cluster::start(3).await;
     let key = Key::new("kept");
@@ -79,6 +81,7 @@ async fn cluster_recovers_when_all_addresses_change() {
 }
 
 #[tokio::test]
+#[ignore = "faults: wipes, copies or moves nodes"]
 async fn wiped_node_is_replaced_and_old_id_is_rejected() {
     let mut cluster = Cluster::start_with(3, &quick_replace()).await;
     cluster.wait_for_feature_level().await;
@@ -114,6 +117,7 @@ async fn wiped_node_is_replaced_and_old_id_is_rejected() {
 }
 
 #[tokio::test]
+#[ignore = "faults: wipes, copies or moves nodes"]
 async fn wiped_node_waits_for_operator_without_auto_replace() {
     let options = quick_replace().switch("--auto-replace=false");
     let mut cluster = Cluster::start_with(3, &options).await;
@@ -157,6 +161,7 @@ async fn wiped_node_waits_for_operator_without_auto_replace() {
 }
 
 #[tokio::test]
+#[ignore = "faults: wipes, copies or moves nodes"]
 async fn auto_replace_does_nothing_when_two_nodes_are_wiped() {
     let mut cluster = Cluster::start_with(5, &quick_replace()).await;
     let leader = cluster.leader().await;
@@ -191,6 +196,7 @@ async fn copy_follower_data(cluster: &mut Cluster) -> (usize, PathBuf) {
 }
 
 #[tokio::test]
+#[ignore = "faults: wipes, copies or moves nodes"]
 async fn copied_data_directory_is_rejected_while_original_runs() {
     let mut cluster = Cluster::start(3).await;
     let (original, copy) = copy_follower_data(&mut cluster).await;
@@ -213,6 +219,7 @@ async fn copied_data_directory_is_rejected_while_original_runs() {
 }
 
 #[tokio::test]
+#[ignore = "faults: wipes, copies or moves nodes"]
 async fn stale_data_directory_is_rejected() {
     let mut cluster = Cluster::start(3).await;
     let (at, copy) = copy_follower_data(&mut cluster).await;
@@ -231,6 +238,7 @@ async fn stale_data_directory_is_rejected() {
 }
 
 #[tokio::test]
+#[ignore = "faults: wipes, copies or moves nodes"]
 async fn stale_data_directory_is_detected_by_log_index() {
     let mut cluster = Cluster::start_with(3, &Options::default().stable_leader()).await;
     let (at, copy) = copy_follower_data(&mut cluster).await;

@@ -51,6 +51,7 @@ async fn connect_peer(to: SocketAddr, client_certificate: &str) -> Result<Certif
 }
 
 #[tokio::test]
+#[ignore = "faults: restarts every node under load"]
 async fn cluster_migrates_from_secret_to_certificates_under_load() {
     let home = tempfile::tempdir().unwrap();
     let own = home.path().join("own.pem");

@@ -58,6 +58,7 @@ async fn backup(node: &Node, file: &Path, flags: &[&str]) -> CommandOutput {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "faults: delays peer traffic"]
 async fn learner_serves_without_voters_and_fails_over_at_150_ms() {
     let mut delayed = DelayedCluster::start(150, Options::default().long_write_deadline()).await;
     let (at, address) = delayed.add_unlisted_node(&["--ready-without-leader"]).await;

@@ -203,6 +203,7 @@ pub(crate) fn random_text(seed: &mut TestRng, bytes: usize) -> String {
 }
 
 #[tokio::test]
+#[ignore = "faults: interrupts a large snapshot"]
 async fn snapshot_transfer_resumes_after_disconnect() {
     let mut cluster = Cluster::start_with(3, &Options::small_log().stable_leader()).await;
     let leader = cluster.leader().await;

@@ -150,6 +150,7 @@ async fn assert_level_7_data(cluster: &Cluster) {
 }
 
 #[tokio::test]
+#[ignore = "faults: starts a node three times for each fixture"]
 async fn data_directories_from_earlier_releases_load() {
     let archives = fixtures(".tar.gz");
     let levels: Vec<_> = archives.iter().map(|(_, level)| *level).collect();

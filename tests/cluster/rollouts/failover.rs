@@ -30,6 +30,7 @@ fn time_of(rollout: &Value, index: usize) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "faults: kills nodes during a rollout"]
 async fn rollout_survives_node_failures_without_repeating_or_shortening_steps() {
     let mut cluster = Cluster::start_with(3, &with_interval("400ms")).await;
     cluster.wait_for_feature_level().await;

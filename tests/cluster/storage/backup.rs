@@ -44,6 +44,7 @@ fn first_file(dir: &Path, suffix: &str) -> PathBuf {
 }
 
 #[tokio::test]
+#[ignore = "faults: takes backups under load"]
 async fn restore_reproduces_state_at_backup_revision() {
     let cluster = Cluster::start_with(3, &Options::small_log().stable_leader()).await;
     let key = |number: usize| Key::new(format!("key-{number}"));
@@ -143,6 +144,7 @@ async fn event_feed_requests_reload_after_restore() {
 }
 
 #[tokio::test]
+#[ignore = "faults: takes backups under load"]
 async fn backup_includes_acknowledged_writes_under_load() {
     let cluster = Cluster::start_with(3, &Options::small_log().long_write_deadline()).await;
     let writers = Writers::start(&cluster.clients(), 4);

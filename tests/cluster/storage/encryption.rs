@@ -17,6 +17,7 @@ use super::backup::backup;
 use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, cluster_command, quorate, wait_until};
 
 #[tokio::test]
+#[ignore = "faults: fills and scans every kind of file"]
 async fn encrypted_cluster_writes_no_plaintext_to_any_file() {
     let mut cluster = Cluster::prepare(3, &Options::small_log().stable_leader()).await;
     let keys = KeyFiles::assign(&mut cluster, &[1, 2]);

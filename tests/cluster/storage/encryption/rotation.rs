@@ -93,6 +93,7 @@ async fn enable_and_rotate(enabling: CrashPoints, rotating: CrashPoints) {
 }
 
 #[tokio::test]
+#[ignore = "faults: crashes nodes during a key rotation"]
 async fn enabling_and_rotating_lose_no_write_when_nodes_crash() {
     enable_and_rotate(STAGES[0], STAGES[1]).await;
 }

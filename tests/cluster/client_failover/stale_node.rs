@@ -72,6 +72,7 @@ async fn clients_leave_follower_that_peers_cannot_reach() {
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for a node to become stale"]
 async fn clients_leave_leader_that_peers_cannot_reach() {
     let (cluster, links) = PeerLinks::start(3, &Options::default().stable_leader()).await;
     let [stale, ..] = roles(&cluster).await;
@@ -81,6 +82,7 @@ async fn clients_leave_leader_that_peers_cannot_reach() {
 }
 
 #[tokio::test]
+#[ignore = "faults: waits for a node to become stale"]
 async fn clients_leave_follower_that_cannot_reach_peers() {
     let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
     let [_, stale, _] = roles(&cluster).await;

@@ -3,6 +3,7 @@
 //! - [`form`], [`lenient_json`], [`boolean`]: request parameters.
 //! - [`base64`], [`date`], [`time`], [`text_encoding`]: Base64, date formats, time parsing and text files.
 //! - [`bounded_json`], [`yaml_cost`]: memory limits for parsing.
+//! - [`excerpt`]: length limits for error messages.
 //! - [`glob`], [`line_column`]: wildcard patterns and positions in text.
 //! - [`archive`], [`properties`]: Nacos's ZIP archives and Java properties files.
 
@@ -11,6 +12,7 @@ pub(crate) mod base64;
 pub(crate) mod boolean;
 pub(crate) mod bounded_json;
 pub(crate) mod date;
+pub(crate) mod excerpt;
 pub(crate) mod form;
 pub(crate) mod glob;
 #[cfg(test)]

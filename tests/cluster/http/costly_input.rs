@@ -1,5 +1,6 @@
 //! Sends expensive input, eight requests at a time, to a node with a memory cap.
 
+mod large_responses;
 mod shapes;
 
 use std::io::{Cursor, Write};

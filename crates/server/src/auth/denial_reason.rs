@@ -82,7 +82,12 @@ impl fmt::Display for MissingPermission {
                     ResourceKind::Lock => ("lock", name.clone()),
                     ResourceKind::Ai => ("MCP server or agent", format!("{scope}:{name}")),
                 };
-                write!(f, "{} permission on {kind} {name:?}", action.as_str())
+                write!(
+                    f,
+                    "{} permission on {kind} {name:?}",
+                    action.as_str(),
+                    name = crate::codec::excerpt::excerpt(&name)
+                )
             }
             Self::UnnamedConfig(action) => {
                 write!(f, "{} permission on one of the affected configs", action.as_str())
@@ -96,9 +101,19 @@ impl fmt::Display for MissingPermission {
             Self::Area(action, area) => {
                 write!(f, "{} permission on \"cluster/{}\"", action.as_str(), area.name())
             }
-            Self::NamespaceAccess(id) => write!(f, "any permission in namespace {id:?}"),
+            Self::NamespaceAccess(id) => {
+                write!(
+                    f,
+                    "any permission in namespace {id:?}",
+                    id = crate::codec::excerpt::excerpt(&id)
+                )
+            }
             Self::NamespaceAdministration(id) => {
-                write!(f, "administer permission on namespace {id:?}")
+                write!(
+                    f,
+                    "administer permission on namespace {id:?}",
+                    id = crate::codec::excerpt::excerpt(&id)
+                )
             }
             Self::PasswordChange => f.write_str("permission to change this user's password"),
         }

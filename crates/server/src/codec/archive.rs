@@ -23,6 +23,7 @@ use zip::{CompressionMethod, DateTime, ZipArchive, ZipWriter};
 
 use self::entries::{ArchiveEntry, Entries};
 use super::yaml_cost::{self, YamlOutput};
+use crate::codec::excerpt::excerpt;
 
 const OLD_METADATA: &str = ".meta.yml";
 const METADATA: &str = ".metadata.yml";
@@ -194,7 +195,7 @@ fn read_old(files: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, Archive
     let mut apps = BTreeMap::new();
     for line in metadata.split(OLD_LINE_ENDS).filter(|line| !line.is_empty()) {
         let Some((key, app)) = line.split_once('=').filter(|(_, app)| !app.contains('=')) else {
-            let reason = format!("expected KEY=APPLICATION, but found {line:?}");
+            let reason = format!("expected KEY=APPLICATION, but found {:?}", excerpt(&line));
             return Err(ArchiveError::Metadata(reason));
         };
         if apps.insert(key, app).is_some_and(|other| other != app) {

@@ -3,9 +3,8 @@
 //! A tree of values takes up to 150 times the memory of its text, so a limit on bytes is not
 //! enough. One pass over the text computes the tree's size before anything is allocated.
 
-use memchr::memchr2;
-use serde::Deserialize;
-use serde::de::Error as _;
+use memchr::{memchr, memchr2};
+use serde::de::{DeserializeOwned, Error as _};
 
 /// Maximum size of the tree of a request body or parameter.
 pub(crate) const REQUEST_MEMORY: usize = 16 << 20;
@@ -18,6 +17,10 @@ pub(crate) const STRING_BYTES: usize = 16;
 pub(crate) const RAW_VALUE_KEY: &str = "$serde_json::private::RawValue";
 /// `serde_json` builds no value below this depth.
 const MAX_DEPTH: usize = 128;
+/// Maximum length of a string that a type error quotes.
+const MAX_QUOTED_BYTES: usize = 64 * 1024;
+/// The text that stands for a longer string in a type error.
+const LONG_STRING: &str = "<long string>";
 
 /// The reason a document is too costly to parse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -123,12 +126,51 @@ fn is_raw_value_key(escaped: &[u8]) -> bool {
 ///
 /// # Errors
 /// The text is invalid, or exceeds a [`ParseLimit`].
-pub(crate) fn parse<'a, T: Deserialize<'a>>(
-    json: &'a [u8],
-    memory: usize,
-) -> serde_json::Result<T> {
+pub(crate) fn parse<T: DeserializeOwned>(json: &[u8], memory: usize) -> serde_json::Result<T> {
     tree_bytes(json, memory).map_err(serde_json::Error::custom)?;
+    parse_measured(json)
+}
+
+/// Parses JSON that [`tree_bytes`] has accepted.
+///
+/// serde quotes a misplaced string in full, at up to six times its size. A first pass without the
+/// long strings finds those errors cheaply.
+///
+/// # Errors
+/// The text is invalid.
+pub(crate) fn parse_measured<T: DeserializeOwned>(json: &[u8]) -> serde_json::Result<T> {
+    if let Some(outline) = without_long_strings(json)
+        && let Err(error) = serde_json::from_slice::<T>(&outline)
+    {
+        let message = error.to_string();
+        let is_misplaced = message.starts_with("invalid type") || message.starts_with("unknown ");
+        if is_misplaced && message.contains(LONG_STRING) {
+            return Err(error);
+        }
+    }
     serde_json::from_slice(json)
+}
+
+/// Replaces each long string with [`LONG_STRING`]. Returns `None` if there is none.
+fn without_long_strings(json: &[u8]) -> Option<Vec<u8>> {
+    let (mut outline, mut copied, mut rest) = (Vec::new(), 0, json);
+    while rest.len() > MAX_QUOTED_BYTES
+        && let Some(quote) = memchr(b'"', rest)
+    {
+        let start = json.len() - rest.len() + quote + 1;
+        let string;
+        (string, rest) = split_string(json.get(start..)?);
+        if string.len() > MAX_QUOTED_BYTES {
+            outline.extend_from_slice(json.get(copied..start)?);
+            outline.extend_from_slice(LONG_STRING.as_bytes());
+            copied = start + string.len();
+        }
+    }
+    if copied == 0 {
+        return None;
+    }
+    outline.extend_from_slice(json.get(copied..)?);
+    Some(outline)
 }
 
 #[cfg(test)]
@@ -137,6 +179,15 @@ mod tests {
 
     fn size(json: &str) -> Result<usize, ParseLimit> {
         tree_bytes(json.as_bytes(), 1 << 20)
+    }
+
+    #[test]
+    fn long_string_is_parsed_but_never_quoted() {
+        let long = "\u{7f}\"".repeat(MAX_QUOTED_BYTES);
+        let json = serde_json::to_vec(&["a", &long, &long]).unwrap();
+        assert_eq!(parse_measured::<Vec<String>>(&json).unwrap(), ["a", &long, &long]);
+        let error = parse_measured::<(String, String, u8)>(&json).unwrap_err().to_string();
+        assert!(error.contains(r#""<long string>", expected u8"#), "{error:.200}");
     }
 
     #[test]

@@ -20,6 +20,7 @@ use super::outbox::fuzzy_sync::MAX_MATCHES;
 use super::outbox::topic::{Module, Topic};
 use super::payload::{GrpcError, JsonObject};
 use crate::auth::Caller;
+use crate::codec::excerpt::excerpt;
 use crate::codec::glob;
 use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::domain::config::{self, search};
@@ -286,7 +287,10 @@ pub(super) async fn watch(
     let outcome = match (pattern, kind.as_str()) {
         (None, _) => Err(GrpcError::new(
             400,
-            format!("invalid groupKeyPattern {:?}: expected NAMESPACE>>GROUP>>NAME", watched.1),
+            format!(
+                "invalid groupKeyPattern {:?}: expected NAMESPACE>>GROUP>>NAME",
+                excerpt(&watched.1)
+            ),
         )),
         _ if known.len() > MAX_KNOWN => Err(GrpcError::new(
             400,
@@ -310,7 +314,10 @@ pub(super) async fn watch(
         }
         (Some(_), other) => Err(GrpcError::new(
             400,
-            format!("invalid watchType {other:?}: expected WATCH or CANCEL_WATCH"),
+            format!(
+                "invalid watchType {other:?}: expected WATCH or CANCEL_WATCH",
+                other = excerpt(&other)
+            ),
         )),
     };
     let more = JsonObject::response(&outcome);

@@ -5,6 +5,7 @@ use prost::{encode_length_delimiter, length_delimiter_len};
 
 use super::http2::Message;
 use crate::auth::Denied;
+use crate::codec::excerpt::limit_message;
 use crate::platform::memory_budget::COUNTED_BYTES;
 
 #[expect(unreachable_pub, reason = "generated")]
@@ -111,7 +112,11 @@ impl JsonObject {
             Ok(()) => Self::new().number("resultCode", 200).number("errorCode", 0),
             Err(GrpcError { result, error, message }) => {
                 let object = Self::new().number("resultCode", *result).number("errorCode", *error);
-                if message.is_empty() { object } else { object.text("message", message) }
+                if message.is_empty() {
+                    object
+                } else {
+                    object.text("message", &limit_message(message))
+                }
             }
         }
     }

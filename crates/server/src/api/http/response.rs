@@ -21,6 +21,7 @@ use super::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::params::allowed;
 use crate::auth::Denied;
 use crate::codec::date::iso8601;
+use crate::codec::excerpt::{limit_message, limit_messages};
 use crate::codec::form::{FormError, MAX_LIST_ITEMS, MAX_PAIRS};
 use crate::domain::error::OperationError;
 use crate::platform::clock;
@@ -137,21 +138,34 @@ pub(crate) fn value(text: impl Into<Bytes>) -> HeaderValue {
     HeaderValue::from_maybe_shared(text.into()).unwrap_or_else(|_| HeaderValue::from_static(""))
 }
 
-/// Builds a JSON response with the given content type.
+/// Builds a JSON response with the given content type. Long strings in an error are shortened.
 pub(crate) fn json(
     status: StatusCode,
     content_type: &HeaderValue,
     body: &impl Serialize,
 ) -> Response {
-    match serde_json::to_vec(body) {
+    let encoded = if status.is_success() {
+        serde_json::to_vec(body)
+    } else {
+        serde_json::to_value(body).and_then(|mut body| {
+            limit_messages(&mut body);
+            serde_json::to_vec(&body)
+        })
+    };
+    match encoded {
         Ok(body) => respond(status, content_type, body),
         Err(_) => respond(StatusCode::INTERNAL_SERVER_ERROR, &TEXT, ""),
     }
 }
 
+/// Builds an error whose body is only the message.
+pub(crate) fn plain_error(status: StatusCode, message: &str) -> Response {
+    respond(status, &TEXT, limit_message(message).into_owned())
+}
+
 /// Builds an error in the v1 format, `caused: …;`.
 pub(crate) fn with_cause(status: StatusCode, message: &str) -> Response {
-    respond(status, &TEXT, format!("caused: {message};"))
+    respond(status, &TEXT, format!("caused: {};", limit_message(message)))
 }
 
 /// Returns the v1 error for an invalid parameter.
@@ -173,7 +187,8 @@ pub(crate) fn malformed(reason: FormError) -> EarlyResponse {
 
 /// Returns an error in the format of Nacos's parameter check, which runs before the controllers.
 pub(crate) fn check_failed(message: &str) -> EarlyResponse {
-    let mut response = respond(StatusCode::BAD_REQUEST, &JSON, format!("{message}\r\n"));
+    let mut response =
+        respond(StatusCode::BAD_REQUEST, &JSON, format!("{}\r\n", limit_message(message)));
     forbid_caching(response.headers_mut());
     set_allowed_header(response.headers_mut(), message);
     Box::new(response)
@@ -188,7 +203,7 @@ pub(super) fn set_allowed_header(headers: &mut HeaderMap, message: &str) {
 
 /// Adds the `quorate-reason` header, which explains why a response's body is `false`.
 pub(super) fn set_reason_header(headers: &mut HeaderMap, reason: &str) {
-    headers.insert(&REASON, value(reason.to_owned()));
+    headers.insert(&REASON, value(limit_message(reason).into_owned()));
     set_allowed_header(headers, reason);
 }
 
@@ -207,11 +222,12 @@ pub(super) struct ErrorPageMark;
 
 /// Builds the JSON error page of Nacos's servlet container.
 pub(crate) fn error_page(status: StatusCode, message: &str, path: &str) -> Response {
+    let message = limit_message(message);
     let page = ErrorPage {
         timestamp: iso8601(clock::unix_ms()),
         status: status.as_u16(),
         error: status.canonical_reason().unwrap_or_default(),
-        message,
+        message: &message,
         path,
     };
     let preset = path.starts_with("/nacos/v1/cs/");

@@ -5,6 +5,8 @@ use std::fmt;
 use quorate_raft::types::NodeId;
 use serde::{Deserialize, Serialize};
 
+use crate::codec::excerpt::excerpt;
+
 /// A node ID in JSON, written as 16 hexadecimal digits because JSON numbers cannot safely hold 64
 /// bits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +24,8 @@ impl<'de> Deserialize<'de> for HexId {
         let id = u64::from_str_radix(&text, 16);
         id.map(Self).map_err(|_| {
             serde::de::Error::custom(format!(
-                "invalid node ID {text:?}: expected up to 16 hexadecimal digits"
+                "invalid node ID {text:?}: expected up to 16 hexadecimal digits",
+                text = excerpt(&text)
             ))
         })
     }

@@ -25,6 +25,7 @@ use crate::auth::login::LoggedIn;
 use crate::auth::records::{self, Issuer};
 use crate::auth::tokens::{Claims, random_string};
 use crate::auth::{Auth, AuthUnavailable};
+use crate::codec::excerpt::excerpt;
 use crate::codec::{base64, form};
 use crate::platform::clock;
 
@@ -146,7 +147,8 @@ impl Auth {
         let found = all.iter().find(|(known, it)| known == name && it.is_for_login);
         let Some((_, issuer)) = found.cloned() else {
             return Err(OidcLoginError::Denied(format!(
-                "issuer {name:?} does not exist or does not allow browser login"
+                "issuer {name:?} does not exist or does not allow browser login",
+                name = excerpt(&name)
             )));
         };
         let same = |it: &Issuer| it.url == issuer.url && it.audience == issuer.audience;

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::codec::excerpt::excerpt;
 use crate::platform::http_client::{HttpClient, HttpError, HttpRequest, Url, is_loopback};
 
 const MAX_RESPONSE_BYTES: usize = 256 << 10;
@@ -27,7 +28,7 @@ const ENTRA_SPA_ERROR: &str = "AADSTS9002327";
 /// The reason a request to an OIDC provider failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ProviderError {
-    #[error("invalid URL {0:?}: use https://HOST/PATH; http:// is allowed only for loopback hosts")]
+    #[error("invalid URL {value:?}: use https://HOST/PATH; http:// is allowed only for loopback hosts", value = excerpt(.0))]
     InvalidUrl(String),
     #[error("{url}: {error}")]
     Request { url: String, error: HttpError },

@@ -22,6 +22,7 @@ use crate::auth::records::{
 };
 use crate::auth::tokens::random_id;
 use crate::auth::{ANONYMOUS_ROLE, DNS_ROLE, is_hash};
+use crate::codec::excerpt::excerpt;
 use crate::domain::kv::put;
 use crate::platform::clock;
 
@@ -99,7 +100,10 @@ pub(crate) async fn import(
     let user_names = users.iter().map(|user| ("user", &user.name));
     let mut names = user_names.chain(roles.iter().map(|role| ("role", &role.name)));
     if let Some((kind, name)) = names.find(|name| !seen.insert(*name)) {
-        return invalid(format!("the {kind} {name:?} appears twice in the import"));
+        return invalid(format!(
+            "the {kind} {name:?} appears twice in the import",
+            name = excerpt(&name)
+        ));
     }
     for role in users.iter().flat_map(|user| &user.roles) {
         check_name("role", role)?;

@@ -38,7 +38,10 @@ fn check(issuer: &Issuer) -> Result<(), AccessChangeError> {
             "an LDAP role mapping cannot use --login; LDAP users log in with a password",
         );
     } else if let Some(name) = claims.keys().find(|it| !["iss", "sub", GROUPS].contains(&&***it)) {
-        return invalid(format!("unsupported LDAP claim {name:?}; use sub or {GROUPS}"));
+        return invalid(format!(
+            "unsupported LDAP claim {name:?}; use sub or {GROUPS}",
+            name = crate::codec::excerpt::excerpt(&name)
+        ));
     }
     let audience = Some(audience).filter(|_| url != LDAP_ISSUER);
     let mut texts = audience.into_iter().chain(claims.iter().flat_map(|(name, it)| [name, it]));
@@ -86,11 +89,15 @@ fn check_auth_params(issuer: &Issuer) -> Result<(), AccessChangeError> {
         if !are_valid_lengths || !name.bytes().all(is_name_char) {
             return invalid(format!(
                 "invalid authorization parameter {name:?}: names consist of letters, digits, '-', '.' \
-                 and '_', and names and values are 1 to {MAX_STRING_BYTES} bytes long"
+                 and '_', and names and values are 1 to {MAX_STRING_BYTES} bytes long",
+                name = crate::codec::excerpt::excerpt(&name)
             ));
         }
         if RESERVED_PARAMETERS.iter().any(|reserved| reserved.eq_ignore_ascii_case(name)) {
-            return invalid(format!("authorization parameter {name:?} is reserved by Quorate"));
+            return invalid(format!(
+                "authorization parameter {name:?} is reserved by Quorate",
+                name = crate::codec::excerpt::excerpt(&name)
+            ));
         }
     }
     Ok(())

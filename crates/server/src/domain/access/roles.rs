@@ -10,6 +10,7 @@ use super::transaction::{
 use crate::auth::ANONYMOUS_ROLE;
 use crate::auth::policy::is_unmatchable_lock;
 use crate::auth::records::{self, Permission, Role, User, role_key, user_key};
+use crate::codec::excerpt::excerpt;
 use crate::domain::kv::put;
 
 /// Maximum length of a permission's resource, in bytes.
@@ -109,12 +110,14 @@ pub(crate) async fn grant(
     let permission = &Permission { resource: resource.to_owned(), action: action.clone() };
     if !permission.has_valid_action() {
         return invalid(format!(
-            "invalid action {action:?}: use r, w, a, v, m or a combination such as rw"
+            "invalid action {action:?}: use r, w, a, v, m or a combination such as rw",
+            action = excerpt(&action)
         ));
     }
     if permission.has_config_action() && resource.starts_with("cluster/") {
         return invalid(format!(
-            "invalid action {action:?} for {resource}: v and m apply only to configs; use r or w"
+            "invalid action {action:?} for {resource}: v and m apply only to configs; use r or w",
+            action = excerpt(&action)
         ));
     }
     if resource.is_empty() || resource.len() > MAX_RESOURCE_BYTES {

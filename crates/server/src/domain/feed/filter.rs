@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::event::{CONFIG_CHANGED, GAP};
 use crate::auth::{Action, Caller};
+use crate::codec::excerpt::excerpt;
 use crate::codec::glob;
 
 /// Maximum length of a pattern in bytes.
@@ -39,7 +40,7 @@ pub(crate) enum FilterError {
          in which * matches any characters"
     )]
     Pattern(&'static str),
-    #[error("invalid types: {0:?} matches no event type; the types are {types}", types = EVENT_TYPES.join(", "))]
+    #[error("invalid types: {value:?} matches no event type; the types are {types}", types = EVENT_TYPES.join(", "), value = excerpt(.0))]
     UnknownType(String),
     #[error("invalid types: the limit is {MAX_TYPES} patterns")]
     TooManyTypes,

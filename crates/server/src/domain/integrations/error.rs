@@ -1,5 +1,6 @@
 //! Errors of endpoint and webhook operations. No message contains a URL, a response body or a secret.
 
+use crate::codec::excerpt::excerpt;
 use crate::domain::error::OperationError;
 use crate::domain::feed::filter::FilterError;
 use crate::platform::http_client::HttpError;
@@ -7,7 +8,7 @@ use crate::platform::http_client::HttpError;
 /// The reason a request to an endpoint failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum OutboundError {
-    #[error("endpoint {0:?} not found; define it with `quorate endpoint set`")]
+    #[error("endpoint {value:?} not found; define it with `quorate endpoint set`", value = excerpt(.0))]
     NotFound(String),
     #[error("endpoint {name:?} does not allow namespace {namespace:?}")]
     Namespace { name: String, namespace: String },
@@ -36,7 +37,7 @@ pub(crate) enum IntegrationError {
     Invalid { field: &'static str, reason: &'static str },
     #[error(transparent)]
     Filter(#[from] FilterError),
-    #[error("{kind} {name:?} not found")]
+    #[error("{kind} {name:?} not found", name = excerpt(.name))]
     NotFound { kind: &'static str, name: String },
     #[error("endpoint {endpoint:?} is used by webhook {webhook:?}; delete the webhook first")]
     InUse { endpoint: String, webhook: String },

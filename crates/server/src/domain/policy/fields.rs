@@ -8,6 +8,7 @@ use serde::de::{self, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
+use crate::codec::excerpt::excerpt;
 
 /// The reason a policy is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -68,7 +69,10 @@ impl<'de> Visitor<'de> for NoRepeatedFields {
         let mut names = BTreeSet::new();
         while let Some(name) = fields.next_key::<String>()? {
             if let Some(name) = names.replace(name) {
-                return Err(de::Error::custom(format!("duplicate field {name:?}")));
+                return Err(de::Error::custom(format!(
+                    "duplicate field {name:?}",
+                    name = excerpt(&name)
+                )));
             }
             fields.next_value::<Self>()?;
         }

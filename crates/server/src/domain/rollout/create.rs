@@ -20,6 +20,7 @@ use super::strategy::{STANDARD, Strategy};
 use super::update::{expected_policy, record_event};
 use crate::auth::reviewer::{Person, ReviewError};
 use crate::auth::{Allowed, Write};
+use crate::codec::excerpt::excerpt;
 use crate::domain::config::{atomic_changes, resolve_type};
 use crate::domain::error::{OperationError, Subject};
 use crate::domain::feed::ring;
@@ -285,7 +286,8 @@ fn apply_policy(
         let reason = format!(
             "{name:?} is not defined in the policy of namespace {:?}; use {STANDARD:?}, \"none\" or \
              an inline strategy",
-            rollout.namespace
+            rollout.namespace,
+            name = excerpt(&name)
         );
         RolloutError::invalid("strategy", reason)
     };

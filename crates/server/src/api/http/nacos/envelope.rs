@@ -1,6 +1,8 @@
 //! Response envelopes of the administrative routes, and their errors in the format of each API
 //! version.
 
+use std::borrow::Cow;
+
 use hyper::StatusCode;
 use serde::Serialize;
 
@@ -11,6 +13,7 @@ use crate::api::http::response::{
 use crate::api::params::ParamError;
 use crate::api::state::ScanError;
 use crate::auth::Denied;
+use crate::codec::excerpt::limit_message;
 use crate::domain::Page;
 use crate::domain::error::{OVER_CLUSTER_QUOTA, OperationError};
 use crate::domain::naming::NamingCode;
@@ -174,7 +177,7 @@ impl ApiError {
                 code.classify(with_cause(status, &text))
             }
             Self::Status(status, code, text) => {
-                let mut response = result(status, code, &text);
+                let mut response = result(status, code, limit_message(&text));
                 set_allowed_header(response.headers_mut(), &text);
                 code.classify(response)
             }
@@ -228,7 +231,7 @@ fn render_failure(failure: &OperationError) -> Response {
 #[derive(Serialize)]
 struct RestEnvelope<'a, T> {
     code: u32,
-    message: Option<&'a str>,
+    message: Option<Cow<'a, str>>,
     data: T,
     #[serde(rename = "noRight")]
     no_right: bool,
@@ -236,6 +239,7 @@ struct RestEnvelope<'a, T> {
 
 /// Returns a response in the v1 envelope.
 pub(crate) fn rest(code: u32, message: Option<&str>, data: impl Serialize) -> Response {
+    let message = message.map(limit_message);
     let no_right = matches!(code, 401 | 403);
     json(StatusCode::OK, &JSON, &RestEnvelope { code, message, data, no_right })
 }

@@ -33,7 +33,7 @@ use crate::api::http::denial::with_reason;
 use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::request_sender::{Client, LOCAL_ONLY};
 use crate::api::http::response::{
-    PLAIN_JSON, Response, TEXT, error_page, json, malformed, respond,
+    PLAIN_JSON, Response, TEXT, error_page, json, malformed, plain_error, respond,
 };
 use crate::api::params::naming::METADATA_OVER_HTTP;
 use crate::api::state::App;
@@ -220,10 +220,10 @@ impl NamingRequest {
     /// Renders an error. v1 returns only the message, as plain text.
     fn render_error(&self, error: ApiError) -> Response {
         match error {
-            ApiError::Status(status, _, text) if self.is_v1() => respond(status, &TEXT, text),
+            ApiError::Status(status, _, text) if self.is_v1() => plain_error(status, &text),
             ApiError::Failed(failure) if self.is_v1() => {
                 let text = failure.client_message().unwrap_or_else(|| failure.to_string());
-                respond(failure.status(), &TEXT, text).with_code_of(&failure)
+                plain_error(failure.status(), &text).with_code_of(&failure)
             }
             ApiError::Status(..) | ApiError::Failed(_) | ApiError::Rendered(_) => {
                 error.render(self.route.version)

@@ -29,6 +29,8 @@ use crate::api::params;
 use crate::api::state::App;
 use crate::audit::Actor;
 use crate::auth::{Caller, Denied};
+use crate::codec::bounded_json::parse_measured;
+use crate::codec::excerpt::excerpt;
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::atomic_changes::{self, ChangeOptions, MAX_PARTS, RollbackTarget};
 use crate::domain::config::listeners::{DeliveryReport, ListenerPercent, Wait};
@@ -230,13 +232,13 @@ pub(super) enum ChangeFieldError {
     Param(#[from] params::ParamError),
     #[error(transparent)]
     Metadata(#[from] OperationError),
-    #[error("invalid waitForListeners {0:?}: expected all or a percentage such as 50%")]
+    #[error("invalid waitForListeners {value:?}: expected all or a percentage such as 50%", value = excerpt(.0))]
     Wait(String),
     #[error("waitTimeoutMs must be between 1 and {max}")]
     WaitTimeout { max: u64 },
-    #[error("invalid expectedMd5 {0:?}: expected 32 hexadecimal digits")]
+    #[error("invalid expectedMd5 {value:?}: expected 32 hexadecimal digits", value = excerpt(.0))]
     Md5(String),
-    #[error("unknown config type {0:?}")]
+    #[error("unknown config type {value:?}", value = excerpt(.0))]
     ContentType(String),
     #[error("only=new is not valid for a remove; use old or any")]
     RemoveNew,
@@ -268,7 +270,7 @@ fn parse_changes(
 ) -> Result<ParsedChanges, InvalidChange> {
     let invalid_request = |text: String| InvalidChange { part: 0, text };
     let request: ChangesRequest =
-        serde_json::from_slice(bytes).map_err(|error| invalid_request(error.to_string()))?;
+        parse_measured(bytes).map_err(|error| invalid_request(error.to_string()))?;
     if request.changes.is_empty() || request.changes.len() > MAX_PARTS {
         return Err(invalid_request(format!(
             "changes must have between 1 and {MAX_PARTS} entries"
@@ -376,7 +378,7 @@ async fn rollback(
 ) -> Result<Response, Box<Response>> {
     let bad = |text: &str| error_response(StatusCode::BAD_REQUEST, 0, text);
     let request: RollbackRequest =
-        serde_json::from_slice(bytes).map_err(|error| bad(&error.to_string()))?;
+        parse_measured(bytes).map_err(|error| bad(&error.to_string()))?;
     let undo = match (request.revision, request.history) {
         (Some(revision), None) => RollbackTarget::Revision(Revision(revision)),
         (None, Some(id)) => RollbackTarget::Record(id),

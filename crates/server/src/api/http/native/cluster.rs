@@ -36,6 +36,7 @@ use crate::api::native_types::cluster::{
 };
 use crate::api::state::App;
 use crate::auth::request_signing;
+use crate::codec::bounded_json::parse_measured;
 use crate::codec::hex_and_address::hex;
 
 /// The cluster administration routes.
@@ -125,7 +126,7 @@ async fn run(app: &App, route: ClusterRoute, parts: &Parts, bytes: &[u8]) -> Res
     let (path, query) = (parts.uri.path(), parts.uri.query().unwrap_or_default());
     match route {
         ClusterRoute::Status => json(StatusCode::OK, &PLAIN_JSON, &describe(app)),
-        ClusterRoute::Change => match serde_json::from_slice::<MembersChange>(bytes) {
+        ClusterRoute::Change => match parse_measured::<MembersChange>(bytes) {
             Ok(change) => change_membership(app, change).await,
             Err(error) => error_page(StatusCode::BAD_REQUEST, &error.to_string(), path),
         },
@@ -136,7 +137,7 @@ async fn run(app: &App, route: ClusterRoute, parts: &Parts, bytes: &[u8]) -> Res
             }
         },
         ClusterRoute::Check => check(app, path).await,
-        ClusterRoute::Join => match serde_json::from_slice::<Join>(bytes) {
+        ClusterRoute::Join => match parse_measured::<Join>(bytes) {
             Ok(Join { address, give_up_data }) => {
                 let joined = app.node.join(&address, give_up_data).await;
                 conflict_response(

@@ -17,6 +17,7 @@ use crate::api::http::nacos::users::is_permitted_or_local;
 use crate::api::http::request_sender::{Client, LOCAL_ONLY};
 use crate::api::http::response::{PLAIN_JSON, Response, json as json_response, set_revision};
 use crate::api::state::App;
+use crate::codec::bounded_json::parse_measured;
 use crate::domain::integrations::endpoint::EndpointSummary;
 use crate::domain::integrations::error::IntegrationError;
 use crate::domain::integrations::webhook::SkipScope;
@@ -124,7 +125,7 @@ fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, IntegrationApiError> {
     if bytes.len() > MAX_BODY_BYTES {
         return Err(IntegrationApiError::TooLarge);
     }
-    Ok(serde_json::from_slice(if bytes.is_empty() { b"{}".as_slice() } else { bytes })?)
+    Ok(parse_measured(if bytes.is_empty() { b"{}".as_slice() } else { bytes })?)
 }
 
 async fn execute(

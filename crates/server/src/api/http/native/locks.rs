@@ -17,6 +17,7 @@ use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::response::{self, PLAIN_JSON, Response, json as answer_json, set_revision};
 use crate::api::state::App;
 use crate::auth::{Caller, Denied};
+use crate::codec::bounded_json::parse_measured;
 use crate::domain::error::OperationError;
 use crate::domain::lock::{self, LockName, MAX_TTL, Owner};
 
@@ -118,7 +119,7 @@ where
 }
 
 fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, LockApiError> {
-    serde_json::from_slice(bytes).map_err(|error| bad_request(error.to_string()))
+    parse_measured(bytes).map_err(|error| bad_request(error.to_string()))
 }
 
 fn name(text: &str) -> Result<LockName, LockApiError> {

@@ -26,6 +26,7 @@ use crate::api::http::{body, client_address};
 use crate::api::native_types::mcp::{McpUpdateAction, McpUpdateRequest, McpUpdateResult};
 use crate::api::state::{App, ScanError};
 use crate::auth::{AiName, Allowed, Read};
+use crate::codec::bounded_json::parse_measured;
 use crate::codec::form::{Form, FormError, FormParams};
 use crate::domain::ai::changes::AiWrite;
 use crate::domain::ai::documents::shortened;
@@ -187,7 +188,7 @@ async fn change(
         return Err(bad_request(&NO_DRY_RUN));
     }
     let McpUpdateRequest { namespace, name, version, action, tool, note } =
-        serde_json::from_slice(bytes).map_err(|error| bad_request(&error))?;
+        parse_measured(bytes).map_err(|error| bad_request(&error))?;
     let allowed = client.caller.authorize(server_name(&namespace, &name)?)?;
     let is_enabled = action == McpUpdateAction::Enable;
     let update = match (action, tool.as_deref()) {

@@ -24,6 +24,7 @@ use crate::api::http::nacos::login::{audit_login, login_response};
 use crate::api::state::App;
 use crate::audit::Actor;
 use crate::auth::{AuthState, AuthUnavailable, AuthorizationResponse, LoggedIn, OidcLoginError};
+use crate::codec::bounded_json::parse_measured;
 use crate::domain::access::oidc_refresh;
 
 /// The OIDC login routes.
@@ -173,7 +174,7 @@ fn read<T: DeserializeOwned>(
             "missing Origin header: OIDC login must be started from the console in a browser",
         )
     })?;
-    let parsed = serde_json::from_slice(bytes);
+    let parsed = parse_measured(bytes);
     let body = parsed.map_err(|error| bad(StatusCode::BAD_REQUEST, &error.to_string()))?;
     let console =
         parts.headers.contains_key(&CONSOLE).then(|| require_console(parts)).transpose()?;

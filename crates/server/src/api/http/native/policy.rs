@@ -30,6 +30,7 @@ use crate::api::native_types::policy::{FreezeRequest, FreezeResult, StoredFreeze
 use crate::api::params;
 use crate::api::state::App;
 use crate::auth::Caller;
+use crate::codec::bounded_json::parse_measured;
 use crate::codec::date::iso8601;
 use crate::codec::form::{Form, FormError, FormParams};
 use crate::codec::time::rfc3339_ms;
@@ -112,7 +113,7 @@ fn failed(failure: &OperationError) -> EarlyResponse {
 }
 
 fn parse_body<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, EarlyResponse> {
-    serde_json::from_slice(bytes).map_err(|error| bad_request(&error))
+    parse_measured(bytes).map_err(|error| bad_request(&error))
 }
 
 fn parse_namespace(text: &str) -> Result<NamespaceId, EarlyResponse> {

@@ -21,6 +21,7 @@ use crate::api::http::{body, client_address};
 use crate::api::state::App;
 use crate::audit::{Actor, AuditEvent, Outcome};
 use crate::auth::{AuthUnavailable, Credentials, LoggedIn};
+use crate::codec::bounded_json::parse_measured;
 use crate::domain::access::logout;
 
 /// The session routes.
@@ -125,7 +126,7 @@ async fn log_in(
         return Err(invalid("missing Origin header: log in from the console in a browser"));
     }
     let PasswordLogin { username, password } =
-        serde_json::from_slice(bytes).map_err(|error| invalid(&error.to_string()))?;
+        parse_measured(bytes).map_err(|error| invalid(&error.to_string()))?;
     let credentials = Credentials::Password { name: username.into(), password: password.into() };
     let LoginOutcome { name, logged_in } = login::verify(app, peer, parts, &credentials).await?;
     let logged_in = logged_in.ok_or_else(|| Box::new(login::rejection(app)))?;

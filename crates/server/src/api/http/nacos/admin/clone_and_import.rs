@@ -17,6 +17,7 @@ use crate::api::http::response::{self, PLAIN_JSON, Response};
 use crate::api::params;
 use crate::auth::{Allowed, Denied, Write};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
+use crate::codec::excerpt::{excerpt, limit_message};
 use crate::codec::form::FormParams;
 use crate::domain::config::bulk::{self, BulkError, BulkOutcome, ConflictPolicy};
 use crate::domain::config::search::{self, SearchHit};
@@ -64,7 +65,7 @@ impl CopyOutcome {
     /// configs.
     pub(super) fn reject_with_reason(self, version: ApiVersion, reason: &str) -> ApiError {
         let (ResultCode(code, text), (v1_code, own)) = (self.v3, self.v1);
-        let data = json!({"succCount": 0});
+        let (reason, data) = (limit_message(reason), json!({"succCount": 0}));
         let response = match version {
             ApiVersion::V1 => rest(v1_code, Some(&format!("{text}: {reason} ({own})")), data),
             ApiVersion::V2 | ApiVersion::Admin | ApiVersion::Console => {
@@ -106,7 +107,8 @@ pub(super) fn read_policy(
         Some("OVERWRITE") => ConflictPolicy::Overwrite,
         Some(other) => {
             return Err(ApiError::invalid(format!(
-                "invalid policy {other:?}: expected ABORT, SKIP or OVERWRITE"
+                "invalid policy {other:?}: expected ABORT, SKIP or OVERWRITE",
+                other = excerpt(&other)
             )));
         }
     })

@@ -26,6 +26,7 @@ use crate::api::http::{body, client_address};
 use crate::api::params;
 use crate::api::state::App;
 use crate::auth::{Caller, Denied};
+use crate::codec::excerpt::excerpt;
 use crate::codec::form::FormParams;
 use crate::domain::Page;
 use crate::domain::config::bulk::ConflictPolicy;
@@ -196,7 +197,10 @@ pub(super) fn ids(params: &FormParams<'_>) -> Result<BTreeSet<u64>, ApiError> {
     if let Some(list) = params.list("ids").map_err(malformed)? {
         for id in list.split(',').map(str::trim).filter(|id| !id.is_empty()) {
             ids.insert(id.parse().map_err(|_| {
-                ApiError::invalid(format!("invalid config ID {id:?} in ids: expected a number"))
+                ApiError::invalid(format!(
+                    "invalid config ID {id:?} in ids: expected a number",
+                    id = excerpt(&id)
+                ))
             })?);
         }
     }

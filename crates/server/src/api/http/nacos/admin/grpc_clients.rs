@@ -12,6 +12,7 @@ use super::super::envelope::{ApiError, ApiVersion, ResultCode, bare, result, suc
 use super::{AdminRequest, ConfigOperation};
 use crate::api::http::response::{Response, TEXT, respond};
 use crate::api::params;
+use crate::codec::excerpt::excerpt;
 use crate::domain::peer_query::{Load, PeerQuery, query_all};
 
 /// Timeout for a client metrics query: one second for the clients, plus the round trip between
@@ -118,7 +119,10 @@ pub(super) async fn reload(request: AdminRequest) -> Result<Response, ApiError> 
         let text = request.required(&params, "count")?;
         let count = text.trim().parse();
         let count = count.map_err(|_| {
-            ApiError::invalid(format!("invalid count {text:?}: expected a non-negative integer"))
+            ApiError::invalid(format!(
+                "invalid count {text:?}: expected a non-negative integer",
+                text = excerpt(&text)
+            ))
         })?;
         (count, request.non_blank(&params, "redirectAddress")?)
     };
@@ -146,7 +150,8 @@ pub(super) async fn reload_smart(request: AdminRequest) -> Result<Response, ApiE
         let allowed = number.filter(|number| (0.0..=10.0).contains(number));
         allowed.ok_or_else(|| {
             ApiError::invalid(format!(
-                "invalid loaderFactor {text:?}: expected a number between 0 and 10"
+                "invalid loaderFactor {text:?}: expected a number between 0 and 10",
+                text = excerpt(&text)
             ))
         })?
     };

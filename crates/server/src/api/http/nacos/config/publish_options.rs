@@ -10,6 +10,7 @@ use quorate_core::content::{ContentType, Md5};
 use quorate_core::model::gray::GrayRule;
 use quorate_core::time::Revision;
 
+use crate::codec::excerpt::excerpt;
 use crate::codec::form::{FormError, FormParams};
 use crate::domain::config::listeners::{DeliveryReport, ListenerPercent, Wait};
 use crate::domain::config::{self, Consistency};
@@ -34,7 +35,10 @@ pub(crate) fn freshness(params: &FormParams<'_>) -> Result<Consistency, InvalidO
         None | Some("local") => false,
         Some("linearizable") => true,
         Some(other) => {
-            let text = format!("invalid consistency {other:?}: expected local or linearizable");
+            let text = format!(
+                "invalid consistency {other:?}: expected local or linearizable",
+                other = excerpt(&other)
+            );
             return Err(InvalidOption::Value(text));
         }
     };
@@ -44,7 +48,8 @@ pub(crate) fn freshness(params: &FormParams<'_>) -> Result<Consistency, InvalidO
             Ok(revision) => Some(Revision(revision)),
             Err(_) => {
                 return Err(InvalidOption::Value(format!(
-                    "invalid min-revision {text:?}: expected a revision number"
+                    "invalid min-revision {text:?}: expected a revision number",
+                    text = excerpt(&text)
                 )));
             }
         },
@@ -90,7 +95,10 @@ impl From<FormError> for InvalidOption {
 impl PublishOptions {
     pub(crate) fn read(params: &FormParams<'_>) -> Result<Self, InvalidOption> {
         let invalid = |name: &str, value: &str, expected: &str| {
-            InvalidOption::Value(format!("invalid {name} {value:?}: expected {expected}"))
+            InvalidOption::Value(format!(
+                "invalid {name} {value:?}: expected {expected}",
+                value = excerpt(&value)
+            ))
         };
         let wait = match params.first("wait-for-listeners")? {
             None => None,

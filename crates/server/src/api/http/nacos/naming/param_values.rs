@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 use super::super::envelope::ApiError;
 use crate::api::params::{ParamError, naming as check};
 use crate::codec::bounded_json::{self, ParseLimit, REQUEST_MEMORY};
+use crate::codec::excerpt::excerpt;
 use crate::codec::form::{MAX_LIST_ITEMS, is_long_list};
 use crate::codec::lenient_json::JsonFields;
 
@@ -86,7 +87,7 @@ pub(super) fn parse_addresses(text: &str) -> Result<Vec<InstanceAddress>, Naming
     if text.is_empty() {
         return Ok(Vec::new());
     }
-    let invalid = || NamingValueError::Instances(text.to_owned());
+    let invalid = || NamingValueError::Instances(excerpt(text).into_owned());
     // Wrap the array in an object, because `JsonFields::parse` requires one at the top level.
     let json = Bytes::from(format!("{{\"instances\":{text}}}"));
     let fields = JsonFields::parse(&json).map_err(|_| invalid())?;
@@ -122,7 +123,7 @@ pub(super) fn metadata(text: &str) -> Result<Metadata, NamingValueError> {
     // Ignore trailing commas, as Java's `String.split` does in Nacos.
     let parts = text.trim_end_matches(',').split(',');
     let params: Option<Vec<_>> = parts.map(pair).collect();
-    let params = params.ok_or_else(|| NamingValueError::Metadata(text.to_owned()))?;
+    let params = params.ok_or_else(|| NamingValueError::Metadata(excerpt(text).into_owned()))?;
     Ok(params.into_iter().collect())
 }
 
@@ -143,7 +144,7 @@ impl BeatInfo {
         if text.trim().is_empty() {
             return Ok(None);
         }
-        let invalid = |_| NamingValueError::Beat(text.to_owned());
+        let invalid = |_| NamingValueError::Beat(excerpt(text).into_owned());
         let fields =
             JsonFields::parse(&Bytes::copy_from_slice(text.as_bytes())).map_err(invalid)?;
         let weight = fields.text("weight").map_err(invalid)?;

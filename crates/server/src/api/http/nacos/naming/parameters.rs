@@ -12,6 +12,7 @@ use super::{NamingOperation, NamingRequest, param_values};
 use crate::api::http::response::{check_failed, error_page, malformed};
 use crate::api::params::naming as check;
 use crate::codec::boolean;
+use crate::codec::excerpt::excerpt;
 use crate::codec::form::FormParams;
 use crate::domain::naming::{NamingCode, NamingError};
 
@@ -26,7 +27,7 @@ pub(super) struct NamingParams<'a> {
 
 /// Returns Java's error message for a string that is not a number.
 fn not_a_number(text: &str) -> ApiError {
-    ApiError::invalid(format!("For input string: \"{text}\""))
+    ApiError::invalid(format!("For input string: \"{}\"", excerpt(text)))
 }
 
 impl<'a> NamingParams<'a> {

@@ -11,6 +11,7 @@ use crate::api::native_types::encryption::{
     EncryptionStatus, KeyRotated, LeftoverDirectory, NodeEncryption, RotateKey,
 };
 use crate::api::state::App;
+use crate::codec::bounded_json::parse_measured;
 use crate::domain::backup::status::retained_key_ids;
 use crate::domain::encryption::{self, NodeEncryptionState, RotateKeyError};
 
@@ -62,7 +63,7 @@ fn describe(active: Option<&KeyFingerprint>, member: MemberKeys) -> NodeEncrypti
 
 /// Handles `POST /rotate`. It responds when the new key is active, before any file is rewritten.
 pub(super) async fn rotate(app: &App, body: &[u8], path: &str) -> Response {
-    let key_id = match serde_json::from_slice(body) {
+    let key_id = match parse_measured(body) {
         Ok(RotateKey { key_id }) => key_id,
         Err(error) => return error_page(StatusCode::BAD_REQUEST, &error.to_string(), path),
     };

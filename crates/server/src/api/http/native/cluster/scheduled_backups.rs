@@ -13,6 +13,7 @@ use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::response::{PLAIN_JSON, Response, error_page, json};
 use crate::api::native_types::backup::{BackupReport, BackupRequested, BackupRow};
 use crate::api::state::App;
+use crate::codec::bounded_json::parse_measured;
 use crate::domain::backup::schedule;
 use crate::domain::backup::status::{self, BackupStatus};
 use crate::platform::backup_storage::BackupStorage;
@@ -88,7 +89,7 @@ async fn list(
 /// Handles `POST`. It responds when the request is replicated, because a backup can take minutes.
 pub(super) async fn request(app: &App, body: &[u8], path: &str) -> Response {
     if !body.is_empty()
-        && let Err(error) = serde_json::from_slice::<Option<RunBackupBody>>(body)
+        && let Err(error) = parse_measured::<Option<RunBackupBody>>(body)
     {
         return error_page(StatusCode::BAD_REQUEST, &error.to_string(), path);
     }

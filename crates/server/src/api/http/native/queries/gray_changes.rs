@@ -23,6 +23,7 @@ use crate::api::native_types::config::{GrayChangeResult, LabelReleaseRequest};
 use crate::api::params;
 use crate::api::state::App;
 use crate::auth::{Allowed, Write};
+use crate::codec::bounded_json::parse_measured;
 use crate::domain::config::{self, PublishRequest, read_note};
 
 pub(super) async fn start(
@@ -37,7 +38,7 @@ pub(super) async fn start(
         (client.caller.clone(), client_address::author_address(client, &parts.headers));
     let (name, request) = body::parse_write(buffered.bytes.len(), move || {
         let LabelReleaseRequest { labels, content, encrypted_data_key, note, user } =
-            serde_json::from_slice(&buffered.bytes)
+            parse_measured(&buffered.bytes)
                 .map_err(|error| bad_request(&format!("invalid request body: {error}")))?;
         let labels = LabelExpression::parse(&labels)
             .map_err(|error| bad_request(&format!("invalid labels: {error}")))?;

@@ -25,6 +25,8 @@ use crate::api::native_types::restore::{
 use crate::api::params;
 use crate::api::state::App;
 use crate::auth::Caller;
+use crate::codec::bounded_json::parse_measured;
+use crate::codec::excerpt::excerpt;
 use crate::domain::config::atomic_changes::{self, ChangeOptions, MAX_PARTS};
 use crate::domain::config::restore::past_state::RestoreTarget;
 use crate::domain::config::restore::plan::{RestorePlan, RestoreScope};
@@ -44,7 +46,7 @@ async fn catch_up(app: &App) -> Result<(), EarlyResponse> {
 
 pub(super) async fn plan(app: &App, caller: Caller, bytes: &[u8]) -> Result<Value, EarlyResponse> {
     let RestorePlanRequest { namespace, all, group, revision, time, prune } =
-        serde_json::from_slice(bytes).map_err(|error| bad_request(&error.to_string()))?;
+        parse_measured(bytes).map_err(|error| bad_request(&error.to_string()))?;
     if namespace.is_some() == all {
         return Err(bad_request("specify exactly one of namespace and all"));
     }
@@ -95,7 +97,7 @@ enum RestorePartError {
     Param(#[from] params::ParamError),
     #[error("specify at most one of version and absent")]
     Both,
-    #[error("unknown config type {0:?}")]
+    #[error("unknown config type {value:?}", value = excerpt(.0))]
     ContentType(String),
     #[error("the config appears more than once in changes")]
     Repeated,
@@ -157,7 +159,7 @@ pub(super) async fn apply(
     }
     let bytes = buffered.bytes.clone();
     let request = body::parse_write(bytes.len(), move || {
-        serde_json::from_slice::<RestoreRequest>(&bytes).map_err(|it| bad_request(&it.to_string()))
+        parse_measured::<RestoreRequest>(&bytes).map_err(|it| bad_request(&it.to_string()))
     });
     let request = request.await?;
     if request.request_approval && request.emergency.is_some() {

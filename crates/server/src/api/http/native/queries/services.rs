@@ -18,6 +18,7 @@ use crate::api::native_types::service::{
 use crate::api::params::naming as check;
 use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read};
+use crate::codec::bounded_json::parse_measured;
 use crate::domain::ListSlice;
 use crate::domain::naming::NamingError;
 use crate::domain::naming::batch_update::{self, InstanceUpdate};
@@ -194,7 +195,7 @@ pub(super) async fn change(
     bytes: &[u8],
 ) -> Result<Value, EarlyResponse> {
     let update: InstancesForm =
-        serde_json::from_slice(bytes).map_err(|error| bad_request(&error.to_string()))?;
+        parse_measured(bytes).map_err(|error| bad_request(&error.to_string()))?;
     let InstancesForm { namespace, group, service, instances, weight, is_enabled, metadata } =
         update;
     let key = caller.authorize(super::service(&namespace, &group, &service)?)?;

@@ -8,6 +8,8 @@ use super::{bad_request, failed};
 use crate::api::http::body::BufferedBody;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{SyntaxCheck, SyntaxProblem};
+use crate::codec::bounded_json::parse_measured;
+use crate::codec::excerpt::excerpt;
 use crate::domain::config::validation::{SyntaxError, check_syntax};
 use crate::platform::work_queue::{WORK_QUEUE, WorkClass};
 
@@ -32,10 +34,10 @@ pub(super) async fn handle(buffered: BufferedBody) -> Result<Value, EarlyRespons
 
 fn check(buffered: &BufferedBody, memory: usize) -> Result<Option<SyntaxError>, EarlyResponse> {
     let DraftForm { r#type: kind, content } =
-        serde_json::from_slice(&buffered.bytes).map_err(|error| bad_request(&error.to_string()))?;
+        parse_measured(&buffered.bytes).map_err(|error| bad_request(&error.to_string()))?;
     let known = ContentType::parse_or_text(&kind);
     if known.as_str() != kind {
-        return Err(bad_request(&format!("unknown config type {kind:?}")));
+        return Err(bad_request(&format!("unknown config type {kind:?}", kind = excerpt(&kind))));
     }
     Ok(check_syntax(known, &content, memory))
 }

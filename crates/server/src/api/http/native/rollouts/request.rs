@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::api::http::native::changes::{ChangePart, read_part};
 use crate::auth::Caller;
+use crate::codec::bounded_json::parse_measured;
 use crate::codec::form::FormParams;
 use crate::codec::time::rfc3339_ms;
 use crate::domain::config::atomic_changes::MAX_PARTS;
@@ -47,7 +48,7 @@ struct RolloutActionBody {
 }
 
 fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RolloutError> {
-    serde_json::from_slice(bytes).map_err(|error| RolloutError::invalid("body", error.to_string()))
+    parse_measured(bytes).map_err(|error| RolloutError::invalid("body", error.to_string()))
 }
 
 fn author(

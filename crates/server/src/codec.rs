@@ -3,7 +3,7 @@
 //! - [`form`], [`lenient_json`], [`boolean`]: request parameters.
 //! - [`base64`], [`date`], [`time`], [`text_encoding`]: Base64, date formats, time parsing and text files.
 //! - [`bounded_json`], [`yaml_cost`]: memory limits for parsing.
-//! - [`excerpt`]: length limits for error messages.
+//! - [`excerpt`], [`json_size`]: size limits for error messages and responses.
 //! - [`glob`], [`line_column`]: wildcard patterns and positions in text.
 //! - [`archive`], [`properties`]: Nacos's ZIP archives and Java properties files.
 
@@ -18,6 +18,7 @@ pub(crate) mod glob;
 #[cfg(test)]
 pub(crate) mod golden;
 pub(crate) mod hex_and_address;
+pub(crate) mod json_size;
 pub(crate) mod lenient_json;
 pub(crate) mod line_column;
 pub(crate) mod name_filter;

@@ -41,3 +41,28 @@ async fn grpc_errors_do_not_echo_long_input() {
     let error = grpc.publish(&Key::new("a"), &"\n".repeat(200_000)).await.unwrap().text;
     assert!(error.contains("content is blank") && error.len() < MAX_ERROR_BYTES, "{error:.200}");
 }
+
+#[tokio::test]
+async fn page_counts_with_its_escaped_size() {
+    let options = Options::default()
+        .long_write_deadline()
+        .with("--form-body-max-bytes", "2MiB")
+        .with("--body-in-flight-max-bytes", "32MiB");
+    let cluster = Cluster::start_standalone(&options).await;
+    let client = cluster.client(0);
+    for (group, filler, status) in [("plain", "x", 200), ("control", "\u{1}", 503)] {
+        let content = format!("x{}", filler.repeat(1 << 20));
+        for number in 0..6 {
+            let form = format!("group={group}&dataId={number}&content={content}");
+            assert_eq!(client.post_form(CONFIGS, &[], &form).await.unwrap().status, 200);
+        }
+        let page = async |size: usize| {
+            let path =
+                format!("{CONFIGS}?search=blur&dataId=&group={group}&pageNo=1&pageSize={size}");
+            client.send_queued("GET", &path, &[], String::new().into()).await.unwrap()
+        };
+        assert_eq!(page(6).await.status, status, "{group}");
+        let first: serde_json::Value = serde_json::from_str(page(1).await.text()).unwrap();
+        assert!(first["pageItems"][0]["content"] == content, "{group}");
+    }
+}

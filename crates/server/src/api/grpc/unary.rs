@@ -16,6 +16,7 @@ use super::payload::{GrpcError, JsonObject, Payload, encode_response, parts};
 use super::{Server, ai_support, fuzzy_watch, lock, naming};
 use crate::api::rate_limit::RATE_LIMITED;
 use crate::auth::{Action, AuthState, AuthUnavailable, Caller, Credentials, RequiredAccess};
+use crate::codec::json_size::escaped_bytes;
 use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::platform::blocking::{LARGE_BYTES, off_thread};
 use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
@@ -244,6 +245,7 @@ pub(super) async fn handle_unary(
 /// readers wait when the budget is exhausted. The config is read again after the wait.
 async fn respond_large(context: RequestContext<'_>, query: ConfigQuery, bytes: usize) -> Message {
     let RequestContext { server, connection, caller: _ } = context;
+    let bytes = bytes.min(server.app.responses.large_capacity());
     let Some(permit) = server.app.responses.reserve(bytes, server.app.deadline()).await else {
         return overloaded(RequestKind::ConfigQuery);
     };
@@ -316,7 +318,7 @@ async fn handle(context: RequestContext<'_>, kind: RequestKind, fields: JsonFiel
                 let found = query.find(&server.app.node, connection);
                 let bytes = found.as_ref().map_or(0, |seen| query.content_bytes(seen));
                 if bytes > COUNTED_BYTES {
-                    drop(found);
+                    let bytes = found.map_or(0, |seen| escaped_bytes(&seen.content()));
                     return Box::pin(respond_large(context, query, bytes)).await;
                 }
                 Ok(query.respond(&server.app.node, connection, found))

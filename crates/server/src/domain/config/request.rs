@@ -77,9 +77,8 @@ impl PublishRequest {
         entry: &ConfigEntry,
         write_source: WriteSource,
     ) -> Self {
-        // Copy the content, which is a slice of the stored entry's larger allocation.
-        let content = Bytes::copy_from_slice(&entry.content());
-        Self::with_md5(key, content, entry.md5(), entry.content_type(), write_source)
+        // Share the content, because a clone holds the requests for all its configs at once.
+        Self::with_md5(key, entry.content(), entry.md5(), entry.content_type(), write_source)
     }
 
     /// Returns whether validation uses the stored content type. That is the case for a request

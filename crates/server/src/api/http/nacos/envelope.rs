@@ -4,14 +4,15 @@
 use std::borrow::Cow;
 
 use hyper::StatusCode;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{
     JSON, PLAIN_JSON, Response, failed, json, respond, set_allowed_header, with_cause,
 };
+use crate::api::http::response_budget::json_within_budget;
 use crate::api::params::ParamError;
-use crate::api::state::ScanError;
+use crate::api::state::{App, ScanError};
 use crate::auth::Denied;
 use crate::codec::excerpt::limit_message;
 use crate::domain::Page;
@@ -36,6 +37,15 @@ impl<T> PageBody<T> {
             pages_available: page.pages(),
             page_items: page.items.into_iter().map(route_spec).collect(),
         }
+    }
+}
+
+/// A row that is rendered only while it is serialized, so that a page holds one row at a time.
+pub(crate) struct LazyRow<F>(pub(crate) F);
+
+impl<F: Fn() -> serde_json::Value> Serialize for LazyRow<F> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.0().serialize(serializer)
     }
 }
 
@@ -265,6 +275,22 @@ pub(crate) fn success(data: impl Serialize) -> Response {
 /// Returns a value without an envelope, as many v1 routes do.
 pub(crate) fn bare(data: impl Serialize) -> Response {
     json(StatusCode::OK, &JSON, &data)
+}
+
+/// Returns data that may be large, [`bare`] in v1 and as a [`success`] otherwise.
+///
+/// # Errors
+/// The response does not fit in the memory budget.
+pub(crate) fn within_budget(
+    app: &App,
+    version: ApiVersion,
+    data: impl Serialize,
+) -> Result<Response, ApiError> {
+    if version == ApiVersion::V1 {
+        return Ok(json_within_budget(app, &JSON, &data)?);
+    }
+    let ResultCode(code, message) = ResultCode::SUCCESS;
+    Ok(json_within_budget(app, &PLAIN_JSON, &Enveloped { code, message, data })?)
 }
 
 /// Returns an empty 200 response, which v1 uses for "not found".

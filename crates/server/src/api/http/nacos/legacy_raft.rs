@@ -16,6 +16,7 @@ use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read};
 use crate::codec::form::{Form, FormParams};
 use crate::codec::hex_and_address::hex;
+use crate::codec::json_size::escaped_bytes;
 use crate::domain::config;
 
 static FORM: HeaderValue = HeaderValue::from_static("application/json; charset=UTF-8");
@@ -180,13 +181,14 @@ pub(crate) async fn datum(app: App, caller: Caller, uri: Uri) -> Response {
         config::entry(&app.node, &key).map(|datum| (key, datum))
     };
     let found: Vec<_> = keys.into_iter().map(find).collect();
-    let bytes = found.iter().flatten().map(|(_, datum)| datum.content_bytes()).sum();
+    let bytes: usize = found.iter().flatten().map(|(_, datum)| datum.content_bytes()).sum();
     if bytes > MAX_RESPONSE_BYTES {
         let message = format!(
             "the requested configs exceed {MAX_RESPONSE_BYTES} bytes in total; request fewer keys"
         );
         return error_page(StatusCode::BAD_REQUEST, &message, path);
     }
+    let bytes = found.iter().flatten().map(|(_, datum)| escaped_bytes(&datum.content())).sum();
     let write = move || {
         let datum = |(key, datum): &(Allowed<Read, GroupKey>, ConfigEntry)| Datum {
             key: key.to_string(),

@@ -101,7 +101,7 @@ async fn get(request: &AiRequest) -> Result<Response, ApiError> {
     let name = authorized_name(request, id.as_deref())?;
     app.naming.wait_for_sync(app.deadline()).await;
     let detail = query::get_by_id(&app.ai, &name, id.as_deref(), version.as_deref())?;
-    let bytes = detail.specification_bytes();
+    let bytes = detail.parsed_specification_bytes();
     let render = move || match detail.to_value() {
         Ok(detail) => success(null_fields::complete_detail(detail)),
         Err(error) => ApiError::from(error).render(ApiVersion::Admin),

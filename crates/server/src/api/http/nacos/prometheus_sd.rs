@@ -7,7 +7,8 @@ use quorate_core::naming::instance::authority;
 use quorate_core::naming::{Instance, ServiceKey};
 use serde::Serialize;
 
-use crate::api::http::response::{JSON, Response, STARTING, json, unavailable};
+use crate::api::http::response::{JSON, Response, STARTING, failed, json, unavailable};
+use crate::api::http::response_budget::reserve_instances;
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::codec::form::decode;
@@ -79,6 +80,10 @@ pub(in crate::api::http) async fn handle(app: App, caller: Caller, path: String)
     let listed = app.scan_blocking(&app.service_lists, move |app, cancellation| {
         let mut keys = services::all(&app.node, &caller, namespace.as_deref(), cancellation);
         keys.retain(|key| service.as_ref().is_none_or(|name| key.name() == name));
+        let _permit = match reserve_instances(app, &keys) {
+            Ok(permit) => permit,
+            Err(failure) => return failed(&failure),
+        };
         let mut groups: Vec<TargetGroup> = Vec::new();
         for key in cancellation.until_canceled(&keys) {
             groups.extend(

@@ -31,8 +31,9 @@ use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
-    EarlyResponse, PLAIN_JSON, Response, attach_permit, json as answer_json, set_revision,
+    EarlyResponse, PLAIN_JSON, Response, json as answer_json, set_revision,
 };
+use crate::api::http::response_budget::json_within_budget;
 use crate::api::http::stale_header::mark_if_stale;
 use crate::api::http::{body, client_address};
 use crate::api::params;
@@ -42,7 +43,6 @@ use crate::domain::config::await_consistency;
 use crate::domain::error::OperationError;
 use crate::domain::query_snapshot::QuerySnapshot;
 use crate::domain::scan_cancellation::Cancellation;
-use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
 
 /// The routes of this module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -183,16 +183,10 @@ fn respond_within_budget(
     route: ViewRoute,
     body: &Value,
 ) -> Result<Response, EarlyResponse> {
-    let response = answer_json(StatusCode::OK, &PLAIN_JSON, body);
-    let bytes = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
-    if bytes <= COUNTED_BYTES || route == ViewRoute::ChangeInstances {
-        return Ok(response);
+    if route == ViewRoute::ChangeInstances {
+        return Ok(answer_json(StatusCode::OK, &PLAIN_JSON, body));
     }
-    let mut permit = BudgetPermit::default();
-    if !app.responses.try_reserve(&mut permit, bytes) {
-        return Err(failed(&OperationError::ResponsesInFlight));
-    }
-    Ok(attach_permit(response, permit))
+    json_within_budget(app, &PLAIN_JSON, body).map_err(|failure| failed(&failure))
 }
 
 fn error_response(status: StatusCode, text: &str) -> EarlyResponse {

@@ -19,6 +19,7 @@ use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     self, EarlyResponse, PLAIN_JSON, Response, set_default_revision, set_revision,
 };
+use crate::api::http::response_budget::json_within_budget;
 use crate::api::http::stale_header::mark_if_stale;
 use crate::api::http::{body, client_address};
 use crate::api::native_types::rollout::{RolloutList, RolloutView};
@@ -208,8 +209,9 @@ async fn act(
 }
 
 /// Returns the response to a query, with the revision of the state that it read.
-fn queried(context: ActionContext<'_>, body: &impl Serialize) -> Response {
-    let mut response = respond(StatusCode::OK, body);
+fn queried(app: &App, context: ActionContext<'_>, body: &impl Serialize) -> Response {
+    let mut response = json_within_budget(app, &PLAIN_JSON, body)
+        .unwrap_or_else(|failure| *super::changes::failed(&failure));
     set_revision(response.headers_mut(), context.state.header().revision);
     response
 }
@@ -226,7 +228,7 @@ async fn list(app: &App, caller: Caller, parts: &Parts) -> Result<Response, Earl
                 found.iter().take(limit).map(|it| view::summary(context, it)).collect();
             let next =
                 rollouts.last().filter(|_| found.len() > limit).map(|last| last.id.to_string());
-            queried(context, &RolloutList { rollouts, next })
+            queried(app, context, &RolloutList { rollouts, next })
         })
     });
     scan.await.map_err(scan_failed)
@@ -254,7 +256,7 @@ async fn show(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
                 let auditor = is_revealed.then(|| RevealAuditor { audit: &app.audit, actor });
                 view::add_diffs(context, &stored, auditor.as_ref(), &mut view)?;
             }
-            Ok(queried(context, &view))
+            Ok(queried(app, context, &view))
         })
     };
     if !has_diff {

@@ -7,7 +7,9 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::codec::bounded_json;
-use crate::domain::ai::documents::{JsonMap, SPECIFICATION_MEMORY, STORED_MEMORY, malformed};
+use crate::domain::ai::documents::{
+    JsonMap, SPECIFICATION_MEMORY, STORED_MEMORY, malformed, parsed_bytes,
+};
 use crate::domain::ai::error::AiError;
 
 /// Maximum length of a server's name.
@@ -195,6 +197,11 @@ impl McpDetail {
     /// Returns the size of the tool and resource specifications.
     pub(crate) fn specification_bytes(&self) -> usize {
         self.tools.iter().chain(&self.resources).map(|it| it.entry.content_bytes()).sum()
+    }
+
+    /// Returns the memory that [`Self::to_value`] needs for the specifications.
+    pub(crate) fn parsed_specification_bytes(&self) -> usize {
+        self.tools.iter().chain(&self.resources).map(|it| parsed_bytes(&it.entry.content())).sum()
     }
 
     fn body<S>(

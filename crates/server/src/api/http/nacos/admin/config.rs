@@ -14,13 +14,14 @@ use serde_json::{Value, json};
 use super::super::config::publish_options::{self, InvalidOption, PublishOptions};
 use super::super::config::v1;
 use super::super::envelope::{
-    ApiError, ApiVersion, PageBody, ResultCode, bare, empty, rest, result, success,
+    ApiError, ApiVersion, LazyRow, PageBody, ResultCode, bare, empty, rest, result, success,
+    within_budget,
 };
 use super::clone_and_import::change_all;
 use super::scan::{namespace_scope, scan};
 use super::{AdminRequest, responses};
 use crate::api::http::error_code::WithErrorCode;
-use crate::api::http::response::{JSON, Response, attach_permit, malformed};
+use crate::api::http::response::{JSON, Response, malformed};
 use crate::api::http::response_budget::with_content;
 use crate::api::http::{body, client_address};
 use crate::api::params;
@@ -28,6 +29,7 @@ use crate::api::state::App;
 use crate::auth::{Caller, Denied};
 use crate::codec::excerpt::excerpt;
 use crate::codec::form::FormParams;
+use crate::codec::json_size::escaped_bytes;
 use crate::domain::Page;
 use crate::domain::config::bulk::ConflictPolicy;
 use crate::domain::config::masking::write_check::authorize_comparison;
@@ -52,7 +54,7 @@ pub(super) async fn detail(request: &AdminRequest) -> Result<Response, ApiError>
             }
         };
     };
-    let bytes = entry.content_bytes();
+    let bytes = escaped_bytes(&entry.content());
     let write = move || match version {
         ApiVersion::V1 => bare(responses::detail_v1(&key, &entry)),
         ApiVersion::V2 | ApiVersion::Admin | ApiVersion::Console => {
@@ -83,7 +85,7 @@ pub(super) async fn get(request: &AdminRequest) -> Result<Response, ApiError> {
         response.headers_mut().remove(CONTENT_TYPE);
         return Ok(response);
     };
-    let bytes = resolved.content().len();
+    let bytes = escaped_bytes(&resolved.content());
     let write = move || {
         let mut response = v1::found(&resolved, revision);
         *response.body_mut() = success(String::from_utf8_lossy(&resolved.content())).into_body();
@@ -340,37 +342,21 @@ pub(super) async fn search(request: AdminRequest) -> Result<Response, ApiError> 
     listed.await
 }
 
-/// Estimated size of a result row in bytes, excluding the content.
-pub(super) const ROW_BYTES: usize = 512;
-
-/// Builds a response of about `bytes` bytes, if the memory budget can hold it until it is sent.
-pub(super) fn respond_within_budget(
-    app: &App,
-    bytes: usize,
-    make: impl FnOnce() -> Response,
-) -> Result<Response, ApiError> {
-    let mut permit = BudgetPermit::default();
-    if !app.responses.try_reserve(&mut permit, bytes) {
-        return Err(OperationError::ResponsesInFlight.into());
-    }
-    Ok(attach_permit(make(), permit))
-}
-
 fn list(
     app: &App,
     version: ApiVersion,
     found: Page<(GroupKey, ConfigEntry)>,
     with_key: bool,
 ) -> Result<Response, ApiError> {
-    // v1 and v2 rows include the content.
-    let content = |entry: &ConfigEntry| if version.is_v3() { 0 } else { entry.content_bytes() };
-    let bytes = found.items.iter().map(|(_, entry)| ROW_BYTES + content(entry)).sum();
-    respond_within_budget(app, bytes, || match version {
-        ApiVersion::V1 | ApiVersion::V2 => {
-            bare(PageBody::new(found, |(key, entry)| responses::listed_v1(&key, &entry, with_key)))
-        }
-        ApiVersion::Admin | ApiVersion::Console => {
-            success(PageBody::new(found, |(key, entry)| responses::listed_v3(&key, &entry)))
-        }
-    })
+    let page = PageBody::new(found, |(key, entry)| {
+        LazyRow(move || {
+            if version.is_v3() {
+                responses::listed_v3(&key, &entry)
+            } else {
+                responses::listed_v1(&key, &entry, with_key)
+            }
+        })
+    });
+    // A v2 search responds in the v1 format.
+    within_budget(app, if version.is_v3() { version } else { ApiVersion::V1 }, page)
 }

@@ -9,6 +9,7 @@ use super::{AdminRequest, responses};
 use crate::api::http::response::Response;
 use crate::api::http::response_budget::with_content;
 use crate::auth::{Allowed, Read};
+use crate::codec::json_size::escaped_bytes;
 use crate::domain::config;
 
 pub(super) async fn beta(request: &AdminRequest) -> Result<Response, ApiError> {
@@ -23,7 +24,7 @@ pub(super) async fn beta(request: &AdminRequest) -> Result<Response, ApiError> {
         return Err(ApiError::not_found("Config is not in beta."));
     }
     let formal = config::entry(node, &key).filter(|_| version == ApiVersion::Console);
-    let bytes = gray.as_ref().map_or(0, |gray| gray.content.len());
+    let bytes = gray.as_ref().map_or(0, |gray| escaped_bytes(&gray.content));
     let write = move || {
         let (gray, kind) = (gray.as_ref(), formal.map(|entry| entry.content_type().as_str()));
         if version == ApiVersion::V1 {

@@ -6,8 +6,9 @@ use hyper::StatusCode;
 use quorate_core::key::GroupKey;
 use quorate_core::store::HistoryEntry;
 
-use super::super::envelope::{ApiError, ApiVersion, PageBody, ResultCode, bare, empty, success};
-use super::config::{ROW_BYTES, respond_within_budget};
+use super::super::envelope::{
+    ApiError, ApiVersion, LazyRow, PageBody, ResultCode, empty, success, within_budget,
+};
 use super::scan::scan;
 use super::{AdminRequest, responses};
 use crate::api::http::response::Response;
@@ -15,19 +16,19 @@ use crate::auth::{Allowed, Read};
 use crate::codec::form::FormParams;
 use crate::domain::Page;
 use crate::domain::config::history;
-use crate::domain::config::search::{self, SearchHit};
+use crate::domain::config::search;
 use crate::domain::error::OperationError;
 
 /// Maximum number of history entries per page.
 const MAX_PAGE_SIZE: usize = 500;
 
-/// Runs `handler` on a blocking thread, because it reads history entries from disk.
+/// Runs `handler` as a scan, which limits how many history entries are read from disk at once.
 pub(super) async fn read(
     request: AdminRequest,
     handler: fn(&AdminRequest) -> Result<Response, ApiError>,
 ) -> Result<Response, ApiError> {
-    let response = tokio::task::spawn_blocking(move || handler(&request)).await;
-    response.unwrap_or_else(|_| Err(OperationError::History.into()))
+    let app = request.app.clone();
+    scan(&app, move |_, _| handler(&request)).await
 }
 
 pub(super) fn list(request: &AdminRequest) -> Result<Response, ApiError> {
@@ -54,7 +55,7 @@ pub(super) fn list(request: &AdminRequest) -> Result<Response, ApiError> {
     });
     let items = items.collect::<Result<Vec<_>, OperationError>>()?;
     let page = PageBody::new(Page { total, number, size, items }, |row| row);
-    Ok(if request.version == ApiVersion::V1 { bare(page) } else { success(page) })
+    within_budget(&request.app, request.version, page)
 }
 
 /// Returns the requested history entry, if it exists. Fails if it belongs to another config.
@@ -82,13 +83,15 @@ fn render(
     record: Option<&Arc<HistoryEntry>>,
 ) -> Result<Response, ApiError> {
     let record = record.map(|entry| history::read(entry)).transpose()?;
-    match (request.version, record.as_deref()) {
-        (ApiVersion::V1, Some(record)) => Ok(bare(responses::history_v1(record, true))),
-        (ApiVersion::V1, None) => Ok(empty()),
-        (ApiVersion::V2, record) => Ok(success(record.map(|it| responses::history_v1(it, true)))),
-        (_, Some(record)) => Ok(success(responses::history_v3(record, true))),
-        (_, None) => Err(ApiError::invalid("Source must not be null")),
-    }
+    let row = match (request.version, record.as_deref()) {
+        (ApiVersion::V1, None) => return Ok(empty()),
+        (ApiVersion::V1 | ApiVersion::V2, record) => {
+            record.map(|it| responses::history_v1(it, true))
+        }
+        (_, Some(record)) => Some(responses::history_v3(record, true)),
+        (_, None) => return Err(ApiError::invalid("Source must not be null")),
+    };
+    within_budget(&request.app, request.version, row)
 }
 
 pub(super) fn record(request: &AdminRequest) -> Result<Response, ApiError> {
@@ -107,7 +110,9 @@ pub(super) fn detail(request: &AdminRequest) -> Result<Response, ApiError> {
         return Ok(success(None::<()>));
     };
     let next_version = history::content_after(&request.app.node, &entry)?;
-    Ok(success(responses::history_with_versions(&*history::read(&entry)?, next_version.as_ref())))
+    let versions =
+        responses::history_with_versions(&*history::read(&entry)?, next_version.as_ref());
+    within_budget(&request.app, ApiVersion::V2, versions)
 }
 
 pub(super) fn previous(request: &AdminRequest) -> Result<Response, ApiError> {
@@ -130,11 +135,10 @@ pub(super) async fn configs(request: AdminRequest) -> Result<Response, ApiError>
     let caller = request.client.caller.clone();
     let listed = scan(&request.app, move |app, cancellation| {
         let all = search::in_namespace(&app.node, &caller, &namespace, cancellation);
-        respond_within_budget(app, ROW_BYTES * all.len(), || {
-            let row = |(key, entry): &SearchHit| responses::named_only(key, entry, version.is_v3());
-            let all: Vec<_> = all.iter().map(row).collect();
-            if version == ApiVersion::V1 { bare(all) } else { success(all) }
-        })
+        let rows = all.iter().map(|(key, entry)| {
+            LazyRow(move || responses::named_only(key, entry, version.is_v3()))
+        });
+        within_budget(app, version, rows.collect::<Vec<_>>())
     });
     listed.await
 }

@@ -19,6 +19,7 @@ use crate::api::http::response::{
 use crate::api::http::{client_address, response_budget};
 use crate::api::state::App;
 use crate::codec::form::{Form, FormParams};
+use crate::codec::json_size::escaped_bytes;
 use crate::domain::config::{self, Consistency};
 
 /// Returns the version of the config that this client should receive.
@@ -96,7 +97,7 @@ async fn read(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     let Some(resolved) = resolved else {
         return Ok(result(StatusCode::OK, ResultCode::NOT_FOUND, Value::Null));
     };
-    let bytes = resolved.content().len();
+    let bytes = escaped_bytes(&resolved.content());
     let written = response_budget::with_content(app, bytes, move || found(&resolved)).await;
     written.map_err(|failure| Box::new(failed(&failure)))
 }

@@ -12,6 +12,7 @@ use super::parameters::NamingParams;
 use super::responses::{self, NamingPage};
 use super::{NamingRequest, bare};
 use crate::api::http::response::Response;
+use crate::api::http::response_budget::reserve_instances;
 use crate::auth::{Allowed, Read};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::form::decode;
@@ -247,6 +248,8 @@ pub(super) fn list(
         });
     }
     let found = Page::select(keys, page, size);
+    let _permit =
+        with_instances.then(|| reserve_instances(&request.app, &found.items)).transpose()?;
     let row = |key: &_| {
         let service = services::snapshot(node, key);
         if with_instances {
@@ -259,8 +262,11 @@ pub(super) fn list(
         return Ok(request.value(NamingPage::new(&found, row)));
     }
     let rows: Vec<Value> = found.items.iter().map(row).collect();
-    let response = json!({"count": found.total, "serviceList": rows});
-    Ok(bare(if with_instances { Value::Array(rows) } else { response }))
+    Ok(if with_instances {
+        bare(rows)
+    } else {
+        bare(json!({"count": found.total, "serviceList": rows}))
+    })
 }
 
 /// Lists the instances of a service, including disabled and unhealthy ones.

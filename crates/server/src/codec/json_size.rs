@@ -1,0 +1,87 @@
+//! Measures JSON before it is written, so that its memory can be reserved first.
+
+use std::io::{self, Write};
+
+use serde::Serialize;
+
+/// Returns the length of UTF-8 text as a JSON string, without the quotes.
+pub(crate) fn escaped_bytes(text: &[u8]) -> usize {
+    let width = |byte: &u8| match byte {
+        b'"' | b'\\' | b'\n' | b'\r' | b'\t' | 0x08 | 0x0c => 2_usize,
+        _ if *byte < b' ' => 6,
+        _ => 1,
+    };
+    text.iter().map(width).sum()
+}
+
+/// Size up to which JSON is kept while it is measured, which saves the second pass.
+const KEPT_BYTES: usize = 1 << 20;
+
+/// The size of a value's JSON, and the JSON itself if it is small.
+pub(crate) struct MeasuredJson {
+    bytes: usize,
+    max_bytes: usize,
+    kept: Vec<u8>,
+}
+
+impl MeasuredJson {
+    /// Measures a value.
+    ///
+    /// # Errors
+    /// An I/O error as soon as the JSON exceeds `max_bytes`, or the error of the value's serializer.
+    pub(crate) fn new(value: &impl Serialize, max_bytes: usize) -> serde_json::Result<Self> {
+        let mut measured = Self { bytes: 0, max_bytes, kept: Vec::new() };
+        serde_json::to_writer(&mut measured, value)?;
+        Ok(measured)
+    }
+
+    pub(crate) const fn size(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the JSON of the measured value. Large JSON is written to a buffer of its exact size.
+    ///
+    /// # Errors
+    /// The error of the value's serializer.
+    pub(crate) fn encode(self, value: &impl Serialize) -> serde_json::Result<Vec<u8>> {
+        if self.bytes <= KEPT_BYTES {
+            return Ok(self.kept);
+        }
+        let mut json = Vec::with_capacity(self.bytes);
+        serde_json::to_writer(&mut json, value)?;
+        Ok(json)
+    }
+}
+
+impl Write for MeasuredJson {
+    fn write(&mut self, part: &[u8]) -> io::Result<usize> {
+        self.bytes += part.len();
+        if self.bytes > self.max_bytes {
+            return Err(io::ErrorKind::OutOfMemory.into());
+        }
+        if self.bytes <= KEPT_BYTES {
+            self.kept.extend_from_slice(part);
+        }
+        Ok(part.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_match_the_written_json() {
+        for copies in [1, 3000] {
+            let text = ('\0'..='\u{ff}').collect::<String>().repeat(copies);
+            let json = serde_json::to_vec(&text).unwrap();
+            assert_eq!(escaped_bytes(text.as_bytes()) + 2, json.len());
+            assert!(MeasuredJson::new(&text, json.len() - 1).is_err());
+            assert!(MeasuredJson::new(&text, json.len()).unwrap().encode(&text).unwrap() == json);
+        }
+    }
+}

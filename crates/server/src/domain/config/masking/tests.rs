@@ -28,6 +28,15 @@ fn shown(data_id: &str, content: &str) -> String {
 }
 
 #[test]
+fn copy_is_found_among_thousands_of_secrets() {
+    let service = |n| format!("s{n}.url=http://host-{n}/x\ns{n}.password=sekret{n:08}\n");
+    let content = (0..5000).map(service).collect::<String>() + "dsn=db://u:sekret00004321@h\n";
+    let view = shown("a.properties", &content);
+    assert!(view.contains("http://host-4999/x") && view.contains("dsn = *"), "{view:.200}");
+    assert!(!view.contains("sekret"));
+}
+
+#[test]
 fn view_masks_matching_paths_in_every_format() {
     for (data_id, content) in [
         ("a.properties", "# old: x\ndb.PassWord = hun\\\n  ter2\ndb.port:1\n"),

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use aho_corasick::{AhoCorasick, AhoCorasickKind, MatchKind};
 use quorate_core::content::ContentType;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -29,8 +30,6 @@ const MAX_VIEW_BYTES: usize = 16 << 20;
 /// Minimum length of a secret that is also looked for inside other values. Shorter ones occur by
 /// chance, and masking those values would hint at the secret.
 const MIN_CONTAINED_BYTES: usize = 8;
-/// Maximum number of bytes examined in that search.
-const MAX_SEARCH_BYTES: usize = 1 << 28;
 /// The key under which the `toml` crate serializes a date.
 const TOML_DATE_KEY: &str = "$__toml_private_datetime";
 
@@ -253,20 +252,16 @@ fn mask_copies(entries: &mut [ViewEntry], names: &BTreeSet<String>) -> Result<()
     if !secrets.is_disjoint(names) {
         return Err(HiddenReason::Rule);
     }
-    let long: Vec<&str> =
-        secrets.iter().map(String::as_str).filter(|it| it.len() >= MIN_CONTAINED_BYTES).collect();
-    let mut examined = 0_usize;
+    // With these options, the automaton's memory is linear in the size of the secrets.
+    let long = AhoCorasick::builder()
+        .kind(Some(AhoCorasickKind::NoncontiguousNFA))
+        .match_kind(MatchKind::LeftmostFirst)
+        .dense_depth(1)
+        .prefilter(false)
+        .build(secrets.iter().filter(|it| it.len() >= MIN_CONTAINED_BYTES))
+        .map_err(|_| HiddenReason::TooLarge)?;
     for entry in entries.iter_mut().filter(|entry| !entry.is_secret) {
-        let value = entry.value.as_str();
-        let is_long = value.len() > MIN_CONTAINED_BYTES;
-        if is_long {
-            examined = examined.saturating_add(value.len().saturating_mul(long.len()));
-        }
-        if examined > MAX_SEARCH_BYTES {
-            return Err(HiddenReason::TooLarge);
-        }
-        entry.is_secret =
-            secrets.contains(value) || is_long && long.iter().any(|it| value.contains(it));
+        entry.is_secret = secrets.contains(&entry.value) || long.is_match(entry.value.as_str());
     }
     Ok(())
 }

@@ -14,6 +14,7 @@ mod nacos_import;
 pub(crate) mod oidc_login;
 mod oidc_providers;
 pub(crate) mod oidc_tokens;
+mod operator_key;
 mod permission_scope;
 mod revocation;
 pub(crate) mod route_coverage;

@@ -2,13 +2,14 @@
 //! down gracefully.
 
 use std::convert::Infallible;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Request;
 use hyper::body::Incoming;
+use hyper::header::{HOST, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::Service;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -20,12 +21,14 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, info};
 
+use super::credentials::has_operator_key;
 use super::entry::{handle, handle_overflow};
 use super::parse_errors::ErrorBodyStream;
 use super::response_body::SentBody;
 use super::response_future::SentResponseFuture;
 use crate::api::state::App;
 use crate::auth::LastCaller;
+use crate::platform::fd_limit::is_localhost;
 use crate::platform::os::set_send_timeout;
 use crate::platform::tls::{AcceptedStream, Protocol};
 use crate::telemetry::metrics::Metrics;
@@ -144,6 +147,7 @@ async fn accept_all(
         let handler = Handler {
             app: app.clone(),
             peer: peer.ip().to_canonical(),
+            is_same_host: stream.local_addr().is_ok_and(|local| local.ip() == peer.ip()),
             is_overflow,
             last_caller: LastCaller::default(),
         };
@@ -246,6 +250,8 @@ impl Drop for OpenConnection {
 struct Handler {
     app: App,
     peer: IpAddr,
+    /// Whether both ends of the connection have the same address.
+    is_same_host: bool,
     is_overflow: bool,
     last_caller: LastCaller,
 }
@@ -255,11 +261,21 @@ impl Service<Request<Incoming>> for Handler {
     type Error = Infallible;
     type Future = SentResponseFuture;
 
-    fn call(&self, request: Request<Incoming>) -> SentResponseFuture {
+    fn call(&self, mut request: Request<Incoming>) -> SentResponseFuture {
+        // A node that listens on one specific address cannot be reached through localhost, so
+        // treat an operator on its host as if the request had come that way.
+        let mut peer = self.peer;
+        if self.is_same_host
+            && !is_localhost(peer)
+            && has_operator_key(&self.app, request.headers())
+        {
+            peer = Ipv4Addr::LOCALHOST.into();
+            request.headers_mut().insert(HOST, HeaderValue::from_static("localhost"));
+        }
         SentResponseFuture(if self.is_overflow {
-            handle_overflow(&self.app, self.peer, request)
+            handle_overflow(&self.app, peer, request)
         } else {
-            handle(&self.app, self.peer, &self.last_caller, request)
+            handle(&self.app, peer, &self.last_caller, request)
         })
     }
 }

@@ -86,6 +86,11 @@ pub(super) fn basic(headers: &HeaderMap) -> Credentials<'static> {
     }
 }
 
+/// Returns whether the bearer token is this node's operator key.
+pub(super) fn has_operator_key(app: &App, headers: &HeaderMap) -> bool {
+    authorization(headers, "Bearer ").is_some_and(|token| app.auth.is_operator(token))
+}
+
 /// Returns the request signature made with the cluster secret, if present.
 pub(super) fn signature(headers: &HeaderMap) -> Option<&str> {
     authorization(headers, SCHEME)

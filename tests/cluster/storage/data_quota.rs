@@ -268,3 +268,24 @@ async fn default_quota_follows_smallest_voter_even_while_it_is_down() {
     cluster.wait_ready().await;
     wait_for_quota(3, 500).await;
 }
+
+#[tokio::test]
+async fn gray_release_is_promoted_at_full_quota() {
+    let cluster = Cluster::start_standalone(&options().with(FLAG, "1MiB")).await;
+    let (client, content) = (cluster.client(0), "x".repeat(330_000));
+    let [a, b, c] = ["a", "b", "c"].map(Key::new);
+    for key in [&a, &b, &c] {
+        client.publish(key, "old").await.acknowledged();
+        let form = format!("group=G&dataId={}&tag=t&content={content}", key.data_id);
+        assert_ok(&client.post_form("/nacos/v1/cs/configs", &[], &form).await.unwrap());
+    }
+    assert_rejected(&client.try_publish(&a, &content.to_uppercase()).await.unwrap());
+    let url = format!("http://{}", client.address());
+    let promote = ["config", "--server", &url, "gray", "promote", "G/a", "--tag", "t"];
+    quorate_with(&promote, &[], "").await.expect_success();
+    assert!(client.read(&a).await.unwrap() == content && gauge(client, USED).await < MIB);
+
+    // Promotions that never stop their releases cannot keep adding data.
+    client.publish(&b, &content).await.acknowledged();
+    assert_rejected(&client.try_publish(&c, &content).await.unwrap());
+}

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quorate_core::command::Command;
+use quorate_core::command::{ChangeItem, Command};
 use quorate_core::store::{DataGrowth, State};
 
 use super::pending::AttemptError;
@@ -79,6 +79,36 @@ fn check_room(usage: QuotaUsage, reserved: u64, growth: DataGrowth) -> Result<()
     Err(QuotaUsage { used_bytes: usage.used_bytes + reserved, ..usage })
 }
 
+/// Admits a write that does not fit if it promotes a gray release.
+///
+/// Clients promote in two writes: they publish the release's content, and then stop the release,
+/// which frees more than the publish added. The allowance bounds the excess if they never stop it.
+fn admit_promotion(state: &State, command: &Command, usage: QuotaUsage) -> Result<(), QuotaUsage> {
+    let publish = if let Command::Publish(publish) = command {
+        publish
+    } else if let Command::Changes(items) = command
+        && let [ChangeItem::Publish(publish)] = items.as_slice()
+    {
+        publish
+    } else if let Command::Transaction(transaction) = command
+        && transaction.grays.is_empty()
+        && let [ChangeItem::Publish(publish)] = transaction.changes.as_slice()
+    {
+        publish
+    } else {
+        return Err(usage);
+    };
+    let is_promotion = state
+        .gray_releases(&publish.key)
+        .is_some_and(|all| all.iter().any(|gray| gray.is_active() && gray.md5 == publish.md5));
+    let excess = usage.used_bytes.saturating_sub(usage.quota_bytes);
+    if is_promotion && excess <= usage.quota_bytes / ALLOWANCE_DIVISOR {
+        Ok(())
+    } else {
+        Err(usage)
+    }
+}
+
 impl DataQuota {
     pub(crate) fn new(id: NodeId, own: DataLimits) -> Self {
         let known = KnownLimits { by_node: [(id, own)].into(), lowest: own };
@@ -133,6 +163,7 @@ impl DataQuota {
     pub(crate) fn check(&self, state: &State, command: &Command) -> Result<(), QuotaUsage> {
         let usage = self.usage(state);
         check_room(usage, 0, state.growth(command, usage.quota_bytes / ALLOWANCE_DIVISOR))
+            .or_else(|usage| admit_promotion(state, command, usage))
     }
 
     /// Reserves room for a command on the leader of `term`. Call it under the store's lock, so that
@@ -153,7 +184,9 @@ impl DataQuota {
             return Err(AttemptError::NotLeader);
         }
         let mut reserved = self.reserved.lock();
-        check_room(usage, *reserved, growth).map_err(AttemptError::OverQuota)?;
+        check_room(usage, *reserved, growth)
+            .or_else(|usage| admit_promotion(state, command, usage))
+            .map_err(AttemptError::OverQuota)?;
         *reserved += growth.added;
         Ok(Some(QuotaReservation { reserved: Arc::clone(&self.reserved), bytes: growth.added }))
     }

@@ -89,14 +89,14 @@ struct ReceivedRequest {
 
 struct PendingResponse {
     stream: u32,
-    response: Pin<Box<dyn Future<Output = Message> + Send>>,
+    response: Pin<Box<dyn Future<Output = Result<Message, Status>> + Send>>,
     _permit: BudgetPermit,
 }
 
 impl Future for PendingResponse {
-    type Output = (u32, Message);
+    type Output = (u32, Result<Message, Status>);
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<(u32, Message)> {
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let message = ready!(self.response.as_mut().poll(context));
         Poll::Ready((self.stream, message))
     }
@@ -337,32 +337,37 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionDriver<S> {
             else {
                 return;
             };
-            self.http2.respond(stream, message);
+            self.respond(stream, message);
         }
     }
 
     fn start_request(&mut self, queued: ReceivedRequest, context: &mut Context<'_>) {
         let ReceivedRequest { stream, payload, permit } = queued;
-        if let Err(status) = self.server.check_new_client(&self.connection, &payload) {
-            return self.http2.end(stream, Err(status));
-        }
         let (server, connection) = (self.server.clone(), Arc::clone(&self.connection));
         // Catch a panic, so that it fails only this request. Losing the connection would also fail
         // the other requests and deregister the client's instances.
         let panics = self.server.app.metrics.panics.clone();
         let mut response = Box::pin(async move {
+            server.check_new_client(&connection, &payload).await?;
             let response = unary::handle_unary(&server, &connection, *payload);
-            AssertUnwindSafe(response).catch_unwind().await.unwrap_or_else(|_| {
+            Ok(AssertUnwindSafe(response).catch_unwind().await.unwrap_or_else(|_| {
                 panics.inc();
                 GrpcError::new(500, "internal error while handling the request").error_response()
-            })
+            }))
         });
         // Poll once before queueing the future, because most responses are ready immediately.
         match response.as_mut().poll(context) {
-            Poll::Ready(message) => self.http2.respond(stream, message),
+            Poll::Ready(message) => self.respond(stream, message),
             Poll::Pending => {
                 self.in_flight.push(PendingResponse { stream, response, _permit: permit })
             }
+        }
+    }
+
+    fn respond(&mut self, stream: u32, response: Result<Message, Status>) {
+        match response {
+            Ok(message) => self.http2.respond(stream, message),
+            Err(status) => self.http2.end(stream, Err(status)),
         }
     }
 

@@ -11,7 +11,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use quorate_raft::node::Staleness;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::Server;
 use super::connection::{Connection, Setup};
@@ -22,6 +22,8 @@ use crate::api::http_failover::STALE;
 /// Time for which an address is rejected. A client that picks servers at random, or connects
 /// through a load balancer, gets several attempts within it.
 const REJECT_TIME: Duration = Duration::from_secs(2);
+/// Delay of each rejection, because the Python SDK can retry without any pause.
+const REJECT_DELAY: Duration = Duration::from_millis(100);
 /// Minimum interval between two rejection periods, so that a shared address is not locked out.
 const REJECT_INTERVAL: Duration = Duration::from_secs(6);
 /// Number of attempts from an address that are rejected while another node is known to serve.
@@ -225,9 +227,13 @@ fn describe(number: u64, connection: &Connection) -> Option<TrackedConnection> {
 }
 
 impl Server {
+    fn admits(&self, client_ip: &str) -> bool {
+        self.failover.lock().admit(hash(client_ip), Instant::now())
+    }
+
     /// Fails the `ServerCheckRequest` of a new client that should use another node. The error must
     /// be a gRPC status: the Go SDK retries Nacos's codes 300 to 399 here and ignores all others.
-    pub(super) fn check_new_client(
+    pub(super) async fn check_new_client(
         &self,
         connection: &Connection,
         payload: &Payload,
@@ -237,8 +243,9 @@ impl Server {
             && self.app.node.has_started()
             && let Some(metadata) = &payload.metadata
             && metadata.r#type == "ServerCheckRequest"
-            && !self.failover.lock().admit(hash(&metadata.client_ip), Instant::now())
+            && !self.admits(&metadata.client_ip)
         {
+            sleep(REJECT_DELAY).await;
             connection.close();
             return Err(Status::new(GrpcCode::Unavailable, STALE));
         }

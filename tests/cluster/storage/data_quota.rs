@@ -289,3 +289,17 @@ async fn gray_release_is_promoted_at_full_quota() {
     client.publish(&b, &content).await.acknowledged();
     assert_rejected(&client.try_publish(&c, &content).await.unwrap());
 }
+
+#[tokio::test]
+async fn pending_rollouts_stop_at_their_allowance() {
+    let mut cluster = Cluster::start_standalone(&options()).await;
+    exceed_quota(&mut cluster, &[]).await;
+    let later_ms = (std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 3600) * 1000;
+    let schedule = |change: Value| {
+        post(cluster.client(0), "rollouts", json!({"changes": [change], "notBefore": later_ms}))
+    };
+    let smaller = publish("large", &"x".repeat(60_000));
+    assert_ok(&schedule(smaller.clone()).await);
+    assert_rejected(&schedule(smaller).await);
+    assert_ok(&schedule(remove("large")).await);
+}

@@ -15,7 +15,7 @@ use super::alarms::{Alarm, AlarmKind};
 use super::base_parts::NodeContext;
 use crate::admin::backup::{Backup, BackupError, OpenBackup};
 use crate::admin::hash_check::{self, HashComparison};
-use crate::error::{ProposeError, ReadError};
+use crate::error::{ProposeError, QuotaUsage, ReadError};
 use crate::membership::change_request::{MembershipChange, MembershipError};
 
 impl Node {
@@ -53,6 +53,13 @@ impl Node {
     pub fn check_quota(&self, command: &Command) -> Result<(), ProposeError> {
         let NodeContext { peers, replica, .. } = &self.inner.context;
         peers.local.quota.check(&replica.store.snapshot(), command).map_err(ProposeError::OverQuota)
+    }
+
+    /// Returns the data size on this node, and the cluster's quota.
+    #[must_use]
+    pub fn quota_usage(&self) -> QuotaUsage {
+        let NodeContext { peers, replica, .. } = &self.inner.context;
+        peers.local.quota.usage(&replica.store.snapshot())
     }
 
     /// Returns the cluster's current date: the wall-clock time that most members agree on.

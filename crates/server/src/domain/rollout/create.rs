@@ -34,6 +34,8 @@ const MAX_CONTENT_BYTES: usize = 8 << 20;
 /// Maximum number of configs in a rollout with steps.
 const MAX_STAGED_KEYS: usize = 20;
 const MAX_PENDING: usize = 1000;
+/// The pending rollouts can use this fraction of the data quota when it is full.
+const QUOTA_DIVISOR: u64 = 32;
 const MAX_REQUEST_ID_BYTES: usize = 128;
 const HOUR_MS: u64 = 60 * 60 * 1000;
 /// The time for which a scheduled rollout may start, unless the request sets `notAfter`.
@@ -117,6 +119,7 @@ pub(crate) async fn create(
         check_preconditions(state, &rollout.namespace, &request.expected, &items)?;
         apply_policy(state, &mut rollout, &request)?;
         check_capacity(state, contents.len())?;
+        check_allowance(node, state, &items)?;
         // The steps of a rollout are exempt from the data quota, so check its result now.
         check_quota(node, Subject::Changes(items.len()), &Command::Changes(items.clone()))?;
         let command = (!request.is_dry_run).then(|| store(state, &mut rollout, contents.clone()));
@@ -336,6 +339,20 @@ fn check_capacity(state: &State, content_bytes: usize) -> Result<(), RolloutErro
         return Err(RolloutError::Limit(format!("the pending rollouts would exceed {mib} MiB")));
     }
     Ok(())
+}
+
+/// Limits the pending rollouts at a full quota, from which small ones are exempt. Deletions always
+/// pass, because under a policy they are the only way to make room.
+fn check_allowance(node: &Node, state: &State, items: &[ChangeItem]) -> Result<(), OperationError> {
+    let usage = node.quota_usage();
+    if usage.used_bytes <= usage.quota_bytes
+        || RolloutPhase::Pending.bytes(state) as u64 <= usage.quota_bytes / QUOTA_DIVISOR
+        || items.iter().all(|item| matches!(item, ChangeItem::Remove(_)))
+    {
+        return Ok(());
+    }
+    let (subject, cause) = (Subject::Changes(items.len()), ProposeError::OverQuota(usage));
+    Err(OperationError::Propose { subject, cause })
 }
 
 /// Assigns the rollout's ID, and returns the command that stores it.

@@ -320,7 +320,8 @@ impl OperationError {
             }
             Self::Propose { subject, cause } => propose_message(subject, cause),
             Self::Read(cause) => read_message(cause),
-            Self::Work(_) | Self::BodiesInFlight | Self::ResponsesInFlight => {
+            Self::ResponsesInFlight => format!("{self}, try again later or request less data"),
+            Self::Work(_) | Self::BodiesInFlight => {
                 format!("{self}, try again later")
             }
         };
@@ -424,7 +425,7 @@ mod tests {
             (OperationError::BodiesInFlight, "too many request bytes in flight, try again later"),
             (
                 OperationError::ResponsesInFlight,
-                "too many response bytes in flight, try again later",
+                "too many response bytes in flight, try again later or request less data",
             ),
         ] {
             assert_eq!(

@@ -107,6 +107,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "jsonschema",
             "jsonwebtoken",
             "ldap3",
+            "loona-hpack",
             "memchr",
             "parking_lot",
             "percent-encoding",

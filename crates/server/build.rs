@@ -10,6 +10,8 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 
 fn main() -> Result<(), Box<dyn Error>> {
+    // cargo-fuzz sets this.
+    println!("cargo::rustc-check-cfg=cfg(fuzzing)");
     println!("cargo::rerun-if-changed=../../proto");
     let files = protox::compile(["nacos.proto"], ["../../proto"])?;
     // A request has few headers, so a `BTreeMap` is cheaper than hashing their names.

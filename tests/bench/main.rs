@@ -41,11 +41,6 @@ mod rnacos;
 mod send_baseline;
 mod snapshot;
 mod start;
-/// Provides the path `crate::codec::glob`. The benchmark's `policy` module compiles in the server's
-/// policy source file, which imports that path.
-mod codec {
-    pub(crate) use crate::policy::glob;
-}
 mod wait;
 mod waiters;
 

@@ -1,17 +1,10 @@
-//! Microbenchmark of one authorization decision. Uses the server's policy code without running a
-//! server.
-
-#![allow(dead_code, unused_imports, reason = "the benchmark uses only part of the policy module")]
-
-#[path = "../../crates/server/src/codec/glob.rs"]
-pub(crate) mod glob;
-#[path = "../../crates/server/src/auth/policy.rs"]
-mod server_policy;
+//! Microbenchmark of one authorization decision, without a running server.
 
 use std::hint::black_box;
 use std::time::Instant;
 
-use self::server_policy::{Action, PermissionSet, ResourceKind, ResourcePath};
+use quorate::testing::permissions::{Action, PermissionSet, ResourceKind, ResourcePath};
+
 use crate::report::{Table, at_most};
 
 /// Target for one decision, in nanoseconds.

@@ -1,14 +1,12 @@
 //! Compares the parser of `quorate config import` with `java.util.Properties` on generated files.
 
-#[path = "../../crates/server/src/codec/properties.rs"]
-mod properties;
-
 use std::collections::BTreeMap;
 use std::fs;
 
+use quorate::testing::fuzz;
+use quorate::testing::properties::{self, PropertiesError};
 use tokio::process::Command;
 
-use self::properties::PropertiesError;
 use super::clients::{install_once, java, run};
 use super::harness::TestRng;
 
@@ -144,7 +142,7 @@ async fn properties_parser_agrees_with_java() {
     assert_eq!(output.lines().count(), FILES);
     for (file, expected) in files.iter().zip(output.lines()) {
         assert_eq!(parse(file).as_deref().unwrap_or("error"), expected, "{file:?}");
-        properties::fuzz(file.as_bytes());
+        fuzz::properties(file.as_bytes());
     }
     let errors = output.lines().filter(|line| *line == "error").count();
     assert!((1..FILES / 2).contains(&errors), "{errors} of {FILES} files are malformed");

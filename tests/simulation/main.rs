@@ -27,17 +27,6 @@ mod stream;
 mod trace;
 mod world;
 
-/// The server's rollout state machine.
-#[path = "../../crates/server/src/domain/rollout"]
-#[expect(dead_code, reason = "only the server uses some items")]
-mod machine {
-    pub(crate) mod decision;
-    pub(crate) mod effects;
-    pub(crate) mod progress;
-    pub(crate) mod step;
-    pub(crate) mod timing;
-}
-
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};

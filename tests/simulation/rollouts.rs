@@ -8,6 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate::testing::rollout::{
+    CohortSelection, OnUnknown, PauseReason, RolloutProgress, RolloutState, RolloutTiming,
+    SampleHistory, SampleSummary, SampleVerdict, Shipment, Situation, StartConditions,
+    StartDecision, StepDecision, Transition, decide_start, decide_step,
+};
 use quorate_core::command::{Command, Outcome, Transaction};
 use quorate_core::model::kv::Precondition;
 use quorate_raft::membership::FEATURE_LEVEL;
@@ -18,16 +23,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::invariant::rollouts::{
     ADDRESSES, BAKE, RolloutLedger, SimulatedRollout, changes, keys, record_write, steps,
 };
-use crate::machine::decision::{
-    SampleHistory, SampleSummary, SampleVerdict, Situation, StartConditions, StartDecision,
-    StepDecision, decide_start, decide_step,
-};
-use crate::machine::effects::Shipment;
-use crate::machine::progress::{
-    CohortSelection, PauseReason, RolloutProgress, RolloutState, Transition,
-};
-use crate::machine::step::OnUnknown;
-use crate::machine::timing::RolloutTiming;
 use crate::random::Random;
 use crate::trace::trace;
 use crate::world::World;

@@ -64,7 +64,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("daemon", &["daemon"]),
     ("cli", &["cli"]),
-    ("main", &["main"]),
+    ("entry points", &["lib", "main", "testing"]),
 ];
 
 /// Returns the layer of a module or item, which is that of the closest listed module around it.

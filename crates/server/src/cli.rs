@@ -26,7 +26,7 @@ pub(crate) mod backup;
 pub(crate) mod client;
 mod cluster;
 mod command_context;
-mod config;
+pub(crate) mod config;
 mod data_args;
 pub(crate) mod data_command;
 mod encryption;
@@ -54,7 +54,7 @@ mod seen_namespaces;
 mod serve;
 mod service;
 pub(crate) mod session;
-mod sql_dump;
+pub(crate) mod sql_dump;
 mod time_arg;
 mod watch_loop;
 

@@ -1,108 +1,11 @@
-//! The `quorate` binary: parses the command line, then runs a node or a CLI command.
-//!
-//! Each module imports only from those listed after it. `tests/tidy/layers.rs` checks this.
-//!
-//! - [`cli`]: the commands, each with its arguments and its execution.
-//! - [`daemon`]: startup and shutdown of `quorate serve`.
-//! - [`api`]: the HTTP, gRPC and DNS servers.
-//! - [`domain`]: protocol-independent operations and their background tasks.
-//! - [`settings`]: the node's flags, environment variables and settings file.
-//! - [`auth`]: authentication and authorization.
-//! - [`audit`]: the hash-chained audit log.
-//! - [`platform`]: TLS, outbound HTTP, the clock and resource limits.
-//! - [`telemetry`]: logging and metrics.
-//! - [`codec`]: parsers and formatters.
+//! The `quorate` binary: selects the allocator and calls the library.
 
-mod api;
-mod audit;
-mod auth;
-mod cli;
-mod codec;
-mod daemon;
-mod domain;
-mod platform;
-mod settings;
-mod telemetry;
-
-use std::ffi::OsString;
-use std::io::{self, Write};
-use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitCode};
-
-use crate::cli::Invocation;
-use crate::daemon::startup::ExitReason;
-use crate::settings::Settings;
-use crate::settings::schema::default_value;
+use std::process::ExitCode;
 
 /// Pending long polls use less memory with jemalloc than with the system allocator.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    match cli::invocation() {
-        Invocation::Health(check) => check.run(),
-        Invocation::Session(task) => task.run(),
-        Invocation::Cluster(command) => command.run(),
-        Invocation::Kubernetes(command) => command.run(),
-        Invocation::Access(task) => task.run(),
-        Invocation::Data(task) => task.run(),
-        Invocation::Integration(task) => task.run(),
-        Invocation::Migrate(task) => task.run(),
-        Invocation::Files(task) => task.run(),
-        Invocation::Encryption(task) => task.run(),
-        Invocation::Complete(shell) => {
-            // Ignore write errors, because a closed pipe, as with `| head`, is not a failure.
-            drop(io::stdout().lock().write_all(&cli::completion(shell)));
-            ExitCode::SUCCESS
-        }
-        Invocation::Serve(raw_settings) => match Settings::from_raw(raw_settings) {
-            Ok(settings) => serve(settings),
-            Err(errors) => exit_with_error(&format!("invalid settings:\n{errors}")),
-        },
-    }
-}
-
-fn serve(settings: Settings) -> ExitCode {
-    if let Err(error) =
-        telemetry::logging::install(&settings.log, default_value("log"), settings.log_format)
-    {
-        return exit_with_error(&format!("{error:#}"));
-    }
-    let result = tokio::runtime::Builder::new_multi_thread()
-        .thread_name("edge")
-        .enable_all()
-        .build()
-        .map_err(anyhow::Error::from)
-        .and_then(|runtime| {
-            let result = runtime.block_on(daemon::startup::run(settings));
-            // `run` has awaited every task that matters, so leftover tasks must not delay the exit.
-            runtime.shutdown_background();
-            result
-        });
-    match result {
-        Ok(ExitReason::Signal) => ExitCode::SUCCESS,
-        Ok(ExitReason::Restart) => {
-            exit_with_error(&format!("cannot restart the node: {}; start it manually", reexec()))
-        }
-        Err(error) => {
-            tracing::error!(error = format!("{error:#}"), "exiting after a fatal error");
-            exit_with_error(&format!("{error:#}"))
-        }
-    }
-}
-
-/// Re-executes the binary with the same process ID, arguments and environment. Returns only on failure.
-fn reexec() -> io::Error {
-    let mut arguments = std::env::args_os();
-    let name = arguments.next().unwrap_or_else(|| OsString::from("quorate"));
-    match crate::platform::os::own_executable() {
-        Ok(program) => Command::new(program).arg0(name).args(arguments).exec(),
-        Err(error) => error,
-    }
-}
-
-fn exit_with_error(text: &str) -> ExitCode {
-    // Ignore a write error. The exit code reports the failure even if standard error is closed.
-    drop(writeln!(std::io::stderr().lock(), "quorate: {text}"));
-    ExitCode::FAILURE
+    quorate::run()
 }

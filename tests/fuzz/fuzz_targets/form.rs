@@ -4,8 +4,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[allow(dead_code, unfulfilled_lint_expectations, reason = "the server uses the rest")]
-#[path = "../../../crates/server/src/codec/form.rs"]
-mod form;
-
-fuzz_target!(|bytes: &[u8]| form::fuzz_form(bytes));
+fuzz_target!(|bytes: &[u8]| quorate::testing::fuzz::form(bytes));

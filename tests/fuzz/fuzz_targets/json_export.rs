@@ -4,8 +4,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[allow(dead_code, unfulfilled_lint_expectations, reason = "the server uses the rest")]
-#[path = "../../../crates/server/src/cli/config/import_formats/json.rs"]
-mod json;
-
-fuzz_target!(|bytes: &[u8]| json::fuzz(bytes));
+fuzz_target!(|bytes: &[u8]| quorate::testing::fuzz::json_export(bytes));

@@ -4,8 +4,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[allow(dead_code, unfulfilled_lint_expectations, reason = "the server uses the rest")]
-#[path = "../../../crates/server/src/codec/properties.rs"]
-mod properties;
-
-fuzz_target!(|bytes: &[u8]| properties::fuzz(bytes));
+fuzz_target!(|bytes: &[u8]| quorate::testing::fuzz::properties(bytes));

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate::testing::rollout::{RolloutProgress, RolloutState, RolloutStep, StepSelector};
 use quorate_core::command::{Cause, ChangeItem, ConfigMetadata, Presence, Publish, WriteSource};
 use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
@@ -14,9 +15,6 @@ use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
 use quorate_core::store::State;
 use quorate_core::time::{MonotonicTime, Revision};
 use tokio::time::Instant;
-
-use crate::machine::progress::{RolloutProgress, RolloutState};
-use crate::machine::step::{RolloutStep, StepSelector};
 
 /// The addresses of the simulated clients.
 pub(crate) const ADDRESSES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];

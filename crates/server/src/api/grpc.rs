@@ -18,7 +18,7 @@ mod driver;
 mod failover;
 mod fuzzy_watch;
 mod handler_context;
-mod http2;
+pub(crate) mod http2;
 mod lock;
 mod mcp;
 mod message_reader;

@@ -26,7 +26,7 @@ mod error_code;
 mod forwarded;
 mod health;
 pub(crate) mod mcp_registry;
-mod nacos;
+pub(crate) mod nacos;
 mod native;
 mod parse_errors;
 mod request_sender;

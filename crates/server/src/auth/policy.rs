@@ -13,7 +13,7 @@ use crate::codec::glob::matches;
 
 /// An action that a permission can grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Action {
+pub enum Action {
     Read,
     Write,
     /// Manage a namespace, for example by publishing its validation rules for configs.
@@ -75,7 +75,7 @@ impl Actions {
 
 /// The type of a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ResourceKind {
+pub enum ResourceKind {
     Config,
     Naming,
     Lock,
@@ -109,11 +109,11 @@ const AI_GROUP: &str = "DEFAULT_GROUP";
 
 /// The path of a key, which permission patterns are matched against.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ResourcePath<'a> {
-    pub(crate) namespace: &'a str,
-    pub(crate) group: &'a str,
-    pub(crate) kind: ResourceKind,
-    pub(crate) name: &'a str,
+pub struct ResourcePath<'a> {
+    pub namespace: &'a str,
+    pub group: &'a str,
+    pub kind: ResourceKind,
+    pub name: &'a str,
 }
 
 impl<'a> ResourcePath<'a> {
@@ -324,7 +324,7 @@ struct NamespaceGrants {
 
 /// The effective permissions of a caller.
 #[derive(Debug, Default)]
-pub(crate) struct PermissionSet {
+pub struct PermissionSet {
     is_admin: bool,
     namespaces: BTreeMap<Box<str>, NamespaceGrants>,
     /// Grants with a wildcard in the namespace.
@@ -345,7 +345,7 @@ impl PermissionSet {
     }
 
     /// Adds a permission. An invalid pattern grants nothing.
-    pub(crate) fn grant(&mut self, resource: &str, actions: &str) {
+    pub fn grant(&mut self, resource: &str, actions: &str) {
         if resource == "*" {
             self.grant("*:*:*", actions);
             if actions.contains(Action::Read.letter()) {
@@ -379,7 +379,7 @@ impl PermissionSet {
     }
 
     /// Returns whether an action is granted on a key.
-    pub(crate) fn allows(&self, action: Action, path: ResourcePath<'_>) -> bool {
+    pub fn allows(&self, action: Action, path: ResourcePath<'_>) -> bool {
         if self.is_admin {
             return true;
         }
@@ -489,7 +489,5 @@ impl PermissionSet {
     }
 }
 
-// The module path is explicit because the benchmarks include `policy.rs` with `#[path]`.
 #[cfg(test)]
-#[path = "policy/tests.rs"]
 mod tests;

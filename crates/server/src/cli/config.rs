@@ -9,7 +9,7 @@ mod directory;
 pub(super) mod edit;
 pub(super) mod gray;
 mod history;
-mod import_formats;
+pub(crate) mod import_formats;
 mod masked_diff;
 pub(super) mod metadata;
 pub(super) mod publishing;

@@ -5,7 +5,7 @@
 mod batch;
 mod file;
 mod merge;
-mod sql;
+pub(crate) mod sql;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -2,13 +2,9 @@
 //! metadata entry. The metadata is either `.meta.yml` (Nacos 1.x; lines with application names) or
 //! `.metadata.yml` (YAML). The HTTP import and the CLI share this reader.
 
-// The paths are explicit because the fuzz target includes this file.
-#[path = "archive/entries.rs"]
 mod entries;
 #[cfg(test)]
-#[path = "archive/tests.rs"]
 mod tests;
-#[path = "archive/yaml_scalar.rs"]
 mod yaml_scalar;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -406,8 +402,7 @@ fn append_metadata(item: &ArchiveItem, into: &mut String) {
 
 /// Entry point of the fuzz target `archive`. Reading any bytes as an archive or as metadata never
 /// panics and stays within the memory limit.
-#[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
-pub(crate) fn fuzz(bytes: &[u8]) {
+pub fn fuzz(bytes: &[u8]) {
     const LIMIT: usize = 1 << 20;
     let mut reserved_bytes = 0;
     let mut reserve = |more: usize| {

@@ -1,8 +1,7 @@
 //! Parses query strings, URL-encoded forms and multipart forms into ordered name-value pairs.
 //!
 //! Decoding is strict: a name or a requested value that is not percent-encoded UTF-8 is rejected.
-//! Values are decoded on demand, into an allocation of exactly their size. The file has no
-//! dependencies on this crate, so that the fuzz targets can include it.
+//! Values are decoded on demand, into an allocation of exactly their size.
 
 use std::borrow::Cow;
 
@@ -301,8 +300,7 @@ pub(crate) fn encode(text: &str, into: &mut String) {
 
 /// Entry point of the fuzz target `form`. Checks that parsing terminates and that values
 /// round-trip.
-#[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
-pub(crate) fn fuzz_form(bytes: &[u8]) {
+pub fn fuzz_form(bytes: &[u8]) {
     let (boundary, body) = split_once(bytes, b"\n").unwrap_or((b"x", bytes));
     let boundary = std::str::from_utf8(boundary).unwrap_or("x");
     for form in [Form::UrlEncoded(body), Form::Multipart { boundary, body }] {

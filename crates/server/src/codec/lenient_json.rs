@@ -266,9 +266,8 @@ fn as_text(json: &[u8]) -> Result<Option<Cow<'_, str>>, JsonError> {
     }
 }
 
-/// Entry point of the fuzz target `fields`. Checks that parsing terminates without a panic.
-#[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
-pub(crate) fn fuzz(bytes: &[u8]) {
+/// Entry point of the fuzz target `lenient_json`. Checks that parsing terminates without a panic.
+pub fn fuzz(bytes: &[u8]) {
     let Ok(fields) = JsonFields::parse(&Bytes::copy_from_slice(bytes)) else { return };
     for (name, _) in fields.all().take(8) {
         let name = String::from_utf8_lossy(name);

@@ -1,7 +1,4 @@
 //! Parser for Java properties files, with the rules of `java.util.Properties.load`.
-//!
-//! This file uses nothing else in the crate, so that the fuzz target and the comparison with Java
-//! (`tests/interop/java_properties.rs`) can include it.
 
 use thiserror::Error;
 
@@ -10,11 +7,11 @@ const WHITESPACE: [char; 3] = [' ', '\t', '\u{c}'];
 
 /// One key and its value, with escape sequences resolved.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Property {
+pub struct Property {
     /// The line on which the key starts, counted from 1.
     pub(crate) line: usize,
-    pub(crate) key: String,
-    pub(crate) value: String,
+    pub key: String,
+    pub value: String,
     /// Whether the source is a single `key=value` line without a backslash, which means the same in
     /// other line-based formats.
     pub(crate) is_plain: bool,
@@ -24,7 +21,7 @@ pub(crate) struct Property {
 
 /// An escape sequence that does not produce valid text.
 #[derive(Debug, Error, PartialEq, Eq)]
-pub(crate) enum PropertiesError {
+pub enum PropertiesError {
     #[error(
         "line {0}: \\u must be followed by four hexadecimal digits; write \\\\ for a literal backslash"
     )]
@@ -35,7 +32,7 @@ pub(crate) enum PropertiesError {
 }
 
 /// Returns the properties in file order, including repeated keys.
-pub(crate) fn parse(text: &str) -> impl Iterator<Item = Result<Property, PropertiesError>> {
+pub fn parse(text: &str) -> impl Iterator<Item = Result<Property, PropertiesError>> {
     let lines =
         text.split('\n').flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'));
     let mut lines = (1..).zip(lines);
@@ -123,8 +120,7 @@ fn unescape(text: &str, line: usize) -> Result<String, PropertiesError> {
 
 /// Entry point of the fuzz target `properties`. Parsing never panics, and a property that is written
 /// back with `\u` escapes parses to the same key and value.
-#[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
-pub(crate) fn fuzz(bytes: &[u8]) {
+pub fn fuzz(bytes: &[u8]) {
     let escape = |text: &str| -> String {
         text.encode_utf16().map(|unit| format!("\\u{unit:04x}")).collect()
     };

@@ -4,24 +4,15 @@
 //! A malformed request resets its stream, and a framing error closes the connection. The memory and
 //! work that a client can cause are bounded. `tests/h2spec/run` checks conformance.
 
-// The modules below have `#[path]` attributes because tests/fuzz also compiles this file.
-#[path = "http2/frame.rs"]
 mod frame;
-#[path = "http2/header_block.rs"]
 mod header_block;
-#[path = "http2/hpack.rs"]
 mod hpack;
-#[cfg(test)]
-#[path = "http2/hpack_comparison.rs"]
-mod hpack_comparison;
-#[path = "http2/huffman.rs"]
+#[cfg(any(test, fuzzing))]
+pub(crate) mod hpack_comparison;
 mod huffman;
-#[path = "http2/message.rs"]
 mod message;
-#[path = "http2/send.rs"]
 mod send;
 #[cfg(test)]
-#[path = "http2/tests.rs"]
 mod tests;
 
 use bytes::{BufMut as _, BytesMut};
@@ -431,8 +422,7 @@ fn add(send_window: &mut i64, increment: i64) -> Result<(), ErrorCode> {
 
 /// Entry point of the `http2` fuzz target. Checks that no input causes a panic and that the output
 /// stays bounded.
-#[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
-pub(crate) fn fuzz(bytes: &[u8]) {
+pub fn fuzz(bytes: &[u8]) {
     let (mut http2, mut input) = (Http2::new(), bytes);
     http2.preface = b"";
     while let Ok(Some(event)) = http2.receive(&mut input) {

@@ -12,7 +12,7 @@ pub(super) mod admin;
 pub(super) mod agent;
 pub(super) mod ai_request;
 pub(super) mod cluster_nodes;
-pub(super) mod config;
+pub(crate) mod config;
 pub(super) mod envelope;
 pub(super) mod legacy_raft;
 pub(super) mod login;

@@ -1,7 +1,7 @@
 //! Reads a file that another system exported: a Nacos ZIP archive, the keys and values of Apollo,
 //! Consul or etcd, or a Java properties file.
 
-mod json;
+pub(crate) mod json;
 #[cfg(test)]
 mod tests;
 

@@ -5,38 +5,21 @@
 //!
 //! The lexer is our own because `sqlparser` decodes `\a` and `\f` differently from MySQL, requires
 //! the whole input to be UTF-8, and cannot follow `DELIMITER` or a change of the escaping mode.
-//!
-//! The fuzz target includes this file by path. It must not import from the rest of the crate, and
-//! its submodules need explicit paths.
 
-#[path = "sql/catalog.rs"]
 mod catalog;
-#[path = "sql/definition.rs"]
 mod definition;
-#[path = "sql/dialect.rs"]
 mod dialect;
-#[path = "sql/error.rs"]
 mod error;
-#[path = "sql/expression.rs"]
 mod expression;
-#[path = "sql/lexer.rs"]
 mod lexer;
-#[path = "sql/literal.rs"]
 mod literal;
-#[path = "sql/modification.rs"]
 mod modification;
-#[path = "sql/schema.rs"]
 pub(super) mod schema;
-#[path = "sql/session.rs"]
 mod session;
-#[path = "sql/statement.rs"]
 mod statement;
-#[path = "sql/table.rs"]
 mod table;
 #[cfg(test)]
-#[path = "sql/tests.rs"]
 mod tests;
-#[path = "sql/value.rs"]
 mod value;
 
 use std::collections::BTreeSet;
@@ -114,8 +97,7 @@ fn missing_footer(script: &[u8]) -> Option<&'static str> {
     (!lines().rev().any(|line| line.starts_with(footer.as_bytes()))).then_some(footer)
 }
 
-/// Entry point of the fuzz target `dump`: no input may cause a panic.
-#[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
-pub(crate) fn fuzz(bytes: &[u8]) {
+/// Entry point of the fuzz target `sql_dump`: no input may cause a panic.
+pub fn fuzz(bytes: &[u8]) {
     drop(read(bytes));
 }

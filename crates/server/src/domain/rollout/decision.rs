@@ -15,36 +15,36 @@ pub(crate) const MAX_ACTIVE: usize = 20;
 
 /// The conditions outside a rollout on which the decisions depend.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Situation {
+pub struct Situation {
     /// The cluster's date, in Unix milliseconds.
-    pub(crate) date: u64,
-    pub(crate) now: MonotonicTime,
-    pub(crate) cluster: u64,
+    pub date: u64,
+    pub now: MonotonicTime,
+    pub cluster: u64,
     /// Whether a freeze applies to one of the rollout's keys.
-    pub(crate) is_frozen: bool,
-    pub(crate) timing: RolloutTiming,
+    pub is_frozen: bool,
+    pub timing: RolloutTiming,
 }
 
 /// The conditions under which a pending rollout starts.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct StartConditions {
-    pub(crate) not_before: Option<u64>,
-    pub(crate) not_after: u64,
-    pub(crate) is_approved: bool,
-    pub(crate) is_staged: bool,
+pub struct StartConditions {
+    pub not_before: Option<u64>,
+    pub not_after: u64,
+    pub is_approved: bool,
+    pub is_staged: bool,
     /// The number of running and paused rollouts.
-    pub(crate) active: usize,
+    pub active: usize,
 }
 
 /// The reason a pending rollout has not started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum WaitReason {
+pub enum WaitReason {
     Restored,
     Approvals,
     Schedule,
     Freeze,
-    /// The cluster has [`MAX_ACTIVE`] active rollouts.
+    /// The cluster has `MAX_ACTIVE` active rollouts.
     Capacity,
     /// The external gates have not passed yet.
     Gates,
@@ -54,7 +54,7 @@ pub(crate) enum WaitReason {
 
 /// The decision for a pending rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum StartDecision {
+pub enum StartDecision {
     Wait(WaitReason),
     Expire,
     /// Check the rollout for conflicts and start it.
@@ -62,7 +62,7 @@ pub(crate) enum StartDecision {
 }
 
 /// Decides whether a pending rollout starts.
-pub(crate) fn decide_start(
+pub fn decide_start(
     progress: &RolloutProgress,
     conditions: &StartConditions,
     situation: &Situation,
@@ -87,7 +87,7 @@ pub(crate) fn decide_start(
 
 /// The worst result of a rollout's gates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SampleVerdict {
+pub enum SampleVerdict {
     Pass,
     Unknown,
     Fail,
@@ -95,17 +95,17 @@ pub(crate) enum SampleVerdict {
 
 /// The gate results of one sample.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct SampleSummary {
-    pub(crate) verdict: SampleVerdict,
+pub struct SampleSummary {
+    pub verdict: SampleVerdict,
     /// Whether the cohort has the new content.
-    pub(crate) is_delivered: bool,
+    pub is_delivered: bool,
     /// Whether any client listens to the rollout's keys.
-    pub(crate) has_listeners: bool,
+    pub has_listeners: bool,
 }
 
 /// The samples that this leader has taken of a rollout's current attempt. It is not replicated.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct SampleHistory {
+pub struct SampleHistory {
     attempt: u64,
     latest: Option<SampleSummary>,
     /// The number of consecutive passing samples.
@@ -116,7 +116,7 @@ pub(crate) struct SampleHistory {
 }
 
 impl SampleHistory {
-    pub(crate) fn record(
+    pub fn record(
         &mut self,
         progress: &RolloutProgress,
         sample: SampleSummary,
@@ -135,7 +135,7 @@ impl SampleHistory {
 
 /// The decision for a running or paused rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum StepDecision {
+pub enum StepDecision {
     Wait,
     /// Select clients for a step that began without any.
     Reselect,
@@ -149,7 +149,7 @@ pub(crate) enum StepDecision {
 }
 
 /// Decides the next transition of a running or paused rollout.
-pub(crate) fn decide_step(
+pub fn decide_step(
     progress: &RolloutProgress,
     steps: &[RolloutStep],
     on_unknown: OnUnknown,

@@ -11,12 +11,12 @@ use super::step::{RolloutStep, cohort_rule};
 
 /// The content that a rollout ships, and its steps.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Shipment<'a> {
-    pub(crate) id: u64,
-    pub(crate) steps: &'a [RolloutStep],
-    pub(crate) keys: &'a [GroupKey],
-    /// The changes. They may be omitted unless [`needs_contents`] is true.
-    pub(crate) items: &'a [ChangeItem],
+pub struct Shipment<'a> {
+    pub id: u64,
+    pub steps: &'a [RolloutStep],
+    pub keys: &'a [GroupKey],
+    /// The changes. They may be omitted unless `needs_contents` is true.
+    pub items: &'a [ChangeItem],
 }
 
 /// Returns whether a transition publishes the rollout's contents, to a cohort or to all clients.
@@ -30,11 +30,7 @@ impl Shipment<'_> {
     /// Returns the transaction for a transition, without preconditions and without the rollout's
     /// record. The formal content changes only on completion, so a rollback just removes the gray
     /// releases.
-    pub(crate) fn transaction(
-        &self,
-        before: &RolloutProgress,
-        after: &RolloutProgress,
-    ) -> Transaction {
+    pub fn transaction(&self, before: &RolloutProgress, after: &RolloutProgress) -> Transaction {
         let rule = |progress: &RolloutProgress| {
             let rule = cohort_rule(self.id, self.steps, progress.step, progress.cohort.threshold);
             GrayRule::Rollout(Box::new(rule))

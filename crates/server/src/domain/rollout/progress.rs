@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The state of a rollout.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum RolloutState {
+pub enum RolloutState {
     /// Waiting for approvals, its scheduled time or the end of a freeze.
     #[default]
     Pending,
@@ -54,12 +54,12 @@ impl RolloutState {
     }
 
     /// Returns whether a cohort receives the rollout's content, and its keys are locked.
-    pub(crate) const fn is_active(self) -> bool {
+    pub const fn is_active(self) -> bool {
         matches!(self, Self::Running | Self::Paused)
     }
 
     /// Returns whether the state is terminal.
-    pub(crate) const fn has_ended(self) -> bool {
+    pub const fn has_ended(self) -> bool {
         !matches!(self, Self::Pending | Self::Running | Self::Paused)
     }
 }
@@ -73,7 +73,7 @@ impl fmt::Display for RolloutState {
 /// The reason a rollout is paused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum PauseReason {
+pub enum PauseReason {
     User,
     ManualStep,
     /// The only pause that ends by itself.
@@ -85,16 +85,16 @@ pub(crate) enum PauseReason {
 
 /// The result of selecting a step's clients.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct CohortSelection {
+pub struct CohortSelection {
     /// The highest bucket in the cohort.
-    pub(crate) threshold: Option<u64>,
+    pub threshold: Option<u64>,
     /// The number of client addresses in the cohort at the time of the selection.
-    pub(crate) clients: usize,
+    pub clients: usize,
 }
 
 /// A change of a rollout's progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Transition {
+pub enum Transition {
     /// Enters the first or the next step.
     Step(CohortSelection),
     /// Selects clients for a step that began without any.
@@ -113,26 +113,26 @@ pub(crate) enum Transition {
 /// The part of a rollout that transitions change.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct RolloutProgress {
-    pub(crate) state: RolloutState,
+pub struct RolloutProgress {
+    pub state: RolloutState,
     /// The ID of the cluster that may advance the rollout. A restored cluster has a new ID.
-    pub(crate) cluster: u64,
+    pub cluster: u64,
     /// The current step, starting at 1, or 0 before the start.
-    pub(crate) step: usize,
-    pub(crate) cohort: CohortSelection,
+    pub step: usize,
+    pub cohort: CohortSelection,
     /// The start of the bake time, in monotonic cluster time.
-    pub(crate) baking_since: Option<u64>,
-    pub(crate) pause: Option<PauseReason>,
+    pub baking_since: Option<u64>,
+    pub pause: Option<PauseReason>,
     /// The last manual step that a person has resumed.
-    pub(crate) confirmed_step: usize,
+    pub confirmed_step: usize,
     /// Increases with each transition after which earlier samples no longer count.
-    pub(crate) attempt: u64,
+    pub attempt: u64,
 }
 
 impl RolloutProgress {
     /// Returns the progress after a transition, or `None` if the state does not allow it. `steps`
     /// is the number of steps in the strategy.
-    pub(crate) fn after(self, transition: Transition, steps: usize) -> Option<Self> {
+    pub fn after(self, transition: Transition, steps: usize) -> Option<Self> {
         let is_pending = self.state == RolloutState::Pending;
         let is_running = self.state == RolloutState::Running;
         let restarted = Self {

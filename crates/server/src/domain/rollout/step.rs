@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The clients that a step adds to the cohort.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum StepSelector {
+pub enum StepSelector {
     /// The clients at these IP addresses.
     Addresses(Vec<String>),
     /// The gRPC clients whose connection labels match.
@@ -21,19 +21,19 @@ pub(crate) enum StepSelector {
 /// One step of a staged rollout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct RolloutStep {
+pub struct RolloutStep {
     #[serde(flatten)]
-    pub(crate) selector: StepSelector,
+    pub selector: StepSelector,
     /// The minimum time between the delivery to the cohort and the end of the step.
-    pub(crate) bake_ms: u64,
+    pub bake_ms: u64,
     /// Whether the rollout pauses on entering the step, until a person resumes it.
-    pub(crate) manual: bool,
+    pub manual: bool,
 }
 
 /// The action to take when gates cannot decide for too long.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum OnUnknown {
+pub enum OnUnknown {
     #[default]
     Pause,
     Rollback,
@@ -45,7 +45,7 @@ impl StepSelector {
     ///
     /// The threshold is a rank among the actual clients, so 10% of 5 clients is exactly one. A
     /// fixed tenth of the hash range would usually select none.
-    pub(crate) fn threshold<'a>(
+    pub fn threshold<'a>(
         &self,
         id: u64,
         previous: Option<u64>,

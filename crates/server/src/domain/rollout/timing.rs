@@ -12,9 +12,9 @@ pub(crate) const PASSING_SAMPLES: u32 = 6;
 
 /// The timing of rollouts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct RolloutTiming {
+pub struct RolloutTiming {
     /// The time between two samples of a rollout's clients.
-    pub(crate) interval: Duration,
+    pub interval: Duration,
 }
 
 impl RolloutTiming {

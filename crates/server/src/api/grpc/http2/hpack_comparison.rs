@@ -9,7 +9,7 @@ type Fields = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// Decodes the header blocks of one connection with both decoders, and panics unless they return
 /// the same fields and reject the same block. Returns the number of accepted blocks.
-pub(super) fn compare(blocks: &[Vec<u8>]) -> usize {
+pub(crate) fn compare(blocks: &[Vec<u8>]) -> usize {
     let (mut ours, mut reference) = (Decoder::new(), loona_hpack::Decoder::new());
     reference.set_max_allowed_table_size(4096);
     let accepted = blocks.iter().take_while(|block| {

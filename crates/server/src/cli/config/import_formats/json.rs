@@ -1,6 +1,4 @@
 //! Parser for the JSON exports of Apollo, Consul and etcd. The caller decodes Base64.
-//!
-//! This file uses nothing else in the crate, so that the fuzz target can include it.
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -89,8 +87,7 @@ pub(crate) fn parse(
 
 /// Entry point of the fuzz target `json_export`. Parsing never panics, and specifying the detected
 /// format gives the same entries.
-#[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
-pub(crate) fn fuzz(bytes: &[u8]) {
+pub fn fuzz(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     if let Ok((store, entries)) = parse(&text, None) {
         let again = parse(&text, Some(store));

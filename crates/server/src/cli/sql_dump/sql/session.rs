@@ -1,6 +1,5 @@
 //! Executes a script statement by statement, as a database client and server would.
 
-#[path = "settings.rs"]
 mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -373,8 +373,7 @@ impl Flattener<'_> {
 
 /// Entry point of the fuzz target `masked_view`. Masking never panics, and a password stays hidden
 /// whatever follows it in the content.
-#[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
-pub(crate) fn fuzz(bytes: &[u8]) {
+pub fn fuzz(bytes: &[u8]) {
     const SECRET: &str = "Zq7xKw93";
     let Some(rules) = SecretRules::built_in() else { return };
     let input = String::from_utf8_lossy(bytes);

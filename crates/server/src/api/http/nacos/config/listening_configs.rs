@@ -1,8 +1,7 @@
 //! The long poll wire format: parses `Listening-Configs` into lines of fields, and encodes changed
 //! keys.
 //!
-//! This module handles syntax only; `v1/listen.rs` interprets the fields. It depends only on
-//! `codec::form`, so that the fuzz targets can include it.
+//! This module handles syntax only; `v1/listen.rs` interprets the fields.
 
 use std::borrow::Cow;
 
@@ -110,8 +109,7 @@ pub(crate) fn write_changed(data_id: &str, group: &str, tenant: Option<&str>, in
 
 /// Entry point of the `listening_configs` fuzz target. Checks that decoding terminates on any input
 /// and that accepted lines round-trip.
-#[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
-pub(crate) fn fuzz_listening_configs(bytes: &[u8]) {
+pub fn fuzz_listening_configs(bytes: &[u8]) {
     let Ok(parameter) = std::str::from_utf8(bytes) else { return };
     let Ok(text) = decode_again(parameter) else { return };
     let checked: Result<Vec<_>, _> = checked_lines(&text).collect();

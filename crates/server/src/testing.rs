@@ -1,0 +1,46 @@
+//! The internals that this repository's tests, benchmarks and fuzz targets call. They can change in
+//! any release.
+
+/// One entry point for each of the server's targets in `tests/fuzz`.
+pub mod fuzz {
+    pub use crate::api::grpc::http2::fuzz as http2;
+    pub use crate::api::http::nacos::config::listening_configs::fuzz_listening_configs as listening_configs;
+    pub use crate::cli::config::import_formats::json::fuzz as json_export;
+    pub use crate::cli::sql_dump::sql::fuzz as sql_dump;
+    pub use crate::codec::archive::fuzz as archive;
+    pub use crate::codec::form::fuzz_form as form;
+    pub use crate::codec::lenient_json::fuzz as lenient_json;
+    pub use crate::codec::properties::fuzz as properties;
+    pub use crate::domain::config::masking::view::fuzz as masked_view;
+
+    /// Compares the HPACK decoder with an independent one on the header blocks of one connection.
+    #[cfg(any(test, fuzzing))]
+    pub fn hpack(blocks: &[&[u8]]) {
+        let blocks: Vec<_> = blocks.iter().map(|block| block.to_vec()).collect();
+        crate::api::grpc::http2::hpack_comparison::compare(&blocks);
+    }
+}
+
+/// Permission matching, for the benchmarks.
+pub mod permissions {
+    pub use crate::auth::policy::{Action, PermissionSet, ResourceKind, ResourcePath};
+}
+
+/// The properties parser, for the comparison with Java.
+pub mod properties {
+    pub use crate::codec::properties::{PropertiesError, Property, parse};
+}
+
+/// The rollout state machine, for the simulation.
+pub mod rollout {
+    pub use crate::domain::rollout::decision::{
+        SampleHistory, SampleSummary, SampleVerdict, Situation, StartConditions, StartDecision,
+        StepDecision, WaitReason, decide_start, decide_step,
+    };
+    pub use crate::domain::rollout::effects::Shipment;
+    pub use crate::domain::rollout::progress::{
+        CohortSelection, PauseReason, RolloutProgress, RolloutState, Transition,
+    };
+    pub use crate::domain::rollout::step::{OnUnknown, RolloutStep, StepSelector};
+    pub use crate::domain::rollout::timing::RolloutTiming;
+}

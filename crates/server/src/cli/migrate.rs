@@ -5,8 +5,10 @@
 //! config, beta release, persistent instance or namespace. Both commands maintain the [`baseline`],
 //! the state of each item when the two clusters last agreed.
 
+pub(super) mod access_tables;
 pub(super) mod args;
 mod baseline;
+pub(super) mod command;
 mod copy;
 mod database_inventory;
 mod ephemeral_instances;
@@ -23,8 +25,7 @@ mod sync_decision;
 mod sync_pass;
 mod verify;
 
-use std::path::PathBuf;
-use std::process::ExitCode;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 
@@ -34,9 +35,8 @@ use self::inventory::Inventory;
 use self::report::CopyReport;
 use self::source_and_target::PerSide;
 use self::verify::Verification;
-use super::access::import::{NacosUser, credentials};
-use super::client::{ApiClient, ConnectOptions};
-use super::exit_code::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code};
+use super::client::{ApiClient, UserPassword};
+use super::exit_code::CommandOutput;
 use super::nacos_client::{NAMESPACES, NacosApiError, NacosClient};
 use super::output::print_error;
 use super::resource_name::ResourceName;
@@ -51,17 +51,6 @@ pub(crate) use self::sync_decision::SyncConflictPolicy;
 /// Maximum number of concurrent requests to one cluster.
 const CONCURRENCY: usize = 16;
 
-/// The source of the migration.
-#[derive(Debug, Clone)]
-pub(crate) enum MigrationSource {
-    Server {
-        url: String,
-        login: Option<NacosUser>,
-    },
-    /// Dump files of the Nacos database, or directories of them.
-    Tables(Vec<PathBuf>),
-}
-
 /// A subcommand of `quorate migrate`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum MigrationStep {
@@ -72,12 +61,10 @@ pub(crate) enum MigrationStep {
     Finish { is_forced: bool },
 }
 
-/// A parsed `quorate migrate` command.
+/// One step of a migration, and its options.
 #[derive(Debug)]
-pub(crate) struct MigrateTask {
-    pub(crate) connect_options: ConnectOptions,
+pub(crate) struct Migration {
     pub(crate) is_json: bool,
-    pub(crate) source: MigrationSource,
     pub(crate) selection: MigrationScope,
     /// Overwrite items that differ in Quorate.
     pub(crate) replaces: bool,
@@ -102,27 +89,16 @@ fn reserved_note(name: &ResourceName) -> Option<String> {
     })
 }
 
-impl MigrateTask {
-    /// Runs the command and prints its result. The exit code is 0 for success and 1 for a failure or a
-    /// difference. `verify` exits with 2 if it cannot compare the clusters.
-    pub(crate) fn run(self) -> ExitCode {
-        let error_code = if matches!(self.step, MigrationStep::Verify) {
-            EXIT_COMPARISON_ERROR
-        } else {
-            EXIT_FAILURE
-        };
-        run_command_with_code(self.perform(), error_code)
-    }
-
-    async fn perform(&self) -> Result<CommandOutput> {
-        let admin = ApiClient::open(&self.connect_options)?;
-        let (url, login) = match self.source.clone() {
-            MigrationSource::Server { url, login } => (url, login),
-            MigrationSource::Tables(paths) => return self.migrate_tables(&admin, &paths).await,
-        };
-        let login = credentials(login)?;
-        let ca_file = self.connect_options.ca_file.as_deref();
-        let mut nacos = NacosClient::open(&url, ca_file, login, NAMESPACES).await?;
+impl Migration {
+    /// Runs the step with the Nacos cluster at `url` as the source.
+    pub(crate) async fn migrate_server(
+        &self,
+        admin: &ApiClient,
+        url: &str,
+        ca_file: Option<&Path>,
+        login: Option<UserPassword>,
+    ) -> Result<CommandOutput> {
+        let mut nacos = NacosClient::open(url, ca_file, login, NAMESPACES).await?;
         let mut quorate = NacosClient::open_quorate(admin.duplicate()).await?;
         let id = nacos.cluster_id().await;
         if id.is_some() && id == quorate.cluster_id().await {
@@ -134,9 +110,9 @@ impl MigrateTask {
         }
         let (servers, selection) = (PerSide { nacos: &nacos, quorate: &quorate }, &self.selection);
         match self.step {
-            MigrationStep::Plan | MigrationStep::Copy => self.copy_server(servers, &admin).await,
+            MigrationStep::Plan | MigrationStep::Copy => self.copy_server(servers, admin).await,
             MigrationStep::Follow(options) => {
-                follow::follow(servers, &url, selection, options).await
+                follow::follow(servers, url, selection, options).await
             }
             MigrationStep::Verify => {
                 let baseline = readable_baseline(&quorate).await?.unwrap_or_default();
@@ -182,7 +158,12 @@ impl MigrateTask {
         Ok(self.output(&copier.copy(&source).await?))
     }
 
-    async fn migrate_tables(&self, admin: &ApiClient, paths: &[PathBuf]) -> Result<CommandOutput> {
+    /// Runs the step with database dumps as the source.
+    pub(crate) async fn migrate_tables(
+        &self,
+        admin: &ApiClient,
+        paths: &[PathBuf],
+    ) -> Result<CommandOutput> {
         let mut source = Inventory::from_tables(sql_dump::all(paths)?, &self.selection);
         let quorate = NacosClient::open_quorate(admin.duplicate()).await?;
         let baseline = readable_baseline(&quorate).await?.unwrap_or_default();

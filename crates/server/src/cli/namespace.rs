@@ -8,10 +8,10 @@ use serde_json::Value;
 
 use self::args::NamespaceTask;
 use super::command_context::CommandContext;
-use super::namespace_check::{self, NamespaceRow};
+use super::namespace_check;
 use super::output::{plain_text, row, table};
 use super::resource_name::DEFAULT_NAMESPACE;
-use super::response::{DataEnvelope, Received, parse_response};
+use super::response::{DataEnvelope, NamespaceRow, Received, parse_response};
 use crate::api::native_types::config::ConfigSummary;
 use crate::codec::form::encoded;
 

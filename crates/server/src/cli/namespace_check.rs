@@ -6,29 +6,12 @@
 
 use std::cell::RefCell;
 
-use serde::Deserialize;
-
 use super::command_context::CommandContext;
-use super::lenient_serde::or_default;
 use super::output::print_error;
-use super::response::DataEnvelope;
+use super::response::{DataEnvelope, NamespaceRow};
 use super::seen_namespaces::{SEEN_NAMESPACES, note};
 use crate::api::params;
 use crate::codec::form::encoded;
-
-/// A row of the namespace list.
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(super) struct NamespaceRow {
-    #[serde(rename = "namespace", deserialize_with = "or_default")]
-    pub(super) id: String,
-    #[serde(rename = "namespaceShowName", deserialize_with = "or_default")]
-    pub(super) display_name: String,
-    #[serde(rename = "namespaceDesc", deserialize_with = "or_default")]
-    pub(super) description: Option<String>,
-    #[serde(deserialize_with = "or_default")]
-    pub(super) config_count: Option<u64>,
-}
 
 /// Runs `command`, then warns about each namespace that it used and that has not been created.
 pub(super) async fn scope<T>(ctx: &CommandContext, command: impl Future<Output = T>) -> T {

@@ -89,6 +89,20 @@ pub(super) struct DataEnvelope<T> {
     pub(super) data: T,
 }
 
+/// A row of the namespace list.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct NamespaceRow {
+    #[serde(rename = "namespace", deserialize_with = "or_default")]
+    pub(super) id: String,
+    #[serde(rename = "namespaceShowName", deserialize_with = "or_default")]
+    pub(super) display_name: String,
+    #[serde(rename = "namespaceDesc", deserialize_with = "or_default")]
+    pub(super) description: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    pub(super) config_count: Option<u64>,
+}
+
 /// The fields in which Quorate, Nacos and Spring report an error.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

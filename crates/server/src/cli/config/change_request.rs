@@ -1,16 +1,23 @@
 //! The changes that the CLI sends to `POST /quorate/v1/changes`.
 
+use quorate_core::content::Md5;
 use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
 use serde::{Deserialize, Serialize};
 
 use super::current::CurrentConfig;
 use super::metadata::{FileMetadata, content_type_for};
-use crate::api::native_types::config::ConfigName;
+use crate::api::native_types::config::{ConfigName, ConfigSummary};
 use crate::cli::lenient_serde::or_default;
 use crate::cli::output::plain_text;
 use crate::cli::resource_name::ResourceName;
 
 pub(in crate::cli) const CHANGES_PATH: &str = "/quorate/v1/changes";
+
+/// Maximum number of changes in one atomic write.
+pub(super) const MAX_CHANGES: usize = 1000;
+
+/// Maximum content bytes in a batch of several changes. Well below the server's request size limit.
+const MAX_BATCH_BYTES: usize = 16 << 20;
 
 /// The request body. The server rejects unknown fields, so unused ones are omitted.
 #[derive(Default, Serialize)]
@@ -144,6 +151,40 @@ pub(in crate::cli) fn is_up_to_date(
         && fields.all(|((_, new), (_, old))| new.is_none_or(|new| new == old.unwrap_or_default()))
 }
 
+/// Splits changes into batches that each fit in one request. If `is_atomic` is set, all changes
+/// stay in one batch.
+pub(in crate::cli) fn split_batches(
+    changes: &[ConfigChange],
+    is_atomic: bool,
+) -> Vec<&[ConfigChange]> {
+    let mut batches = Vec::new();
+    let (mut start, mut bytes) = (0, 0);
+    for (at, change) in changes.iter().enumerate() {
+        let size = change.as_publish().map_or(0, |publish| publish.content.len());
+        if !is_atomic && at > start && (at - start == MAX_CHANGES || bytes + size > MAX_BATCH_BYTES)
+        {
+            batches.extend(changes.get(start..at));
+            (start, bytes) = (at, 0);
+        }
+        bytes += size;
+    }
+    batches.extend(changes.get(start..).filter(|rest| !rest.is_empty()));
+    batches
+}
+
+/// Returns whether a row of the configuration list proves that a publish would change nothing. Rows
+/// omit some metadata, so `false` means only that the full configuration must be compared.
+pub(in crate::cli) fn row_matches(
+    row: &ConfigSummary,
+    content: &str,
+    metadata: &FileMetadata,
+) -> bool {
+    let listed = FileMetadata::from_summary(row);
+    let mut fields = metadata.fields().into_iter().zip(listed.fields());
+    row.md5 == Some(Md5::compute(content.as_bytes()).to_string())
+        && fields.all(|((_, new), (_, listed))| new.is_none() || new == listed)
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -167,5 +208,26 @@ mod tests {
         assert!(!is_up_to_date("a: 1", &metadata, &current));
         let new = publish(&name, "a: 2", &FileMetadata::default(), &CurrentConfig::default());
         assert_eq!((new.content_type(), new.only), ("yaml", Some("new")));
+    }
+
+    #[test]
+    fn split_batches_respects_count_and_size_limits() {
+        let changes = |sizes: &[usize]| -> Vec<ConfigChange> {
+            let name = ResourceName::new("public", "G", "a");
+            let change = |size: &usize| {
+                ConfigPublish::new(&name, "x".repeat(*size), FileMetadata::default(), None).into()
+            };
+            sizes.iter().map(change).collect()
+        };
+        let lengths = |sizes: &[usize], is_atomic| {
+            split_batches(&changes(sizes), is_atomic)
+                .iter()
+                .map(|part| part.len())
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(lengths(&[1; 2500], false), [1000, 1000, 500]);
+        assert_eq!(lengths(&[MAX_BATCH_BYTES, 1, MAX_BATCH_BYTES - 1, 1], false), [1, 2, 1]);
+        assert_eq!(lengths(&[MAX_BATCH_BYTES, 1], true), [2]);
+        assert!(lengths(&[], false).is_empty());
     }
 }

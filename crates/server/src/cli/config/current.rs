@@ -3,7 +3,6 @@
 use quorate_core::content::Md5;
 use serde::Deserialize;
 
-use super::masked_diff::LocalSide;
 use super::metadata::{FileMetadata, content_type_for};
 use crate::cli::lenient_serde::or_default;
 use crate::cli::resource_name::ResourceName;
@@ -48,16 +47,6 @@ impl CurrentConfig {
     /// Returns the content, or `None` if the configuration does not exist.
     pub(in crate::cli) fn content(&self) -> Option<&str> {
         self.content.as_deref()
-    }
-
-    /// Returns this version as one side of a diff.
-    pub(super) fn side<'a>(&'a self, name: &'a ResourceName, label: &'a str) -> LocalSide<'a> {
-        LocalSide {
-            name,
-            label,
-            content: self.content(),
-            content_type: self.content_type.as_deref(),
-        }
     }
 
     fn content_md5(&self) -> Option<String> {

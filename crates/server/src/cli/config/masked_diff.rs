@@ -9,6 +9,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use quorate_core::content::ContentType;
 
+use super::current::CurrentConfig;
 use super::diff::{DiffSide, unified_diff};
 use crate::api::native_types::config::{ConfigView, MaskingInfo};
 use crate::cli::command_context::CommandContext;
@@ -29,6 +30,18 @@ pub(super) struct LocalSide<'a> {
     /// `None` if the configuration does not exist.
     pub(super) content: Option<&'a str>,
     pub(super) content_type: Option<&'a str>,
+}
+
+impl CurrentConfig {
+    /// Returns this version as one side of a diff.
+    pub(super) fn side<'a>(&'a self, name: &'a ResourceName, label: &'a str) -> LocalSide<'a> {
+        LocalSide {
+            name,
+            label,
+            content: self.content(),
+            content_type: self.content_type.as_deref(),
+        }
+    }
 }
 
 impl<'a> LocalSide<'a> {

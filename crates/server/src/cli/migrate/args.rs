@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 
+use super::command::{MigrateTask, MigrationSource};
 use super::{
-    FollowOptions, MigrateTask, MigrationScope, MigrationSource, MigrationStep, SyncConflictPolicy,
-    SyncOptions,
+    FollowOptions, Migration, MigrationScope, MigrationStep, SyncConflictPolicy, SyncOptions,
 };
 use crate::cli::args::NacosArgs;
 use crate::cli::client::args::ClientFlags;
@@ -107,18 +107,21 @@ impl MigrateCommand {
             };
             MigrateTask {
                 connect_options: flags.connect_options(),
-                is_json: flags.is_json,
                 source,
-                selection: MigrationScope { namespaces: common.namespaces, versions: 0 },
-                replaces: false,
-                step,
+                migration: Migration {
+                    is_json: flags.is_json,
+                    selection: MigrationScope { namespaces: common.namespaces, versions: 0 },
+                    replaces: false,
+                    step,
+                },
             }
         };
         let live = |step, common| task(step, ServerOrDumpArgs { common, tables: Vec::new() });
         let copy = |step, args: CopyArgs| {
             let mut task = task(step, args.source);
-            task.selection.versions = args.history.unwrap_or_default();
-            MigrateTask { replaces: args.replace, ..task }
+            task.migration.selection.versions = args.history.unwrap_or_default();
+            task.migration.replaces = args.replace;
+            task
         };
         match self {
             Self::Plan(args) => copy(MigrationStep::Plan, args),

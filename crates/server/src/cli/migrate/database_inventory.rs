@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use quorate_core::model::label_expression::LabelExpression;
 use serde::Deserialize;
 
+use super::access_tables::AccessTables;
 use super::inventory::{Inventory, MigrationScope, SourceConfig};
 use super::item::canonical_type;
 use super::{is_reserved, reserved_note};
-use crate::cli::access::import::AccessTables;
 use crate::cli::config::metadata::FileMetadata;
 use crate::cli::nacos_client::{ColumnValues, GrayRelease, GrayRule, Namespace};
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};

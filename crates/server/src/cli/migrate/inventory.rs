@@ -6,12 +6,12 @@ use anyhow::{Result, bail};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_core::content::Md5;
 
+use super::access_tables::AccessTables;
 use super::baseline::Baseline;
 use super::item::{DECRYPTED_CONFIG, Fingerprint, ItemKey, canonical_type};
 use super::progress::progress_bar;
 use super::services::read_source_services;
 use super::{CONCURRENCY, is_reserved, reserved_note};
-use crate::cli::access::import::AccessTables;
 use crate::cli::config::current::CurrentConfig;
 use crate::cli::config::metadata::FileMetadata;
 use crate::cli::nacos_client::{

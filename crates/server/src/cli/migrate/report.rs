@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::json;
 
-use crate::cli::access::import::{self, AccessReport};
+use super::access_tables::{AccessReport, format_report};
 use crate::cli::output::{escape_control_chars, row, table};
 
 /// The outcome for all items of one kind.
@@ -83,7 +83,7 @@ impl CopyReport {
         push_section(&mut text, "WARNINGS", &self.warnings);
         if let Some(access) = &self.access {
             text.push_str("\nUsers, roles and permissions:\n");
-            text.push_str(&import::format_report(access, replaces, false));
+            text.push_str(&format_report(access, replaces, false));
         }
         if is_dry_run {
             text.push_str("nothing was written\n");

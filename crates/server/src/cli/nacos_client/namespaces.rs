@@ -11,8 +11,8 @@ use super::configs::{NacosConfigRow, PAGE_ROWS};
 use super::{NAMESPACES, NacosApiError, NacosClient};
 use crate::api::native_types::access::CallerInfo;
 use crate::cli::lenient_serde::{from_object, or_default};
-use crate::cli::namespace_check::NamespaceRow;
 use crate::cli::resource_name::DEFAULT_NAMESPACE;
+use crate::cli::response::NamespaceRow;
 use crate::codec::form::encoded;
 
 /// Maximum number of Nacos clients whose registrations are read concurrently.

@@ -6,52 +6,25 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use quorate_core::content::Md5;
 use serde::Serialize;
 
 use super::input::{InputConfig, Layout, TransferInput};
 use crate::api::native_types::config::ConfigSummary;
 use crate::auth::policy::RULES_GROUP;
 use crate::cli::command_context::CommandContext;
-use crate::cli::config::change_request::{ConfigChange, ConfigPublish, is_up_to_date, publish};
+use crate::cli::config::change_request::{
+    ConfigChange, ConfigPublish, MAX_CHANGES, is_up_to_date, publish, row_matches, split_batches,
+};
 use crate::cli::config::current::CurrentConfig;
 use crate::cli::config::directory::{Folder, can_be_file};
 use crate::cli::config::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};
 use crate::cli::config::masked_diff::LocalSide;
-use crate::cli::config::metadata::FileMetadata;
 use crate::cli::config::text_file;
 use crate::cli::exit_code::CommandOutput;
 use crate::cli::output::{escape_control_chars, pluralize, pretty_json, print_error};
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::cli::rollout::args::RolloutFlags;
 use crate::codec::form::encoded;
-
-/// Maximum number of changes in one atomic write.
-const MAX_CHANGES: usize = 1000;
-
-/// Maximum content bytes in a batch of several changes. Well below the server's request size limit.
-const MAX_BATCH_BYTES: usize = 16 << 20;
-
-/// Splits changes into batches that each fit in one request. If `is_atomic` is set, all changes
-/// stay in one batch.
-pub(in crate::cli) fn split_batches(
-    changes: &[ConfigChange],
-    is_atomic: bool,
-) -> Vec<&[ConfigChange]> {
-    let mut batches = Vec::new();
-    let (mut start, mut bytes) = (0, 0);
-    for (at, change) in changes.iter().enumerate() {
-        let size = change.as_publish().map_or(0, |publish| publish.content.len());
-        if !is_atomic && at > start && (at - start == MAX_CHANGES || bytes + size > MAX_BATCH_BYTES)
-        {
-            batches.extend(changes.get(start..at));
-            (start, bytes) = (at, 0);
-        }
-        bytes += size;
-    }
-    batches.extend(changes.get(start..).filter(|rest| !rest.is_empty()));
-    batches
-}
 
 /// The arguments of `quorate apply` or `quorate config import`.
 #[derive(Debug, Clone)]
@@ -391,44 +364,5 @@ fn content_for(layout: &Layout, config: &InputConfig, stored: Option<&str>) -> S
         config.content.clone()
     } else {
         text_file::match_line_endings(&config.content, stored)
-    }
-}
-
-/// Returns whether a row of the configuration list proves that a publish would change nothing. Rows
-/// omit some metadata, so `false` means only that the full configuration must be compared.
-pub(in crate::cli) fn row_matches(
-    row: &ConfigSummary,
-    content: &str,
-    metadata: &FileMetadata,
-) -> bool {
-    let listed = FileMetadata::from_summary(row);
-    let mut fields = metadata.fields().into_iter().zip(listed.fields());
-    row.md5 == Some(Md5::compute(content.as_bytes()).to_string())
-        && fields.all(|((_, new), (_, listed))| new.is_none() || new == listed)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn split_batches_respects_count_and_size_limits() {
-        let changes = |sizes: &[usize]| -> Vec<ConfigChange> {
-            let name = ResourceName::new("public", "G", "a");
-            let change = |size: &usize| {
-                ConfigPublish::new(&name, "x".repeat(*size), FileMetadata::default(), None).into()
-            };
-            sizes.iter().map(change).collect()
-        };
-        let lengths = |sizes: &[usize], is_atomic| {
-            split_batches(&changes(sizes), is_atomic)
-                .iter()
-                .map(|part| part.len())
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(lengths(&[1; 2500], false), [1000, 1000, 500]);
-        assert_eq!(lengths(&[MAX_BATCH_BYTES, 1, MAX_BATCH_BYTES - 1, 1], false), [1, 2, 1]);
-        assert_eq!(lengths(&[MAX_BATCH_BYTES, 1], true), [2]);
-        assert!(lengths(&[], false).is_empty());
     }
 }

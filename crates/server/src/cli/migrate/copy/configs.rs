@@ -9,10 +9,11 @@ use quorate_core::content::Md5;
 
 use super::{Copier, deleted_in_quorate};
 use crate::api::native_types::config::ConfigSummary;
-use crate::cli::config::change_request::{ConfigChange, ConfigPublish, is_up_to_date, publish};
+use crate::cli::config::change_request::{
+    ConfigChange, ConfigPublish, is_up_to_date, publish, row_matches, split_batches,
+};
 use crate::cli::config::current::CurrentConfig;
 use crate::cli::config::metadata::FileMetadata;
-use crate::cli::config::transfer::apply::{row_matches, split_batches};
 use crate::cli::migrate::CONCURRENCY;
 use crate::cli::migrate::baseline::PendingWrite;
 use crate::cli::migrate::inventory::{Inventory, SourceConfig};

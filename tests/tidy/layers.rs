@@ -63,6 +63,9 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("daemon", &["daemon"]),
+    ("terminal", &["terminal"]),
+    ("client", &["client"]),
+    ("migration", &["migration"]),
     ("cli", &["cli"]),
     ("entry points", &["lib", "main", "testing"]),
 ];

@@ -19,12 +19,15 @@ mod api;
 mod audit;
 mod auth;
 mod cli;
+mod client;
 mod codec;
 mod daemon;
 mod domain;
+mod migration;
 mod platform;
 mod settings;
 mod telemetry;
+mod terminal;
 #[doc(hidden)]
 pub mod testing;
 

@@ -14,18 +14,18 @@ use serde_json::json;
 use self::import::ImportTask;
 use self::listing::AccessListing;
 use super::audit;
-use super::client::args::ClientFlags;
-use super::client::{ApiClient, ConnectOptions};
-use super::config::text_file;
-use super::exit_code::{CommandOutput, run_command};
-use super::output::{self, pretty_json, print_error};
-use super::prompt::prompt_without_echo;
-use super::response::Received;
+use super::connection_args::ClientFlags;
 use super::session::Identity;
 use crate::api::native_types::access::{AccessChange, AccessChangeResult};
+use crate::client::response::Received;
+use crate::client::{ApiClient, ConnectOptions};
 use crate::codec::form::encoded;
 use crate::domain::access::audit::{AuditPage, ClusterAuditCheck};
 use crate::domain::access::import::{AccessImport, ImportReport, NewRole};
+use crate::terminal::exit_code::{CommandOutput, run_command};
+use crate::terminal::output::{self, pretty_json, print_error};
+use crate::terminal::prompt::prompt_without_echo;
+use crate::terminal::text_file;
 
 /// The source of a password.
 #[derive(Debug, Clone, PartialEq, Eq)]

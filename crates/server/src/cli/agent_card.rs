@@ -13,16 +13,16 @@ use super::ai_registry::{
 };
 use super::command_context::CommandContext;
 use super::data_args::parameter;
-use super::lenient_serde::{from_object, or_default};
-use super::output::{
+use super::paging::RowList;
+use super::seen_namespaces;
+use crate::client::lenient_serde::{from_object, or_default};
+use crate::client::response::{Received, error_status};
+use crate::codec::form::encoded;
+use crate::domain::ai::agent::index::AgentVersion;
+use crate::terminal::output::{
     escape_control_chars, or_dash, plain_text, pretty_json, print_error, row, table,
     truncation_note, yes_or_no,
 };
-use super::paging::RowList;
-use super::response::{Received, error_status};
-use super::seen_namespaces;
-use crate::codec::form::encoded;
-use crate::domain::ai::agent::index::AgentVersion;
 
 const PATH: &str = "/v3/console/ai/a2a";
 /// Maximum length of a description in a table.

@@ -8,15 +8,15 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use super::client::ApiResponse;
 use super::command_context::CommandContext;
 use super::config::edit::prompt_choice;
-use super::config::text_file;
-use super::output::{escape_control_chars, print_error, truncation_note};
 use super::paging::{PAGE_SIZE, RowList};
-use super::resource_name::DEFAULT_NAMESPACE;
-use super::response::{DataEnvelope, ErrorDetails, Received, parse_response};
 use super::seen_namespaces;
+use crate::client::ApiResponse;
+use crate::client::resource_name::DEFAULT_NAMESPACE;
+use crate::client::response::{DataEnvelope, ErrorDetails, Received, parse_response};
+use crate::terminal::output::{escape_control_chars, print_error, truncation_note};
+use crate::terminal::text_file;
 
 /// Returns the value of `--namespace`, or `public`.
 pub(super) fn namespace(ctx: &CommandContext) -> &str {

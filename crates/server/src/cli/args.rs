@@ -5,8 +5,8 @@ use clap::{Args, Subcommand};
 
 use super::access::Password;
 use super::access::import::NacosUser;
-use super::client::args::{ClientFlags, ConnectionArgs, Environment};
-use super::output::args::OutputArgs;
+use super::connection_args::{ClientFlags, ConnectionArgs, Environment};
+use super::output_args::OutputArgs;
 
 /// A command's own arguments, followed by those of every command that contacts a server.
 #[derive(Debug, Clone, Args)]

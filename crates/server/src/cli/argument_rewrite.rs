@@ -5,7 +5,7 @@ use std::ffi::OsString;
 
 use clap::{Args as _, Command};
 
-use super::client::args::ConnectionArgs;
+use super::connection_args::ConnectionArgs;
 
 /// Alternative spellings and the commands that they stand for.
 pub(super) const SHORTCUTS: &[(&[&str], &[&str])] = &[

@@ -2,11 +2,11 @@
 
 pub(super) mod args;
 
-use super::output::{escape_control_chars, or_dash, plain_text, row, table};
 use crate::audit::AuditRecord;
 use crate::audit::chain::ChainCheck;
 use crate::codec::date::iso8601;
 use crate::domain::access::audit::{AuditPage, ClusterAuditCheck};
+use crate::terminal::output::{escape_control_chars, or_dash, plain_text, row, table};
 
 /// Returns a note that `count` nodes did not respond, or "" if `count` is 0.
 fn unresponsive_nodes_note(count: usize) -> String {

@@ -21,15 +21,15 @@ use serde_json::{Value, json};
 
 use self::scheduled::ScheduledAction;
 use self::source::{BackupChoice, BackupSource};
-use super::client::{ApiClient, ConnectOptions};
-use super::exit_code::{CommandOutput, run_command};
 use super::key_file_args::KeyFileArgs;
-use super::output;
-use super::response::check_response;
 use crate::api::native_types::cluster::{BackupInfo, BackupStaleness};
+use crate::client::response::check_response;
+use crate::client::{ApiClient, ConnectOptions};
 use crate::codec::date::iso8601;
 use crate::codec::hex_and_address::hex;
 use crate::daemon::prepare_data_dir::permissions;
+use crate::terminal::exit_code::{CommandOutput, run_command};
+use crate::terminal::output;
 
 /// Number of bytes of the backup to download per request.
 const PART_BYTES: u64 = 4 << 20;

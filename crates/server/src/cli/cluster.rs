@@ -13,16 +13,16 @@ use tokio::time::Instant;
 
 use self::args::ClusterAction;
 use self::format::{ContactedNode, format_check, format_status};
-use super::client::args::ClientFlags;
-use super::client::{ApiClient, ConnectOptions};
-use super::exit_code::{CommandOutput, run_command};
-use super::lenient_serde::from_object;
-use super::output;
-use super::output::pretty_json;
-use super::response::{Received, error_status};
+use super::connection_args::ClientFlags;
 use crate::api::native_types::cluster::{
     ChangeBody, ClusterCheck, ClusterStatus, HexId, Join, MemberBody, MembersChange, Snapshot,
 };
+use crate::client::lenient_serde::from_object;
+use crate::client::response::{Received, error_status};
+use crate::client::{ApiClient, ConnectOptions};
+use crate::terminal::exit_code::{CommandOutput, run_command};
+use crate::terminal::output;
+use crate::terminal::output::pretty_json;
 
 const CHANGE_PATH: &str = "/quorate/v1/cluster/change";
 /// Interval between status requests while a node catches up.

@@ -6,11 +6,11 @@ use anyhow::Result;
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use super::client::ApiClient;
-use super::output::pretty_json;
-use super::resource_name::{DEFAULT_NAMESPACE, ResourceName};
+use crate::client::ApiClient;
+use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::codec::form::encoded;
 use crate::domain::config::masking::NamespaceSecrets;
+use crate::terminal::output::pretty_json;
 
 /// The API client and the global options of a running command.
 pub(super) struct CommandContext {

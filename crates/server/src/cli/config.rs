@@ -1,9 +1,7 @@
 //! `quorate config`: reads, lists, deletes and watches configurations.
 
 pub(super) mod args;
-pub(super) mod change_request;
 pub(super) mod content_args;
-pub(super) mod current;
 pub(super) mod diff;
 mod directory;
 pub(super) mod edit;
@@ -11,11 +9,9 @@ pub(super) mod gray;
 mod history;
 pub(crate) mod import_formats;
 mod masked_diff;
-pub(super) mod metadata;
 pub(super) mod publishing;
 pub(super) mod restore;
 pub(super) mod rollback;
-pub(super) mod text_file;
 pub(crate) mod transfer;
 
 use std::path::PathBuf;
@@ -23,23 +19,29 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, anyhow, bail};
 use serde_json::{Value, json};
 
-use self::change_request::{CHANGES_PATH, ChangeBatch, ConfigChange, ConfigPublish, DryRunOutcome};
-use self::current::CurrentConfig;
 use self::publishing::PublishTask;
 use super::command_context::CommandContext;
-use super::exit_code::CommandOutput;
-use super::lenient_serde::from_object;
-use super::output::{plain_text, pluralize, pretty_json, row, table, truncation_note, yes_or_no};
 use super::paging::RowList;
-use super::resource_name::ResourceName;
-use super::response::{DataEnvelope, Received, check_response, error_status, parse_response};
 use super::rollout::args::RolloutFlags;
 use super::seen_namespaces;
 use crate::api::native_types::config::{
     ChangesResult, ConfigClients, ConfigSummary, SearchMatch, SyntaxCheck,
 };
+use crate::client::change_request::{
+    CHANGES_PATH, ChangeBatch, ConfigChange, ConfigPublish, DryRunOutcome,
+};
+use crate::client::current_config::CurrentConfig;
+use crate::client::lenient_serde::from_object;
+use crate::client::resource_name::ResourceName;
+use crate::client::response::{
+    DataEnvelope, Received, check_response, error_status, parse_response,
+};
 use crate::codec::date::iso8601;
 use crate::codec::form::encoded;
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output::{
+    plain_text, pluralize, pretty_json, row, table, truncation_note, yes_or_no,
+};
 
 /// If the connection fails while content larger than this is uploaded, the CLI suspects the
 /// server's request size limit. Such content may not fit in the socket buffers, so the server can

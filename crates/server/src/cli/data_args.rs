@@ -2,8 +2,8 @@
 
 use clap::Args;
 
-use super::client::args::ClientFlags;
-use super::output::args::OUTPUT_ORDER;
+use super::connection_args::ClientFlags;
+use super::output_args::OUTPUT_ORDER;
 use crate::codec::form::encoded;
 
 /// The global `--namespace` flag.

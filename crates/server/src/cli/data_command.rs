@@ -8,18 +8,21 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 
 use super::agent_card::args::AgentCardCommand;
-use super::client::{ApiClient, ConnectOptions};
 use super::command_context::CommandContext;
 use super::config::gray::GrayTask;
 use super::config::restore::ConfigRestoreTask;
 use super::config::rollback::RollbackTask;
-use super::config::{ConfigTask, DiffTarget, text_file, transfer};
-use super::exit_code::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code};
+use super::config::{ConfigTask, DiffTarget, transfer};
 use super::mcp::args::McpCommand;
 use super::namespace::args::NamespaceTask;
 use super::namespace_check;
 use super::rollout::args::RolloutCommand;
 use super::service::ServiceTask;
+use crate::client::{ApiClient, ConnectOptions};
+use crate::terminal::exit_code::{
+    CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code,
+};
+use crate::terminal::text_file;
 
 /// A parsed command.
 #[derive(Debug, Clone)]

@@ -16,16 +16,16 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use self::args::EncryptionAction;
-use super::client::args::ClientFlags;
-use super::client::{ApiClient, ConnectOptions};
-use super::exit_code::run_command;
-use super::output;
-use super::response::Received;
+use super::connection_args::ClientFlags;
 use crate::api::native_types::encryption::{EncryptionStatus, KeyRotated, RotateKey};
+use crate::client::response::Received;
+use crate::client::{ApiClient, ConnectOptions};
 use crate::codec::date::iso8601;
 use crate::codec::hex_and_address::hex;
 use crate::platform::clock;
 use crate::platform::key_file::{MAX_KEYS, format_key, read_keys};
+use crate::terminal::exit_code::run_command;
+use crate::terminal::output;
 
 const ROUTE: &str = "/quorate/v1/encryption";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

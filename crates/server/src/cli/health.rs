@@ -15,12 +15,12 @@ use rustls::ClientConfig;
 use serde::Serialize;
 use serde_json::json;
 
-use super::client::ConnectOptions;
-use super::client::endpoints::{ServerEndpoint, ServerEndpoints, node_addresses};
-use super::output;
+use crate::client::ConnectOptions;
+use crate::client::endpoints::{ServerEndpoint, ServerEndpoints, node_addresses};
 use crate::platform::http_client::{
     HttpClient, HttpClientOptions, HttpError, HttpRequest, HttpResponse, ProxySettings, Url,
 };
+use crate::terminal::output;
 
 /// A `quorate health` command.
 #[derive(Debug)]

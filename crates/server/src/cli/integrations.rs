@@ -14,15 +14,17 @@ use serde_json::{Value, json};
 
 use self::args::{EndpointCommand, EventFilterFlags, NameArg, WatchArgs, WebhookCommand};
 use super::args::Nested;
-use super::client::args::ClientFlags;
-use super::client::{ApiClient, ConnectOptions, OutgoingRequest};
-use super::config::text_file;
-use super::exit_code::{CommandOutput, run_command};
-use super::output::{escape_control_chars, plain_text, pretty_json, row, table, yes_or_no};
-use super::response::{Received, parse_response};
+use super::connection_args::ClientFlags;
+use crate::client::response::{Received, parse_response};
+use crate::client::{ApiClient, ConnectOptions, OutgoingRequest};
 use crate::domain::integrations::delivery::TestDelivery;
 use crate::domain::integrations::endpoint::{EndpointRequest, EndpointSummary};
 use crate::domain::integrations::webhook::{WebhookRequest, WebhookSummary};
+use crate::terminal::exit_code::{CommandOutput, run_command};
+use crate::terminal::output::{
+    escape_control_chars, plain_text, pretty_json, row, table, yes_or_no,
+};
+use crate::terminal::text_file;
 
 const ENDPOINTS: &str = "/quorate/v1/endpoints";
 const WEBHOOKS: &str = "/quorate/v1/webhooks";

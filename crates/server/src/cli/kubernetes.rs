@@ -13,12 +13,12 @@ use clap::Subcommand;
 use serde_json::json;
 
 use self::api::KubernetesApi;
-use super::client::args::ClientFlags;
-use super::client::{ApiClient, ConnectOptions};
 use super::cluster::remove_members;
-use super::exit_code::run_command;
-use super::output::pretty_json;
+use super::connection_args::ClientFlags;
+use crate::client::{ApiClient, ConnectOptions};
 use crate::settings::duration;
+use crate::terminal::exit_code::run_command;
+use crate::terminal::output::pretty_json;
 
 /// The peer port in the chart and the manifests.
 const PEER_PORT: u16 = 7848;

@@ -13,13 +13,13 @@ use self::view::{McpDetailView, McpListRow};
 use super::ai_registry::{confirm_deletion, list_pages, namespace, registry_data, registry_json};
 use super::command_context::CommandContext;
 use super::data_args::parameter;
-use super::exit_code::CommandOutput;
-use super::output::{escape_control_chars, truncation_note};
 use super::paging::RowList;
-use super::response::Received;
 use super::seen_namespaces;
 use crate::api::native_types::mcp::{McpUpdateAction, McpUpdateRequest, McpUpdateResult};
+use crate::client::response::Received;
 use crate::codec::form::encoded;
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output::{escape_control_chars, truncation_note};
 
 const NACOS_PATH: &str = "/v3/console/ai/mcp";
 

@@ -9,11 +9,11 @@ use serde_json::Value;
 use self::args::NamespaceTask;
 use super::command_context::CommandContext;
 use super::namespace_check;
-use super::output::{plain_text, row, table};
-use super::resource_name::DEFAULT_NAMESPACE;
-use super::response::{DataEnvelope, NamespaceRow, Received, parse_response};
 use crate::api::native_types::config::ConfigSummary;
+use crate::client::resource_name::DEFAULT_NAMESPACE;
+use crate::client::response::{DataEnvelope, NamespaceRow, Received, parse_response};
 use crate::codec::form::encoded;
+use crate::terminal::output::{plain_text, row, table};
 
 const PATH: &str = "/v3/console/core/namespace";
 

@@ -7,11 +7,11 @@
 use std::cell::RefCell;
 
 use super::command_context::CommandContext;
-use super::output::print_error;
-use super::response::{DataEnvelope, NamespaceRow};
 use super::seen_namespaces::{SEEN_NAMESPACES, note};
 use crate::api::params;
+use crate::client::response::{DataEnvelope, NamespaceRow};
 use crate::codec::form::encoded;
+use crate::terminal::output::print_error;
 
 /// Runs `command`, then warns about each namespace that it used and that has not been created.
 pub(super) async fn scope<T>(ctx: &CommandContext, command: impl Future<Output = T>) -> T {

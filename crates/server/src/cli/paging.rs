@@ -4,14 +4,14 @@ use anyhow::Result;
 use serde::de::DeserializeOwned;
 
 use super::command_context::CommandContext;
-use super::output::{print_error, truncation_note};
-use super::response::Received;
 use super::seen_namespaces;
 use crate::api::native_types::config::{
     ConfigList, ConfigSummary, GrayPage, GrayRow, HistoryList, HistoryRow, MatchList, SearchMatch,
 };
 use crate::api::native_types::service::{InstanceList, InstanceRow, ServiceList, ServiceRow};
+use crate::client::response::Received;
 use crate::codec::form::encoded;
+use crate::terminal::output::{print_error, truncation_note};
 
 /// The largest page size that every list route accepts.
 pub(super) const PAGE_SIZE: usize = 200;

@@ -3,8 +3,7 @@
 use clap::{Arg, Command};
 
 use super::argument_rewrite::SHORTCUTS;
-use super::client::args as client_args;
-use super::command;
+use super::{command, connection_args as client_args};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/cli.md");
 

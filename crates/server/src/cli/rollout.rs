@@ -13,14 +13,16 @@ use self::wait::ROLLOUTS_PATH;
 use super::command_context::CommandContext;
 use super::config::diff::{DiffSide, unified_diff};
 use super::data_args::parameter;
-use super::exit_code::CommandOutput;
-use super::output::{escape_control_chars, or_dash, plain_text, row, table, truncation_note};
 use super::paging::{ListRow, RowList};
-use super::response::Received;
 use crate::api::native_types::rollout::{RolloutList, RolloutView};
+use crate::client::response::Received;
 use crate::codec::date::iso8601;
 use crate::domain::rollout::actions::RolloutAction;
 use crate::domain::rollout::query::MetadataChange;
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output::{
+    escape_control_chars, or_dash, plain_text, row, table, truncation_note,
+};
 
 impl ListRow for RolloutView {
     type Page = RolloutList<Received<Self>>;

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use super::resource_name::DEFAULT_NAMESPACE;
+use crate::client::resource_name::DEFAULT_NAMESPACE;
 use crate::codec::form::{Form, FormParams};
 
 #[derive(Default)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
-use super::client::args::Environment;
+use super::connection_args::Environment;
 use crate::settings::schema::{self, RawSettings, SETTINGS, Setting};
 
 /// Settings that `-h` shows. `--help` shows all settings.

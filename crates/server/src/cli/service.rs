@@ -8,16 +8,18 @@ use anyhow::{Context as _, Result, bail};
 use quorate_core::naming::DEFAULT_CLUSTER;
 use serde_json::{Value, json};
 
-use super::client::ApiResponse;
 use super::command_context::CommandContext;
-use super::exit_code::CommandOutput;
-use super::output::{plain_text, pluralize, print_error, row, table, truncation_note, yes_or_no};
 use super::paging::RowList;
-use super::resource_name::{DEFAULT_NAMESPACE, ResourceName};
-use super::response::{Received, error_status, parse_response};
 use super::seen_namespaces;
 use crate::api::native_types::service::{InstanceRow, InstancesUpdated, ServiceRow};
+use crate::client::ApiResponse;
+use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
+use crate::client::response::{Received, error_status, parse_response};
 use crate::codec::form::encoded;
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output::{
+    plain_text, pluralize, print_error, row, table, truncation_note, yes_or_no,
+};
 
 /// A `service` subcommand. Names have the form `[[NAMESPACE/]GROUP/]SERVICE`.
 #[derive(Debug, Clone)]

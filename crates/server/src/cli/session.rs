@@ -11,16 +11,18 @@ use anyhow::{Context as _, bail};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::client::denial::CredentialKind;
-use super::client::endpoints::ServerEndpoints;
-use super::client::saved_logins::{self, SavedLogin};
-use super::client::{ApiClient, ConnectOptions};
 use super::cluster::status;
-use super::exit_code::run_command;
-use super::output::{escape_control_chars, plain_text, print_error, row, table, yes_or_no};
 use crate::api::native_types::access::CallerInfo;
+use crate::client::denial::CredentialKind;
+use crate::client::endpoints::ServerEndpoints;
+use crate::client::saved_logins::{self, SavedLogin};
+use crate::client::{ApiClient, ConnectOptions};
 use crate::codec::date::iso8601;
 use crate::platform::clock;
+use crate::terminal::exit_code::run_command;
+use crate::terminal::output::{
+    escape_control_chars, plain_text, print_error, row, table, yes_or_no,
+};
 
 /// A `quorate login`, `logout`, `whoami` or `version` command.
 #[derive(Debug)]

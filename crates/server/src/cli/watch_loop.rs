@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::command_context::CommandContext;
-use super::exit_code::CommandOutput;
 use super::namespace_check;
-use super::output::print_error;
 use crate::api::native_types::config::EventList;
 use crate::codec::form::encoded;
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output::print_error;
 
 /// Delay before a watch retries a failed request.
 const RETRY_DELAY: Duration = Duration::from_secs(1);

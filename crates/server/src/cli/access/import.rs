@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use anyhow::Result;
 
 use super::{Password, read_password};
-use crate::cli::client::{ApiClient, ConnectOptions, UserPassword};
-use crate::cli::migrate::access_tables::{AccessTables, format_report};
-use crate::cli::nacos_client::{NacosClient, USERS};
-use crate::cli::output::pretty_json;
-use crate::cli::prompt::prompt_without_echo;
-use crate::cli::sql_dump;
+use crate::client::{ApiClient, ConnectOptions, UserPassword};
+use crate::migration::access_tables::{AccessTables, format_report};
+use crate::migration::nacos_client::{NacosClient, USERS};
+use crate::migration::sql_dump;
+use crate::terminal::output::pretty_json;
+use crate::terminal::prompt::prompt_without_echo;
 
 /// A Nacos user and the source of its password.
 #[derive(Debug, Clone)]

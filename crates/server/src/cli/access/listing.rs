@@ -8,10 +8,10 @@ use super::PATH;
 use crate::api::native_types::access::{
     AccessList, DenialList, IssuerSummary, RoleSummary, TokenSummary, UserSummary,
 };
-use crate::cli::client::ApiClient;
-use crate::cli::output::{or_dash, pretty_json, print_error, row, table};
-use crate::cli::response::Received;
+use crate::client::ApiClient;
+use crate::client::response::Received;
 use crate::codec::date::iso8601;
+use crate::terminal::output::{or_dash, pretty_json, print_error, row, table};
 
 /// The kind of records to list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

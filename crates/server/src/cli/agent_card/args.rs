@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::cli::ai_registry::parse_version;
-use crate::cli::config::text_file;
 use crate::cli::data_args::{LimitFlag, NamespaceFlag};
+use crate::terminal::text_file;
 
 #[derive(Debug, Clone, Args)]
 #[command(mut_arg("namespace", |flag| flag.help("Namespace ID [env: QUORATE_NAMESPACE] [default: public]")))]

@@ -9,9 +9,9 @@ use clap::{ArgGroup, Args, Subcommand};
 use super::scheduled::ScheduledAction;
 use super::source::{BackupChoice, BackupSource, StorageArgs};
 use super::{FileAction, FileTask};
-use crate::cli::client::args::ClientFlags;
+use crate::cli::connection_args::ClientFlags;
 use crate::cli::key_file_args::KeyFileArgs;
-use crate::cli::output::args::OutputArgs;
+use crate::cli::output_args::OutputArgs;
 use crate::cli::time_arg;
 use crate::settings::duration;
 

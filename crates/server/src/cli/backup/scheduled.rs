@@ -8,12 +8,12 @@ use tokio::time::{Instant, sleep};
 
 use super::source::{self, StorageArgs};
 use crate::api::native_types::backup::{BackupReport, BackupRequested, BackupRow};
-use crate::cli::client::{ApiClient, ConnectOptions};
-use crate::cli::exit_code::CommandOutput;
-use crate::cli::output;
-use crate::cli::response::Received;
+use crate::client::response::Received;
+use crate::client::{ApiClient, ConnectOptions};
 use crate::codec::date::iso8601;
 use crate::domain::backup::status::VerifiedBackup;
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output;
 
 const ROUTE: &str = "/quorate/v1/backups";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -9,12 +9,12 @@ use clap::Args;
 
 use crate::api::native_types::backup::BackupRow;
 use crate::auth::tokens::random_string;
-use crate::cli::output;
 use crate::codec::date;
 use crate::platform::backup_storage::location::StorageLocation;
 use crate::platform::backup_storage::name::is_cluster_directory;
 use crate::platform::backup_storage::s3_options::{S3Options, parse_endpoint, parse_name};
 use crate::platform::backup_storage::{BackupStorage, STALL_TIMEOUT, download_object};
+use crate::terminal::output;
 
 const HEADING: &str = "Backup storage options";
 

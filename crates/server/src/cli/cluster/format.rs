@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::api::native_types::cluster::{ClusterCheck, ClusterStatus, MemberBody};
-use crate::cli::output::{or_dash, plain_text, row, table, yes_or_no};
+use crate::terminal::output::{or_dash, plain_text, row, table, yes_or_no};
 
 /// The fields of the contacted node's own status that `--json` prints in addition to the leader's.
 /// Their values are copied unchanged. A field that an older release does not send is null.

@@ -6,7 +6,6 @@ use clap::{ArgGroup, Args, Subcommand};
 
 use super::content_args::{ConfigNameArg, EncodingFlag, OptionalConfigNameArg, SourceArgs};
 use super::gray::args::GrayArgs;
-use super::metadata::FileMetadata;
 use super::publishing::PublishTask;
 use super::restore::args::ConfigRestoreArgs;
 use super::rollback::{RollbackSelector, RollbackTask};
@@ -14,6 +13,7 @@ use super::transfer::args::{ExportArgs, ImportArgs};
 use super::{ConfigTask, ContentSource, DiffTarget};
 use crate::cli::data_args::{GroupFlag, LimitFlag, NoteFlag, parameter};
 use crate::cli::rollout::args::RolloutFlags;
+use crate::client::config_metadata::FileMetadata;
 
 #[derive(Debug, Clone, Subcommand)]
 pub(in crate::cli) enum ConfigCommand {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use similar::TextDiff;
 
-use crate::cli::output::escape_control_chars;
+use crate::terminal::output::escape_control_chars;
 
 /// Maximum time to search for the shortest diff, which is quadratic. After that, the diff is still
 /// correct, but shows some unchanged lines as replaced.

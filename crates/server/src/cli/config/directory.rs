@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate_core::content::MAX_CONTENT_UNITS;
 
-use super::metadata::{FileMetadata, METADATA_FILE, MetadataFile, content_type_for};
-use super::text_file;
 use super::transfer::input::{InputConfig, Layout, TransferInput, too_large};
-use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
+use crate::client::config_metadata::{FileMetadata, METADATA_FILE, MetadataFile, content_type_for};
+use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
+use crate::terminal::text_file;
 
 /// Maximum size of a file whose content can fit in a configuration. The content limit is in UTF-16
 /// code units, each of which takes at most three bytes in UTF-8. A byte order mark adds three.

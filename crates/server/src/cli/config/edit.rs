@@ -9,14 +9,14 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 
-use super::current::CurrentConfig;
 use super::diff::{DiffSide, unified_diff};
-use super::metadata::content_type_for;
-use super::text_file;
 use crate::auth::tokens::random_id;
 use crate::cli::command_context::CommandContext;
-use crate::cli::output::{print, print_error};
-use crate::cli::resource_name::ResourceName;
+use crate::client::config_metadata::content_type_for;
+use crate::client::current_config::CurrentConfig;
+use crate::client::resource_name::ResourceName;
+use crate::terminal::output::{print, print_error};
+use crate::terminal::text_file;
 
 /// The edited content, in a temporary directory that only the user can read.
 pub(super) struct EditBuffer {

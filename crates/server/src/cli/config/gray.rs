@@ -20,20 +20,21 @@ use quorate_core::model::label_expression::LabelExpression;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::change_request::{is_up_to_date, publish};
-use super::metadata::{FileMetadata, content_type_for};
 use super::publishing::warn_if_invalid;
-use super::{ContentSource, NOTES_UNSUPPORTED, history, text_file};
+use super::{ContentSource, NOTES_UNSUPPORTED, history};
 use crate::api::native_types::config::{
     ChangesResult, GrayWithContent, HistoryOperation, LabelReleaseRequest,
 };
-use crate::cli::client::{FORM, OutgoingRequest};
 use crate::cli::command_context::CommandContext;
-use crate::cli::output::print_error;
-use crate::cli::resource_name::{ResourceName, check_content};
-use crate::cli::response::{DataEnvelope, Received, check_response, parse_response};
 use crate::cli::seen_namespaces;
+use crate::client::change_request::{is_up_to_date, publish};
+use crate::client::config_metadata::{FileMetadata, content_type_for};
+use crate::client::resource_name::{ResourceName, check_content};
+use crate::client::response::{DataEnvelope, Received, check_response, parse_response};
+use crate::client::{FORM, OutgoingRequest};
 use crate::codec::form::encoded;
+use crate::terminal::output::print_error;
+use crate::terminal::text_file;
 
 const CONFIG: &str = "/v3/console/cs/config";
 const GRAY_LIST: &str = "/quorate/v1/gray";

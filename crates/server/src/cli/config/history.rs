@@ -7,17 +7,18 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::current::CurrentConfig;
 use super::masked_diff::{LocalSide, StoredSide};
-use super::{ContentSource, DiffTarget, text_file};
+use super::{ContentSource, DiffTarget};
 use crate::api::native_types::config::{HistoryList, HistoryOperation, HistoryRow, VersionAt};
 use crate::cli::command_context::CommandContext;
-use crate::cli::exit_code::CommandOutput;
-use crate::cli::output::{or_dash, plain_text, row, table, truncation_note};
 use crate::cli::paging::RowList;
-use crate::cli::resource_name::ResourceName;
-use crate::cli::response::{DataEnvelope, error_status};
+use crate::client::current_config::CurrentConfig;
+use crate::client::resource_name::ResourceName;
+use crate::client::response::{DataEnvelope, error_status};
 use crate::codec::date::iso8601;
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output::{or_dash, plain_text, row, table, truncation_note};
+use crate::terminal::text_file;
 
 /// The version that a history entry stores.
 #[derive(Deserialize)]

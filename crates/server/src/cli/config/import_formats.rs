@@ -15,13 +15,12 @@ use encoding_rs::{Encoding, UTF_8};
 
 use self::json::{ExportSource, JsonEntry, JsonExportError};
 use super::directory::is_project_file;
-use super::metadata::{FileMetadata, content_type_for};
 use super::transfer::input::{InputConfig, TransferInput};
 use crate::api::params::is_longer;
-use crate::cli::resource_name::{DEFAULT_GROUP, ResourceName};
+use crate::client::config_metadata::{FileMetadata, content_type_for};
+use crate::client::resource_name::{DEFAULT_GROUP, ResourceName};
 use crate::codec::archive::{self, Unrecognized};
-use crate::codec::base64;
-use crate::codec::properties;
+use crate::codec::{base64, properties};
 
 /// Maximum size of an export file, in bytes.
 pub(super) const MAX_FILE_BYTES: u64 = 128 << 20;

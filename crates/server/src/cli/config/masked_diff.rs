@@ -9,12 +9,12 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use quorate_core::content::ContentType;
 
-use super::current::CurrentConfig;
 use super::diff::{DiffSide, unified_diff};
 use crate::api::native_types::config::{ConfigView, MaskingInfo};
 use crate::cli::command_context::CommandContext;
-use crate::cli::resource_name::ResourceName;
-use crate::cli::response::{Received, error_status};
+use crate::client::current_config::CurrentConfig;
+use crate::client::resource_name::ResourceName;
+use crate::client::response::{Received, error_status};
 use crate::codec::form::encoded;
 use crate::domain::config::masking::rules::SecretRules;
 use crate::domain::config::masking::view::SecretComparison;

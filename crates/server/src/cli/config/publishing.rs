@@ -3,19 +3,20 @@
 use anyhow::{Context as _, Result, bail};
 use serde_json::json;
 
-use super::change_request::{is_up_to_date, publish};
+use super::ContentSource;
 use super::edit::edit;
 use super::masked_diff::LocalSide;
-use super::metadata::FileMetadata;
-use super::{ContentSource, text_file};
 use crate::api::native_types::config::ChangesResult;
 use crate::cli::command_context::CommandContext;
-use crate::cli::exit_code::CommandOutput;
-use crate::cli::output::{plain_text, pluralize, print_error};
-use crate::cli::resource_name::{ResourceName, check_content};
-use crate::cli::response::Received;
 use crate::cli::rollout::args::RolloutFlags;
 use crate::cli::{namespace_check, seen_namespaces};
+use crate::client::change_request::{is_up_to_date, publish};
+use crate::client::config_metadata::FileMetadata;
+use crate::client::resource_name::{ResourceName, check_content};
+use crate::client::response::Received;
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output::{plain_text, pluralize, print_error};
+use crate::terminal::text_file;
 
 /// The arguments of `config publish` and `config create`.
 #[derive(Debug, Clone)]

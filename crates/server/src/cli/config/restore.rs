@@ -16,17 +16,17 @@ use crate::api::native_types::restore::{
     RestorePart, RestorePlanReport, RestorePlanRequest, RestoreRequest, RestoreResult, RestoreRow,
 };
 use crate::cli::command_context::CommandContext;
-use crate::cli::exit_code::CommandOutput;
-use crate::cli::output::{pluralize, pretty_json, print, print_error};
-use crate::cli::resource_name::ResourceName;
-use crate::cli::response::error_status;
 use crate::cli::seen_namespaces;
+use crate::client::resource_name::ResourceName;
+use crate::client::response::error_status;
 use crate::codec::date::iso8601;
 use crate::domain::config::atomic_changes::MAX_PARTS;
 use crate::domain::config::restore::MAX_BATCH_BYTES;
 use crate::domain::config::restore::past_state::{RestoreTarget, UnknownReason};
 use crate::domain::config::restore::plan::RestoreOperation;
 use crate::domain::config::restore::version::RestoredVersion;
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output::{pluralize, pretty_json, print, print_error};
 
 /// The arguments of `config restore`.
 #[derive(Debug, Clone)]

@@ -9,16 +9,18 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use self::plan::{RollbackAction, RollbackPlan, RollbackStep};
-use super::change_request::{ConfigChange, ConfigPublish};
 use super::edit::prompt_choice;
 use super::explain_note;
-use super::metadata::FileMetadata;
 use crate::api::native_types::config::ChangesResult;
-use crate::cli::client::ApiResponse;
 use crate::cli::command_context::CommandContext;
-use crate::cli::output::{escape_control_chars, plain_text, pluralize, print_error, row, table};
-use crate::cli::response::{ErrorDetails, Received, error_status, parse_response};
 use crate::cli::seen_namespaces;
+use crate::client::ApiResponse;
+use crate::client::change_request::{ConfigChange, ConfigPublish};
+use crate::client::config_metadata::FileMetadata;
+use crate::client::response::{ErrorDetails, Received, error_status, parse_response};
+use crate::terminal::output::{
+    escape_control_chars, plain_text, pluralize, print_error, row, table,
+};
 
 /// The change to revert, or the version to restore.
 #[derive(Debug, Clone)]

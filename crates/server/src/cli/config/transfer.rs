@@ -10,7 +10,7 @@ pub(crate) use self::export::ExportTask;
 use anyhow::Result;
 
 use crate::cli::command_context::CommandContext;
-use crate::cli::exit_code::CommandOutput;
+use crate::terminal::exit_code::CommandOutput;
 
 /// A command that transfers configurations between files and the server.
 #[derive(Debug, Clone)]

@@ -5,16 +5,16 @@ use clap::Args;
 use super::{DataCommand, DataTask};
 use crate::cli::agent_card::args::AgentCardArgs;
 use crate::cli::args::Nested;
-use crate::cli::client::args::ClientFlags;
 use crate::cli::config::ConfigTask;
 use crate::cli::config::args::{ConfigCommand, publish_task, rollback_task};
 use crate::cli::config::publishing::PublishTask;
 use crate::cli::config::restore::ConfigRestoreTask;
 use crate::cli::config::transfer::args::ApplyArgs;
+use crate::cli::connection_args::ClientFlags;
 use crate::cli::data_args::{GroupFlag, NamespaceFlag, NoteFlag};
 use crate::cli::mcp::args::McpArgs;
 use crate::cli::namespace::args::NamespaceTask;
-use crate::cli::output::args::OUTPUT_ORDER;
+use crate::cli::output_args::OUTPUT_ORDER;
 use crate::cli::rollout::args::RolloutCommand;
 use crate::cli::service::args::ServiceCommand;
 

@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::HealthCheck;
 use crate::cli::args::RemoteArgs;
-use crate::cli::client::args::{ClientFlags, Environment, local_node};
+use crate::cli::connection_args::{ClientFlags, Environment, local_node};
 use crate::settings::probe_timeout;
 
 #[derive(Debug, Clone, Args)]

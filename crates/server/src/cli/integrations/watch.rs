@@ -9,12 +9,12 @@ use hyper::StatusCode;
 use tokio::time::{sleep, timeout};
 
 use super::args::{EventFilterFlags, WatchArgs};
-use crate::cli::client::ApiClient;
 use crate::cli::data_args::parameter;
-use crate::cli::output::{escape_control_chars, print_error};
-use crate::cli::response::{ErrorDetails, ResponseError, error_status};
+use crate::client::ApiClient;
+use crate::client::response::{ErrorDetails, ResponseError, error_status};
 use crate::domain::feed::event::{EventKey, FeedEvent};
 use crate::platform::http_client::HttpResponse;
+use crate::terminal::output::{escape_control_chars, print_error};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Maximum time without data. The server sends a heartbeat every 15 seconds.

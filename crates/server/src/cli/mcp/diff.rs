@@ -7,12 +7,12 @@ use super::args::McpDiffArgs;
 use crate::cli::ai_registry::{namespace, registry_json};
 use crate::cli::command_context::CommandContext;
 use crate::cli::data_args::parameter;
-use crate::cli::exit_code::CommandOutput;
-use crate::cli::output::{escape_control_chars, pluralize};
-use crate::cli::response::Received;
 use crate::cli::seen_namespaces;
+use crate::client::response::Received;
 use crate::codec::form::encoded;
 use crate::domain::ai::tool_diff::ChangeImpact;
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output::{escape_control_chars, pluralize};
 
 #[derive(Deserialize)]
 struct VersionDiffView {

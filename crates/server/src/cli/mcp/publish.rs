@@ -9,14 +9,14 @@ use serde_json::{Map, Value, json};
 use super::NACOS_PATH;
 use super::args::McpPublishArgs;
 use crate::cli::ai_registry::{namespace, read_json_object, registry_data};
-use crate::cli::client::ApiResponse;
 use crate::cli::command_context::CommandContext;
-use crate::cli::config::text_file::label;
 use crate::cli::data_args::parameter;
-use crate::cli::output::escape_control_chars;
-use crate::cli::resource_name::ResourceName;
 use crate::cli::seen_namespaces;
+use crate::client::ApiResponse;
+use crate::client::resource_name::ResourceName;
 use crate::platform::http_client::Url;
+use crate::terminal::output::escape_control_chars;
+use crate::terminal::text_file::label;
 
 /// A version as the admin API takes it.
 struct McpDraft {

@@ -9,9 +9,9 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
-use crate::cli::lenient_serde::{from_object, or_default};
-use crate::cli::output::{or_dash, plain_text, row, table, yes_or_no};
-use crate::cli::response::Received;
+use crate::client::lenient_serde::{from_object, or_default};
+use crate::client::response::Received;
+use crate::terminal::output::{or_dash, plain_text, row, table, yes_or_no};
 
 /// Maximum number of characters of a description in a list.
 const MAX_SUMMARY_CHARS: usize = 80;

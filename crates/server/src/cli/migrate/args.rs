@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::command::{MigrateTask, MigrationSource};
-use super::{
+use super::{MigrateTask, MigrationSource};
+use crate::cli::args::NacosArgs;
+use crate::cli::connection_args::ClientFlags;
+use crate::migration::{
     FollowOptions, Migration, MigrationScope, MigrationStep, SyncConflictPolicy, SyncOptions,
 };
-use crate::cli::args::NacosArgs;
-use crate::cli::client::args::ClientFlags;
 use crate::settings::{duration, probe_timeout};
 
 #[derive(Debug, Clone, Subcommand)]

@@ -7,8 +7,8 @@ use clap::{ArgGroup, Args};
 
 use crate::api::native_types::policy::{FreezeRequest, FreezeResult, StoredFreeze};
 use crate::cli::command_context::CommandContext;
-use crate::cli::response::Received;
 use crate::cli::time_arg;
+use crate::client::response::Received;
 use crate::settings::duration;
 
 #[derive(Debug, Clone, Args)]

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use crate::api::native_types::rollout::{RolloutChangeView, RolloutView};
-use crate::cli::output::{escape_control_chars, or_dash, plain_text, pluralize, row, table};
-use crate::cli::resource_name::ResourceName;
+use crate::client::resource_name::ResourceName;
 use crate::codec::date::iso8601;
 use crate::domain::rollout::progress::RolloutState;
 use crate::domain::rollout::record::TimelineEntry;
 use crate::domain::rollout::step::{RolloutStep, StepSelector};
 use crate::settings::units::format_duration;
+use crate::terminal::output::{escape_control_chars, or_dash, plain_text, pluralize, row, table};
 
 pub(super) fn config_name(rollout: &RolloutView, change: &RolloutChangeView) -> ResourceName {
     ResourceName::new(&rollout.namespace, &change.change.group, &change.change.data_id)

@@ -9,10 +9,10 @@ use super::format;
 use super::wait::{ROLLOUTS_PATH, wait};
 use crate::api::native_types::rollout::RolloutView;
 use crate::cli::command_context::CommandContext;
-use crate::cli::config::change_request::ConfigChange;
-use crate::cli::exit_code::CommandOutput;
-use crate::cli::output::{escape_control_chars, print};
-use crate::cli::response::{Received, error_status, parse_response};
+use crate::client::change_request::ConfigChange;
+use crate::client::response::{Received, error_status, parse_response};
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output::{escape_control_chars, print};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -10,11 +10,11 @@ use tokio::time::{Instant, sleep};
 use super::format;
 use crate::api::native_types::rollout::RolloutView;
 use crate::cli::command_context::CommandContext;
-use crate::cli::exit_code::CommandOutput;
-use crate::cli::output::{pretty_json, print, print_error};
-use crate::cli::response::{Received, error_status};
+use crate::client::response::{Received, error_status};
 use crate::domain::rollout::progress::RolloutState;
 use crate::domain::rollout::record::TimelineEntry;
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output::{pretty_json, print, print_error};
 
 pub(super) const ROLLOUTS_PATH: &str = "/quorate/v1/rollouts";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 
 use super::{InstanceChange, Registration, ServiceTask};
-use crate::cli::client::args::ClientFlags;
+use crate::cli::connection_args::ClientFlags;
 use crate::cli::data_args::{ContextPathFlag, GroupFlag, LimitFlag, parameter};
 
 const WEIGHT_HELP: &str = "Weight from 0 (no traffic) to 10000; instances start with 1";

@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::{SessionAction, SessionTask};
-use crate::cli::client::args::ClientFlags;
+use crate::cli::connection_args::ClientFlags;
 
 #[derive(Debug, Clone, Args)]
 #[command(

@@ -6,10 +6,10 @@ use quorate_core::model::gray::LABELS_PREFIX;
 use quorate_core::model::label_expression::LabelExpression;
 
 use crate::api::native_types::config::{GrayWithContent, LabelReleaseRequest};
-use crate::cli::client::OutgoingRequest;
 use crate::cli::command_context::CommandContext;
-use crate::cli::resource_name::ResourceName;
-use crate::cli::response::{check_response, parse_response};
+use crate::client::OutgoingRequest;
+use crate::client::resource_name::ResourceName;
+use crate::client::response::{check_response, parse_response};
 use crate::codec::form::encoded;
 
 fn path(name: &ResourceName) -> String {

@@ -6,10 +6,10 @@ use anyhow::Result;
 
 use super::{GRAY_LIST, GrayTarget, Release, ReleaseRow, Releases};
 use crate::api::native_types::config::{ConfigName, ConfigSummary, GrayRow};
-use crate::cli::output::{print_error, row, table, truncation_note};
-use crate::cli::resource_name::ResourceName;
-use crate::cli::response::error_status;
+use crate::client::resource_name::ResourceName;
+use crate::client::response::error_status;
 use crate::codec::form::encoded;
+use crate::terminal::output::{print_error, row, table, truncation_note};
 
 impl From<GrayRow> for ReleaseRow {
     fn from(row: GrayRow) -> Self {

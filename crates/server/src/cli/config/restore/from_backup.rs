@@ -12,13 +12,13 @@ use crate::api::native_types::config::ConfigSummary;
 use crate::api::native_types::restore::{RestorePlanReport, RestoreRow, UnknownRow};
 use crate::cli::backup::source::{BackupChoice, NoBackupChosen, fetch};
 use crate::cli::command_context::CommandContext;
-use crate::cli::config::current::CurrentConfig;
-use crate::cli::output::print_error;
-use crate::cli::resource_name::ResourceName;
+use crate::client::current_config::CurrentConfig;
+use crate::client::resource_name::ResourceName;
 use crate::codec::date::iso8601;
 use crate::domain::config::restore::past_state::{PastState, PastVersion, RestoreTarget};
 use crate::domain::config::restore::plan::{RestoreChange, RestoreScope};
 use crate::domain::config::restore::version::RestoredVersion;
+use crate::terminal::output::print_error;
 
 /// The versions of a configuration that a restore replaces and writes. `None` means absent.
 pub(super) struct VersionPair {

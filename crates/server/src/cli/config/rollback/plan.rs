@@ -8,7 +8,7 @@ use crate::api::native_types::config::{ConfigList, HistoryList, HistoryOperation
 use crate::cli::command_context::CommandContext;
 use crate::cli::config::history;
 use crate::cli::paging::PAGE_SIZE;
-use crate::cli::resource_name::ResourceName;
+use crate::client::resource_name::ResourceName;
 use crate::codec::form::encoded;
 
 /// The changes that a rollback will make. A plan includes the current version of each affected

@@ -12,19 +12,19 @@ use super::input::{InputConfig, Layout, TransferInput};
 use crate::api::native_types::config::ConfigSummary;
 use crate::auth::policy::RULES_GROUP;
 use crate::cli::command_context::CommandContext;
-use crate::cli::config::change_request::{
-    ConfigChange, ConfigPublish, MAX_CHANGES, is_up_to_date, publish, row_matches, split_batches,
-};
-use crate::cli::config::current::CurrentConfig;
 use crate::cli::config::directory::{Folder, can_be_file};
 use crate::cli::config::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};
 use crate::cli::config::masked_diff::LocalSide;
-use crate::cli::config::text_file;
-use crate::cli::exit_code::CommandOutput;
-use crate::cli::output::{escape_control_chars, pluralize, pretty_json, print_error};
-use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::cli::rollout::args::RolloutFlags;
+use crate::client::change_request::{
+    ConfigChange, ConfigPublish, MAX_CHANGES, is_up_to_date, publish, row_matches, split_batches,
+};
+use crate::client::current_config::CurrentConfig;
+use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::codec::form::encoded;
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output::{escape_control_chars, pluralize, pretty_json, print_error};
+use crate::terminal::text_file;
 
 /// The arguments of `quorate apply` or `quorate config import`.
 #[derive(Debug, Clone)]

@@ -10,16 +10,16 @@ use serde_json::json;
 
 use super::super::directory::can_be_file;
 use super::super::import_formats::{MAX_FILE_BYTES, has_extension, read_archive};
-use super::super::metadata::{FileMetadata, MetadataFile, content_type_for};
 use super::input::is_migration_state;
 use crate::api::native_types::config::ConfigSummary;
 use crate::cli::command_context::CommandContext;
-use crate::cli::output::{pluralize, print_error};
-use crate::cli::resource_name::ResourceName;
+use crate::client::config_metadata::{FileMetadata, MetadataFile, content_type_for};
+use crate::client::resource_name::ResourceName;
 use crate::codec::archive::{self, ArchiveItem, Format};
 use crate::codec::date::zip_time;
 use crate::codec::form::encoded;
 use crate::platform::clock;
+use crate::terminal::output::{pluralize, print_error};
 
 /// The arguments of `quorate config export`.
 #[derive(Debug, Clone)]

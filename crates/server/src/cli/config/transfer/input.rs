@@ -6,13 +6,13 @@ use anyhow::Result;
 use quorate_core::content::MAX_CONTENT_UNITS;
 use quorate_core::key::{DataId, Group, InvalidKey, NamespaceId};
 
-use super::super::metadata::FileMetadata;
 use crate::api::params::is_longer;
 use crate::auth::policy::{MIGRATION_DATA_ID, RULES_GROUP};
 use crate::cli::command_context::CommandContext;
-use crate::cli::output::print_error;
-use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
+use crate::client::config_metadata::FileMetadata;
+use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::codec::form::encoded;
+use crate::terminal::output::print_error;
 
 /// One configuration in the input.
 #[derive(Debug)]

@@ -37,7 +37,7 @@ use crate::domain::naming::{health_check, metadata_gc, notify, state as naming_s
 use crate::domain::rollout::controller;
 use crate::domain::rollout::status::RolloutStatus;
 use crate::domain::rollout::timing::RolloutTiming;
-use crate::domain::{backup, events, lock, traffic_history};
+use crate::domain::{backup, invalidation, lock, traffic_history};
 use crate::platform::memory_limit::local_data_limits;
 use crate::platform::tls::expiry::ExpiryMonitor;
 use crate::platform::{clock, fd_limit};
@@ -209,7 +209,8 @@ fn spawn_background_tasks(app: &App, tasks: &TaskTracker, stop: &CancellationTok
         stop.clone().run_until_cancelled_owned(notify::run_notifications(Arc::clone(&app.naming))),
     );
     tasks.spawn(
-        stop.clone().run_until_cancelled_owned(events::run_polling(Arc::clone(&app.naming.events))),
+        stop.clone()
+            .run_until_cancelled_owned(invalidation::run_polling(Arc::clone(&app.naming.events))),
     );
     tasks.spawn(stop.clone().run_until_cancelled_owned(udp_push::run(Arc::clone(&app.naming))));
     tasks.spawn(stop.clone().run_until_cancelled_owned(lock::run_sweeper(app.node.clone())));

@@ -21,7 +21,7 @@ use super::subscribe::Subscriptions;
 use super::switches::{self, Switches};
 use super::udp_push::shared_state::UdpPush;
 use super::{NamingError, records};
-use crate::domain::events::EventFeed;
+use crate::domain::invalidation::EventFeed;
 use crate::platform::cpu_stats::CpuUsage;
 use crate::telemetry::metrics::Metrics;
 

@@ -21,7 +21,7 @@ use crate::api::http::stale_header::mark_if_stale;
 use crate::api::native_types::config::{ConfigEvent, EventList};
 use crate::api::state::App;
 use crate::auth::Caller;
-use crate::domain::events::{EventBatch, EventCursor, POLL_INTERVAL, StaleList};
+use crate::domain::invalidation::{EventBatch, EventCursor, POLL_INTERVAL, StaleList};
 
 /// Default and maximum wait, in milliseconds.
 const WAIT_LIMITS_MS: (usize, usize) = (30_000, 60_000);

@@ -14,17 +14,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("audit", &["audit"]),
     ("auth", &["auth"]),
     ("settings", &["settings"]),
-    (
-        "domain basics",
-        &[
-            "domain",
-            "domain::gates::report",
-            "domain::gates::spec",
-            "domain::rollout::step",
-            "domain::rollout::strategy",
-            "domain::rollout::timing",
-        ],
-    ),
+    ("domain basics", &["domain"]),
     (
         "domain data",
         &[
@@ -37,13 +27,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     (
         "domain administration",
-        &[
-            "domain::access",
-            "domain::ai",
-            "domain::gates",
-            "domain::resource_counts",
-            "domain::rollout",
-        ],
+        &["domain::access", "domain::ai", "domain::resource_counts", "domain::rollout"],
     ),
     ("domain format tests", &["domain::released_queries", "domain::released_records"]),
     ("api basics", &["api"]),

@@ -36,7 +36,7 @@ mod mode;
 mod nacos_token_key;
 pub(crate) mod oidc;
 mod passwords;
-pub(crate) mod policy;
+pub(crate) mod permissions;
 mod reauthorize;
 pub(crate) mod records;
 pub(crate) mod request_signing;
@@ -76,7 +76,7 @@ pub(crate) use self::oidc::code_flow::{AuthorizationResponse, OidcLogin, OidcLog
 pub(crate) use self::oidc::refresh::{RefreshFailures, RefreshOutcome};
 use self::passwords::Passwords;
 pub(crate) use self::passwords::{AuthUnavailable, MAX_PASSWORD_BYTES, is_hash};
-pub(crate) use self::policy::{Action, Area, ResourceKind, ResourcePath};
+pub(crate) use self::permissions::{Action, Area, ResourceKind, ResourcePath};
 use self::request_signing::NonceCache;
 pub(crate) use self::session::Session;
 pub(crate) use self::settings::AuthSettings;

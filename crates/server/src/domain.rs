@@ -22,8 +22,7 @@ pub(crate) mod cluster_health;
 pub(crate) mod config;
 pub(crate) mod encryption;
 pub(crate) mod error;
-pub(crate) mod feed;
-pub(crate) mod gates;
+pub(crate) mod events;
 pub(crate) mod integrations;
 pub(crate) mod invalidation;
 pub(crate) mod kv;
@@ -41,6 +40,7 @@ mod released_records;
 pub(crate) mod resource_counts;
 pub(crate) mod rollout;
 pub(crate) mod scan_cancellation;
+pub(crate) mod strategy;
 pub(crate) mod traffic_history;
 
 /// A range of items from a list response, selected by offset.

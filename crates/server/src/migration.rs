@@ -37,7 +37,7 @@ use self::report::CopyReport;
 use self::source_and_target::PerSide;
 use self::verify::Verification;
 use super::client::{ApiClient, UserPassword};
-use crate::auth::policy::RULES_GROUP;
+use crate::auth::permissions::RULES_GROUP;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::print_error;

@@ -10,6 +10,7 @@
 //! - [`memory_limit`]: the memory limit, and the default data quota.
 //! - [`os`]: the calls that differ between Linux and macOS.
 
+pub(crate) mod address_filter;
 pub(crate) mod backup_storage;
 pub(crate) mod blocking;
 pub(crate) mod clock;

@@ -23,7 +23,7 @@ pub mod fuzz {
 
 /// Permission matching, for the benchmarks.
 pub mod permissions {
-    pub use crate::auth::policy::{Action, PermissionSet, ResourceKind, ResourcePath};
+    pub use crate::auth::permissions::{Action, PermissionSet, ResourceKind, ResourcePath};
 }
 
 /// The properties parser, for the comparison with Java.
@@ -41,6 +41,6 @@ pub mod rollout {
     pub use crate::domain::rollout::progress::{
         CohortSelection, PauseReason, RolloutProgress, RolloutState, Transition,
     };
-    pub use crate::domain::rollout::step::{OnUnknown, RolloutStep, StepSelector};
-    pub use crate::domain::rollout::timing::RolloutTiming;
+    pub use crate::domain::strategy::step::{OnUnknown, RolloutStep, StepSelector};
+    pub use crate::domain::strategy::timing::RolloutTiming;
 }

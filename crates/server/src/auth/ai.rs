@@ -9,7 +9,7 @@ use quorate_core::naming::ServiceKey;
 
 use super::authorized::{ActionMarker, Allowed, Read, Resource, Write};
 use super::caller::{Caller, Denied};
-use super::policy::ResourcePath;
+use super::permissions::ResourcePath;
 
 /// The group of the services that hold the endpoints of MCP servers, as in Nacos.
 pub(crate) const MCP_ENDPOINTS_GROUP: &str = "mcp-endpoints";

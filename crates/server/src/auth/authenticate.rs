@@ -6,7 +6,7 @@ use std::sync::Arc;
 use subtle::ConstantTimeEq;
 
 use super::oidc::KEY_NOT_FOUND;
-use super::policy::PermissionSet;
+use super::permissions::PermissionSet;
 use super::{
     ANONYMOUS_ROLE, Auth, AuthState, AuthUnavailable, Caller, Credentials, DNS_ROLE, RequestOrigin,
     Session, SessionResult, USER_NOT_FOUND, request_signing,

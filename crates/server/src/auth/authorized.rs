@@ -10,7 +10,7 @@ use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
 use quorate_core::store::HistoryEntry;
 
-use super::policy::{Action, ResourceKind, ResourcePath};
+use super::permissions::{Action, ResourceKind, ResourcePath};
 
 /// Marker type for read access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

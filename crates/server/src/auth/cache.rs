@@ -5,7 +5,7 @@ use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Arc;
 
 use super::Session;
-use super::policy::PermissionSet;
+use super::permissions::PermissionSet;
 
 /// The session cache is cleared when one of its maps reaches this number of entries.
 const MAX_ENTRIES: usize = 100_000;

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::authorized::{ActionMarker, Allowed, Resource};
 use super::denial_reason::{DenialReason, MissingPermission, RequiredGrant};
 use super::denial_summary::{Denials, DeniedRequest};
-use super::policy::{Action, Area, PermissionSet, ResourceKind, ResourcePath};
+use super::permissions::{Action, Area, PermissionSet, ResourceKind, ResourcePath};
 use super::session::Session;
 
 /// Maximum number of config or service groups for which one list request records a denial.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::Session;
-use super::policy::{Action, Area, ResourceKind, ResourcePath};
+use super::permissions::{Action, Area, ResourceKind, ResourcePath};
 
 /// The permission that a denied request needed.
 #[derive(Debug, Clone)]

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::policy::Action;
+use super::permissions::Action;
 use crate::audit::{Actor, AuditEvent, AuditFilter, AuditLog, Outcome, reader};
 use crate::platform::clock;
 

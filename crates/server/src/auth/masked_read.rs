@@ -4,7 +4,7 @@ use quorate_core::key::GroupKey;
 
 use super::authorized::{Allowed, Masked, Read, Resource};
 use super::caller::{Caller, Denied};
-use super::policy::Action;
+use super::permissions::Action;
 
 impl Caller {
     /// Authorizes the masked view of a config.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::policy::PermissionSet;
+use super::permissions::PermissionSet;
 
 /// The identity and permissions of a credential, according to the users, roles and tokens at the
 /// time the session was built.

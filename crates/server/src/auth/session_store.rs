@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicU64;
 use quorate_core::store::State;
 
 use super::cache::SessionKey;
-use super::policy::PermissionSet;
+use super::permissions::PermissionSet;
 use super::records::{self, Role, User};
 use super::{Auth, AuthSnapshot, Session, SessionResult, USER_NOT_FOUND};
 use crate::platform::clock;

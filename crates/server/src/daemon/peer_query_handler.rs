@@ -15,10 +15,10 @@ use crate::api::grpc::Server;
 use crate::domain::access::audit;
 use crate::domain::cluster_health;
 use crate::domain::config::{listener_clients, listeners};
-use crate::domain::gates::instances::count_by_connection;
-use crate::domain::gates::sample::{SampleScope, local_listeners};
 use crate::domain::naming::unhealthy_cause;
 use crate::domain::peer_query::{Load, PeerQuery};
+use crate::domain::rollout::gates::instances::count_by_connection;
+use crate::domain::rollout::gates::sample::{SampleScope, local_listeners};
 use crate::platform::cpu_stats;
 
 /// A failure of any query. The querying node receives only its message.

@@ -21,9 +21,9 @@ use quorate_raft::node::Node;
 
 use self::outbound::OutboundClients;
 use self::secrets::SecretCipher;
+use super::events::authors::AuthorCache;
 use crate::auth::AuthSettings;
-use crate::domain::feed::authors::AuthorCache;
-use crate::domain::naming::health_check::allowlist::HealthCheckPolicy;
+use crate::platform::address_filter::HealthCheckPolicy;
 
 /// This node's state for outbound requests and for reading the event feed.
 pub(crate) struct Integrations {

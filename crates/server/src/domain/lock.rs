@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use super::error::{OperationError, Subject};
 use super::propose::propose;
-use crate::auth::policy::LOCK_GROUP;
+use crate::auth::permissions::LOCK_GROUP;
 use crate::auth::{Allowed, Resource, ResourceKind, ResourcePath, Write};
 
 /// Maximum lease time of a lock. It corresponds to Nacos's `nacos.lock.max_expire_time` setting.

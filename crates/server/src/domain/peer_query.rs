@@ -57,13 +57,13 @@ pub(crate) enum PeerQuery {
         /// The config to report on, written as `dataId+group+namespace`.
         key: Option<String>,
     },
-    /// Returns the node's listeners by address, as a [`crate::domain::gates::sample::NodeSample`].
+    /// Returns the node's listeners by address, as a [`super::rollout::gates::sample::NodeSample`].
     RolloutListeners {
         /// Each config key, with the MD5 of its new content.
         keys: Vec<(String, String)>,
         labels: Vec<LabelExpression>,
     },
-    /// Returns the [`crate::domain::gates::instances::InstanceCounts`] of the node's gRPC connections.
+    /// Returns the [`super::rollout::gates::instances::InstanceCounts`] of the node's gRPC connections.
     InstancesByConnection,
     /// Returns the node's subscribers of a service.
     Subscribers(ServiceKey),

@@ -14,7 +14,7 @@ use super::item::{Fingerprint, ItemKey};
 use super::nacos_client::NacosClient;
 use super::source_and_target::{PerSide, Side};
 use crate::api::params::is_longer;
-use crate::auth::policy::{MIGRATION_DATA_ID, RULES_GROUP};
+use crate::auth::permissions::{MIGRATION_DATA_ID, RULES_GROUP};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};

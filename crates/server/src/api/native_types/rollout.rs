@@ -3,13 +3,13 @@
 use serde::{Deserialize, Serialize};
 
 use crate::domain::config::masking::ContentDiff;
-use crate::domain::gates::report::{ClientsByVersion, GateResult};
 use crate::domain::rollout::actions::RolloutAction;
 use crate::domain::rollout::decision::WaitReason;
+use crate::domain::rollout::gates::report::{ClientsByVersion, GateResult};
 use crate::domain::rollout::progress::RolloutState;
 use crate::domain::rollout::query::MetadataChange;
 use crate::domain::rollout::record::{PlannedChange, RolloutCause, TimelineEntry, UserAndTime};
-use crate::domain::rollout::strategy::Strategy;
+use crate::domain::strategy::Strategy;
 
 /// The response of `GET /quorate/v1/rollouts`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

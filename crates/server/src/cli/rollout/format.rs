@@ -7,7 +7,7 @@ use crate::client::resource_name::ResourceName;
 use crate::codec::date::iso8601;
 use crate::domain::rollout::progress::RolloutState;
 use crate::domain::rollout::record::TimelineEntry;
-use crate::domain::rollout::step::{RolloutStep, StepSelector};
+use crate::domain::strategy::step::{RolloutStep, StepSelector};
 use crate::settings::units::format_duration;
 use crate::terminal::output::{escape_control_chars, or_dash, plain_text, pluralize, row, table};
 

@@ -16,7 +16,7 @@ use super::transaction::{
     AccessChangeError, AccessTransaction, delete_op, invalid, read_versioned,
 };
 use super::users::check_user_name;
-use crate::auth::policy::is_valid_resource;
+use crate::auth::permissions::is_valid_resource;
 use crate::auth::records::{
     self, ApiToken, Credential, Permission, Role, User, role_key, token_key, user_key,
 };

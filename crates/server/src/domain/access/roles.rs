@@ -8,7 +8,7 @@ use super::transaction::{
     AccessChangeError, AccessTransaction, delete_op, invalid, read_versioned,
 };
 use crate::auth::ANONYMOUS_ROLE;
-use crate::auth::policy::is_unmatchable_lock;
+use crate::auth::permissions::is_unmatchable_lock;
 use crate::auth::records::{self, Permission, Role, User, role_key, user_key};
 use crate::codec::excerpt::excerpt;
 use crate::domain::kv::put;

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::{PublishRequest, check, stored_metadata};
 use crate::auth::{Allowed, Write};
 use crate::domain::error::{OperationError, Subject};
-use crate::domain::feed::ring::{self, NewEvent};
+use crate::domain::events::ring::{self, NewEvent};
 use crate::domain::policy::enforce::propose_config_write;
 use crate::domain::policy::fields::{InvalidPolicy, parse_json};
 use crate::domain::policy::parser::parse_freeze;

@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use self::rules::{SecretPatterns, SecretRules};
 use self::view::{HiddenReason, MaskedView, SecretComparison};
 use crate::audit::{Actor, AuditEvent, AuditLog, Outcome};
-use crate::auth::policy::RULES_GROUP;
+use crate::auth::permissions::RULES_GROUP;
 use crate::auth::{Action, Allowed, Caller, Denied, Masked, Read, Resource, ResourceKind};
 use crate::domain::query_snapshot::QuerySnapshot;
 

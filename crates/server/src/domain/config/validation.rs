@@ -39,7 +39,7 @@ use self::metered::ValidationBudget;
 use self::schema::{BoundedSchema, SchemaViolation};
 use self::schema_cost::{SchemaError, SchemaLimit, SchemaMemory};
 use super::search::TextMatcher;
-use crate::auth::policy::RULES_GROUP;
+use crate::auth::permissions::RULES_GROUP;
 use crate::codec::bounded_json::{self, ParseLimit, REQUEST_MEMORY};
 use crate::domain::error::OperationError;
 use crate::domain::policy;

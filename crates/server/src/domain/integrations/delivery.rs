@@ -11,19 +11,18 @@ use quorate_core::time::Revision;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::Integrations;
-use super::endpoint;
 use super::error::{IntegrationError, OutboundError};
 use super::outbound::OutboundRequest;
 use super::records::{self, IntegrationRecord as _, NamedRecord, version_key};
 use super::signature::{parse_secret, sign};
 use super::webhook::{DeliveryFailure, DeliveryProgress, Webhook, secret_context};
+use super::{Integrations, endpoint};
 use crate::auth::tokens::random_id;
 use crate::codec::date::iso8601;
 use crate::domain::error::{OperationError, Subject};
-use crate::domain::feed::event::FeedEvent;
-use crate::domain::feed::reader::{FeedReader, FeedStep, NextEvent};
-use crate::domain::feed::wait::wait_for_write;
+use crate::domain::events::event::FeedEvent;
+use crate::domain::events::reader::{FeedReader, FeedStep, NextEvent};
+use crate::domain::events::wait::wait_for_write;
 use crate::domain::propose::update_kv;
 use crate::platform::clock;
 

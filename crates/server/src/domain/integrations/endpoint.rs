@@ -10,7 +10,7 @@ use super::Integrations;
 use super::error::{IntegrationError, OutboundError};
 use super::records::{self, IntegrationRecord, NamedRecord};
 use crate::codec::glob;
-use crate::domain::feed::filter::check_pattern;
+use crate::domain::events::filter::check_pattern;
 use crate::platform::http_client::Url;
 
 const MAX_URL_BYTES: usize = 2048;

@@ -2,7 +2,7 @@
 
 use crate::codec::excerpt::excerpt;
 use crate::domain::error::OperationError;
-use crate::domain::feed::filter::FilterError;
+use crate::domain::events::filter::FilterError;
 use crate::platform::http_client::HttpError;
 
 /// The reason a request to an endpoint failed.

@@ -18,7 +18,7 @@ use super::endpoint::{self, OutboundEndpoint};
 use super::error::OutboundError;
 use super::records::IntegrationRecord as _;
 use crate::codec::form::encoded;
-use crate::domain::naming::health_check::allowlist::HealthCheckPolicy;
+use crate::platform::address_filter::HealthCheckPolicy;
 use crate::platform::http_client::{HttpClient, HttpError, HttpRequest, HttpResponse, Url};
 use crate::platform::tls::files::client_config;
 

@@ -17,7 +17,7 @@ use super::Integrations;
 use super::delivery::{self, RAFT_TIMEOUT};
 use super::webhook::{WebhookState, WebhookSummary};
 use crate::domain::error::{OperationError, Subject};
-use crate::domain::feed::ring::{RING_LIMITS, trim_writes};
+use crate::domain::events::ring::{RING_LIMITS, trim_writes};
 use crate::domain::propose::update_kv;
 use crate::platform::clock;
 use crate::telemetry::metrics::Metrics;

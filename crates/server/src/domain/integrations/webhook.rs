@@ -14,9 +14,9 @@ use super::error::IntegrationError;
 use super::records::{self, IntegrationRecord, NamedRecord};
 use super::signature::{generate_secret, parse_secret};
 use crate::auth::Caller;
-use crate::domain::feed::cursor::{EventId, FeedCursor};
-use crate::domain::feed::filter::{FeedConsumer, FeedFilter};
-use crate::domain::feed::reader::{FeedReader, FeedStep};
+use crate::domain::events::cursor::{EventId, FeedCursor};
+use crate::domain::events::filter::{FeedConsumer, FeedFilter};
+use crate::domain::events::reader::{FeedReader, FeedStep};
 use crate::platform::clock;
 
 /// Time after a rotation for which requests are also signed with the previous secret.

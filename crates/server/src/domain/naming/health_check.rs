@@ -1,7 +1,6 @@
 //! Health checks of persistent instances. Each instance is checked by one node, which replicates
 //! the result only when it changes.
 
-pub(crate) mod allowlist;
 pub(crate) mod failure;
 mod mysql;
 pub(crate) mod schedule;

@@ -13,7 +13,6 @@ use quorate_core::watch::KeyFeed;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::health_check::allowlist::HealthCheckPolicy;
 use super::health_check::schedule::Schedule;
 use super::list_changes::ListChanges;
 use super::service_info::InstanceListCache;
@@ -22,6 +21,7 @@ use super::switches::{self, Switches};
 use super::udp_push::shared_state::UdpPush;
 use super::{NamingError, records};
 use crate::domain::invalidation::EventFeed;
+use crate::platform::address_filter::HealthCheckPolicy;
 use crate::platform::cpu_stats::CpuUsage;
 use crate::telemetry::metrics::Metrics;
 

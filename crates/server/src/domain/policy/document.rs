@@ -6,7 +6,7 @@ use quorate_core::key::GroupKey;
 
 use super::freeze::Freeze;
 use crate::codec::glob::matches;
-use crate::domain::rollout::strategy::Strategy;
+use crate::domain::strategy::Strategy;
 
 /// The content of a namespace's `QUORATE/policy.json`.
 #[derive(Debug, Clone, PartialEq, Default)]

@@ -10,7 +10,7 @@ use super::parser::{MAX_REASON_CHARS, is_valid_reason};
 use super::violation::ConfigPath;
 use crate::audit::{Actor, AuditEvent, AuditRecord, Outcome, replicated};
 use crate::auth::{Administer, Allowed};
-use crate::domain::feed::ring::{self, NewEvent};
+use crate::domain::events::ring::{self, NewEvent};
 use crate::platform::clock;
 
 /// The action in the audit record of a bypass.

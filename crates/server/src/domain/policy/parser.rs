@@ -18,8 +18,8 @@ use super::document::{PolicyDocument, PolicyRule};
 use super::fields::{InvalidPolicy, PolicyObject, parse_json};
 use super::freeze::{Freeze, FreezeWindow, parse_utc_offset};
 use crate::codec::time::rfc3339_ms;
-use crate::domain::rollout::strategy::{InvalidStrategy, RESERVED_NAMES, STANDARD, Strategy};
-use crate::domain::rollout::timing::RolloutTiming;
+use crate::domain::strategy::timing::RolloutTiming;
+use crate::domain::strategy::{InvalidStrategy, RESERVED_NAMES, STANDARD, Strategy};
 
 /// Maximum size of a policy. It is small enough to be parsed on a request thread.
 pub(crate) const MAX_POLICY_BYTES: usize = 256 * 1024;

@@ -17,9 +17,9 @@ use super::fields::InvalidPolicy;
 use super::freeze::{self, ActiveFreeze};
 use super::parser::{built_in_strategies, parse_stored};
 use super::violation::{DirectWrite, PolicyViolation};
-use crate::auth::policy::{MIGRATION_DATA_ID, RULES_GROUP};
+use crate::auth::permissions::{MIGRATION_DATA_ID, RULES_GROUP};
 use crate::domain::query_snapshot::QuerySnapshot;
-use crate::domain::rollout::strategy::Strategy;
+use crate::domain::strategy::Strategy;
 
 /// Maximum number of namespaces whose parsed policy is cached. At the limit the cache is cleared.
 const MAX_CACHED_POLICIES: usize = 256;

@@ -8,10 +8,10 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::decision_context::situation;
 use super::error::RolloutError;
 use super::progress::{PauseReason, RolloutState, Transition};
 use super::record::{Approval, CauseCode, Rollout, RolloutCause, UserAndTime};
-use super::situation::situation;
 use super::status::RolloutStatus;
 use super::storage::StoredRollout;
 use super::update::{RolloutUpdate, expected_policy};

@@ -11,20 +11,20 @@ use quorate_raft::node::Node;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::decision::{SampleHistory, SampleSummary, SampleVerdict, StepDecision, decide_step};
+use super::decision_context::situation;
 use super::driver::{DecidedTransition, RolloutDriver, sample_scope};
 use super::error::RolloutError;
+use super::gates::monitor::GateMonitor;
+use super::gates::report::{GateReport, GateResult, GateStatus};
+use super::gates::runner::GateRunner;
 use super::progress::{PauseReason, RolloutState, Transition};
 use super::record::{CauseCode, Rollout, RolloutCause};
-use super::situation::situation;
 use super::starter;
 use super::status::{LiveGates, RolloutStatus};
-use super::step::cohort_rule;
 use super::storage::{self, RolloutPhase, StoredRollout};
-use super::timing::RolloutTiming;
-use crate::domain::gates::monitor::GateMonitor;
-use crate::domain::gates::report::{GateReport, GateResult, GateStatus};
-use crate::domain::gates::runner::GateRunner;
 use crate::domain::integrations::Integrations;
+use crate::domain::strategy::step::cohort_rule;
+use crate::domain::strategy::timing::RolloutTiming;
 
 /// The leader's measurements of one rollout's current step.
 struct StepWatch {

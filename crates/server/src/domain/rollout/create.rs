@@ -16,18 +16,18 @@ use super::error::RolloutError;
 use super::progress::RolloutProgress;
 use super::record::{PlannedChange, PlannedOperation, Rollout, TimelineEntry};
 use super::storage::{self, MAX_PHASE_BYTES, RolloutPhase, StoredRollout};
-use super::strategy::{STANDARD, Strategy};
 use super::update::{expected_policy, record_event};
 use crate::auth::reviewer::{Person, ReviewError};
 use crate::auth::{Allowed, Write};
 use crate::codec::excerpt::excerpt;
 use crate::domain::config::{atomic_changes, resolve_type};
 use crate::domain::error::{OperationError, Subject};
-use crate::domain::feed::ring;
+use crate::domain::events::ring;
 use crate::domain::integrations::endpoint::find_for_namespace;
 use crate::domain::kv;
 use crate::domain::policy::stored::NamespacePolicy;
 use crate::domain::propose::{check_level, check_quota, compare_and_set, reply_to_result};
+use crate::domain::strategy::{STANDARD, Strategy};
 
 /// Maximum size of a rollout's encoded changes.
 const MAX_CONTENT_BYTES: usize = 8 << 20;

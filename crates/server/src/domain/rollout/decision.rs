@@ -7,8 +7,8 @@ use quorate_core::time::MonotonicTime;
 use serde::{Deserialize, Serialize};
 
 use super::progress::{PauseReason, RolloutProgress, RolloutState};
-use super::step::{OnUnknown, RolloutStep};
-use super::timing::{PASSING_SAMPLES, RolloutTiming};
+use crate::domain::strategy::step::{OnUnknown, RolloutStep};
+use crate::domain::strategy::timing::{PASSING_SAMPLES, RolloutTiming};
 
 /// Maximum number of running and paused rollouts in a cluster.
 pub(crate) const MAX_ACTIVE: usize = 20;

@@ -10,17 +10,17 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::error::RolloutError;
+use super::gates::baseline::StepBaseline;
+use super::gates::runner::GateRunner;
+use super::gates::sample::SampleScope;
 use super::progress::{CohortSelection, Transition};
 use super::record::{Rollout, RolloutCause};
 use super::status::RolloutStatus;
-use super::step::cohort_rule;
 use super::storage::{self, StoredRollout};
 use super::update::RolloutUpdate;
 use crate::domain::error::{OperationError, Subject};
-use crate::domain::gates::baseline::StepBaseline;
-use crate::domain::gates::runner::GateRunner;
-use crate::domain::gates::sample::SampleScope;
 use crate::domain::propose::{is_conflict, propose};
+use crate::domain::strategy::step::cohort_rule;
 
 /// Timeout of a write. The next check repeats a transition that failed.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use quorate_core::key::GroupKey;
 use quorate_core::model::gray::{GrayRule, ROLLOUT};
 
 use super::progress::{RolloutProgress, RolloutState};
-use super::step::{RolloutStep, cohort_rule};
+use crate::domain::strategy::step::{RolloutStep, cohort_rule};
 
 /// The content that a rollout ships, and its steps.
 #[derive(Debug, Clone, Copy)]

@@ -5,10 +5,10 @@ use quorate_core::key::GroupKey;
 use quorate_core::time::Revision;
 use serde::{Deserialize, Serialize};
 
+use super::gates::report::GateResult;
 use super::progress::RolloutProgress;
-use super::strategy::Strategy;
 use crate::auth::reviewer::Person;
-use crate::domain::gates::report::GateResult;
+use crate::domain::strategy::Strategy;
 
 /// A change that waits for approvals or a scheduled time, or is released in steps. Its changes and
 /// strategy never change, so an approval refers to exactly what ships.

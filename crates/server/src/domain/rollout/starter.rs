@@ -8,20 +8,20 @@ use quorate_core::store::State;
 use tokio::time::{Instant, sleep};
 
 use super::decision::StartDecision;
+use super::decision_context::start_decision;
 use super::driver::{DecidedTransition, RolloutDriver};
 use super::error::RolloutError;
+use super::gates::monitor::GateMonitor;
+use super::gates::report::GateStatus;
 use super::progress::{RolloutState, Transition};
 use super::record::{CauseCode, Rollout, RolloutCause};
-use super::situation::start_decision;
 use super::status::LiveGates;
 use super::storage::{self, RolloutPhase, StoredRollout};
-use super::timing::RolloutTiming;
 use crate::codec::date::iso8601;
 use crate::domain::config::atomic_changes;
 use crate::domain::error::OperationError;
-use crate::domain::gates::monitor::GateMonitor;
-use crate::domain::gates::report::GateStatus;
 use crate::domain::policy::stored::NamespacePolicy;
+use crate::domain::strategy::timing::RolloutTiming;
 
 /// The number of checks of the pending rollouts per sample interval.
 const CHECKS_PER_INTERVAL: u32 = 5;

@@ -17,10 +17,10 @@ use quorate_raft::node::alarms::Alarm;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::gates::report::{ClientsByVersion, GateResult};
 use super::progress::{PauseReason, RolloutState};
 use super::record::Rollout;
 use super::storage::RolloutPhase;
-use crate::domain::gates::report::{ClientsByVersion, GateResult};
 use crate::domain::peer_query::{PeerQuery, query_all};
 
 /// Timeout for the leader to report its gate results.

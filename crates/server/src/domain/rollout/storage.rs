@@ -10,9 +10,9 @@ use quorate_core::model::kv::{KvEntry, KvKey, KvOp, Mutation, Precondition, Tabl
 use quorate_core::store::State;
 use quorate_core::time::Revision;
 
+use super::gates::baseline::StepBaseline;
 use super::progress::RolloutState;
 use super::record::Rollout;
-use crate::domain::gates::baseline::StepBaseline;
 use crate::domain::kv;
 
 /// Maximum number of retained rollouts that have ended.

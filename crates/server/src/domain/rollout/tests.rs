@@ -9,8 +9,8 @@ use super::decision::{
     StartDecision, StepDecision, WaitReason, decide_start, decide_step,
 };
 use super::progress::{CohortSelection, PauseReason, RolloutProgress, RolloutState, Transition};
-use super::step::{OnUnknown, RolloutStep, StepSelector, cohort_rule};
-use super::timing::RolloutTiming;
+use crate::domain::strategy::step::{OnUnknown, RolloutStep, StepSelector, cohort_rule};
+use crate::domain::strategy::timing::RolloutTiming;
 
 const INTERVAL_MS: u64 = 5000;
 const BAKE_MS: u64 = 60_000;

@@ -6,11 +6,11 @@ use quorate_core::store::State;
 
 use super::effects::{Shipment, needs_contents};
 use super::error::RolloutError;
+use super::gates::baseline::StepBaseline;
 use super::progress::{RolloutState, Transition};
 use super::record::{Rollout, RolloutCause, TimelineEntry};
 use super::storage::{self, RolloutPhase, StoredRollout};
-use crate::domain::feed::ring::{self, NewEvent};
-use crate::domain::gates::baseline::StepBaseline;
+use crate::domain::events::ring::{self, NewEvent};
 use crate::domain::kv;
 
 /// Maximum length of a rollout's timeline. The oldest entries after the first are dropped.

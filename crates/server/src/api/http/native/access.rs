@@ -24,14 +24,13 @@ use crate::api::native_types::access::{
 };
 use crate::api::state::App;
 use crate::audit::Actor;
-use crate::auth::policy::{is_unmatchable_ai, is_unmatchable_lock, is_valid_resource};
+use crate::auth::permissions::{is_unmatchable_ai, is_unmatchable_lock, is_valid_resource};
 use crate::auth::records::{AuthMode, Issuer, Permission, Role};
 use crate::auth::{AuthState, AuthUnavailable, DenialSummary, RECENT_MS};
 use crate::codec::bounded_json;
 use crate::codec::date::iso8601;
-use crate::domain::access::import;
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
-use crate::domain::access::{issuers, mode, roles, typo_warnings, users};
+use crate::domain::access::{import, issuers, mode, roles, typo_warnings, users};
 use crate::domain::peer_query::{PeerQuery, query_all, query_all_counting_failures};
 use crate::platform::clock;
 

@@ -21,9 +21,9 @@ use crate::api::state::App;
 use crate::auth::Caller;
 use crate::codec::form::{Form, FormParams};
 use crate::domain::error::OperationError;
-use crate::domain::feed::cursor::EventId;
-use crate::domain::feed::filter::FeedFilter;
-use crate::domain::feed::watch::{FeedWatch, WatchEnd, WatchItem, WatchStartError};
+use crate::domain::events::cursor::EventId;
+use crate::domain::events::filter::FeedFilter;
+use crate::domain::events::watch::{FeedWatch, WatchEnd, WatchItem, WatchStartError};
 
 static EVENT_STREAM: HeaderValue = HeaderValue::from_static("text/event-stream");
 /// The header that stops nginx from buffering the stream.

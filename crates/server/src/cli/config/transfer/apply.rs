@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::input::{InputConfig, Layout, TransferInput};
 use crate::api::native_types::config::ConfigSummary;
-use crate::auth::policy::RULES_GROUP;
+use crate::auth::permissions::RULES_GROUP;
 use crate::cli::command_context::CommandContext;
 use crate::cli::config::directory::{Folder, can_be_file};
 use crate::cli::config::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};

@@ -7,7 +7,7 @@ use quorate_core::content::MAX_CONTENT_UNITS;
 use quorate_core::key::{DataId, Group, InvalidKey, NamespaceId};
 
 use crate::api::params::is_longer;
-use crate::auth::policy::{MIGRATION_DATA_ID, RULES_GROUP};
+use crate::auth::permissions::{MIGRATION_DATA_ID, RULES_GROUP};
 use crate::cli::command_context::CommandContext;
 use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};

@@ -13,7 +13,7 @@ use super::view::PLACEHOLDER;
 use super::{
     CIPHER_PREFIX, ConfigMasking, ContentVersion, NamespaceSecrets, SECRETS_DATA_ID, is_masked,
 };
-use crate::auth::policy::RULES_GROUP;
+use crate::auth::permissions::RULES_GROUP;
 use crate::auth::{Action, Caller, Denied, Read};
 use crate::domain::error::OperationError;
 use crate::platform::work_queue::{LARGE_MEMORY, SMALL_MEMORY, WORK_QUEUE, WorkClass};

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::past_state::{InvalidTarget, PastState, PastVersion, RestoreTarget, UnknownReason};
 use super::version::RestoredVersion;
-use crate::auth::policy::RULES_GROUP;
+use crate::auth::permissions::RULES_GROUP;
 use crate::auth::{Action, Caller};
 use crate::domain::scan_cancellation::Cancellation;
 

@@ -13,7 +13,7 @@ use crate::domain::policy::freeze::ActiveFreeze;
 use crate::domain::policy::parser::parse_new;
 use crate::domain::policy::stored::{NamespacePolicy, Protection};
 use crate::domain::policy::violation::DirectWrite;
-use crate::domain::rollout::strategy::Strategy;
+use crate::domain::strategy::Strategy;
 
 /// The response of `GET /quorate/v1/policy`.
 #[derive(Serialize)]

@@ -11,7 +11,7 @@ use crate::api::params;
 use crate::api::state::App;
 use crate::audit::Actor;
 use crate::auth::Caller;
-use crate::auth::policy::RULES_GROUP;
+use crate::auth::permissions::RULES_GROUP;
 use crate::domain::config::masking::versions::{
     self, SelectedVersion, VersionError, VersionSelector,
 };

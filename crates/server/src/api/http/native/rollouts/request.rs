@@ -20,8 +20,8 @@ use crate::domain::rollout::create::{NewRollout, StrategyChoice};
 use crate::domain::rollout::error::RolloutError;
 use crate::domain::rollout::progress::RolloutState;
 use crate::domain::rollout::query::RolloutFilter;
-use crate::domain::rollout::strategy::{InvalidStrategy, Strategy};
-use crate::domain::rollout::timing::RolloutTiming;
+use crate::domain::strategy::timing::RolloutTiming;
+use crate::domain::strategy::{InvalidStrategy, Strategy};
 
 const DEFAULT_PAGE_SIZE: usize = 50;
 const MAX_PAGE_SIZE: usize = 200;

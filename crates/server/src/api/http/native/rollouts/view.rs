@@ -8,11 +8,11 @@ use crate::codec::date::iso8601;
 use crate::domain::config::masking::{self, ContentDiff, RevealAuditor};
 use crate::domain::rollout::actions::ActionContext;
 use crate::domain::rollout::decision::{MAX_ACTIVE, StartDecision, WaitReason};
+use crate::domain::rollout::decision_context::{required_approvals, start_decision};
 use crate::domain::rollout::error::RolloutError;
 use crate::domain::rollout::progress::RolloutState;
 use crate::domain::rollout::query;
 use crate::domain::rollout::record::{Approval, PlannedChange, Rollout, UserAndTime};
-use crate::domain::rollout::situation::{required_approvals, start_decision};
 use crate::domain::rollout::storage::StoredRollout;
 
 /// The total size of the diffs in one response after which no further diff is included.

@@ -6,8 +6,8 @@ use quorate_raft::node::Node;
 use super::decision::{Situation, StartConditions, StartDecision, decide_start};
 use super::record::Rollout;
 use super::storage::RolloutPhase;
-use super::timing::RolloutTiming;
 use crate::domain::policy::stored::NamespacePolicy;
+use crate::domain::strategy::timing::RolloutTiming;
 
 /// Returns the current situation of a rollout.
 pub(super) fn situation(node: &Node, state: &State, rollout: &Rollout) -> Situation {

@@ -10,7 +10,7 @@ use super::delivery;
 use super::external::ExternalGate;
 use super::report::{GateKind, GateReport, GateResult};
 use super::sample::{AddressFilter, ClientSample};
-use super::spec::{DEFAULT_MAX_LOSS_PERCENT, GateSpec};
+use crate::domain::strategy::gate_spec::{DEFAULT_MAX_LOSS_PERCENT, GateSpec};
 
 /// The state of all gates during one step. Dropping it cancels its requests.
 #[derive(Debug)]

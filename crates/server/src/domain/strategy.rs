@@ -1,5 +1,9 @@
 //! A rollout's strategy, and its validation. Every error names the field.
 
+pub(crate) mod gate_spec;
+pub(crate) mod step;
+pub(crate) mod timing;
+
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -7,8 +11,8 @@ use quorate_core::model::label_expression::LabelExpression;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::step::{OnUnknown, RolloutStep, StepSelector};
-use crate::domain::gates::spec::{GateSpec, InvalidGate, parse_gates};
+use self::gate_spec::{GateSpec, InvalidGate, parse_gates};
+use self::step::{OnUnknown, RolloutStep, StepSelector};
 use crate::settings::units;
 
 /// Name of the built-in strategy.

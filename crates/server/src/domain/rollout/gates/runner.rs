@@ -15,10 +15,10 @@ use super::monitor::GateMonitor;
 use super::prometheus::{self, ValueBounds};
 use super::report::{GateCode, GateReport, GateResult};
 use super::sample::{AddressFilter, ClientSample, SampleScope};
-use super::spec::GateSpec;
 use crate::domain::integrations::Integrations;
 use crate::domain::integrations::error::OutboundError;
 use crate::domain::peer_query::{PeerQuery, query_all, query_all_counting_failures};
+use crate::domain::strategy::gate_spec::GateSpec;
 
 /// Timeout for the nodes to report their clients.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);

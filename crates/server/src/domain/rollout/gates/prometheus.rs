@@ -6,8 +6,8 @@ use serde::de::IgnoredAny;
 use super::baseline::{ClientGroup, StepBaseline};
 use super::external::Measurement;
 use super::report::GateCode;
-use super::spec::{COHORT, CONTROL};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
+use crate::domain::strategy::gate_spec::{COHORT, CONTROL};
 
 /// A regular expression that matches nothing. An empty one would match series without the label.
 const MATCHES_NOTHING: &str = ".^";

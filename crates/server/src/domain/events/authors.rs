@@ -42,7 +42,12 @@ async fn read_author(entry: Arc<HistoryEntry>) -> Option<String> {
     match tokio::task::spawn_blocking(move || entry.read()).await.ok()? {
         Ok(record) => Some(record.source.user.clone()).filter(|user| !user.is_empty()),
         Err(error) => {
-            tracing::warn!(%error, "cannot read the author of a change; sending its event without an actor");
+            // Existing log filters select this line by its released target.
+            tracing::warn!(
+                target: "quorate::domain::feed::authors",
+                %error,
+                "cannot read the author of a change; sending its event without an actor"
+            );
             None
         }
     }

@@ -13,11 +13,11 @@ const MAX_PLACEHOLDERS: usize = 8;
 const MAX_ENDPOINT_BYTES: usize = 64;
 const MAX_PATH_BYTES: usize = 256;
 /// The loss that the `clients` gate tolerates unless the strategy sets another.
-pub(super) const DEFAULT_MAX_LOSS_PERCENT: u8 = 10;
+pub(crate) const DEFAULT_MAX_LOSS_PERCENT: u8 = 10;
 /// The placeholder for the addresses that receive the new content.
-pub(super) const COHORT: &str = "${cohort}";
+pub(crate) const COHORT: &str = "${cohort}";
 /// The placeholder for the addresses that keep the previous content.
-pub(super) const CONTROL: &str = "${control}";
+pub(crate) const CONTROL: &str = "${control}";
 
 /// A gate in a strategy. The `delivery` and `clients` gates run even if they are not listed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -16,4 +16,3 @@ mod prometheus;
 pub(crate) mod report;
 pub(crate) mod runner;
 pub(crate) mod sample;
-pub(crate) mod spec;

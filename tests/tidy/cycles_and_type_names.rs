@@ -50,11 +50,22 @@ fn defining_module<'a>(imports: &'a Imports, path: &[String]) -> Option<&'a [Str
 }
 
 /// Returns each import that is part of a cycle, as `a imports b`.
+///
+/// A module and its submodules may import from each other, so a cycle is allowed only if it has both
+/// an import from a submodule and an import from an ancestor.
 fn cyclic_imports(imports: &Imports) -> Vec<String> {
+    let mut findings = cycles_without(imports, |module, source| source.starts_with(module));
+    findings.extend(cycles_without(imports, |module, source| module.starts_with(source)));
+    findings.sort();
+    findings.dedup();
+    findings
+}
+
+/// Returns the imports that form a cycle when the exempt ones are left out.
+fn cycles_without(imports: &Imports, is_exempt: fn(&[String], &[String]) -> bool) -> Vec<String> {
     let sources = |module: &[String]| -> BTreeSet<&[String]> {
         let sources = imports[module].iter().filter_map(|path| defining_module(imports, path));
-        // A module may import from its own submodules.
-        sources.filter(|source| !source.starts_with(module)).collect()
+        sources.filter(|source| !is_exempt(module, source)).collect()
     };
     let graph: BTreeMap<_, _> = imports.keys().map(|it| (it.as_slice(), sources(it))).collect();
     let edges = |module| graph.get(&module).into_iter().flatten().copied();
@@ -68,7 +79,6 @@ fn cyclic_imports(imports: &Imports) -> Vec<String> {
             findings.push(format!("{} imports {}", module.join("::"), start.join("::")));
         }
     }
-    findings.sort();
     findings
 }
 
@@ -104,6 +114,16 @@ fn cycle_check_follows_reexports() {
         ("c.rs", "use crate::{a::A, b::B};"),
     ]);
     assert_eq!(cyclic_imports(&imports), ["a::inner imports b", "b imports a::inner"]);
+}
+
+#[test]
+fn cycle_check_follows_imports_from_submodules() {
+    let parent = ("oidc.rs", "use self::flow::Flow;");
+    let child = ("oidc/flow.rs", "use super::Keys; use crate::login::LoggedIn;");
+    assert!(cyclic_imports(&parse_imports([parent, child, ("login.rs", "")])).is_empty());
+    let imports = parse_imports([parent, child, ("login.rs", "use crate::oidc::GROUPS;")]);
+    let expected = ["login imports oidc", "oidc imports oidc::flow", "oidc::flow imports login"];
+    assert_eq!(cyclic_imports(&imports), expected);
 }
 
 #[test]

@@ -41,6 +41,7 @@ mod reauthorize;
 pub(crate) mod records;
 pub(crate) mod request_signing;
 pub(crate) mod reviewer;
+pub(crate) mod role_mapping;
 mod session;
 mod session_lookup;
 mod session_store;

@@ -1,9 +1,5 @@
 //! Comparison of LDAP distinguished names (RFC 4514), which can be written in many equivalent ways.
 
-/// The token claim that lists the normalized DNs of an LDAP user's groups. It is separate from the claim with
-/// group names, so that a group cannot pass for another by having that group's DN as its name.
-pub(super) const GROUP_DNS: &str = "group_dns";
-
 /// Returns whether a role mapping's pattern is a DN rather than a group name.
 pub(super) fn is_dn(pattern: &str) -> bool {
     pattern.contains('=') && pattern.contains(',')

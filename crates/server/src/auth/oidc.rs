@@ -40,6 +40,7 @@ use self::code_flow::{MAX_CODE_EXCHANGES, OidcLoginError};
 use self::discovery::{Discovery, Keys};
 pub(crate) use self::http_client::ProviderUrl;
 use super::records::{self, Issuer};
+use super::role_mapping::LDAP_ISSUER;
 use super::{Auth, AuthUnavailable};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 
@@ -57,11 +58,6 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_CANDIDATE_KEYS: usize = 10;
 /// Maximum length of the `sub` claim (OpenID Connect Core 1.0, section 2).
 const MAX_SUBJECT_BYTES: usize = 255;
-
-/// The value that LDAP role mappings and LDAP users' tokens have in place of an OIDC issuer URL.
-pub(crate) const LDAP_ISSUER: &str = "ldap";
-/// The claim that lists a user's groups.
-pub(crate) const GROUPS: &str = "groups";
 
 /// The error for a token whose signing key is not cached. The provider may have rotated its keys.
 pub(super) const KEY_NOT_FOUND: &str = "token signing key not found in the issuer's key set";

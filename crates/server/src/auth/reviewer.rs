@@ -4,7 +4,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::caller::Caller;
-use super::oidc::{IssuerClaims, LDAP_ISSUER};
+use super::oidc::IssuerClaims;
+use super::role_mapping::LDAP_ISSUER;
 use super::session::Session;
 
 /// The user behind a credential. Every password, login and API token of a user has the same `id`.

@@ -12,8 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::search::Membership;
-use crate::auth::dn::GROUP_DNS;
-use crate::auth::oidc::{GROUPS, LDAP_ISSUER};
+use crate::auth::role_mapping::{GROUP_DNS, GROUPS, LDAP_ISSUER};
 
 /// Maximum number of tracked credentials. One that is evicted is tracked again on its next use.
 const MAX_TRACKED: usize = 20_000;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::GROUPS;
 use super::discovery::Discovery;
 use crate::auth::records::Issuer;
+use crate::auth::role_mapping::GROUPS;
 
 /// The scope that requests a refresh token (OpenID Connect Core 1.0, section 11).
 pub(super) const OFFLINE_ACCESS: &str = "offline_access";

@@ -9,11 +9,11 @@ use std::time::Duration;
 use quorate_core::store::State;
 use serde_json::{Map, Value, json};
 
-use super::{GROUPS, LDAP_ISSUER};
 use crate::auth::Session;
 use crate::auth::caller::{MAX_AUTHOR_UNITS, truncate_utf16};
-use crate::auth::dn::{GROUP_DNS, is_dn, normalize};
+use crate::auth::dn::{is_dn, normalize};
 use crate::auth::records::{self, Issuer, Login};
+use crate::auth::role_mapping::{GROUP_DNS, GROUPS, LDAP_ISSUER};
 use crate::auth::session_store::role_permissions;
 use crate::auth::tokens::token_digest;
 use crate::codec::glob::matches;

@@ -1,8 +1,9 @@
 //! Diagnoses tokens whose `groups` claim cannot match because of the way the provider encodes it.
 
+use super::IssuerClaims;
 use super::claims::claim_matches;
-use super::{GROUPS, IssuerClaims};
 use crate::auth::records::Issuer;
+use crate::auth::role_mapping::GROUPS;
 use crate::codec::glob::matches;
 
 pub(super) const GROUP_OVERAGE: &str = "the provider omitted the groups claim because the user is in \

@@ -4,10 +4,11 @@
 use std::time::Duration;
 
 use super::authorization_params::{OFFLINE_ACCESS, has_offline_parameter};
+use super::discovery;
 use super::http_client::ProviderError;
-use super::{LDAP_ISSUER, discovery};
 use crate::auth::Auth;
 use crate::auth::records::Issuer;
+use crate::auth::role_mapping::LDAP_ISSUER;
 
 /// Timeout for checking the provider. It leaves time to store the issuer before the CLI's request
 /// times out.

@@ -7,8 +7,9 @@ use tokio::time::Instant;
 
 use super::name_rules::{ADMIN_ROLE, check_name};
 use super::transaction::{AccessChangeError, AccessTransaction, delete_op, invalid};
-use crate::auth::oidc::{GROUPS, LDAP_ISSUER, ProviderUrl, RESERVED_PARAMETERS};
+use crate::auth::oidc::{ProviderUrl, RESERVED_PARAMETERS};
 use crate::auth::records::{self, Issuer, Role, issuer_key, role_key};
+use crate::auth::role_mapping::{GROUPS, LDAP_ISSUER};
 use crate::domain::kv::put;
 
 /// Maximum number of role mappings.

@@ -18,7 +18,7 @@ use crate::measure::{median, median_confidence_interval};
 use crate::options::Options;
 use crate::publish::wait_until_idle;
 use crate::report::{self, Table};
-use crate::{access, echo, get, http, policy};
+use crate::{access, echo, get, http, permission_check};
 
 /// Number of connections, each with one request in flight.
 const CLIENTS: usize = 64;
@@ -50,7 +50,7 @@ struct Trial {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    policy::run();
+    permission_check::run();
     let mut table = Table::new(&[
         "load",
         "ops/s",

@@ -29,7 +29,7 @@ mod naming;
 mod nodes;
 mod options;
 mod overwrite;
-mod policy;
+mod permission_check;
 mod poll;
 mod process;
 mod publish;

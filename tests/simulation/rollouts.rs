@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::testing::rollout::{
-    CohortSelection, OnUnknown, PauseReason, RolloutProgress, RolloutState, RolloutTiming,
-    SampleHistory, SampleSummary, SampleVerdict, Shipment, Situation, StartConditions,
+    CohortSelection, DecisionContext, OnUnknown, PauseReason, RolloutContents, RolloutProgress,
+    RolloutState, RolloutTiming, SampleHistory, SampleSummary, SampleVerdict, StartConditions,
     StartDecision, StepDecision, Transition, decide_start, decide_step,
 };
 use quorate_core::command::{Command, Outcome, Transaction};
@@ -84,7 +84,7 @@ impl RolloutWorkload {
         let (SimulatedRollout { id, revision, progress }, steps) = (rollout, steps());
         let Some(after) = progress.after(transition, steps.len()) else { return false };
         let (keys, items) = (keys(id), changes(id, &Bytes::from_static(b"new")));
-        let mut transaction = Shipment { id, steps: &steps, keys: &keys, items: &items }
+        let mut transaction = RolloutContents { id, steps: &steps, keys: &keys, items: &items }
             .transaction(&progress, &after);
         transaction.kv.push(record_write(id, &after, Precondition::Written(revision)));
         let is_applied = self.propose(index, transaction).await;
@@ -148,7 +148,7 @@ impl RolloutWorkload {
                 samples.clear();
                 continue;
             }
-            let situation = Situation {
+            let context = DecisionContext {
                 date: running.node.date().0,
                 now: running.node.monotonic_time(),
                 cluster: 0,
@@ -161,7 +161,7 @@ impl RolloutWorkload {
                 .filter(|rollout| rollout.id < CONTESTED)
                 .map(|rollout| {
                     let samples = samples.entry(rollout.id).or_default();
-                    (rollout, self.decide(&rollout, samples, &situation, &mut random))
+                    (rollout, self.decide(&rollout, samples, &context, &mut random))
                 })
                 .collect();
             for (rollout, transition) in decided {
@@ -176,7 +176,7 @@ impl RolloutWorkload {
         &self,
         rollout: &SimulatedRollout,
         samples: &mut SampleHistory,
-        situation: &Situation,
+        context: &DecisionContext,
         random: &mut Random,
     ) -> Option<Transition> {
         let (SimulatedRollout { id, progress, .. }, steps) = (*rollout, steps());
@@ -194,7 +194,7 @@ impl RolloutWorkload {
                 is_staged: true,
                 active: 0,
             };
-            let is_ready = decide_start(&progress, &conditions, situation) == StartDecision::Start;
+            let is_ready = decide_start(&progress, &conditions, context) == StartDecision::Start;
             return is_ready.then(|| Transition::Step(select(0)));
         }
         let verdict = match id % 4 {
@@ -204,8 +204,8 @@ impl RolloutWorkload {
         };
         let is_delivered = verdict == SampleVerdict::Pass;
         let sample = SampleSummary { verdict, is_delivered, has_listeners: true };
-        samples.record(&progress, sample, situation.now);
-        let decision = decide_step(&progress, &steps, OnUnknown::Pause, samples, situation);
+        samples.record(&progress, sample, context.now);
+        let decision = decide_step(&progress, &steps, OnUnknown::Pause, samples, context);
         if matches!(decision, StepDecision::Advance | StepDecision::Complete) {
             let baked = self.ledger.lock().baking_time(rollout);
             if baked + crate::locks::ROUNDING < BAKE {
@@ -215,8 +215,8 @@ impl RolloutWorkload {
         Some(match decision {
             StepDecision::Wait | StepDecision::Reselect => return None,
             StepDecision::StartBake => {
-                self.ledger.lock().start_bake(id, situation.now);
-                Transition::StartBake(situation.now)
+                self.ledger.lock().start_bake(id, context.now);
+                Transition::StartBake(context.now)
             }
             StepDecision::Advance => Transition::Step(select(progress.step)),
             StepDecision::Complete => Transition::End(RolloutState::Completed),

@@ -34,10 +34,10 @@ pub mod properties {
 /// The rollout state machine, for the simulation.
 pub mod rollout {
     pub use crate::domain::rollout::decision::{
-        SampleHistory, SampleSummary, SampleVerdict, Situation, StartConditions, StartDecision,
-        StepDecision, WaitReason, decide_start, decide_step,
+        DecisionContext, SampleHistory, SampleSummary, SampleVerdict, StartConditions,
+        StartDecision, StepDecision, WaitReason, decide_start, decide_step,
     };
-    pub use crate::domain::rollout::effects::Shipment;
+    pub use crate::domain::rollout::effects::RolloutContents;
     pub use crate::domain::rollout::progress::{
         CohortSelection, PauseReason, RolloutProgress, RolloutState, Transition,
     };

@@ -197,7 +197,7 @@ impl App {
             rollouts,
         } = parts;
         let integrations =
-            Integrations::new(node.clone(), &auth, &naming.health_check_policy, outbound_networks);
+            Integrations::new(node.clone(), &auth, &naming.health_check_filter, outbound_networks);
         let auth = Auth::new(node.clone(), auth, Arc::clone(&audit));
         let naming = Arc::new(Naming::new(node.clone(), Arc::clone(&metrics), naming));
         let (bodies, responses) = (

@@ -27,7 +27,7 @@ pub(crate) enum TextFileError {
 ///
 /// # Errors
 /// The file cannot be read or decoded.
-pub(crate) fn password(path: &Path) -> Result<String, TextFileError> {
+pub(crate) fn read_secret_file(path: &Path) -> Result<String, TextFileError> {
     let bytes =
         std::fs::read(path).map_err(|cause| TextFileError::Io { path: path.into(), cause })?;
     let text = text(path, bytes)?;

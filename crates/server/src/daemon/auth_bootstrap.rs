@@ -152,7 +152,7 @@ fn actor() -> Actor {
 async fn create_first_admin(app: &App, path: &Path) -> Result<bool, AccessChangeError> {
     let rejection =
         |reason: String| AccessChangeError::Invalid(format!("{}: {reason}", path.display()));
-    let password = text_encoding::password(path)
+    let password = text_encoding::read_secret_file(path)
         .map_err(|error| AccessChangeError::Invalid(error.to_string()))?;
     let actor = actor();
     let transaction = AccessTransaction {

@@ -37,7 +37,7 @@ use crate::domain::rollout::controller;
 use crate::domain::rollout::status::RolloutStatus;
 use crate::domain::strategy::timing::RolloutTiming;
 use crate::domain::{backup, invalidation, lock, traffic_history};
-use crate::platform::address_filter::HealthCheckPolicy;
+use crate::platform::address_filter::AddressFilter;
 use crate::platform::memory_limit::local_data_limits;
 use crate::platform::tls::expiry::ExpiryMonitor;
 use crate::platform::{clock, fd_limit};
@@ -208,10 +208,9 @@ fn spawn_background_tasks(app: &App, tasks: &TaskTracker, stop: &CancellationTok
     tasks.spawn(
         stop.clone().run_until_cancelled_owned(notify::run_notifications(Arc::clone(&app.naming))),
     );
-    tasks.spawn(
-        stop.clone()
-            .run_until_cancelled_owned(invalidation::run_polling(Arc::clone(&app.naming.events))),
-    );
+    tasks.spawn(stop.clone().run_until_cancelled_owned(invalidation::run_polling(Arc::clone(
+        &app.naming.invalidations,
+    ))));
     tasks.spawn(stop.clone().run_until_cancelled_owned(udp_push::run(Arc::clone(&app.naming))));
     tasks.spawn(stop.clone().run_until_cancelled_owned(lock::run_sweeper(app.node.clone())));
     let http_failover = Arc::clone(&app.http_failover).run(app.node.clone());
@@ -362,7 +361,7 @@ fn naming_settings(settings: &Settings, ports: &Ports) -> naming_state::NamingSe
     naming_state::NamingSettings {
         merge_window: limits.push_merge_window,
         deadline: limits.proposal_deadline,
-        health_check_policy: HealthCheckPolicy {
+        health_check_filter: AddressFilter {
             networks: settings.probe_networks.clone(),
             is_on_loopback: !settings.is_exposed(),
             own_ports: [ports.http, ports.grpc, ports.peer]

@@ -23,7 +23,7 @@ use self::outbound::OutboundClients;
 use self::secrets::SecretCipher;
 use super::events::authors::AuthorCache;
 use crate::auth::AuthSettings;
-use crate::platform::address_filter::HealthCheckPolicy;
+use crate::platform::address_filter::AddressFilter;
 
 /// This node's state for outbound requests and for reading the event feed.
 pub(crate) struct Integrations {
@@ -32,7 +32,7 @@ pub(crate) struct Integrations {
     /// Whether all nodes have the secret from which the encryption key is derived.
     is_secret_shared: bool,
     /// The addresses that outbound requests may connect to.
-    allowlist: HealthCheckPolicy,
+    allowlist: AddressFilter,
     clients: OutboundClients,
     pub(crate) authors: AuthorCache,
 }
@@ -43,14 +43,14 @@ impl Integrations {
     pub(crate) fn new(
         node: Node,
         auth: &AuthSettings,
-        health_checks: &HealthCheckPolicy,
+        health_checks: &AddressFilter,
         networks: Vec<IpNet>,
     ) -> Self {
         Self {
             node,
             cipher: SecretCipher::new(auth.secrets.clone()),
             is_secret_shared: auth.is_secret_shared,
-            allowlist: HealthCheckPolicy { networks, ..health_checks.clone() },
+            allowlist: AddressFilter { networks, ..health_checks.clone() },
             clients: OutboundClients::default(),
             authors: AuthorCache::default(),
         }

@@ -1,9 +1,9 @@
-//! The change feed for the console. It tells pages which configs and services to reload, and
-//! carries no content.
+//! Invalidations tell the console's pages which configs and services to reload. They carry no
+//! content, and are unrelated to the [events](super::events) of watches and webhooks.
 //!
 //! Config changes come from the history, which is the same on every node. All other changes are
-//! recorded here: for each [`EventSubject`], the sequence number of its last change. A page that
-//! was idle or switched nodes may see an event twice, but never misses one.
+//! recorded here: for each [`InvalidationSubject`], the sequence number of its last change. A page that
+//! was idle or switched nodes may see an invalidation twice, but never misses one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,15 +36,15 @@ const MAX_SUBJECTS: usize = 10_000;
 const MAX_HISTORY_SCAN: usize = 1000;
 /// Maximum clock difference between nodes, in the unit of sequence numbers: microseconds of
 /// monotonic cluster time. A cursor from another node is moved back by this much, so that it misses
-/// no event.
+/// no invalidation.
 const SKEW: u64 = 5_000_000;
 /// Maximum age of a client's cursor, in microseconds. A client with an older one must reload
 /// the whole config list.
 const MAX_CURSOR_AGE_US: u64 = 300_000_000;
 
-/// The subject of an event other than a config change.
+/// The subject of an invalidation other than a config change.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum EventSubject {
+pub(crate) enum InvalidationSubject {
     Service(ServiceKey),
     /// Any service may have changed.
     Services,
@@ -55,9 +55,9 @@ pub(crate) enum EventSubject {
     Access,
 }
 
-/// A client's position in the feed.
+/// A client's position in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct EventCursor {
+pub(crate) struct InvalidationCursor {
     /// The cluster ID. Restoring a backup creates a new cluster, which can reuse revision numbers,
     /// so a cursor with another cluster ID forces a full reload.
     pub(crate) cluster: u64,
@@ -79,23 +79,23 @@ pub(crate) enum StaleList {
 
 /// The changes since a cursor.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct EventBatch {
-    pub(crate) cursor: EventCursor,
+pub(crate) struct InvalidationBatch {
+    pub(crate) cursor: InvalidationCursor,
     /// The changed configs, each with its latest revision.
     pub(crate) configs: BTreeMap<GroupKey, Revision>,
     pub(crate) services: BTreeSet<ServiceKey>,
     pub(crate) stale: BTreeSet<StaleList>,
 }
 
-impl EventBatch {
+impl InvalidationBatch {
     /// Returns a result without changes.
-    pub(crate) fn empty(cursor: EventCursor) -> Self {
+    pub(crate) fn empty(cursor: InvalidationCursor) -> Self {
         let (configs, services) = (BTreeMap::new(), BTreeSet::new());
         Self { cursor, configs, services, stale: BTreeSet::new() }
     }
 
     /// Returns a result that marks every list as stale.
-    fn all_stale(cursor: EventCursor) -> Self {
+    fn all_stale(cursor: InvalidationCursor) -> Self {
         let stale = [
             StaleList::Configs,
             StaleList::Services,
@@ -113,16 +113,16 @@ impl EventBatch {
 }
 
 #[derive(Debug, Default)]
-struct EventIndex {
-    numbers: BTreeMap<EventSubject, u64>,
-    subjects: BTreeMap<u64, EventSubject>,
+struct InvalidationIndex {
+    numbers: BTreeMap<InvalidationSubject, u64>,
+    subjects: BTreeMap<u64, InvalidationSubject>,
     last: u64,
     /// Events up to this sequence number may have been evicted.
     evicted_up_to: u64,
 }
 
-impl EventIndex {
-    fn record(&mut self, subject: EventSubject, now: u64) {
+impl InvalidationIndex {
+    fn record(&mut self, subject: InvalidationSubject, now: u64) {
         self.reset_if_ahead(now);
         // Number the event with the current time, or with the next free number if that is larger.
         self.last = now.max(self.last + 1);
@@ -165,7 +165,7 @@ impl EventIndex {
     }
 
     /// Adds the events after the sequence number `after` to `batch`.
-    fn collect_into(&self, after: u64, caller: &Caller, batch: &mut EventBatch) {
+    fn collect_into(&self, after: u64, caller: &Caller, batch: &mut InvalidationBatch) {
         // Force a reload if the cursor's events were evicted, or if it lies in the future because
         // the process that issued it had a clock that was ahead.
         if after < self.evicted_up_to || after > self.last {
@@ -180,14 +180,16 @@ impl EventIndex {
                 self.subjects.range(after.saturating_add(1)..).map(|(_, subject)| subject)
             {
                 match subject {
-                    EventSubject::Service(key) if caller.can_list(key) => {
+                    InvalidationSubject::Service(key) if caller.can_list(key) => {
                         batch.services.insert(key.clone());
                     }
-                    EventSubject::Service(_) => {}
-                    EventSubject::Services => drop(batch.stale.insert(StaleList::Services)),
-                    EventSubject::Namespaces => drop(batch.stale.insert(StaleList::Namespaces)),
-                    EventSubject::Members => drop(batch.stale.insert(StaleList::Members)),
-                    EventSubject::Access => drop(batch.stale.insert(StaleList::Access)),
+                    InvalidationSubject::Service(_) => {}
+                    InvalidationSubject::Services => drop(batch.stale.insert(StaleList::Services)),
+                    InvalidationSubject::Namespaces => {
+                        drop(batch.stale.insert(StaleList::Namespaces))
+                    }
+                    InvalidationSubject::Members => drop(batch.stale.insert(StaleList::Members)),
+                    InvalidationSubject::Access => drop(batch.stale.insert(StaleList::Access)),
                 }
             }
         }
@@ -197,25 +199,25 @@ impl EventIndex {
     }
 }
 
-/// This node's change feed.
+/// This node's invalidation log.
 #[derive(Debug)]
-pub(crate) struct EventFeed {
+pub(crate) struct InvalidationLog {
     node: Node,
-    index: Mutex<EventIndex>,
+    index: Mutex<InvalidationIndex>,
     /// The cluster ID, or 0 if it is not known yet.
     cluster: AtomicU64,
     /// The ID of the newest history entry, and the sequence number of the last change.
     newest: watch::Sender<(u64, u64)>,
 }
 
-impl EventFeed {
+impl InvalidationLog {
     pub(crate) fn new(node: Node) -> Self {
         let (index, cluster, newest) = Default::default();
-        let feed = Self { node, index, cluster, newest };
+        let log = Self { node, index, cluster, newest };
         // Changes from before this process started are unknown, so make all earlier cursors reload.
-        let now = feed.now();
-        feed.index.lock().clear(now);
-        feed
+        let now = log.now();
+        log.index.lock().clear(now);
+        log
     }
 
     fn now(&self) -> u64 {
@@ -236,7 +238,7 @@ impl EventFeed {
     }
 
     /// Records a change. Call it once the change is visible to reads.
-    pub(crate) fn record(&self, subject: EventSubject) {
+    pub(crate) fn record(&self, subject: InvalidationSubject) {
         let now = self.now();
         self.index.lock().record(subject, now);
     }
@@ -247,19 +249,19 @@ impl EventFeed {
     }
 
     /// Returns a cursor for the current position.
-    pub(crate) fn cursor(&self) -> EventCursor {
+    pub(crate) fn cursor(&self) -> InvalidationCursor {
         // Read the revision first, so that any later write is reported.
         let revision = self.node.store().revision();
         let (now, issued_by) = (self.now(), self.node.naming().local_set());
         let number = self.index.lock().advance(now);
-        EventCursor { cluster: self.cluster(), revision, number, issued_by }
+        InvalidationCursor { cluster: self.cluster(), revision, number, issued_by }
     }
 
     /// Returns the changes since a cursor that the caller may see.
-    pub(crate) fn since(&self, cursor: EventCursor, caller: &Caller) -> EventBatch {
+    pub(crate) fn since(&self, cursor: InvalidationCursor, caller: &Caller) -> InvalidationBatch {
         let cluster = self.cluster();
         if cursor.cluster != cluster {
-            let mut batch = EventBatch::all_stale(self.cursor());
+            let mut batch = InvalidationBatch::all_stale(self.cursor());
             if !caller.can_in_area(Area::Members, Action::Read) {
                 batch.stale.remove(&StaleList::Members);
             }
@@ -270,7 +272,7 @@ impl EventFeed {
         let mut index = self.index.lock();
         let is_own = cursor.issued_by == issued_by;
         let after = if is_own { cursor.number } else { cursor.number.saturating_sub(SKEW) };
-        let mut batch = EventBatch::empty(EventCursor {
+        let mut batch = InvalidationBatch::empty(InvalidationCursor {
             cluster,
             // If this node lags behind the cursor, keep the cursor's revision. A lower one would
             // repeat events.
@@ -327,7 +329,7 @@ struct LastPoll {
     leader: Option<NodeId>,
 }
 
-impl EventFeed {
+impl InvalidationLog {
     fn poll_state(&self, before: &mut LastPoll) {
         let (store, state) = (self.node.store(), self.node.store().snapshot());
         if state.header().revision != before.revision {
@@ -335,12 +337,12 @@ impl EventFeed {
             let namespaces: Vec<_> = state.namespaces().cloned().collect();
             if namespaces != before.namespaces {
                 before.namespaces = namespaces;
-                self.record(EventSubject::Namespaces);
+                self.record(InvalidationSubject::Namespaces);
             }
         }
         if store.auth_generation() != before.access {
             before.access = store.auth_generation();
-            self.record(EventSubject::Access);
+            self.record(InvalidationSubject::Access);
         }
         if !before.has_started && self.node.has_started() {
             before.has_started = true;
@@ -360,21 +362,21 @@ impl EventFeed {
             members.map(|it| (it.id, it.member.http, it.is_voter, it.is_reachable)).collect();
         if (&members, status.leader) != (&before.members, before.leader) {
             (before.members, before.leader) = (members, status.leader);
-            self.record(EventSubject::Members);
+            self.record(InvalidationSubject::Members);
         }
     }
 }
 
-/// Polls for changes that have no event of their own and wakes subscribers, until the server stops.
-pub(crate) async fn run_polling(feed: Arc<EventFeed>) {
+/// Polls for changes that have no invalidation of their own and wakes subscribers, until the server stops.
+pub(crate) async fn run_polling(log: Arc<InvalidationLog>) {
     let mut ticks = interval(POLL_INTERVAL);
     let mut last = LastPoll::default();
     for tick in (0..MEMBERS_INTERVAL).cycle() {
         ticks.tick().await;
         if tick == 0 {
-            feed.poll_members(&mut last);
+            log.poll_members(&mut last);
         }
-        feed.poll_state(&mut last);
+        log.poll_state(&mut last);
     }
 }
 
@@ -390,10 +392,10 @@ mod tests {
 
     use super::*;
 
-    fn events_after(index: &EventIndex, after: u64) -> (Vec<String>, usize) {
+    fn events_after(index: &InvalidationIndex, after: u64) -> (Vec<String>, usize) {
         let issued_by = SetId { node: 1, epoch: 1 };
-        let cursor = EventCursor { cluster: 1, revision: Revision(0), number: 0, issued_by };
-        let mut events_after = EventBatch::empty(cursor);
+        let cursor = InvalidationCursor { cluster: 1, revision: Revision(0), number: 0, issued_by };
+        let mut events_after = InvalidationBatch::empty(cursor);
         index.collect_into(after, &Caller::unrestricted(), &mut events_after);
         (
             events_after.services.iter().map(|key| key.name().to_owned()).collect(),
@@ -403,8 +405,8 @@ mod tests {
 
     #[test]
     fn cursor_follows_cluster_time_when_it_is_set_back() {
-        let mut index = EventIndex::default();
-        index.record(EventSubject::Members, 20 * SKEW);
+        let mut index = InvalidationIndex::default();
+        index.record(InvalidationSubject::Members, 20 * SKEW);
         assert_eq!(index.advance(20 * SKEW - 1), 20 * SKEW);
         assert_eq!((index.advance(SKEW), index.evicted_up_to), (SKEW, SKEW));
     }
@@ -465,9 +467,11 @@ mod tests {
 
     #[test]
     fn subjects_are_reported_once_and_eviction_requires_reload() {
-        let service =
-            |name: &str| EventSubject::Service(ServiceKey::new("public", "G", name).unwrap());
-        let mut index = EventIndex { last: 10, evicted_up_to: 10, ..EventIndex::default() };
+        let service = |name: &str| {
+            InvalidationSubject::Service(ServiceKey::new("public", "G", name).unwrap())
+        };
+        let mut index =
+            InvalidationIndex { last: 10, evicted_up_to: 10, ..InvalidationIndex::default() };
         for (subject, now) in [("a", 11), ("b", 11), ("a", 20), ("c", 15)] {
             index.record(service(subject), now);
         }
@@ -483,7 +487,7 @@ mod tests {
         assert_eq!((index.advance(900), index.newest()), (900, 21));
         index.record(service("d"), 900);
         assert_eq!(events_after(&index, 900), (vec!["d".to_owned()], 0));
-        index.record(EventSubject::Namespaces, 901);
+        index.record(InvalidationSubject::Namespaces, 901);
         assert_eq!(events_after(&index, 901), (Vec::new(), 1));
         (0..MAX_SUBJECTS).for_each(|number| index.record(service(&format!("s{number}")), 950));
         assert_eq!((index.subjects.len(), index.numbers.len()), (MAX_SUBJECTS, MAX_SUBJECTS));

@@ -1,6 +1,5 @@
-//! Restricts the addresses that health checks connect to. Clients choose instance addresses, so an
-//! unrestricted check would allow server-side request forgery. Requests to endpoints use the same
-//! rules with their own list of networks.
+//! Restricts the addresses that health checks, webhooks and gates connect to. Users choose these
+//! addresses, so unrestricted connections would allow server-side request forgery.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
@@ -9,10 +8,10 @@ use quorate_core::naming::instance::strip_brackets;
 use quorate_raft::types::Member;
 use tokio::net::lookup_host;
 
-/// The address policy for health checks.
+/// The addresses that one kind of outbound connection may use.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct HealthCheckPolicy {
-    /// The networks that health checks may connect to. If empty, all addresses are allowed, except
+pub(crate) struct AddressFilter {
+    /// The networks that this node may connect to. If empty, all addresses are allowed, except
     /// that special ones, such as link-local and cloud metadata addresses, are blocked while access
     /// control is enforced.
     pub(crate) networks: Vec<IpNet>,
@@ -56,8 +55,8 @@ async fn is_member_address(target: SocketAddr, members: &[Member]) -> bool {
     false
 }
 
-impl HealthCheckPolicy {
-    /// Returns whether a check may connect to an address. Without access control and without
+impl AddressFilter {
+    /// Returns whether this node may connect to an address. Without access control and without
     /// configured networks, every address is allowed.
     fn allows(&self, ip: IpAddr, is_auth_enforced: bool) -> bool {
         let ip = ip.to_canonical();
@@ -72,7 +71,7 @@ impl HealthCheckPolicy {
         !is_auth_enforced || !(is_special || is_blocked_loopback)
     }
 
-    /// Resolves an instance to the addresses that may be checked. With access control enforced, the
+    /// Resolves a host to its allowed addresses. With access control enforced, the
     /// cluster's own ports are excluded, because nodes trust requests from each other.
     ///
     /// # Errors
@@ -108,28 +107,28 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn policy_blocks_local_and_metadata_addresses() {
-        let policy = |networks: &str, is_on_loopback| HealthCheckPolicy {
+    async fn filter_blocks_local_and_metadata_addresses() {
+        let filter = |networks: &str, is_on_loopback| AddressFilter {
             networks: networks.split_whitespace().map(|it| it.parse().unwrap()).collect(),
             is_on_loopback,
             own_ports: vec![8848],
         };
         for (chosen, host, is_auth_enforced, expected) in [
-            (policy("", false), "10.0.0.1", true, true),
-            (policy("", false), "127.0.0.1", true, false),
-            (policy("", false), "::ffff:127.0.0.1", true, false),
-            (policy("", false), "localhost", true, false),
-            (policy("", true), "127.0.0.1", true, true),
-            (policy("", true), "169.254.169.254", true, false),
-            (policy("", false), "fe80::1", true, false),
-            (policy("", false), "[fe80::1]", true, false),
-            (policy("", false), "[2001:db8::1]", true, true),
-            (policy("", false), "100.100.100.200", true, false),
-            (policy("", false), "fd00:ec2::254", true, false),
-            (policy("", false), "169.254.169.254", false, true),
-            (policy("10.1.0.0/16", true), "10.1.2.3", true, true),
-            (policy("10.1.0.0/16", true), "10.2.0.1", false, false),
-            (policy("127.0.0.0/8", false), "127.0.0.1", true, true),
+            (filter("", false), "10.0.0.1", true, true),
+            (filter("", false), "127.0.0.1", true, false),
+            (filter("", false), "::ffff:127.0.0.1", true, false),
+            (filter("", false), "localhost", true, false),
+            (filter("", true), "127.0.0.1", true, true),
+            (filter("", true), "169.254.169.254", true, false),
+            (filter("", false), "fe80::1", true, false),
+            (filter("", false), "[fe80::1]", true, false),
+            (filter("", false), "[2001:db8::1]", true, true),
+            (filter("", false), "100.100.100.200", true, false),
+            (filter("", false), "fd00:ec2::254", true, false),
+            (filter("", false), "169.254.169.254", false, true),
+            (filter("10.1.0.0/16", true), "10.1.2.3", true, true),
+            (filter("10.1.0.0/16", true), "10.2.0.1", false, false),
+            (filter("127.0.0.0/8", false), "127.0.0.1", true, true),
         ] {
             let found =
                 chosen.allowed_addresses(host, 80, is_auth_enforced, Vec::new).await.unwrap();
@@ -138,11 +137,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn policy_blocks_cluster_ports() {
-        let policy = HealthCheckPolicy {
+    async fn filter_blocks_cluster_ports() {
+        let filter = AddressFilter {
             is_on_loopback: true,
             own_ports: vec![8848],
-            ..HealthCheckPolicy::default()
+            ..AddressFilter::default()
         };
         let member = |host: &str| Member {
             peer: format!("{host}:7848"),
@@ -163,7 +162,7 @@ mod tests {
             ("127.0.0.1", 18848, false),
         ] {
             let found =
-                async |counts| policy.allowed_addresses(host, port, counts, members).await.unwrap();
+                async |counts| filter.allowed_addresses(host, port, counts, members).await.unwrap();
             assert_eq!(!found(true).await.is_empty(), expected, "{host} {port}");
             assert!(
                 !found(false).await.is_empty(),

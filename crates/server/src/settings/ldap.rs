@@ -145,7 +145,7 @@ fn is_attribute_name(text: &str) -> bool {
 }
 
 fn password(path: &str) -> Result<(PathBuf, String), SettingPathError> {
-    let text = text_encoding::password(path.as_ref())?;
+    let text = text_encoding::read_secret_file(path.as_ref())?;
     if text.is_empty() {
         Err(SettingPathError::EmptyFile(path.to_owned()))
     } else {

@@ -34,7 +34,7 @@ const MAX_PATTERNS: usize = 20;
 /// name.
 const MAX_PATTERN_BYTES: usize = 1024;
 /// Maximum number of keys that a watch request may list as already known (`receivedGroupKeys`).
-const MAX_KNOWN: usize = 10_000;
+const MAX_KNOWN_KEYS: usize = 10_000;
 
 /// A glob for the group or the name in a watch pattern. As in Nacos, `*` is supported only at the
 /// start and the end; any other glob is stored as `None` and matches nothing.
@@ -292,9 +292,9 @@ pub(super) async fn watch(
                 excerpt(&watched.1)
             ),
         )),
-        _ if known.len() > MAX_KNOWN => Err(GrpcError::new(
+        _ if known.len() > MAX_KNOWN_KEYS => Err(GrpcError::new(
             400,
-            format!("too many receivedGroupKeys: the limit is {MAX_KNOWN}"),
+            format!("too many receivedGroupKeys: the limit is {MAX_KNOWN_KEYS}"),
         )),
         (Some(pattern), "WATCH") => {
             // Ignore the known keys that the caller may not read. Otherwise the pushes would reveal

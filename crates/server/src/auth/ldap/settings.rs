@@ -59,7 +59,8 @@ impl BindAccount {
     /// can be during a rotation. An empty password would make the bind anonymous.
     pub(super) async fn password(&self) -> String {
         let path = self.password_file.clone();
-        let read = tokio::task::spawn_blocking(move || text_encoding::password(&path)).await;
+        let read =
+            tokio::task::spawn_blocking(move || text_encoding::read_secret_file(&path)).await;
         let error = match read {
             Ok(Ok(password)) if !password.is_empty() => {
                 self.last_password.lock().clone_from(&password);

@@ -18,7 +18,7 @@ use super::endpoint::{self, OutboundEndpoint};
 use super::error::OutboundError;
 use super::records::IntegrationRecord as _;
 use crate::codec::form::encoded;
-use crate::platform::address_filter::HealthCheckPolicy;
+use crate::platform::address_filter::AddressFilter;
 use crate::platform::http_client::{HttpClient, HttpError, HttpRequest, HttpResponse, Url};
 use crate::platform::tls::files::client_config;
 
@@ -123,7 +123,7 @@ fn target_url(base: &str, path: &str, query: &[(&str, &str)]) -> Option<Url> {
 
 /// Resolves a URL to the addresses that a request may connect to.
 async fn allowed_addresses(
-    allowlist: &HealthCheckPolicy,
+    allowlist: &AddressFilter,
     name: &str,
     url: &Url,
     members: impl FnOnce() -> Vec<Member>,
@@ -243,7 +243,7 @@ mod tests {
             ("192.0.2.0/24", "198.51.100.1", false),
         ] {
             let networks = networks.split_whitespace().map(|it| it.parse().unwrap()).collect();
-            let allowlist = HealthCheckPolicy { networks, ..HealthCheckPolicy::default() };
+            let allowlist = AddressFilter { networks, ..AddressFilter::default() };
             let url = Url::parse(&format!("http://{host}/")).unwrap();
             let error = allowed_addresses(&allowlist, "e", &url, Vec::new).await.err();
             assert_eq!(

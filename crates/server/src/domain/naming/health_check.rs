@@ -99,7 +99,7 @@ async fn check(
     let mode = records::read::<ModeRecord>(&state, &records::mode_key()).and_then(|it| it.mode);
     let is_auth_enforced = mode == Some(AuthMode::Enforce);
     let members = || naming.node.members().into_iter().map(|(_, member)| member).collect();
-    let addresses = naming.settings.health_check_policy.allowed_addresses(
+    let addresses = naming.settings.health_check_filter.allowed_addresses(
         &instance.ip,
         port,
         is_auth_enforced,

@@ -10,7 +10,7 @@ use quorate_core::naming::ServiceKey;
 use tokio::time::{Instant, sleep_until};
 
 use super::state::Naming;
-use crate::domain::invalidation::EventSubject;
+use crate::domain::invalidation::InvalidationSubject;
 
 /// The minimum merge window per byte of the list, which allows each subscriber 1 MB/s per service.
 const WINDOW_PER_BYTE: Duration = Duration::from_micros(1);
@@ -70,11 +70,11 @@ pub(crate) async fn run_notifications(naming: Arc<Naming>) {
         };
         if changed.any {
             naming.feed.record_all();
-            naming.events.record(EventSubject::Services);
+            naming.invalidations.record(InvalidationSubject::Services);
         }
         for service in &changed.services {
             naming.feed.record(service);
-            naming.events.record(EventSubject::Service(service.clone()));
+            naming.invalidations.record(InvalidationSubject::Service(service.clone()));
         }
         let now = Instant::now();
         // A service whose window ends may also have just changed. The set avoids a double push.

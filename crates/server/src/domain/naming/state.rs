@@ -20,8 +20,8 @@ use super::subscribe::Subscriptions;
 use super::switches::{self, Switches};
 use super::udp_push::shared_state::UdpPush;
 use super::{NamingError, records};
-use crate::domain::invalidation::EventFeed;
-use crate::platform::address_filter::HealthCheckPolicy;
+use crate::domain::invalidation::InvalidationLog;
+use crate::platform::address_filter::AddressFilter;
 use crate::platform::cpu_stats::CpuUsage;
 use crate::telemetry::metrics::Metrics;
 
@@ -33,7 +33,7 @@ pub(crate) struct NamingSettings {
     /// Timeout for a write to commit.
     pub(crate) deadline: Duration,
     /// The addresses that health checks may connect to.
-    pub(crate) health_check_policy: HealthCheckPolicy,
+    pub(crate) health_check_filter: AddressFilter,
 }
 
 /// The service discovery state that all protocols share.
@@ -49,8 +49,8 @@ pub(crate) struct Naming {
     pub(crate) cpu: CpuUsage,
     /// Changed services, for fuzzy watchers.
     pub(crate) feed: KeyFeed<ServiceKey>,
-    /// Change events for the console.
-    pub(crate) events: Arc<EventFeed>,
+    /// The changes after which the console's pages reload.
+    pub(crate) invalidations: Arc<InvalidationLog>,
     pub(super) switches: Mutex<(Option<Revision>, Arc<Switches>)>,
     /// The health checks that this node runs.
     pub(super) health_checks: Mutex<Schedule>,
@@ -59,7 +59,7 @@ pub(crate) struct Naming {
 
 impl Naming {
     pub(crate) fn new(node: Node, metrics: Arc<Metrics>, settings: NamingSettings) -> Self {
-        let events = Arc::new(EventFeed::new(node.clone()));
+        let invalidations = Arc::new(InvalidationLog::new(node.clone()));
         // Capture only the store. The node owns this closure, so capturing the node would form a
         // reference cycle.
         let store = Arc::clone(node.store());
@@ -76,7 +76,7 @@ impl Naming {
             udp: Arc::default(),
             cpu: CpuUsage::default(),
             feed: KeyFeed::default(),
-            events,
+            invalidations,
             switches: Mutex::default(),
             health_checks: Mutex::default(),
             is_stopping: AtomicBool::new(false),

@@ -8,7 +8,7 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::decision_context::situation;
+use super::decision_context::decision_context;
 use super::error::RolloutError;
 use super::progress::{PauseReason, RolloutState, Transition};
 use super::record::{Approval, CauseCode, Rollout, RolloutCause, UserAndTime};
@@ -149,8 +149,8 @@ impl ActionContext<'_> {
         let reject =
             |reason| RolloutError::State { action: action.as_str(), id: rollout.id, reason };
         let wrong_state = || reject(format!("its state is {state}"));
-        let situation = situation(self.node, self.state, rollout);
-        let mut update = RolloutUpdate::new(stored, &source.user, situation.date);
+        let context = decision_context(self.node, self.state, rollout);
+        let mut update = RolloutUpdate::new(stored, &source.user, context.date);
         let cause = |code, verb: &str| Some(RolloutCause::new(code, describe(verb, source)));
         let (transition, cause) = match action {
             RolloutAction::Approve => {
@@ -164,21 +164,21 @@ impl ActionContext<'_> {
                 if rollout.approvals.len() >= MAX_APPROVALS {
                     return Err(reject(format!("it already has {MAX_APPROVALS} approvals")));
                 }
-                update.after.approvals.push(Approval { person, time: situation.date });
-                update.announce("approved", "approved", source.note.clone());
+                update.after.approvals.push(Approval { person, time: context.date });
+                update.record_transition("approved", "approved", source.note.clone());
                 return Ok(Some(update));
             }
             RolloutAction::Revert => {
-                revert_obstacle(self.state, stored, situation.date)
+                revert_obstacle(self.state, stored, context.date)
                     .map(reject)
                     .map_or(Ok(()), Err)?;
-                let (user, time) = (source.user.clone(), situation.date);
+                let (user, time) = (source.user.clone(), context.date);
                 update.after.reverted = Some(UserAndTime { user, time });
-                update.announce("reverted", "reverted", source.note.clone());
+                update.record_transition("reverted", "reverted", source.note.clone());
                 return Ok(Some(update));
             }
             RolloutAction::Resume | RolloutAction::Promote
-                if situation.is_frozen && state.is_active() =>
+                if context.is_frozen && state.is_active() =>
             {
                 return Err(reject("the namespace is frozen; wait, or abort it".to_owned()));
             }
@@ -186,7 +186,7 @@ impl ActionContext<'_> {
             RolloutAction::Promote => {
                 (Transition::End(RolloutState::Completed), cause(CauseCode::Promoted, "Promoted"))
             }
-            RolloutAction::Resume => (Transition::Resume { cluster: situation.cluster }, None),
+            RolloutAction::Resume => (Transition::Resume { cluster: context.cluster }, None),
             RolloutAction::Pause => {
                 (Transition::Pause(PauseReason::User), cause(CauseCode::User, "Paused"))
             }

@@ -11,7 +11,7 @@ use quorate_raft::node::Node;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::decision::{SampleHistory, SampleSummary, SampleVerdict, StepDecision, decide_step};
-use super::decision_context::situation;
+use super::decision_context::decision_context;
 use super::driver::{DecidedTransition, RolloutDriver, sample_scope};
 use super::error::RolloutError;
 use super::gates::monitor::GateMonitor;
@@ -121,9 +121,9 @@ async fn decide(
     // A restored cluster must not call the endpoints of the original's rollouts.
     let is_own = driver.node.cluster_id() == Some(progress.cluster);
     let gate = if is_own { observe(driver, state, rollout, watch).await? } else { None };
-    let situation = situation(&driver.node, state, rollout);
+    let context = decision_context(&driver.node, state, rollout);
     let decision =
-        decide_step(progress, &strategy.steps, strategy.on_unknown, &watch.samples, &situation);
+        decide_step(progress, &strategy.steps, strategy.on_unknown, &watch.samples, &context);
     let (transition, cause) = match decision {
         StepDecision::Wait => return Ok(None),
         StepDecision::Advance => return driver.next_step(state, rollout).await.map(Some),
@@ -133,9 +133,9 @@ async fn decide(
             let decided = DecidedTransition { transition, cause: None, baseline };
             return Ok((cohort.clients > 0).then_some(decided));
         }
-        StepDecision::StartBake => (Transition::StartBake(situation.now), None),
+        StepDecision::StartBake => (Transition::StartBake(context.now), None),
         StepDecision::Complete => (Transition::End(RolloutState::Completed), None),
-        StepDecision::Resume => (Transition::Resume { cluster: situation.cluster }, None),
+        StepDecision::Resume => (Transition::Resume { cluster: context.cluster }, None),
         StepDecision::RollBack => (Transition::End(RolloutState::RolledBack), gate.map(gate_cause)),
         StepDecision::Pause(reason) => (Transition::Pause(reason), pause_cause(reason, gate)),
     };

@@ -15,7 +15,7 @@ pub(crate) const MAX_ACTIVE: usize = 20;
 
 /// The conditions outside a rollout on which the decisions depend.
 #[derive(Debug, Clone, Copy)]
-pub struct Situation {
+pub struct DecisionContext {
     /// The cluster's date, in Unix milliseconds.
     pub date: u64,
     pub now: MonotonicTime,
@@ -65,18 +65,18 @@ pub enum StartDecision {
 pub fn decide_start(
     progress: &RolloutProgress,
     conditions: &StartConditions,
-    situation: &Situation,
+    context: &DecisionContext,
 ) -> StartDecision {
-    if situation.date > conditions.not_after {
+    if context.date > conditions.not_after {
         return StartDecision::Expire;
     }
-    StartDecision::Wait(if progress.cluster != situation.cluster {
+    StartDecision::Wait(if progress.cluster != context.cluster {
         WaitReason::Restored
     } else if !conditions.is_approved {
         WaitReason::Approvals
-    } else if conditions.not_before.is_some_and(|not_before| situation.date < not_before) {
+    } else if conditions.not_before.is_some_and(|not_before| context.date < not_before) {
         WaitReason::Schedule
-    } else if situation.is_frozen {
+    } else if context.is_frozen {
         WaitReason::Freeze
     } else if conditions.is_staged && conditions.active >= MAX_ACTIVE {
         WaitReason::Capacity
@@ -154,12 +154,12 @@ pub fn decide_step(
     steps: &[RolloutStep],
     on_unknown: OnUnknown,
     samples: &SampleHistory,
-    situation: &Situation,
+    context: &DecisionContext,
 ) -> StepDecision {
     let is_running = progress.state == RolloutState::Running;
     let is_paused_by_freeze = progress.pause == Some(PauseReason::Freeze);
     // After a restore, the original clients may not be connected, so gate results are unreliable.
-    if progress.cluster != situation.cluster {
+    if progress.cluster != context.cluster {
         let must_pause = is_running || is_paused_by_freeze;
         return if must_pause {
             StepDecision::Pause(PauseReason::Restored)
@@ -171,9 +171,9 @@ pub fn decide_step(
     let step = progress.step.checked_sub(1).and_then(|index| steps.get(index));
     let (Some(latest), Some(step)) = (latest, step) else { return StepDecision::Wait };
     let has_lasted = |since: u64, duration: Duration| {
-        Duration::from_millis(situation.now.0.saturating_sub(since)) >= duration
+        Duration::from_millis(context.now.0.saturating_sub(since)) >= duration
     };
-    let timeout = situation.timing.unknown_timeout();
+    let timeout = context.timing.unknown_timeout();
     let has_timed_out = latest.verdict == SampleVerdict::Unknown
         && samples.undecided_since.is_some_and(|since| has_lasted(since.0, timeout));
     let has_baked = samples.passes >= PASSING_SAMPLES
@@ -182,11 +182,11 @@ pub fn decide_step(
             .is_some_and(|it| has_lasted(it, Duration::from_millis(step.bake_ms)));
     if latest.verdict == SampleVerdict::Fail {
         StepDecision::RollBack
-    } else if is_paused_by_freeze && !situation.is_frozen {
+    } else if is_paused_by_freeze && !context.is_frozen {
         StepDecision::Resume
     } else if !is_running {
         StepDecision::Wait
-    } else if situation.is_frozen {
+    } else if context.is_frozen {
         StepDecision::Pause(PauseReason::Freeze)
     } else if step.manual && progress.confirmed_step < progress.step {
         StepDecision::Pause(PauseReason::ManualStep)

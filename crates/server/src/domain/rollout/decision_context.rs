@@ -3,20 +3,20 @@
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
-use super::decision::{Situation, StartConditions, StartDecision, decide_start};
+use super::decision::{DecisionContext, StartConditions, StartDecision, decide_start};
 use super::record::Rollout;
 use super::storage::RolloutPhase;
 use crate::domain::policy::stored::NamespacePolicy;
 use crate::domain::strategy::timing::RolloutTiming;
 
-/// Returns the current situation of a rollout.
-pub(super) fn situation(node: &Node, state: &State, rollout: &Rollout) -> Situation {
+/// Returns the current context of a rollout.
+pub(super) fn decision_context(node: &Node, state: &State, rollout: &Rollout) -> DecisionContext {
     let date = node.date().0;
     let policy = NamespacePolicy::load(state, &rollout.namespace);
     // A policy that cannot be parsed blocks changes, like a freeze.
     let is_frozen =
         policy.revision().is_some() && !matches!(policy.freeze(&rollout.keys(), date), Ok(None));
-    Situation {
+    DecisionContext {
         date,
         now: node.monotonic_time(),
         cluster: node.cluster_id().unwrap_or_default(),
@@ -42,5 +42,5 @@ pub(crate) fn start_decision(node: &Node, state: &State, rollout: &Rollout) -> S
         is_staged: rollout.strategy.is_staged(),
         active: RolloutPhase::Active.entries(state).count(),
     };
-    decide_start(&rollout.progress, &conditions, &situation(node, state, rollout))
+    decide_start(&rollout.progress, &conditions, &decision_context(node, state, rollout))
 }

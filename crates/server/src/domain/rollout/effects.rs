@@ -11,7 +11,7 @@ use crate::domain::strategy::step::{RolloutStep, cohort_rule};
 
 /// The content that a rollout ships, and its steps.
 #[derive(Debug, Clone, Copy)]
-pub struct Shipment<'a> {
+pub struct RolloutContents<'a> {
     pub id: u64,
     pub steps: &'a [RolloutStep],
     pub keys: &'a [GroupKey],
@@ -26,7 +26,7 @@ pub(crate) fn needs_contents(before: RolloutState, after: RolloutState) -> bool 
             || before == RolloutState::Pending && after.is_active())
 }
 
-impl Shipment<'_> {
+impl RolloutContents<'_> {
     /// Returns the transaction for a transition, without preconditions and without the rollout's
     /// record. The formal content changes only on completion, so a rollback just removes the gray
     /// releases.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_core::time::MonotonicTime;
 
 use super::decision::{
-    MAX_ACTIVE, SampleHistory, SampleSummary, SampleVerdict, Situation, StartConditions,
+    DecisionContext, MAX_ACTIVE, SampleHistory, SampleSummary, SampleVerdict, StartConditions,
     StartDecision, StepDecision, WaitReason, decide_start, decide_step,
 };
 use super::progress::{CohortSelection, PauseReason, RolloutProgress, RolloutState, Transition};
@@ -20,9 +20,9 @@ const UNKNOWN: SampleSummary =
     SampleSummary { verdict: SampleVerdict::Unknown, is_delivered: false, has_listeners: true };
 const FAIL: SampleSummary = SampleSummary { verdict: SampleVerdict::Fail, ..UNKNOWN };
 
-fn situation() -> Situation {
+fn decision_context() -> DecisionContext {
     let timing = RolloutTiming { interval: Duration::from_millis(INTERVAL_MS) };
-    Situation { date: 1000, now: MonotonicTime(0), cluster: 0, is_frozen: false, timing }
+    DecisionContext { date: 1000, now: MonotonicTime(0), cluster: 0, is_frozen: false, timing }
 }
 
 /// A rollout of two steps in its first step.
@@ -31,7 +31,7 @@ struct Scenario {
     on_unknown: OnUnknown,
     progress: RolloutProgress,
     samples: SampleHistory,
-    situation: Situation,
+    context: DecisionContext,
 }
 
 impl Scenario {
@@ -42,7 +42,7 @@ impl Scenario {
             on_unknown: OnUnknown::Pause,
             progress: RolloutProgress::default(),
             samples: SampleHistory::default(),
-            situation: situation(),
+            context: decision_context(),
         };
         scenario.apply(Transition::Step(CohortSelection { threshold: Some(7), clients }));
         scenario
@@ -53,9 +53,9 @@ impl Scenario {
     }
 
     fn tick(&mut self, sample: SampleSummary) -> StepDecision {
-        self.situation.now.0 += INTERVAL_MS;
-        self.samples.record(&self.progress, sample, self.situation.now);
-        decide_step(&self.progress, &self.steps, self.on_unknown, &self.samples, &self.situation)
+        self.context.now.0 += INTERVAL_MS;
+        self.samples.record(&self.progress, sample, self.context.now);
+        decide_step(&self.progress, &self.steps, self.on_unknown, &self.samples, &self.context)
     }
 
     /// Repeats `samples` until the decision is not to wait. Returns it and the number of samples.
@@ -67,7 +67,7 @@ impl Scenario {
 
     fn start_bake(&mut self) {
         assert_eq!(self.tick(PASS), StepDecision::StartBake);
-        self.apply(Transition::StartBake(self.situation.now));
+        self.apply(Transition::StartBake(self.context.now));
     }
 }
 
@@ -114,7 +114,7 @@ fn step_ends_after_bake_time_counted_from_delivery() {
 fn new_leader_needs_six_passing_samples() {
     let mut rollout = Scenario::with_cohort(1);
     rollout.start_bake();
-    rollout.situation.now.0 += BAKE_MS;
+    rollout.context.now.0 += BAKE_MS;
     rollout.samples = SampleHistory::default();
     assert_eq!(rollout.run(&[PASS]), (StepDecision::Advance, 6));
 }
@@ -150,11 +150,11 @@ fn paused_rollout_never_advances_but_rolls_back() {
 fn freeze_and_manual_step_each_pause_once() {
     let mut rollout = Scenario::with_cohort(1);
     rollout.steps[0].manual = true;
-    rollout.situation.is_frozen = true;
+    rollout.context.is_frozen = true;
     assert_eq!(rollout.tick(PASS), StepDecision::Pause(PauseReason::Freeze));
     rollout.apply(Transition::Pause(PauseReason::Freeze));
     assert_eq!(rollout.tick(PASS), StepDecision::Wait);
-    rollout.situation.is_frozen = false;
+    rollout.context.is_frozen = false;
     assert_eq!(rollout.tick(PASS), StepDecision::Resume);
     rollout.apply(Transition::Resume { cluster: 0 });
     assert_eq!(rollout.tick(PASS), StepDecision::Pause(PauseReason::ManualStep));
@@ -172,7 +172,7 @@ fn only_a_cohort_that_began_empty_is_selected_again() {
 #[test]
 fn restored_cluster_ignores_gates_until_resumed() {
     let mut rollout = Scenario::with_cohort(1);
-    rollout.situation.cluster = 2;
+    rollout.context.cluster = 2;
     assert_eq!(rollout.tick(FAIL), StepDecision::Pause(PauseReason::Restored));
     rollout.apply(Transition::Pause(PauseReason::Restored));
     assert_eq!(rollout.tick(FAIL), StepDecision::Wait);
@@ -208,17 +208,17 @@ fn pending_rollout_starts_only_when_ready() {
         active: MAX_ACTIVE - 1,
     };
     let full = StartConditions { active: MAX_ACTIVE, ..ready };
-    let (now, wait) = (situation(), StartDecision::Wait);
-    for (conditions, situation, expected) in [
+    let (now, wait) = (decision_context(), StartDecision::Wait);
+    for (conditions, context, expected) in [
         (ready, now, StartDecision::Start),
-        (ready, Situation { date: 999, ..now }, wait(WaitReason::Schedule)),
-        (ready, Situation { date: 1001, ..now }, StartDecision::Expire),
-        (ready, Situation { is_frozen: true, ..now }, wait(WaitReason::Freeze)),
-        (ready, Situation { cluster: 2, ..now }, wait(WaitReason::Restored)),
+        (ready, DecisionContext { date: 999, ..now }, wait(WaitReason::Schedule)),
+        (ready, DecisionContext { date: 1001, ..now }, StartDecision::Expire),
+        (ready, DecisionContext { is_frozen: true, ..now }, wait(WaitReason::Freeze)),
+        (ready, DecisionContext { cluster: 2, ..now }, wait(WaitReason::Restored)),
         (StartConditions { is_approved: false, ..ready }, now, wait(WaitReason::Approvals)),
         (full, now, wait(WaitReason::Capacity)),
         (StartConditions { is_staged: false, ..full }, now, StartDecision::Start),
     ] {
-        assert_eq!(decide_start(&RolloutProgress::default(), &conditions, &situation), expected);
+        assert_eq!(decide_start(&RolloutProgress::default(), &conditions, &context), expected);
     }
 }

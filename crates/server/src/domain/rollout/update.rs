@@ -4,7 +4,7 @@ use quorate_core::command::{ExpectedPolicy, Transaction};
 use quorate_core::model::kv::{KvOp, Precondition};
 use quorate_core::store::State;
 
-use super::effects::{Shipment, needs_contents};
+use super::effects::{RolloutContents, needs_contents};
 use super::error::RolloutError;
 use super::gates::baseline::StepBaseline;
 use super::progress::{RolloutState, Transition};
@@ -53,7 +53,7 @@ impl<'a> RolloutUpdate<'a> {
     }
 
     /// Records `name` in the timeline, and as the event `rollout.<kind>`.
-    pub(super) fn announce(&mut self, name: &str, kind: &str, message: String) {
+    pub(super) fn record_transition(&mut self, name: &str, kind: &str, message: String) {
         let entry = TimelineEntry {
             time: self.after.updated,
             event: name.to_owned(),
@@ -83,23 +83,23 @@ impl<'a> RolloutUpdate<'a> {
             Transition::Step(cohort) => {
                 self.after.step_started = Some(date);
                 let name = if before.state == RolloutState::Pending { state } else { "step" };
-                self.announce(
+                self.record_transition(
                     name,
                     name,
                     format!("Client addresses in the cohort: {}.", cohort.clients),
                 );
             }
             Transition::Reselect(_) | Transition::StartBake(_) => {}
-            Transition::Pause(_) => self.announce(state, state, message),
+            Transition::Pause(_) => self.record_transition(state, state, message),
             Transition::Resume { cluster } => {
                 if cluster != before.cluster && progress.state.is_active() {
                     self.baseline = Some(StepBaseline::default());
                 }
-                self.announce("resumed", state, message);
+                self.record_transition("resumed", state, message);
             }
             Transition::End(_) => {
                 self.after.ended = Some(date);
-                self.announce(state, state, message);
+                self.record_transition(state, state, message);
             }
         }
         Some(self)
@@ -116,9 +116,9 @@ impl<'a> RolloutUpdate<'a> {
         let publishes = needs_contents(before.state, after.state);
         let items = if publishes { storage::contents(state, id) } else { Some(Vec::new()) };
         let items = items.ok_or(RolloutError::Unreadable(id))?;
-        let shipment =
-            Shipment { id, steps: &self.after.strategy.steps, keys: &keys, items: &items };
-        let mut transaction = shipment.transaction(before, after);
+        let contents =
+            RolloutContents { id, steps: &self.after.strategy.steps, keys: &keys, items: &items };
+        let mut transaction = contents.transaction(before, after);
         if publishes {
             transaction.expected = self.after.base_revisions();
         }

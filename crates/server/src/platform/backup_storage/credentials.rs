@@ -40,7 +40,7 @@ type ProfileValues = BTreeMap<String, String>;
 
 /// Reads the credentials of `profile`, or else of the default or only profile. Blocks.
 pub(super) fn read(path: &Path, profile: Option<&str>) -> Result<Credentials, S3CredentialsError> {
-    let text = text_encoding::password(path).map_err(S3CredentialsError::Read)?;
+    let text = text_encoding::read_secret_file(path).map_err(S3CredentialsError::Read)?;
     parse(&text, profile)
         .map_err(|problem| S3CredentialsError::Invalid { path: path.to_owned(), problem })
 }

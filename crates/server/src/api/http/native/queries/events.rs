@@ -21,7 +21,9 @@ use crate::api::http::stale_header::mark_if_stale;
 use crate::api::native_types::config::{ConfigEvent, EventList};
 use crate::api::state::App;
 use crate::auth::Caller;
-use crate::domain::invalidation::{EventBatch, EventCursor, POLL_INTERVAL, StaleList};
+use crate::domain::invalidation::{
+    InvalidationBatch, InvalidationCursor, POLL_INTERVAL, StaleList,
+};
 
 /// Default and maximum wait, in milliseconds.
 const WAIT_LIMITS_MS: (usize, usize) = (30_000, 60_000);
@@ -36,7 +38,7 @@ pub(crate) fn handle(
     let request = read(parts);
     async move {
         let events = match request {
-            Ok((None, _)) => Ok(EventBatch::empty(app.naming.events.cursor())),
+            Ok((None, _)) => Ok(InvalidationBatch::empty(app.naming.invalidations.cursor())),
             Ok((Some(cursor), hold)) => wait(&app, &caller, cursor, hold).await,
             Err(rejection) => Err(rejection),
         };
@@ -50,7 +52,7 @@ pub(crate) fn handle(
     }
 }
 
-fn read(parts: &Parts) -> Result<(Option<EventCursor>, Duration), EarlyResponse> {
+fn read(parts: &Parts) -> Result<(Option<InvalidationCursor>, Duration), EarlyResponse> {
     let parameters = ViewParameters::read(parts)?;
     let ms = parameters.number("timeoutMs", WAIT_LIMITS_MS.0, WAIT_LIMITS_MS.1)?;
     let after = parameters.text("after")?;
@@ -61,31 +63,31 @@ fn read(parts: &Parts) -> Result<(Option<EventCursor>, Duration), EarlyResponse>
 async fn wait(
     app: &App,
     caller: &Caller,
-    mut cursor: EventCursor,
+    mut cursor: InvalidationCursor,
     hold: Duration,
-) -> Result<EventBatch, EarlyResponse> {
+) -> Result<InvalidationBatch, EarlyResponse> {
     let deadline = Instant::now() + hold;
     let poll = match app.node.polls().open(Vec::new(), ClientLabels::default()) {
         Ok(poll) => poll,
-        Err(PollRejected::Closed) => return Ok(EventBatch::empty(cursor)),
+        Err(PollRejected::Closed) => return Ok(InvalidationBatch::empty(cursor)),
         Err(full @ (PollRejected::Polls { .. } | PollRejected::Keys { .. })) => {
             return Err(error_response(StatusCode::SERVICE_UNAVAILABLE, &full.to_string()));
         }
     };
     let mut end = pin!(poll.wait(deadline));
-    let feed = &app.naming.events;
-    let mut newest = feed.subscribe();
+    let invalidations = &app.naming.invalidations;
+    let mut newest = invalidations.subscribe();
     // Wait before the first check, to limit the response rate of clients that poll again
     // immediately.
     sleep(POLL_INTERVAL).await;
     loop {
         newest.mark_unchanged();
         let Some(caller) = app.auth.try_reauthorize(caller) else {
-            let mut events = EventBatch::empty(cursor);
+            let mut events = InvalidationBatch::empty(cursor);
             events.stale.insert(StaleList::Access);
             return Ok(events);
         };
-        let events = feed.since(cursor, &caller);
+        let events = invalidations.since(cursor, &caller);
         if !events.is_empty() {
             return Ok(events);
         }
@@ -98,9 +100,9 @@ async fn wait(
     }
 }
 
-/// Encodes the position in the event feed, which a response returns in `next`.
-fn encode_cursor(cursor: &EventCursor) -> String {
-    let EventCursor {
+/// Encodes the position in the invalidation log, which a response returns in `next`.
+fn encode_cursor(cursor: &InvalidationCursor) -> String {
+    let InvalidationCursor {
         cluster,
         revision: Revision(revision),
         number,
@@ -110,7 +112,7 @@ fn encode_cursor(cursor: &EventCursor) -> String {
     parts.map(|part| format!("{part:x}")).join(&SEPARATOR.to_string())
 }
 
-fn decode_cursor(text: &str) -> Option<EventCursor> {
+fn decode_cursor(text: &str) -> Option<InvalidationCursor> {
     let parts = text.split(SEPARATOR).map(|part| u64::from_str_radix(part, 16).ok());
     let parts: Vec<u64> = parts.collect::<Option<_>>()?;
     let (revision, number, node, epoch, cluster) = match parts[..] {
@@ -120,7 +122,7 @@ fn decode_cursor(text: &str) -> Option<EventCursor> {
         [revision, number, node, epoch] => (revision, number, node, epoch, 0),
         _ => return None,
     };
-    Some(EventCursor {
+    Some(InvalidationCursor {
         cluster,
         revision: Revision(revision),
         number,
@@ -128,8 +130,8 @@ fn decode_cursor(text: &str) -> Option<EventCursor> {
     })
 }
 
-fn render(events: &EventBatch) -> EventList {
-    let EventBatch { cursor, configs, services, stale: again } = events;
+fn render(events: &InvalidationBatch) -> EventList {
+    let InvalidationBatch { cursor, configs, services, stale: again } = events;
     let config = |(key, revision): (&GroupKey, &Revision)| ConfigEvent {
         name: key.into(),
         revision: revision.0,
@@ -157,7 +159,7 @@ mod tests {
     fn event_cursor_round_trips() {
         let by = SetId { node: u64::MAX, epoch: 3 };
         let cursor =
-            EventCursor { cluster: 99, revision: Revision(4711), number: 17, issued_by: by };
+            InvalidationCursor { cluster: 99, revision: Revision(4711), number: 17, issued_by: by };
         assert_eq!(decode_cursor(&encode_cursor(&cursor)), Some(cursor));
         assert_eq!(decode_cursor("1~2~3~4").map(|cursor| cursor.cluster), Some(0));
         for text in ["", "1~2~3", "1~2~3~4~5~6", "1~2~3~x", "~~~"] {

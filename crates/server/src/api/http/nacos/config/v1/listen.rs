@@ -365,7 +365,7 @@ impl HeldPoll {
                 if let Some(log_line) = log_line {
                     log_line.line.in_advance(change.at.elapsed(), &change.key, tag == NAMED);
                 }
-                in_advance(app, &change, tag)
+                changed_key_response(app, &change, tag)
             }
             PollResult::TimedOut => timed_out(app, &caller, fixed, log_line),
             PollResult::Closed => {
@@ -412,7 +412,7 @@ fn write_key(key: &GroupKey, tag: u8, into: &mut String) {
 /// Responds to a waiting poll with the one key that changed. `tag` is [`NAMED`] or [`UNNAMED`], and
 /// determines whether the response includes the namespace. The body is rendered once per tag and
 /// shared by all polls that wait for the key.
-fn in_advance(app: &App, change: &Notification, tag: u8) -> Response {
+fn changed_key_response(app: &App, change: &Notification, tag: u8) -> Response {
     let body = change.rendered(usize::from(tag), |key| {
         let mut text = String::new();
         write_key(key, tag, &mut text);

@@ -16,6 +16,8 @@ mod imports;
 mod layers;
 #[path = "tidy/portability.rs"]
 mod portability;
+#[path = "tidy/server_library.rs"]
+mod server_library;
 #[path = "tidy/tiers.rs"]
 mod tiers;
 

@@ -6,13 +6,14 @@
 //! Users, roles and tokens are replicated KV entries. Any write to them invalidates the session
 //! cache, so a request that arrives after a change is applied is authorized against that change.
 //!
-//! - [`caller`], [`authorized`], [`policy`]: the caller, its authorized keys and the permission rules.
+//! - [`caller`], [`authorized`], [`permissions`]: the caller, its authorized keys and the permission rules.
 //! - [`ai`]: permissions on MCP servers, agents and their endpoints.
 //! - [`settings`], [`mode`]: the node's settings and the effective auth mode.
 //! - [`authenticate`], [`reauthorize`]: create a caller, and update it after a permission change.
 //! - [`session`], [`session_lookup`], [`session_store`]: the identity and permissions of a credential.
 //! - [`console_session`]: the console's login, which a cookie carries.
 //! - [`login`], [`passwords`], [`tokens`], [`request_signing`], [`oidc`], [`ldap`]: credentials.
+//! - [`role_mapping`]: the claim names that OIDC and LDAP share.
 //! - [`records`], [`encryption`]: the stored records and their secrets.
 //! - [`cache`], [`connection_cache`]: caches of authenticated callers.
 //! - [`denial_reason`], [`denial_summary`], [`last_used`]: reasons for a denial, recent denials and last use.

@@ -3,18 +3,18 @@
 //! A command's module executes it, and its `args` submodule defines and parses its arguments.
 //!
 //! - Data: [`config`], [`rollout`], [`service`] and [`namespace`], which [`data_command`] dispatches. They share
-//!   [`data_args`], [`command_context`], [`paging`], [`watch_loop`], [`resource_name`],
+//!   [`data_args`], [`command_context`], [`paging`], [`watch_loop`],
 //!   [`seen_namespaces`] and [`namespace_check`].
 //! - AI registry: [`mcp`] and [`agent_card`], which are also data commands and share [`ai_registry`].
 //! - Administration: [`cluster`], [`backup`], [`encryption`], [`health`], [`access`], [`audit`] and [`session`].
 //! - [`integrations`]: endpoints, webhooks and `quorate watch`.
 //! - [`kubernetes`]: the upgrade hooks of the Helm chart.
-//! - Migration: [`migrate`], which reads Nacos through [`nacos_client`] or [`sql_dump`].
+//! - [`migrate`]: the command that runs a [`crate::migration`].
 //! - [`serve`]: the flags of `quorate serve`. [`crate::settings`] validates them later, so that all
 //!   invalid values are reported together.
-//! - Shared: [`client`] calls a node, [`response`] and [`lenient_serde`] parse its JSON, [`output`] prints
-//!   results, [`exit_code`] sets the exit code, [`prompt`] reads passwords, [`args`] has common
-//!   arguments, and [`argument_rewrite`] rewrites the arguments before parsing.
+//! - Shared: [`connection_args`] and [`profile`] configure the [`crate::client`], [`output_args`]
+//!   selects the output format, [`args`] has common arguments, and [`argument_rewrite`]
+//!   rewrites the arguments before parsing.
 
 pub(crate) mod access;
 mod agent_card;

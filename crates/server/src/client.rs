@@ -1,7 +1,9 @@
 //! The CLI's API client: authenticates requests and fails over between the nodes of a cluster.
 //!
 //! [`options`] holds the connection options, [`credentials`] authenticates a request, and
-//! [`failover`] selects the node for it.
+//! [`failover`] selects the node for it. [`response`] and [`lenient_serde`] parse the result.
+//! [`resource_name`], [`current_config`], [`config_metadata`] and [`change_request`] describe
+//! configurations and changes to them.
 
 pub(crate) mod change_request;
 pub(crate) mod config_metadata;

@@ -3,14 +3,14 @@
 //!
 //! - [`config`], [`naming`], [`namespace`], [`lock`]: the data that clients read and write.
 //! - [`ai`]: MCP servers and A2A agents.
-//! - [`gates`]: the checks that decide whether a rollout advances.
+//! - [`strategy`]: the steps and gates that a policy requires and a rollout follows.
 //! - [`backup`], [`encryption`]: scheduled backups and encryption at rest.
 //! - [`rollout`]: approved, scheduled and staged changes.
 //! - [`policy`]: approvals, required strategies and freezes, which every config write must pass.
 //! - [`access`]: changes to users, roles, tokens and the auth mode.
-//! - [`events`], [`resource_counts`], [`traffic_history`], [`cluster_health`]: recent changes, totals, the last
-//!   hour's traffic, and the quorum.
-//! - [`feed`], [`integrations`]: the events of watches and webhooks, and outbound requests.
+//! - [`invalidation`], [`resource_counts`], [`traffic_history`], [`cluster_health`]: the console's
+//!   reloads, totals, the last hour's traffic, and the quorum.
+//! - [`events`], [`integrations`]: the events of watches and webhooks, and outbound requests.
 //! - [`error`], [`propose`], [`kv`], [`scan_cancellation`], [`peer_query`]: the error type, replicated writes,
 //!   KV records, cancellation of scans, and queries to other nodes.
 //! - [`query_snapshot`]: the state that one query reads.

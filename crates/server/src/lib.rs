@@ -3,6 +3,9 @@
 //! Each module imports only from those listed after it. `tests/tidy/layers.rs` checks this.
 //!
 //! - `cli`: the commands, each with its arguments and its execution.
+//! - `migration`: copying and syncing data from Nacos.
+//! - `client`: the API client of the commands and the migration.
+//! - `terminal`: output, prompts and input files.
 //! - `daemon`: startup and shutdown of `quorate serve`.
 //! - `api`: the HTTP, gRPC and DNS servers.
 //! - `domain`: protocol-independent operations and their background tasks.

@@ -1,9 +1,12 @@
-//! `quorate migrate`: moves data from Nacos to Quorate and keeps both in sync while clients switch over.
+//! Moves data from Nacos to Quorate and keeps both in sync while clients switch over.
 //!
 //! `copy` reads all data from Nacos (an [`inventory`]) and writes it to Quorate. `follow` runs one
 //! [`sync_pass`] after another, in which [`sync`] makes a three-way [`sync_decision`] for each [`item`]: a
 //! config, beta release, persistent instance or namespace. Both commands maintain the [`baseline`],
 //! the state of each item when the two clusters last agreed.
+//!
+//! [`nacos_client`] reads a running cluster, [`sql_dump`] reads its database, and [`access_tables`]
+//! imports its users and roles.
 
 pub(crate) mod access_tables;
 mod baseline;

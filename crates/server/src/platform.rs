@@ -1,7 +1,7 @@
 //! Access to the operating system and the network.
 //!
 //! - [`tls`]: certificates, keys and their verification.
-//! - [`http_client`]: outbound HTTP requests.
+//! - [`http_client`], [`address_filter`]: outbound HTTP requests, and the addresses they may reach.
 //! - [`backup_storage`]: directories and S3 buckets for scheduled backups.
 //! - [`key_file`]: the keys for encryption at rest.
 //! - [`blocking`], [`work_queue`]: CPU-heavy work outside the request threads.

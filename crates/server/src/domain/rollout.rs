@@ -1,12 +1,12 @@
 //! Rollouts: changes that wait for approval or a scheduled time, or reach clients in steps.
 //!
-//! - [`step`], [`progress`], [`decision`], [`effects`], [`timing`]: the state machine. These modules
-//!   are pure and depend only on `quorate_core`, because the simulation compiles them too.
-//! - [`strategy`]: the steps and gates, and their validation.
+//! - [`progress`], [`decision`], [`effects`]: the state machine. These modules are pure, so that the
+//!   simulation can run them.
+//! - [`gates`]: the checks that decide whether a rollout advances.
 //! - [`record`], [`storage`], [`update`]: the replicated record, its KV entries, and the transaction
 //!   that changes it.
 //! - [`create`], [`actions`], [`query`], [`error`]: the operations for users.
-//! - [`controller`], [`starter`], [`driver`], [`situation`]: the leader's background task.
+//! - [`controller`], [`starter`], [`driver`], [`decision_context`]: the leader's background task.
 //! - [`status`]: gate results, metrics and the alarm.
 
 pub(crate) mod actions;

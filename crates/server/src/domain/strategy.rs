@@ -1,4 +1,6 @@
 //! A rollout's strategy, and its validation. Every error names the field.
+//!
+//! [`step`] and [`gate_spec`] are its parts, and [`timing`] sets the shortest bake time.
 
 pub(crate) mod gate_spec;
 pub(crate) mod step;

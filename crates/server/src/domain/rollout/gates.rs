@@ -1,6 +1,6 @@
 //! The gates of a staged rollout: checks that decide whether it advances, waits or rolls back.
 //!
-//! - [`spec`], [`report`]: the gates of a strategy, and their results.
+//! - [`report`]: the results of the gates, which [`crate::domain::strategy::gate_spec`] defines.
 //! - [`sample`], [`instances`], [`baseline`]: the listeners and healthy instances at each client
 //!   address, now and at the start of a step.
 //! - [`delivery`], [`clients`], [`external`], [`prometheus`]: the verdict of each gate.

@@ -184,12 +184,12 @@ impl InvalidationIndex {
                         batch.services.insert(key.clone());
                     }
                     InvalidationSubject::Service(_) => {}
-                    InvalidationSubject::Services => drop(batch.stale.insert(StaleList::Services)),
+                    InvalidationSubject::Services => _ = batch.stale.insert(StaleList::Services),
                     InvalidationSubject::Namespaces => {
-                        drop(batch.stale.insert(StaleList::Namespaces))
+                        _ = batch.stale.insert(StaleList::Namespaces)
                     }
-                    InvalidationSubject::Members => drop(batch.stale.insert(StaleList::Members)),
-                    InvalidationSubject::Access => drop(batch.stale.insert(StaleList::Access)),
+                    InvalidationSubject::Members => _ = batch.stale.insert(StaleList::Members),
+                    InvalidationSubject::Access => _ = batch.stale.insert(StaleList::Access),
                 }
             }
         }

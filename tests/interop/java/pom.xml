@@ -10,6 +10,7 @@
     <!-- Overridden by the test. -->
     <nacos.version>3.1.0</nacos.version>
     <excluded>none</excluded>
+    <excluded.replacement>RequestIdHttpClientRequestInterceptor.java</excluded.replacement>
   </properties>
   <dependencies>
     <dependency>
@@ -25,7 +26,7 @@
     </dependency>
   </dependencies>
   <profiles>
-    <!-- Maven Central has nacos-client 3.3.0, but not these dependencies in the same version. -->
+    <!-- nacos-client 3.3.0 resolves, but these dependencies do not in the same version. -->
     <profile>
       <id>incomplete-release</id>
       <activation>
@@ -34,6 +35,9 @@
           <value>3.3.0</value>
         </property>
       </activation>
+      <properties>
+        <excluded.replacement>none</excluded.replacement>
+      </properties>
       <dependencyManagement>
         <dependencies>
           <dependency>
@@ -72,6 +76,7 @@
         <configuration>
           <excludes>
             <exclude>${excluded}</exclude>
+            <exclude>${excluded.replacement}</exclude>
           </excludes>
         </configuration>
       </plugin>

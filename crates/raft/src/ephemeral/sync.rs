@@ -400,6 +400,8 @@ impl InstanceSync {
         // The owner of a live set may have failed a moment ago, before this node could reach it.
         let unreached = live.into_iter().filter(|set| !self.registry.is_reachable(set.node));
         let unreached: Vec<_> = unreached.map(|set| (set, 0)).collect();
+        // Fetch all sets before applying any. A client that moved has left one and is in another.
+        let mut parts = Vec::new();
         for (set, orphaned_ms) in sets.into_iter().chain(unreached) {
             if !retains_all && Duration::from_millis(orphaned_ms) >= MAX_ORPHAN_RETENTION {
                 // A minority kept this set, which the majority has already removed.
@@ -415,8 +417,11 @@ impl InstanceSync {
                 }
                 let payload = Delta::decode(&payload)?;
                 from = payload.upto();
-                self.registry.restore_orphaned(payload, since.unwrap_or_else(Instant::now));
+                parts.push((payload, since.unwrap_or_else(Instant::now)));
             }
+        }
+        for (part, since) in parts {
+            self.registry.restore_orphaned(part, since);
         }
         if is_settled {
             self.has_peer_orphans.store(true, Ordering::SeqCst);

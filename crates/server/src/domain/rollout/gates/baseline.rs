@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_core::naming::registry::node_records::SetId;
 use serde::{Deserialize, Serialize};
 
-use super::sample::{AddressFilter, ClientSample};
+use super::sample::{ClientSample, CohortPredicate};
 
 /// Maximum number of addresses in each group of a baseline.
 const MAX_GROUP_SIZE: usize = 1000;
@@ -34,7 +34,7 @@ pub(crate) struct StepBaseline {
 impl StepBaseline {
     /// Divides a sample into the cohort and the control group. Take the sample before the step
     /// begins, or it lacks the clients that exit as soon as they receive the new content.
-    pub(crate) fn new(sample: &ClientSample, selects: &AddressFilter<'_>) -> Self {
+    pub(crate) fn new(sample: &ClientSample, selects: &CohortPredicate<'_>) -> Self {
         let (cohort, control): (Vec<_>, Vec<_>) =
             sample.addresses().partition(|address| sample.is_labeled(address) || selects(address));
         Self {

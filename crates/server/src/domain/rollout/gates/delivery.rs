@@ -1,13 +1,13 @@
 //! The `delivery` gate, which passes once most of the cohort has the new content. It never fails.
 
 use super::report::{ClientsByVersion, GateCode, GateKind, GateResult};
-use super::sample::{AddressFilter, ClientSample};
+use super::sample::{ClientSample, CohortPredicate};
 
 /// The share of the cohort that must have the new content.
 const MIN_DELIVERED_PERCENT: usize = 90;
 
 /// Counts the addresses in a sample. An address is updated once all its selected listeners are.
-pub(super) fn count(sample: &ClientSample, selects: &AddressFilter<'_>) -> ClientsByVersion {
+pub(super) fn count(sample: &ClientSample, selects: &CohortPredicate<'_>) -> ClientsByVersion {
     let (total, mut cohort, mut updated) = (sample.listeners.len(), 0, 0);
     for (address, listeners) in &sample.listeners {
         let outdated =

@@ -9,7 +9,7 @@ use super::clients::ClientsGate;
 use super::delivery;
 use super::external::ExternalGate;
 use super::report::{GateKind, GateReport, GateResult};
-use super::sample::{AddressFilter, ClientSample};
+use super::sample::{ClientSample, CohortPredicate};
 use crate::domain::strategy::gate_spec::{DEFAULT_MAX_LOSS_PERCENT, GateSpec};
 
 /// The state of all gates during one step. Dropping it cancels its requests.
@@ -59,7 +59,7 @@ impl GateMonitor {
     pub(super) fn record(
         &mut self,
         sample: ClientSample,
-        selects: &AddressFilter<'_>,
+        selects: &CohortPredicate<'_>,
         interval: Duration,
     ) -> GateReport {
         // If the step began with an empty cohort, watch the first clients that join it.

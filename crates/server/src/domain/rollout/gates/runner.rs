@@ -14,7 +14,7 @@ use super::instances::{InstanceCounts, count_by_ip};
 use super::monitor::GateMonitor;
 use super::prometheus::{self, ValueBounds};
 use super::report::{GateCode, GateReport, GateResult};
-use super::sample::{AddressFilter, ClientSample, SampleScope};
+use super::sample::{ClientSample, CohortPredicate, SampleScope};
 use crate::domain::integrations::Integrations;
 use crate::domain::integrations::error::OutboundError;
 use crate::domain::peer_query::{PeerQuery, query_all, query_all_counting_failures};
@@ -64,7 +64,7 @@ impl GateRunner {
         &self,
         monitor: &mut GateMonitor,
         scope: &SampleScope,
-        selects: &AddressFilter<'_>,
+        selects: &CohortPredicate<'_>,
     ) -> GateReport {
         self.start_external(monitor);
         let responses = join_all(monitor.external.iter_mut().map(|(_, gate)| gate.finished()));

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::instances::{InstanceCounts, MAX_ADDRESS_BYTES, MAX_ADDRESSES};
 
 /// Returns whether a step selects a client address by its address list or by its bucket.
-pub(crate) type AddressFilter<'a> = dyn Fn(&str) -> bool + Sync + 'a;
+pub(crate) type CohortPredicate<'a> = dyn Fn(&str) -> bool + Sync + 'a;
 
 /// The configs and label selectors of a rollout step.
 #[derive(Debug, Clone, Default)]

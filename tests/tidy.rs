@@ -86,6 +86,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "server",
         &[
+            "aho-corasick",
             "anyhow",
             "aws-lc-rs",
             "base64",

@@ -84,7 +84,12 @@ export function RegistryDetail<T extends Versioned & { version: string; isLatest
       }
       description={
         <>
-          {description !== "" && <p class="user-text">{description}</p>}
+          {description !== "" && (
+            // oxlint-disable-next-line jsx-a11y/no-noninteractive-tabindex -- A long text scrolls.
+            <p class="user-text" tabIndex={0}>
+              {description}
+            </p>
+          )}
           <Facts facts={[namespaceFact(namespace), ...facts]} isInline />
         </>
       }

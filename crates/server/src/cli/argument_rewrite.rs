@@ -54,9 +54,33 @@ pub(super) fn expand(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsStr
             expanded.extend(command.iter().map(OsString::from));
             expanded.extend([leading, between, after].concat());
         }
-        None => expanded.extend([std::slice::from_ref(first), leading, rest].concat()),
+        None => {
+            expanded.extend([std::slice::from_ref(first), leading, rest].concat());
+            // Without a backup to restore from, the word is the name of the file to write.
+            if first == "backup"
+                && let [word, after @ ..] = skip_backup_flags(rest)
+                && word == "restore"
+                && skip_backup_flags(after).is_empty()
+            {
+                expanded.insert(expanded.len() - after.len() - 1, "--out".into());
+            }
+        }
     }
     expanded
+}
+
+/// Returns the arguments after the leading flags of `quorate backup FILE`.
+fn skip_backup_flags(mut arguments: &[OsString]) -> &[OsString] {
+    loop {
+        arguments = match split_flags(arguments).1 {
+            [flag, rest @ ..] if flag == "--stale" => rest,
+            [flag, _, rest @ ..] if flag == "--encryption-key-file" => rest,
+            [flag, rest @ ..] if flag.to_string_lossy().starts_with("--encryption-key-file=") => {
+                rest
+            }
+            rest => return rest,
+        };
+    }
 }
 
 /// Splits `arguments` into the leading common flags (with their values) and the rest.
@@ -100,6 +124,8 @@ mod tests {
             ("--endpoints X snapshot -u me save f", "backup --endpoints X -u me f"),
             ("snapshot restore f --data-dir d", "restore f --data-dir d"),
             ("backup --out save", "backup --out save"),
+            ("backup --stale restore -s X", "backup --stale --out restore -s X"),
+            ("backup --stale -u restore", "backup --stale -u restore"),
             ("serve --data-dir d --peers p", "serve --data-dir d --peers p"),
             ("--server X help user", "help user"),
             ("--servers X status", "--servers X status"),

@@ -13,7 +13,8 @@ use crate::harness::{Cluster, Options};
 
 #[tokio::test]
 async fn concurrent_agent_releases_keep_every_version() {
-    let cluster = Cluster::start_with(3, &Options::default().long_write_deadline()).await;
+    let cluster =
+        Cluster::start_with(3, &Options::default().stable_leader().long_write_deadline()).await;
     let admins = [0, 1, 2].map(|node| AgentAdmin::new(&cluster, node));
     let first = card("created", "1");
     let responses = join_all(admins.iter().map(|admin| admin.create(&first))).await;

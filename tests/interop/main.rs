@@ -48,6 +48,10 @@ const JVM_START_TIMEOUT: Duration = Duration::from_secs(120);
 async fn run_with_new_cluster(name: &str, command: Command, nodes: usize) -> Vec<String> {
     let mut cluster = Cluster::start(nodes).await;
     let output = run_client(name, command, &mut cluster).await;
+    // The caller reports a failed case only after the nodes and their logs are gone.
+    if output.iter().any(|line| line.starts_with("FAIL")) {
+        cluster.nodes().iter().for_each(|node| println!("---- {}\n{}", node.peer(), node.log()));
+    }
     if !cluster.nodes()[0].is_running() {
         cluster.node(0).start();
         cluster.wait_ready().await;

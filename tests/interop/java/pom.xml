@@ -10,7 +10,6 @@
     <!-- Overridden by the test. -->
     <nacos.version>3.1.0</nacos.version>
     <excluded>none</excluded>
-    <excluded.replacement>RequestIdHttpClientRequestInterceptor.java</excluded.replacement>
   </properties>
   <dependencies>
     <dependency>
@@ -25,50 +24,6 @@
       <version>2.0.13</version>
     </dependency>
   </dependencies>
-  <profiles>
-    <!-- nacos-client 3.3.0 resolves, but these dependencies do not in the same version. -->
-    <profile>
-      <id>incomplete-release</id>
-      <activation>
-        <property>
-          <name>nacos.version</name>
-          <value>3.3.0</value>
-        </property>
-      </activation>
-      <properties>
-        <excluded.replacement>none</excluded.replacement>
-      </properties>
-      <dependencyManagement>
-        <dependencies>
-          <dependency>
-            <groupId>com.alibaba.nacos</groupId>
-            <artifactId>nacos-client</artifactId>
-            <version>3.3.0</version>
-            <exclusions>
-              <exclusion>
-                <groupId>com.alibaba.nacos</groupId>
-                <artifactId>nacos-logback-adapter-12</artifactId>
-              </exclusion>
-              <exclusion>
-                <groupId>com.alibaba.nacos</groupId>
-                <artifactId>nacos-log4j2-adapter</artifactId>
-              </exclusion>
-            </exclusions>
-          </dependency>
-          <dependency>
-            <groupId>com.alibaba.nacos</groupId>
-            <artifactId>nacos-client-basic</artifactId>
-            <version>3.2.1-2026.03.30</version>
-          </dependency>
-          <dependency>
-            <groupId>com.alibaba.nacos</groupId>
-            <artifactId>nacos-encryption-plugin</artifactId>
-            <version>3.2.1-2026.03.30</version>
-          </dependency>
-        </dependencies>
-      </dependencyManagement>
-    </profile>
-  </profiles>
   <build>
     <plugins>
       <plugin>
@@ -76,7 +31,6 @@
         <configuration>
           <excludes>
             <exclude>${excluded}</exclude>
-            <exclude>${excluded.replacement}</exclude>
           </excludes>
         </configuration>
       </plugin>

@@ -88,12 +88,36 @@ impl SeaweedFs {
             _process: process,
             _home: home,
         };
+        server.create_bucket(&server.bucket).await;
+        server.warm_up().await;
+        server
+    }
+
+    async fn create_bucket(&self, bucket: &Bucket) {
         wait_until("a bucket in SeaweedFS", START_TIMEOUT, async || {
-            let url = server.bucket.create_bucket(&server.credentials).sign(SIGNATURE_LIFETIME);
-            matches!(server.send("PUT", &url).await?.status, 200 | 409).then_some(())
+            let url = bucket.create_bucket(&self.credentials).sign(SIGNATURE_LIFETIME);
+            matches!(self.send("PUT", &url).await?.status, 200 | 409).then_some(())
         })
         .await;
-        server
+    }
+
+    /// Waits until uploads complete without delay. A new master accepts one upload, and then holds
+    /// the others until it has warmed up, which can take longer than a node's stall timeout.
+    async fn warm_up(&self) {
+        // An upload that times out can still complete, so it must not go to the test's bucket.
+        let endpoint = format!("http://{}", self.client.address()).parse().unwrap();
+        let bucket = Bucket::new(endpoint, UrlStyle::Path, "warm-up", "us-east-1").unwrap();
+        self.create_bucket(&bucket).await;
+        for key in ["first", "second"] {
+            wait_until("an upload to SeaweedFS", START_TIMEOUT, async || {
+                let url = bucket.put_object(Some(&self.credentials), key).sign(SIGNATURE_LIFETIME);
+                let path = format!("{}?{}", url.path(), url.query()?);
+                let headers = [("Content-Type", "text/plain")];
+                let response = self.client.send_bytes("PUT", &path, &headers, key.into()).await;
+                (response.ok()?.status == 200).then_some(())
+            })
+            .await;
+        }
     }
 
     async fn send(&self, method: &str, url: &reqwest::Url) -> Option<TestResponse> {

@@ -1,4 +1,4 @@
-//! The Python and Go SDKs can replace a working connection before they register on the new one.
+//! An SDK can replace a working connection before it registers on the new one.
 
 use std::time::{Duration, Instant};
 
@@ -37,13 +37,15 @@ async fn instance_stays_listed_only_if_its_connection_was_replaced() {
 }
 
 #[tokio::test]
-async fn instance_outlasts_brief_go_connection() {
+async fn instance_outlasts_brief_connection_until_sdk_registers_again() {
     let cluster = Cluster::start(1).await;
     let address = cluster.nodes()[0].grpc();
-    let mut go = GrpcClient::set_up_with_version(address, "Nacos-Go-Client:v2.3.5").await.unwrap();
-    register(&mut go, 1).await;
-    let closed_at = Instant::now();
-    drop(go);
-    wait_until_eq(0, async || listed(cluster.client(0)).await.len()).await;
-    assert!(closed_at.elapsed() >= Duration::from_secs(1));
+    for (version, seconds) in [("Nacos-Go-Client:v2.3.5", 1), ("Nacos-Java-Client:v3.2.1", 4)] {
+        let mut sdk = GrpcClient::set_up_with_version(address, version).await.unwrap();
+        register(&mut sdk, 1).await;
+        let closed_at = Instant::now();
+        drop(sdk);
+        wait_until_eq(0, async || listed(cluster.client(0)).await.len()).await;
+        assert!(closed_at.elapsed() >= Duration::from_secs(seconds), "{version}");
+    }
 }

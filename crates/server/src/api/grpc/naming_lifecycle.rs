@@ -23,11 +23,13 @@ const RECONNECT_GRACE: Duration = Duration::from_secs(15);
 const MOVE_GRACE: Duration = Duration::from_secs(65);
 /// Time for a node whose isolation has ended to learn where its former clients have registered.
 const RESYNC_GRACE: Duration = Duration::from_secs(5);
-/// The Go SDK reconnects twice if both its stream and its health check fail. It closes the first new
-/// connection within this time, which allows for one connect timeout.
+/// The Go and Java SDKs reconnect twice if both their stream and their health check fail. They close
+/// the first new connection within this time, which allows for one connect timeout.
 const SECOND_RECONNECT_AGE: Duration = Duration::from_secs(4);
-/// Time for that client's next registration to reach all nodes.
-const SECOND_RECONNECT_GRACE: Duration = Duration::from_secs(1);
+/// Time for such an SDK's next registration to reach all nodes. The Go SDK registers as soon as it
+/// connects. The Java SDK does so from a task that runs every 3 s.
+const SECOND_RECONNECT_GRACE: [(&str, Duration); 2] =
+    [("Nacos-Go-Client", Duration::from_secs(1)), ("Nacos-Java-Client", Duration::from_secs(4))];
 /// Delay before a new subscriber gets the instance list as a push, in addition to the response.
 const FIRST_PUSH_DELAY: Duration = Duration::from_millis(200);
 
@@ -124,12 +126,8 @@ pub(super) fn clean_up(server: &Server, connection: &Connection) {
         MOVE_GRACE
     } else if connection.is_reconnect_forced() {
         RECONNECT_GRACE
-    } else if connection.is_client(&["Nacos-Go-Client"])
-        && connection.opened_at.elapsed() < SECOND_RECONNECT_AGE
-    {
-        SECOND_RECONNECT_GRACE.max(node.disconnect_grace())
     } else {
-        node.disconnect_grace()
+        second_reconnect_grace(connection).max(node.disconnect_grace())
     };
     // If this node is shutting down, leave the instances registered. The other nodes remove them.
     for service in services.published.iter().filter(|_| !server.app.naming.is_stopping()) {
@@ -144,6 +142,14 @@ pub(super) fn clean_up(server: &Server, connection: &Connection) {
     for service in services.subscribed.keys() {
         server.app.naming.subscriptions.unsubscribe(service, &connection.id);
     }
+}
+
+/// Returns how long to keep the instances of a closed connection in case its SDK is reconnecting
+/// for the second time in a row.
+fn second_reconnect_grace(connection: &Connection) -> Duration {
+    let is_brief = connection.opened_at.elapsed() < SECOND_RECONNECT_AGE;
+    let sdk = SECOND_RECONNECT_GRACE.into_iter().find(|&(name, _)| connection.is_client(&[name]));
+    sdk.filter(|_| is_brief).map_or(Duration::ZERO, |(_, grace)| grace)
 }
 
 impl ServiceListener for Connection {

@@ -165,11 +165,28 @@ impl RolloutWorkload {
                 })
                 .collect();
             for (rollout, transition) in decided {
+                let transition = match transition {
+                    Some(Transition::StartBake(_)) => self.start_bake(index, rollout.id).await,
+                    other => other,
+                };
                 if let Some(transition) = transition {
                     self.transit(index, rollout, transition).await;
                 }
             }
         }
+    }
+
+    /// Commits the start of a bake time, as the server does.
+    async fn start_bake(&self, index: usize, id: u64) -> Option<Transition> {
+        let (node, decided_at) = (self.world.running(index)?.node, Instant::now());
+        let deadline = decided_at + REQUEST_TIMEOUT;
+        let request = async move { node.commit_time(deadline).await };
+        let mut request = self.world.host(index).run(request).expect("a simulated host");
+        let response = timeout_at(deadline + REQUEST_TIMEOUT, &mut request).await;
+        request.abort();
+        let since = response.ok()?.ok()?.ok()?;
+        self.ledger.lock().start_bake(id, since, decided_at);
+        Some(Transition::StartBake(since))
     }
 
     fn decide(
@@ -214,10 +231,7 @@ impl RolloutWorkload {
         }
         Some(match decision {
             StepDecision::Wait | StepDecision::Reselect => return None,
-            StepDecision::StartBake => {
-                self.ledger.lock().start_bake(id, context.now);
-                Transition::StartBake(context.now)
-            }
+            StepDecision::StartBake => Transition::StartBake(context.now),
             StepDecision::Advance => Transition::Step(select(progress.step)),
             StepDecision::Complete => Transition::End(RolloutState::Completed),
             StepDecision::Pause(reason) => Transition::Pause(reason),

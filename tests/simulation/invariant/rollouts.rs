@@ -125,8 +125,8 @@ impl RolloutLedger {
         (!is_first).then(|| format!("two transitions replaced revision {base} of rollout {id}"))
     }
 
-    pub(crate) fn start_bake(&mut self, id: u64, now: MonotonicTime) {
-        self.bake_starts.entry((id, now.0)).or_insert_with(Instant::now);
+    pub(crate) fn start_bake(&mut self, id: u64, since: MonotonicTime, decided_at: Instant) {
+        self.bake_starts.entry((id, since.0)).or_insert(decided_at);
     }
 
     /// Returns the real time for which a rollout's current step has baked.

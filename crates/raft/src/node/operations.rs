@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::codec::encode_command;
 use quorate_core::command::{Command, Reply};
-use quorate_core::time::{LogTime, Revision};
+use quorate_core::time::{LogTime, MonotonicTime, Revision};
 use tokio::time::Instant;
 
 use super::Node;
@@ -44,6 +44,18 @@ impl Node {
     ) -> Result<Reply, ProposeError> {
         self.wait_for_first_level(deadline).await?;
         self.inner.proposer.propose_encoded(encode_command(command), deadline).await
+    }
+
+    /// Commits an entry that changes nothing, and returns the monotonic cluster time at it.
+    ///
+    /// Use this for a start time that is stored in a command. [`Self::monotonic_time`] can jump
+    /// forward after a restart or an election, which would shorten a period measured from it.
+    ///
+    /// # Errors
+    /// As [`Self::propose`].
+    pub async fn commit_time(&self, deadline: Instant) -> Result<MonotonicTime, ProposeError> {
+        self.propose(Command::RaiseLevel { level: 1 }, deadline).await?;
+        Ok(self.store().with_state(|state| state.header().monotonic))
     }
 
     /// Checks a command against the data quota and this node's state, without proposing it.

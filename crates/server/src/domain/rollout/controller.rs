@@ -133,7 +133,7 @@ async fn decide(
             let decided = DecidedTransition { transition, cause: None, baseline };
             return Ok((cohort.clients > 0).then_some(decided));
         }
-        StepDecision::StartBake => (Transition::StartBake(context.now), None),
+        StepDecision::StartBake => (driver.start_bake(rollout).await?, None),
         StepDecision::Complete => (Transition::End(RolloutState::Completed), None),
         StepDecision::Resume => (Transition::Resume { cluster: context.cluster }, None),
         StepDecision::RollBack => (Transition::End(RolloutState::RolledBack), gate.map(gate_cause)),

@@ -94,6 +94,13 @@ impl RolloutDriver {
         Ok(DecidedTransition { transition, cause: None, baseline: Some(baseline) })
     }
 
+    /// Returns the transition that starts the bake time of a rollout's current step.
+    pub(super) async fn start_bake(&self, rollout: &Rollout) -> Result<Transition, OperationError> {
+        let subject = Subject::Rollout(rollout.id);
+        let now = self.node.commit_time(Instant::now() + WRITE_TIMEOUT).await;
+        now.map(Transition::StartBake).map_err(|cause| OperationError::Propose { subject, cause })
+    }
+
     /// Commits a transition that was decided on `state`, or logs why that failed.
     pub(super) async fn commit(
         &self,

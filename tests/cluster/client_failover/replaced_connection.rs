@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::application::listed;
-use crate::harness::{Cluster, GrpcClient, assert_holds, wait_until_eq};
+use super::application::{keeping_instances, listed};
+use super::peer_links::{Cut, PeerLinks, roles};
+use crate::harness::{Cluster, GrpcClient, Options, assert_holds, wait_until_eq};
 
 async fn connect(cluster: &Cluster) -> GrpcClient {
     let address = cluster.nodes()[0].grpc();
@@ -48,4 +49,25 @@ async fn instance_outlasts_brief_connection_until_sdk_registers_again() {
         wait_until_eq(0, async || listed(cluster.client(0)).await.len()).await;
         assert!(closed_at.elapsed() >= Duration::from_secs(seconds), "{version}");
     }
+}
+
+#[tokio::test]
+#[ignore = "faults: waits for a broken link to time out"]
+async fn moved_instance_stays_listed_when_link_to_its_new_node_breaks() {
+    let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
+    let [old, new, third] = roles(&cluster).await;
+    let mut sdk = GrpcClient::set_up(cluster.nodes()[old].grpc()).await.unwrap();
+    register(&mut sdk, 1).await;
+    keeping_instances(&cluster, 1, async {
+        let reload = "/nacos/v2/core/loader/reloadCurrent?count=0";
+        assert_eq!(cluster.client(old).get_path(reload).await.unwrap().text(), "success");
+        drop(sdk);
+        let from_process = Some(cluster.nodes()[third].id());
+        links.set(Cut { from_process, only_to: Some(new), ..Cut::default() });
+        let mut sdk = GrpcClient::set_up(cluster.nodes()[new].grpc()).await.unwrap();
+        register(&mut sdk, 1).await;
+        let is_listed = async || listed(cluster.client(third)).await.contains(&1);
+        assert_holds("the instance", Duration::from_secs(8), is_listed).await;
+    })
+    .await;
 }

@@ -21,7 +21,8 @@ const RECONNECT_GRACE: Duration = Duration::from_secs(15);
 /// Time for which the instances of a client that moves to another node stay registered. The Python
 /// SDK registers again only every 30 s, and misses one turn if it is reconnecting at that moment.
 const MOVE_GRACE: Duration = Duration::from_secs(65);
-/// Time for a node whose isolation has ended to learn where its former clients have registered.
+/// Time for every node to learn where a client has registered, after an isolation ends or while the
+/// sync switches to a relay.
 const RESYNC_GRACE: Duration = Duration::from_secs(5);
 /// The Go and Java SDKs reconnect twice if both their stream and their health check fail. They close
 /// the first new connection within this time, which allows for one connect timeout.
@@ -55,9 +56,8 @@ pub(super) fn deregister_expired(server: &Server, now: Instant) {
                 let service = Allowed::unchecked(service.clone());
                 instances::deregister(node, &service, client, None);
             } else if succeeded.contains(client) {
-                // Wait for the next pass. A third node could otherwise receive the removal
-                // before the new registration.
-                *until = now;
+                // A third node could otherwise receive the removal before the new registration.
+                *until = (*until).min(now + RESYNC_GRACE);
             } else if is_isolated {
                 // The client may have registered with the majority, which this node cannot see.
                 *until = (*until).max(now + extension);

@@ -134,3 +134,30 @@ async fn returning_node_lists_instances_of_node_that_just_failed() {
     cluster.nodes()[returning].wait_ready().await;
     assert!(listed(cluster.client(returning)).await.contains(&1));
 }
+
+#[tokio::test]
+#[ignore = "faults: restarts nodes with connected clients"]
+async fn restarted_node_resolves_live_service_after_queries_during_its_start() {
+    let mut cluster = Cluster::start_with(3, &with_dns().stable_leader()).await;
+    let [leader, node, third] = roles(&cluster).await;
+    let _app = Application::grpc(&cluster, &[leader], 1);
+    let is_listed = async || listed(cluster.client(leader)).await.contains(&1).then_some(());
+    wait_until("the instance", READY_TIMEOUT, is_listed).await;
+    // The index is keyed by lowercase names, and only an exact name can bypass it.
+    let query = encode_query("app.default_group.public.quorate.", RecordType::A, None);
+    cluster.node(node).kill();
+    let signal_peers = |cluster: &Cluster, signal| {
+        for peer in [leader, third] {
+            cluster.nodes()[peer].signal(signal);
+        }
+    };
+    signal_peers(&cluster, "STOP");
+    cluster.node(node).start();
+    cluster.nodes()[node].wait_responding().await;
+    let address = dns_address(&cluster.nodes()[node]).await;
+    let resolve = async || query_udp(address, &query).await.1.metadata.response_code;
+    assert_eq!(resolve().await, ResponseCode::ServFail);
+    signal_peers(&cluster, "CONT");
+    let answer = async || Some(resolve().await).filter(|code| *code != ResponseCode::ServFail);
+    assert_eq!(wait_until("an answer", READY_TIMEOUT, answer).await, ResponseCode::NoError);
+}

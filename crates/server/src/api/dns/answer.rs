@@ -90,15 +90,19 @@ fn resolve_into(
     if query.query_class != DNSClass::IN {
         return Ok(ResponseCode::Refused);
     }
-    let resolution = names.resolve(app, caller, &query.name)?;
+    // A starting node has incomplete data and permissions. SERVFAIL makes clients try another node.
+    let has_started = app.node.has_started();
+    let resolution = match names.resolve(app, caller, &query.name) {
+        Ok(Resolution::OutsideZone) => Resolution::OutsideZone,
+        // Build no index yet, because it would still lack services after the start.
+        _ if !has_started => return Ok(ResponseCode::ServFail),
+        resolved => resolved?,
+    };
     // Call `authorize` even for a name that is already known to be denied, because the call records
     // the denial.
     let is_refused = match &resolution {
         Resolution::OutsideZone => true,
         Resolution::Service(service) => caller.authorize::<Read, _>(service.clone()).is_err(),
-        // A starting node may not have replicated the permissions yet, so it returns SERVFAIL
-        // instead of refusing the query.
-        Resolution::Denied(_) if !app.node.has_started() => return Ok(ResponseCode::ServFail),
         Resolution::Denied(name) => caller.authorize::<Read, _>(name.clone()).is_err(),
         Resolution::Zone
         | Resolution::Address(_)
@@ -107,10 +111,6 @@ fn resolve_into(
     };
     if is_refused {
         return Ok(ResponseCode::Refused);
-    }
-    // A starting node has incomplete data. SERVFAIL makes clients try another node.
-    if !app.node.has_started() {
-        return Ok(ResponseCode::ServFail);
     }
     response.metadata.authoritative = true;
     let mut exists = resolution != Resolution::NotFound;

@@ -207,3 +207,21 @@ async fn only_voter_reports_lost_entries_and_rejects_missing_log() {
     assert!(!cluster.node(0).wait_exit(READY_TIMEOUT).await.success());
     assert!(cluster.nodes()[0].log().contains("all segments are missing"));
 }
+
+#[tokio::test]
+async fn check_reports_corrupt_watermark_and_promises_no_repair_of_missing_log() {
+    let mut cluster = Cluster::start_standalone(&Options::default()).await;
+    let data = cluster.nodes()[0].data_dir();
+    publish(&cluster, 0, "kept").await;
+    cluster.node(0).stop().await;
+    let check = async || quorate(&["check", data.to_str().unwrap()]).await.stdout;
+    let watermark = fs::read(data.join("log.watermark")).unwrap();
+    fs::write(data.join("log.watermark"), "junk").unwrap();
+    let report = check().await;
+    assert!(report.contains("log watermark: corrupt"), "{report}");
+    fs::write(data.join("log.watermark"), watermark).unwrap();
+    Damage::DeleteLog.apply(&data);
+    let report = check().await;
+    assert!(report.contains("store: has entries that are missing from the log"), "{report}");
+    assert!(!report.contains("will be rebuilt"), "{report}");
+}

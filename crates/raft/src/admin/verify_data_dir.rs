@@ -12,7 +12,7 @@ use quorate_core::store::snapshot::{self, SnapshotFileError};
 
 use crate::integrity::fence::read_divergence;
 use crate::log::damage::describe_loss;
-use crate::log::watermark::WatermarkRecord;
+use crate::log::watermark::{WATERMARK_FILE, WatermarkRecord};
 use crate::log::{self, LogError};
 use crate::node::identity::{Identity, IdentityError, has_interrupted_restore};
 use crate::snapshot::SnapshotDir;
@@ -70,13 +70,17 @@ pub fn verify(data_dir: &Path, keys: &Keys) -> Result<Findings, VerifyError> {
         Err(error) => findings.errors.push(format!("state: {error}")),
     }
     let newest = snapshots(&data_dir.join("snapshot"), keys, &mut findings);
+    let earlier_errors = findings.errors.len();
     let last = raft_log(&data_dir.join("raft"), newest, watermark, keys, &mut findings);
+    let is_log_intact = findings.errors.len() == earlier_errors;
     let applied = store(&DiskStore::store_dir(&data_dir.join("sled")), keys, &mut findings);
     if applied > newest.max(last) {
         // A power loss can cause this too, but only a watermark can rule out damage.
-        let list =
-            if watermark.is_some() { &mut findings.repairable } else { &mut findings.errors };
-        list.push("store: ahead of the Raft log; it will be rebuilt".to_owned());
+        if watermark.is_some() && is_log_intact {
+            findings.repairable.push("store: ahead of the Raft log; it will be rebuilt".to_owned());
+        } else {
+            findings.errors.push("store: has entries that are missing from the log".to_owned());
+        }
     }
     Ok(findings)
 }
@@ -124,7 +128,15 @@ fn identity(data_dir: &Path, findings: &mut Findings) -> Option<NodeId> {
 fn watermark(data_dir: &Path, node: NodeId, findings: &mut Findings) -> Option<WatermarkRecord> {
     let record = WatermarkRecord::read(data_dir, node)
         .inspect_err(|error| findings.errors.push(format!("log watermark: {error}")))
-        .ok()??;
+        .ok()?;
+    if record.is_none() && data_dir.join(WATERMARK_FILE).exists() {
+        findings.repairable.push(
+            "log watermark: corrupt or outdated, so entries that are missing from the end of the \
+             log may go undetected; it will be replaced"
+                .to_owned(),
+        );
+    }
+    let record = record?;
     findings.errors.extend(record.floor.map(|floor| {
         let last = position(floor.last);
         format!("log: entries are missing, and their repair has not finished (last known: {last})")

@@ -61,6 +61,9 @@ pub(crate) fn open_checked(
     let (dir, path) = (data_dir.join("raft"), data_dir.join(WATERMARK_FILE));
     let stored = WatermarkRecord::read(data_dir, owner.process.node)
         .map_err(|e| LogError::io(&path, "read", e))?;
+    if stored.is_none() && owner.is_member && path.exists() {
+        tracing::warn!(path = %path.display(), "replacing a corrupt or outdated log watermark");
+    }
     let save = |record| {
         Watermark::create(host, data_dir, record).map_err(|e| LogError::io(&path, "write", e))
     };

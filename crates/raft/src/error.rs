@@ -15,8 +15,9 @@ pub struct QuotaUsage {
 
 impl fmt::Display for QuotaUsage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Round up, so that a full quota does not appear to have room.
         let [used, quota] =
-            [self.used_bytes, self.quota_bytes].map(|it| it.saturating_mul(10) >> 20);
+            [self.used_bytes, self.quota_bytes].map(|it| it.saturating_mul(10).div_ceil(1 << 20));
         write!(f, "{}.{} of {}.{} MiB used", used / 10, used % 10, quota / 10, quota % 10)
     }
 }

@@ -136,13 +136,20 @@ pub(crate) fn set_level(log: &str, level: &str) -> Result<(), LogLevelError> {
     if (levels.reload)(filter) { Ok(()) } else { Err(LogLevelError::Reload) }
 }
 
+/// Returns the directive that limits openraft to errors unless the filter names it. openraft logs
+/// every heartbeat at INFO, and every failed one at WARN.
+fn openraft_default(settings: &str) -> &'static str {
+    let is_verbose =
+        |part: &str| part.trim().parse().is_ok_and(|it: LevelFilter| it > LevelFilter::ERROR);
+    if settings.split(',').any(is_verbose) { "openraft=error," } else { "" }
+}
+
 /// Builds the filter string. The last directive for a module wins.
 fn filter(settings: &str, overrides: &BTreeMap<&'static str, LevelFilter>) -> String {
     let off = OFF_UNLESS_NAMED.iter().map(|module| format!("{module}=off,"));
     let overrides = overrides.iter().map(|(module, level)| format!(",{module}={level}"));
-    legacy_targets::translate(
-        &off.chain([settings.to_owned()]).chain(overrides).collect::<String>(),
-    )
+    let settings = format!("{}{settings}", openraft_default(settings));
+    legacy_targets::translate(&off.chain([settings]).chain(overrides).collect::<String>())
 }
 
 #[cfg(test)]
@@ -153,6 +160,25 @@ mod tests {
     fn filter_translates_earlier_module_paths() {
         let filter = filter("warn,quorate::grpc=debug", &BTreeMap::new());
         assert!(filter.split(',').any(|part| part == "quorate::api::grpc=debug"), "{filter}");
+    }
+
+    #[test]
+    fn openraft_logs_only_errors_unless_named() {
+        for (settings, expected) in [
+            ("info,quorate::grpc=debug", (true, false)),
+            ("warn", (true, false)),
+            ("openraft=warn,info", (true, true)),
+            ("off", (false, false)),
+        ] {
+            let filter = EnvFilter::try_new(filter(settings, &BTreeMap::new())).unwrap();
+            let subscriber =
+                tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::sink);
+            let enabled = tracing::subscriber::with_default(subscriber.finish(), || {
+                let errors = tracing::enabled!(target: "openraft::core", tracing::Level::ERROR);
+                (errors, tracing::enabled!(target: "openraft::core", tracing::Level::WARN))
+            });
+            assert_eq!(enabled, expected, "{settings}");
+        }
     }
 
     #[test]

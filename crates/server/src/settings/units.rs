@@ -135,8 +135,9 @@ mod tests {
         assert_eq!(read("1h"), Ok(Duration::from_hours(1)));
         for invalid in ["", "4ms", "61m", "5 seconds", "1.5s", "s", "-1s", "18446744073709551615h"]
         {
-            let expected =
-                format!("{invalid:?}: expected a duration from 5ms to 1h, such as 100ms or 5s");
+            let expected = format!(
+                "{invalid:?}: expected a duration from 5ms to 1h, with one unit, as in 90s"
+            );
             assert_eq!(read(invalid).unwrap_err().to_string(), expected);
         }
     }

@@ -91,5 +91,5 @@ impl RolloutFlags {
 
 fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
     units::duration(text, &(Duration::from_secs(1)..=Duration::from_hours(366 * 24)))
-        .map_err(|_| "expected a duration of at least 1s, such as 90s or 30m")
+        .map_err(|_| "expected a duration from 1s to 366d, such as 90s or 30m")
 }

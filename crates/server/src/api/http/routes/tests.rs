@@ -142,6 +142,20 @@ fn openapi_describes_exactly_the_native_routes() {
 }
 
 #[test]
+fn openapi_describes_denial_of_every_protected_route() {
+    let text = include_str!("../../../../../../docs/openapi.json");
+    let document: serde_json::Value = serde_json::from_str(text).unwrap();
+    assert_eq!(document["components"]["securitySchemes"]["bearer"]["scheme"], "bearer");
+    for spec in routes().filter(|spec| spec.path.starts_with("/quorate/")) {
+        let operation = &document["paths"][spec.path][spec.method.to_string().to_lowercase()];
+        let is_open = matches!(spec.required_access, RequiredAccess::Public);
+        assert_eq!(operation["security"].is_array(), is_open, "{}", spec.path);
+        let describes = |status| operation["responses"].get(status).is_some();
+        assert!(is_open || describes("403") || describes("default"), "{}", spec.path);
+    }
+}
+
+#[test]
 fn find_matches_path_and_method() {
     for (method, path, route) in [
         (Method::GET, "/nacos/v1/cs/configs", HandlerId::Get),

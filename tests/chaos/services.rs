@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
@@ -162,6 +163,7 @@ pub(crate) async fn check_lists(world: Arc<World>, node: usize) {
 /// Waits until all nodes list the long-lived instances and no deregistered ones.
 pub(crate) async fn converged(world: &World) {
     let long_lived: Vec<u64> = world.services.lock().long_lived.keys().copied().collect();
+    let printed = Mutex::new(Vec::new());
     wait_until("the same instances on all nodes", EXPIRY_TIMEOUT, async || {
         let mut lists = Vec::new();
         for client in &world.clients {
@@ -169,6 +171,9 @@ pub(crate) async fn converged(world: &World) {
                 listed(client, LONG_LIVED_SERVICE).await?,
                 listed(client, SHORT_LIVED_SERVICE).await?,
             ));
+        }
+        if std::mem::replace(&mut *printed.lock(), lists.clone()) != lists {
+            println!("long-lived and short-lived instances by node: {lists:?}");
         }
         lists.iter().all(|lists| *lists == (long_lived.clone(), Vec::new())).then_some(())
     })

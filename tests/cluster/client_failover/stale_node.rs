@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::application::{Application, LIST, keeping_instances, key, listed, publish};
 use super::peer_links::{Cut, PeerLinks, roles};
+use crate::auth::fixture::{AuthCluster, admin_ok};
 use crate::config::long_poll::hold_polls;
 use crate::harness::{
     Cluster, Key, ListenEntry, Options, READY_TIMEOUT, assert_holds, wait_until, wait_until_eq,
@@ -229,4 +230,30 @@ async fn clients_stay_when_node_knows_that_there_is_no_quorum() {
         app.observed().connects == 1 && !polls[0].is_finished()
     })
     .await;
+}
+
+#[tokio::test]
+#[ignore = "faults: waits for a node to become stale"]
+async fn stale_node_sends_clients_with_unknown_tokens_to_other_nodes() {
+    let home = tempfile::tempdir().unwrap();
+    let secret = home.path().join("secret");
+    std::fs::write(&secret, "the cluster secret of this test, which is long enough").unwrap();
+    let options = Options::default().with("--cluster-secret-file", secret.to_str().unwrap());
+    let (cluster, links) = PeerLinks::start(3, &options).await;
+    let [_, stale, _] = roles(&cluster).await;
+    let auth = AuthCluster::from_cluster(cluster, home).await;
+    let cluster = &auth.cluster;
+    admin_ok(cluster, &["auth", "enforce", "--anyway"]).await;
+    let statuses = async || {
+        let client = cluster.client(stale);
+        let poll = "/nacos/v1/cs/configs/listener?accessToken=unknown";
+        let beat = "/nacos/v1/ns/instance/beat?serviceName=app&accessToken=unknown";
+        let (poll, beat) = tokio::join!(client.call("POST", poll), client.call("PUT", beat));
+        [poll, beat].map(|response| response.unwrap().status)
+    };
+    wait_until_eq([403; 2], statuses).await;
+    links.set(isolate(cluster, stale));
+    wait_until_eq([503; 2], statuses).await;
+    links.set(Cut::default());
+    wait_until_eq([403; 2], statuses).await;
 }

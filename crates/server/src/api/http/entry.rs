@@ -20,7 +20,7 @@ use super::response_future::ResponseFuture;
 use super::routes::handler_id::HandlerId;
 use super::routes::{self, RouteSpec};
 use super::{ai_support, client_address, console, console_path, context_path, health};
-use crate::api::http_failover::STALE;
+use crate::api::http_failover::{POLL_THROTTLE, STALE};
 use crate::api::state::App;
 use crate::auth::LastCaller;
 
@@ -67,7 +67,11 @@ where
     let request = request.map(RequestBody::Streaming);
     // A starting node holds only reads. A write can proceed, because it waits for a leader.
     if app.node.has_started() || !spec.route.serves_data() || spec.required_access.is_write() {
-        return auth::authenticate_and_serve(app, peer, last, spec, request);
+        let future = auth::authenticate_and_serve(app, peer, last, spec, request);
+        if spec.route.is_poll_or_heartbeat() && app.node.staleness().is_some() {
+            return ResponseFuture::pending(redirect_if_denied(future));
+        }
+        return future;
     }
     let app = app.clone();
     ResponseFuture::pending(async move {
@@ -82,6 +86,17 @@ where
         };
         future.response().await
     })
+}
+
+/// Turns a stale node's denial into a 503. The node may lack the caller's user or signing key, and
+/// the SDKs do not try another node after a 403.
+async fn redirect_if_denied(future: ResponseFuture) -> Response {
+    let response = future.response().await;
+    if response.status() != StatusCode::FORBIDDEN {
+        return response;
+    }
+    sleep(POLL_THROTTLE).await;
+    unavailable(STALE)
 }
 
 /// Finds the route of a request. The console's pages are also served below any path prefix.

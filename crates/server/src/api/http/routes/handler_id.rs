@@ -111,6 +111,15 @@ pub(crate) enum HandlerId {
 }
 
 impl HandlerId {
+    /// Returns whether the route is one by which a stale node moves HTTP clients to other nodes.
+    pub(crate) const fn is_poll_or_heartbeat(self) -> bool {
+        use NamingOperation::{Beat, RegisterOrBeat};
+        matches!(
+            self,
+            Self::Listen | Self::Naming(NamingRoute { operation: Beat | RegisterOrBeat, .. })
+        )
+    }
+
     /// Returns whether the route reads or writes client data: configs, services or locks.
     pub(crate) const fn serves_data(self) -> bool {
         match self {

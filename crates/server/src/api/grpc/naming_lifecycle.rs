@@ -1,10 +1,10 @@
 //! Maintains a connection's registrations and subscriptions: pushes changes, and removes them when
 //! a permission is revoked or the client disconnects.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
-use quorate_core::naming::{ClientId, ServiceKey};
+use quorate_core::naming::{ClientId, Instance, ServiceKey};
 use quorate_raft::node::Staleness;
 use tokio::time::Instant;
 
@@ -50,6 +50,7 @@ pub(super) fn deregister_expired(server: &Server, now: Instant) {
     let is_isolated = node.staleness() == Some(Staleness::Isolated);
     server.disconnected.lock().0.retain(|service, clients| {
         let succeeded = node.naming().superseded_clients(service);
+        let mut replaced = None;
         clients.retain_mut(|(client, until)| {
             let is_over = now >= *until;
             if is_over {
@@ -57,7 +58,12 @@ pub(super) fn deregister_expired(server: &Server, now: Instant) {
                 instances::deregister(node, &service, client, None);
             } else if succeeded.contains(client) {
                 // A third node could otherwise receive the removal before the new registration.
-                *until = (*until).min(now + RESYNC_GRACE);
+                // If that registration has ended too, the old one must not keep the instance listed.
+                let replaced = replaced.get_or_insert_with(|| {
+                    with_live_successor(&node.naming().publishers(service), &succeeded)
+                });
+                let grace = if replaced.contains(client) { RESYNC_GRACE } else { Duration::ZERO };
+                *until = (*until).min(now + grace);
             } else if is_isolated {
                 // The client may have registered with the majority, which this node cannot see.
                 *until = (*until).max(now + extension);
@@ -66,6 +72,24 @@ pub(super) fn deregister_expired(server: &Server, now: Instant) {
         });
         !clients.is_empty()
     });
+}
+
+/// Returns the superseded clients that share an instance address with a current registration.
+fn with_live_successor(
+    publishers: &[(ClientId, Box<[Instance]>)],
+    superseded: &HashSet<ClientId>,
+) -> HashSet<ClientId> {
+    let current = publishers.iter().filter(|(client, _)| !superseded.contains(client));
+    let addresses: BTreeSet<_> =
+        current.flat_map(|(_, instances)| instances).map(Instance::instance_address).collect();
+    let is_current = |instance: &Instance| addresses.contains(&instance.instance_address());
+    publishers
+        .iter()
+        .filter(|(client, instances)| {
+            superseded.contains(client) && instances.iter().any(is_current)
+        })
+        .map(|(client, _)| client.clone())
+        .collect()
 }
 
 /// Pushes the instance list of each subscription that is [`FIRST_PUSH_DELAY`] old, although the

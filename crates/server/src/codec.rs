@@ -6,6 +6,7 @@
 //! - [`excerpt`], [`json_size`]: size limits for error messages and responses.
 //! - [`glob`], [`line_column`]: wildcard patterns and positions in text.
 //! - [`archive`], [`properties`]: Nacos's ZIP archives and Java properties files.
+//! - [`shell`]: quoting for suggested commands.
 //! - [`config_keys`]: the keys that a change adds to a config.
 
 pub(crate) mod archive;
@@ -25,6 +26,7 @@ pub(crate) mod lenient_json;
 pub(crate) mod line_column;
 pub(crate) mod name_filter;
 pub(crate) mod properties;
+pub(crate) mod shell;
 pub(crate) mod text_encoding;
 pub(crate) mod time;
 pub(crate) mod yaml_cost;

@@ -10,6 +10,7 @@ use crate::api::native_types::access::AccessChange;
 use crate::auth::is_hash;
 use crate::auth::records::Permission;
 use crate::client::ApiClient;
+use crate::codec::shell;
 use crate::domain::access::import::{AccessImport, ImportReport, NewRole, NewUser};
 use crate::domain::access::name_rules::{ADMIN_ROLE, check_name};
 use crate::terminal::output::print_error;
@@ -190,22 +191,15 @@ impl ImportPlan {
 
 /// Returns the report line for an LDAP user, who needs a role mapping instead of an account.
 fn ldap_advice(ldap_user: &str, roles: &BTreeSet<String>) -> String {
-    let roles: String = roles.iter().map(|role| format!(" --role {}", quoted(role))).collect();
+    let roles: String =
+        roles.iter().map(|role| format!(" --role {}", shell::quote(role))).collect();
     let advice = if roles.is_empty() {
         "no roles to import".to_owned()
     } else {
-        let ldap_user = quoted(ldap_user);
+        let ldap_user = shell::quote(ldap_user);
         format!("run quorate issuer add {ldap_user} --url ldap --claim sub={ldap_user}{roles}")
     };
     format!("user {LDAP_PREFIX}{ldap_user}: LDAP user; {advice}")
-}
-
-/// Quotes a word for a POSIX shell if necessary.
-fn quoted(word: &str) -> String {
-    if word.chars().all(|it| it.is_alphanumeric() || "-_.@".contains(it)) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 /// Formats the report for the terminal.

@@ -10,6 +10,8 @@ use quorate_raft::node::data_dir_layout::is_node_entry;
 use rustix::fs::Mode;
 use rustix::process::{geteuid, umask};
 
+use crate::codec::shell;
+
 const GROUP_AND_OTHERS: u32 = 0o077;
 const OTHERS: u32 = 0o007;
 const SETGID: u32 = 0o2000;
@@ -108,10 +110,5 @@ fn is_exposed(path: &Path, mask: u32) -> io::Result<bool> {
 }
 
 fn shell_quote(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    if text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
-        text.into_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
+    shell::quote(&path.to_string_lossy())
 }

@@ -1,0 +1,21 @@
+//! Quoting for the commands that messages suggest.
+
+/// Quotes a word for a POSIX shell if necessary.
+pub(crate) fn quote(word: &str) -> String {
+    if !word.is_empty() && word.chars().all(|it| it.is_alphanumeric() || "-_.@/:,".contains(it)) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quote_disables_shell_syntax() {
+        assert_eq!(quote("prod/G/db.yml"), "prod/G/db.yml");
+        assert_eq!(quote("$(id) it's"), r"'$(id) it'\''s'");
+        assert_eq!(quote(""), "''");
+    }
+}

@@ -1,4 +1,4 @@
-//! Parses points in time.
+//! Parses points in time and durations.
 //!
 //! [`parse`] reads what a user types. Requests and stored documents allow only the subset that
 //! [`rfc3339_ms`] reads, because it means the same on every node, in every release and at any time.
@@ -71,18 +71,19 @@ fn absolute(text: &str) -> Option<ZonedTime> {
 }
 
 fn relative(age: &str, now_ms: u64) -> Option<ZonedTime> {
-    let unix_ms = i64::try_from(now_ms.checked_sub(parse_age(age)?)?).ok()?;
+    let unix_ms = i64::try_from(now_ms.checked_sub(duration_ms(age)?)?).ok()?;
     ZonedTime::new(DateTime::from_timestamp_millis(unix_ms)?.fixed_offset())
 }
 
-/// Parses an age such as `90m`, `1h30m` or `2 hours` into milliseconds.
-fn parse_age(text: &str) -> Option<u64> {
+/// Parses a duration such as `90m`, `1h30m` or `2 hours` into milliseconds.
+pub(crate) fn duration_ms(text: &str) -> Option<u64> {
     let (mut rest, mut total) = (text.trim(), None::<u64>);
     while !rest.is_empty() {
         let (number, after) = rest.split_at_checked(rest.find(|it: char| !it.is_ascii_digit())?)?;
         let end = after.find(|it: char| it.is_ascii_digit()).unwrap_or(after.len());
         let (unit, after) = after.split_at_checked(end)?;
         let unit_ms: u64 = match unit.trim() {
+            "ms" => 1,
             "s" | "sec" | "second" | "seconds" => 1000,
             "m" | "min" | "minute" | "minutes" => 60_000,
             "h" | "hour" | "hours" => 3_600_000,

@@ -126,8 +126,10 @@ fn parse_step(
     };
     let selector = parse_selector(name, operand, &format!("{path}.{name}"))?;
     let invalid_bake = |reason: String| invalid(format!("{path}.bake"), reason);
-    let bake = fields.get("bake").and_then(Value::as_str);
-    let bake = bake.ok_or_else(|| invalid_bake(r#"must be a duration such as "5m""#.to_owned()))?;
+    let bake = fields.get("bake").and_then(Value::as_str).filter(|it| units::has_single_unit(it));
+    let bake = bake.ok_or_else(|| {
+        invalid_bake(r#"must be a duration such as "5m", with one unit"#.to_owned())
+    })?;
     let bake = units::duration(bake, &(min_bake..=MAX_BAKE))
         .map_err(|error| invalid_bake(error.to_string()))?;
     let manual = fields.get("manual").map_or(Some(false), Value::as_bool);

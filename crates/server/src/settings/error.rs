@@ -13,7 +13,7 @@ pub(crate) enum ValueError {
     Unexpected { text: String, expected: &'static str },
     #[error("{text:?}: expected a size from {min} to {max}, such as 512KiB or 64MiB")]
     Size { text: String, min: String, max: String },
-    #[error("{text:?}: expected a duration from {min} to {max}, with one unit (ms, s, m, h or d)")]
+    #[error("{text:?}: expected a duration from {min} to {max}, with units (ms, s, m, h or d)")]
     Duration { text: String, min: String, max: String },
     #[error("{text:?}: expected an integer from {min} to {max}")]
     Count { text: String, min: usize, max: usize },

@@ -368,7 +368,7 @@ fn out_of_range_values_are_rejected() {
     );
     assert_errors(
         &[("proposal-deadline", "2m")],
-        &["--proposal-deadline: \"2m\": expected a duration from 100ms to 1m, with one unit \
+        &["--proposal-deadline: \"2m\": expected a duration from 100ms to 1m, with units \
              (ms, s, m, h or d)"],
     );
     assert_errors(&[("log-format", "xml")], &["--log-format: \"xml\": expected text or json"]);
@@ -400,7 +400,7 @@ fn cross_setting_error_names_explicit_setting() {
     // The rules between settings are skipped when one of the values is invalid.
     assert_errors(
         &[("raft-heartbeat", "2s"), ("raft-election-min", "?"), ("raft-election-max", "9s")],
-        &["--raft-election-min: \"?\": expected a duration from 20ms to 1m, with one unit \
+        &["--raft-election-min: \"?\": expected a duration from 20ms to 1m, with units \
              (ms, s, m, h or d)"],
     );
 }
@@ -474,7 +474,7 @@ fn unreadable_file_does_not_hide_other_errors() {
             "FILE, line 3: put the value in quotes: peers = \"a:7848\"",
             "htpp_listen in FILE: unknown setting; did you mean http_listen?",
             "join_only in FILE: \"2\": expected true, false or unlisted",
-            "--raft-heartbeat: \"x\": expected a duration from 10ms to 10s, with one unit \
+            "--raft-heartbeat: \"x\": expected a duration from 10ms to 10s, with units \
              (ms, s, m, h or d)",
         ]
     );

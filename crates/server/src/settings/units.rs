@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::error::ValueError;
+use crate::codec::time;
 
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
@@ -29,8 +30,7 @@ pub(crate) fn size_bytes(text: &str, allowed: &RangeInclusive<u64>) -> Result<u6
     number.checked_mul(factor).filter(|bytes| allowed.contains(bytes)).ok_or_else(invalid)
 }
 
-/// Parses a duration: an integer with the unit `ms`, `s`, `m`, `h` or `d`. The default unit is
-/// seconds.
+/// Parses a duration such as `100ms` or `1h30m`. A number without a unit is in seconds.
 ///
 /// # Errors
 /// The value is malformed or outside `allowed`.
@@ -42,16 +42,16 @@ pub(crate) fn duration(
         let (min, max) = (format_duration(*allowed.start()), format_duration(*allowed.end()));
         ValueError::Duration { text: text.to_owned(), min, max }
     };
-    let (number, unit) = number_and_unit(text).ok_or_else(invalid)?;
-    let milliseconds = match unit {
-        "ms" => Some(number),
-        "" | "s" => number.checked_mul(1000),
-        "m" => number.checked_mul(60_000),
-        "h" => number.checked_mul(3_600_000),
-        "d" => number.checked_mul(86_400_000),
-        _ => None,
+    let milliseconds = match number_and_unit(text) {
+        Some((seconds, "")) => seconds.checked_mul(1000),
+        _ => time::duration_ms(text),
     };
     milliseconds.map(Duration::from_millis).filter(|it| allowed.contains(it)).ok_or_else(invalid)
+}
+
+/// Returns whether a duration has the form that every release can read in a stored document.
+pub(crate) fn has_single_unit(duration: &str) -> bool {
+    matches!(number_and_unit(duration), Some((_, "" | "ms" | "s" | "m" | "h" | "d")))
 }
 
 /// Parses an integer within `allowed`.
@@ -131,12 +131,14 @@ mod tests {
         assert_eq!(read("5"), Ok(Duration::from_secs(5)));
         assert_eq!(read("100ms"), Ok(Duration::from_millis(100)));
         assert_eq!(read("5s"), Ok(Duration::from_secs(5)));
+        assert_eq!(read("1m30s"), Ok(Duration::from_secs(90)));
         assert_eq!(read("2m"), Ok(Duration::from_mins(2)));
         assert_eq!(read("1h"), Ok(Duration::from_hours(1)));
-        for invalid in ["", "4ms", "61m", "5 seconds", "1.5s", "s", "-1s", "18446744073709551615h"]
+        for invalid in
+            ["", "4ms", "61m", "1m30", "1h1s", "1.5s", "s", "-1s", "18446744073709551615h"]
         {
             let expected = format!(
-                "{invalid:?}: expected a duration from 5ms to 1h, with one unit (ms, s, m, h or d)"
+                "{invalid:?}: expected a duration from 5ms to 1h, with units (ms, s, m, h or d)"
             );
             assert_eq!(read(invalid).unwrap_err().to_string(), expected);
         }

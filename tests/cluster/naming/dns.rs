@@ -146,6 +146,35 @@ async fn dns_resolves_bracketed_ipv6_address() {
     }
 }
 
+/// Uses only `localhost` and served names, which cause no query to another DNS server.
+#[tokio::test]
+async fn dns_resolves_instances_with_host_names() {
+    use RecordType::{A, AAAA, SRV, TXT};
+    let (_cluster, mut client, server) = start().await;
+    for (hosts, kind, expected) in [
+        (&["localhost"][..], A, &["127.0.0.1"][..]),
+        (&["localhost", "127.0.0.1", "127.0.0.2", "a.nacos"], A, &["127.0.0.1", "127.0.0.2"]),
+        (&["a.nacos"], A, &["a.nacos."]),
+        (&["a.nacos."], AAAA, &["a.nacos."]),
+        (&["a.nacos."], SRV, &["0 100 80 a.nacos."]),
+        (&["a.nacos"], TXT, &[]),
+        (&["a.nacos", "127.0.0.2"], AAAA, &[]),
+        (&["DB.g.public.quorate"], A, &[]),
+    ] {
+        let instances = hosts.iter().map(|host| json!({"ip": host, "port": 80}));
+        register(&mut client, "G", "db", instances.collect()).await;
+        wait_until(&format!("{kind} records of {hosts:?}"), QUERY_TIMEOUT, async || {
+            let (_, response) =
+                query_udp(server, &encode_query("db.G.public.quorate.", kind, None)).await;
+            let mut records: Vec<_> =
+                response.answers.iter().map(|it| it.data.to_string()).collect();
+            records.sort();
+            (records == expected).then_some(())
+        })
+        .await;
+    }
+}
+
 pub(crate) fn encode_query(name: &str, kind: RecordType, edns: Option<u16>) -> Vec<u8> {
     let mut message = Message::query();
     message.add_query(Query::query(Name::from_ascii(name).unwrap(), kind));

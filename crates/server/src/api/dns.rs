@@ -1,18 +1,20 @@
 //! Service discovery over DNS, for clients without a Nacos SDK. This module has the UDP and TCP
-//! sockets, which share one port (`dns_listen`). [`names`] resolves names and [`answer`] builds
-//! responses.
+//! sockets, which share one port (`dns_listen`). [`names`] resolves service names, [`hosts`] resolves
+//! the host names of instances, and [`answer`] builds responses.
 //!
 //! The server is read-only and serves only names below `quorate.` and `nacos.`. It refuses all
 //! other queries.
 
 mod answer;
+mod hosts;
 mod names;
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorate_raft::node::connection_limit::{ConnectionClass, accept};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -21,11 +23,14 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::hosts::HostResolver;
 use self::names::{NameResolver, StaleIndex};
 use super::state::App;
 
 /// Maximum size of a received DNS query, in bytes. A query holds little more than one name.
 const MAX_QUERY_BYTES: usize = 4096;
+/// Maximum number of concurrent UDP queries. Queries that wait for host names cannot use them all.
+const MAX_UDP_QUERIES: usize = 2 * hosts::MAX_WAITING_QUERIES;
 /// Maximum number of concurrent TCP connections.
 const MAX_CONNECTIONS: usize = 256;
 /// Maximum number of times that the name index is rebuilt for one query. Another rebuild is needed
@@ -38,6 +43,7 @@ const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 struct DnsServer {
     app: App,
     names: NameResolver,
+    hosts: HostResolver,
 }
 
 impl DnsServer {
@@ -48,12 +54,14 @@ impl DnsServer {
         from: IpAddr,
     ) -> Option<Vec<u8>> {
         let caller = self.app.auth.dns_caller(from);
-        let respond = || answer::build_response(&self.app, &caller, &self.names, query, transport);
-        let mut response = respond()?;
+        let respond = || {
+            answer::build_response(&self.app, &caller, &self.names, &self.hosts, query, transport)
+        };
+        let mut response = respond().await?;
         for _ in 0..MAX_REBUILDS {
             if let Err(StaleIndex) = response {
                 self.names.rebuild(&self.app).await.ok()?;
-                response = respond()?;
+                response = respond().await?;
             }
         }
         let response = response.ok()?;
@@ -76,7 +84,8 @@ pub(crate) async fn serve(
     tasks: TaskTracker,
     stop: CancellationToken,
 ) {
-    let server = Arc::new(DnsServer { app, names: NameResolver::new() });
+    let hosts = HostResolver::new(tasks.clone(), stop.clone());
+    let server = Arc::new(DnsServer { app, names: NameResolver::new(), hosts });
     let DnsSockets { udp, tcp } = sockets;
     let serve_udp = serve_udp(&udp, &server);
     let serve_tcp = serve_tcp(&tcp, &server, &tasks, &stop);
@@ -89,16 +98,27 @@ pub(crate) async fn serve(
 
 async fn serve_udp(socket: &UdpSocket, server: &DnsServer) {
     let mut query = [0; MAX_QUERY_BYTES];
+    let mut pending = FuturesUnordered::new();
     loop {
-        // Ignore receive errors. A client that has closed its port can cause one, and the loop must
-        // keep running.
-        let Ok((length, from)) = socket.recv_from(&mut query).await else { continue };
-        let query = query.get(..length).unwrap_or_default();
-        if let Some(response) = server.handle(query, answer::Transport::Udp, from.ip()).await
-            && let Err(error) = socket.send_to(&response, from).await
-        {
-            tracing::debug!(%error, "failed to send DNS response");
+        tokio::select! {
+            biased;
+            Some(()) = pending.next() => {}
+            received = socket.recv_from(&mut query), if pending.len() < MAX_UDP_QUERIES => {
+                // Ignore receive errors. A client that has closed its port can cause one, and the
+                // loop must keep running.
+                let Ok((length, from)) = received else { continue };
+                let query = query.get(..length).unwrap_or_default().to_vec();
+                pending.push(respond_udp(socket, server, query, from));
+            }
         }
+    }
+}
+
+async fn respond_udp(socket: &UdpSocket, server: &DnsServer, query: Vec<u8>, from: SocketAddr) {
+    if let Some(response) = server.handle(&query, answer::Transport::Udp, from.ip()).await
+        && let Err(error) = socket.send_to(&response, from).await
+    {
+        tracing::debug!(%error, "failed to send DNS response");
     }
 }
 

@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use hickory_proto::op::{Edns, Header, Message, MessageType, OpCode, Query, ResponseCode};
-use hickory_proto::rr::rdata::{A, AAAA, SOA, SRV};
+use hickory_proto::rr::rdata::{A, AAAA, CNAME, SOA, SRV};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder, BinEncodable, BinEncoder};
 use quorate_core::naming::filter::InstanceFilter;
 use quorate_core::naming::{Instance, ServiceKey};
 
-use super::names::{NameResolver, Resolution, StaleIndex, address_name};
+use super::hosts::HostResolver;
+use super::names::{NameResolver, Resolution, StaleIndex, address_name, is_served};
 use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::naming::services;
@@ -34,10 +35,11 @@ pub(super) enum Transport {
 
 /// Builds the response to a query. Returns `None` if the message is not a query, and [`StaleIndex`] if the
 /// name index must be rebuilt first.
-pub(super) fn build_response(
+pub(super) async fn build_response(
     app: &App,
     caller: &Caller,
     names: &NameResolver,
+    hosts: &HostResolver,
     request: &[u8],
     transport: Transport,
 ) -> Option<Result<Vec<u8>, StaleIndex>> {
@@ -60,10 +62,12 @@ pub(super) fn build_response(
             match request.queries.as_slice() {
                 _ if request.version() > 0 => ResponseCode::BADVERS,
                 _ if header.op_code != OpCode::Query => ResponseCode::NotImp,
-                [query] => match resolve_into(app, caller, names, query, &mut response) {
-                    Ok(code) => code,
-                    Err(old) => return Some(Err(old)),
-                },
+                [query] => {
+                    match resolve_into(app, caller, names, hosts, query, &mut response).await {
+                        Ok(code) => code,
+                        Err(old) => return Some(Err(old)),
+                    }
+                }
                 _ => ResponseCode::FormErr,
             }
         }
@@ -80,10 +84,11 @@ pub(super) fn build_response(
     Some(Ok(bytes))
 }
 
-fn resolve_into(
+async fn resolve_into(
     app: &App,
     caller: &Caller,
     names: &NameResolver,
+    hosts: &HostResolver,
     query: &Query,
     response: &mut Message,
 ) -> Result<ResponseCode, StaleIndex> {
@@ -124,7 +129,9 @@ fn resolve_into(
             response.answers.extend(soa(&query.name));
         }
         Resolution::Service(service) => {
-            exists = add_instance_records(app, &Allowed::unchecked(service), query, response);
+            exists =
+                add_instance_records(app, hosts, &Allowed::unchecked(service), query, response)
+                    .await;
         }
         Resolution::Zone
         | Resolution::EmptyNonTerminal
@@ -140,8 +147,9 @@ fn resolve_into(
 
 /// Adds records for the instances that may receive traffic. Returns false if the service no longer
 /// exists.
-fn add_instance_records(
+async fn add_instance_records(
     app: &App,
+    hosts: &HostResolver,
     service: &Allowed<Read, ServiceKey>,
     query: &Query,
     response: &mut Message,
@@ -150,20 +158,61 @@ fn add_instance_records(
     let listing = InstanceFilter::default().apply(&service.instances, service.threshold());
     let given = listing.instances.iter().map(AsRef::as_ref);
     let mut usable: Vec<&Instance> = given.filter(|it| it.healthy && it.weight > 0.0).collect();
-    // Rotate the instances by the query ID to spread the load, because many clients use only the
-    // first record.
-    let offset = usize::from(response.metadata.id).checked_rem(usable.len());
-    usable.rotate_left(offset.unwrap_or_default());
     if query.query_type == RecordType::SRV {
+        rotate(&mut usable, response);
         add_srv_records(&usable, &query.name, response);
-        return service.exists;
+    } else if matches!(
+        query.query_type,
+        RecordType::A | RecordType::AAAA | RecordType::CNAME | RecordType::ANY
+    ) {
+        add_address_records(&usable, hosts, query, response).await;
     }
-    let mut seen = BTreeSet::new();
-    let ips = usable.iter().filter_map(|it| it.address()).filter(|ip| seen.insert(*ip));
-    let data = ips.filter_map(|ip| address(ip, query.query_type));
-    let record = |data| Record::from_rdata(query.name.clone(), TTL, data);
-    response.answers.extend(data.map(record));
     service.exists
+}
+
+/// Rotates records by the query ID to spread the load, because many clients use only the first.
+fn rotate<T>(records: &mut [T], response: &Message) {
+    let offset = usize::from(response.metadata.id).checked_rem(records.len());
+    records.rotate_left(offset.unwrap_or_default());
+}
+
+/// Adds the addresses of the instances. If no address of either family is known, adds a CNAME
+/// record for one host name instead, which the client's resolver may be able to follow.
+async fn add_address_records(
+    instances: &[&Instance],
+    hosts: &HostResolver,
+    query: &Query,
+    response: &mut Message,
+) {
+    let (mut ips, mut aliases, mut lookups) = (BTreeSet::new(), Vec::new(), Vec::new());
+    for instance in instances {
+        if let Some(ip) = instance.address() {
+            ips.insert(ip);
+        } else if let Some(name) = absolute_name(&instance.ip).filter(|name| *name != query.name) {
+            // A lookup of a served name could be forwarded back to this server in a loop.
+            lookups.extend((!is_served(&name)).then(|| instance.ip.to_string()));
+            aliases.push(name);
+        }
+    }
+    if !lookups.is_empty() {
+        ips.extend(hosts.resolve(lookups).await);
+    }
+    let record = |ttl, data| Record::from_rdata(query.name.clone(), ttl, data);
+    if ips.is_empty() {
+        rotate(&mut aliases, response);
+        // The TTL is 0, because a resolver would apply a cached CNAME record to SRV queries too.
+        response.answers.extend(aliases.pop().map(|name| record(0, RData::CNAME(CNAME(name)))));
+        return;
+    }
+    let mut data: Vec<_> = ips.into_iter().filter_map(|ip| address(ip, query.query_type)).collect();
+    rotate(&mut data, response);
+    response.answers.extend(data.into_iter().map(|data| record(TTL, data)));
+}
+
+/// Parses a host name, with or without the final dot.
+fn absolute_name(host: &str) -> Option<Name> {
+    let name = Name::from_ascii(format!("{}.", host.strip_suffix('.').unwrap_or(host)));
+    name.ok().filter(|name| !name.is_root())
 }
 
 /// Returns the address as A or AAAA record data, or `None` if the query asks for another record
@@ -183,8 +232,8 @@ fn add_srv_records(instances: &[&Instance], name: &Name, response: &mut Message)
     let mut seen = BTreeSet::new();
     for instance in instances {
         let ip = instance.address();
-        let target = ip.map_or_else(|| format!("{}.", instance.ip), address_name);
-        let Ok(target) = Name::from_ascii(&target) else { continue };
+        let target = ip.map_or_else(|| instance.ip.to_string(), address_name);
+        let Some(target) = absolute_name(&target) else { continue };
         let weight = srv_weight(instance.weight, largest);
         let data = RData::SRV(SRV::new(0, weight, instance.port, target.clone()));
         response.answers.push(Record::from_rdata(name.clone(), TTL, data));

@@ -237,6 +237,12 @@ impl NameResolver {
     }
 }
 
+/// Returns whether a name is in one of the served zones.
+pub(super) fn is_served(name: &Name) -> bool {
+    let zone = name.iter().next_back().unwrap_or_default();
+    zone.eq_ignore_ascii_case(ZONE) || zone.eq_ignore_ascii_case(NACOS_ZONE)
+}
+
 /// Joins the labels left of the zone into the form of a service key: namespace, group, service.
 fn joined(labels: &[&[u8]]) -> Option<String> {
     let texts: Vec<&str> =

@@ -4,12 +4,13 @@
 //! - [`instances`], [`services`], [`batch_update`], [`health_update`], [`switches`]: the operations.
 //! - [`search`], [`publishers`], [`service_info`], [`instance_list`]: queries and cached instance lists.
 //! - [`unhealthy_cause`]: the reason that an instance is unhealthy.
-//! - [`records`]: the replicated records.
+//! - [`records`]: the replicated records. [`checker`]: the health checkers in them.
 //! - [`subscribe`]: the subscribers of each service. [`list_changes`]: whether they need a push.
 //! - [`state`]: the state of the background tasks, which are [`notify`], [`udp_push`],
 //!   [`health_check`] and [`metadata_gc`].
 
 pub(crate) mod batch_update;
+pub(crate) mod checker;
 pub(crate) mod health_check;
 pub(crate) mod health_update;
 mod instance_list;

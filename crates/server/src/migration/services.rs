@@ -1,6 +1,8 @@
 //! Services that must be copied because no client recreates them: those with persistent instances or with
 //! their own settings.
 
+mod checkers;
+
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -11,6 +13,7 @@ use super::item::Fingerprint;
 use super::nacos_client::{
     Instance, NacosApiError, NacosClient, NacosCluster, NacosService, has_entries,
 };
+use crate::terminal::output::print_error;
 
 /// The result of comparing a Nacos service with the one in Quorate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +32,7 @@ impl NacosService {
     }
 
     fn has_settings(&self) -> bool {
-        self.threshold > 0.0
+        self.threshold != 0.0
             || has_entries(&self.metadata)
             || self.clusters.iter().any(NacosCluster::has_settings)
     }
@@ -62,13 +65,21 @@ pub(super) async fn read_services(
 }
 
 /// Reads the services to copy or verify. Unlike [`read_services`], it also looks up whether a
-/// service without instances is ephemeral.
+/// service without instances is ephemeral, and adapts the health checkers.
 pub(super) async fn read_source_services(
     nacos: &NacosClient,
     namespaces: &BTreeSet<String>,
 ) -> Result<Vec<NacosService>, NacosApiError> {
     let mut services = read_services(nacos, namespaces).await?;
     for service in &mut services {
+        for cluster in &mut service.clusters {
+            for warning in checkers::adapt(cluster) {
+                let (service, cluster) = (&service.name, &cluster.name);
+                print_error(&format!(
+                    "warning: health check of {service}, cluster {cluster}: {warning}"
+                ));
+            }
+        }
         if service.instances.is_empty() && service.is_ephemeral.is_none() {
             service.is_ephemeral = nacos.is_ephemeral_service(&service.name).await;
         }

@@ -78,6 +78,10 @@ pub(crate) struct InstanceRow {
     pub(crate) is_ephemeral: bool,
     pub(crate) metadata: Map<String, Value>,
     pub(crate) unhealthy: Option<UnhealthyCause>,
+    /// False if only operators set the health. Older servers omit this field.
+    pub(crate) is_checked: Option<bool>,
+    /// Whether the instance is unhealthy but receives traffic because of the protection threshold.
+    pub(crate) is_protected: bool,
 }
 
 /// The response of `POST /quorate/v1/services/instances`.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use http_body_util::Empty;
 use hyper::Request;
-use hyper::header::{HOST, HeaderName, HeaderValue, USER_AGENT};
+use hyper::header::{HOST, HeaderValue, USER_AGENT};
 use hyper_util::rt::TokioIo;
 use quorate_core::naming::instance::authority;
 use quorate_core::naming::{Instance, ServiceKey};
@@ -23,10 +23,12 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_util::task::TaskTracker;
 
 use self::failure::{CheckFailure, FailedCheck};
+use self::mysql::MysqlLogin;
+use super::checker::{parse_header, request_target, split_headers};
 use super::health_update::write_health;
-use super::records::{self as naming_records, Checker};
+use super::records::{self as naming_records, Checker, Cluster};
 use super::state::Naming;
-use super::switches::Switches;
+use super::switches::{CheckIntervals, Switches};
 use crate::auth::records::{self, AuthMode, ModeRecord};
 use crate::platform::clock;
 
@@ -40,8 +42,8 @@ const TICK_INTERVAL: Duration = Duration::from_millis(200);
 /// Delay in milliseconds before checking again whether an instance's cluster has been given a
 /// health check.
 const UNCHECKED_MS: u64 = 5000;
-/// Timeout for connecting, and separately for the response.
-const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+/// Nacos's timeout for each step of a check: the name lookup, the connection and the response.
+const DEFAULT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs health checks until the server stops. `clients` is the client connection limit.
 pub(crate) async fn run(naming: Arc<Naming>, clients: usize, tasks: TaskTracker) {
@@ -93,7 +95,7 @@ async fn check(
         return;
     }
     let is_mysql = matches!(cluster.checker, Checker::Mysql { .. });
-    let uses_own = cluster.uses_instance_port || is_mysql;
+    let uses_own = cluster.uses_instance_port || (is_mysql && !cluster.is_strict);
     let port = if uses_own { instance.port } else { cluster.check_port };
     let started = Instant::now();
     let mode = records::read::<ModeRecord>(&state, &records::mode_key()).and_then(|it| it.mode);
@@ -105,13 +107,14 @@ async fn check(
         is_auth_enforced,
         members,
     );
-    let target = match timeout(CHECK_TIMEOUT, addresses)
+    let step_timeout = cluster.timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis);
+    let target = match timeout(step_timeout, addresses)
         .await
         .map_err(std::io::Error::from)
         .flatten()
     {
         Ok(addresses) if addresses.is_empty() => Err(CheckFailure::NotAllowed),
-        Ok(addresses) => Ok(CheckTarget { host: &instance.ip, port, addresses }),
+        Ok(addresses) => Ok(CheckTarget { host: &instance.ip, port, addresses, step_timeout }),
         Err(error) if is_local_resource_error(&error) => Err(CheckFailure::LocalResources),
         Err(error) => {
             tracing::debug!(%service, ip = %instance.ip, %error, "cannot resolve the address to health-check");
@@ -119,14 +122,7 @@ async fn check(
         }
     };
     let is_disallowed = matches!(target, Err(CheckFailure::NotAllowed));
-    let (outcome, intervals) = match &cluster.checker {
-        // `Checker::None` cannot occur here: the function has already returned in that case.
-        Checker::None | Checker::Tcp => (tcp(target).await, &switches.tcp_health_params),
-        Checker::Http { path, headers, .. } => {
-            (http(target, path, headers).await, &switches.http_health_params)
-        }
-        Checker::Mysql { .. } => (mysql(target).await, &switches.mysql_health_params),
-    };
+    let (outcome, intervals) = run_checker(&cluster, target, switches).await;
     let verdict = schedule.lock().complete(name, |probe| {
         if is_disallowed && !std::mem::replace(&mut probe.has_warned, true) {
             let ip = &instance.ip;
@@ -134,7 +130,7 @@ async fn check(
                  to a cluster node");
         }
         let verdict =
-            probe.record(outcome.into(), started.elapsed(), intervals, switches.check_times);
+            probe.record(outcome.into(), started.elapsed(), &intervals, switches.check_times);
         match outcome {
             Ok(()) if verdict == Some(true) => probe.last_failure = None,
             Ok(()) | Err(CheckFailure::LocalResources) => {}
@@ -165,18 +161,44 @@ async fn check(
     }
 }
 
+/// Runs a cluster's checker. Returns the outcome and the check intervals of the checker's type.
+async fn run_checker(
+    cluster: &Cluster,
+    target: TargetOrFailure<'_>,
+    switches: &Switches,
+) -> (Result<(), CheckFailure>, CheckIntervals) {
+    match &cluster.checker {
+        // The caller skips `Checker::None`.
+        Checker::None | Checker::Tcp => (tcp(target).await, switches.tcp_health_params),
+        Checker::Http { path, headers, expected_response_code } => {
+            let is_expected = |status: u16| {
+                i32::from(status) == *expected_response_code
+                    || (status == 200 && !cluster.is_strict)
+            };
+            (http(target, path, headers, is_expected).await, switches.http_health_params)
+        }
+        Checker::Mysql { user, pwd, cmd } => {
+            let (password, statement) = (pwd.as_deref().unwrap_or_default(), cmd.as_deref());
+            let user = user.as_deref().filter(|_| cluster.is_strict);
+            let login = user.map(|user| MysqlLogin { user, password, statement });
+            (mysql(target, login).await, switches.mysql_health_params)
+        }
+    }
+}
+
 /// The target of a health check.
 struct CheckTarget<'a> {
     /// The instance's IP address or host name, as the client registered it.
     host: &'a str,
     port: u16,
     addresses: Vec<SocketAddr>,
+    step_timeout: Duration,
 }
 
 type TargetOrFailure<'a> = Result<CheckTarget<'a>, CheckFailure>;
 
 async fn connect(target: &CheckTarget<'_>) -> Result<TcpStream, CheckFailure> {
-    match timeout(CHECK_TIMEOUT, TcpStream::connect(&*target.addresses)).await {
+    match timeout(target.step_timeout, TcpStream::connect(&*target.addresses)).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
             Err(CheckFailure::ConnectionRefused)
@@ -199,8 +221,13 @@ async fn tcp(target: TargetOrFailure<'_>) -> Result<(), CheckFailure> {
     connect(&target?).await.map(drop)
 }
 
-/// Runs an HTTP check. Only the status 200 is healthy.
-async fn http(target: TargetOrFailure<'_>, path: &str, headers: &str) -> Result<(), CheckFailure> {
+/// Runs an HTTP check. Redirects are not followed.
+async fn http(
+    target: TargetOrFailure<'_>,
+    path: &str,
+    headers: &str,
+    is_expected: impl Fn(u16) -> bool,
+) -> Result<(), CheckFailure> {
     let target = target?;
     let stream = connect(&target).await?;
     let exchange = async {
@@ -216,8 +243,8 @@ async fn http(target: TargetOrFailure<'_>, path: &str, headers: &str) -> Result<
         };
         response.ok().map(|response| response.status().as_u16())
     };
-    match timeout(CHECK_TIMEOUT, exchange).await.ok().flatten() {
-        Some(200) => Ok(()),
+    match timeout(target.step_timeout, exchange).await.ok().flatten() {
+        Some(status) if is_expected(status) => Ok(()),
         Some(status) => Err(CheckFailure::HttpStatus(status)),
         None => Err(CheckFailure::NoResponse),
     }
@@ -230,24 +257,23 @@ fn request(
     headers: &str,
 ) -> Option<Request<Empty<bytes::Bytes>>> {
     let CheckTarget { host, port, .. } = target;
-    let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
-    let mut request = Request::get(path).body(Empty::new()).ok()?;
+    let mut request = Request::get(request_target(path)?).body(Empty::new()).ok()?;
     let into = request.headers_mut();
-    into.insert(HOST, HeaderValue::from_str(&authority(host, *port)).ok()?);
-    into.insert(USER_AGENT, HeaderValue::from_static("VIPServer"));
-    for header in headers.split('|') {
-        if let [name, value] = header.split(':').collect::<Vec<_>>()[..]
-            && let (Ok(name), Ok(value)) =
-                (HeaderName::try_from(name), HeaderValue::try_from(value))
-        {
-            into.insert(name, value);
-        }
+    // Only a checker that an earlier release stored can have a malformed header.
+    for (name, value) in split_headers(headers).filter_map(parse_header) {
+        into.try_append(name, value).ok()?;
     }
+    into.try_entry(HOST).ok()?.or_try_insert(authority(host, *port).parse().ok()?).ok()?;
+    into.try_entry(USER_AGENT).ok()?.or_try_insert(HeaderValue::from_static("VIPServer")).ok()?;
     Some(request)
 }
 
-async fn mysql(target: TargetOrFailure<'_>) -> Result<(), CheckFailure> {
-    mysql::check(&mut connect(&target?).await?).await
+async fn mysql(
+    target: TargetOrFailure<'_>,
+    login: Option<MysqlLogin<'_>>,
+) -> Result<(), CheckFailure> {
+    let target = target?;
+    mysql::check(&mut connect(&target).await?, login, target.step_timeout).await
 }
 
 #[cfg(test)]
@@ -265,14 +291,19 @@ mod tests {
             ("[::1]", "[::1]:80"),
             ("a.example", "a.example:80"),
         ] {
-            let target = CheckTarget { host, port: 80, addresses: Vec::new() };
+            let target = CheckTarget {
+                host,
+                port: 80,
+                addresses: Vec::new(),
+                step_timeout: DEFAULT_TIMEOUT,
+            };
             assert_eq!(request(&target, "/", "").unwrap().headers()[HOST], expected, "{host}");
         }
     }
 
     fn local_target(port: u16) -> TargetOrFailure<'static> {
         let addresses = vec![SocketAddr::from(([127, 0, 0, 1], port))];
-        Ok(CheckTarget { host: "127.0.0.1", port, addresses })
+        Ok(CheckTarget { host: "127.0.0.1", port, addresses, step_timeout: DEFAULT_TIMEOUT })
     }
 
     #[tokio::test]
@@ -297,10 +328,12 @@ mod tests {
         let client = async {
             let mut actual = Vec::new();
             for _ in 0..3 {
-                actual.push(http(local_target(port), "health", "X-A:1|bad").await);
+                actual.push(
+                    http(local_target(port), "health", "X-A:1|bad", |status| status == 200).await,
+                );
             }
-            actual.push(mysql(local_target(port)).await);
-            actual.push(mysql(local_target(port)).await);
+            actual.push(mysql(local_target(port), None).await);
+            actual.push(mysql(local_target(port), None).await);
             actual
         };
         let ((), actual) = tokio::join!(server, client);
@@ -310,6 +343,38 @@ mod tests {
         assert_eq!(actual, [Healthy, SoftFailure, HardFailure, Healthy, Healthy]);
         drop(listener);
         assert_eq!(tcp(local_target(port)).await, Err(CheckFailure::ConnectionRefused));
+    }
+
+    #[tokio::test]
+    async fn released_checkers_keep_instances_healthy() {
+        use tokio::io::AsyncWriteExt;
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (port, switches) = (listener.local_addr().unwrap().port(), Switches::default());
+        let http = r#"{"type":"HTTP","path":"/","headers":"bad","expectedResponseCode":204}"#;
+        for (checker, response, passes_strictly) in [
+            (http, "HTTP/1.1 200 OK\r\n\r\n", false),
+            (http, "HTTP/1.1 204 No Content\r\n\r\n", true),
+            (r#"{"type":"MYSQL","user":"u","pwd":"p","cmd":"c"}"#, "\x04\0\0\0\x0a8.0", false),
+        ] {
+            let record = format!(
+                r#"{{"check_port":80,"uses_instance_port":true,"checker":{checker},"metadata":[]}}"#
+            );
+            let released: Cluster = serde_json::from_str(&record).unwrap();
+            let strict = Cluster { is_strict: true, ..released.clone() };
+            for (cluster, is_healthy) in [(released, true), (strict, passes_strictly)] {
+                let server = async {
+                    let (mut stream, _) = listener.accept().await.unwrap();
+                    if checker == http {
+                        stream.read_u8().await.unwrap();
+                    }
+                    stream.write_all(response.as_bytes()).await.unwrap();
+                    drop(stream.read_to_end(&mut Vec::new()).await);
+                };
+                let check = run_checker(&cluster, local_target(port), &switches);
+                let ((), (outcome, _)) = tokio::join!(server, check);
+                assert_eq!(outcome.is_ok(), is_healthy, "{cluster:?} {response:?}");
+            }
+        }
     }
 
     #[tokio::test]
@@ -323,7 +388,8 @@ mod tests {
             assert!(length > 0, "empty request");
             stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await.unwrap();
         };
-        let ((), actual) = tokio::join!(server, http(local_target(port), "/ok", ""));
+        let ((), actual) =
+            tokio::join!(server, http(local_target(port), "/ok", "", |status| status == 200));
         assert_eq!(actual, Ok(()));
     }
 }

@@ -1,84 +1,23 @@
 //! The replicated state of a service: settings, persistent instances and overrides, stored as JSON
 //! in three KV tables. [`snapshot`] merges it with the ephemeral instances.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::model::kv::{KvEntry, KvKey, SEPARATOR, Table};
+use quorate_core::naming::filter::InstanceFilter;
 use quorate_core::naming::{Instance, Metadata, ServiceKey};
 use quorate_core::store::{State, Store};
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
-use serde::de::{DeserializeOwned, Error};
-use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::Value;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
+pub(crate) use super::checker::Checker;
+use super::checker::CheckerSpec;
 use super::{NamingCode, NamingError};
 
 /// The metadata key that controls whether instances expire without heartbeats.
 const CLIENT_BEAT: &str = "enableClientBeat";
-
-/// The kind of health check for the persistent instances in one cluster of a service.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(tag = "type")]
-pub(crate) enum Checker {
-    /// Healthy if a TCP connection succeeds.
-    #[default]
-    #[serde(rename = "TCP")]
-    Tcp,
-    /// Healthy if a GET request returns 200.
-    #[serde(rename = "HTTP", rename_all = "camelCase")]
-    Http {
-        #[serde(default, deserialize_with = "text")]
-        path: String,
-        #[serde(default, deserialize_with = "text")]
-        headers: String,
-        #[serde(default = "ok", deserialize_with = "code")]
-        expected_response_code: i32,
-    },
-    /// Healthy if a MySQL server sends its greeting.
-    #[serde(rename = "MYSQL")]
-    Mysql {
-        #[serde(default, deserialize_with = "scalar", skip_serializing_if = "Option::is_none")]
-        user: Option<String>,
-        #[serde(default, deserialize_with = "scalar", skip_serializing_if = "Option::is_none")]
-        pwd: Option<String>,
-        #[serde(default, deserialize_with = "scalar", skip_serializing_if = "Option::is_none")]
-        cmd: Option<String>,
-    },
-    /// No check: operators set the health. Unknown types also map to this.
-    #[serde(rename = "NONE", other)]
-    None,
-}
-
-const fn ok() -> i32 {
-    200
-}
-
-/// Reads a string, number or boolean as a string, as Nacos does. `null` means absent.
-fn scalar<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    Ok(match Value::deserialize(deserializer)? {
-        Value::Null => None,
-        Value::String(text) => Some(text),
-        Value::Number(number) => Some(number.to_string()),
-        Value::Bool(flag) => Some(flag.to_string()),
-        Value::Array(_) | Value::Object(_) => {
-            return Err(Error::custom("expected a string, number or boolean"));
-        }
-    })
-}
-
-fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    scalar(deserializer).map(Option::unwrap_or_default)
-}
-
-/// Reads an integer, ignoring any fractional part.
-fn code<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
-    let text = scalar(deserializer)?.unwrap_or_default();
-    match text.trim().split('.').next().unwrap_or_default() {
-        "" => Ok(ok()),
-        whole => whole.parse().map_err(Error::custom),
-    }
-}
 
 /// The health check settings and metadata of a Nacos cluster, which is a group of instances within
 /// a service.
@@ -87,13 +26,33 @@ pub(crate) struct Cluster {
     pub(crate) check_port: u16,
     pub(crate) uses_instance_port: bool,
     pub(crate) checker: Checker,
+    /// The timeout of each step of a check, or `None` for the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) timeout_ms: Option<u64>,
+    /// False in the records of releases that ignored `expectedResponseCode` and MySQL's login and
+    /// check port. Those values were never tried, so they must not fail an instance after an upgrade.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_strict: bool,
     pub(crate) metadata: Metadata,
+}
+
+impl Cluster {
+    pub(crate) fn checker_spec(&self) -> CheckerSpec {
+        CheckerSpec { checker: self.checker.clone(), timeout_ms: self.timeout_ms }
+    }
 }
 
 impl Default for Cluster {
     fn default() -> Self {
         let (checker, metadata) = (Checker::default(), Metadata::default());
-        Self { check_port: 80, uses_instance_port: true, checker, metadata }
+        Self {
+            check_port: 80,
+            uses_instance_port: true,
+            checker,
+            timeout_ms: None,
+            is_strict: false,
+            metadata,
+        }
     }
 }
 
@@ -136,7 +95,7 @@ fn is_term(text: &str) -> bool {
 pub(crate) struct ServiceSettings {
     pub(crate) is_ephemeral: bool,
     /// The protection threshold, from 0 to 1. If the fraction of healthy instances is at or below
-    /// it, all instances are reported as healthy.
+    /// it, all instances are reported as healthy. A negative value turns protection off.
     pub(crate) protect_threshold: f32,
     pub(crate) selector: Selector,
     pub(crate) metadata: Metadata,
@@ -295,9 +254,29 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    /// Returns the protection threshold. A service without stored settings has no protection.
+    /// Returns the protection threshold, or `None` if it is negative or no settings are stored.
     pub(crate) fn threshold(&self) -> Option<f64> {
-        self.settings.as_ref().map(|settings| f64::from(settings.protect_threshold))
+        let threshold = self.settings.as_ref()?.protect_threshold;
+        (threshold >= 0.0).then(|| f64::from(threshold))
+    }
+
+    /// Returns the clusters whose unhealthy instances some clients receive as healthy. The threshold
+    /// applies to the instances that a client requests, which can be those of one cluster.
+    pub(crate) fn protected_clusters(&self) -> BTreeSet<&str> {
+        let is_protected = |instances: &[Instance]| {
+            InstanceFilter::default().apply(instances, self.threshold()).is_protected
+        };
+        let mut clusters = self.clusters();
+        clusters.retain(|_, instances| instances.iter().any(|it| !it.healthy));
+        if !is_protected(&self.instances) {
+            clusters.retain(|_, all| is_protected(&Vec::from_iter(all.iter().copied().cloned())));
+        }
+        clusters.into_keys().collect()
+    }
+
+    /// Returns whether health checks, heartbeats or a connection determine an instance's health.
+    pub(crate) fn is_checked(&self, instance: &Instance) -> bool {
+        self.is_ephemeral || self.cluster(instance.cluster()).checker != Checker::None
     }
 
     /// Returns a cluster's settings, or the defaults.
@@ -398,30 +377,6 @@ mod tests {
             snapshot_in(&state, &service, view(vec![instance])).is_ephemeral,
             "the instance's kind applies"
         );
-    }
-
-    #[test]
-    fn checker_accepts_loosely_typed_values() {
-        let read = |more: &str| serde_json::from_str(&format!("{{\"type\":\"HTTP\",{more}}}"));
-        let http = |path: &str, expected_response_code| {
-            let (path, headers) = (path.to_owned(), String::new());
-            Checker::Http { path, headers, expected_response_code }
-        };
-        for (more, expected) in [
-            (r#""path":"/a","expectedResponseCode":201"#, http("/a", 201)),
-            (r#""path":1,"expectedResponseCode":"201""#, http("1", 201)),
-            (r#""path":null,"expectedResponseCode":null"#, http("", 200)),
-            (r#""headers":null,"expectedResponseCode":201.0"#, http("", 201)),
-        ] {
-            assert_eq!(read(more).ok(), Some(expected), "{more}");
-        }
-        for more in [r#""path":[]"#, r#""expectedResponseCode":"x""#] {
-            assert!(read(more).is_err(), "{more}");
-        }
-        let mysql: Checker =
-            serde_json::from_str(r#"{"type":"MYSQL","user":"u","pwd":1,"cmd":null}"#).unwrap();
-        let (user, pwd) = (Some("u".to_owned()), Some("1".to_owned()));
-        assert_eq!(mysql, Checker::Mysql { user, pwd, cmd: None });
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::auth::{Allowed, Caller, Read, Write};
 use crate::domain::error::{OperationError, Subject};
 use crate::domain::kv;
 use crate::domain::peer_query::{PeerQuery, query_all};
-use crate::domain::propose::update_kv;
+use crate::domain::propose::{DELIVERY_LEVEL, update_kv};
 use crate::domain::scan_cancellation::Cancellation;
 
 /// Timeout for telling the other nodes that a service was deleted.
@@ -113,6 +113,11 @@ pub(crate) async fn set_cluster(
         let (group, service) = (key.group(), key.name());
         let text = format!("service not found groupName: {group},serviceName: {service}");
         return Err(NamingError::new(NamingCode::Server, text));
+    }
+    // An older node would ignore the timeout, and drop it when it rewrites the settings.
+    let (required, has) = (DELIVERY_LEVEL, node.feature_level());
+    if cluster.timeout_ms.is_some() && has < required {
+        return Err(OperationError::FeatureLevel { required, has }.into());
     }
     change(node, key, deadline, |mut before| {
         before.clusters.insert(name.to_owned(), cluster.clone());

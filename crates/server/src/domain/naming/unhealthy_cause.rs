@@ -2,6 +2,7 @@
 //! instance or receives its heartbeats knows it.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 use quorate_core::naming::{ClientId, Instance, InstanceAddress, ServiceKey};
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::health_check::failure::{CheckFailure, FailedCheck};
-use super::records::{self, Checker, Service};
+use super::records::{self, Service};
 use super::state::Naming;
 use crate::domain::peer_query::{PeerQuery, query_all_counting_failures};
 use crate::platform::clock;
@@ -82,6 +83,26 @@ impl UnhealthyCause {
     }
 }
 
+impl fmt::Display for UnhealthyCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self.reason {
+            UnhealthyReason::HeartbeatMissed => "heartbeats stopped",
+            UnhealthyReason::RegisteredUnhealthy => "registered as unhealthy",
+            UnhealthyReason::SetManually => "set manually",
+            UnhealthyReason::ConnectionRefused => "connection refused",
+            UnhealthyReason::ConnectionFailed => "connection failed",
+            UnhealthyReason::Timeout => "connection timed out",
+            UnhealthyReason::DnsFailed => "DNS lookup failed",
+            UnhealthyReason::HttpStatus => "unexpected HTTP status",
+            UnhealthyReason::NoResponse => "no response within the timeout",
+            UnhealthyReason::MysqlFailed => "MySQL error or read-only server",
+            UnhealthyReason::CheckNotAllowed => "not checked: probe_networks blocks the address",
+            UnhealthyReason::Unknown => "unknown: no check yet, or a node did not respond",
+        })?;
+        self.http_status.map_or(Ok(()), |status| write!(f, " {status}"))
+    }
+}
+
 /// Returns the cause that this node knows for each instance.
 pub(crate) fn local_causes(
     naming: &Naming,
@@ -145,7 +166,7 @@ fn resolve(
     reported: Option<UnhealthyCause>,
     unreachable_nodes: usize,
 ) -> UnhealthyCause {
-    if !service.is_ephemeral && service.cluster(instance.cluster()).checker == Checker::None {
+    if !service.is_checked(instance) {
         return UnhealthyCause::new(UnhealthyReason::SetManually);
     }
     // If every node responded and none reported an ephemeral instance, it was registered over gRPC

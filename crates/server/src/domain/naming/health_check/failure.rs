@@ -12,9 +12,9 @@ pub(crate) enum CheckFailure {
     Timeout,
     /// The instance accepted the connection, but sent no valid response in time.
     NoResponse,
-    /// The HTTP status was not 200.
+    /// The HTTP status was not the expected one.
     HttpStatus(u16),
-    /// The MySQL server sent an error instead of its greeting.
+    /// The MySQL server rejected the connection, the login or the statement, or is read-only.
     MysqlError,
     /// The `probe_networks` setting or the default policy blocks the address, or it belongs to a
     /// Quorate node.

@@ -1,18 +1,21 @@
-//! Health check that waits for a MySQL server's greeting. MySQL blocks a host after 100 aborted
-//! handshakes (`max_connect_errors`), so the check completes a login as an unknown user and
-//! disconnects cleanly. It never sends a password, because clients choose the instance addresses.
+//! Health check of a MySQL server. Without a configured user, the greeting alone decides. MySQL
+//! blocks a host after 100 aborted handshakes (`max_connect_errors`), so the check then still
+//! completes a login as an unknown user and disconnects cleanly.
+
+mod password;
+
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::CHECK_TIMEOUT;
 use super::failure::CheckFailure;
 
-/// The MySQL user name that the check logs in with. It need not exist, because a rejected login
-/// also completes the MySQL handshake.
-const USER: &[u8] = b"quorate";
-/// Maximum size of a packet that is read. A greeting has about 80 bytes.
-const MAX_BYTES: usize = 4096;
+/// The login of a checker without a user. It need not exist, because a rejected login also
+/// completes the MySQL handshake.
+const UNKNOWN_USER: MysqlLogin<'_> = MysqlLogin { user: "quorate", password: "", statement: None };
+/// Maximum size of a packet that is read, and so of a row. A greeting has about 80 bytes.
+const MAX_BYTES: usize = 64 << 10;
 /// Maximum number of authentication round trips.
 const ROUNDS: usize = 4;
 
@@ -21,6 +24,17 @@ const ROUNDS: usize = 4;
 const OK: u8 = 0;
 const SWITCH: u8 = 0xfe;
 const ERROR: u8 = 0xff;
+/// The packet type of further authentication data, and the steps of `caching_sha2_password`.
+const MORE_DATA: u8 = 1;
+const REQUEST_PUBLIC_KEY: u8 = 2;
+const PASSWORD_CACHED: u8 = 3;
+const PASSWORD_NEEDED: u8 = 4;
+/// The packet type that ends the columns, and then the rows, of a result.
+const EOF: u8 = 0xfe;
+/// The result row by which Nacos recognizes a replica, and fails the check.
+const READ_ONLY_ROW: &[u8] = b"\x09read_only\x02ON";
+/// MySQL's `COM_QUERY` command.
+const QUERY: u8 = 3;
 
 /// The MySQL capability flags that the check always sends: `CLIENT_LONG_PASSWORD`,
 /// `CLIENT_PROTOCOL_41` and `CLIENT_SECURE_CONNECTION`.
@@ -28,7 +42,6 @@ const CAPABILITIES: u32 = 1 | 0x200 | 0x8000;
 /// MySQL's `CLIENT_PLUGIN_AUTH` capability flag, which means that the client names its
 /// authentication method.
 const PLUGIN_AUTH: u32 = 0x8_0000;
-const METHOD: &[u8] = b"mysql_native_password\0";
 /// The maximum packet size announced to the server.
 const MAX_PACKET_BYTES: u32 = 1 << 24;
 /// MySQL's ID for the `utf8_general_ci` collation, which the login packet declares.
@@ -36,12 +49,22 @@ const UTF8: u8 = 33;
 /// The payload of MySQL's `COM_QUIT` command, which closes the session cleanly.
 const QUIT: &[u8] = &[1];
 
+/// The account that a check logs in with, and the SQL statement that it runs.
+#[derive(Clone, Copy)]
+pub(super) struct MysqlLogin<'a> {
+    pub(super) user: &'a str,
+    pub(super) password: &'a str,
+    pub(super) statement: Option<&'a str>,
+}
+
 /// Checks a server on a new connection.
 pub(super) async fn check(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    login: Option<MysqlLogin<'_>>,
+    step_timeout: Duration,
 ) -> Result<(), CheckFailure> {
     let mut header = [0; 5];
-    match timeout(CHECK_TIMEOUT, stream.read_exact(&mut header)).await {
+    match timeout(step_timeout, stream.read_exact(&mut header)).await {
         Ok(Ok(_)) => {}
         Ok(Err(_)) | Err(_) => return Err(CheckFailure::NoResponse),
     }
@@ -50,29 +73,87 @@ pub(super) async fn check(
         return Err(CheckFailure::MysqlError);
     }
     let length = u32::from_le_bytes([low, middle, high, 0]) as usize;
-    // The greeting proves that the server is healthy, whatever the login's outcome.
-    drop(timeout(CHECK_TIMEOUT, log_in(stream, length.saturating_sub(1))).await);
-    Ok(())
+    let session = session(stream, length.saturating_sub(1), login.unwrap_or(UNKNOWN_USER));
+    match timeout(step_timeout, session).await {
+        _ if login.is_none() => Ok(()),
+        Ok(Some(true)) => Ok(()),
+        Ok(Some(false)) => Err(CheckFailure::MysqlError),
+        Ok(None) | Err(_) => Err(CheckFailure::NoResponse),
+    }
 }
 
-/// Reads the rest of the greeting and logs in. Returns `None` on an unexpected response.
-async fn log_in(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), rest: usize) -> Option<()> {
+/// Reads the rest of the greeting, logs in and runs the statement. Returns whether both succeeded,
+/// or `None` on an unexpected response.
+async fn session(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    rest: usize,
+    login: MysqlLogin<'_>,
+) -> Option<bool> {
     let greeting = body(stream, rest).await?;
-    stream.write_all(&packet(1, &response(&greeting)?)?).await.ok()?;
+    stream.write_all(&packet(1, &response(&greeting, login)?)?).await.ok()?;
+    if !authenticate(stream, login.password).await? {
+        return Some(false);
+    }
+    let is_healthy = match login.statement {
+        Some(statement) => query(stream, statement).await?,
+        None => true,
+    };
+    drop(stream.write_all(&packet(0, QUIT)?).await);
+    Some(is_healthy)
+}
+
+/// Responds to the server's challenges, and returns whether it accepts the login.
+async fn authenticate(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    password: &str,
+) -> Option<bool> {
+    let mut challenge = Vec::new();
     for _ in 0..ROUNDS {
-        let mut header = [0; 4];
-        stream.read_exact(&mut header).await.ok()?;
-        let [low, middle, high, number] = header;
-        let payload = body(stream, u32::from_le_bytes([low, middle, high, 0]) as usize).await?;
-        match *payload.first()? {
-            ERROR => return Some(()),
-            OK => return stream.write_all(&packet(0, QUIT)?).await.ok(),
-            // Respond to a method switch or a request for more data with an empty password.
-            SWITCH => stream.write_all(&packet(number.wrapping_add(1), &[])?).await.ok()?,
-            _ => stream.write_all(&packet(number.wrapping_add(1), &[0])?).await.ok()?,
-        }
+        let (number, payload) = receive(stream).await?;
+        let reply = match payload.as_slice() {
+            [OK, ..] => return Some(true),
+            [ERROR, ..] => return Some(false),
+            [SWITCH, request @ ..] => {
+                let mut parts = request.splitn(2, |byte| *byte == 0);
+                let (method, data) = (parts.next()?, parts.next().unwrap_or_default());
+                challenge = data.strip_suffix(&[0]).unwrap_or(data).to_vec();
+                password::scramble(method, password, &challenge)
+            }
+            [MORE_DATA, PASSWORD_CACHED] => continue,
+            _ if password.is_empty() => vec![0],
+            [MORE_DATA, PASSWORD_NEEDED] => vec![REQUEST_PUBLIC_KEY],
+            [MORE_DATA, key @ ..] => password::encrypt(key, password, &challenge)?,
+            _ => return None,
+        };
+        stream.write_all(&packet(number.wrapping_add(1), &reply)?).await.ok()?;
     }
     None
+}
+
+/// Runs a statement, and returns whether it succeeds without reporting a read-only server.
+async fn query(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    statement: &str,
+) -> Option<bool> {
+    stream.write_all(&packet(0, &[&[QUERY], statement.as_bytes()].concat())?).await.ok()?;
+    if let kind @ (OK | ERROR) = *receive(stream).await?.1.first()? {
+        return Some(kind == OK);
+    }
+    let (mut has_columns, mut is_read_only) = (false, false);
+    loop {
+        match receive(stream).await?.1.as_slice() {
+            [ERROR, ..] => return Some(false),
+            [EOF, ..] if has_columns => return Some(!is_read_only),
+            [EOF, ..] => has_columns = true,
+            row => is_read_only |= row == READ_ONLY_ROW,
+        }
+    }
+}
+
+/// Reads a packet, and returns its sequence number and payload.
+async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> Option<(u8, Vec<u8>)> {
+    let [low, middle, high, number] = stream.read_u32_le().await.ok()?.to_le_bytes();
+    Some((number, body(stream, u32::from_le_bytes([low, middle, high, 0]) as usize).await?))
 }
 
 async fn body(stream: &mut (impl AsyncRead + Unpin), length: usize) -> Option<Vec<u8>> {
@@ -88,22 +169,26 @@ fn packet(number: u8, body: &[u8]) -> Option<Vec<u8>> {
 
 /// Builds the login packet's payload (MySQL's `HandshakeResponse41`). `greeting` is the server's
 /// first packet, starting after the protocol version byte.
-fn response(greeting: &[u8]) -> Option<Vec<u8>> {
+fn response(greeting: &[u8], login: MysqlLogin<'_>) -> Option<Vec<u8>> {
     // The NUL-terminated server version is followed by the connection ID, eight bytes of the
     // challenge, a NUL, and the lower half of the capability flags.
     let name = greeting.iter().position(|byte| *byte == 0)?;
-    let (_, after) = greeting.split_at_checked(name + 1 + 4 + 8 + 1)?;
-    let [low_1, low_2, _, _, _, high_1, high_2, ..] = after else { return None };
+    let (start, after) = greeting.get(name + 1 + 4..)?.split_at_checked(8)?;
+    let [_, low_1, low_2, _, _, _, high_1, high_2, rest @ ..] = after else { return None };
+    // The other twelve bytes of the challenge follow its length and ten reserved bytes.
+    let challenge = [start, rest.get(11..23).unwrap_or_default()].concat();
+    let scramble = password::scramble(password::NATIVE, login.password, &challenge);
     let server_flags = u32::from_le_bytes([*low_1, *low_2, *high_1, *high_2]);
     let client_flags = CAPABILITIES | (server_flags & PLUGIN_AUTH);
     let mut response =
         [&client_flags.to_le_bytes()[..], &MAX_PACKET_BYTES.to_le_bytes(), &[UTF8], &[0; 23]]
             .concat();
-    response.extend_from_slice(USER);
-    // The user name's terminator, and an empty authentication response.
-    response.extend_from_slice(&[0, 0]);
+    response.extend_from_slice(login.user.as_bytes());
+    response.extend_from_slice(&[0, u8::try_from(scramble.len()).ok()?]);
+    response.extend(scramble);
     if client_flags & PLUGIN_AUTH != 0 {
-        response.extend_from_slice(METHOD);
+        response.extend_from_slice(password::NATIVE);
+        response.push(0);
     }
     Some(response)
 }
@@ -124,10 +209,32 @@ mod tests {
     }
 
     async fn next(stream: &mut (impl AsyncRead + Unpin)) -> (u8, Vec<u8>) {
-        let mut header = [0; 4];
-        stream.read_exact(&mut header).await.unwrap();
-        let length = u32::from_le_bytes([header[0], header[1], header[2], 0]) as usize;
-        (header[3], body(stream, length).await.unwrap())
+        receive(stream).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn login_and_statement_decide_health() {
+        let (ok, error, eof): (&[u8], &[u8], &[u8]) = (&[OK], &[ERROR], &[EOF]);
+        let result = |row: &'static [u8]| vec![ok, &[2], b"\x03def", b"\x03def", eof, row, eof];
+        let login = MysqlLogin { user: "u", password: "p", statement: Some("select 1") };
+        let run = async |input: &[u8]| {
+            let mut stream = tokio::io::join(input, tokio::io::sink());
+            check(&mut stream, Some(login), Duration::from_secs(10)).await
+        };
+        for (packets, expected) in [
+            (vec![error], Err(CheckFailure::MysqlError)),
+            (vec![ok, error], Err(CheckFailure::MysqlError)),
+            (vec![ok, ok], Ok(())),
+            (result(b"\x09read_only\x03OFF"), Ok(())),
+            (result(READ_ONLY_ROW), Err(CheckFailure::MysqlError)),
+        ] {
+            let mut input = packet(0, &[&[10][..], &greeting()].concat()).unwrap();
+            input.extend(packets.iter().flat_map(|payload| packet(2, payload).unwrap()));
+            assert_eq!(run(&input).await, expected, "{packets:?}");
+            for length in 0..input.len() {
+                assert_eq!(run(&input[..length]).await, Err(CheckFailure::NoResponse));
+            }
+        }
     }
 
     #[tokio::test]
@@ -151,7 +258,7 @@ mod tests {
                 rest
             };
             let run_check = async {
-                let result = check(&mut client).await;
+                let result = check(&mut client, None, Duration::from_secs(10)).await;
                 drop(client);
                 result
             };

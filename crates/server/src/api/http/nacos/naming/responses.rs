@@ -113,7 +113,8 @@ pub(super) fn service(service: &Service, version: ApiVersion) -> Value {
     if version == ApiVersion::V1 {
         let clusters = service.clusters().into_keys().map(|name| {
             let cluster = service.cluster(name);
-            let (checker, metadata) = (json!(cluster.checker), MetadataJson(&cluster.metadata));
+            let (checker, metadata) =
+                (json!(cluster.checker_spec()), MetadataJson(&cluster.metadata));
             json!({"name": name, "healthChecker": checker, "metadata": metadata})
         });
         return json!({
@@ -148,7 +149,7 @@ fn render_cluster(service: &Service, name: &str, version: ApiVersion, hosts: Val
     let cluster = service.cluster(name);
     let mut row = Map::new();
     row.insert("clusterName".to_owned(), name.into());
-    row.insert("healthChecker".to_owned(), json!(cluster.checker));
+    row.insert("healthChecker".to_owned(), json!(cluster.checker_spec()));
     if version.is_v3() {
         row.insert("healthyCheckPort".to_owned(), cluster.check_port.into());
         row.insert("useInstancePortForCheck".to_owned(), cluster.uses_instance_port.into());
@@ -181,7 +182,7 @@ pub(super) fn catalog_service(service: &Service) -> Value {
         json!({
             "serviceName": service.key.grouped_name(),
             "name": name,
-            "healthChecker": json!(cluster.checker),
+            "healthChecker": json!(cluster.checker_spec()),
             "defaultPort": 80,
             "defaultCheckPort": cluster.check_port,
             "useIpPort4Check": cluster.uses_instance_port,
@@ -206,7 +207,7 @@ pub(super) fn counts(service: &Service) -> Value {
     let all = service.instances.len();
     let healthy = service.instances.iter().filter(|it| it.healthy).count();
     let float = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));
-    let threshold = service.threshold().unwrap_or_default();
+    let threshold = service.settings.as_ref().map_or(0.0, |it| f64::from(it.protect_threshold));
     let is_protected = all > 0 && float(healthy) / float(all) <= threshold;
     json!({
         "name": service.key.name(),

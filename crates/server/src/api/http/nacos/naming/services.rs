@@ -1,6 +1,7 @@
 //! Handlers that create, update, delete and list services, and manage their clusters and
 //! subscribers.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use quorate_core::naming::ServiceKey;
@@ -17,6 +18,7 @@ use crate::auth::{Allowed, Read};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::form::decode;
 use crate::domain::Page;
+use crate::domain::naming::checker::CheckerSpec;
 use crate::domain::naming::records::{Checker, Cluster, Selector, ServiceSettings};
 use crate::domain::naming::services::ServiceOptions;
 use crate::domain::naming::{NamingCode, NamingError, services, subscribe};
@@ -115,6 +117,13 @@ pub(super) fn catalog_service(request: &NamingRequest) -> Result<Response, ApiEr
     Ok(bare(responses::catalog_service(&services::get(node, &key)?)))
 }
 
+fn parse_checker(json: &str) -> Result<CheckerSpec, ApiError> {
+    let invalid =
+        |error: &dyn Display| ApiError::invalid(format!("invalid healthChecker: {error}"));
+    let fields = bounded_json::parse(json.as_bytes(), REQUEST_MEMORY).map_err(|it| invalid(&it))?;
+    CheckerSpec::parse(fields).map_err(|it| invalid(&it))
+}
+
 pub(super) async fn set_cluster(request: &NamingRequest) -> Result<Response, ApiError> {
     let (key, name, cluster) = {
         let parameters = request.parameters()?;
@@ -123,19 +132,27 @@ pub(super) async fn set_cluster(request: &NamingRequest) -> Result<Response, Api
         parameters.required("checkPort", "Integer")?;
         parameters.required("useInstancePort4Check", "Boolean")?;
         let checker = parameters.required("healthChecker", "String")?;
-        let checker: Checker = bounded_json::parse(checker.as_bytes(), REQUEST_MEMORY)
-            .map_err(|error| ApiError::invalid(format!("invalid healthChecker: {error}")))?;
-        // An HTTP health checker makes the server send the configured headers to any registered
-        // address. Setting one therefore requires the administer permission on the namespace.
-        if matches!(checker, Checker::Http { .. }) {
+        let CheckerSpec { checker, timeout_ms } = parse_checker(&checker)?;
+        // Such a checker makes the server send headers or SQL to any registered address. Setting
+        // one therefore requires the administer permission on the namespace.
+        if checker.sends_custom_data() {
             request.client.caller.authorize_namespace_admin(key.namespace())?;
         }
         let cluster = Cluster {
             check_port: parameters.number("checkPort", 80)?,
             uses_instance_port: parameters.flag(&["useInstancePort4Check"], true)?,
             checker,
+            timeout_ms,
+            is_strict: true,
             metadata: parameters.metadata()?,
         };
+        if cluster.check_port == 0
+            && !cluster.uses_instance_port
+            && cluster.checker != Checker::None
+        {
+            let text = "checkPort cannot be 0 unless useInstancePort4Check is true";
+            return Err(ApiError::invalid(text.to_owned()));
+        }
         (key, name, cluster)
     };
     let deadline = request.app.deadline();

@@ -143,6 +143,7 @@ pub(super) async fn instances(
         error_response(StatusCode::NOT_FOUND, &text)
     })?;
     let causes = unhealthy_cause::causes(&app.node, &service, &items).await;
+    let protected = service.protected_clusters();
     let rows = items.iter().zip(causes).map(|(it, unhealthy)| InstanceRow {
         ip: it.ip.to_string(),
         port: it.port,
@@ -153,6 +154,11 @@ pub(super) async fn instances(
         is_ephemeral: service.is_ephemeral,
         metadata: it.metadata.iter().map(|(key, value)| (key.to_owned(), value.into())).collect(),
         unhealthy,
+        is_checked: Some(service.is_checked(it)),
+        is_protected: !it.healthy
+            && it.enabled
+            && it.weight > 0.0
+            && protected.contains(it.cluster()),
     });
     Ok(json!(InstanceList {
         total,

@@ -23,6 +23,10 @@ pub(super) const SHORTCUTS: &[(&[&str], &[&str])] = &[
     (&["auth", "login"], &["login"]),
     (&["auth", "logout"], &["logout"]),
     (&["auth", "whoami"], &["whoami"]),
+    (&["instance", "list"], &["service", "instances"]),
+    (&["instance", "ls"], &["service", "instances"]),
+    (&["instances", "list"], &["service", "instances"]),
+    (&["instances", "ls"], &["service", "instances"]),
     (&["gray"], &["config", "gray"]),
 ];
 

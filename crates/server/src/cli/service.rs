@@ -1,6 +1,8 @@
 //! `quorate service`: lists services, and registers and changes their instances.
 
 pub(super) mod args;
+mod instances;
+mod settings;
 
 use std::collections::BTreeMap;
 
@@ -8,26 +10,28 @@ use anyhow::{Context as _, Result, bail};
 use quorate_core::naming::DEFAULT_CLUSTER;
 use serde_json::{Value, json};
 
+use self::instances::{address, all};
+use self::settings::ServiceUpdateFlags;
 use super::command_context::CommandContext;
 use super::paging::RowList;
 use super::seen_namespaces;
 use crate::api::native_types::service::{InstanceRow, InstancesUpdated, ServiceRow};
 use crate::client::ApiResponse;
 use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
-use crate::client::response::{Received, error_status, parse_response};
+use crate::client::response::{Received, parse_response};
 use crate::codec::form::encoded;
 use crate::terminal::exit_code::CommandOutput;
-use crate::terminal::output::{
-    plain_text, pluralize, print_error, row, table, truncation_note, yes_or_no,
-};
+use crate::terminal::output::{pluralize, print_error, row, table, truncation_note};
 
 /// A `service` subcommand. Names have the form `[[NAMESPACE/]GROUP/]SERVICE`.
 #[derive(Debug, Clone)]
 pub(crate) enum ServiceTask {
     List { query: String, group: Option<String>, limit: usize },
     Get { name: String },
+    AllInstances { group: Option<String>, limit: usize },
     Watch { name: String },
     Create { name: String },
+    Update { name: String, flags: ServiceUpdateFlags },
     Delete { name: String },
     Register { name: String, instance: Registration, context_path: String },
     Deregister { name: String, addresses: Vec<String>, context_path: String },
@@ -68,7 +72,10 @@ impl ServiceTask {
                     format!("{}{}", format_table(rows), truncation_note(is_truncated))
                 })
             }
-            Self::Get { name } => instances(ctx, &service(ctx, &name)?).await?,
+            Self::Get { name } => instances::show(ctx, &service(ctx, &name)?).await?,
+            Self::AllInstances { group, limit } => {
+                instances::list(ctx, group.as_deref(), limit).await?
+            }
             Self::Watch { name } => return watch(ctx, &service(ctx, &name)?).await,
             Self::Create { name } => {
                 let name = service(ctx, &name)?;
@@ -77,6 +84,9 @@ impl ServiceTask {
                     parse_response(&ctx.server.post_form(NACOS_SERVICE, form).await?)?;
                 seen_namespaces::note(&name.namespace);
                 ctx.format_result(&result, format!("created service {name}\n"))
+            }
+            Self::Update { name, flags } => {
+                settings::update(ctx, &service(ctx, &name)?, flags).await?
             }
             Self::Delete { name } => delete(ctx, &service(ctx, &name)?).await?,
             Self::Register { name, instance, context_path } => {
@@ -101,7 +111,7 @@ async fn watch(ctx: &CommandContext, name: &ResourceName) -> Result<CommandOutpu
         async || {
             // Print an error and keep watching, because a service that does not exist yet may be
             // registered later.
-            let text = instances(ctx, name).await;
+            let text = instances::show(ctx, name).await;
             let text =
                 text.unwrap_or_else(|error| ctx.format_result(&json!([]), format!("{error:#}\n")));
             let is_new = previous != text;
@@ -253,56 +263,8 @@ fn format_table(rows: &[Received<ServiceRow>]) -> String {
     table(&lines)
 }
 
-/// Returns the instances of a service whose address starts with `prefix`.
-async fn all(
-    ctx: &CommandContext,
-    name: &ResourceName,
-    prefix: &str,
-) -> Result<Vec<Received<InstanceRow>>> {
-    let path = format!("{PATH}/instances?{}&address={}&", name.query("service"), encoded(prefix));
-    match ctx.rows(&path, usize::MAX).await {
-        Err(error) if error_status(&error) == Some(404) => {
-            seen_namespaces::note(&name.namespace);
-            bail!(name.not_found("service"))
-        }
-        result => Ok(result?.rows),
-    }
-}
-
 fn service(ctx: &CommandContext, text: &str) -> Result<ResourceName> {
     ResourceName::parse_service(text, ctx.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE))
-}
-
-fn address(InstanceRow { ip, port, .. }: &InstanceRow) -> String {
-    if ip.contains(':') && !ip.starts_with('[') {
-        format!("[{ip}]:{port}")
-    } else {
-        format!("{ip}:{port}")
-    }
-}
-
-async fn instances(ctx: &CommandContext, name: &ResourceName) -> Result<String> {
-    let rows = all(ctx, name, "").await?;
-    Ok(ctx.format_rows(&rows, |rows| {
-        let mut lines =
-            vec![row(["ADDRESS", "CLUSTER", "HEALTHY", "ENABLED", "WEIGHT", "METADATA"])];
-        lines.extend(rows.iter().map(|it| {
-            let metadata: Vec<_> = it
-                .metadata
-                .iter()
-                .map(|(key, value)| format!("{key}={}", plain_text(value)))
-                .collect();
-            row([
-                &*address(it),
-                &it.cluster,
-                yes_or_no(it.is_healthy),
-                yes_or_no(it.is_enabled),
-                &plain_text(&it.weight),
-                &metadata.join(" "),
-            ])
-        }));
-        table(&lines)
-    }))
 }
 
 /// Returns the instances at `addresses`, in all Nacos clusters (`clusterName`) of the service.

@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 
+use super::settings::ServiceUpdateFlags;
 use super::{InstanceChange, Registration, ServiceTask};
 use crate::cli::connection_args::ClientFlags;
 use crate::cli::data_args::{ContextPathFlag, GroupFlag, LimitFlag, parameter};
@@ -25,13 +26,32 @@ pub(in crate::cli) enum ServiceCommand {
         limit: LimitFlag,
     },
     /// List the instances of a service
-    #[command(visible_alias = "show", aliases = ["describe", "instances"])]
+    #[command(visible_alias = "show", alias = "describe")]
     Get(ServiceNameArg),
+    /// List the instances of all services, or of one
+    Instances {
+        /// Service, as [[NAMESPACE/]GROUP/]SERVICE [default: all]
+        #[arg(conflicts_with = "rows")]
+        name: Option<String>,
+        /// Same as NAME
+        #[arg(long, value_name = "NAME", conflicts_with_all = ["name", "rows"])]
+        service: Option<String>,
+        #[command(flatten)]
+        limit: LimitFlag,
+    },
     /// List the instances of a service after each change
     Watch(ServiceNameArg),
     /// Create a service without instances
     #[command(visible_alias = "add")]
     Create(ServiceNameArg),
+    /// Set the protection threshold or the health checker of a service
+    #[command(alias = "set")]
+    Update {
+        #[command(flatten)]
+        service: ServiceNameArg,
+        #[command(flatten)]
+        flags: ServiceUpdateFlags,
+    },
     /// Delete a service that has no instances
     #[command(visible_aliases = ["rm", "remove"], alias = "del")]
     Delete(ServiceNameArg),
@@ -55,6 +75,7 @@ pub(in crate::cli) enum ServiceCommand {
         instances: AddressesArg,
     },
     /// Stop routing traffic to instances
+    #[command(alias = "drain")]
     Disable {
         #[command(flatten)]
         service: ServiceNameArg,
@@ -135,6 +156,11 @@ impl ServiceCommand {
             Self::Get(service) => ServiceTask::Get { name: name(service) },
             Self::Watch(service) => ServiceTask::Watch { name: name(service) },
             Self::Create(service) => ServiceTask::Create { name: name(service) },
+            Self::Instances { name, service, limit } => match name.or(service) {
+                Some(name) => ServiceTask::Get { name: group.qualify(&name) },
+                None => ServiceTask::AllInstances { group: group.selected(), limit: limit.rows },
+            },
+            Self::Update { service, flags } => ServiceTask::Update { name: name(service), flags },
             Self::Delete(service) => ServiceTask::Delete { name: name(service) },
             Self::Register(args) => ServiceTask::Register {
                 name: name(args.service),

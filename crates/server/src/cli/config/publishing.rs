@@ -61,6 +61,9 @@ impl PublishTask {
             seen_namespaces::note(&name.namespace);
             return Ok(unchanged(ctx, &name).into());
         };
+        if current.content().is_none() {
+            namespace_check::warn_about_group(ctx, &name).await;
+        }
         let content = change.content.clone();
         ctx.warn_about_content(&name, change.content_type(), &content).await?;
         if !is_dry_run && rollout.is_requested() {
@@ -112,6 +115,8 @@ pub(super) async fn edit_and_publish(
     namespace_check::warn(ctx).await;
     if current.content().is_some() {
         ctx.audit_reveal(name).await?;
+    } else {
+        namespace_check::warn_about_group(ctx, name).await;
     }
     let Some(draft) = edit(ctx, name, &current, is_confirmed).await? else {
         return Ok(unchanged(ctx, name));

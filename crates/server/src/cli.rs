@@ -15,7 +15,7 @@
 //!   invalid values are reported together.
 //! - Shared: [`connection_args`] and [`profile`] configure the [`crate::client`], [`output_args`]
 //!   selects the output format, [`args`] has common arguments, and [`argument_rewrite`]
-//!   rewrites the arguments before parsing.
+//!   rewrites the arguments before parsing. [`suggestions`] corrects the tips in usage errors.
 
 pub(crate) mod access;
 mod agent_card;
@@ -54,6 +54,7 @@ mod seen_namespaces;
 mod serve;
 mod service;
 pub(crate) mod session;
+mod suggestions;
 mod time_arg;
 mod watch_loop;
 
@@ -247,7 +248,9 @@ fn read(
     arguments: impl IntoIterator<Item = OsString>,
     environment: impl Fn(&str) -> Option<String>,
 ) -> Result<Invocation, clap::Error> {
-    let mut matches = command().try_get_matches_from(argument_rewrite::expand(arguments))?;
+    let arguments = argument_rewrite::expand(arguments);
+    let matches = command().try_get_matches_from(&arguments);
+    let mut matches = matches.map_err(|error| suggestions::refine(error, &arguments))?;
     CommandLine::from_arg_matches_mut(&mut matches)
         .and_then(|line| line.command.invocation(&environment))
         .map_err(|error| error.format(&mut command()))

@@ -1,6 +1,8 @@
 //! CLI commands for configurations, gray releases, services and namespaces.
 
 mod gray;
+mod guesses;
+mod health_checks;
 mod notes;
 mod rollback;
 mod spellings;

@@ -17,7 +17,7 @@ use super::audit;
 use super::connection_args::ClientFlags;
 use super::session::Identity;
 use crate::api::native_types::access::{AccessChange, AccessChangeResult};
-use crate::client::response::Received;
+use crate::client::response::{Received, error_status};
 use crate::client::{ApiClient, ConnectOptions};
 use crate::codec::form::encoded;
 use crate::codec::text_encoding::stray_whitespace;
@@ -45,7 +45,7 @@ pub(crate) struct AccessChangeRequest {
     pub(crate) password: Option<Password>,
     /// The message to print on success, such as `created user "ci"`.
     pub(crate) success: String,
-    /// The error if the server reports that there was nothing to remove.
+    /// The error if the server reports that there was nothing to remove, or no user for a token.
     pub(crate) not_found: String,
 }
 
@@ -138,7 +138,16 @@ async fn apply(server: &ApiClient, is_json: bool, change: AccessChangeRequest) -
     {
         *password = source.map(read_password).transpose()?.flatten();
     }
-    let result: Received<AccessChangeResult> = server.post_json(PATH, &body).await?;
+    let result: Received<AccessChangeResult> = match server.post_json(PATH, &body).await {
+        Err(error)
+            if matches!(body, AccessChange::AddToken { .. })
+                && error_status(&error) == Some(409)
+                && error.to_string().contains("not found") =>
+        {
+            bail!(not_found)
+        }
+        result => result?,
+    };
     ensure!(result.done != Some(false), not_found);
     let mut warnings = result.warnings.clone();
     warnings.extend(revocation_notice(&body));

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use hyper::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -20,12 +20,13 @@ use super::args::Nested;
 use super::connection_args::ClientFlags;
 use crate::client::response::{Received, parse_response};
 use crate::client::{ApiClient, ConnectOptions, OutgoingRequest};
+use crate::codec::shell;
 use crate::domain::integrations::delivery::TestDelivery;
 use crate::domain::integrations::endpoint::{EndpointRequest, EndpointSummary};
 use crate::domain::integrations::webhook::{WebhookRequest, WebhookSummary};
 use crate::terminal::exit_code::{CommandOutput, run_command};
 use crate::terminal::output::{
-    escape_control_chars, plain_text, pretty_json, row, table, yes_or_no,
+    escape_control_chars, plain_text, pretty_json, print_error, row, table, yes_or_no,
 };
 use crate::terminal::text_file;
 
@@ -179,12 +180,24 @@ impl IntegrationClient {
                 let WebhookList { webhooks } = self.server.get_json(WEBHOOKS).await?;
                 self.format(&webhooks, &webhook_table(&webhooks))
             }
-            WebhookCommand::Set { webhook: NameArg { name }, endpoint, format, filter, secret } => {
+            WebhookCommand::Set {
+                webhook: NameArg { name },
+                endpoint,
+                url,
+                format,
+                filter,
+                secret,
+            } => {
                 let EventFilterFlags { types, namespace, group, data_id } = filter;
                 let secret = read_secret(secret.secret_file)?;
+                let endpoint = endpoint.unwrap_or_else(|| name.clone());
                 let request =
                     WebhookRequest { endpoint, types, namespace, group, data_id, format, secret };
-                self.describe(&self.put(&format!("{WEBHOOKS}/{name}"), &request).await?, "saved")
+                let saved = match url {
+                    Some(url) => self.save_with_endpoint(&name, url, &request).await?,
+                    None => self.put(&format!("{WEBHOOKS}/{name}"), &request).await?,
+                };
+                self.describe(&saved, "saved")
             }
             WebhookCommand::Test(NameArg { name }) => return self.test(&name).await,
             WebhookCommand::Rotate { webhook, secret } => {
@@ -203,6 +216,36 @@ impl IntegrationClient {
             }
         };
         Ok(text.into())
+    }
+
+    /// Saves a webhook with a new endpoint of the same name. An existing endpoint is never replaced,
+    /// because gates and other webhooks may use it.
+    async fn save_with_endpoint(
+        &self,
+        name: &str,
+        url: String,
+        webhook: &WebhookRequest,
+    ) -> Result<Received<WebhookSummary>> {
+        let EndpointList { endpoints } = self.server.get_json(ENDPOINTS).await?;
+        if let Some(existing) = endpoints.iter().find(|it| it.name == name) {
+            bail!(
+                "endpoint {name} already exists: pass `--endpoint {name}` instead of --url. To change \
+                 its URL, run `quorate endpoint set {name} URL --namespaces {}`",
+                shell::quote(&existing.namespaces)
+            );
+        }
+        let namespaces = webhook.namespace.clone().unwrap_or_else(|| "*".to_owned());
+        let endpoint = EndpointRequest { url, namespaces, ..EndpointRequest::default() };
+        self.put::<Value>(&format!("{ENDPOINTS}/{name}"), &endpoint).await?;
+        let saved = self.put(&format!("{WEBHOOKS}/{name}"), webhook).await;
+        // If the webhook was saved despite the error, the server refuses to delete its endpoint.
+        if saved.is_ok() || self.delete(ENDPOINTS, "endpoint", name).await.is_err() {
+            print_error(&format!(
+                "created endpoint {name} for the namespaces {}",
+                endpoint.namespaces
+            ));
+        }
+        saved
     }
 
     async fn act(

@@ -39,8 +39,11 @@ impl ListRow for RolloutView {
 impl RolloutCommand {
     pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let (action, target) = match self {
-            Self::List(args) => return Ok(list(ctx, args).await?.into()),
+            Self::List(args) | Self::Status { id: None, list: args } => {
+                return Ok(list(ctx, args).await?.into());
+            }
             Self::Show { id, reveal } => return Ok(show(ctx, id, reveal).await?.into()),
+            Self::Status { id: Some(id), .. } => return Ok(show(ctx, id, false).await?.into()),
             Self::Wait { id, timeout } => return wait::wait(ctx, id, timeout).await,
             Self::Approve(target) => (RolloutAction::Approve, target),
             Self::Reject(target) => (RolloutAction::Reject, target),

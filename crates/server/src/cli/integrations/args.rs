@@ -48,8 +48,11 @@ pub(crate) enum WebhookCommand {
         #[command(flatten)]
         webhook: NameArg,
         /// Name of the endpoint that receives the events
-        #[arg(long, value_name = "NAME")]
-        endpoint: String,
+        #[arg(long, value_name = "NAME", required_unless_present = "url")]
+        endpoint: Option<String>,
+        /// URL that receives the events; creates an endpoint with the webhook's name and namespaces
+        #[arg(long, conflicts_with = "endpoint")]
+        url: Option<String>,
         /// Request format; chat formats default to approval requests, pauses and rollbacks
         /// [default: the current format, or standard]
         #[arg(long, value_enum)]

@@ -38,6 +38,7 @@ pub(crate) enum McpCommand {
     /// Publish a version, creating the MCP server if needed
     Publish(McpPublishArgs),
     /// Make a version the one that clients get by default
+    #[command(visible_alias = "promote")]
     SetLatest {
         /// Name of the MCP server
         name: String,

@@ -22,6 +22,14 @@ pub(crate) enum RolloutCommand {
         #[arg(long)]
         reveal: bool,
     },
+    /// Show one rollout, or list all of them
+    Status {
+        /// Rollout ID [default: all]
+        #[arg(conflicts_with_all = ["state", "rows"])]
+        id: Option<u64>,
+        #[command(flatten)]
+        list: RolloutListArgs,
+    },
     /// Follow a rollout until it ends; exit with 1 unless it completes
     Wait {
         /// Rollout ID

@@ -53,7 +53,7 @@ fn header_context(context: &str, header: &str) -> String {
 }
 
 /// The body of `PUT /quorate/v1/endpoints/{name}`.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub(crate) struct EndpointRequest {
     /// A complete URL, or the endpoint's masked URL to keep the stored one.

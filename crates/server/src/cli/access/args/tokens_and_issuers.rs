@@ -8,6 +8,7 @@ use super::{change, get, list};
 use crate::api::native_types::access::AccessChange;
 use crate::cli::access::AccessAction;
 use crate::cli::access::listing::{AccessListing, not_found};
+use crate::codec::shell;
 use crate::settings::duration;
 
 #[derive(Debug, Clone, Subcommand)]
@@ -24,7 +25,7 @@ pub(in crate::cli) enum TokenCommand {
     /// Create an API token for a user and print it once
     #[command(visible_alias = "create")]
     Add {
-        /// User name
+        /// Existing user whose permissions the token has
         user: String,
         /// Limit the token to this role of the user; repeatable [default: all of the user's
         /// permissions]
@@ -43,13 +44,23 @@ pub(in crate::cli) enum TokenCommand {
     },
 }
 
+/// Returns the error for an unknown user, whose name was probably meant as the token's name.
+fn no_token_user(user: &str) -> String {
+    format!(
+        "{}. A token belongs to a user and has no name of its own. To create the user with a token, \
+         run `quorate user add {} --generate`",
+        not_found("user", user),
+        shell::quote(user)
+    )
+}
+
 impl From<TokenCommand> for AccessAction {
     fn from(command: TokenCommand) -> Self {
         match command {
             TokenCommand::List => list(AccessListing::Tokens),
             TokenCommand::Get { id } => get(AccessListing::Tokens, id),
             TokenCommand::Add { user, roles, expires } => {
-                let (roles, error) = (roles.map(FromIterator::from_iter), not_found("user", &user));
+                let (roles, error) = (roles.map(FromIterator::from_iter), no_token_user(&user));
                 let body = AccessChange::AddToken { name: user, roles, seconds: expires.as_secs() };
                 change(body, "created a token".to_owned(), error)
             }

@@ -1,0 +1,81 @@
+//! The tips that follow an unknown command or flag. clap suggests any name that shares enough
+//! letters, such as `rm` for `promote`, so only plausible misspellings are kept.
+
+use std::ffi::OsString;
+
+use clap::error::{ContextKind, ContextValue};
+
+/// The commands and flags that remove, interrupt or override something. A name is never suggested
+/// if one of its hyphen-separated words is listed.
+const DESTRUCTIVE: &str = "abort anyway cancel del delete deregister disable discard drain \
+    emergency finish force freeze give join keep off overwrite pause promote prune recover reject \
+    remove replace restore revert revoke rm rollback rotate skip stop unbind undo unregister yes";
+
+/// Returns the right command for a common wrong guess.
+fn advice(command: &str, unknown: &str) -> Option<&'static str> {
+    Some(match (command, unknown) {
+        ("rollout" | "rollouts", "start" | "create" | "add" | "new" | "begin") => {
+            "to start a rollout, run `quorate config publish NAME FILE --rollout [STRATEGY]`, or \
+             `quorate apply -f DIRECTORY --rollout [STRATEGY]`"
+        }
+        ("instance" | "instances", _) => {
+            "to list instances, run `quorate service instances [NAME]`; to change them, see \
+             `quorate service --help`"
+        }
+        ("agent-card" | "agent-cards", "promote" | "set-latest") => {
+            "to promote a version, run `quorate agent-card publish FILE --overwrite --latest`"
+        }
+        _ => return None,
+    })
+}
+
+/// Replaces the tips in the error that clap returned for `arguments`.
+pub(super) fn refine(mut error: clap::Error, arguments: &[OsString]) -> clap::Error {
+    let command = arguments.get(1).and_then(|word| word.to_str()).unwrap_or_default();
+    for (unknown, suggested) in [
+        (ContextKind::InvalidSubcommand, ContextKind::SuggestedSubcommand),
+        (ContextKind::InvalidArg, ContextKind::SuggestedArg),
+    ] {
+        let Some(unknown) = error.get(unknown).map(ToString::to_string) else { continue };
+        let mut names = match error.remove(suggested) {
+            Some(ContextValue::Strings(names)) => names,
+            name => Vec::from_iter(name.as_ref().map(ToString::to_string)),
+        };
+        let had_flag = suggested == ContextKind::SuggestedArg && !names.is_empty();
+        names.retain(|name| is_misspelling(&unknown, name) && !is_destructive(name));
+        if let Some(tip) = advice(command, &unknown) {
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        } else if !names.is_empty() {
+            error.insert(suggested, ContextValue::Strings(names));
+        } else if had_flag {
+            // The usage line includes the suggested flag.
+            error.remove(ContextKind::Usage);
+        }
+    }
+    error
+}
+
+fn is_destructive(name: &str) -> bool {
+    name.split('-').any(|word| DESTRUCTIVE.split(' ').any(|listed| listed == word))
+}
+
+/// Returns whether `typed` abbreviates `name`, or differs by one letter or two swapped letters.
+fn is_misspelling(typed: &str, name: &str) -> bool {
+    let (typed, name) =
+        (typed.trim_matches('-').to_lowercase().replace('_', "-"), name.trim_matches('-'));
+    if (typed.len() >= 3 && name.starts_with(&typed)) || name.split('-').any(|word| word == typed) {
+        return true;
+    }
+    let common = typed.bytes().zip(name.bytes()).take_while(|(a, b)| a == b).count();
+    // Short words with different first letters are unrelated, such as `set` and `get`.
+    if common == 0 && name.len() < 6 {
+        return false;
+    }
+    let [typed, name] = [typed.as_str(), name].map(|word| word.as_bytes().split_at(common).1);
+    match (typed, name) {
+        ([a, b, typed @ ..], [c, d, name @ ..]) if (a, b, typed) == (d, c, name) => true,
+        _ => [(1, 1), (1, 0), (0, 1)].iter().any(|&(from_typed, from_name)| {
+            typed.iter().skip(from_typed).eq(name.iter().skip(from_name))
+        }),
+    }
+}

@@ -203,12 +203,17 @@ test("an HTTP health check is configured per cluster, and its failure is explain
   const form = dialog(page, "Edit cluster east");
   await field(form, "Health check").selectOption("HTTP");
   await field(form, "Check path").fill("/ready");
-  await field(form, "Request headers").fill("Referer:http://a");
+  await field(form, "Request headers").fill("Referer");
   assert.ok(await button(form, "Save").isDisabled());
   await field(form, "Request headers").fill("X-Check:yes");
+  await field(form, "Expected status").fill("204");
+  await field(form, "Timeout (ms)").fill("2");
+  assert.ok(await button(form, "Save").isDisabled());
+  await field(form, "Timeout (ms)").fill("900");
   await field(form, "Use each instance's port").uncheck();
   await field(form, "Check port").fill(String(port));
   await submit(form, "Save");
+  await row(page, "east").getByText("Status 204 within 900 ms").waitFor();
   const { clusterMap, metadata, protectThreshold } = await settings("checked");
   assert.deepEqual([metadata, protectThreshold, clusterMap.east.metadata], [{ team: "ops" }, 0.1, { rack: "7" }]);
   assert.deepEqual([clusterMap.east.healthChecker.headers, clusterMap.west.healthChecker.type], ["X-Check:yes", "TCP"]);
@@ -223,7 +228,24 @@ test("an HTTP health check is configured per cluster, and its failure is explain
   await page.getByRole("link", { name: "Instances" }).click();
   await row(page, "east").getByText("Set manually").waitFor();
   await selectAction(page, `127.0.0.1:${server.ports[0]}`, "Mark healthy");
-  await row(page, "east").getByText("Healthy", { exact: true }).waitFor();
+  await row(page, "east").getByText("Not checked", { exact: true }).waitFor();
+  await close();
+});
+
+test("protection marks the unhealthy instances that it serves, until it is turned off", async () => {
+  await register("shielded", { ip: DEAD_IP, healthy: false });
+  await server.request("PUT", SERVICE, { ...key("shielded"), protectThreshold: 0 });
+  const { page, close } = await world.enter(servicePath("shielded"));
+  await page.getByText("Still served").waitFor();
+  await page.getByText("set the threshold to -1").waitFor();
+  await button(page, "Edit service").click();
+  const form = dialog(page, "Edit service shielded");
+  await field(form, "Protection threshold").fill("-1");
+  await submit(form, "Save");
+  await page.getByText("Still served").waitFor({ state: "detached" });
+  assert.equal((await clientList("shielded"))[0].healthy, false);
+  await page.getByRole("link", { name: "Settings" }).click();
+  await page.getByText("Off", { exact: true }).waitFor();
   await close();
 });
 

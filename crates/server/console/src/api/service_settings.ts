@@ -7,6 +7,7 @@ import type { InstanceAddress, ServiceKey } from "./services.ts";
 const SERVICE = "/v3/console/ns/service";
 const ADMIN = "/nacos/v3/admin/ns";
 
+export const DEFAULT_CHECK_TIMEOUT_MS = 500;
 export const CHECK_TYPES = ["TCP", "HTTP", "MYSQL", "NONE"] as const;
 export type CheckType = (typeof CHECK_TYPES)[number];
 
@@ -16,6 +17,11 @@ export interface HealthChecker {
   path?: string;
   /** HTTP headers in the form `name:value|name:value`. */
   headers?: string;
+  expectedResponseCode?: number;
+  /** The MySQL user that the check logs in as. */
+  user?: string;
+  /** Absent or `null` for the default. */
+  timeoutMs?: number | null;
 }
 
 export interface ClusterSettings {
@@ -89,12 +95,15 @@ export async function updateCluster(key: ServiceKey, cluster: ClusterSettings, p
   const { clusterName } = cluster;
   // The server omits a cluster whose last instance was just removed.
   const latest = (await getServiceSettings(key)).clusterMap[clusterName] ?? cluster;
+  // The server rejects the fields of another type.
+  const { type, timeoutMs } = latest.healthChecker;
+  const kept = (patch.checker.type ?? type) === type ? latest.healthChecker : { timeoutMs };
   const params = {
     ...keyParams(key),
     clusterName,
     checkPort: patch.checkPort ?? latest.healthyCheckPort,
     useInstancePort4Check: patch.usesInstancePort ?? latest.useInstancePortForCheck,
-    healthChecker: JSON.stringify({ ...latest.healthChecker, ...patch.checker }),
+    healthChecker: JSON.stringify({ ...kept, ...patch.checker }),
     metadata: JSON.stringify(applyPatch(latest.metadata, patch.metadata)),
   };
   await requestData("PUT", `${SERVICE}/cluster`, { params });

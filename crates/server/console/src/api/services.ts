@@ -101,6 +101,10 @@ export interface Instance extends InstanceAddress {
   isEphemeral: boolean;
   metadata: Record<string, string>;
   unhealthy: UnhealthyCause | null;
+  /** False if only operators set the health. Older nodes omit this field and `isProtected`. */
+  isChecked?: boolean;
+  /** Whether the instance is unhealthy but receives traffic because of the protection threshold. */
+  isProtected?: boolean;
 }
 
 export interface InstanceList extends Page<Instance> {

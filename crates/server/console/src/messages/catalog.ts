@@ -16,6 +16,7 @@ import { POLICIES } from "./policies.ts";
 import { PROTECTION } from "./protection.ts";
 import { PUBLISHING } from "./publishing.ts";
 import { ROLLOUTS } from "./rollouts.ts";
+import { SERVICE_HEALTH } from "./service_health.ts";
 import { SERVICES } from "./services.ts";
 
 const MESSAGES = {
@@ -35,6 +36,7 @@ const MESSAGES = {
   ...PROTECTION,
   ...PUBLISHING,
   ...ROLLOUTS,
+  ...SERVICE_HEALTH,
   ...SERVICES,
 } as const satisfies Record<string, readonly [en: string, zh: string]>;
 

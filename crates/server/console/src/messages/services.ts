@@ -60,10 +60,10 @@ export const SERVICES = {
   serviceSettings: ["Settings", "设置"],
   protectionThreshold: ["Protection threshold", "保护阈值"],
   protectionThresholdHint: [
-    "From 0 to 1. When the healthy fraction is at or below this value, clients also receive unhealthy instances. At 0, this happens only when none is healthy.",
-    "取值 0 到 1。健康实例比例小于或等于该值时，客户端也会收到不健康的实例。为 0 时，仅在没有健康实例时触发。",
+    "From 0 to 1. When the healthy fraction is at or below this value, clients also receive unhealthy instances. At 0, this happens only when none is healthy. -1 turns protection off.",
+    "取值 0 到 1。健康实例比例小于或等于该值时，客户端也会收到不健康的实例。为 0 时，仅在没有健康实例时触发。设为 -1 可关闭保护。",
   ],
-  invalidThreshold: ["Enter a number from 0 to 1.", "请输入 0 到 1 之间的数字。"],
+  invalidThreshold: ["Enter a number from 0 to 1, or -1.", "请输入 0 到 1 之间的数字，或 -1。"],
   serviceSelector: ["Selector", "服务路由"],
   notSet: ["None", "无"],
 
@@ -87,12 +87,12 @@ export const SERVICES = {
   instancePort: ["Instance port", "实例端口"],
   invalidCheckPort: ["Enter a port from 1 to 65535.", "请输入 1 到 65535 之间的端口。"],
   checkPath: ["Check path", "检查路径"],
-  checkPathHint: ["The instance is healthy if a GET request returns 200.", "GET 请求返回 200 即为健康。"],
+  checkPathHint: ["A GET request must return the expected status.", "GET 请求返回预期状态码即为健康。"],
   checkHeaders: ["Request headers", "检查请求头"],
   checkHeadersHint: ["Optional. Format: name:value|name:value", "可选。格式：name:value|name:value"],
   invalidCheckHeaders: [
-    "Use name:value, with | between headers. A value cannot contain a colon.",
-    "请使用 name:value 格式，多个请求头用 | 分隔。值中不能包含冒号。",
+    "Use name:value, with | between headers.",
+    "请使用 name:value 格式，多个请求头用 | 分隔。",
   ],
 
   instances: ["Instances", "实例"],
@@ -152,8 +152,8 @@ export const SERVICES = {
   unhealthy_timeout: ["Health check timed out", "健康检查超时"],
   unhealthy_dns_failed: ["DNS lookup failed", "域名解析失败"],
   unhealthy_http_status: ["Health check returned HTTP {status}", "健康检查返回 HTTP {status}"],
-  unhealthy_no_response: ["No valid HTTP response", "没有有效的 HTTP 响应"],
-  unhealthy_mysql_failed: ["MySQL handshake failed", "MySQL 握手失败"],
+  unhealthy_no_response: ["No valid response within the timeout", "超时时间内没有有效响应"],
+  unhealthy_mysql_failed: ["MySQL error or read-only server", "MySQL 返回错误或处于只读状态"],
   unhealthy_check_not_allowed: [
     "Not checked: probe_networks does not allow this address",
     "未检查：probe_networks 不允许该地址",

@@ -20,7 +20,7 @@ import { listHref, navigate, queryParam } from "../../router.ts";
 import { Instances } from "./instances.tsx";
 import { DeleteServiceDialog, EditServiceDialog } from "./service_dialogs.tsx";
 import { Settings } from "./settings.tsx";
-import { STATUS_TONES } from "./status.tsx";
+import { ProtectionAlert, STATUS_TONES } from "./status.tsx";
 import { Subscribers } from "./subscribers.tsx";
 
 const TABS = ["instances", "subscribers", "settings"] as const;
@@ -99,7 +99,7 @@ export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Ele
       tabs={<Tabs tabs={tabs} current={tab} keep={{ group, name }} />}
     >
       {service?.status === "down" && <Alert tone="bad">{t("serviceDownDetail")}</Alert>}
-      {service?.isProtected && <Alert tone="warn">{t("protectionActiveDetail")}</Alert>}
+      {instances.data && <ProtectionAlert list={instances.data} />}
       {service?.mayWrite === false && <Alert tone="neutral">{t("serviceReadOnly")}</Alert>}
       {tab === "instances" && <Instances serviceKey={serviceKey} query={instances} />}
       {tab === "subscribers" && <Subscribers serviceKey={serviceKey} />}

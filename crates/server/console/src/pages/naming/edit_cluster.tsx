@@ -4,7 +4,13 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { missingPermissionMessage } from "../../api/forbidden.ts";
-import { CHECK_TYPES, type CheckType, type ClusterSettings, updateCluster } from "../../api/service_settings.ts";
+import {
+  CHECK_TYPES,
+  type CheckType,
+  type ClusterSettings,
+  DEFAULT_CHECK_TIMEOUT_MS,
+  updateCluster,
+} from "../../api/service_settings.ts";
 import type { ServiceKey } from "../../api/services.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Checkbox } from "../../components/checkbox.tsx";
@@ -18,8 +24,11 @@ import { me } from "../../permissions.ts";
 import { serviceFacts } from "./service_dialogs.tsx";
 
 const MAX_PORT = 65_535;
-/** The health checker skips any header that does not have exactly one colon. */
-const HEADER = /^[\w!#$%&'*+.^`~-]+:[^:]*$/;
+const TIMEOUT_MS = { min: 50, max: 30_000 };
+const HEADER = /^\s*[\w!#$%&'*+.^`~-]+\s*:/;
+
+const isInRange = (text: string, min: number, max: number): boolean =>
+  /^\d+$/.test(text) && Number(text) >= min && Number(text) <= max;
 
 const toCheckType = (value: string): CheckType => CHECK_TYPES.find((it) => it === value) ?? "NONE";
 
@@ -42,23 +51,33 @@ export function EditClusterDialog({
   const [type, setType] = useState(original.type);
   const [path, setPath] = useState(original.path ?? "");
   const [headers, setHeaders] = useState(original.headers ?? "");
+  const [status, setStatus] = useState(String(original.expectedResponseCode ?? 200));
+  const [timeoutMs, setTimeoutMs] = useState(String(original.timeoutMs ?? ""));
   const [usesInstancePort, setUsesInstancePort] = useState(cluster.useInstancePortForCheck);
   const [port, setPort] = useState(String(cluster.healthyCheckPort));
   const [metadata, setMetadata] = useState(() => toRows(cluster.metadata));
 
   const isHttp = type === "HTTP";
-  const hasPort = hasHealthCheck && type !== "NONE" && !usesInstancePort;
-  const isPortValid = !hasPort || (/^\d+$/.test(port) && Number(port) >= 1 && Number(port) <= MAX_PORT);
+  const isChecked = hasHealthCheck && type !== "NONE";
+  const hasPort = isChecked && !usesInstancePort;
+  const isPortValid = !hasPort || isInRange(port, 1, MAX_PORT);
+  const isStatusValid = !isHttp || isInRange(status, 200, 599);
+  const isTimeoutValid = !isChecked || timeoutMs === "" || isInRange(timeoutMs, TIMEOUT_MS.min, TIMEOUT_MS.max);
+  const isTimeoutEdited = isChecked && timeoutMs !== String(original.timeoutMs ?? "");
   const areHeadersEdited = isHttp && headers !== (original.headers ?? "");
   const areHeadersValid = !areHeadersEdited || headers === "" || headers.split("|").every((it) => HEADER.test(it));
-  // The server requires the administer permission to store an HTTP check, even an unchanged one.
-  const isDenied = isHttp && me.value?.permissions?.[serviceKey.namespace]?.isAdministered === false;
+  // The server requires the administer permission to store an HTTP check or a MySQL login, even an unchanged one.
+  const needsAdmin = isHttp || (type === "MYSQL" && Boolean(original.user));
+  const isValid = isPortValid && isStatusValid && isTimeoutValid && areHeadersValid;
+  const isDenied = needsAdmin && me.value?.permissions?.[serviceKey.namespace]?.isAdministered === false;
   const save = async () => {
     await updateCluster(serviceKey, cluster, {
       checker: {
         ...(type !== original.type && { type }),
         ...(isHttp && path !== (original.path ?? "") && { path: path.trim() }),
         ...(areHeadersEdited && { headers }),
+        ...(isHttp && Number(status) !== original.expectedResponseCode && { expectedResponseCode: Number(status) }),
+        ...(isTimeoutEdited && { timeoutMs: timeoutMs === "" ? null : Number(timeoutMs) }),
       },
       checkPort: hasPort && Number(port) !== cluster.healthyCheckPort ? Number(port) : undefined,
       usesInstancePort: usesInstancePort === cluster.useInstancePortForCheck ? undefined : usesInstancePort,
@@ -72,7 +91,7 @@ export function EditClusterDialog({
       title={t("editClusterTitle", { name })}
       action={t("save")}
       facts={serviceFacts(serviceKey)}
-      isReady={isPortValid && areHeadersValid && !isDenied && findInvalidRow(metadata) < 0}
+      isReady={isValid && !isDenied && findInvalidRow(metadata) < 0}
       onDone={save}
       onClose={onClose}
     >
@@ -96,6 +115,12 @@ export function EditClusterDialog({
             hint={t("checkPathHint")}
           />
           <Field
+            label={t("checkStatus")}
+            value={status}
+            onInput={setStatus}
+            error={isStatusValid ? undefined : t("invalidCheckStatus")}
+          />
+          <Field
             label={t("checkHeaders")}
             value={headers}
             onInput={setHeaders}
@@ -104,7 +129,17 @@ export function EditClusterDialog({
           />
         </>
       )}
-      {hasHealthCheck && type !== "NONE" && (
+      {isChecked && (
+        <Field
+          label={t("checkTimeout")}
+          value={timeoutMs}
+          onInput={setTimeoutMs}
+          placeholder={String(DEFAULT_CHECK_TIMEOUT_MS)}
+          hint={t("checkTimeoutHint")}
+          error={isTimeoutValid ? undefined : t("invalidCheckTimeout", TIMEOUT_MS)}
+        />
+      )}
+      {isChecked && (
         <Checkbox label={t("checkInstancePort")} isChecked={usesInstancePort} onChange={setUsesInstancePort} />
       )}
       {hasPort && (

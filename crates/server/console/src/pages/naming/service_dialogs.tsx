@@ -25,7 +25,8 @@ export const serviceFacts = ({ namespace, group, name }: ServiceKey): Fact[] => 
   { label: t("service"), value: name, isCode: true },
 ];
 
-const isValidThreshold = (text: string): boolean => text.trim() !== "" && Number(text) >= 0 && Number(text) <= 1;
+const isValidThreshold = (text: string): boolean =>
+  text.trim() !== "" && Number.isFinite(Number(text)) && Number(text) <= 1;
 
 function ThresholdField({ value, onInput }: { value: string; onInput: (value: string) => void }): JSX.Element {
   return (

@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import type { ClusterSettings, ServiceSettings } from "../../api/service_settings.ts";
+import { type ClusterSettings, DEFAULT_CHECK_TIMEOUT_MS, type ServiceSettings } from "../../api/service_settings.ts";
 import type { ServiceKey } from "../../api/services.ts";
 import { Facts } from "../../components/facts.tsx";
 import { KeyValueTags } from "../../components/key_value_editor.tsx";
@@ -26,12 +26,17 @@ function checkPort({ healthChecker, useInstancePortForCheck, healthyCheckPort }:
   return useInstancePortForCheck ? t("instancePort") : String(healthyCheckPort);
 }
 
+function checkCondition({ healthChecker: { expectedResponseCode: status, timeoutMs } }: ClusterSettings): string {
+  const ms = timeoutMs ?? DEFAULT_CHECK_TIMEOUT_MS;
+  return status === undefined ? t("checkWithin", { ms }) : t("checkStatusWithin", { status, ms });
+}
+
 export function Settings({ serviceKey, settings, mayWrite, onChange }: SettingsProps): JSX.Element {
   const { protectThreshold, metadata, selector, ephemeral } = settings;
   const [editing, setEditing] = useState<ClusterSettings | undefined>(undefined);
   const clusters = Object.values(settings.clusterMap);
   const facts = [
-    { label: t("protectionThreshold"), value: protectThreshold },
+    { label: t("protectionThreshold"), value: protectThreshold < 0 ? t("protectionOff") : protectThreshold },
     {
       label: t("metadata"),
       value: Object.keys(metadata).length > 0 ? <KeyValueTags entries={metadata} /> : t("notSet"),
@@ -47,6 +52,7 @@ export function Settings({ serviceKey, settings, mayWrite, onChange }: SettingsP
         <td data-label={t("healthCheck")}>
           {ephemeral ? t("checkByClient") : t(`checkType_${healthChecker.type}`)}{" "}
           {!ephemeral && <span class="mono">{healthChecker.path}</span>}
+          {!ephemeral && healthChecker.type !== "NONE" && <small class="cell-note">{checkCondition(cluster)}</small>}
         </td>
         {!ephemeral && <td data-label={t("checkPort")}>{checkPort(cluster)}</td>}
         <td class="grow">

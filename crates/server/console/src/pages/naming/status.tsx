@@ -4,11 +4,13 @@ import type { JSX } from "preact";
 
 import {
   type Instance,
+  type InstanceList,
   SERVICE_STATUSES,
   type ServiceRow,
   UNHEALTHY_REASONS,
   type UnhealthyCause,
 } from "../../api/services.ts";
+import { Alert } from "../../components/alert.tsx";
 import { Badge, Status } from "../../components/badge.tsx";
 import { formatDateTime, t } from "../../i18n.ts";
 
@@ -23,13 +25,24 @@ export function ServiceStatusLabel({ service: { status } }: { service: ServiceRo
 /** Explains why instances of a service are not available. Empty for a healthy service. */
 export function describeProblems({ instances, healthy, disabled, isProtected, status }: ServiceRow): string {
   const problems = [
-    isProtected && t("protectionActive"),
+    isProtected && healthy < instances && t("protectionActive"),
     healthy < instances && t("unhealthyCount", { n: instances - healthy }),
     disabled > 0 && t("offlineCount", { n: disabled }),
     // The server does not count instances with weight 0, so they are named only if no other cause exists.
     (status === "down" || status === "degraded") && healthy === instances && disabled === 0 && t("zeroWeight"),
   ];
   return problems.filter((it) => it !== false).join(" · ");
+}
+
+/** Warns while the protection threshold sends traffic to unhealthy instances of the service or of one cluster. */
+export function ProtectionAlert({ list: { service, items } }: { list: InstanceList }): JSX.Element | null {
+  const isServiceWide = service !== undefined && service.isProtected && service.healthy < service.instances;
+  if (!isServiceWide && !items.some((it) => it.isProtected)) return null;
+  return (
+    <Alert tone="warn">
+      {t(isServiceWide ? "protectionActiveDetail" : "protectionActiveInCluster")} {t("protectionTurnOff")}
+    </Alert>
+  );
 }
 
 function Cause({ cause: { reason, httpStatus, time } }: { cause: UnhealthyCause }): JSX.Element {
@@ -43,13 +56,18 @@ function Cause({ cause: { reason, httpStatus, time } }: { cause: UnhealthyCause 
 }
 
 export function InstanceStatus({ instance }: { instance: Instance }): JSX.Element {
-  const { isHealthy, isEnabled, weight, unhealthy } = instance;
+  const { isHealthy, isEnabled, weight, unhealthy, isChecked, isProtected } = instance;
   // Green is reserved for instances that receive traffic.
   const healthyTone = isEnabled && weight > 0 ? "good" : "neutral";
   return (
     <>
       <span class="inline">
-        <Status tone={isHealthy ? healthyTone : "bad"}>{t(isHealthy ? "healthy" : "unhealthy")}</Status>
+        {isHealthy && isChecked === false ? (
+          <Status>{t("instanceNotChecked")}</Status>
+        ) : (
+          <Status tone={isHealthy ? healthyTone : "bad"}>{t(isHealthy ? "healthy" : "unhealthy")}</Status>
+        )}
+        {isProtected && <Badge tone="warn">{t("instanceProtected")}</Badge>}
         {!isEnabled && <Badge tone="warn">{t("instanceOffline")}</Badge>}
         {isEnabled && weight === 0 && <Badge tone="warn">{t("instanceNoTraffic")}</Badge>}
       </span>

@@ -189,15 +189,18 @@ impl ApiClient {
 
     /// Returns a client for another node, with the same TLS settings and token or secret.
     ///
-    /// Returns `None` if the nodes are behind a reverse proxy, or if the credential is a saved login
-    /// for other addresses.
+    /// Returns `None` if the nodes are behind a reverse proxy, or if the credential is not valid at
+    /// `address`: a saved login for other addresses, or the operator key.
     pub(crate) fn for_node(&self, address: &str) -> Option<Self> {
         let scheme = if self.endpoints.is_tls() { "https" } else { "http" };
         let endpoints = ServerEndpoints::parse(&format!("{scheme}://{address}")).ok()?;
         let credentials = self.credentials.lock().clone();
         let is_named = endpoints.urls().iter().all(|url| self.endpoints.urls().contains(url));
-        let is_bound =
-            matches!(credentials, Some(ClientCredentials::SavedLogin { .. })) && !is_named;
+        let is_bound = match credentials {
+            Some(ClientCredentials::SavedLogin { .. }) => !is_named,
+            Some(ClientCredentials::Token(_) | ClientCredentials::Secret(_)) => false,
+            None => self.key.lock().is_some(),
+        };
         (!is_bound && !self.is_mounted()).then(|| Self {
             credentials: Mutex::new(credentials),
             ..Self::with_client(endpoints, self.client.clone())

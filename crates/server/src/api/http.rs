@@ -27,7 +27,7 @@ mod forwarded;
 mod health;
 pub(crate) mod mcp_registry;
 pub(crate) mod nacos;
-mod native;
+pub(crate) mod native;
 mod parse_errors;
 mod request_sender;
 mod response;

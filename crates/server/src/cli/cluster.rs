@@ -131,9 +131,15 @@ async fn leader_status(
     server: &ApiClient,
     contacted: &ClusterStatus,
 ) -> Option<Received<ClusterStatus>> {
-    if contacted.leader == Some(contacted.node_id) {
+    if contacted.leader? == contacted.node_id {
         return None;
     }
+    let relayed: Received<ClusterStatus> =
+        server.get_json("/quorate/v1/cluster?leader=true").await.ok()?;
+    if relayed.leader == Some(relayed.node_id) {
+        return Some(relayed);
+    }
+    // Nodes of earlier releases do not relay the status.
     let leader = server.for_node(contacted.leader_http.as_deref()?)?;
     status(&leader).await.ok().filter(|status| status.cluster_id == contacted.cluster_id)
 }

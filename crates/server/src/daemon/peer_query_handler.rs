@@ -12,6 +12,7 @@ use quorate_raft::node::Node;
 use quorate_raft::peer::query::{PeerQueryHandler, QueryFuture};
 
 use crate::api::grpc::Server;
+use crate::api::http::native::cluster::describe;
 use crate::domain::access::audit;
 use crate::domain::cluster_health;
 use crate::domain::config::{listener_clients, listeners};
@@ -106,6 +107,7 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
             &unhealthy_cause::local_causes(&server.app().naming, &service, &instances),
         ),
         PeerQuery::Progress => serde_json::to_vec(&cluster_health::local_progress(node)),
+        PeerQuery::LeaderStatus => serde_json::to_vec(&node.is_leader().then(|| describe(node))),
         PeerQuery::ClientMetrics { ip, key } => {
             serde_json::to_vec(&server.client_metrics(&ip, key.as_deref()).await)
         }

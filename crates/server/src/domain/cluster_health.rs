@@ -11,8 +11,8 @@ use tokio::time::Instant;
 
 use super::peer_query::{PeerQuery, query_all};
 
-/// Timeout for peers to report their progress.
-const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for peers to report their progress, status or alarms.
+pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state of the quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

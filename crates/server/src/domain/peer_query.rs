@@ -73,6 +73,8 @@ pub(crate) enum PeerQuery {
     /// Returns the node's commit and applied indexes, as
     /// [`crate::domain::cluster_health::NodeProgress`].
     Progress,
+    /// Returns the leader's response to `GET /quorate/v1/cluster`, or null.
+    LeaderStatus,
     /// Returns the leader's [`crate::domain::rollout::status::LiveGates`] of a rollout, or null.
     RolloutGates(u64),
     /// Tells the node that an empty service was deleted.

@@ -13,7 +13,7 @@ pub(super) mod access;
 pub(super) mod agent_endpoints;
 pub(super) mod audit;
 pub(super) mod changes;
-pub(super) mod cluster;
+pub(crate) mod cluster;
 mod emergency;
 pub(super) mod integrations;
 pub(super) mod locks;

@@ -9,6 +9,7 @@ mod encryption;
 mod scheduled_backups;
 mod upgrade;
 
+use std::convert::identity;
 use std::net::IpAddr;
 
 use bytes::Bytes;
@@ -18,6 +19,7 @@ use hyper::header::{AUTHORIZATION, HeaderMap};
 use hyper::http::request::Parts;
 use quorate_raft::admin::hash_check::{HashComparison, MemberHash};
 use quorate_raft::membership::{MembershipChange, MembershipError, RELEASE};
+use quorate_raft::node::Node;
 use quorate_raft::node::status::{MemberStatus, Status};
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
@@ -38,6 +40,8 @@ use crate::api::state::App;
 use crate::auth::request_signing;
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::hex_and_address::hex;
+use crate::domain::cluster_health::PEER_TIMEOUT;
+use crate::domain::peer_query::{PeerQuery, query_all};
 
 /// The cluster administration routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,7 +84,7 @@ const LOCAL_OR_SECRET_REQUIRED: &str =
     "cluster administration requires a request from the node's own host, or the cluster secret";
 
 /// Handles a cluster administration request.
-pub(crate) async fn handle<B>(
+pub(in crate::api::http) async fn handle<B>(
     app: App,
     client: Client,
     route: ClusterRoute,
@@ -111,7 +115,7 @@ where
         is_allowed || signature.is_some_and(|given| app.auth.verify_signature(&signed, given));
     if !is_allowed {
         return if is_open {
-            json(StatusCode::OK, &PLAIN_JSON, &describe(&app).redacted())
+            report_status(&app.node, &parts, ClusterStatus::redacted).await
         } else {
             forbidden(LOCAL_OR_SECRET_REQUIRED, path)
         };
@@ -125,7 +129,7 @@ where
 async fn run(app: &App, route: ClusterRoute, parts: &Parts, bytes: &[u8]) -> Response {
     let (path, query) = (parts.uri.path(), parts.uri.query().unwrap_or_default());
     match route {
-        ClusterRoute::Status => json(StatusCode::OK, &PLAIN_JSON, &describe(app)),
+        ClusterRoute::Status => report_status(&app.node, parts, identity).await,
         ClusterRoute::Change => match parse_measured::<MembersChange>(bytes) {
             Ok(change) => change_membership(app, change).await,
             Err(error) => error_page(StatusCode::BAD_REQUEST, &error.to_string(), path),
@@ -226,8 +230,30 @@ impl ClusterStatus {
     }
 }
 
-fn describe(app: &App) -> ClusterStatus {
-    let (status, upgrade) = (app.node.status(), app.node.upgrade_status());
+/// Responds with this node's status or, for `leader=true`, with the leader's if the leader responds.
+async fn report_status(
+    node: &Node,
+    parts: &Parts,
+    redact: fn(ClusterStatus) -> ClusterStatus,
+) -> Response {
+    let (path, query) = (parts.uri.path(), parts.uri.query().unwrap_or_default());
+    let prefers_leader = match backup::boolean_param(query, "leader", path) {
+        Ok(given) => given.unwrap_or(false),
+        Err(rejection) => return *rejection,
+    };
+    let leaders: Vec<Option<ClusterStatus>> = if prefers_leader {
+        query_all(node, PeerQuery::LeaderStatus, Some(Instant::now() + PEER_TIMEOUT)).await
+    } else {
+        Vec::new()
+    };
+    // A former leader may not have noticed the election yet.
+    let leader = leaders.into_iter().flatten().max_by_key(|status| status.term);
+    json(StatusCode::OK, &PLAIN_JSON, &redact(leader.unwrap_or_else(|| describe(node))))
+}
+
+/// Returns this node's Raft state and its view of the members.
+pub(crate) fn describe(node: &Node) -> ClusterStatus {
+    let (status, upgrade) = (node.status(), node.upgrade_status());
     let leader = status.members.iter().find(|it| Some(it.id) == status.leader);
     let member = |it: &MemberStatus| MemberBody {
         id: HexId(it.id),

@@ -13,6 +13,7 @@ import { MCP } from "./mcp.ts";
 import { OPERATIONS } from "./operations.ts";
 import { OVERVIEW } from "./overview.ts";
 import { POLICIES } from "./policies.ts";
+import { PROBLEMS } from "./problems.ts";
 import { PROTECTION } from "./protection.ts";
 import { PUBLISHING } from "./publishing.ts";
 import { ROLLOUTS } from "./rollouts.ts";
@@ -33,6 +34,7 @@ const MESSAGES = {
   ...OPERATIONS,
   ...OVERVIEW,
   ...POLICIES,
+  ...PROBLEMS,
   ...PROTECTION,
   ...PUBLISHING,
   ...ROLLOUTS,

@@ -9,6 +9,9 @@ import { currentProblem } from "../../components/status_banner.tsx";
 import { formatList, t } from "../../i18n.ts";
 import { clusterStatus, isNodeUnreachable } from "../../status.ts";
 
+/** Alarms that say nothing about the health of the nodes. */
+const TASK_ALARMS = new Set(["rollout_stalled", "webhook_failing", "backup_overdue", "restore_unfinished"]);
+
 /** Shows how many nodes are reachable and how many more can fail. */
 export function HealthStats(): JSX.Element {
   const status = isNodeUnreachable.value ? undefined : clusterStatus.value;
@@ -22,7 +25,7 @@ export function HealthStats(): JSX.Element {
     );
   }
   const { voters, reachableVoters, faultTolerance, hasQuorum, alarms } = status;
-  const isDegraded = reachableVoters < voters || alarms.length > 0;
+  const isDegraded = reachableVoters < voters || alarms.some(({ code }) => !TASK_ALARMS.has(code));
   const toleranceNote = !hasQuorum
     ? "toleranceLost"
     : voters === 1
@@ -46,7 +49,7 @@ export function HealthStats(): JSX.Element {
   );
 }
 
-const ALARM_CODES = [
+export const ALARM_CODES = [
   "quorum_lost",
   "member_unreachable",
   "no_leader",

@@ -15,6 +15,7 @@ import { href } from "../../router.ts";
 import { HealthStats } from "../cluster/health.tsx";
 import { ConnectCard } from "./connect.tsx";
 import { ActiveGrayReleases, NamespaceSummary, OpenRollouts, RecentChanges, UnhealthyServices } from "./lists.tsx";
+import { Problems } from "./problems.tsx";
 import { Traffic } from "./traffic.tsx";
 
 /** Counting scans all configs and services. */
@@ -64,6 +65,7 @@ function Resources(): JSX.Element {
           />
         )}
       </div>
+      <Problems />
       {isEmpty && <ConnectCard title={t("connectFirstTitle")} />}
       {can("r", { area: "metrics" }) && <Traffic />}
       <LoadState query={counts}>
@@ -111,6 +113,7 @@ export function OverviewPage(): JSX.Element {
           <div class="stats">
             <HealthStats />
           </div>
+          <Problems />
           {can("r", { area: "metrics" }) && <Traffic />}
         </>
       )}

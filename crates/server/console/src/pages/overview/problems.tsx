@@ -1,0 +1,108 @@
+// The overview's list of problems, which `quorate doctor` also prints.
+
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { getProblems, type Problem, type ProblemReport } from "../../api/problems.ts";
+import { Badge } from "../../components/badge.tsx";
+import { LoadState } from "../../components/load_state.tsx";
+import { Card } from "../../components/page.tsx";
+import { RelativeTime } from "../../components/time.tsx";
+import { usePolling, useQuery } from "../../hooks/query.ts";
+import { formatList, t } from "../../i18n.ts";
+import { isNodeUnreachable } from "../../status.ts";
+import { problemText } from "./problem_text.tsx";
+
+const POLL_INTERVAL_MS = 10_000;
+const COLLAPSED_ROWS = 10;
+
+function ProblemRow({ problem }: { problem: Problem }): JSX.Element {
+  const { title, cause, nextStep, to } = problemText(problem);
+  return (
+    <li>
+      <Badge tone={problem.severity === "critical" ? "bad" : "warn"}>{t(`severity_${problem.severity}`)}</Badge>
+      <div>
+        {to === undefined ? (
+          <strong>{title}</strong>
+        ) : (
+          <a class="link" href={to}>
+            {title}
+          </a>
+        )}
+        {problem.time !== null && (
+          <span class="muted">
+            {" · "}
+            <RelativeTime ms={problem.time} />
+          </span>
+        )}
+        <p>{cause}</p>
+        <p class="muted">{t("problemNextStep", { text: nextStep })}</p>
+      </div>
+    </li>
+  );
+}
+
+/** States what was not checked. Reports that there are no problems only if the result is complete and current. */
+function Coverage({ report, isCurrent }: { report: ProblemReport; isCurrent: boolean }): JSX.Element {
+  const { problems, omitted, incomplete, unresponsiveNodes, isFiltered } = report;
+  const gaps = incomplete.flatMap(({ checks, reason }) =>
+    reason === "not_permitted" ? [] : t(`gap_${reason}`, { checks: formatList(checks.map((it) => t(`checked_${it}`))) }),
+  );
+  const isLimited = isFiltered || gaps.length < incomplete.length;
+  if (unresponsiveNodes.length > 0) gaps.push(t("problemsNoResponse", { nodes: formatList(unresponsiveNodes) }));
+  if (omitted > 0) gaps.push(t("problemsOmitted", { n: omitted }));
+  if (!isCurrent) gaps.push(t("problemsOutdated"));
+  if (gaps.length + problems.length === 0) {
+    return (
+      <li>
+        <span class="dot good">{t(isLimited ? "problemsNoneVisible" : "problemsNone")}</span>
+      </li>
+    );
+  }
+  return (
+    <>
+      {gaps.length > 0 && (
+        <li>
+          <Badge>{t("problemsIncomplete")}</Badge>
+          <div>
+            {gaps.map((it) => (
+              <p key={it}>{it}</p>
+            ))}
+          </div>
+        </li>
+      )}
+      {isLimited && <li class="muted">{t("problemsFiltered")}</li>}
+    </>
+  );
+}
+
+export function Problems(): JSX.Element {
+  const query = useQuery(getProblems, []);
+  usePolling(POLL_INTERVAL_MS, query);
+  const [limit, setLimit] = useState(COLLAPSED_ROWS);
+  const total = query.data?.problems.length ?? 0;
+  return (
+    <Card
+      title={t("problemsTitle")}
+      isFlush
+      actions={
+        total > limit && (
+          <button type="button" class="button small" onClick={() => setLimit(Infinity)}>
+            {t("problemsShowAll", { n: total })}
+          </button>
+        )
+      }
+    >
+      <LoadState query={query}>
+        {(report) => (
+          <ul class="problem-list">
+            {report.problems.slice(0, limit).map((it) => (
+              <ProblemRow key={`${it.summary} ${it.cause}`} problem={it} />
+            ))}
+            <Coverage report={report} isCurrent={query.error === undefined && !isNodeUnreachable.value} />
+          </ul>
+        )}
+      </LoadState>
+    </Card>
+  );
+}

@@ -3,6 +3,7 @@
 mod admin;
 mod commands;
 mod data;
+pub(crate) mod doctor;
 mod file_import;
 mod migrate;
 mod migrate_finish;

@@ -35,6 +35,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "domain::rollout",
         ],
     ),
+    ("domain problems", &["domain::problems"]),
     ("domain format tests", &["domain::released_queries", "domain::released_records"]),
     ("api basics", &["api"]),
     ("api state", &["api::state"]),

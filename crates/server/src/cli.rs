@@ -7,7 +7,8 @@
 //!   [`seen_namespaces`] and [`namespace_check`].
 //! - AI registry: [`mcp`] and [`agent_card`], which are also data commands and share [`ai_registry`]
 //!   and [`registry_masking`].
-//! - Administration: [`cluster`], [`backup`], [`encryption`], [`health`], [`access`], [`audit`] and [`session`].
+//! - Administration: [`doctor`], [`cluster`], [`backup`], [`encryption`], [`health`], [`access`],
+//!   [`audit`] and [`session`].
 //! - [`integrations`]: endpoints, webhooks and `quorate watch`.
 //! - [`kubernetes`]: the upgrade hooks of the Helm chart.
 //! - [`migrate`]: the command that runs a [`crate::migration`].
@@ -30,6 +31,7 @@ pub(crate) mod config;
 mod connection_args;
 mod data_args;
 pub(crate) mod data_command;
+mod doctor;
 mod encryption;
 mod health;
 mod help_groups;
@@ -79,6 +81,7 @@ use self::config::transfer::args::ApplyArgs;
 use self::connection_args::{ClientFlags, Environment};
 use self::data_command::DataTask;
 use self::data_command::args::{self as data, NamespaceArgs, RevealArgs, RolloutArgs, ScopedArgs};
+use self::doctor::DoctorCommand;
 use self::encryption::EncryptionTask;
 use self::encryption::args::EncryptionAction;
 use self::health::HealthCheck;
@@ -157,6 +160,9 @@ enum RootCommand {
     Health(RemoteArgs<HealthArgs>),
     /// Show the cluster's leader, members, replication lag and alarms
     Status(RemoteArgs<()>),
+    /// List current problems with their causes and next steps; exit with 1 if there are any
+    #[command(alias = "problems")]
+    Doctor(RemoteArgs<()>),
     /// Inspect the cluster and manage its members
     #[command(visible_alias = "member", aliases = ["members", "node", "nodes"])]
     Cluster(RemoteArgs<Nested<ClusterSubcommand>>),
@@ -212,6 +218,8 @@ pub(crate) enum Invocation {
     Health(HealthCheck),
     /// Inspect the cluster or change its membership.
     Cluster(ClusterCommand),
+    /// List the current problems.
+    Doctor(DoctorCommand),
     /// Run an upgrade hook in a Kubernetes pod.
     Kubernetes(KubernetesCommand),
     /// Manage access control or read the audit log.
@@ -275,6 +283,7 @@ impl RootCommand {
             Self::Status(args) => Invocation::Cluster(
                 args.task(env, |(), flags| ClusterCommand::new(ClusterAction::Status, flags))?,
             ),
+            Self::Doctor(args) => Invocation::Doctor(args.task(env, DoctorCommand::new)?),
             Self::Cluster(args) => args.task(env, |args, flags| match args.command {
                 ClusterSubcommand::Remote(action) => {
                     Ok(Invocation::Cluster(ClusterCommand::new(action, flags)))

@@ -13,6 +13,7 @@
 //! - [`access`]: changes to users, roles, tokens and the auth mode.
 //! - [`invalidation`], [`resource_counts`], [`traffic_history`], [`cluster_health`]: the console's
 //!   reloads, totals, the last hour's traffic, and the quorum.
+//! - [`problems`]: the list of problems on Overview and in `quorate doctor`.
 //! - [`events`], [`integrations`]: the events of watches and webhooks, and outbound requests.
 //! - [`error`], [`propose`], [`kv`], [`scan_cancellation`], [`peer_query`]: the error type, replicated writes,
 //!   KV records, cancellation of scans, and queries to other nodes.
@@ -37,6 +38,7 @@ pub(crate) mod namespace;
 pub(crate) mod naming;
 pub(crate) mod peer_query;
 pub(crate) mod policy;
+pub(crate) mod problems;
 pub(crate) mod propose;
 pub(crate) mod query_snapshot;
 #[cfg(test)]

@@ -50,6 +50,7 @@ pub fn run() -> ExitCode {
         Invocation::Health(check) => check.run(),
         Invocation::Session(task) => task.run(),
         Invocation::Cluster(command) => command.run(),
+        Invocation::Doctor(command) => command.run(),
         Invocation::Kubernetes(command) => command.run(),
         Invocation::Access(task) => task.run(),
         Invocation::Data(task) => task.run(),

@@ -10,8 +10,10 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use super::apps::{
-    TIMEOUT, connect, create, fast_cluster, listen, next_content, poll_until, wait_for_listeners,
+    TIMEOUT, connect, create, fast_cluster, fast_node, listen, next_content, poll_until,
+    wait_for_listeners,
 };
+use crate::cli::doctor::wait_for_problems;
 use crate::harness::{Cluster, GrpcClient, Key, StagedChange, wait_until_eq};
 
 #[tokio::test]
@@ -42,6 +44,21 @@ async fn stopped_node_does_not_widen_a_fatal_change() {
     cluster.node(stopped).kill();
     rollout.wait_for_rollback("clients", TIMEOUT).await;
     assert!(apps.try_join_next().is_none(), "a second client received the change");
+}
+
+#[tokio::test]
+async fn doctor_lists_rollback_until_config_changes() {
+    let cluster = fast_node().await;
+    let (key, mut apps) = (create(&cluster, "app").await, JoinSet::new());
+    for number in 1..=3 {
+        apps.spawn(poll_until(cluster.client(0), Ipv4Addr::new(127, 0, 1, number), &key, "bad"));
+    }
+    wait_for_listeners(cluster.client(0), &key, 3).await;
+    roll_out(&cluster, &key, json!([])).await.wait_for_rollback("clients", TIMEOUT).await;
+    let text = wait_for_problems(&cluster.nodes()[0], &["rollout_rolled_back"]).await;
+    assert!(text.contains("public/G/app") && text.contains("The clients gate failed"), "{text}");
+    cluster.client(0).publish(&key, "fixed").await.acknowledged();
+    wait_for_problems(&cluster.nodes()[0], &[]).await;
 }
 
 /// Rolls out `bad`, beginning with one client.

@@ -11,6 +11,7 @@ use clap::builder::NonEmptyStringValueParser;
 use super::profile::{self, Profile};
 use crate::client::ConnectOptions;
 use crate::client::endpoints::node_addresses;
+use crate::codec::shell;
 
 /// The heading of the connection flags in `--help`.
 pub(super) const HEADING: &str = "Connection options";
@@ -69,6 +70,27 @@ impl ConnectionArgs {
     /// Returns true if `--server` or `--profile` was given.
     pub(super) const fn names_server(&self) -> bool {
         self.server.is_some() || self.profile.is_some()
+    }
+
+    /// Returns the flags that were given, each after a space, for the end of a suggested command.
+    pub(super) fn to_shell_words(&self) -> String {
+        let flags = [
+            ("server", &self.server),
+            ("username", &self.username),
+            ("token-file", &self.token_file),
+            ("cluster-secret-file", &self.cluster_secret_file),
+            ("data-dir", &self.node_data_dir),
+            ("ca-file", &self.ca_file),
+            ("certificate-file", &self.certificate_file),
+            ("key-file", &self.key_file),
+            ("profile", &self.profile),
+        ];
+        flags
+            .into_iter()
+            .filter_map(|(name, value)| {
+                Some(format!(" --{name} {}", shell::quote(value.as_ref()?)))
+            })
+            .collect()
     }
 }
 

@@ -6,7 +6,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Configurations and services", &["config", "apply", "rollout", "service", "namespace"]),
     ("AI registry", &["mcp", "agent-card"]),
     ("Events", &["watch", "webhook", "endpoint"]),
-    ("Nodes and clusters", &["serve", "status", "health", "cluster", "kubernetes"]),
+    ("Nodes and clusters", &["serve", "doctor", "status", "health", "cluster", "kubernetes"]),
     ("Data protection", &["backup", "check", "encryption"]),
     ("Access control", &["auth", "user", "role", "token", "issuer", "audit"]),
     ("Migration from Nacos", &["migrate", "access"]),

@@ -108,6 +108,7 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
         ),
         PeerQuery::Progress => serde_json::to_vec(&cluster_health::local_progress(node)),
         PeerQuery::LeaderStatus => serde_json::to_vec(&node.is_leader().then(|| describe(node))),
+        PeerQuery::Alarms => serde_json::to_vec(&cluster_health::local_alarms(node)),
         PeerQuery::ClientMetrics { ip, key } => {
             serde_json::to_vec(&server.client_metrics(&ip, key.as_deref()).await)
         }

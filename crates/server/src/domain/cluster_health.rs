@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::peer_query::{PeerQuery, query_all};
+use crate::auth::{Action, Area, Caller};
 
 /// Timeout for peers to report their progress, status or alarms.
 pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -46,9 +47,9 @@ impl Quorum {
 }
 
 /// The machine-readable identifier of an alarm, which does not change between releases.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum AlarmCode {
+pub(crate) enum AlarmCode {
     QuorumLost,
     MemberUnreachable,
     NoLeader,
@@ -132,18 +133,38 @@ pub(crate) enum AlarmDetail {
     AddressesAndMessages,
 }
 
+impl AlarmDetail {
+    /// Returns the detail for a caller. While access control is not enforced, anyone may see the
+    /// members' addresses, but only a trusted caller sees the alarm texts.
+    pub(crate) fn new(caller: &Caller, is_trusted: bool) -> Self {
+        if !caller.can_in_area(Area::Members, Action::Read) {
+            Self::Codes
+        } else if is_trusted {
+            Self::AddressesAndMessages
+        } else {
+            Self::Addresses
+        }
+    }
+}
+
+/// Returns the alarm for the members that this node cannot reach, with their HTTP addresses.
+pub(crate) fn unreachable_members(status: &Status) -> Option<(AlarmCode, Vec<String>)> {
+    let has_quorum = Quorum::new(status).has_quorum;
+    let code = if has_quorum { AlarmCode::MemberUnreachable } else { AlarmCode::QuorumLost };
+    let members =
+        status.members.iter().filter(|it| !it.is_reachable && (it.is_voter || has_quorum));
+    let nodes: Vec<String> = members.map(|it| it.member.http.clone()).collect();
+    (!nodes.is_empty()).then_some((code, nodes))
+}
+
 /// Returns the quorum and the alarms, without contacting another node.
 pub(crate) fn health(node: &Node, detail: AlarmDetail) -> ClusterHealth {
     let status = node.status();
     let quorum = Quorum::new(&status);
     let visible = status.members.iter().filter(|_| detail != AlarmDetail::Codes);
     let mut alarms = Vec::new();
-    if status.members.iter().any(|member| !member.is_reachable) {
-        let code =
-            if quorum.has_quorum { AlarmCode::MemberUnreachable } else { AlarmCode::QuorumLost };
-        let unreachable =
-            visible.clone().filter(|it| !it.is_reachable && (it.is_voter || quorum.has_quorum));
-        let nodes = unreachable.map(|it| it.member.http.clone()).collect();
+    if let Some((code, nodes)) = unreachable_members(&status) {
+        let nodes = if detail == AlarmDetail::Codes { Vec::new() } else { nodes };
         alarms.push(CodedAlarm { code, nodes, message: None });
     }
     for (kind, alarm) in node.alarms_by_kind() {
@@ -158,6 +179,39 @@ pub(crate) fn health(node: &Node, detail: AlarmDetail) -> ClusterHealth {
         alarms.push(CodedAlarm { code, nodes, message });
     }
     ClusterHealth { quorum, alarms }
+}
+
+/// An alarm as one node reports it to another.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct RaisedAlarm {
+    pub(crate) code: AlarmCode,
+    pub(crate) condition: String,
+    pub(crate) remedy: String,
+}
+
+/// The alarms of one node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct NodeAlarms {
+    pub(crate) node: NodeId,
+    /// The node's HTTP address.
+    pub(crate) address: String,
+    pub(crate) alarms: Vec<RaisedAlarm>,
+}
+
+/// Returns this node's alarms, except those that [`unreachable_members`] covers.
+pub(crate) fn local_alarms(node: &Node) -> NodeAlarms {
+    let status = node.status();
+    let quorum = Quorum::new(&status);
+    let alarms = node.alarms_by_kind().into_iter().filter_map(|(kind, alarm)| {
+        let code = AlarmCode::new(&kind, quorum)?;
+        Some(RaisedAlarm { code, condition: alarm.condition, remedy: alarm.remedy })
+    });
+    NodeAlarms { node: status.id, address: status.local_member.http, alarms: alarms.collect() }
+}
+
+/// Returns the alarms of every node that responds.
+pub(crate) async fn alarms_of_all_nodes(node: &Node) -> Vec<NodeAlarms> {
+    query_all(node, PeerQuery::Alarms, Some(Instant::now() + PEER_TIMEOUT)).await
 }
 
 /// A node's position in the Raft log.

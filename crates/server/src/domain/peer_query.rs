@@ -75,6 +75,8 @@ pub(crate) enum PeerQuery {
     Progress,
     /// Returns the leader's response to `GET /quorate/v1/cluster`, or null.
     LeaderStatus,
+    /// Returns the node's [`crate::domain::cluster_health::NodeAlarms`].
+    Alarms,
     /// Returns the leader's [`crate::domain::rollout::status::LiveGates`] of a rollout, or null.
     RolloutGates(u64),
     /// Tells the node that an empty service was deleted.

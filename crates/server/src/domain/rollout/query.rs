@@ -86,10 +86,7 @@ pub(crate) fn list(
         .filter(|(id, _)| filter.after.is_none_or(|after| *id < after))
         .filter_map(|(_, entry)| StoredRollout::decode(entry))
         .filter(|stored| filter.matches(&stored.rollout))
-        .filter(|stored| {
-            stored.rollout.is_granted_by_name(caller, Action::Read)
-                || stored.rollout.keys().iter().all(|key| caller.can_list_masked(key))
-        })
+        .filter(|stored| stored.rollout.is_listed_for(caller))
         .take(limit)
         .collect()
 }

@@ -204,6 +204,12 @@ impl Rollout {
         })
     }
 
+    /// Returns whether a list response may include the rollout for the caller.
+    pub(crate) fn is_listed_for(&self, caller: &Caller) -> bool {
+        self.is_granted_by_name(caller, Action::Read)
+            || self.keys().iter().all(|key| caller.can_list_masked(key))
+    }
+
     /// Returns the keys of the changes that make one kind of operation.
     pub(crate) fn keys_with(&self, operation: PlannedOperation) -> Vec<GroupKey> {
         let changes = self.keys().into_iter().zip(&self.changes);

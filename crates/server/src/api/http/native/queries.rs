@@ -94,6 +94,8 @@ pub(crate) enum ViewRoute {
     Locks,
     /// `GET /quorate/v1/status`: reports the quorum and the alarms.
     Status,
+    /// `GET /quorate/v1/problems`: lists the problems of the cluster, its services and its clients.
+    Problems,
     /// `GET /quorate/v1/cluster/replication`: reports each member's replication lag.
     Replication,
     /// `GET /quorate/v1/series`: returns this node's recent traffic as a time series.
@@ -162,6 +164,7 @@ where
             ViewRoute::Listeners => clients::at_address(&app, &client.caller, &parameters).await,
             ViewRoute::Locks => locks::handle(&app, client.caller, &parameters).await,
             ViewRoute::Status => Ok(status::handle(&app, &client, &parts)),
+            ViewRoute::Problems => Ok(status::list_problems(&app, &client, &parts).await),
             ViewRoute::Replication => Ok(status::replication(&app).await),
             ViewRoute::Series => Ok(status::series(&app)),
             ViewRoute::Search => {

@@ -99,6 +99,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/openapi.json" Native Changes(ChangesRoute::OpenApi), PUBLIC;
     GET Root "/quorate/v1/policy" Native Policy(PolicyRoute::Show), MASKED_LIST;
     POST Root "/quorate/v1/policy/check" Native Policy(PolicyRoute::Check), AUTHENTICATED;
+    GET Root "/quorate/v1/problems" Native View(ViewRoute::Problems), AUTHENTICATED;
     POST Root "/quorate/v1/restore" Native View(ViewRoute::Restore), WRITE;
     POST Root "/quorate/v1/restore/plan" Native View(ViewRoute::RestorePlan), LIST;
     GET Root "/quorate/v1/search" Native View(ViewRoute::Search), MASKED_LIST;

@@ -143,9 +143,8 @@ impl HandlerId {
             | Self::Locks(_)
             | Self::Targets
             | Self::RaftDatum => true,
-            // The status route stays available on a node that cannot serve data, because it
-            // explains why.
-            Self::View(route) => !matches!(route, ViewRoute::Status),
+            // These routes stay available on a node that cannot serve data, because they explain why.
+            Self::View(route) => !matches!(route, ViewRoute::Status | ViewRoute::Problems),
             Self::Readiness(_)
             | Self::Liveness(_)
             | Self::ServerState(_)

@@ -1,4 +1,4 @@
-//! Reports the cluster's quorum and alarms, the members' replication lag, and this node's traffic.
+//! Reports the cluster's quorum, alarms and problems, the replication lag, and this node's traffic.
 
 use hyper::http::request::Parts;
 use serde::Serialize;
@@ -7,21 +7,35 @@ use serde_json::{Value, json};
 use crate::api::http::client_address;
 use crate::api::http::request_sender::Client;
 use crate::api::state::App;
-use crate::auth::{Action, Area};
+use crate::auth::AuthState;
 use crate::domain::cluster_health::{self, AlarmDetail, MemberLag};
+use crate::domain::problems::{self, ProblemQuery};
 use crate::domain::traffic_history::{self, TrafficPoint};
 
+/// Returns whether the caller's permissions in cluster areas apply: see [`ProblemQuery::is_trusted`].
+fn is_trusted(client: &Client, parts: &Parts) -> bool {
+    client.caller.is_enforced()
+        || client.caller.is_admin()
+        || client_address::is_local(&parts.headers, client.peer)
+}
+
 pub(super) fn handle(app: &App, client: &Client, parts: &Parts) -> Value {
-    // As on `/quorate/v1/cluster`: while access control is not enforced, anyone may see the
-    // members' addresses, but only a local caller sees the alarm texts.
-    let detail = if !client.caller.can_in_area(Area::Members, Action::Read) {
-        AlarmDetail::Codes
-    } else if client.caller.is_enforced() || client_address::is_local(&parts.headers, client.peer) {
-        AlarmDetail::AddressesAndMessages
-    } else {
-        AlarmDetail::Addresses
-    };
+    let detail = AlarmDetail::new(&client.caller, is_trusted(client, parts));
     json!(cluster_health::health(&app.node, detail))
+}
+
+pub(super) async fn list_problems(app: &App, client: &Client, parts: &Parts) -> Value {
+    let query = ProblemQuery {
+        node: &app.node,
+        naming: &app.naming,
+        integrations: &app.integrations,
+        viewer: &client.caller,
+        is_trusted: is_trusted(client, parts),
+        serves_data: app.node.may_serve() && app.auth.auth_state() != AuthState::Pending,
+        has_scheduled_backups: app.backup.is_some(),
+    };
+    let report = problems::list(&query).await;
+    json!(report)
 }
 
 /// The response of `GET /quorate/v1/cluster/replication`.

@@ -19,6 +19,7 @@ mod mariadb_migration;
 mod matrix;
 mod naming;
 mod nginx;
+mod on_call;
 mod rollouts;
 mod service_discovery_apps;
 mod spring;
@@ -240,32 +241,37 @@ async fn all_clients_pass_naming_cases_with_authorization() {
     check_with_authorization(Suite::Naming).await;
 }
 
-/// Proxies a node at an address that the test certificate covers. The gRPC port is the HTTP port
-/// plus 1000.
+/// Binds an HTTP port and the gRPC port that an SDK derives from it by adding 1000.
+async fn bind_sdk_ports() -> (TcpListener, TcpListener) {
+    loop {
+        let http = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let Some(port) = http.local_addr().unwrap().port().checked_add(1000) else { continue };
+        if let Ok(grpc) = TcpListener::bind(("127.0.0.1", port)).await {
+            return (http, grpc);
+        }
+    }
+}
+
+async fn forward(listener: TcpListener, to: SocketAddr) {
+    let mut connections = JoinSet::new();
+    while let Ok((mut from, _)) = listener.accept().await {
+        connections.spawn(async move {
+            let mut stream = TcpStream::connect(to).await.unwrap();
+            // Either side may close first.
+            drop(tokio::io::copy_bidirectional(&mut from, &mut stream).await);
+        });
+    }
+}
+
+/// Proxies a node at an address that the test certificate covers.
 async fn start_proxy_at_certificate_address(
     cluster: &Cluster,
     tasks: &mut JoinSet<()>,
 ) -> SocketAddr {
-    let (http, grpc, address) = loop {
-        let http = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = http.local_addr().unwrap();
-        let Some(port) = address.port().checked_add(1000) else { continue };
-        if let Ok(grpc) = TcpListener::bind(("127.0.0.1", port)).await {
-            break (http, grpc, address);
-        }
-    };
-    for (listener, to) in [(http, cluster.client(0).address()), (grpc, cluster.nodes()[0].grpc())] {
-        tasks.spawn(async move {
-            let mut lines = JoinSet::new();
-            while let Ok((mut from, _)) = listener.accept().await {
-                lines.spawn(async move {
-                    let mut stream = TcpStream::connect(to).await.unwrap();
-                    // Either side may close first.
-                    drop(tokio::io::copy_bidirectional(&mut from, &mut stream).await);
-                });
-            }
-        });
-    }
+    let (http, grpc) = bind_sdk_ports().await;
+    let address = http.local_addr().unwrap();
+    tasks.spawn(forward(http, cluster.client(0).address()));
+    tasks.spawn(forward(grpc, cluster.nodes()[0].grpc()));
     address
 }
 

@@ -42,5 +42,6 @@ async def main(nodes: list[str]) -> None:
     await asyncio.Event().wait()
 
 
-psutil.net_if_addrs = interfaces
-asyncio.run(main(sys.argv[1:]))
+if __name__ == "__main__":
+    psutil.net_if_addrs = interfaces
+    asyncio.run(main(sys.argv[1:]))

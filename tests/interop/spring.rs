@@ -13,7 +13,7 @@ use tokio::process::Child;
 use tokio::task::JoinSet;
 
 use super::clients::{compile, java};
-use super::harness::{Client, Cluster, Key, Options, StagedChange, wait_until};
+use super::harness::{Client, Cluster, Key, Options, StagedChange, quorate, wait_until};
 
 /// Timeout for the JVM application to start on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(90);
@@ -56,7 +56,9 @@ impl SpringApp {
         command.arg(format!("-Dcom.alibaba.nacos.client.local.ip={ip}"));
         command.arg("app.App").arg(format!("--server.address={ip}")).arg("--server.port=0");
         command.arg(format!("--spring.cloud.nacos.discovery.ip={ip}"));
-        let properties = readme_properties(&servers.join(","));
+        // Like most applications, this one also listens to configs that do not exist.
+        let imports = "import=optional:nacos:app,optional:nacos:app-prod.yaml,";
+        let properties = readme_properties(&servers.join(",")).replace("import=", imports);
         std::fs::write(home.path().join("application.properties"), properties).unwrap();
         command.current_dir(home.path()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut process = command.kill_on_drop(true).spawn().expect("Java starts");
@@ -112,6 +114,19 @@ async fn get_json(node: &Client, path: &str) -> Option<Value> {
     serde_json::from_slice(&node.get_path(path).await.ok()?.body).ok()
 }
 
+/// Asserts that the server knows the application's optional configs, and reports no problem.
+async fn assert_no_warning(node: &Client) {
+    let server = format!("http://{}", node.address());
+    let shown = wait_until("the optional listeners", REFRESH_TIMEOUT, async || {
+        let shown = quorate(&["client", "show", "orders", "--server", &server]).await.stdout;
+        shown.contains("app-prod.yaml").then_some(shown)
+    })
+    .await;
+    assert!(!shown.contains("MISSING"), "{shown}");
+    let report = quorate(&["doctor", "--server", &server]).await.expect_success();
+    assert_eq!(report, "No problems found.\n");
+}
+
 #[tokio::test]
 #[ignore = "applications: builds a Java application"]
 async fn spring_boot_application_registers_and_refreshes_config() {
@@ -128,6 +143,7 @@ async fn spring_boot_application_registers_and_refreshes_config() {
     cluster.client(0).publish(&key(), content).await.acknowledged();
     app.wait_for_greeting("hi 4").await;
     println!("spring: refreshed after a change: ok");
+    assert_no_warning(cluster.client(0)).await;
     cluster.node(0).kill();
     let content = "greeting: hey\nlimits:\n  max: 5\n";
     let published =

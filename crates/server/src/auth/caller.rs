@@ -413,6 +413,11 @@ impl Caller {
         self.permissions().is_none_or(|it| it.allows_kind_in(action, kind, namespace))
     }
 
+    /// Returns the group and data ID patterns of the caller's configs in a namespace.
+    pub(crate) fn config_patterns(&self, namespace: &str) -> Vec<[&str; 2]> {
+        self.permissions().map_or_else(|| vec![["*", "*"]], |it| it.config_patterns(namespace))
+    }
+
     /// Returns whether the caller may administer a whole namespace. Records no denial.
     pub(crate) fn administers(&self, namespace: &str) -> bool {
         self.permissions().is_none_or(|permissions| permissions.administers(namespace))

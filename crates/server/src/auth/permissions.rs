@@ -464,6 +464,21 @@ impl PermissionSet {
             || others.any(|(pattern, _)| pattern.namespace.matches(namespace))
     }
 
+    /// Returns the group and data ID patterns of the configs in a namespace on which any action is
+    /// granted.
+    pub(super) fn config_patterns(&self, namespace: &str) -> Vec<[&str; 2]> {
+        let own = self.namespaces.get(namespace);
+        if self.is_admin || own.is_some_and(|it| it.all != Actions::default()) {
+            return vec![["*", "*"]];
+        }
+        own.into_iter()
+            .flat_map(|it| it.groups.values().flatten().chain(&it.others))
+            .chain(self.others.iter().filter(|(pattern, _)| pattern.namespace.matches(namespace)))
+            .filter(|(pattern, _)| pattern.kind.is_none_or(|kind| kind == ResourceKind::Config))
+            .map(|(pattern, _)| [&*pattern.group.text, &*pattern.name.text])
+            .collect()
+    }
+
     /// Returns whether any permission applies to a namespace.
     pub(crate) fn has_any_in(&self, namespace: &str) -> bool {
         self.is_admin

@@ -16,6 +16,19 @@ pub(crate) fn matches(pattern: &str, text: &str) -> bool {
     rest_of_text.ends_with(last)
 }
 
+/// Returns whether some string matches both patterns.
+pub(crate) fn overlap(one: &str, other: &str) -> bool {
+    fn ends(pattern: &str) -> Option<(&str, &str)> {
+        Some((pattern.split_once('*')?.0, pattern.rsplit_once('*')?.1))
+    }
+    let (Some((start, end)), Some((other_start, other_end))) = (ends(one), ends(other)) else {
+        return matches(one, other) || matches(other, one);
+    };
+    // Each pattern's wildcard can match the middle of the other pattern.
+    (start.starts_with(other_start) || other_start.starts_with(start))
+        && (end.ends_with(other_end) || other_end.ends_with(end))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -39,6 +52,22 @@ mod tests {
             Ok(())
         });
         result.unwrap();
+    }
+
+    #[test]
+    fn patterns_overlap_if_one_string_matches_both() {
+        for (one, other, expected) in [
+            ("a", "a", true),
+            ("a", "b", false),
+            ("a*", "ab", true),
+            ("a*a", "a", false),
+            ("app-*", "*.yml", true),
+            ("a*x*", "ab*y*", true),
+            ("a*", "b*", false),
+            ("*.json", "*.yml", false),
+        ] {
+            assert_eq!([overlap(one, other), overlap(other, one)], [expected; 2], "{one} {other}");
+        }
     }
 
     /// A backtracking matcher would not finish on this input.

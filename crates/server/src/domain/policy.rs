@@ -3,10 +3,12 @@
 //!
 //! - [`document`], [`parser`], [`fields`], [`freeze`]: the policy and its JSON form.
 //! - [`stored`]: a namespace's current policy, and its requirements for a set of keys.
+//! - [`applicable`]: the part of a policy that concerns one caller.
 //! - [`enforce`], [`violation`]: the check that every config write passes, and its errors.
 //! - [`freeze_end`], [`unmatched_rules`]: the checks of a new version of a policy.
 //! - [`emergency`]: the audited bypass.
 
+pub(crate) mod applicable;
 pub(crate) mod document;
 pub(crate) mod emergency;
 pub(crate) mod enforce;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::key::GroupKey;
+use serde::Serialize;
 
 use super::freeze::Freeze;
 use crate::codec::glob::matches;
@@ -18,12 +19,14 @@ pub(crate) struct PolicyDocument {
 }
 
 /// The protection of the configs that match two patterns.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct PolicyRule {
     pub(crate) group: String,
     pub(crate) data_id: String,
     pub(crate) approvals: u32,
     /// The name of the strategy with which updates must be rolled out.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) strategy: Option<String>,
     /// Whether the policy's freezes apply.
     pub(crate) freeze: bool,

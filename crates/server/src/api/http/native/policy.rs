@@ -142,8 +142,14 @@ async fn show(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     await_consistency(&app.node, consistency, app.deadline()).await.map_err(|it| failed(&it))?;
     let (state, now_ms) = (QuerySnapshot::take(&app.node), app.node.date().0);
     let policy = NamespacePolicy::at(&state, namespace.as_str());
-    let report =
-        PolicyReport::new(namespace.as_str(), &policy, key.as_ref(), &client.caller, now_ms);
+    let report = PolicyReport::new(
+        &state,
+        namespace.as_str(),
+        &policy,
+        key.as_ref(),
+        &client.caller,
+        now_ms,
+    );
     let mut response = ok(&report);
     set_revision(response.headers_mut(), state.revision());
     Ok(response)

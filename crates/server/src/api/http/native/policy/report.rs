@@ -8,6 +8,7 @@ use quorate_core::time::Revision;
 use serde::Serialize;
 
 use crate::auth::{Action, Caller};
+use crate::domain::policy::applicable::ApplicablePolicy;
 use crate::domain::policy::document::PolicyDocument;
 use crate::domain::policy::fields::InvalidPolicy;
 use crate::domain::policy::freeze::ActiveFreeze;
@@ -33,6 +34,8 @@ pub(super) struct PolicyReport<'a> {
     policy_approvals: u32,
     can_bypass: bool,
     key: Option<ProtectionReport<'a>>,
+    /// Present unless the request names a config.
+    applicable: Option<ApplicablePolicy>,
 }
 
 #[derive(Serialize)]
@@ -57,6 +60,7 @@ struct ProtectionReport<'a> {
 
 impl<'a> PolicyReport<'a> {
     pub(super) fn new(
+        snapshot: &QuerySnapshot,
         namespace: &'a str,
         policy: &'a NamespacePolicy,
         key: Option<&GroupKey>,
@@ -93,6 +97,7 @@ impl<'a> PolicyReport<'a> {
             strategies: strategies.map(|(name, strategy)| (name.as_str(), strategy)).collect(),
             policy_approvals: policy.document().map_or(0, PolicyDocument::max_approvals),
             can_bypass: caller.administers(namespace),
+            applicable: key.is_none().then(|| ApplicablePolicy::new(snapshot, namespace, caller)),
             key,
         }
     }

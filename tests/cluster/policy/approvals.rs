@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::caller::{Caller, GROUP, assert_error, body, ok, start_auth_cluster};
 use crate::auth::fixture::{AuthCluster, admin_command, admin_ok};
 use crate::auth::oidc_tokens::{MockIssuer, Signer, with_claim};
+use crate::harness::Options;
 
 const POLICY: &str = r#"{"rules": [{"group": "dubbo"}, {"group": "G", "approvals": 2}]}"#;
 
@@ -48,6 +49,29 @@ async fn change_needs_approval_by_other_users() {
     check_oidc_author(&auth, &users).await;
     check_conflict_and_rejection(&users).await;
     check_policy_changes(&auth, &users).await;
+}
+
+#[tokio::test]
+async fn reviewer_skips_steps_of_config_without_listeners() {
+    let options = Options::default().with("--rollout-check-interval", "200ms");
+    let auth = AuthCluster::start_with(1, options).await;
+    let admin = Caller::new(auth.cluster.client(0), "dev").with_token(auth.token("nacos"));
+    let reviewer = admin.new_user(&auth, "eve", "mv").await;
+    ok(&admin.publish("app", "initial").await);
+    // With this strategy, a rollout that waits for listeners is rolled back.
+    let strategy = json!({"steps": [{"percent": 100, "bake": "1h"}], "onUnknown": "rollback"});
+    let rules = json!([{"approvals": 1, "strategy": "strict"}]);
+    let policy = json!({"rules": rules, "strategies": {"strict": strategy}});
+    ok(&admin.publish_policy(&policy.to_string()).await);
+    let id = admin.request(&json!({"changes": admin.changes(GROUP, "app", "fixed")})).await;
+    let resumed = admin.post(&format!("rollouts/{id}/resume"), &json!({"skipSteps": true})).await;
+    assert_error(&resumed, 400, "invalid_request", "only to an approval");
+    reviewer
+        .cli(&["rollout", "approve", &id.to_string(), "--skip-steps"], "")
+        .await
+        .expect_success();
+    admin.wait_for_state(id, "completed").await;
+    assert_eq!(admin.read(GROUP, "app").await.as_deref(), Some("fixed"));
 }
 
 async fn check_grants(auth: &AuthCluster, users: &Users) {

@@ -38,6 +38,7 @@ impl ListRow for RolloutView {
 
 impl RolloutCommand {
     pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+        let skips_steps = matches!(self, Self::Approve { skip_steps: true, .. });
         let (action, target) = match self {
             Self::List(args) | Self::Status { id: None, list: args } => {
                 return Ok(list(ctx, args).await?.into());
@@ -45,7 +46,7 @@ impl RolloutCommand {
             Self::Show { id, reveal } => return Ok(show(ctx, id, reveal).await?.into()),
             Self::Status { id: Some(id), .. } => return Ok(show(ctx, id, false).await?.into()),
             Self::Wait { id, timeout } => return wait::wait(ctx, id, timeout).await,
-            Self::Approve(target) => (RolloutAction::Approve, target),
+            Self::Approve { target, .. } => (RolloutAction::Approve, target),
             Self::Reject(target) => (RolloutAction::Reject, target),
             Self::Pause(target) => (RolloutAction::Pause, target),
             Self::Resume(target) => (RolloutAction::Resume, target),
@@ -55,8 +56,13 @@ impl RolloutCommand {
         };
         let RolloutTarget { id, note } = target;
         let path = format!("{ROLLOUTS_PATH}/{id}/{}", action.as_str());
-        let rollout: Received<RolloutView> =
-            ctx.server.post_json(&path, &json!({"reason": note})).await?;
+        // Older servers reject the field.
+        let body = if skips_steps {
+            json!({"reason": note, "skipSteps": true})
+        } else {
+            json!({"reason": note})
+        };
+        let rollout: Received<RolloutView> = ctx.server.post_json(&path, &body).await?;
         let done = if action == RolloutAction::Approve { "approved; " } else { "" };
         let text = format!("{done}rollout {id} {}\n", format::status(&rollout));
         Ok(ctx.format_result(&rollout, text).into())

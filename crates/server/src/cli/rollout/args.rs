@@ -39,7 +39,13 @@ pub(crate) enum RolloutCommand {
         timeout: Option<Duration>,
     },
     /// Approve another user's pending rollout
-    Approve(RolloutTarget),
+    Approve {
+        #[command(flatten)]
+        target: RolloutTarget,
+        /// Publish without steps if no client listens to the configurations at the start
+        #[arg(long)]
+        skip_steps: bool,
+    },
     /// Reject another user's pending rollout
     Reject(RolloutTarget),
     /// Keep a rollout at its current step; a failing gate still rolls it back

@@ -23,7 +23,7 @@ use crate::auth::{Action, Administer, Allowed, Caller, Review, Write};
 use crate::domain::config::atomic_changes::{self, RollbackTarget};
 use crate::domain::error::{OperationError, Subject};
 use crate::domain::policy::stored::NamespacePolicy;
-use crate::domain::propose::{check_level, compare_and_set};
+use crate::domain::propose::{DELIVERY_LEVEL, check_level, compare_and_set, require_level};
 use crate::domain::strategy::gate_spec::GateSpec;
 
 /// The time after its completion for which a rollout can be reverted.
@@ -294,6 +294,8 @@ pub(crate) struct ActionRequest<'a> {
     pub(crate) caller: &'a Caller,
     /// The user, with the reason for the action as the note.
     pub(crate) source: WriteSource,
+    /// Whether an approval lets the rollout complete at its start if it has no listeners.
+    pub(crate) skips_steps: bool,
 }
 
 /// Authorizes and takes an action.
@@ -306,8 +308,14 @@ pub(crate) async fn take_action(
     request: &ActionRequest<'_>,
     deadline: Instant,
 ) -> Result<(), RolloutError> {
-    let &ActionRequest { id, action, caller, ref source } = request;
+    let &ActionRequest { id, action, caller, ref source, skips_steps } = request;
     check_level(node, &Command::Transaction(Box::default()), deadline).await?;
+    if skips_steps {
+        if action != RolloutAction::Approve {
+            return Err(RolloutError::invalid("skipSteps", "applies only to an approval"));
+        }
+        require_level(node, DELIVERY_LEVEL, deadline).await?;
+    }
     // Catch up with the leader, so that an outdated record does not reject the action.
     node.read_barrier(deadline).await.map_err(OperationError::Read)?;
     let inverse = match action {
@@ -325,9 +333,17 @@ pub(crate) async fn take_action(
         let context = ActionContext { node, state, caller };
         let stored = context.find(id)?;
         context.authorize(action, &stored.rollout)?;
-        let Some(update) = context.plan(action, &stored, source, &reached)? else {
+        let Some(mut update) = context.plan(action, &stored, source, &reached)? else {
+            let Rollout { waivers, progress, .. } = &stored.rollout;
+            let is_settled =
+                progress.state.has_ended() || waivers.contains(&RolloutWaiver::NoListeners);
+            if skips_steps && !is_settled {
+                let reason = "you have already approved it, and its steps apply".to_owned();
+                return Err(RolloutError::State { action: action.as_str(), id, reason });
+            }
             return Ok((None, None));
         };
+        update.after.waivers.extend(skips_steps.then_some(RolloutWaiver::NoListeners));
         let after = update.after.clone();
         let mut transaction = update.into_transaction(state)?;
         if action == RolloutAction::Revert {
@@ -355,7 +371,7 @@ async fn inverse_changes(
     request: &ActionRequest<'_>,
     deadline: Instant,
 ) -> Result<Vec<ChangeItem>, RolloutError> {
-    let &ActionRequest { id, action, caller, ref source } = request;
+    let &ActionRequest { id, action, caller, ref source, .. } = request;
     let state = node.store().snapshot();
     let context = ActionContext { node, state: &state, caller };
     let stored = context.find(id)?;

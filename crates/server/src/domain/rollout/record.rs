@@ -72,7 +72,7 @@ pub(crate) struct Rollout {
     pub(crate) timeline: Vec<TimelineEntry>,
 }
 
-/// A check that a person has overruled by resuming the rollout.
+/// A check that a person has overruled when approving or resuming the rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum RolloutWaiver {

@@ -196,7 +196,10 @@ impl<'a> RolloutUpdate<'a> {
         self.after.progress = progress;
         self.after.bake_ends = progress.baking_since.map(|_| date.saturating_add(bake_ms));
         self.after.had_clients |= before.cohort.clients > 0;
-        self.after.waivers.remove(&RolloutWaiver::NoListeners);
+        // A reviewer's waiver outlasts the start, unless the first step finds clients.
+        if before.state != RolloutState::Pending || progress.cohort.clients > 0 {
+            self.after.waivers.remove(&RolloutWaiver::NoListeners);
+        }
         if let Some(cause) = cause.as_mut().filter(|_| progress.state == RolloutState::RolledBack) {
             self.advise_restart(cause);
         }

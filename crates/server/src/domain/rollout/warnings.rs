@@ -55,6 +55,9 @@ async fn missing_listeners(node: &Node, caller: &Caller, rollout: &Rollout) -> O
         };
         text +=
             &format!(". If no client appears within {timeout} of running, the rollout {outcome}");
+        if rollout.required_approvals > 0 {
+            text += ". A reviewer can avoid the wait with `quorate rollout approve --skip-steps`";
+        }
     }
     Some(text)
 }

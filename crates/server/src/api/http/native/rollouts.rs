@@ -28,7 +28,7 @@ use crate::auth::Caller;
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::masking::write_check::authorize_comparisons;
-use crate::domain::rollout::actions::{ActionContext, ActionRequest, RolloutAction, take_action};
+use crate::domain::rollout::actions::{ActionContext, RolloutAction, take_action};
 use crate::domain::rollout::create::{self, Created};
 use crate::domain::rollout::error::RolloutError;
 use crate::domain::rollout::open::{self, OpenChange};
@@ -207,8 +207,7 @@ async fn act(
     reject_dry_run(parts)?;
     let (id, caller) = (parse_id(parts)?, &client.caller);
     let ip = client_address::author_address(client, &parts.headers);
-    let request =
-        ActionRequest { id, action, caller, source: request::action_source(bytes, caller, ip)? };
+    let request = request::action(id, action, bytes, caller, ip)?;
     take_action(&app.node, &app.rollouts, &request, app.deadline()).await?;
     let mut response = written(app, client, StatusCode::OK, id, Vec::new())?;
     AuditSubject::attach(AuditSubject::from_body(client, bytes), &mut response);

@@ -16,6 +16,7 @@ use crate::codec::time::rfc3339_ms;
 use crate::domain::config::atomic_changes::MAX_PARTS;
 use crate::domain::config::{check_author, read_note};
 use crate::domain::error::OperationError;
+use crate::domain::rollout::actions::{ActionRequest, RolloutAction};
 use crate::domain::rollout::create::{NewRollout, StrategyChoice};
 use crate::domain::rollout::error::RolloutError;
 use crate::domain::rollout::progress::RolloutState;
@@ -47,6 +48,8 @@ struct CreateRolloutBody {
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 struct RolloutActionBody {
+    #[serde(default, rename = "skipSteps")]
+    skips_steps: bool,
     reason: Option<String>,
     user: Option<String>,
 }
@@ -58,7 +61,8 @@ fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RolloutError> {
 fn author(
     caller: &Caller,
     ip: String,
-    RolloutActionBody { reason, user }: RolloutActionBody,
+    reason: Option<String>,
+    user: Option<String>,
 ) -> Result<WriteSource, RolloutError> {
     let source =
         WriteSource { user: caller.author_name(user), ip, note: read_note(reason.as_deref()) };
@@ -70,13 +74,17 @@ fn author(
 }
 
 /// Parses the optional body of an action.
-pub(super) fn action_source(
+pub(super) fn action<'a>(
+    id: u64,
+    action: RolloutAction,
     bytes: &[u8],
-    caller: &Caller,
+    caller: &'a Caller,
     ip: String,
-) -> Result<WriteSource, RolloutError> {
-    let body: Option<_> = if bytes.trim_ascii().is_empty() { None } else { parse_json(bytes)? };
-    author(caller, ip, body.unwrap_or_default())
+) -> Result<ActionRequest<'a>, RolloutError> {
+    let body: Option<RolloutActionBody> =
+        if bytes.trim_ascii().is_empty() { None } else { parse_json(bytes)? };
+    let RolloutActionBody { skips_steps, reason, user } = body.unwrap_or_default();
+    Ok(ActionRequest { id, action, caller, source: author(caller, ip, reason, user)?, skips_steps })
 }
 
 /// Parses and authorizes the request for a new rollout.
@@ -92,7 +100,7 @@ pub(super) fn new_rollout(
             format!("must have 1 to {MAX_PARTS} entries"),
         ));
     }
-    let author = author(caller, ip, RolloutActionBody { reason: body.reason, user: body.user })?;
+    let author = author(caller, ip, body.reason, body.user)?;
     let (mut items, mut keys) = (Vec::new(), BTreeSet::new());
     for (index, change) in body.changes.into_iter().enumerate() {
         let invalid = |reason: String| RolloutError::invalid(format!("changes[{index}]"), reason);

@@ -147,3 +147,21 @@ async fn document_without_addresses_keeps_and_regains_its_instance() {
     restore(&cluster, &edited).await;
     assert_endpoint(&admin, "public", 7001).await;
 }
+
+#[tokio::test]
+async fn only_fixed_address_is_reported_as_not_checked() {
+    let cluster = start_standalone().await;
+    let admin = McpAdmin::new(&cluster, 0);
+    data(&admin.write("POST", &form(7001)).await);
+    let shown = admin_ok(&cluster, &["mcp", "get", "notes"]).await;
+    assert!(shown.contains(":7001/7001 (not checked)"), "{shown}");
+
+    post(&admin, "/nacos/v1/ns/instance?serviceName=pool&ip=127.0.0.1&port=7002").await;
+    let service =
+        json!({"namespaceId": "public", "groupName": "DEFAULT_GROUP", "serviceName": "pool"});
+    let pooled = json!({"serverSpecification": server("pooled", "1", "mcp-sse"),
+        "endpointSpecification": {"type": "REF", "data": service}});
+    data(&admin.write("POST", &pooled).await);
+    let detail = admin.get("?mcpName=pooled&withHealth=true").await;
+    assert_eq!(column(&detail["backendEndpoints"], "isChecked"), json!([true]));
+}

@@ -87,7 +87,7 @@ fn server_path(ctx: &CommandContext, McpVersionArgs { name, version }: McpVersio
 }
 
 async fn detail(ctx: &CommandContext, server: McpVersionArgs) -> Result<Received<McpDetailView>> {
-    registry_data(&ctx.server.get(&server_path(ctx, server)).await?)
+    registry_data(&ctx.server.get(&(server_path(ctx, server) + "withHealth=true")).await?)
 }
 
 async fn update(

@@ -25,7 +25,7 @@ pub(crate) enum McpCommand {
     /// List MCP servers
     #[command(visible_alias = "ls")]
     List(McpListArgs),
-    /// Show a version of an MCP server and its live endpoints
+    /// Show a version of an MCP server and its endpoints
     #[command(visible_alias = "show", alias = "describe")]
     Get(McpVersionArgs),
     /// List the versions of an MCP server

@@ -86,7 +86,7 @@ struct ServiceRefView {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 struct McpEndpointView {
     #[serde(deserialize_with = "or_default")]
     protocol: Option<String>,
@@ -95,16 +95,20 @@ struct McpEndpointView {
     port: Value,
     #[serde(deserialize_with = "or_default")]
     path: String,
+    /// Absent in the response of an older server.
+    #[serde(deserialize_with = "or_default")]
+    is_checked: Option<bool>,
 }
 
 impl McpEndpointView {
-    fn url(&self) -> String {
-        let Self { protocol, address, port, path } = self;
+    fn describe(&self) -> String {
+        let Self { protocol, address, port, path, is_checked } = self;
         let is_ipv6 = address.contains(':') && !address.starts_with('[');
         let host = if is_ipv6 { format!("[{address}]") } else { address.clone() };
         let slash = if path.is_empty() || path.starts_with('/') { "" } else { "/" };
         let (scheme, port) = (protocol.as_deref().unwrap_or("http"), plain_text(port));
-        format!("{scheme}://{host}:{port}{slash}{path}")
+        let health = if *is_checked == Some(false) { " (not checked)" } else { "" };
+        format!("{scheme}://{host}:{port}{slash}{path}{health}")
     }
 }
 
@@ -191,7 +195,7 @@ pub(super) fn server(detail: &McpDetailView) -> String {
     for (label, endpoints) in
         [("Endpoint", &detail.backend_endpoints), ("Frontend", &detail.frontend_endpoints)]
     {
-        lines.extend(endpoints.iter().map(|endpoint| row([label, &*endpoint.url()])));
+        lines.extend(endpoints.iter().map(|endpoint| row([label, &*endpoint.describe()])));
     }
     table(&lines)
 }

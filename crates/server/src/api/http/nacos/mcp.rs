@@ -104,9 +104,15 @@ async fn get(request: &AiRequest) -> Result<Response, ApiError> {
     let name = authorized_name(request, id.as_deref())?;
     app.naming.wait_for_sync(app.deadline()).await;
     let detail = query::get_by_id(&app.ai, &name, id.as_deref(), version.as_deref())?;
+    let has_health = request.flag("withHealth", false)?;
     let bytes = detail.parsed_specification_bytes();
     let render = move || match detail.to_value() {
-        Ok(detail) => success(null_fields::complete_detail(detail)),
+        Ok(mut value) => {
+            if has_health {
+                detail.add_health(&mut value);
+            }
+            success(null_fields::complete_detail(value))
+        }
         Err(error) => ApiError::from(error).render(ApiVersion::Admin),
     };
     Ok(response_budget::with_content(app, bytes, render).await?)

@@ -304,7 +304,7 @@ struct CatalogTransport {
 impl CatalogTransport {
     /// Converts an endpoint. A query parameter that looks like a credential becomes a variable.
     fn remote(kind: CatalogTransportKind, endpoint: &McpEndpoint) -> Option<Self> {
-        let McpEndpoint { protocol, address, port, path, headers } = endpoint;
+        let McpEndpoint { protocol, address, port, path, headers, .. } = endpoint;
         let scheme = protocol.as_deref().filter(|it| !it.is_empty()).unwrap_or("http");
         let is_ipv6 = address.contains(':') && !address.starts_with('[');
         let host = if is_ipv6 { format!("[{address}]") } else { address.clone() };

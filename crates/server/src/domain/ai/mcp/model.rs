@@ -6,6 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::direct::FixedAddress;
 use crate::codec::bounded_json;
 use crate::domain::ai::documents::{
     JsonMap, SPECIFICATION_MEMORY, STORED_MEMORY, malformed, parsed_bytes,
@@ -19,8 +20,14 @@ pub(crate) const LATEST: &str = "latest";
 pub(super) const TOOLS_REF: &str = "toolsDescriptionRef";
 pub(super) const RESOURCES_REF: &str = "resourceDescriptionRef";
 /// The fields that a query adds to a server. They are dropped if a client sends them back.
-pub(super) const DETAIL_FIELDS: [&str; 5] =
-    ["backendEndpoints", "frontendEndpoints", "toolSpec", "resourceSpec", "allVersions"];
+pub(super) const DETAIL_FIELDS: [&str; 6] = [
+    "backendEndpoints",
+    "frontendEndpoints",
+    "fixedAddresses",
+    "toolSpec",
+    "resourceSpec",
+    "allVersions",
+];
 /// The fields that the index copies from the latest version.
 const SUMMARY_FIELDS: [&str; 7] =
     ["description", "protocol", "frontProtocol", "repository", "capabilities", "enabled", "status"];
@@ -133,6 +140,10 @@ pub(crate) struct McpEndpoint {
     pub(crate) path: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) headers: Option<Value>,
+    /// Whether a connection, heartbeats or a health check show that the endpoint is up. Nacos's
+    /// format has no such field.
+    #[serde(skip)]
+    pub(crate) is_checked: bool,
 }
 
 /// A stored tool or resource specification, which may be large and is parsed only on demand.
@@ -171,6 +182,8 @@ pub(crate) struct McpDetail {
     pub(crate) versions: Vec<McpVersionDetail>,
     pub(crate) backend_endpoints: Vec<McpEndpoint>,
     pub(crate) frontend_endpoints: Vec<McpEndpoint>,
+    /// The `DIRECT` addresses, including those that are unhealthy or disabled.
+    pub(super) fixed_addresses: Vec<FixedAddress>,
     pub(crate) tools: Option<StoredSpecification>,
     pub(crate) resources: Option<StoredSpecification>,
     /// The time of the last write of this version.
@@ -234,5 +247,21 @@ impl McpDetail {
     /// [`AiError::Malformed`] for the tool or resource specification.
     pub(crate) fn to_value(&self) -> Result<Value, AiError> {
         Ok(serde_json::to_value(self.body(StoredSpecification::parse)?).unwrap_or_default())
+    }
+
+    /// Adds `fixedAddresses`, and `isChecked` for each endpoint, to the result of [`Self::to_value`].
+    pub(crate) fn add_health(&self, value: &mut Value) {
+        if let Some(fields) = value.as_object_mut() {
+            fields.insert("fixedAddresses".to_owned(), serde_json::json!(self.fixed_addresses));
+        }
+        for (field, endpoints) in [
+            ("backendEndpoints", &self.backend_endpoints),
+            ("frontendEndpoints", &self.frontend_endpoints),
+        ] {
+            let rows = value.get_mut(field).and_then(Value::as_array_mut).into_iter().flatten();
+            for (row, endpoint) in rows.filter_map(Value::as_object_mut).zip(endpoints) {
+                row.insert("isChecked".to_owned(), endpoint.is_checked.into());
+            }
+        }
     }
 }

@@ -251,6 +251,7 @@ pub(crate) fn get_by_id(
         versions: stored.index.versions,
         backend_endpoints: backend,
         frontend_endpoints: frontend,
+        fixed_addresses: remote.fixed(&lookup.state, name.namespace()),
         tools,
         resources,
         modified_ms,

@@ -132,15 +132,26 @@ impl FrontendConfig {
         }
     }
 
-    fn endpoint(&self, instance: &Instance) -> McpEndpoint {
+    fn endpoint(
+        &self,
+        EndpointInstance { instance, is_checked }: &EndpointInstance,
+    ) -> McpEndpoint {
         McpEndpoint {
             protocol: self.protocol.clone(),
             address: instance.ip.to_string(),
             port: instance.port,
             path: self.path.clone(),
             headers: self.headers.clone().map(Value::from),
+            is_checked: *is_checked,
         }
     }
+}
+
+/// The instance behind an endpoint, and whether its health is known.
+#[derive(Clone)]
+struct EndpointInstance {
+    instance: Instance,
+    is_checked: bool,
 }
 
 /// The fields of `remoteServerConfig` that determine the endpoints.
@@ -290,8 +301,9 @@ impl RemoteConfig {
     ) -> McpEndpoints {
         let own = self.own_service(namespace);
         let live = |service: &ServiceKey| {
-            let mut all =
-                records::snapshot_in(state, service, node.naming().view(service)).instances;
+            let mut found = records::snapshot_in(state, service, node.naming().view(service));
+            let mut all = std::mem::take(&mut found.instances);
+            let mut is_applied = true;
             if own.as_ref() == Some(service)
                 && let Some(addresses) = direct::unapplied(state, service, self.listed())
             {
@@ -301,28 +313,36 @@ impl RemoteConfig {
                     existing.cloned().or_else(|| address.instance().ok())
                 };
                 all = addresses.iter().filter_map(instance).collect();
+                is_applied = false;
             }
             let mut instances = instances::select_live(all);
             instances.dedup_by(|a, b| a.ip == b.ip && a.port == b.port);
-            instances
+            let describe = |instance: Instance| {
+                let is_checked = is_applied && found.is_checked(&instance);
+                EndpointInstance { instance, is_checked }
+            };
+            instances.into_iter().map(describe).collect::<Vec<_>>()
         };
         let backends = self.backend_service(namespace).as_ref().map(live).unwrap_or_default();
         let mut frontend = Vec::new();
         for config in self.frontends() {
             let instances = match config.source(namespace) {
                 Ok(FrontendSource::Service(service)) => live(&service),
-                Ok(FrontendSource::Fixed(instance)) => vec![instance],
+                Ok(FrontendSource::Fixed(instance)) => {
+                    vec![EndpointInstance { instance, is_checked: false }]
+                }
                 Ok(FrontendSource::Backend) => backends.clone(),
                 Err(_) => Vec::new(),
             };
             frontend.extend(instances.iter().map(|instance| config.endpoint(instance)));
         }
-        let endpoint = |instance: &Instance| McpEndpoint {
+        let endpoint = |EndpointInstance { instance, is_checked }: &EndpointInstance| McpEndpoint {
             protocol: self.service_ref.as_ref().and_then(|it| it.transport_protocol.clone()),
             address: instance.ip.to_string(),
             port: instance.port,
             path: self.export_path.clone(),
             headers: None,
+            is_checked: *is_checked,
         };
         McpEndpoints { backend: backends.iter().map(endpoint).collect(), frontend }
     }

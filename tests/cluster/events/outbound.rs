@@ -60,6 +60,8 @@ async fn outbound_requests_reach_only_allowed_networks_and_reveal_no_secret() {
     client.publish(&Key::new("a"), "x").await.acknowledged();
     let last_error = async || get(client, "webhooks/hook").await["lastError"].clone();
     wait_until_eq(json!("the receiver responded with status 307"), last_error).await;
+    let cause = json!({"code": "status", "response": "307"});
+    assert_eq!(get(client, "webhooks/hook").await["lastErrorCause"], cause);
     shown.push(set_endpoint(&cluster, &outside.url(), "*").await);
     wait_until_eq(true, async || last_error().await.to_string().contains("outbound_networks"))
         .await;

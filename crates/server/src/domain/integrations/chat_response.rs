@@ -29,6 +29,8 @@ pub(super) struct ChatError {
     code: String,
     meaning: &'static str,
     pub(super) kind: ChatErrorKind,
+    /// The service's error code, or else the HTTP status.
+    pub(super) response: String,
 }
 
 /// The codes of an error, separated by spaces, with its kind and its meaning.
@@ -126,14 +128,16 @@ pub(super) fn check_chat_response(
         (None, 410) => (Bot, WRONG_URL),
         (None, _) => (ChatErrorKind::Unknown, UNEXPECTED),
     };
-    let code = if known.is_some() || number.is_some() {
+    let has_code = known.is_some() || number.is_some();
+    let response = if has_code { reported.to_owned() } else { status.as_u16().to_string() };
+    let code = if has_code {
         format!("error {reported}")
     } else if status.is_success() {
         format!("status {} but no confirmation", status.as_u16())
     } else {
         format!("status {}", status.as_u16())
     };
-    Err(ChatError { service: service.name(), code, meaning, kind })
+    Err(ChatError { service: service.name(), code, meaning, kind, response })
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use super::outbound::OutboundRequest;
 use super::pacing::retry_delay;
 use super::records::{self, IntegrationRecord as _, NamedRecord, version_key};
 use super::signature::{parse_secret, sign};
-use super::webhook::{DeliveryFailure, DeliveryProgress, Webhook, secret_context};
+use super::webhook::{DeliveryCause, DeliveryFailure, DeliveryProgress, Webhook, secret_context};
 use super::{Integrations, endpoint};
 use crate::auth::tokens::random_id;
 use crate::codec::date::iso8601;
@@ -67,6 +67,24 @@ enum DeliveryRecovery {
 }
 
 impl DeliveryError {
+    fn to_cause(&self) -> DeliveryCause {
+        let (code, response) = match self {
+            Self::Outbound(error) => (error.code(), None),
+            Self::Status { status, .. } => ("status", Some(status.as_u16().to_string())),
+            Self::Chat { error, .. } => {
+                let code = match error.kind {
+                    ChatErrorKind::Temporary => "chat_unavailable",
+                    ChatErrorKind::RateLimit => "chat_rate_limit",
+                    ChatErrorKind::Message => "chat_message",
+                    ChatErrorKind::Bot => "chat_bot",
+                    ChatErrorKind::Unknown => "chat_unexpected",
+                };
+                (code, Some(error.response.clone()))
+            }
+        };
+        DeliveryCause { code: code.to_owned(), response }
+    }
+
     /// Returns the reaction to this error, if it is the last of `failures` consecutive ones.
     fn recovery(&self, failures: u32) -> DeliveryRecovery {
         use DeliveryRecovery::{Disable, Discard, Retry};
@@ -93,6 +111,7 @@ impl DeliveryError {
 pub(crate) struct TestDelivery {
     pub(crate) is_delivered: bool,
     pub(crate) error: Option<String>,
+    pub(crate) cause: Option<DeliveryCause>,
 }
 
 fn unreadable_secret(hook: &NamedRecord<Webhook>) -> OutboundError {
@@ -196,8 +215,9 @@ impl Integrations {
             actor: actor.map(str::to_owned),
             ..FeedEvent::default()
         };
-        let error = self.post_event(&hook, &event).await.err().map(|error| error.to_string());
-        Ok(TestDelivery { is_delivered: error.is_none(), error })
+        let failure = self.post_event(&hook, &event).await.err();
+        let (error, cause) = failure.map(|error| (error.to_string(), error.to_cause())).unzip();
+        Ok(TestDelivery { is_delivered: error.is_none(), error, cause })
     }
 }
 
@@ -337,7 +357,8 @@ impl DeliveryWorker<'_> {
             }
         };
         let since_ms = self.failure.as_ref().map_or_else(clock::unix_ms, |it| it.since_ms);
-        self.failure = Some(DeliveryFailure { since_ms, error: message });
+        self.failure =
+            Some(DeliveryFailure { since_ms, error: message, cause: Some(error.to_cause()) });
         Some(min_delay)
     }
 

@@ -30,6 +30,27 @@ pub(crate) enum OutboundError {
     Request { name: String, error: HttpError },
 }
 
+impl OutboundError {
+    /// Returns the stable name of the error.
+    pub(super) const fn code(&self) -> &'static str {
+        match self {
+            Self::NotFound(_) | Self::Namespace { .. } | Self::Path(_) => "endpoint",
+            Self::Resolve(_) => "dns",
+            Self::AddressDenied(_) => "address_denied",
+            Self::Decrypt { .. } => "secret_unreadable",
+            Self::Request { error, .. } => match error {
+                HttpError::Setup(_)
+                | HttpError::InvalidProxy(_)
+                | HttpError::Connect(_)
+                | HttpError::Proxy { .. } => "connect",
+                HttpError::NotTls | HttpError::Handshake(_) => "tls",
+                HttpError::Timeout(_) => "timeout",
+                HttpError::Interrupted(_) | HttpError::TooLarge(_) => "invalid_response",
+            },
+        }
+    }
+}
+
 /// The reason a change or lookup of an endpoint or webhook failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum IntegrationError {

@@ -71,6 +71,28 @@ pub(super) struct DeliveryFailure {
     pub(super) since_ms: u64,
     /// The message of the last error.
     pub(super) error: String,
+    /// Absent if a node of an earlier release recorded the failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) cause: Option<DeliveryCause>,
+}
+
+/// A delivery error in a form that a client can translate.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DeliveryCause {
+    pub(super) code: String,
+    /// The receiver's HTTP status or error code.
+    pub(super) response: Option<String>,
+}
+
+impl DeliveryProgress {
+    fn last_cause(&self) -> Option<DeliveryCause> {
+        if let Some(failure) = &self.failure {
+            return failure.cause.clone();
+        }
+        self.discarded
+            .as_ref()
+            .map(|_| DeliveryCause { code: "chat_message".to_owned(), response: None })
+    }
 }
 
 impl IntegrationRecord for Webhook {
@@ -165,6 +187,7 @@ pub(crate) struct WebhookSummary {
     pub(crate) lag_seconds: u64,
     pub(crate) last_delivery_time: Option<u64>,
     pub(crate) last_error: Option<String>,
+    pub(crate) last_error_cause: Option<DeliveryCause>,
     pub(crate) failing_since: Option<u64>,
     pub(crate) is_secret_unreadable: bool,
     /// The signing secret, only in the response to the request that generated it.
@@ -216,6 +239,7 @@ impl Integrations {
             lag_seconds: lag_ms / 1000,
             last_delivery_time: *delivered_ms,
             last_error: failure.as_ref().map(|it| it.error.clone()).or_else(|| discarded.clone()),
+            last_error_cause: webhook.progress.last_cause(),
             failing_since: failure.as_ref().map(|it| it.since_ms),
             is_secret_unreadable: secret.is_none() && !webhook.secret.is_empty(),
             secret: None,
@@ -443,6 +467,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn failure_without_cause_keeps_released_json() {
+        let released = json!({"sinceMs": 1, "error": "the receiver responded with status 500"});
+        let failure: DeliveryFailure = serde_json::from_value(released.clone()).unwrap();
+        assert_eq!(json!(failure), released);
+    }
 
     #[test]
     fn standard_webhook_keeps_released_json() {

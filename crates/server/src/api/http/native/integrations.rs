@@ -18,6 +18,7 @@ use crate::api::http::request_sender::{Client, LOCAL_ONLY};
 use crate::api::http::response::{PLAIN_JSON, Response, json as json_response, set_revision};
 use crate::api::state::App;
 use crate::codec::bounded_json::parse_measured;
+use crate::domain::events::filter::FilterError;
 use crate::domain::integrations::endpoint::EndpointSummary;
 use crate::domain::integrations::error::IntegrationError;
 use crate::domain::integrations::webhook::SkipScope;
@@ -203,16 +204,27 @@ fn error_response(error: &IntegrationApiError) -> Response {
         IntegrationApiError::Domain(cause) => cause,
     };
     match cause {
-        IntegrationError::Invalid { .. } | IntegrationError::Filter(_) => invalid(),
+        IntegrationError::Invalid { field, .. }
+        | IntegrationError::Filter(FilterError::Pattern(field)) => {
+            invalid().with_detail("kind", "integration").with_detail("field", field)
+        }
+        IntegrationError::Filter(_) => {
+            invalid().with_detail("kind", "integration").with_detail("field", "types")
+        }
         IntegrationError::NotFound { kind, name } => {
             let response = render(StatusCode::NOT_FOUND, ApiErrorCode::NotFound);
             response.with_detail("kind", kind).with_detail("name", name)
         }
-        IntegrationError::InUse { .. } => render(StatusCode::CONFLICT, ApiErrorCode::InUse),
-        IntegrationError::Limit { .. } => render(StatusCode::CONFLICT, ApiErrorCode::QuotaExceeded),
-        IntegrationError::NothingToSkip(_) | IntegrationError::NoClusterSecret => {
-            render(StatusCode::CONFLICT, ApiErrorCode::Conflict)
+        IntegrationError::InUse { .. } => {
+            render(StatusCode::CONFLICT, ApiErrorCode::InUse).with_detail("kind", "endpoint")
         }
+        IntegrationError::Limit { kind, .. } => {
+            render(StatusCode::CONFLICT, ApiErrorCode::QuotaExceeded).with_detail("limit", kind)
+        }
+        IntegrationError::NothingToSkip(_) => render(StatusCode::CONFLICT, ApiErrorCode::Conflict)
+            .with_detail("kind", "nothing_to_skip"),
+        IntegrationError::NoClusterSecret => render(StatusCode::CONFLICT, ApiErrorCode::Conflict)
+            .with_detail("kind", "no_cluster_secret"),
         IntegrationError::Random => {
             render(StatusCode::INTERNAL_SERVER_ERROR, ApiErrorCode::Internal)
         }

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::{ViewParameters, bad_request, scan};
 use crate::api::http::body::{self, BufferedBody};
 use crate::api::http::client_address;
+use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, is_dry_run};
 use crate::api::http::native::changes::{error_response, failed};
 use crate::api::http::native::{emergency, rollouts};
@@ -29,7 +30,7 @@ use crate::auth::Caller;
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::excerpt::excerpt;
 use crate::domain::config::atomic_changes::{self, ChangeOptions, MAX_PARTS};
-use crate::domain::config::restore::past_state::RestoreTarget;
+use crate::domain::config::restore::past_state::{InvalidTarget, RestoreTarget};
 use crate::domain::config::restore::plan::{RestorePlan, RestoreScope};
 use crate::domain::config::restore::{self, RestoreBatchError, RestoreItem, VersionOrigin};
 use crate::domain::config::{
@@ -71,7 +72,28 @@ pub(super) async fn plan(app: &App, caller: Caller, bytes: &[u8]) -> Result<Valu
         restore::plan_on(&app.node, &caller, &scope, target, cancellation)
             .map(|it| json!(render(it, app.node.cluster_id().map(HexId))))
     });
-    planned.await?.map_err(|reason| bad_request(&reason.to_string()))
+    planned.await?.map_err(|reason| target_error(&reason))
+}
+
+/// Rejects a target, with the range of times or revisions to use instead.
+fn target_error(error: &InvalidTarget) -> EarlyResponse {
+    let (kind, first, last) = match error {
+        InvalidTarget::FutureRevision { latest, .. } => ("future_revision", None, Some(latest.0)),
+        InvalidTarget::FutureTime { now, .. } => ("future_time", None, Some(now.0)),
+        InvalidTarget::BeforeHistory { start, .. } => ("before_history", Some(start.0), None),
+        InvalidTarget::AmbiguousTime { first, last } => {
+            ("ambiguous_time", Some(first.0), Some(last.0))
+        }
+        InvalidTarget::LostInClusterRestore { last, .. } => ("lost_revision", None, Some(last.0)),
+    };
+    let mut response =
+        bad_request(&error.to_string()).with_default_code().with_detail("kind", kind);
+    for (name, bound) in [("first", first), ("last", last)] {
+        if let Some(bound) = bound {
+            response = response.with_detail(name, &bound.to_string());
+        }
+    }
+    Box::new(response)
 }
 
 fn render(plan: RestorePlan, cluster_id: Option<HexId>) -> RestorePlanReport {
@@ -141,7 +163,7 @@ fn read_parts(parts: Vec<RestorePart>) -> Result<Vec<RestoreItem>, EarlyResponse
 
 fn batch_error(error: &RestoreBatchError) -> EarlyResponse {
     let (status, part) = match error {
-        RestoreBatchError::Target(_) => (StatusCode::BAD_REQUEST, 0),
+        RestoreBatchError::Target(error) => return target_error(error),
         RestoreBatchError::Changed { part, .. } | RestoreBatchError::Unknown { part, .. } => {
             (StatusCode::CONFLICT, *part)
         }

@@ -121,6 +121,51 @@ fn rollback_example_stops_the_change_after_one_application() {
     assert!(output.ends_with("app.yaml is still: pool_size: 10\n"), "{output}");
 }
 
+/// Returns the commands that create the user `orders`, and that read and register as that user.
+fn application_user_commands() -> Vec<String> {
+    let lines = Page::read("docs/security/authentication.md").shell_lines().into_iter();
+    let section = lines.skip_while(|line| line.contains("--admin"));
+    section.take_while(|line| !line.starts_with("quorate auth ")).collect()
+}
+
+#[test]
+#[ignore = "system: needs a network namespace, ip and curl"]
+fn application_user_reads_and_registers() {
+    let mut lines = vec!["quorate serve --auth enforce".to_owned()];
+    lines.extend(application_user_commands());
+    let output = run_lines(lines, "quorate service get orders -n prod");
+    for expected in ["greeting: hello\nok", "127.0.0.1:8080"] {
+        assert!(output.contains(expected), "{expected:?} is not in:\n{output}");
+    }
+}
+
+#[test]
+fn application_user_is_the_same_on_every_page() {
+    let role = |mut lines: Vec<String>| {
+        lines.retain(|line| line.contains(" orders-app "));
+        lines
+    };
+    for page in ["docs/security/rbac.md", "docs/clients/spring-cloud-alibaba.md"] {
+        assert_eq!(
+            role(Page::read(page).shell_lines()),
+            role(application_user_commands()),
+            "{page}"
+        );
+    }
+    let mut examples = Page::read("docs/clients/sdks.md").blocks;
+    examples.retain(|block| block.text.contains("PASSWORD"));
+    assert_eq!(examples.len(), 5);
+    for example in examples {
+        for name in ["prod", "DEFAULT_GROUP", "app.yaml", "orders"] {
+            assert!(
+                example.text.contains(name),
+                "{name} is not in the {} example",
+                example.language
+            );
+        }
+    }
+}
+
 const AI_GUIDE: &str = "docs/guides/ai-registry.md";
 
 /// Returns the outputs that the AI registry guide shows: the tool call and the diff.

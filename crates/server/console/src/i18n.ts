@@ -3,24 +3,24 @@
 import { computed, signal } from "@preact/signals";
 
 import type { MessageKey, Translations } from "./messages/catalog.ts";
-import { ENGLISH } from "./messages/english.ts";
 import { savePreference, loadPreference } from "./preferences.ts";
 
 export type { MessageKey };
 export type Language = "en" | "zh";
 
-export const language = signal<Language>("en");
-let messages: Translations = ENGLISH;
+const loaded = signal<{ language: Language; messages: Translations } | undefined>(undefined);
+export const language = computed(() => loaded.value?.language ?? "en");
 
 async function applyLanguage(other: Language): Promise<void> {
-  messages = other === "zh" ? (await import("./messages/chinese.ts")).CHINESE : ENGLISH;
-  language.value = other;
+  const messages =
+    other === "zh" ? (await import("./messages/chinese.ts")).CHINESE : (await import("./messages/english.ts")).ENGLISH;
+  loaded.value = { language: other, messages };
 }
 
-/** Applies the saved language, or else the browser's. The console stays in English if the text cannot be fetched. */
+/** Applies the saved language, or else the browser's. Falls back to English if the text cannot be fetched. */
 export function loadLanguage(): Promise<void> {
   const preferred = navigator.language.startsWith("zh") ? "zh" : "en";
-  return applyLanguage(loadPreference("language", ["en", "zh"]) ?? preferred).catch(() => undefined);
+  return applyLanguage(loadPreference("language", ["en", "zh"]) ?? preferred).catch(() => applyLanguage("en"));
 }
 
 /** Saves and applies a language. Fails if its text cannot be fetched. */
@@ -33,7 +33,7 @@ export async function setLanguage(other: Language): Promise<void> {
 
 /** Returns a message in the current language, with its placeholders filled in. */
 export function t(key: MessageKey, values: Record<string, string | number> = {}): string {
-  const text = (language.value === "en" ? ENGLISH : messages)[key];
+  const text = loaded.value?.messages[key] ?? key;
   return text.replace(/\{(\w+)\}/g, (placeholder, name: string) => {
     const value = values[name];
     return typeof value === "number" ? formatNumber(value) : (value ?? placeholder);

@@ -26,4 +26,9 @@ icon?.setAttribute("href", icon.href);
 
 document.addEventListener("click", handleLinkClick);
 const root = document.getElementById("app");
-if (root !== null) void loadLanguage().then(() => render(<App />, root));
+if (root !== null) {
+  loadLanguage().then(
+    () => render(<App />, root),
+    () => (root.textContent = "Could not load the console. Reload the page. 无法加载控制台，请刷新页面。"),
+  );
+}

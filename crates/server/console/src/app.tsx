@@ -8,6 +8,7 @@ import { pollEvents, isEventFeedReady } from "./api/events.ts";
 import { loadAuthState } from "./api/session.ts";
 import { Account } from "./pages/access/account.tsx";
 import { Login } from "./pages/access/login.tsx";
+import { DiscardEditsDialog } from "./components/dialog.tsx";
 import { PageGuard } from "./components/page_guard.tsx";
 import { EmptyState, Loading } from "./components/states.tsx";
 import { Shell } from "./components/shell.tsx";
@@ -18,6 +19,7 @@ import { queryParam, navigate, href, page } from "./router.ts";
 import { stage, user } from "./session.ts";
 import { isStatusSettled, pollStatus } from "./status.ts";
 import { language, t } from "./i18n.ts";
+import { confirmLeaving } from "./unsaved_edits.ts";
 
 export function App(): JSX.Element {
   const [error, setError] = useState("");
@@ -39,7 +41,7 @@ export function App(): JSX.Element {
       if (event.defaultPrevented || event.shiftKey) return;
       if (event.key.toLowerCase() !== "k" || !(event.ctrlKey || event.metaKey)) return;
       event.preventDefault();
-      navigate(href("search"));
+      confirmLeaving(() => navigate(href("search")));
     };
     addEventListener("keydown", openSearch);
     return () => removeEventListener("keydown", openSearch);
@@ -80,6 +82,7 @@ export function App(): JSX.Element {
           <Loading />
         )}
       </Shell>
+      <DiscardEditsDialog />
       {stage.value === "closed" && <Login />}
     </>
   );

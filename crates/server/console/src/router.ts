@@ -6,6 +6,7 @@ import { BASE } from "./base_path.ts";
 // These must run before this module reads the URL, because they replace a Nacos bookmark or an OIDC callback URL.
 import "./bookmarks.ts";
 import "./oidc_callback.ts";
+import { confirmLeaving } from "./unsaved_edits.ts";
 
 export const PAGES = [
   "overview",
@@ -42,7 +43,15 @@ export type QueryParams = Record<string, string | undefined>;
 
 const currentUrl = signal(new URL(location.href));
 
-addEventListener("popstate", () => (currentUrl.value = new URL(location.href)));
+addEventListener("popstate", () => {
+  const shown = currentUrl.value;
+  if (shown.pathname === location.pathname && shown.search === location.search) return;
+  // Back cannot be canceled, so staying adds the shown page to the history again.
+  confirmLeaving(
+    () => (currentUrl.value = new URL(location.href)),
+    () => history.pushState(null, "", shown),
+  );
+});
 
 /** The current page, or `undefined` if the path matches no page. */
 export const page = computed<PageName | undefined>(() => {
@@ -85,6 +94,7 @@ export function listHref(to: PageName): string {
   return list?.namespace === namespace.value ? list.address : href(to);
 }
 
+/** Opens a page. Wrap the call in `confirmLeaving` if another form can be open. */
 export function navigate(to: string): void {
   history.pushState(null, "", to);
   currentUrl.value = new URL(location.href);
@@ -111,5 +121,5 @@ export function handleLinkClick(event: MouseEvent): void {
   if (link === undefined || link.target !== "" || link.origin !== location.origin) return;
   if (!link.pathname.startsWith(BASE) || link.pathname.startsWith(`${BASE}-/`)) return;
   event.preventDefault();
-  navigate(link.href);
+  confirmLeaving(() => navigate(link.href));
 }

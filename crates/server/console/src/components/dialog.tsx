@@ -1,10 +1,12 @@
 // Modal dialogs. Escape and the close button dismiss them, and the browser traps the focus.
+// Dismissing a dialog that has edits needs a confirmation. Its Cancel button does not.
 
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
 
 import { errorMessage } from "../api/client.ts";
 import { t } from "../i18n.ts";
+import { discardQuestion, useUnsavedEdits } from "../unsaved_edits.ts";
 import { type Fact, Facts } from "./facts.tsx";
 import { Icon } from "./icon.tsx";
 
@@ -16,6 +18,10 @@ interface DialogProps {
   size?: DialogSize | undefined;
   /** Shorthand for the large size. */
   isWide?: boolean;
+  /** Whether there are edits that the dialog cannot detect, such as those in a code editor. */
+  hasEdits?: boolean;
+  /** Whether the edits have been submitted. */
+  isSaving?: boolean;
   /** If absent, the user cannot dismiss the dialog. */
   onClose?: () => void;
   children: ComponentChildren;
@@ -25,6 +31,8 @@ export function Dialog({
   title,
   isWide = false,
   size = isWide ? "large" : "small",
+  hasEdits = false,
+  isSaving = false,
   onClose,
   children,
 }: DialogProps): JSX.Element {
@@ -35,22 +43,48 @@ export function Dialog({
     shown?.showModal();
     return () => shown?.close();
   }, []);
-  const cancel = (event: Event) => {
+  const [hasInput, setHasInput] = useState(false);
+  const isUnsaved = (hasEdits || hasInput) && !isSaving && onClose !== undefined;
+  useUnsavedEdits(isUnsaved, onClose);
+  const noteInput =
+    (controls: string) =>
+    ({ target }: Event) => {
+      if (target instanceof Element && target.closest(controls)?.closest("dialog") === dialog.current)
+        setHasInput(true);
+    };
+  const dismiss = (event: Event) => {
     event.preventDefault();
-    onClose?.();
+    if (isUnsaved) discardQuestion.value = { discard: onClose };
+    else onClose?.();
+  };
+  // The browser's own handling of Escape can dismiss several stacked dialogs at once.
+  const dismissOnEscape = (event: KeyboardEvent) => {
+    if (event.key === "Escape" && !event.defaultPrevented && !event.isComposing) dismiss(event);
   };
   // Browsers close a dialog on a repeated Escape even if the cancel event is prevented.
   const reopen = () => {
     if (dialog.current?.isConnected === true && !dialog.current.open) dialog.current.showModal();
   };
   return (
-    <dialog ref={dialog} class={`dialog ${size}`} aria-labelledby={heading} onCancel={cancel} onClose={reopen}>
+    // oxlint-disable-next-line jsx-a11y/no-noninteractive-element-interactions -- the events of its controls
+    <dialog
+      ref={dialog}
+      class={`dialog ${size}`}
+      aria-labelledby={heading}
+      // The cancel event of a file input bubbles.
+      onCancel={(event) => event.target === dialog.current && dismiss(event)}
+      onClose={reopen}
+      onKeyDown={dismissOnEscape}
+      onInput={noteInput("input:not([type=search]), select, textarea")}
+      // These buttons add and remove rows.
+      onClickCapture={noteInput("fieldset button")}
+    >
       <header>
         <h2 id={heading} tabIndex={-1} autofocus={size === "large"}>
           {title}
         </h2>
         {onClose !== undefined && (
-          <button type="button" class="quiet square" aria-label={t("close")} onClick={onClose}>
+          <button type="button" class="quiet square" aria-label={t("close")} onClick={dismiss}>
             <Icon name="close" />
           </button>
         )}
@@ -91,7 +125,7 @@ export function FormDialog(props: FormDialogProps): JSX.Element {
     });
   };
   return (
-    <Dialog title={title} size={props.size} isWide={isWide} onClose={onClose}>
+    <Dialog title={title} size={props.size} isWide={isWide} isSaving={isBusy} onClose={onClose}>
       <form onSubmit={submit}>
         <div class="body">
           {props.facts !== undefined && props.facts.length > 0 && (
@@ -120,4 +154,27 @@ export function FormDialog(props: FormDialogProps): JSX.Element {
 /** Asks the user to confirm an action. The children describe its consequences. */
 export function ConfirmDialog(props: FormDialogProps & { facts: readonly Fact[] }): JSX.Element {
   return <FormDialog {...props} />;
+}
+
+/** Shows the confirmation that `discardQuestion` holds. */
+export function DiscardEditsDialog(): JSX.Element | null {
+  const question = discardQuestion.value;
+  if (question === undefined) return null;
+  const answer = (outcome: "keep" | "discard") => () => {
+    discardQuestion.value = undefined;
+    question[outcome]?.();
+  };
+  return (
+    <Dialog title={t("discardEditsTitle")} onClose={answer("keep")}>
+      <p class="body">{t("discardEditsText")}</p>
+      <footer>
+        <button type="button" class="button" onClick={answer("keep")}>
+          {t("cancel")}
+        </button>
+        <button type="button" class="button danger" onClick={answer("discard")}>
+          {t("discardEdits")}
+        </button>
+      </footer>
+    </Dialog>
+  );
 }

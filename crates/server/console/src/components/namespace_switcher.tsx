@@ -9,6 +9,7 @@ import { queryParam, DEFAULT_GROUP, navigate, href, namespace, page } from "../r
 import { navigationEntry } from "../navigation.ts";
 import { t } from "../i18n.ts";
 import { useServerEvents } from "../hooks/query.ts";
+import { confirmLeaving } from "../unsaved_edits.ts";
 import { FormDialog } from "./dialog.tsx";
 import { cachedNamespaces, hue, refreshNamespaces, titleOf } from "./namespace.tsx";
 
@@ -37,10 +38,10 @@ export function NamespaceSwitcher(): JSX.Element {
   useEffect(() => setTarget(undefined), [draft, id]);
   const choose = (select: HTMLSelectElement) => {
     const to = all.find((it) => it.id === select.value);
-    if (draft === undefined || to === undefined) return change(select.value);
     // Keep the current namespace selected until the user confirms.
     select.value = id;
-    setTarget(to);
+    if (draft === undefined && to !== undefined) confirmLeaving(() => change(to.id));
+    else setTarget(to);
   };
   const switcher = (
     <label class="switcher" style={{ "--hue": hue(id) }}>

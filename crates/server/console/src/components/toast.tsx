@@ -6,6 +6,7 @@ import type { JSX } from "preact";
 import { errorMessage } from "../api/client.ts";
 import { lastOmissions } from "../api/kinds.ts";
 import { t } from "../i18n.ts";
+import { confirmLeaving } from "../unsaved_edits.ts";
 import { onSessionEvent } from "../session.ts";
 import { Icon } from "./icon.tsx";
 import { Omissions } from "./omissions.tsx";
@@ -68,7 +69,7 @@ export function Toasts(): JSX.Element {
               class="quiet"
               onClick={() => {
                 close();
-                shown.action?.act();
+                confirmLeaving(() => shown.action?.act());
               }}
             >
               {shown.action.text}

@@ -39,6 +39,7 @@ export const PUBLISHING = {
     "未发布的修改将丢失，客户端不受影响。",
   ],
   discardEditsTitle: ["Discard your edits?", "丢弃修改？"],
+  discardEditsText: ["Your unsaved changes will be lost.", "未保存的修改将会丢失。"],
   discardEdits: ["Discard edits", "丢弃修改"],
   reviewDraft: ["Review and publish", "检查并发布"],
   reviewDrafts: ["Review and publish all {n}", "检查并发布全部 {n} 项"],

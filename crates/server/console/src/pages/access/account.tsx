@@ -15,6 +15,7 @@ import { isDark, switchTheme } from "../../preferences.ts";
 import { stage, user } from "../../session.ts";
 import { language, t, setLanguage } from "../../i18n.ts";
 import { passwordError } from "../../password_policy.ts";
+import { confirmLeaving } from "../../unsaved_edits.ts";
 import { MyPermissions } from "./permissions.tsx";
 
 export function DisplaySettings(): JSX.Element {
@@ -93,7 +94,11 @@ export function Account(): JSX.Element {
                 {t("changePassword")}
               </button>
             )}
-            <button type="button" class="quiet" onClick={() => (count === 0 ? logOutNow() : setLeaving(true))}>
+            <button
+              type="button"
+              class="quiet"
+              onClick={() => (count === 0 ? confirmLeaving(logOutNow) : setLeaving(true))}
+            >
               {t("logOut")}
             </button>
           </div>

@@ -121,7 +121,7 @@ export function CustomSteps({
     onChange(step === undefined ? steps.toSpliced(index, 1) : steps.with(index, step));
   const add = () => onChange(steps.toSpliced(-1, 0, { kind: "percent", value: "", bake: "5m", manual: false }));
   return (
-    <div class="custom-steps">
+    <fieldset class="custom-steps" aria-label={t("rolloutSteps")}>
       {steps.map((step, index) => (
         <Row
           key={`${index + 1}`}
@@ -135,6 +135,6 @@ export function CustomSteps({
         <Icon name="plus" />
         {t("stepAdd")}
       </button>
-    </div>
+    </fieldset>
   );
 }

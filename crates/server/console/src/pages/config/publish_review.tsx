@@ -9,7 +9,7 @@ import { type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
 import { isPolicyKey } from "../../api/policy.ts";
 import { Alert } from "../../components/alert.tsx";
 import { DiffView, SyntaxAlert, waitForEditor } from "../../components/code.tsx";
-import { ConfirmDialog, Dialog } from "../../components/dialog.tsx";
+import { Dialog } from "../../components/dialog.tsx";
 import { configFacts, Facts } from "../../components/facts.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { namespaceName } from "../../components/namespace.tsx";
@@ -233,29 +233,14 @@ function LoadedReview(props: ReviewProps & { onEdit: () => void }): JSX.Element 
 export function ReviewDialog(props: ReviewProps): JSX.Element {
   const { configKey, proposal, onClose } = props;
   const title = t(TEXT[proposal.kind].title, { name: configKey.id, namespace: namespaceName(configKey.namespace) });
-  const hasUnsavedEdits = useRef(false);
-  const [isDiscarding, setDiscarding] = useState(false);
+  const [hasEdits, setHasEdits] = useState(false);
   // Only edits of the user's own draft are saved. Those of a gray version or a rollback exist only in this dialog.
-  const noteEdit = () => (hasUnsavedEdits.current = proposal.draft !== undefined);
+  const noteEdit = () => setHasEdits(proposal.draft !== undefined);
   return (
-    <>
-      <Dialog title={title} size="large" onClose={() => (hasUnsavedEdits.current ? setDiscarding(true) : onClose())}>
-        <RevealGate keys={[configKey]}>
-          <LoadedReview {...props} onEdit={noteEdit} />
-        </RevealGate>
-      </Dialog>
-      {isDiscarding && (
-        <ConfirmDialog
-          title={t("discardEditsTitle")}
-          action={t("discardEdits")}
-          facts={configFacts(configKey)}
-          isDangerous
-          onDone={async () => onClose()}
-          onClose={() => setDiscarding(false)}
-        >
-          <p>{t("discardDraftDetail")}</p>
-        </ConfirmDialog>
-      )}
-    </>
+    <Dialog title={title} size="large" hasEdits={hasEdits} onClose={onClose}>
+      <RevealGate keys={[configKey]}>
+        <LoadedReview {...props} onEdit={noteEdit} />
+      </RevealGate>
+    </Dialog>
   );
 }

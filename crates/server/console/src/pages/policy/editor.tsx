@@ -17,6 +17,7 @@ import { WriteButton } from "../../components/write_controls.tsx";
 import { EMPTY_VERSION } from "../../drafts.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
+import { useUnsavedEdits } from "../../unsaved_edits.ts";
 import { VersionDiff } from "../config/metadata_diff.tsx";
 import { isValidNote, NoteField } from "../config/note_field.tsx";
 import { PublishOptions } from "../config/publish_options.tsx";
@@ -97,7 +98,9 @@ function CheckResult({ check: { error, warnings } }: { check: PolicyCheck }): JS
 export function PolicyEditor({ namespace, onClose, ...props }: EditorProps): JSX.Element {
   // Publishing fails if the policy has changed since the editor was opened.
   const [base] = useState(props.base);
-  const [content, setContent] = useState(base?.content ?? toText(STARTER));
+  const initial = base?.content ?? toText(STARTER);
+  const [content, setContent] = useState(initial);
+  useUnsavedEdits(content !== initial, onClose);
   const latest = useRef(content);
   const [isReviewing, setReviewing] = useState(false);
   const edit = (text: string) => setContent((latest.current = text));

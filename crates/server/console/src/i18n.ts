@@ -40,6 +40,12 @@ export function t(key: MessageKey, values: Record<string, string | number> = {})
   });
 }
 
+/** Returns the server's own text in English, where it is the most specific, and else the message for its code. */
+export function translateServerText(text: string, key: string, values?: Record<string, string | number>): string {
+  const isKnown = Object.hasOwn(loaded.value?.messages ?? {}, key);
+  return language.value === "en" || !isKnown ? text : t(key as MessageKey, values);
+}
+
 const locale = computed(() => (language.value === "zh" ? "zh-CN" : "en"));
 const lists = computed(() => new Intl.ListFormat(locale.value));
 const numbers = computed(() => new Intl.NumberFormat(locale.value));

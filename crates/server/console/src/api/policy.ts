@@ -29,6 +29,8 @@ export interface PolicyStatus {
   policyApprovals: number;
   /** Present if a config was named. */
   key?: KeyPolicy | null;
+  /** The rules and freezes that concern the user. Absent on older nodes. */
+  applicable?: PolicyDocument | null;
 }
 
 export const policyKey = (namespace: string): ConfigKey => ({ namespace, group: RULES_GROUP, id: "policy.json" });

@@ -129,6 +129,7 @@ export const COMMON = {
   role: ["Role", "角色"],
   node: ["Node", "节点"],
   more: ["More", "更多"],
+  onePerLine: ["One per line", "每行一个"],
   pickAll: ["Select all", "全选"],
   picked: ["{n} selected", "已选 {n} 项"],
   clearPicked: ["Clear selection", "取消选择"],

@@ -1,4 +1,4 @@
-// Edits the steps of a staged rollout that uses no named strategy.
+// Edits the steps of a staged rollout or of a named strategy.
 
 import type { JSX } from "preact";
 
@@ -7,6 +7,7 @@ import { addressSpellings, parseAddressList } from "../../client_addresses.ts";
 import { Checkbox } from "../../components/checkbox.tsx";
 import { Icon } from "../../components/icon.tsx";
 import { t } from "../../i18n.ts";
+import { asText, type JsonObject } from "../../json.ts";
 
 const KINDS = ["count", "percent", "addresses", "labels"] as const;
 const PLACEHOLDERS = { count: "1", percent: "25", addresses: "10.0.0.7, 10.0.0.8", labels: "zone=a&&canary=yes" };
@@ -26,6 +27,13 @@ export const DEFAULT_STEPS: StepInput[] = [
   { kind: "percent", value: "100", bake: "5m", manual: false },
 ];
 
+/** Converts a step in a policy's JSON. */
+export function toStepInput(step: JsonObject): StepInput {
+  const kind = KINDS.find((it) => it in step) ?? "percent";
+  const value = [step[kind]].flat().map(asText).join(", ");
+  return { kind, value, bake: asText(step["bake"]), manual: step["manual"] === true };
+}
+
 function parseSelector({ kind, value }: StepInput): StepSelector | undefined {
   const text = value.trim();
   if (kind === "labels") return text === "" ? undefined : { labels: text };
@@ -40,7 +48,7 @@ function parseSelector({ kind, value }: StepInput): StepSelector | undefined {
 }
 
 /** Returns `undefined` while a step is incomplete. The server checks the ranges and the order. */
-export function parseSteps(inputs: StepInput[]): StrategyChoice | undefined {
+export function parseSteps(inputs: StepInput[]): Exclude<StrategyChoice, string> | undefined {
   const steps = inputs.flatMap((it) => {
     const selector = parseSelector(it);
     return selector === undefined || it.bake.trim() === ""

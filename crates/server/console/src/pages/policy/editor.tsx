@@ -22,6 +22,8 @@ import { VersionDiff } from "../config/metadata_diff.tsx";
 import { isValidNote, NoteField } from "../config/note_field.tsx";
 import { PublishOptions } from "../config/publish_options.tsx";
 import { openRollout, usePublishPlan } from "../config/publish_plan.ts";
+import { CheckResult } from "./check_result.tsx";
+import { StrategyEditor } from "./strategy_editor.tsx";
 import { FreezesCard, RulesCard } from "./tables.tsx";
 
 /** Dubbo applications write to the groups `dubbo` and `mapping` themselves. */
@@ -76,25 +78,6 @@ function ReviewDialog(
   );
 }
 
-function CheckResult({ check: { error, warnings } }: { check: PolicyCheck }): JSX.Element {
-  const place = error?.line ? t("conflictLine", { n: error.line }) : error?.field;
-  return (
-    <>
-      {error !== null && (
-        <Alert tone="bad" title={t("policyInvalidDraft")}>
-          {place && <code>{place}: </code>}
-          <span lang="en">{error.message}</span>
-        </Alert>
-      )}
-      {warnings.map((it) => (
-        <Alert key={it} tone="warn">
-          <span lang="en">{it}</span>
-        </Alert>
-      ))}
-    </>
-  );
-}
-
 export function PolicyEditor({ namespace, onClose, ...props }: EditorProps): JSX.Element {
   // Publishing fails if the policy has changed since the editor was opened.
   const [base] = useState(props.base);
@@ -141,7 +124,8 @@ export function PolicyEditor({ namespace, onClose, ...props }: EditorProps): JSX
         <div class="rollout-column">
           {policy !== undefined && <RulesCard policy={policy} onChange={(it) => edit(toText(it))} />}
           {query.error !== undefined && <Alert tone="warn">{errorMessage(query.error)}</Alert>}
-          {shown.current && <CheckResult check={shown.current} />}
+          {shown.current && <CheckResult {...shown.current} />}
+          {policy !== undefined && <StrategyEditor policy={policy} onChange={(it) => edit(toText(it))} />}
           {policy !== undefined && <FreezesCard policy={policy} onChange={(it) => edit(toText(it))} />}
         </div>
         <Card title="QUORATE/policy.json" description={t("policyJsonText")} isFlush>

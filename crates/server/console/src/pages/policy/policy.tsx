@@ -21,6 +21,7 @@ import { ChangeBanners, useChangeControl } from "../config/change_banners.tsx";
 import { configHref } from "../config/links.ts";
 import { useConfigEvents, viewConfig } from "../config/live_config.ts";
 import { freezeTitle } from "../config/publish_options.tsx";
+import { CheckResult } from "./check_result.tsx";
 import { PolicyEditor } from "./editor.tsx";
 import { FreezeDialog } from "./freeze.tsx";
 import { FreezesCard, RulesCard, StrategiesCard } from "./tables.tsx";
@@ -65,11 +66,7 @@ function Summary({ status, config, isReadable }: LoadedPolicy): JSX.Element {
       {!isReadable && (
         <Alert tone="neutral">{missingPermissionMessage("r", `${namespace.value}:QUORATE:config/policy.json`)}</Alert>
       )}
-      {check?.warnings.map((it) => (
-        <Alert key={it} tone="warn">
-          <span lang="en">{it}</span>
-        </Alert>
-      ))}
+      {check && <CheckResult error={null} warnings={check.warnings} />}
       {policy !== undefined && <RulesCard policy={policy} />}
       <div class="card-grid">
         <StrategiesCard strategies={status.strategies} />

@@ -1,17 +1,19 @@
 // The rules, freezes and strategies of a policy. Rules and freezes can be edited in place.
 
 import type { JSX } from "preact";
+import { useState } from "preact/hooks";
 
 import type { FreezeWindow, PolicyDocument } from "../../api/policy.ts";
 import type { Strategy } from "../../api/rollouts.ts";
 import { Badge } from "../../components/badge.tsx";
-import { Icon } from "../../components/icon.tsx";
+import { AddButton } from "../../components/list_fields.tsx";
 import { Card } from "../../components/page.tsx";
 import { RowActions } from "../../components/row_actions.tsx";
 import { EmptyState } from "../../components/states.tsx";
-import { formatDateTime, formatNumber, t } from "../../i18n.ts";
+import { formatNumber, t } from "../../i18n.ts";
 import { isFuture } from "../../local_time.ts";
 import { gateName, StepChain } from "../rollouts/labels.tsx";
+import { describeFreeze, FreezeForm } from "./freeze_form.tsx";
 
 type Rule = NonNullable<PolicyDocument["rules"]>[number];
 
@@ -117,14 +119,10 @@ export function RulesCard({ policy, onChange }: SectionProps): JSX.Element {
   const strategies = ["standard", ...Object.keys(policy.strategies ?? {})];
   // The first match applies, and the last rule is usually the broadest.
   const add = change && (
-    <button
-      type="button"
-      class="button small"
+    <AddButton
+      label={t("ruleAdd")}
       onClick={() => change([{ group: "DEFAULT_GROUP", approvals: 1, freeze: true }, ...rules])}
-    >
-      <Icon name="plus" />
-      {t("ruleAdd")}
-    </button>
+    />
   );
   return (
     <Card title={t("policyRules")} description={t("policyRulesText")} actions={add} isFlush>
@@ -165,20 +163,14 @@ export function RulesCard({ policy, onChange }: SectionProps): JSX.Element {
   );
 }
 
-function formatBound(text = ""): string {
-  const ms = Date.parse(text);
-  return Number.isNaN(ms) ? text : formatDateTime(ms);
-}
-
-const describeWindow = ({ from, until, weekly, utcOffset = "" }: FreezeWindow): string =>
-  weekly === undefined
-    ? `${formatBound(from)} – ${formatBound(until)}`
-    : t("freezeWeekly", { window: weekly, offset: utcOffset });
-
 export function FreezesCard({ policy, onChange }: SectionProps): JSX.Element {
   const { freezes = [] } = policy;
+  const [edited, setEdited] = useState<number>();
+  const replace = (index: number, ...by: FreezeWindow[]) =>
+    onChange?.({ ...policy, freezes: freezes.toSpliced(index, 1, ...by) });
+  const add = onChange && <AddButton label={t("freezeAdd")} onClick={() => setEdited(freezes.length)} />;
   return (
-    <Card title={t("policyFreezes")} description={t("policyFreezesText")} isFlush>
+    <Card title={t("policyFreezes")} description={t("policyFreezesText")} actions={add} isFlush>
       {freezes.length === 0 ? (
         <EmptyState text={t("noFreezes")} />
       ) : (
@@ -186,22 +178,32 @@ export function FreezesCard({ policy, onChange }: SectionProps): JSX.Element {
           {freezes.map((it, index) => (
             <li key={`${index + 1}`}>
               <div>
-                {describeWindow(it)}
+                {describeFreeze(it)}
                 <span class="cell-note">{it.reason}</span>
               </div>
               {it.until !== undefined && !isFuture(Date.parse(it.until)) && <Badge>{t("freezeOver")}</Badge>}
               {onChange && (
-                <button
-                  type="button"
-                  class="quiet danger"
-                  onClick={() => onChange({ ...policy, freezes: freezes.toSpliced(index, 1) })}
-                >
-                  {t("remove")}
-                </button>
+                <RowActions
+                  name={describeFreeze(it)}
+                  inline={2}
+                  actions={[
+                    { label: t("edit"), onSelect: () => setEdited(index) },
+                    { label: t("remove"), onSelect: () => replace(index), isDanger: true },
+                  ]}
+                />
               )}
             </li>
           ))}
         </ul>
+      )}
+      {edited !== undefined && (
+        <FreezeForm
+          title={t(edited < freezes.length ? "freezeEdit" : "freezeAdd")}
+          action={t("policyApply")}
+          base={freezes[edited]}
+          onDone={async (it) => replace(edited, it)}
+          onClose={() => setEdited(undefined)}
+        />
       )}
     </Card>
   );

@@ -1,0 +1,134 @@
+// Adds, edits and deletes the named strategies in the draft of a policy.
+
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { checkPolicy, type PolicyDocument } from "../../api/policy.ts";
+import { FormDialog } from "../../components/dialog.tsx";
+import { Field, SelectField } from "../../components/field.tsx";
+import { AddButton } from "../../components/list_fields.tsx";
+import { Card } from "../../components/page.tsx";
+import { RowActions } from "../../components/row_actions.tsx";
+import { t } from "../../i18n.ts";
+import { asObject, asObjects, type JsonObject, omit } from "../../json.ts";
+import { namespace } from "../../router.ts";
+import { CustomSteps, parseSteps, toStepInput } from "../config/custom_steps.tsx";
+import { explainPolicyError } from "./check_result.tsx";
+import { GatesField, parseGate } from "./gate_fields.tsx";
+
+/** The server's built-in strategy, which a policy can redefine. */
+const STANDARD = {
+  steps: [
+    { count: 1, bake: "5m" },
+    { percent: 25, bake: "5m" },
+    { percent: 100, bake: "5m" },
+  ],
+};
+const NAME = /^(?!(default|none)$)[\w-]{0,64}$/;
+
+interface StrategyDialogProps {
+  /** Empty for a new strategy. */
+  name: string;
+  all: JsonObject;
+  onSave: (name: string, strategy: JsonObject) => void;
+  onClose: () => void;
+}
+
+function StrategyDialog({ all, onSave, onClose, ...props }: StrategyDialogProps): JSX.Element {
+  const isNew = props.name === "";
+  const base = asObject(isNew ? STANDARD : all[props.name]);
+  const [name, setName] = useState(props.name);
+  // Steps that the user does not edit are saved as they were written.
+  const [written] = useState(() => new Map(asObjects(base["steps"]).map((it) => [toStepInput(it), it])));
+  const [inputs, setInputs] = useState([...written.keys()]);
+  const [gates, setGates] = useState(asObjects(base["gates"]));
+  const [onUnknown, setOnUnknown] = useState(base["onUnknown"]);
+  const steps = inputs.map((it) => written.get(it) ?? parseSteps([it])?.steps[0]);
+  const isTaken = isNew && Object.hasOwn(all, name);
+  const nameError = isTaken ? t("integrationNameTaken") : NAME.test(name) ? undefined : t("strategyNameRule");
+  const save = async () => {
+    if (steps.includes(undefined)) throw new Error(t("stepIncomplete", { n: steps.indexOf(undefined) + 1 }));
+    const strategy = { ...base, steps, gates: gates.length > 0 ? gates.map(parseGate) : undefined, onUnknown };
+    const { error } = await checkPolicy(namespace.value, JSON.stringify({ strategies: { [name]: strategy } }));
+    if (error !== null) {
+      const [, list, index] = /\.(steps|gates)\[(\d+)\]/.exec(error.field) ?? [];
+      const item = list ? t(list === "steps" ? "stepNumber" : "gateNumber", { n: Number(index) + 1 }) : name;
+      throw new Error(`${item} (${error.field.split(".").at(-1)}): ${explainPolicyError(error)}`);
+    }
+    onSave(name, strategy);
+  };
+  return (
+    <FormDialog
+      title={isNew ? t("strategyAdd") : t("strategyEdit", { name })}
+      action={t("policyApply")}
+      size="large"
+      isReady={nameError === undefined}
+      onDone={save}
+      onClose={onClose}
+    >
+      <div class="field-row">
+        {isNew && <Field label={t("name")} value={name} error={nameError} onInput={setName} isRequired isFirst />}
+        <SelectField
+          label={t("strategyOnUnknown")}
+          value={onUnknown === "rollback" ? onUnknown : "pause"}
+          values={["pause", "rollback"]}
+          named={(it) => t(it === "pause" ? "rolloutAction_pause" : "strategyRollBack")}
+          onChange={setOnUnknown}
+        />
+      </div>
+      <CustomSteps steps={inputs} onChange={setInputs} />
+      <GatesField gates={gates} onChange={setGates} />
+    </FormDialog>
+  );
+}
+
+interface StrategyEditorProps {
+  policy: PolicyDocument;
+  onChange: (policy: PolicyDocument) => void;
+}
+
+export function StrategyEditor({ policy, onChange }: StrategyEditorProps): JSX.Element {
+  const [edited, setEdited] = useState<string>();
+  const own = asObject(policy.strategies);
+  const all = { standard: STANDARD, ...own };
+  const renderRow = ([name, strategy]: [string, unknown]) => {
+    const { steps, gates } = asObject(strategy);
+    const isNeeded = name !== "standard" && policy.rules?.some((it) => it.strategy === name);
+    const remove = {
+      label: t(name === "standard" ? "strategyReset" : "remove"),
+      onSelect: () => onChange({ ...policy, strategies: omit(own, [name]) }),
+      deniedReason: isNeeded ? t("strategyInUse") : undefined,
+      isHidden: !Object.hasOwn(own, name),
+      isDanger: true,
+    };
+    return (
+      <li key={name}>
+        <div>
+          <strong class="mono">{name}</strong>
+          <span class="cell-note">
+            {t("strategySummary", { steps: asObjects(steps).length, gates: asObjects(gates).length })}
+          </span>
+        </div>
+        <RowActions name={name} actions={[{ label: t("edit"), onSelect: () => setEdited(name) }, remove]} inline={2} />
+      </li>
+    );
+  };
+  return (
+    <Card
+      title={t("policyStrategies")}
+      description={t("policyStrategiesText")}
+      actions={<AddButton label={t("strategyAdd")} onClick={() => setEdited("")} />}
+      isFlush
+    >
+      <ul class="item-list">{Object.entries(all).map(renderRow)}</ul>
+      {edited !== undefined && (
+        <StrategyDialog
+          name={edited}
+          all={all}
+          onSave={(name, strategy) => onChange({ ...policy, strategies: { ...own, [name]: strategy } })}
+          onClose={() => setEdited(undefined)}
+        />
+      )}
+    </Card>
+  );
+}

@@ -31,6 +31,10 @@ export const POLICIES = {
     "Nothing was published, because the policy changed while you edited it. Copy your edits, cancel and edit again.",
     "编辑期间发布策略已被修改，未发布任何内容。请复制你的修改，取消后重新编辑。",
   ],
+  policyOnlyApplicable: [
+    "This page shows only the rules and freezes that apply to your configurations.",
+    "此页面仅显示适用于你的配置的规则和封网时段。",
+  ],
   policyRules: ["Rules", "规则"],
   policyRulesText: [
     "The first rule that matches a configuration applies. * matches any characters.",

@@ -3,10 +3,10 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { isPermissionDenied } from "../../api/client.ts";
 import type { Config } from "../../api/configs.ts";
 import { missingPermissionMessage } from "../../api/forbidden.ts";
 import { checkPolicy, getPolicy, parsePolicy, policyKey, type PolicyStatus } from "../../api/policy.ts";
+import { getMe } from "../../api/server.ts";
 import { Alert } from "../../components/alert.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { namespaceName } from "../../components/namespace.tsx";
@@ -37,20 +37,14 @@ interface LoadedPolicy {
 
 async function load(id: string, signal: AbortSignal): Promise<LoadedPolicy> {
   const status = await getPolicy(id, signal);
-  try {
-    return {
-      status,
-      config: status.exists ? (await viewConfig(policyKey(id), signal)).live : undefined,
-      isReadable: true,
-    };
-  } catch (error) {
-    if (!isPermissionDenied(error)) throw error;
-    return { status, config: undefined, isReadable: false };
-  }
+  // Check first, because a denied read would be recorded as a denial.
+  const isReadable = !status.exists || ((await getMe(policyKey(id), signal)).key?.includes("r") ?? true);
+  const config = status.exists && isReadable ? (await viewConfig(policyKey(id), signal)).live : undefined;
+  return { status, config, isReadable };
 }
 
 function Summary({ status, config, isReadable }: LoadedPolicy): JSX.Element {
-  const policy = config && parsePolicy(config.content);
+  const policy = isReadable ? config && parsePolicy(config.content) : (status.applicable ?? undefined);
   const check = useQuery(
     async (signal) => config && checkPolicy(namespace.value, config.content, signal),
     [config?.content],
@@ -64,7 +58,11 @@ function Summary({ status, config, isReadable }: LoadedPolicy): JSX.Element {
       )}
       {!status.exists && <EmptyState icon="audit" title={t("noPolicy")} text={t("noPolicyText")} />}
       {!isReadable && (
-        <Alert tone="neutral">{missingPermissionMessage("r", `${namespace.value}:QUORATE:config/policy.json`)}</Alert>
+        <Alert tone="neutral">
+          {policy
+            ? t("policyOnlyApplicable")
+            : missingPermissionMessage("r", `${namespace.value}:QUORATE:config/policy.json`)}
+        </Alert>
       )}
       {check && <CheckResult error={null} warnings={check.warnings} />}
       {policy !== undefined && <RulesCard policy={policy} />}

@@ -171,4 +171,34 @@ export const PROTECTION = {
     "请保留旧密钥，直到没有任何节点和备份需要它。",
   ],
   encryptionRotated: ["The active key is now {name}.", "当前密钥已切换为 {name}。"],
+
+  masking: ["Secret masking", "脱敏"],
+  maskingAction: ["Secret masking…", "脱敏设置…"],
+  maskingOf: ["Secret masking of {namespace}", "{namespace} 的脱敏设置"],
+  maskingOn: ["On", "已开启"],
+  maskingOff: ["Off", "未开启"],
+  maskingEnable: ["Mask secrets", "对敏感信息脱敏"],
+  maskingText: [
+    "Hides recognized passwords and keys in the console, in diffs and in search results. Applications receive the stored content.",
+    "在控制台、差异和搜索结果中隐藏识别出的密码和密钥。应用获取的仍是原始内容。",
+  ],
+  maskingOffWarning: [
+    "Users with read permission will see secrets without an audited reveal. Your patterns remain only in the history of QUORATE/secrets.json.",
+    "有读权限的用户将直接看到明文，且不记入审计日志。自定义规则仅保留在 QUORATE/secrets.json 的历史版本中。",
+  ],
+  maskingInvalid: ["The stored rules are invalid. Saving replaces them.", "已保存的规则无效，保存后将被替换。"],
+  maskingConflict: [
+    "The masking rules have changed. Open this dialog again.",
+    "脱敏规则已被修改，请重新打开此对话框。",
+  ],
+  maskingSaved: ["Saved the secret masking of {namespace}.", "已保存 {namespace} 的脱敏设置。"],
+  maskingList_keys: ["Also mask these keys", "额外脱敏的键"],
+  maskingList_configs: ["Hide these configurations entirely", "完全隐藏的配置"],
+  maskingList_exceptKeys: ["Keys that are not secret", "无需脱敏的键"],
+  maskingHint_keys: ["For example, license or *.username.", "例如 license 或 *.username。"],
+  maskingHint_configs: ["Write GROUP/DATA-ID, for example */*.pem.", "格式为“分组/Data ID”，例如 */*.pem。"],
+  maskingHint_exceptKeys: [
+    "Exceptions to the built-in names. A value that looks like a secret stays masked.",
+    "内置键名规则的例外。疑似密钥的值仍会脱敏。",
+  ],
 } as const;

@@ -1,4 +1,4 @@
-// The namespaces page: create, edit, freeze and delete, with links to the policy and to a restore.
+// The namespaces page: create, edit, mask, freeze and delete, with links to the policy and to a restore.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
@@ -24,6 +24,7 @@ import { navigate, href, namespace, PUBLIC } from "../../router.ts";
 import { formatNumber, t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
 import { FreezeDialog } from "../policy/freeze.tsx";
+import { MaskingDialog, MaskingSwitch, useMaskedNamespaces } from "./masking.tsx";
 
 interface NamespaceDialogProps {
   /** Absent when creating a namespace. */
@@ -133,9 +134,19 @@ function DeleteDialog({ target, onDone, onClose }: NamespaceDialogProps & { targ
   );
 }
 
-type OpenDialog = { kind: "new" } | { kind: "edit" | "remove" | "freeze"; target: Namespace };
+type OpenDialog =
+  | { kind: "new" }
+  | { kind: "edit" | "remove" | "freeze"; target: Namespace }
+  | { kind: "masking"; target: Namespace; isOn: boolean };
 
-function NamespaceRow({ item, onOpen }: { item: Namespace; onOpen: (dialog: OpenDialog) => void }): JSX.Element {
+interface NamespaceRowProps {
+  item: Namespace;
+  /** `undefined` until it is loaded. */
+  isMasked: boolean | undefined;
+  onOpen: (dialog: OpenDialog) => void;
+}
+
+function NamespaceRow({ item, isMasked, onOpen }: NamespaceRowProps): JSX.Element {
   const { id, name, configs, description } = item;
   const isPublic = id === PUBLIC;
   const actions: RowAction[] = [
@@ -148,6 +159,11 @@ function NamespaceRow({ item, onOpen }: { item: Namespace; onOpen: (dialog: Open
     writeAction({
       label: t("freezeAction"),
       onSelect: () => onOpen({ kind: "freeze", target: item }),
+      isHidden: !can("a", { namespace: id, kind: "configs" }),
+    }),
+    writeAction({
+      label: t("maskingAction"),
+      onSelect: () => onOpen({ kind: "masking", target: item, isOn: isMasked ?? true }),
       isHidden: !can("a", { namespace: id, kind: "configs" }),
     }),
     {
@@ -182,6 +198,15 @@ function NamespaceRow({ item, onOpen }: { item: Namespace; onOpen: (dialog: Open
       <td data-label={t("overviewConfigs")}>
         {can("m", { namespace: id, kind: "configs" }) ? formatNumber(configs) : "–"}
       </td>
+      <td data-label={t("masking")}>
+        {isMasked !== undefined && (
+          <MaskingSwitch
+            namespace={id}
+            isOn={isMasked}
+            onToggle={() => onOpen({ kind: "masking", target: item, isOn: !isMasked })}
+          />
+        )}
+      </td>
       <td class="grow muted">{description}</td>
       <td class="actions">
         <RowActions
@@ -197,6 +222,7 @@ function NamespaceRow({ item, onOpen }: { item: Namespace; onOpen: (dialog: Open
 export function NamespacesPage(): JSX.Element {
   const query = useQuery(listNamespaces, []);
   useServerEvents(query.refetch, ({ configs, again }) => configs.length > 0 || again.length > 0);
+  const masked = useMaskedNamespaces();
   const [dialog, setDialog] = useState<OpenDialog | undefined>(undefined);
   const close = () => setDialog(undefined);
   const done = () => {
@@ -223,14 +249,16 @@ export function NamespacesPage(): JSX.Element {
           <table aria-label={t("navNamespaces")}>
             <thead>
               <tr>
-                {(["name", "namespaceId", "overviewConfigs", "description", "actions"] as const).map((it) => (
-                  <th key={it}>{t(it)}</th>
-                ))}
+                {(["name", "namespaceId", "overviewConfigs", "masking", "description", "actions"] as const).map(
+                  (it) => (
+                    <th key={it}>{t(it)}</th>
+                  ),
+                )}
               </tr>
             </thead>
             <tbody>
               {all.map((it) => (
-                <NamespaceRow key={it.id} item={it} onOpen={setDialog} />
+                <NamespaceRow key={it.id} item={it} isMasked={masked?.includes(it.id)} onOpen={setDialog} />
               ))}
             </tbody>
           </table>
@@ -239,6 +267,7 @@ export function NamespacesPage(): JSX.Element {
       {dialog?.kind === "new" && <NamespaceDialog onDone={done} onClose={close} />}
       {dialog?.kind === "edit" && <NamespaceDialog target={dialog.target} onDone={done} onClose={close} />}
       {dialog?.kind === "freeze" && <FreezeDialog namespace={dialog.target.id} onClose={close} />}
+      {dialog?.kind === "masking" && <MaskingDialog namespace={dialog.target.id} isOn={dialog.isOn} onClose={close} />}
       {dialog?.kind === "remove" && <DeleteDialog target={dialog.target} onDone={done} onClose={close} />}
     </Page>
   );

@@ -103,8 +103,8 @@ export const AI_REGISTRY = {
   agentVersionRule: ["An agent's version cannot contain a colon.", "Agent 的版本号不能包含冒号。"],
   agentCard: ["Agent card", "Agent Card"],
   agentCardHint: [
-    "Fill in the URL, or paste a complete card of A2A 0.3 or 1.0.",
-    "请填写 URL，或粘贴完整的 A2A 0.3 或 1.0 Agent Card。",
+    "The same card as JSON, with all its fields. You can paste a complete card of A2A 0.3 or 1.0.",
+    "包含全部字段的 JSON 形式。也可粘贴完整的 A2A 0.3 或 1.0 Agent Card。",
   ],
   agentCardMismatch: [
     "The card's {field} is “{value}”. Change it to “{expected}” or remove it.",
@@ -146,4 +146,14 @@ export const AI_REGISTRY = {
     "仅当客户端指定注册方式 SERVICE 时，才会获取这些地址。",
   ],
   agentFallback: ["Clients receive these addresses if no endpoint is live.", "没有在线端点时，客户端获取这些地址。"],
+  agentAddressAdd: ["Add address", "添加地址"],
+  agentCapability_streaming: ["Streaming", "流式响应"],
+  agentCapability_pushNotifications: ["Push notifications", "推送通知"],
+  agentInputTypes: ["Input media types", "输入媒体类型"],
+  agentOutputTypes: ["Output media types", "输出媒体类型"],
+  agentSkillAdd: ["Add skill", "添加技能"],
+  agentSkillId: ["Skill ID", "技能 ID"],
+  agentSkillName: ["Skill name", "技能名称"],
+  agentSkillDescription: ["Skill description", "技能描述"],
+  agentSkillTags: ["Tags", "标签"],
 } as const;

@@ -1,7 +1,7 @@
 // The dialog that creates an agent or releases a new version from an agent card.
 
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 
 import type { PolicyPath } from "../../api/ai_registry.ts";
 import {
@@ -17,15 +17,16 @@ import { namespaceFact } from "../../components/facts.tsx";
 import { Field, SelectField } from "../../components/field.tsx";
 import { showToast } from "../../components/toast.tsx";
 import { t } from "../../i18n.ts";
-import { asObjects, asText, type JsonObject, omit } from "../../json.ts";
+import { asObjects, asText, formatJson, type JsonObject, omit } from "../../json.ts";
 import { href, navigate } from "../../router.ts";
+import { AgentCardFields, NEW_INTERFACE, showsCredentials } from "./agent_card_fields.tsx";
 import { JsonField, useJsonInput } from "./json_field.tsx";
 import { newVersionError, versionFacts } from "./versions.tsx";
 import { WriteDialog } from "./write_dialog.tsx";
 
 const TEMPLATE = {
   description: "",
-  supportedInterfaces: [{ url: "", protocolBinding: "JSONRPC", protocolVersion: "1.0" }],
+  supportedInterfaces: [NEW_INTERFACE],
   capabilities: { streaming: false },
   defaultInputModes: ["text/plain"],
   defaultOutputModes: ["text/plain"],
@@ -56,6 +57,9 @@ export function AgentFormDialog({ namespace, agent, onClose }: AgentFormDialogPr
   const [registrationType, setRegistrationType] = useState(base?.registrationType ?? "URL");
   const [makesLatest, setMakesLatest] = useState(true);
   const input = useJsonInput(base === undefined ? TEMPLATE : editableCard(base.card));
+  // While the JSON is invalid, the fields stay in place and are disabled.
+  const lastValid = useRef<JsonObject>({});
+  lastValid.current = input.value ?? lastValid.current;
 
   // A pasted card brings its own name and version.
   const pasted = { name: asText(input.value?.["name"]), version: asText(input.value?.["version"]) };
@@ -118,6 +122,11 @@ export function AgentFormDialog({ namespace, agent, onClose }: AgentFormDialogPr
       </div>
       <p class="muted">{t(`agentTypeHint_${registrationType}`)}</p>
       {base !== undefined && <Checkbox label={t("aiMakeLatest")} isChecked={makesLatest} onChange={setMakesLatest} />}
+      {!(input.isHidden && base && showsCredentials(base.card)) && (
+        <fieldset class="stack" disabled={input.error !== undefined}>
+          <AgentCardFields value={lastValid.current} onChange={(card) => input.setText(formatJson(card))} />
+        </fieldset>
+      )}
       <JsonField
         label={t("agentCard")}
         input={input}
@@ -126,7 +135,7 @@ export function AgentFormDialog({ namespace, agent, onClose }: AgentFormDialogPr
           mismatch &&
           t("agentCardMismatch", { field: mismatch, value: pasted[mismatch], expected: { name, version }[mismatch] })
         }
-        rows={14}
+        rows={6}
       />
     </WriteDialog>
   );

@@ -57,6 +57,8 @@ export interface McpEndpoint {
   port: string;
   path: string;
   headers: JsonObject[];
+  /** Whether a connection, heartbeats or a health check show that the endpoint is up. */
+  isChecked: boolean;
 }
 
 /** The documents of one version. They keep the fields that the console does not know. */
@@ -75,6 +77,8 @@ export interface McpServer extends AiKey {
   versions: AiVersion[];
   backends: McpEndpoint[];
   frontends: McpEndpoint[];
+  /** Includes the addresses that are down. `undefined` on older nodes. */
+  fixedAddresses: McpEndpoint[] | undefined;
   specification: McpSpecification;
 }
 
@@ -86,6 +90,7 @@ const COMPUTED_FIELDS = [
   "allVersions",
   "backendEndpoints",
   "frontendEndpoints",
+  "fixedAddresses",
   "toolSpec",
   "resourceSpec",
   "toolsDescriptionRef",
@@ -98,14 +103,15 @@ const toEndpoint = (it: JsonObject): McpEndpoint => ({
   port: asText(it["port"]),
   path: asText(it["path"]),
   headers: asObjects(it["headers"]),
+  isChecked: it["isChecked"] === true,
 });
 
 /** Returns one version, or the latest if `version` is empty. */
 export async function getMcpServer(key: AiKey, version: string, options: ReadOptions): Promise<McpServer> {
   const { namespace, name } = key;
-  const params = { namespaceId: namespace, mcpName: name, version: version || undefined };
+  const params = { namespaceId: namespace, mcpName: name, version: version || undefined, withHealth: "true" };
   const detail = await getDocument(PATH, params, options);
-  const { toolSpec, resourceSpec } = detail;
+  const { toolSpec, resourceSpec, fixedAddresses } = detail;
   return {
     namespace,
     name,
@@ -117,6 +123,7 @@ export async function getMcpServer(key: AiKey, version: string, options: ReadOpt
       .toReversed(),
     backends: asObjects(detail["backendEndpoints"]).map(toEndpoint),
     frontends: asObjects(detail["frontendEndpoints"]).map(toEndpoint),
+    fixedAddresses: fixedAddresses === undefined ? undefined : asObjects(fixedAddresses).map(toEndpoint),
     specification: {
       server: omit(detail, COMPUTED_FIELDS),
       tools: isObject(toolSpec) ? toolSpec : undefined,

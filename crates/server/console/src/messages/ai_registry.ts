@@ -22,6 +22,11 @@ export const AI_REGISTRY = {
   ],
   aiOpenLatest: ["Open the latest version", "查看最新版本"],
   aiLiveEndpoints: ["Live endpoints", "在线端点"],
+  aiEndpointHealthy: ["Healthy", "健康"],
+  aiNotCheckedHint: [
+    "Clients receive this address even if nothing listens there.",
+    "即使该地址没有服务在监听，客户端也会获取到它。",
+  ],
   aiNoEndpoints: ["No live endpoints", "没有在线端点"],
 
   aiNewVersion: ["New version", "新建版本"],

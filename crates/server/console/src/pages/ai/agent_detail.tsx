@@ -12,6 +12,7 @@ import {
   setLatestAgentVersion,
 } from "../../api/agents.ts";
 import type { AiKey } from "../../api/ai_registry.ts";
+import { Badge } from "../../components/badge.tsx";
 import { Snippet } from "../../components/copy.tsx";
 import { type Fact, Facts } from "../../components/facts.tsx";
 import { LoadState } from "../../components/load_state.tsx";
@@ -127,6 +128,7 @@ function Endpoints({ agent }: { agent: Agent }): JSX.Element {
                 </Card>
                 <Card
                   title={t("agentStoredAddresses")}
+                  actions={<Badge title={t("aiNotCheckedHint")}>{t("instanceNotChecked")}</Badge>}
                   description={t(isLive ? "agentFallback" : "agentInUse")}
                   isFlush
                 >

@@ -1,9 +1,9 @@
-// The live endpoints of an MCP server version, and the configuration for its clients.
+// The endpoints of an MCP server version, and the configuration for its clients.
 
 import type { JSX } from "preact";
 
 import type { McpServer } from "../../api/mcp.ts";
-import { Badge } from "../../components/badge.tsx";
+import { Badge, Status } from "../../components/badge.tsx";
 import { Snippet } from "../../components/copy.tsx";
 import { Card } from "../../components/page.tsx";
 import { EmptyState } from "../../components/states.tsx";
@@ -17,6 +17,7 @@ import { Revealable } from "./revealable.tsx";
 interface EndpointRow {
   role: "frontend" | "backend";
   url: string;
+  isChecked: boolean;
   headers: Record<string, string>;
 }
 
@@ -29,16 +30,24 @@ function EndpointTable({ rows }: { rows: EndpointRow[] }): JSX.Element {
         <tr>
           <th>URL</th>
           <th>{t("mcpType")}</th>
+          <th>{t("state")}</th>
           {hasHeaders && <th>{t("mcpHeaders")}</th>}
         </tr>
       </thead>
       <tbody>
-        {rows.map(({ role, url, headers }, at) => (
+        {rows.map(({ role, url, isChecked, headers }, at) => (
           // oxlint-disable-next-line react/no-array-index-key -- stateless, and no field is unique
           <tr key={at}>
             <td class="grow mono">{url}</td>
             <td>
               <Badge>{t(`mcpRole_${role}`)}</Badge>
+            </td>
+            <td class="nowrap">
+              {isChecked ? (
+                <Status tone="good">{t("aiEndpointHealthy")}</Status>
+              ) : (
+                <Status title={t("aiNotCheckedHint")}>{t("instanceNotChecked")}</Status>
+              )}
             </td>
             {hasHeaders && (
               <td>
@@ -76,7 +85,12 @@ function ServiceReference({ server }: { server: McpServer }): JSX.Element | null
 
 export function Connection({ server }: { server: McpServer }): JSX.Element {
   const rows = (["frontend", "backend"] as const).flatMap((role) =>
-    server[`${role}s`].map((it) => ({ role, url: endpointUrl(it), headers: endpointHeaders(it) })),
+    server[`${role}s`].map((it) => ({
+      role,
+      url: endpointUrl(it),
+      isChecked: it.isChecked,
+      headers: endpointHeaders(it),
+    })),
   );
   const isLocal = server.specification.server["protocol"] === "stdio";
   return (
@@ -84,7 +98,7 @@ export function Connection({ server }: { server: McpServer }): JSX.Element {
       {(shown) => (
         <>
           {(!isLocal || rows.length > 0) && (
-            <Card title={t("aiLiveEndpoints")} description={<ServiceReference server={server} />} isFlush>
+            <Card title={t("endpoints")} description={<ServiceReference server={server} />} isFlush>
               <EndpointTable rows={shown.rows} />
             </Card>
           )}

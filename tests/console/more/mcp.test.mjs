@@ -73,7 +73,8 @@ test("a server is created, shows its endpoint and gets a staged version", async 
   await release.getByText("Version 1.0.0 already exists.").waitFor();
   await field(release, "Version").fill("1.1.0");
   await field(release, "Make this the latest version").uncheck();
-  assert.ok(await button(release, "Release").isDisabled());
+  assert.equal(await field(release, "Endpoints").inputValue(), "direct");
+  assert.ok(await button(release, "Release").isEnabled());
   await field(release, "Endpoints").selectOption("registered");
   await submit(release, "Release");
   await page.getByText("Not the latest").waitFor();

@@ -99,6 +99,10 @@ export const MCP = {
   mcpFrontProtocol: ["Client protocol", "客户端协议"],
   mcpPath: ["Path", "访问路径"],
   mcpSource: ["Endpoints", "端点来源"],
+  mcpSourceNotCopied: [
+    "Select a source. The endpoints were not copied, because a new version starts with at most one fixed address.",
+    "请选择端点来源。新版本最多只能设置一个固定地址，因此未复制原有端点。",
+  ],
   mcpSource_unset: ["Select a source", "请选择来源"],
   mcpSource_keep: ["Unchanged", "保持当前端点"],
   mcpSource_direct: ["Fixed address", "固定地址"],

@@ -4,6 +4,7 @@ import type { JSX } from "preact";
 
 import type { AiKey } from "../../api/ai_registry.ts";
 import { type EndpointSpecification, MCP_ENDPOINTS_GROUP, type McpServer } from "../../api/mcp.ts";
+import { Alert } from "../../components/alert.tsx";
 import { Field, SelectField } from "../../components/field.tsx";
 import { t } from "../../i18n.ts";
 import { asObject, asText } from "../../json.ts";
@@ -24,17 +25,22 @@ export interface EndpointForm {
 export function initialEndpoint(base: McpServer | undefined, isEdit: boolean): EndpointForm {
   const reference = asObject(asObject(base?.specification.server["remoteServerConfig"])["serviceRef"]);
   const [group, service] = [asText(reference["groupName"]), asText(reference["serviceName"])];
+  const fixed = base?.fixedAddresses;
+  const first = fixed?.[0] ?? base?.backends[0];
   const form = {
     scheme: asText(reference["transportProtocol"]) || "http",
-    address: base?.backends[0]?.address ?? "",
-    port: base?.backends[0]?.port ?? "",
+    address: first?.address ?? "",
+    port: first?.port ?? "",
     group: DEFAULT_GROUP,
     service: "",
   };
   if (service === "") return { ...form, source: "direct" };
-  // A version's own service can hold a fixed address or registered instances, and the response omits the type.
-  if (group === MCP_ENDPOINTS_GROUP) return { ...form, source: isEdit ? "keep" : "unset" };
-  return { ...form, group, service, source: isEdit ? "keep" : "service" };
+  const isOwn = group === MCP_ENDPOINTS_GROUP && service === `${base?.name}::${base?.version}`;
+  if (!isOwn) return { ...form, group, service, source: isEdit ? "keep" : "service" };
+  if (isEdit) return { ...form, source: "keep" };
+  // One request can set only one fixed address.
+  if (fixed === undefined || fixed.length > 1) return { ...form, source: "unset" };
+  return { ...form, source: fixed.length === 1 ? "direct" : "registered" };
 }
 
 const isPort = (text: string): boolean => /^\d+$/.test(text) && Number(text) >= 1 && Number(text) <= 65_535;
@@ -92,6 +98,7 @@ export function EndpointFields({ form, canKeep, onChange }: EndpointFieldsProps)
           <SelectField label={t("mcpScheme")} value={form.scheme} values={["http", "https"]} onChange={set("scheme")} />
         )}
       </div>
+      {source === "unset" && <Alert tone="warn">{t("mcpSourceNotCopied")}</Alert>}
       {source === "direct" && (
         <div class="field-row">
           <Field

@@ -18,6 +18,28 @@ export interface Endpoint {
 export const WEBHOOK_FORMATS = ["standard", "slack", "dingtalk", "feishu", "wecom"] as const;
 export type WebhookFormat = (typeof WEBHOOK_FORMATS)[number];
 
+/** The event types that a filter can select. A `gap` event is always delivered. */
+export const EVENT_TYPES = [
+  "config.changed",
+  "service.down",
+  "service.recovered",
+  "policy.emergency",
+  "policy.frozen",
+  "policy.unfrozen",
+  "rollout.pending",
+  "rollout.approved",
+  "rollout.rejected",
+  "rollout.running",
+  "rollout.step",
+  "rollout.paused",
+  "rollout.completed",
+  "rollout.rolled_back",
+  "rollout.reverted",
+  "rollout.cancelled",
+  "rollout.expired",
+  "rollout.conflicted",
+];
+
 export interface WebhookSettings {
   endpoint: string;
   format: WebhookFormat;

@@ -6,6 +6,7 @@ import { useState } from "preact/hooks";
 import {
   deleteIntegration,
   type Endpoint,
+  EVENT_TYPES,
   type Integrations,
   rotateWebhookSecret,
   saveEndpoint,
@@ -15,7 +16,7 @@ import {
   WEBHOOK_FORMATS,
   type WebhookFormat,
 } from "../../api/integrations.ts";
-import { Checkbox } from "../../components/checkbox.tsx";
+import { Checkbox, CheckboxGroup } from "../../components/checkbox.tsx";
 import { ConfirmDialog, FormDialog } from "../../components/dialog.tsx";
 import type { Fact } from "../../components/facts.tsx";
 import { Field, SelectField, TextAreaField } from "../../components/field.tsx";
@@ -154,7 +155,7 @@ export function WebhookDialog({ item, all, onClose }: EditProps<Webhook>): JSX.E
   const [format, setFormat] = useState<WebhookFormat>(item?.format ?? "standard");
   const [botSecret, setBotSecret] = useState("");
   const hasBotSecret = format === "dingtalk" || format === "feishu";
-  const [types, setTypes] = useState(item?.types.join(", ") ?? "");
+  const [types, setTypes] = useState(item?.types ?? []);
   const [keys, setKeys] = useState({
     namespace: item?.namespace ?? "*",
     group: item?.group ?? "*",
@@ -166,7 +167,7 @@ export function WebhookDialog({ item, all, onClose }: EditProps<Webhook>): JSX.E
     const secret = await saveWebhook(name, {
       endpoint,
       format,
-      types: types.split(/[\s,，]+/).filter(Boolean),
+      types,
       ...keys,
       secret: (hasBotSecret && botSecret.trim()) || undefined,
     });
@@ -208,20 +209,23 @@ export function WebhookDialog({ item, all, onClose }: EditProps<Webhook>): JSX.E
             onInput={setBotSecret}
           />
         )}
-        <Field
-          label={t("webhookEvents")}
-          value={types}
-          placeholder="config.changed, rollout.*, policy.*"
-          hint={t(format === "standard" ? "webhookEventsHint" : "webhookChatEventsHint")}
-          onInput={setTypes}
-        />
+        <div class="event-types">
+          <CheckboxGroup
+            label={t("webhookEvents")}
+            // The CLI can also store patterns, such as `rollout.*`.
+            values={[...new Set([...EVENT_TYPES, ...(item?.types ?? [])])]}
+            selected={types}
+            hint={t(format === "standard" ? "webhookEventsHint" : "webhookChatEventsHint")}
+            onChange={setTypes}
+          />
+        </div>
         <div class="field-row">
           {(["namespace", "group", "dataId"] as const).map((field) => (
             <Field
               key={field}
               label={t(field)}
               value={keys[field]}
-              hint={t("resourceWildcardHint")}
+              hint={t(field === "dataId" ? "webhookDataIdHint" : "resourceWildcardHint")}
               isRequired
               onInput={(text) => setKeys({ ...keys, [field]: text.trim() })}
             />

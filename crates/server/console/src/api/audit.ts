@@ -7,6 +7,39 @@ const PATH = "/quorate/v1/audit";
 export const OUTCOMES = ["done", "refused", "observed", "failed", "unfinished"] as const;
 export type Outcome = (typeof OUTCOMES)[number];
 
+/** The named actions. Any other is the method and path of a request. */
+export const ACTIONS = [
+  "read",
+  "write",
+  "administer",
+  "review",
+  "masked read",
+  "login",
+  "logout",
+  "login end",
+  "start",
+  "publish",
+  "remove",
+  "config reveal",
+  "policy emergency",
+  "user add",
+  "user password",
+  "user disable",
+  "user enable",
+  "user remove",
+  "role bind",
+  "role unbind",
+  "role grant",
+  "role revoke",
+  "token add",
+  "token revoke",
+  "issuer add",
+  "issuer remove",
+  "auth mode",
+  "auth rotate-keys",
+  "access import",
+];
+
 export interface AuditRecord {
   timeMs: number;
   /** ID of the node that handled the request. Empty for config changes, which come from the history. */

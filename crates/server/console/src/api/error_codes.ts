@@ -1,6 +1,6 @@
 // The server's stable error codes and their translation. See docs/reference/error-codes.md.
 
-import { formatDateTime, type MessageKey, t } from "../i18n.ts";
+import { formatDateTime, type MessageKey, t, translateServerText } from "../i18n.ts";
 import { explainSyntaxError } from "./diagnostics.ts";
 
 export type ErrorCode =
@@ -101,6 +101,18 @@ const VARIANTS: Record<string, MessageKey> = {
   "already_exists service": "errorServiceExists",
   "in_use namespace": "errorNamespaceInUse",
   "in_use service": "errorServiceInUse",
+  "in_use endpoint": "endpointInUse",
+  "not_found endpoint": "errorEndpointNotFound",
+  "not_found webhook": "errorWebhookNotFound",
+  "quota_exceeded endpoint": "errorEndpointLimit",
+  "quota_exceeded webhook": "errorWebhookLimit",
+  "conflict nothing_to_skip": "errorNothingToSkip",
+  "conflict no_cluster_secret": "errorNoClusterSecret",
+  "invalid_request before_history": "errorBeforeHistory",
+  "invalid_request future_time": "errorFutureTime",
+  "invalid_request future_revision": "errorFutureRevision",
+  "invalid_request lost_revision": "errorLostRevision",
+  "invalid_request ambiguous_time": "errorAmbiguousTime",
   "quota_exceeded size": "errorSizeQuota",
   "quota_exceeded data": "errorDataQuota",
   "quota_exceeded group": "errorGroupQuota",
@@ -110,12 +122,13 @@ const VARIANTS: Record<string, MessageKey> = {
 /** Returns the message for an error code, or the server's text if the code is unknown or a detail is missing. */
 export function translateError(code: ErrorCode | "", details: Record<string, string>, reason: string): string {
   if (code === "" || !Object.hasOwn(MESSAGES, code)) return reason;
+  if (details["kind"] === "integration") return translateServerText(reason, `integrationField_${details["field"]}`);
   const isSyntax = code === "invalid_content" && "line" in details;
   const variant = isSyntax ? "errorSyntax" : VARIANTS[`${code} ${details["kind"] ?? details["limit"] ?? ""}`];
   const key = variant ?? MESSAGES[code];
   const explanation = isSyntax ? explainSyntaxError(reason.replace(/ at line \d+,? column \d+/, "")) : reason;
-  const until = Number(details["until"]);
-  const values = { ...details, reason: explanation, ...(until > 0 && { time: formatDateTime(until) }) };
+  const ms = Number(details[key === "errorBeforeHistory" ? "first" : "until"]);
+  const values = { ...details, reason: explanation, ...(ms > 0 && { time: formatDateTime(ms) }) };
   const isComplete = [...t(key).matchAll(/\{(\w+)\}/g)].every(([, name = ""]) => name in values);
   return isComplete ? t(key, values) : reason;
 }

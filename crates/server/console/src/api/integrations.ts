@@ -1,5 +1,6 @@
 // Integration API: the endpoints that gates and webhooks call, and the webhooks.
 
+import { translateServerText } from "../i18n.ts";
 import { requestJson } from "./client.ts";
 
 export interface Endpoint {
@@ -50,6 +51,15 @@ export interface WebhookSettings {
   dataId: string;
 }
 
+interface DeliveryCause {
+  code: string;
+  /** The receiver's HTTP status or error code. */
+  response: string | null;
+}
+
+export const explainDeliveryError = (error: string, cause: DeliveryCause | null | undefined): string =>
+  translateServerText(error, `webhookError_${cause?.code}`, { response: cause?.response ?? "" });
+
 export interface Webhook extends WebhookSettings {
   name: string;
   /** `disabled` follows a 410 response or a permanent chat error, and `suspended` a restore from a backup. */
@@ -57,6 +67,7 @@ export interface Webhook extends WebhookSettings {
   lagSeconds: number;
   lastDeliveryTime: number | null;
   lastError: string | null;
+  lastErrorCause?: DeliveryCause | null;
   failingSince: number | null;
   isSecretUnreadable: boolean;
 }
@@ -106,8 +117,8 @@ const act = (name: string, action: string, json: object = {}): Promise<unknown> 
 
 /** Sends a test event. Returns why it was not delivered, or `undefined` if it was. */
 export async function testWebhook(name: string): Promise<string | undefined> {
-  const { isDelivered, error } = (await act(name, "test")) as { isDelivered: boolean; error: string | null };
-  return isDelivered ? undefined : (error ?? "");
+  const { error, cause } = (await act(name, "test")) as { error: string | null; cause?: DeliveryCause | null };
+  return error === null ? undefined : explainDeliveryError(error, cause);
 }
 
 /** Generates and returns a new signing secret. */

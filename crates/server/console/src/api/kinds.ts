@@ -23,6 +23,10 @@ export const [ONLY_REGISTRY, WITHOUT_REGISTRY] = [kindsWhere(true), kindsWhere(f
 
 export interface Omission {
   reason: string;
+  namespace: string;
+  /** Empty, like `dataId`, for a whole namespace. */
+  group: string;
+  dataId: string;
   message: string;
 }
 

@@ -110,4 +110,33 @@ export const ERRORS = {
   ],
   errorRolloutState: ["The rollout does not allow this action now: {reason}", "发布单当前不允许此操作：{reason}"],
   errorCursorExpired: ["The events since that point are no longer retained.", "该位置之后的事件已不再保留。"],
+  errorEndpointNotFound: ['Endpoint "{name}" does not exist.', "端点“{name}”不存在。"],
+  errorWebhookNotFound: ['Webhook "{name}" does not exist.', "Webhook“{name}”不存在。"],
+  errorEndpointLimit: [
+    "The cluster has the maximum number of endpoints. Delete one first.",
+    "端点数量已达上限，请先删除一个。",
+  ],
+  errorWebhookLimit: [
+    "The cluster has the maximum number of webhooks. Delete one first.",
+    "Webhook 数量已达上限，请先删除一个。",
+  ],
+  errorNothingToSkip: ["The webhook has no undelivered event.", "该 Webhook 没有待投递的事件。"],
+  errorNoClusterSecret: [
+    "To store a secret, first set cluster_secret_file on every node.",
+    "保存密钥前，请先在每个节点上设置 cluster_secret_file。",
+  ],
+  errorBeforeHistory: [
+    "The history starts at {time}. For an earlier time, restore from a backup.",
+    "历史记录始于 {time}。如需更早的时间，请从备份恢复。",
+  ],
+  errorFutureTime: ["This time is ahead of the cluster's clock.", "该时间晚于集群的当前时间。"],
+  errorFutureRevision: ["This revision does not exist. The latest is {last}.", "该版本号不存在，最新的是 {last}。"],
+  errorLostRevision: [
+    "The cluster was restored from a backup that ends at revision {last}. Use that revision, or a later backup.",
+    "集群曾从备份恢复，该备份止于版本号 {last}。请使用该版本号或更新的备份。",
+  ],
+  errorAmbiguousTime: [
+    "The leader's clock was changed, so this time is ambiguous. Enter a revision from {first} to {last}.",
+    "Leader 的时钟曾被调整，无法确定该时间点。请输入 {first} 到 {last} 之间的版本号。",
+  ],
 } as const;

@@ -124,4 +124,71 @@ export const INTEGRATIONS = {
   webhookSkipText: ["The receiver never gets a skipped event.", "被跳过的事件不会再投递给接收方。"],
   deleteTitle_webhooks: ["Delete webhook {name}?", "删除 Webhook {name}？"],
   deleteText_webhooks: ["Its secret and undelivered events are discarded.", "其密钥和未投递的事件将被丢弃。"],
+
+  webhookError_endpoint: ["The endpoint is missing or not allowed.", "端点不存在或不允许使用。"],
+  webhookError_dns: ["Cannot resolve the endpoint's host.", "无法解析端点的主机名。"],
+  webhookError_address_denied: [
+    "The address is not in outbound_networks, or belongs to this cluster.",
+    "端点地址不在 outbound_networks 允许的范围内，或属于本集群的节点。",
+  ],
+  webhookError_secret_unreadable: [
+    "The cluster secret has changed. Set the secret again.",
+    "集群密钥已变更，无法解密。请重新设置密钥。",
+  ],
+  webhookError_connect: ["Cannot connect to the endpoint.", "无法连接端点，请检查地址以及接收方是否在运行。"],
+  webhookError_tls: ["The TLS handshake failed.", "TLS 握手失败，请检查协议和接收方的证书。"],
+  webhookError_timeout: ["The request timed out.", "请求超时，接收方没有响应。"],
+  webhookError_invalid_response: [
+    "The response is incomplete, invalid or too large.",
+    "接收方的响应不完整、无效或过大。",
+  ],
+  webhookError_status: ["The receiver responded with status {response}.", "接收方返回状态码 {response}。"],
+  webhookError_chat_unavailable: [
+    "The chat service is unavailable ({response}).",
+    "群消息服务暂时不可用（{response}）。",
+  ],
+  webhookError_chat_rate_limit: [
+    "The bot's rate limit was exceeded ({response}).",
+    "超出机器人的发送频率限制（{response}）。",
+  ],
+  webhookError_chat_message: [
+    "The chat service rejected a message, which was discarded.",
+    "消息被群消息服务拒绝，已丢弃。",
+  ],
+  webhookError_chat_bot: [
+    "The bot accepts no messages ({response}). Check its URL, secret, keywords, IP allowlist and group, and the node's clock.",
+    "机器人拒收消息（{response}）。请检查 URL、签名密钥、关键词（Quorate）、IP 白名单、群状态和节点时钟。",
+  ],
+  webhookError_chat_unexpected: [
+    "Unexpected response ({response}). Check the URL and the format.",
+    "响应不符合预期（{response}）。请检查 URL 和消息格式。",
+  ],
+
+  integrationField_url: [
+    "Enter a complete HTTP or HTTPS URL without credentials, a fragment or ***.",
+    "请输入完整的 http:// 或 https:// 地址，不能包含用户名、密码、# 或 ***。",
+  ],
+  integrationField_authorization: [
+    "The Authorization header is malformed or too long.",
+    "Authorization 请求头格式有误或过长。",
+  ],
+  integrationField_headers: [
+    "Enter at most 16 valid headers. Authorization, Host and transport headers are reserved.",
+    "请求头无效：最多 16 个，且不能使用 Authorization、Host、Content-Type 等保留名称。",
+  ],
+  integrationField_secret: ["The signing secret is invalid.", "签名密钥无效。"],
+  integrationField_types: ["An event type is unknown, or there are too many.", "事件类型未知或数量过多。"],
+  integrationField_namespaces: [
+    "The namespace pattern is empty, is too long or has spaces.",
+    "命名空间不能为空、过长或包含空格。",
+  ],
+  integrationField_namespace: [
+    "The namespace pattern is empty, is too long or has spaces.",
+    "命名空间不能为空、过长或包含空格。",
+  ],
+  integrationField_group: ["The group pattern is empty, is too long or has spaces.", "分组不能为空、过长或包含空格。"],
+  integrationField_dataId: [
+    "The Data ID pattern is empty, is too long or has spaces.",
+    "Data ID 不能为空、过长或包含空格。",
+  ],
 } as const;

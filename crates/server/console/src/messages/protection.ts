@@ -201,4 +201,19 @@ export const PROTECTION = {
     "Exceptions to the built-in names. A value that looks like a secret stays masked.",
     "内置键名规则的例外。疑似密钥的值仍会脱敏。",
   ],
+
+  omitted_skipped: ["{name} is skipped.", "已跳过 {name}。"],
+  omitted_grayRelease: [
+    "Check the gray release of {name}, which is not copied or restored.",
+    "{name} 的灰度发布不会被复制或恢复，请另行检查。",
+  ],
+  omitted_rollout: [
+    "Check the rollout of {name}, which is not copied or restored.",
+    "{name} 的发布单不会被复制或恢复，请另行检查。",
+  ],
+  omitted_missingDocument: ["The registry document {name} is missing.", "缺少 AI 注册中心所需的文档 {name}。"],
+  omitted_unlistedDocument: ["No version index lists {name}.", "{name} 未列入任何版本索引。"],
+  omitted_endpoint: ["The endpoints of {name} are stored separately.", "{name} 的端点单独存储，不包含在内。"],
+  omitted_duplicateName: ["{name} has the name of another MCP server.", "{name} 与另一个 MCP 服务器重名。"],
+  omitted_namespace: ["Namespace {name} has not been created.", "命名空间 {name} 尚未创建。"],
 } as const;

@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 
 import {
   type Endpoint,
+  explainDeliveryError,
   getIntegrations,
   type Integrations,
   resumeWebhook,
@@ -104,8 +105,8 @@ function WebhookRow({ item, all, open, onClose }: SectionProps & { item: Webhook
         <Status tone={TONES[state]}>{t(`webhookState_${state}`)}</Status>
         {item.isSecretUnreadable && <Badge tone="bad">{t("secretUnreadable")}</Badge>}
         {lastError !== null && (
-          <span class="cell-note" lang="en">
-            {lastError}
+          <span class="cell-note" title={lastError}>
+            {explainDeliveryError(lastError, item.lastErrorCause)}
           </span>
         )}
       </td>

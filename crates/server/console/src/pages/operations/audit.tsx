@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type AuditFilter, type AuditRecord, OUTCOMES, queryAuditLog } from "../../api/audit.ts";
+import { ACTIONS, type AuditFilter, type AuditRecord, OUTCOMES, queryAuditLog } from "../../api/audit.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge, Status } from "../../components/badge.tsx";
 import { FilterSelect } from "../../components/filter_select.tsx";
@@ -15,7 +15,7 @@ import { Page } from "../../components/page.tsx";
 import { EmptyState } from "../../components/states.tsx";
 import { displayName } from "../../display_name.ts";
 import { useQuery } from "../../hooks/query.ts";
-import { formatDateTime, t } from "../../i18n.ts";
+import { formatDateTime, t, translateServerText } from "../../i18n.ts";
 import { queryParam } from "../../router.ts";
 import { VerifyAuditDialog } from "./verify_audit.tsx";
 
@@ -23,6 +23,9 @@ const RANGES = ["1h", "24h", "7d", "30d", "365d"] as const;
 const DEFAULT_RANGE = "24h";
 const COLUMNS = ["auditTime", "auditUser", "auditAction", "resource", "auditOutcome", "auditSource"] as const;
 const TONES = { done: "good", refused: "bad", observed: "warn", failed: "bad", unfinished: "warn" } as const;
+
+const actionName = (action: string): string =>
+  translateServerText(action, `auditAction_${action.replace(/[ -]/g, "_")}`);
 
 function renderRow(record: AuditRecord, index: number): JSX.Element {
   const { timeMs, user, credential, address, client, action, resource, grayName, outcome, count } = record;
@@ -32,8 +35,8 @@ function renderRow(record: AuditRecord, index: number): JSX.Element {
       <td title={credential && t("auditCredential", { id: credential })}>
         {user === "" ? <span class="muted">{t("anonymousCaller")}</span> : displayName(user)}
       </td>
-      <td class="audit-action">
-        {action} {grayName !== undefined && <Badge tone="info">{t("gray")}</Badge>}
+      <td class="audit-action" title={action}>
+        {actionName(action)} {grayName !== undefined && <Badge tone="info">{t("gray")}</Badge>}
       </td>
       <td class="grow mono">{resource}</td>
       <td class="nowrap">
@@ -108,7 +111,8 @@ export function AuditPage(): JSX.Element {
   const filter = {
     since: queryParam("since") || DEFAULT_RANGE,
     user: queryParam("user"),
-    action: queryParam("action"),
+    // The filter also accepts an action as the table shows it.
+    action: ACTIONS.find((it) => actionName(it) === queryParam("action")) ?? queryParam("action"),
     resource: queryParam("resource"),
     outcome: queryParam("outcome"),
   };

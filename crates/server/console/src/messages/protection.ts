@@ -53,6 +53,7 @@ export const PROTECTION = {
   restoreTimeInvalid: ["Enter a time in the past.", "请输入过去的时间。"],
   restoreRevisionHint: ["See the Changes page.", "见“变更记录”页面。"],
   restorePrune: ["Delete configurations created since then", "删除此后新建的配置"],
+  restoreEarliest: ["Use the earliest available time", "使用最早可用的时间"],
   restorePreview: ["Preview", "预览"],
   restorePrompt: [
     "Choose a time and select Preview. Nothing changes until you confirm.",

@@ -3,6 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import { type ApiError, hasErrorCode } from "../../api/client.ts";
 import { planRestore, type RestoreChange, type RestorePlan } from "../../api/restore.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge } from "../../components/badge.tsx";
@@ -45,7 +46,9 @@ function TargetForm({ target, onPreview }: { target: Target | undefined; onPrevi
     toLocalInput(target && "time" in target ? target.time : Date.now() - HOUR_MS, true),
   );
   const [revision, setRevision] = useState(queryParam("revision"));
-  const ms = fromLocalInput(time);
+  // The input has no milliseconds, which the earliest available time needs.
+  const isUnchanged = target && "time" in target && fromLocalInput(time) === target.time - (target.time % 1000);
+  const ms = isUnchanged ? target.time : fromLocalInput(time);
   const timeError = ms === undefined || ms < 0 || isFuture(ms) ? t("restoreTimeInvalid") : undefined;
   const submit = (event: Event) => {
     event.preventDefault();
@@ -161,6 +164,20 @@ function Preview({ preview, target }: { preview: RestorePlan; target: Target }):
   );
 }
 
+/** Explains why the server rejected a target. A retry would not help. */
+function InvalidTarget({ error: { message, details } }: { error: ApiError }): JSX.Element {
+  const offer = details["kind"] === "before_history" && (
+    <button type="button" class="button small" onClick={() => updateQuery({ time: details["first"] })}>
+      {t("restoreEarliest")}
+    </button>
+  );
+  return (
+    <Alert tone="warn" actions={offer}>
+      {message}
+    </Alert>
+  );
+}
+
 export function RestorePage(): JSX.Element {
   const id = namespace.value;
   const target = targetFromUrl();
@@ -182,10 +199,12 @@ export function RestorePage(): JSX.Element {
       }
     >
       <Card title={t("restoreToTime")}>
-        <TargetForm target={target} onPreview={query.refetch} />
+        <TargetForm key={queryParam("time")} target={target} onPreview={query.refetch} />
       </Card>
       {target === undefined ? (
         <EmptyState icon="history" text={t("restorePrompt")} />
+      ) : hasErrorCode(query.error, "invalid_request") ? (
+        <InvalidTarget error={query.error} />
       ) : (
         <LoadState query={query}>{(it) => it && <Preview preview={it} target={target} />}</LoadState>
       )}

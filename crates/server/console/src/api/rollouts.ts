@@ -175,8 +175,10 @@ export async function getRolloutDiff(id: number, reveal: boolean, signal?: Abort
   return ((await requestJson("GET", `${PATH}/${id}`, { params, signal })) as { changes: ChangeDiff[] }).changes;
 }
 
-export async function actOnRollout(id: number, action: RolloutAction, reason = ""): Promise<void> {
-  await requestJson("POST", `${PATH}/${id}/${action}`, { json: { reason: reason || undefined } });
+export async function actOnRollout(id: number, action: RolloutAction, reason = "", skipsSteps = false): Promise<void> {
+  await requestJson("POST", `${PATH}/${id}/${action}`, {
+    json: { reason: reason || undefined, skipSteps: skipsSteps || undefined },
+  });
 }
 
 /** The name of a strategy, or steps whose bake times are durations such as `5m`. */

@@ -37,8 +37,8 @@ export const ROLLOUTS = {
   customSteps: ["Custom steps", "自定义批次"],
   stagedGates: ["Gates: {list}.", "门禁：{list}。"],
   stagedNoListeners: [
-    "No client listens to {list}, so the steps cannot test the change. A rollout without any listener completes by itself after a timeout, unless its strategy is set to pause.",
-    "没有客户端监听 {list}，分批发布无法验证此变更。完全没有监听者的发布单会在超时后自动完成，除非分批方案设置为暂停。",
+    "No client listens to {list}, so the steps cannot test the change. A rollout without any listener waits for a timeout, unless a reviewer approves it without steps.",
+    "没有客户端监听 {list}，分批发布无法验证此变更。完全没有监听者的发布单会等待至超时，除非审批人选择跳过分批。",
   ],
   stagedLimits: [
     "They detect crashes and lost instances, but not a client that stays up and misbehaves.",
@@ -188,6 +188,11 @@ export const ROLLOUTS = {
   confirm_waive: ["Skip the first check of rollout #{id}?", "跳过发布单 #{id} 的首次检查？"],
   confirm_promote: ["Promote rollout #{id}?", "全量发布发布单 #{id}？"],
   confirm_revert: ["Revert rollout #{id}?", "撤销发布单 #{id}？"],
+  approveWithoutSteps: ["Publish without steps if no client is listening", "没有客户端监听时跳过分批，直接发布"],
+  stepsSkippedUnheard: [
+    "No client listens to the configurations, so the steps were skipped.",
+    "没有客户端监听这些配置，已跳过分批。",
+  ],
   approveNotLast: ["The rollout needs further approvals after yours.", "你通过后，还需要其他人审批。"],
   approveScheduled: [
     "With your approval, the rollout starts at its scheduled time.",

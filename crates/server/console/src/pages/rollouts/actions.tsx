@@ -4,6 +4,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { actOnRollout, awaitsReview, type Rollout, type RolloutAction } from "../../api/rollouts.ts";
+import { Checkbox } from "../../components/checkbox.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
 import { namespaceFact } from "../../components/facts.tsx";
 import { Field } from "../../components/field.tsx";
@@ -57,12 +58,13 @@ function approvalEffect({ approvals, requiredApprovals, notBefore, strategy }: R
 interface ConfirmationProps {
   rollout: Rollout;
   choice: Confirmed;
-  onConfirm: (reason: string) => Promise<void>;
+  onConfirm: (reason: string, skipsSteps: boolean) => Promise<void>;
   onClose: () => void;
 }
 
 function Confirmation({ rollout, choice, onConfirm, onClose }: ConfirmationProps): JSX.Element {
   const [reason, setReason] = useState("");
+  const [skipsSteps, setSkipsSteps] = useState(false);
   return (
     <ConfirmDialog
       title={t(`confirm_${choice}`, { id: String(rollout.id) })}
@@ -70,10 +72,13 @@ function Confirmation({ rollout, choice, onConfirm, onClose }: ConfirmationProps
       facts={[namespaceFact(rollout.namespace), { label: t("dataId"), value: changeSummary(rollout), isCode: true }]}
       isDangerous={choice !== "approve" && choice !== "promote" && choice !== "waive"}
       isReady={isValidNote(reason)}
-      onDone={() => onConfirm(reason.trim())}
+      onDone={() => onConfirm(reason.trim(), skipsSteps)}
       onClose={onClose}
     >
       <p>{choice === "approve" ? approvalEffect(rollout) : t(`effect_${choice}`)}</p>
+      {choice === "approve" && rollout.strategy.steps.length > 0 && (
+        <Checkbox label={t("approveWithoutSteps")} isChecked={skipsSteps} onChange={setSkipsSteps} />
+      )}
       <Field
         label={t("commentOptional")}
         value={reason}
@@ -88,8 +93,8 @@ export function RolloutActions({ rollout, onChanged }: { rollout: Rollout; onCha
   const [confirming, setConfirming] = useState<Confirmed | undefined>(undefined);
   const offered = new Set(rollout.actions.map((it) => toChoice(it, rollout)));
   if (!awaitsReview(rollout)) offered.delete("approve");
-  const perform = async (choice: Choice, reason = "") => {
-    await actOnRollout(rollout.id, toAction(choice), reason).finally(onChanged);
+  const perform = async (choice: Choice, reason = "", skipsSteps = false) => {
+    await actOnRollout(rollout.id, toAction(choice), reason, skipsSteps).finally(onChanged);
     showToast(t(`rolloutDone_${choice}`, { name: rolloutName(rollout.id) }));
   };
   const select = (choice: Choice) => (event: MouseEvent) => {
@@ -107,7 +112,7 @@ export function RolloutActions({ rollout, onChanged }: { rollout: Rollout; onCha
         <Confirmation
           rollout={rollout}
           choice={confirming}
-          onConfirm={(reason) => perform(confirming, reason)}
+          onConfirm={(reason, skipsSteps) => perform(confirming, reason, skipsSteps)}
           onClose={() => setConfirming(undefined)}
         />
       )}

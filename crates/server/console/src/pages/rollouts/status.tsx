@@ -94,7 +94,7 @@ export function RolloutStatus({ rollout }: { rollout: RolloutDetail }): JSX.Elem
       <Alert tone="good" title={t("completedAt", { time: formatDateTime(updated) })}>
         {cause?.code === "promoted" &&
           // The server also skips the steps by itself if no client listens.
-          (cause.message.startsWith("Promoted") ? t("rolloutCause_promoted") : <span lang="en">{cause.message}</span>)}
+          t(cause.message.startsWith("Promoted") ? "rolloutCause_promoted" : "stepsSkippedUnheard")}
       </Alert>
     );
   }

@@ -1,5 +1,7 @@
 // Rollout API. A rollout is a change that waits for approvals or a start time, or that reaches clients in steps.
 
+import { signal as createSignal } from "@preact/signals";
+
 import { requestJson } from "./client.ts";
 import { type ConfigWrite, toWireChange } from "./configs.ts";
 import type { CursorPage } from "./history.ts";
@@ -175,10 +177,14 @@ export async function getRolloutDiff(id: number, reveal: boolean, signal?: Abort
   return ((await requestJson("GET", `${PATH}/${id}`, { params, signal })) as { changes: ChangeDiff[] }).changes;
 }
 
+/** The number of rollouts that this tab has acted on. The server sends the console no events for rollouts. */
+export const rolloutActionCount = createSignal(0);
+
 export async function actOnRollout(id: number, action: RolloutAction, reason = "", skipsSteps = false): Promise<void> {
   await requestJson("POST", `${PATH}/${id}/${action}`, {
     json: { reason: reason || undefined, skipSteps: skipsSteps || undefined },
   });
+  rolloutActionCount.value += 1;
 }
 
 /** The name of a strategy, or steps whose bake times are durations such as `5m`. */

@@ -3,12 +3,13 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 
+import { awaitsReview, listAllRollouts, type Rollout, rolloutActionCount } from "../api/rollouts.ts";
 import { drafts } from "../drafts.ts";
-import { useServerEvents } from "../hooks/query.ts";
+import { usePolling, useQuery, useServerEvents } from "../hooks/query.ts";
 import { t } from "../i18n.ts";
 import { NAVIGATION, navigationEntry } from "../navigation.ts";
 import { arePermissionsSettled, refreshPermissions } from "../permissions.ts";
-import { href, page } from "../router.ts";
+import { href, namespace, page } from "../router.ts";
 import { user } from "../session.ts";
 import { Icon } from "./icon.tsx";
 import { Logo } from "./logo.tsx";
@@ -16,7 +17,24 @@ import { NamespaceSwitcher } from "./namespace_switcher.tsx";
 import { StatusBanner } from "./status_banner.tsx";
 import { Toasts } from "./toast.tsx";
 
+const REVIEW_POLL_INTERVAL_MS = 10_000;
+
+/** Returns the rollouts that await review, in all namespaces that the user can see. */
+function usePendingReviews(): Rollout[] {
+  const isAllowed = arePermissionsSettled.value && navigationEntry("rollouts")?.isAllowed() === true;
+  const query = useQuery(
+    async (signal) => (isAllowed ? listAllRollouts({ state: "pending" }, signal) : []),
+    [isAllowed, user.value],
+  );
+  usePolling(REVIEW_POLL_INTERVAL_MS, query);
+  useEffect(query.refetch, [page.value, rolloutActionCount.value]);
+  return query.data?.filter(awaitsReview) ?? [];
+}
+
 function Navigation(): JSX.Element {
+  const reviews = usePendingReviews();
+  // The linked list must include every rollout that is counted.
+  const rolloutsQuery = reviews.some((it) => it.namespace !== namespace.value) ? { all: "1" } : {};
   const current = navigationEntry(page.value);
   const draftCount = Object.keys(drafts.value).length;
   return (
@@ -29,10 +47,19 @@ function Navigation(): JSX.Element {
             <div key={label} role="group" aria-label={label && t(label)}>
               {label !== undefined && <p aria-hidden="true">{t(label)}</p>}
               {allowed.map((it) => (
-                <a key={it.page} href={href(it.page)} aria-current={it === current ? "page" : undefined}>
+                <a
+                  key={it.page}
+                  href={href(it.page, it.page === "rollouts" ? rolloutsQuery : {})}
+                  aria-current={it === current ? "page" : undefined}
+                >
                   <Icon name={it.icon} />
                   {t(it.label)}
                   {it.page === "changes" && draftCount > 0 && <span class="count">{draftCount}</span>}
+                  {it.page === "rollouts" && reviews.length > 0 && (
+                    <span class="count" title={t("awaitingReview")}>
+                      {reviews.length}
+                    </span>
+                  )}
                 </a>
               ))}
             </div>

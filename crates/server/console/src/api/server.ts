@@ -1,6 +1,6 @@
 // API for cluster status, namespaces and the caller's permissions.
 
-import { requestJson, requestData } from "./client.ts";
+import { request, requestJson, requestData } from "./client.ts";
 
 export interface Node {
   id: string;
@@ -25,6 +25,12 @@ export interface Cluster {
 
 export const getCluster = async (signal?: AbortSignal): Promise<Cluster> =>
   (await requestJson("GET", "/quorate/v1/cluster", { signal })) as Cluster;
+
+/** Returns the members' HTTP addresses from the address server list, which needs no permission. */
+export async function getServerAddresses(signal?: AbortSignal): Promise<string[]> {
+  const text = await (await request("GET", "/nacos/serverlist", { signal })).text();
+  return text.split("\n").filter(Boolean);
+}
 
 /** Returns the number of committed entries that each node has not applied, by node ID. Omits silent nodes. */
 export async function getReplicationLag(signal?: AbortSignal): Promise<Map<string, number>> {

@@ -89,8 +89,8 @@ export const OVERVIEW = {
     "请将 USERNAME 和 PASSWORD 替换为应用的账号和密码。",
   ],
   connectPorts: [
-    "Nacos 2.x and 3.x clients also use gRPC on the HTTP port plus 1000. If you opened the console through a proxy, use a node's own address.",
-    "Nacos 2.x 和 3.x 客户端还会连接 gRPC 端口（HTTP 端口加 1000）。如果通过代理访问控制台，请改用节点自身的地址。",
+    "Nacos 2.x and 3.x clients also use gRPC on the HTTP port plus 1000. Use addresses at which your applications can reach both ports.",
+    "Nacos 2.x 和 3.x 客户端还会连接 gRPC 端口（HTTP 端口加 1000）。请使用应用能访问这两个端口的地址。",
   ],
   helpDescription: [
     "The full manual is in the docs directory of the Quorate repository.",

@@ -3,9 +3,11 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import { getServerAddresses } from "../../api/server.ts";
 import { apiPath } from "../../base_path.ts";
 import { Snippet } from "../../components/copy.tsx";
 import { Card } from "../../components/page.tsx";
+import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
 import { href, namespace, PUBLIC } from "../../router.ts";
@@ -18,9 +20,10 @@ interface Example {
   lines: (string | false)[];
 }
 
-function examples(): Example[] {
+function examples(members: string[]): Example[] {
   const { hostname, port, protocol, origin } = location;
-  const address = `${hostname}:${port || (protocol === "https:" ? 443 : 80)}`;
+  // A single node is known to be reachable at the browser's address, also behind a published container port.
+  const address = members.length > 1 ? members.join(",") : `${hostname}:${port || (protocol === "https:" ? 443 : 80)}`;
   // The ID comes from the URL, and the examples are pasted into a shell.
   const ns = /^[\w-]+$/.test(namespace.value) ? namespace.value : PUBLIC;
   const hasLogin = stage.value !== "open";
@@ -71,7 +74,7 @@ function examples(): Example[] {
 
 export function ConnectCard({ title }: { title: string }): JSX.Element {
   const [selected, setSelected] = useState(0);
-  const all = examples();
+  const all = examples(useQuery(getServerAddresses, []).data ?? []);
   const example = all[selected];
   const mayCreate = can("w", { namespace: namespace.value, kind: "configs" });
   return (

@@ -33,7 +33,9 @@ function renderRow(record: AuditRecord, index: number): JSX.Element {
     <tr key={index}>
       <td class="nowrap muted">{formatDateTime(timeMs)}</td>
       <td title={credential && t("auditCredential", { id: credential })}>
-        {user === "" ? <span class="muted">{t("anonymousCaller")}</span> : displayName(user)}
+        <div class={user === "" ? "audit-user muted" : "audit-user"}>
+          {user === "" ? t("anonymousCaller") : displayName(user)}
+        </div>
       </td>
       <td class="audit-action" title={action}>
         {actionName(action)} {grayName !== undefined && <Badge tone="info">{t("gray")}</Badge>}

@@ -307,3 +307,30 @@ test("a blocked registry change is requested for approval or published as an eme
   assert.equal(await latest(), "3");
   await close();
 });
+
+test("a reviewer of one group sees its rules, its pending reviews and all server addresses", async () => {
+  await prepare("team", [{ group: "payments" }, { group: "DEFAULT_*", approvals: 1, strategy: "standard" }]);
+  await createUser(server, "lead", { "team:DEFAULT_GROUP:config/*": "rv" });
+  const publish = { namespace: "team", group: "DEFAULT_GROUP", dataId: "app.yaml", content: "pool: 2" };
+  await postJson(server, "/quorate/v1/rollouts", { changes: [{ publish }] });
+  const { page, close } = await enterAs(world, "lead", "/console/policy?ns=team", AXE);
+  await page.getByRole("cell", { name: "DEFAULT_*" }).waitFor();
+  assert.doesNotMatch(await page.getByRole("main").innerText(), /payments|denied/);
+  await assertAccessible(page);
+
+  await navigateTo(page, /^Rollouts\s*1$/);
+  await page.getByRole("link", { name: "Review" }).click();
+  await button(page, "Approve").click();
+  await field(page, "Publish without steps if no client is listening").check();
+  await submit(page.getByRole("dialog"), "Approve");
+  await page.locator(".sidebar .count").waitFor({ state: "detached" });
+  await state(page, "Completed").waitFor();
+
+  await page.getByRole("link", { name: "Help" }).click();
+  for (const address of server.addresses) await page.locator("pre").getByText(new URL(address).host).waitFor();
+  await navigateTo(page, "Namespaces");
+  await page.getByRole("row", { name: "team" }).getByText("–").waitFor();
+  const denials = await server.request("GET", "/quorate/v1/audit", { user: "lead", outcome: "refused" });
+  assert.deepEqual(JSON.parse(denials).records, []);
+  await close();
+});

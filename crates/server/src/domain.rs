@@ -4,7 +4,7 @@
 //! - [`config`], [`naming`], [`namespace`], [`lock`]: the data that clients read and write.
 //! - [`config_kind`]: the kinds of data that are stored as configs.
 //! - [`ai`]: MCP servers and A2A agents.
-//! - [`application`]: the grouping of listeners into applications.
+//! - [`application`], [`client_identity`]: the grouping of listeners, and the names of clients.
 //! - [`strategy`]: the steps and gates that a policy requires and a rollout follows.
 //! - [`backup`], [`encryption`]: scheduled backups and encryption at rest.
 //! - [`after_restore`]: the work that a restored cluster suspends.
@@ -24,6 +24,7 @@ pub(crate) mod after_restore;
 pub(crate) mod ai;
 pub(crate) mod application;
 pub(crate) mod backup;
+pub(crate) mod client_identity;
 pub(crate) mod cluster_health;
 pub(crate) mod config;
 pub(crate) mod config_kind;

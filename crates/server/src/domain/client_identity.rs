@@ -1,0 +1,61 @@
+//! The identity of a client: the attributes that all requests of one application process share.
+
+use serde::{Deserialize, Serialize};
+
+use super::application::chosen_name;
+
+/// Maximum stored length of an attribute, in characters.
+const MAX_CHARS: usize = 128;
+
+/// The attributes that tell clients apart. An unknown attribute is empty.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ClientIdentity {
+    /// The IP address that gray rules match. A gRPC client reports it itself.
+    pub(crate) address: String,
+    /// The application name that the client sent.
+    pub(crate) application: String,
+    pub(crate) user: String,
+    /// The SDK and its version as the client sent them, such as `Nacos-Java-Client:v2.4.3`.
+    pub(crate) sdk: String,
+}
+
+impl ClientIdentity {
+    /// Truncates the attributes, and drops an SDK's placeholder for the application name.
+    pub(crate) fn new(address: &str, application: &str, user: &str, sdk: &str) -> Self {
+        let application = chosen_name(Some(application)).unwrap_or_default();
+        let [address, application, user, sdk] =
+            [address, application, user, sdk].map(|text| text.chars().take(MAX_CHARS).collect());
+        Self { address, application, user, sdk }
+    }
+
+    /// Returns the name to show: the one that the client sent, or else the first of the services
+    /// that it registers, or else its user. Pass only services that the viewer may read.
+    pub(crate) fn name<'a>(
+        &'a self,
+        registered: impl IntoIterator<Item = &'a str>,
+    ) -> (&'a str, NameSource) {
+        // Dubbo registers the application, and each interface as `providers:INTERFACE:…`.
+        let service = || registered.into_iter().min_by_key(|name| (name.contains(':'), *name));
+        if !self.application.is_empty() {
+            (&self.application, NameSource::Reported)
+        } else if let Some(service) = service() {
+            (service, NameSource::Service)
+        } else if !self.user.is_empty() {
+            (&self.user, NameSource::User)
+        } else {
+            ("", NameSource::Unknown)
+        }
+    }
+}
+
+/// The origin of a client's displayed name.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum NameSource {
+    Reported,
+    Service,
+    User,
+    #[default]
+    Unknown,
+}

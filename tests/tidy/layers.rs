@@ -23,6 +23,10 @@ const LAYERS: &[(&str, &[&str])] = &[
             "domain::lock",
             "domain::namespace",
             "domain::naming",
+            "domain::usage::attribution",
+            "domain::usage::callers",
+            "domain::usage::maintenance",
+            "domain::usage::readers",
         ],
     ),
     (

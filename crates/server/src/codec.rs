@@ -16,6 +16,7 @@ pub(crate) mod bounded_json;
 pub(crate) mod config_keys;
 pub(crate) mod date;
 pub(crate) mod excerpt;
+pub(crate) mod fast_hash;
 pub(crate) mod form;
 pub(crate) mod glob;
 #[cfg(test)]

@@ -17,6 +17,7 @@
 //! - [`events`], [`integrations`]: the events of watches and webhooks, and outbound requests.
 //! - [`error`], [`propose`], [`kv`], [`scan_cancellation`], [`peer_query`]: the error type, replicated writes,
 //!   KV records, cancellation of scans, and queries to other nodes.
+//! - [`usage`]: the readers of configs and the callers of services.
 //! - [`query_snapshot`]: the state that one query reads.
 
 pub(crate) mod access;
@@ -51,6 +52,7 @@ pub(crate) mod rollout;
 pub(crate) mod scan_cancellation;
 pub(crate) mod strategy;
 pub(crate) mod traffic_history;
+pub(crate) mod usage;
 
 /// A range of items from a list response, selected by offset.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -55,7 +55,15 @@ impl DnsServer {
     ) -> Option<Vec<u8>> {
         let caller = self.app.auth.dns_caller(from);
         let respond = || {
-            answer::build_response(&self.app, &caller, &self.names, &self.hosts, query, transport)
+            answer::build_response(
+                &self.app,
+                &caller,
+                &self.names,
+                &self.hosts,
+                query,
+                transport,
+                from,
+            )
         };
         let mut response = respond().await?;
         for _ in 0..MAX_REBUILDS {

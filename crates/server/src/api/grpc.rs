@@ -27,6 +27,7 @@ mod naming_lifecycle;
 mod outbox;
 mod payload;
 mod push_scheduler;
+mod read_source;
 mod rebalance;
 mod status;
 mod stream;

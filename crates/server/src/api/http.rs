@@ -29,6 +29,7 @@ pub(crate) mod mcp_registry;
 pub(crate) mod nacos;
 pub(crate) mod native;
 mod parse_errors;
+mod read_source;
 mod request_sender;
 mod response;
 mod response_body;

@@ -15,3 +15,4 @@ pub(crate) mod policy;
 pub(crate) mod restore;
 pub(crate) mod rollout;
 pub(crate) mod service;
+pub(crate) mod usage;

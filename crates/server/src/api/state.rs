@@ -25,6 +25,7 @@ use crate::domain::naming::state::{Naming, NamingSettings};
 use crate::domain::rollout::status::RolloutStatus;
 use crate::domain::scan_cancellation::{CancelGuard, Cancellation};
 use crate::domain::traffic_history::TrafficSeries;
+use crate::domain::usage::Usage;
 use crate::platform::memory_budget::Budget;
 use crate::platform::tls::Tls;
 use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass, WorkError};
@@ -136,6 +137,8 @@ pub(crate) struct AppState {
     pub(crate) service_lists: Arc<Semaphore>,
     /// Records which clients have read a config, while a publish of it waits for its listeners.
     pub(crate) read_tracker: ReadTracker,
+    /// The readers of each config and the callers of each service.
+    pub(crate) usage: Arc<Usage>,
     /// This node's traffic over the last hour, as a time series.
     pub(crate) traffic: Arc<TrafficSeries>,
     /// Writes that continue after their client disconnects.
@@ -237,6 +240,7 @@ impl App {
                 searches: Arc::new(Semaphore::new(MAX_SEARCHES)),
                 service_lists: Arc::new(Semaphore::new(MAX_SEARCHES)),
                 read_tracker: ReadTracker::new(),
+                usage: Arc::default(),
                 traffic: Arc::default(),
                 detached_writes: TaskTracker::new(),
             }),

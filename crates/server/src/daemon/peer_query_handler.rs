@@ -13,14 +13,17 @@ use quorate_raft::peer::query::{PeerQueryHandler, QueryFuture};
 
 use crate::api::grpc::Server;
 use crate::api::http::native::cluster::describe;
+use crate::api::state::App;
 use crate::domain::access::audit;
 use crate::domain::cluster_health;
 use crate::domain::config::{listener_clients, listeners};
 use crate::domain::naming::unhealthy_cause;
-use crate::domain::peer_query::{Load, PeerQuery};
+use crate::domain::peer_query::{Load, PeerQuery, UsageQuery};
 use crate::domain::rollout::gates::instances::count_by_connection;
 use crate::domain::rollout::gates::listeners::local_listeners;
 use crate::domain::rollout::gates::sample::SampleScope;
+use crate::domain::usage::callers::local_callers;
+use crate::domain::usage::readers::{local_last_uses, local_readers};
 use crate::platform::cpu_stats;
 
 /// A failure of any query. The querying node receives only its message.
@@ -134,6 +137,7 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
         PeerQuery::Subscribers(service) => {
             serde_json::to_vec(&server.app().naming.subscriptions.subscribers_of(&service))
         }
+        PeerQuery::Usage(query) => Ok(report_usage(server.app(), query).await?),
         PeerQuery::RemoveService(service) => {
             node.naming().remove_service(&service);
             serde_json::to_vec(&())
@@ -152,6 +156,29 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
         }
     };
     Ok(response?)
+}
+
+async fn report_usage(app: &App, query: UsageQuery) -> Result<Vec<u8>, QueryFailure> {
+    let report = app.scan_blocking(&app.searches, move |app, _| -> Result<_, QueryFailure> {
+        let (node, usage) = (&app.node, &app.usage);
+        Ok(match query {
+            UsageQuery::Callers(service) => serde_json::to_vec(&local_callers(
+                node,
+                usage,
+                &app.naming.subscriptions,
+                &service,
+            ))?,
+            UsageQuery::Readers { keys, limit } => {
+                let keys: Result<Vec<_>, _> =
+                    keys.iter().map(|key| GroupKey::from_record(key)).collect();
+                serde_json::to_vec(&local_readers(node, usage, &keys?, limit))?
+            }
+            UsageQuery::LastUses { namespace } => {
+                serde_json::to_vec(&local_last_uses(node, usage, namespace.as_deref()))?
+            }
+        })
+    });
+    report.await?
 }
 
 /// Parses pairs of a config key and an MD5.

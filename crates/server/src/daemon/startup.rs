@@ -36,6 +36,7 @@ use crate::domain::backup;
 use crate::domain::naming::state as naming_state;
 use crate::domain::rollout::status::RolloutStatus;
 use crate::domain::strategy::timing::RolloutTiming;
+use crate::domain::usage::maintenance::UsageFile;
 use crate::platform::address_filter::AddressFilter;
 use crate::platform::memory_limit::local_data_limits;
 use crate::platform::tls::expiry::ExpiryMonitor;
@@ -142,6 +143,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         naming: naming_settings(&settings, &ports),
         outbound_networks: settings.outbound_networks.clone(),
     });
+    let usage = UsageFile::open(&settings.data_dir, &node, &app.naming, &app.usage);
     let server = grpc::Server::new(app.clone(), grpc_limits(&settings, connections));
     node.set_query_handler(Arc::new(ServerQueryHandler {
         node: node.clone(),
@@ -149,6 +151,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     }));
     let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
     background_tasks::spawn(&app, &tasks, &stop);
+    tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&usage).run()));
     if let Some(dns) = dns {
         tasks.spawn(dns::serve(dns, app.clone(), tasks.clone(), stop.clone()));
     }
@@ -182,7 +185,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         sd_notify::notify_stopping();
     }
     let stopped =
-        tokio::time::timeout(SHUTDOWN_TIMEOUT, stop_all(&app, &stop, &tasks, end.is_ok()));
+        tokio::time::timeout(SHUTDOWN_TIMEOUT, stop_all(&app, usage, &stop, &tasks, end.is_ok()));
     if stopped.await.is_err() {
         tracing::warn!("graceful shutdown timed out; exiting");
     }
@@ -197,6 +200,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
 /// Transfers leadership while the node still serves, then stops the listeners, then the Raft node.
 async fn stop_all(
     app: &App,
+    usage: Arc<UsageFile>,
     stop: &CancellationToken,
     tasks: &TaskTracker,
     transfer_leadership: bool,
@@ -212,7 +216,7 @@ async fn stop_all(
     stop.cancel();
     tasks.close();
     tasks.wait().await;
-    app.audit.flush().await;
+    tokio::join!(app.audit.flush(), usage.close());
     node.stop().await;
 }
 

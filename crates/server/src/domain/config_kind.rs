@@ -107,6 +107,14 @@ impl ConfigKind {
         }
     }
 
+    /// Returns whether Quorate itself reads this kind, so that it is in use without any client.
+    pub(crate) const fn is_read_by_server(self) -> bool {
+        match self {
+            Self::Rules | Self::McpServer | Self::Agent | Self::MigrationState => true,
+            Self::Ordinary => false,
+        }
+    }
+
     /// Returns the reason an operation leaves this kind out, or `None` if it includes the kind. The
     /// operation must report the reason.
     pub(crate) const fn exclusion(self, operation: BulkOperation) -> Option<&'static str> {

@@ -67,6 +67,8 @@ pub(crate) enum PeerQuery {
     InstancesByConnection,
     /// Returns the node's subscribers of a service.
     Subscribers(ServiceKey),
+    /// Returns a part of the node's usage records.
+    Usage(UsageQuery),
     /// Returns the [`crate::domain::naming::unhealthy_cause::UnhealthyCause`] of each instance, or null if
     /// the node neither checks nor owns it.
     UnhealthyCauses { service: ServiceKey, instances: Vec<InstanceAddress> },
@@ -110,6 +112,17 @@ pub(crate) enum PeerQuery {
         /// The address to reconnect to.
         redirect: Option<String>,
     },
+}
+
+/// A query about a node's usage records.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum UsageQuery {
+    /// Returns the [`super::usage::callers::NodeCallers`] of a service.
+    Callers(ServiceKey),
+    /// Returns [`super::usage::readers::NodeReaders`], with up to `limit` readers of each config.
+    Readers { keys: Vec<String>, limit: usize },
+    /// Returns [`super::usage::readers::NodeLastUses`].
+    LastUses { namespace: Option<String> },
 }
 
 /// The inputs for rebalancing that one node reports.

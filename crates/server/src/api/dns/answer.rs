@@ -17,6 +17,7 @@ use super::names::{NameResolver, Resolution, StaleIndex, address_name, is_served
 use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::naming::services;
+use crate::domain::usage::{ReadProtocol, ReadSource};
 
 /// TTL of positive and negative responses, in seconds.
 const TTL: u32 = 5;
@@ -42,6 +43,7 @@ pub(super) async fn build_response(
     hosts: &HostResolver,
     request: &[u8],
     transport: Transport,
+    from: IpAddr,
 ) -> Option<Result<Vec<u8>, StaleIndex>> {
     let header = Header::read(&mut BinDecoder::new(request)).ok()?.metadata;
     if header.message_type != MessageType::Query {
@@ -63,7 +65,8 @@ pub(super) async fn build_response(
                 _ if request.version() > 0 => ResponseCode::BADVERS,
                 _ if header.op_code != OpCode::Query => ResponseCode::NotImp,
                 [query] => {
-                    match resolve_into(app, caller, names, hosts, query, &mut response).await {
+                    match resolve_into(app, caller, names, hosts, query, from, &mut response).await
+                    {
                         Ok(code) => code,
                         Err(old) => return Some(Err(old)),
                     }
@@ -90,6 +93,7 @@ async fn resolve_into(
     names: &NameResolver,
     hosts: &HostResolver,
     query: &Query,
+    from: IpAddr,
     response: &mut Message,
 ) -> Result<ResponseCode, StaleIndex> {
     if query.query_class != DNSClass::IN {
@@ -129,6 +133,8 @@ async fn resolve_into(
             response.answers.extend(soa(&query.name));
         }
         Resolution::Service(service) => {
+            let source = ReadSource::new(ReadProtocol::Dns, None, from);
+            app.usage.record_query(&service, &source, || true);
             exists =
                 add_instance_records(app, hosts, &Allowed::unchecked(service), query, response)
                     .await;

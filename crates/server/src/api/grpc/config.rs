@@ -18,6 +18,7 @@ use super::connection::Connection;
 use super::handler_context::{HandlerOutput, RequestContext};
 use super::outbox::{TENANT_ABSENT, TENANT_NAMED};
 use super::payload::{GrpcError, JsonObject};
+use super::read_source;
 use crate::api::params;
 use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read, Resource as _};
@@ -107,6 +108,13 @@ impl ConfigQuery {
         let labels = tag_labels.as_ref().unwrap_or(connection_labels);
         let (resolved, _) = config::get(node, key, || labels, self.tag.is_some());
         resolved.ok_or_else(|| GrpcError::new(NOT_FOUND, "config data not exist"))
+    }
+
+    /// Records the client as a reader of the config, unless the request was invalid or denied.
+    pub(super) fn record(&self, context: RequestContext<'_>, found: Option<&ResolvedConfig>) {
+        if let Ok(key) = &self.key {
+            context.server.app.usage.record_read(key, &read_source::identify(context), found);
+        }
     }
 
     /// Returns the size of the content in the response.
@@ -386,6 +394,7 @@ pub(super) fn listen(
             let message = "too many listened configs on this connection or node";
             return Ok(empty_output(Err(GrpcError::new(503, message))));
         }
+        server.app.usage.record_listener(&server.app.node, &key);
         // Compare the client's MD5 with the config's only after registering the listener, so that
         // no change is missed.
         let key = Allowed::unchecked(key);

@@ -13,6 +13,7 @@ use super::Server;
 use super::connection::Connection;
 use super::handler_context::{HandlerOutput, RequestContext, truncate};
 use super::payload::{GrpcError, JsonObject};
+use super::read_source;
 use crate::api::params::{ParamError, naming as check};
 use crate::auth::{Allowed, Write};
 use crate::codec::lenient_json::{JsonError, JsonFields};
@@ -287,6 +288,7 @@ pub(super) async fn subscribe(context: RequestContext<'_>, fields: &JsonFields) 
         let key = caller.authorize(sent_service.key()?)?;
         if subscribes {
             naming.prepare_subscription(&key);
+            read_source::record_service(context, &key);
         }
         let registered = connection.with_services(|services| {
             if !subscribes {
@@ -350,6 +352,7 @@ pub(super) async fn query(context: RequestContext<'_>, fields: &JsonFields) -> H
     let found = found.and_then(|key| Ok(caller.authorize(key)?));
     Ok(match found {
         Ok(key) => {
+            read_source::record_service(context, &key);
             let filter = InstanceFilter { clusters: clusters.into(), healthy_only };
             let info = server.app.naming.info(&key, ListFormat::Grpc, &filter);
             output(Ok(()), |object| object.shared("serviceInfo", &info))

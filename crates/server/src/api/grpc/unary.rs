@@ -319,6 +319,7 @@ async fn handle(context: RequestContext<'_>, kind: RequestKind, fields: JsonFiel
         RequestKind::ConfigQuery => match ConfigQuery::read(caller, &fields) {
             Ok(query) => {
                 let found = query.find(&server.app.node, connection);
+                query.record(context, found.as_ref().ok());
                 let bytes = found.as_ref().map_or(0, |seen| query.content_bytes(seen));
                 if bytes > COUNTED_BYTES {
                     let bytes = found.map_or(0, |seen| escaped_bytes(&seen.content()));

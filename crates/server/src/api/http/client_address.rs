@@ -30,14 +30,17 @@ pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'
 /// `X-Real-IP`, else `peer`, the socket's remote address. The client can forge it unless
 /// `trusted_proxies` is set.
 pub(crate) fn ip(headers: &HeaderMap, peer: IpAddr) -> Cow<'_, str> {
+    reported_ip(headers).map_or_else(|| Cow::Owned(hex_and_address::address(peer)), Cow::Borrowed)
+}
+
+/// Returns the client address in the request's headers.
+pub(super) fn reported_ip(headers: &HeaderMap) -> Option<&str> {
     let first = |name| {
         let value = header(headers, name)?;
         let first = value.split(',').next().unwrap_or_default().trim();
         (!first.is_empty() && first.len() <= MAX_IP_BYTES).then_some(first)
     };
-    first(&FORWARDED_FOR)
-        .or_else(|| first(&REAL_IP))
-        .map_or_else(|| Cow::Owned(hex_and_address::address(peer)), Cow::Borrowed)
+    first(&FORWARDED_FOR).or_else(|| first(&REAL_IP))
 }
 
 /// Returns the client address for audit records and rate limits. The client cannot forge it: it is

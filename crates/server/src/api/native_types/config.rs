@@ -9,6 +9,7 @@ use crate::domain::config::masking::rules::SecretPatterns;
 use crate::domain::config::masking::versions::VersionView;
 use crate::domain::config::omissions::Omission;
 use crate::domain::config_kind::ConfigKind;
+use crate::domain::usage::observation::Observation;
 
 /// The fields that identify a config.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -42,6 +43,29 @@ pub(crate) struct ConfigList<R = ConfigSummary> {
     pub(crate) total: Option<usize>,
     pub(crate) configs: Vec<R>,
     pub(crate) next: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unused: Option<UnusedBasis>,
+}
+
+/// The observation behind a list with the `unused` parameter.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct UnusedBasis {
+    /// Whether the observation covers the whole requested period.
+    pub(crate) is_conclusive: bool,
+    #[serde(flatten)]
+    pub(crate) observation: Observation,
+}
+
+/// The reason that a config is listed as unused. It repeats a part of [`UnusedBasis`], because
+/// `config list --json` prints only the rows.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct UnusedEvidence {
+    /// The time of the last read or listener, in Unix milliseconds.
+    pub(crate) last_used: Option<u64>,
+    pub(crate) observed_since: u64,
+    pub(crate) is_conclusive: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -67,6 +91,8 @@ pub(crate) struct ConfigSummary {
     pub(crate) description: String,
     pub(crate) has_gray: bool,
     pub(crate) may_write: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unused: Option<UnusedEvidence>,
 }
 
 impl ConfigSummary {

@@ -4,6 +4,7 @@
 //! page is full. Any other request scans all matches.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use quorate_core::content::ContentType;
 use quorate_core::key::{GroupKey, KeyBounds, NamespaceId};
@@ -17,6 +18,7 @@ use crate::auth::Caller;
 use crate::domain::config_kind::ConfigKind;
 use crate::domain::query_snapshot::QuerySnapshot;
 use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::usage::readers::UnusedFilter;
 
 /// The sort order. Ties are ordered by key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,6 +57,7 @@ pub(crate) struct CatalogFilter {
     pub(crate) name: String,
     /// The kinds to list. Empty means all.
     pub(crate) kinds: Vec<ConfigKind>,
+    pub(crate) unused: Option<Arc<UnusedFilter>>,
     pub(crate) sort: Sort,
     pub(crate) is_descending: bool,
     /// The end of the previous page. If it is `None`, the response also has the total number of
@@ -130,8 +133,11 @@ pub(crate) fn list_page(
     query: &CatalogFilter,
     cancellation: &Cancellation,
 ) -> CatalogPage {
-    let matches =
-        |configs: &StoredConfig<'_>| query.matches(*configs) && caller.can_list_masked(configs.0);
+    let matches = |configs: &StoredConfig<'_>| {
+        query.matches(*configs)
+            && caller.can_list_masked(configs.0)
+            && query.unused.as_ref().is_none_or(|it| it.matches(caller, configs.0, configs.1))
+    };
     let (mut configs, total) = if query.sort == Sort::Name {
         by_name(state, query, matches, cancellation)
     } else {
@@ -300,6 +306,7 @@ mod tests {
                 filter,
                 name,
                 kinds: Vec::new(),
+                unused: None,
                 sort,
                 is_descending,
                 after,

@@ -14,6 +14,7 @@ mod restore;
 mod search;
 mod services;
 mod status;
+mod usage;
 mod validate;
 
 use std::borrow::Cow;
@@ -80,6 +81,12 @@ pub(crate) enum ViewRoute {
     ChangeInstances,
     /// `GET /quorate/v1/services/subscribers`: lists the subscribers of a service.
     Subscribers,
+    /// `GET /quorate/v1/services/callers`: lists the callers and dependencies of a service.
+    Callers,
+    /// `GET /quorate/v1/configs/readers`: lists the readers of a config.
+    Readers,
+    /// `POST /quorate/v1/configs/readers`: lists the last readers of several configs.
+    BatchReaders,
     /// `GET /quorate/v1/gray`: lists gray releases.
     GrayList,
     /// `GET /quorate/v1/gray/release`: returns one gray release with its content.
@@ -151,6 +158,11 @@ where
             }
             ViewRoute::Subscribers => {
                 services::subscribers(&app, &client.caller, &parameters).await
+            }
+            ViewRoute::Callers => usage::callers_of(&app, client.caller, &parameters).await,
+            ViewRoute::Readers => usage::readers_of_one(&app, &client.caller, &parameters).await,
+            ViewRoute::BatchReaders => {
+                usage::readers_of_many(&app, &client.caller, &buffered.bytes).await
             }
             ViewRoute::Configs => configs::handle(&app, state, client.caller, &parameters).await,
             ViewRoute::Clients => clients::handle(&app, &client.caller, &parameters).await,

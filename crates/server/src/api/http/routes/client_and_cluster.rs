@@ -73,6 +73,8 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/configs/clients" Native View(ViewRoute::Clients), READ;
     GET Root "/quorate/v1/configs/diff" Native View(ViewRoute::Diff), MASKED_READ;
     GET Root "/quorate/v1/configs/masking" Native View(ViewRoute::Masking), MASKED_READ;
+    GET Root "/quorate/v1/configs/readers" Native View(ViewRoute::Readers), READ;
+    POST Root "/quorate/v1/configs/readers" Native View(ViewRoute::BatchReaders), READ;
     GET Root "/quorate/v1/configs/view" Native View(ViewRoute::Version), MASKED_READ;
     GET Root "/quorate/v1/counts" Native View(ViewRoute::Counts), MASKED_LIST;
     GET Root "/quorate/v1/encryption" Native Cluster(ClusterRoute::Encryption), read(Area::State);
@@ -105,6 +107,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/search" Native View(ViewRoute::Search), MASKED_LIST;
     GET Root "/quorate/v1/series" Native View(ViewRoute::Series), read(Area::Metrics);
     GET Root "/quorate/v1/services" Native View(ViewRoute::Services), LIST;
+    GET Root "/quorate/v1/services/callers" Native View(ViewRoute::Callers), READ;
     GET Root "/quorate/v1/services/instances" Native View(ViewRoute::Instances), READ;
     POST Root "/quorate/v1/services/instances" Native View(ViewRoute::ChangeInstances), WRITE;
     GET Root "/quorate/v1/services/subscribers" Native View(ViewRoute::Subscribers), READ;

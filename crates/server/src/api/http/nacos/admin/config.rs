@@ -21,6 +21,7 @@ use super::clone_and_import::change_all;
 use super::scan::{namespace_scope, scan};
 use super::{AdminRequest, responses};
 use crate::api::http::error_code::WithErrorCode;
+use crate::api::http::read_source;
 use crate::api::http::response::{JSON, Response, malformed};
 use crate::api::http::response_budget::with_content;
 use crate::api::http::{body, client_address};
@@ -75,6 +76,8 @@ pub(super) async fn get(request: &AdminRequest) -> Result<Response, ApiError> {
             client_address::labels(&request.parts.headers, request.client.peer, tag.as_deref());
         let (resolved, revision) = config::get(&request.app.node, &key, || &labels, tag.is_some());
         request.app.read_tracker.record_read(&key, || labels.ip(), revision);
+        let (client, headers) = (&request.client, &request.parts.headers);
+        read_source::record_config(&request.app, client, headers, &key, resolved.as_ref());
         (resolved, revision)
     };
     let Some(resolved) = resolved else {

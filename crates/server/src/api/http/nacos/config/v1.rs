@@ -22,13 +22,13 @@ use quorate_core::time::Revision;
 pub(crate) use self::publish::publish;
 use super::publish_options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
 use crate::api::http::body::{self, BufferedBody};
-use crate::api::http::client_address;
 use crate::api::http::nacos::param_check;
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     EarlyResponse, JSON, Response, TEXT, disable_sniffing, failed, forbid_caching, invalid,
     malformed, missing, respond, set_revision, value,
 };
+use crate::api::http::{client_address, read_source};
 use crate::api::state::App;
 use crate::auth::{Read, Write};
 use crate::codec::date::rfc1123;
@@ -158,6 +158,7 @@ fn respond_to_get(
     let labels = LazyCell::new(|| client_address::labels(headers, client.peer, tag.as_deref()));
     let (resolved, revision) = config::get(&app.node, key, || &labels, tag.is_some());
     app.read_tracker.record_read(key, || labels.ip(), revision);
+    read_source::record_config(app, client, headers, key, resolved.as_ref());
     if let Some(start) = start {
         let (ip, app) = (labels.ip(), client_address::app(headers));
         let line = RequestLine { elapsed: start.elapsed(), ip, key, tenant, app };

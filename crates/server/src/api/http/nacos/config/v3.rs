@@ -16,7 +16,7 @@ use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     EarlyResponse, Response, failed, invalid, malformed, set_revision,
 };
-use crate::api::http::{client_address, response_budget};
+use crate::api::http::{client_address, read_source, response_budget};
 use crate::api::state::App;
 use crate::codec::form::{Form, FormParams};
 use crate::codec::json_size::escaped_bytes;
@@ -94,6 +94,7 @@ async fn read(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     let labels = LazyCell::new(|| client_address::labels(&parts.headers, client.peer, Some("")));
     let (resolved, revision) = config::get(&app.node, &key, || &labels, false);
     app.read_tracker.record_read(&key, || labels.ip(), revision);
+    read_source::record_config(app, client, &parts.headers, &key, resolved.as_ref());
     let Some(resolved) = resolved else {
         return Ok(result(StatusCode::OK, ResultCode::NOT_FOUND, Value::Null));
     };

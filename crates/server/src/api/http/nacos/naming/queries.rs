@@ -10,12 +10,13 @@ use serde_json::json;
 
 use super::super::envelope::ApiError;
 use super::{NamingOperation, NamingParams, NamingRequest, bare, param_values};
-use crate::api::http::client_address;
 use crate::api::http::forwarded::is_forwarded;
 use crate::api::http::response::{PLAIN_JSON, Response, malformed, respond};
+use crate::api::http::{client_address, read_source};
 use crate::api::params::naming as check;
 use crate::auth::{Allowed, Read};
 use crate::codec::form::decode;
+use crate::domain::application::chosen_name;
 use crate::domain::naming::service_info::{Host, ListFormat, MetadataJson};
 use crate::domain::naming::udp_push::UdpClient;
 use crate::domain::naming::{InstanceLocation, instances, services};
@@ -31,6 +32,7 @@ pub(super) fn list(request: &NamingRequest) -> Result<Response, ApiError> {
     let is_v1 = request.is_v1();
     let clusters = parameters.text(if is_v1 { "clusters" } else { "clusterName" })?;
     let healthy_only = parameters.strict_flag("healthyOnly", false)?;
+    record_caller(request, &parameters, &key);
     let naming = &request.app.naming;
     if request.route.operation == NamingOperation::Hosts {
         // Without a `clusterName` parameter, only the default cluster's instances are listed. A
@@ -51,6 +53,22 @@ pub(super) fn list(request: &NamingRequest) -> Result<Response, ApiError> {
     let form = if is_legacy_client(request) { ListFormat::Legacy } else { ListFormat::Http };
     let body = naming.info(&key, form, &filter);
     Ok(if is_v1 { respond(StatusCode::OK, &PLAIN_JSON, body) } else { enveloped(&body) })
+}
+
+/// Records the client as a caller of the service.
+fn record_caller(
+    request: &NamingRequest,
+    parameters: &NamingParams<'_>,
+    key: &Allowed<Read, ServiceKey>,
+) {
+    let NamingRequest { app, client, parts, .. } = request;
+    // These parameters only describe the client, so a malformed one does not fail the request.
+    let text = |name| parameters.text(name).ok().flatten();
+    let (address, name) = (text(if request.is_v1() { "clientIP" } else { "ip" }), text("app"));
+    if let Some(mut source) = read_source::identify(client, &parts.headers, address.as_deref()) {
+        source.application = chosen_name(name.as_deref()).unwrap_or(source.application);
+        app.usage.record_query(key, &source, || services::exists(&app.node, key));
+    }
 }
 
 /// Returns whether the client needs fields that only Nacos 1.x had. That applies to the CoreDNS

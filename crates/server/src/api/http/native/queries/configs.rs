@@ -1,17 +1,23 @@
 //! Lists configs with filtering, sorting and pagination.
 
+use std::sync::Arc;
+
 use serde_json::{Value as Json, json};
 
-use super::{SEPARATOR, ViewParameters, decode_cursor, encode_cursor, invalid_cursor, scan};
+use super::{
+    SEPARATOR, ViewParameters, bad_request, decode_cursor, encode_cursor, invalid_cursor, scan,
+};
 use crate::api::http::response::EarlyResponse;
-use crate::api::native_types::config::{ConfigList, ConfigSummary};
+use crate::api::native_types::config::{ConfigList, ConfigSummary, UnusedBasis, UnusedEvidence};
 use crate::api::state::App;
 use crate::auth::Caller;
+use crate::codec::time::duration_ms;
 use crate::domain::config::list::{
     self, CatalogCursor, CatalogFilter, CatalogRow, Sort, SortValue,
 };
 use crate::domain::config::search::{ConfigFilter, NamespaceScope, TextMatcher, config_id};
 use crate::domain::query_snapshot::QuerySnapshot;
+use crate::domain::usage::readers::UnusedFilter;
 
 /// Default and maximum number of rows per response.
 pub(super) const ROW_LIMITS: (usize, usize) = (100, 1000);
@@ -22,13 +28,31 @@ pub(super) async fn handle(
     caller: Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Json, EarlyResponse> {
-    let query = read(parameters)?;
+    let mut query = read(parameters)?;
+    let unused = unused_filter(app, parameters).await?;
+    query.unused.clone_from(&unused);
     let page =
         scan(app, move |_, cancellation| list::list_page(&state, &caller, &query, cancellation))
             .await?;
-    let configs = page.rows.into_iter().map(render).collect();
+    let configs = page.rows.into_iter().map(|row| render(row, unused.as_deref())).collect();
     let next = page.next.as_ref().map(encode_list_cursor);
-    Ok(json!(ConfigList { total: page.total, configs, next }))
+    let unused = unused.map(|it| UnusedBasis {
+        is_conclusive: it.is_conclusive(),
+        observation: it.observation.clone(),
+    });
+    Ok(json!(ConfigList { total: page.total, configs, next, unused }))
+}
+
+async fn unused_filter(
+    app: &App,
+    parameters: &ViewParameters<'_>,
+) -> Result<Option<Arc<UnusedFilter>>, EarlyResponse> {
+    let Some(period) = parameters.text("unused")? else { return Ok(None) };
+    let period_ms = duration_ms(&period).filter(|ms| *ms > 0);
+    let period_ms =
+        period_ms.ok_or_else(|| bad_request("unused must be a period such as 30d or 12h"))?;
+    let namespace = parameters.namespace()?;
+    Ok(Some(Arc::new(UnusedFilter::collect(&app.node, namespace.as_ref(), period_ms).await)))
 }
 
 fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, EarlyResponse> {
@@ -61,6 +85,7 @@ fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, EarlyResponse>
         filter,
         name: parameters.name_filter()?,
         kinds: parameters.kinds()?,
+        unused: None,
         sort,
         is_descending,
         after,
@@ -94,7 +119,7 @@ fn decode_list_cursor(text: &str, sort: Sort) -> Option<CatalogCursor> {
     Some(CatalogCursor { value, key: decode_cursor(key)? })
 }
 
-fn render(row: CatalogRow) -> ConfigSummary {
+fn render(row: CatalogRow, unused: Option<&UnusedFilter>) -> ConfigSummary {
     let CatalogRow {
         key,
         kind,
@@ -122,6 +147,11 @@ fn render(row: CatalogRow) -> ConfigSummary {
         description: detail.description,
         has_gray,
         may_write,
+        unused: unused.map(|it| UnusedEvidence {
+            last_used: it.last_used(&key),
+            observed_since: it.observation.observed_since,
+            is_conclusive: it.is_conclusive(),
+        }),
     }
 }
 

@@ -111,7 +111,7 @@ fn statuses(parameters: &ViewParameters<'_>) -> Result<Vec<ServiceStatus>, Early
 }
 
 /// Returns the key of the requested service, authorized for reading.
-fn authorized_service(
+pub(super) fn authorized_service(
     caller: &Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Allowed<Read, ServiceKey>, EarlyResponse> {

@@ -252,6 +252,7 @@ fn decide(
         Ok(keys) => keys,
         Err(denied) => return PollStep::Respond(denied.into()),
     };
+    keys.iter().for_each(|polled| app.usage.record_listener(&app.node, &polled.key));
     let Some(timeout) = timeout else {
         app.metrics.record_poll(PollOutcome::Short);
         let changed = long_poll::compare(store, &keys, labels);

@@ -1,0 +1,27 @@
+//! Identifies the application behind a gRPC read, for the usage records.
+
+use quorate_core::naming::ServiceKey;
+
+use super::connection::Setup;
+use super::handler_context::RequestContext;
+use crate::domain::naming::services;
+use crate::domain::usage::{ReadProtocol, ReadSource};
+
+/// Returns the sender of a request.
+pub(super) fn identify(context: RequestContext<'_>) -> ReadSource<'_> {
+    let setup = context.connection.setup();
+    let address = setup.map(|setup| setup.client_ip.as_str());
+    ReadSource {
+        application: setup.and_then(Setup::app).unwrap_or_default(),
+        user: context.caller.user().unwrap_or_default(),
+        sdk: setup.map_or("", |setup| &setup.version),
+        ..ReadSource::new(ReadProtocol::Grpc, address, context.connection.peer.ip())
+    }
+}
+
+/// Records a query of a service or a subscription to it.
+pub(super) fn record_service(context: RequestContext<'_>, key: &ServiceKey) {
+    let app = &context.server.app;
+    let source = ReadSource { connection: &context.connection.id, ..identify(context) };
+    app.usage.record_query(key, &source, || services::is_known(&app.node, key));
+}

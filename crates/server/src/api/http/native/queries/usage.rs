@@ -1,0 +1,109 @@
+//! Lists the readers of configs, and the callers and dependencies of a service.
+
+use std::collections::HashSet;
+
+use quorate_core::key::GroupKey;
+use quorate_core::naming::ServiceKey;
+use serde_json::{Value, json};
+
+use super::configs::ROW_LIMITS;
+use super::services::authorized_service;
+use super::{ViewParameters, bad_request, scan};
+use crate::api::http::response::EarlyResponse;
+use crate::api::native_types::usage::{
+    CallersReport, CallingApplication, ConfigUseRow, DependencyRow, MAX_CLIENT_ROWS,
+    MAX_READERS_CONFIGS, ReadersReport, ReadersRequest,
+};
+use crate::api::params;
+use crate::api::state::App;
+use crate::auth::Caller;
+use crate::codec::bounded_json::parse_measured;
+use crate::domain::naming::records;
+use crate::domain::naming::search::{self, ServiceStatus};
+use crate::domain::usage::callers::{self, ServiceUse};
+use crate::domain::usage::readers;
+
+/// Number of readers of each config in the response to a batch.
+const BATCH_READERS: usize = 3;
+
+pub(super) async fn readers_of_one(
+    app: &App,
+    caller: &Caller,
+    parameters: &ViewParameters<'_>,
+) -> Result<Value, EarlyResponse> {
+    let limit = parameters.number("limit", ROW_LIMITS.0, MAX_CLIENT_ROWS)?;
+    report_readers(app, caller, vec![parameters.key()?], limit).await
+}
+
+pub(super) async fn readers_of_many(
+    app: &App,
+    caller: &Caller,
+    body: &[u8],
+) -> Result<Value, EarlyResponse> {
+    let ReadersRequest { configs } =
+        parse_measured(body).map_err(|error| bad_request(&error.to_string()))?;
+    if !(1..=MAX_READERS_CONFIGS).contains(&configs.len()) {
+        let text = format!("configs must have between 1 and {MAX_READERS_CONFIGS} entries");
+        return Err(bad_request(&text));
+    }
+    let keys = configs.iter().map(|it| params::checked_key(&it.namespace, &it.data_id, &it.group));
+    let keys = keys.collect::<Result<_, _>>().map_err(|reason| bad_request(&reason.to_string()))?;
+    report_readers(app, caller, keys, BATCH_READERS).await
+}
+
+async fn report_readers(
+    app: &App,
+    caller: &Caller,
+    keys: Vec<GroupKey>,
+    limit: usize,
+) -> Result<Value, EarlyResponse> {
+    let keys = caller.authorize_all(keys)?;
+    let (uses, observation) = readers::describe(&app.node, caller, &keys, limit).await;
+    let rows = keys.iter().zip(uses).map(|(key, usage)| ConfigUseRow { name: key.into(), usage });
+    Ok(json!(ReadersReport { configs: rows.collect(), observation }))
+}
+
+/// Returns the status of a service, unless it neither exists nor is listed as down.
+fn status_of(app: &App, caller: &Caller, key: &ServiceKey) -> Option<ServiceStatus> {
+    let service = records::snapshot(&app.node, key);
+    let status = search::summarize(&app.naming, caller, &service).status;
+    (service.exists || status == ServiceStatus::Down).then_some(status)
+}
+
+pub(super) async fn callers_of(
+    app: &App,
+    caller: Caller,
+    parameters: &ViewParameters<'_>,
+) -> Result<Value, EarlyResponse> {
+    let key = authorized_service(&caller, parameters)?;
+    let limit = parameters.number("limit", ROW_LIMITS.0, MAX_CLIENT_ROWS)?;
+    let ServiceUse { observation, mut callers, dependencies, is_cut } =
+        callers::describe(&app.node, &caller, &key).await;
+    let exists = status_of(app, &caller, &key).is_some();
+    let dependencies = scan(app, move |app, cancellation| {
+        let row = |(key, last_seen): (ServiceKey, u64)| {
+            let status = status_of(app, &caller, &key);
+            DependencyRow { name: (&key).into(), status, last_seen }
+        };
+        cancellation.until_canceled(dependencies).map(row).collect()
+    })
+    .await?;
+    let mut names = HashSet::new();
+    let applications = (callers.iter().filter(|it| names.insert(&it.client.application)))
+        .map(|it| CallingApplication {
+            name: it.client.application.clone(),
+            last_seen: it.last_seen,
+        })
+        .collect();
+    let total = callers.len();
+    callers.truncate(limit);
+    Ok(json!(CallersReport {
+        exists,
+        total,
+        callers,
+        applications,
+        dependencies,
+        is_cut,
+        observation
+    }))
+}

@@ -1,0 +1,47 @@
+//! Identifies the application behind an HTTP read, for the usage records.
+
+use hyper::header::{HeaderMap, HeaderName, USER_AGENT};
+use quorate_core::key::GroupKey;
+use quorate_core::store::ResolvedConfig;
+
+use super::client_address::{self, header};
+use super::console_request::CONSOLE;
+use super::request_sender::Client;
+use crate::api::state::App;
+use crate::domain::usage::{ReadProtocol, ReadSource};
+
+static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-version");
+
+/// Returns the sender of a read, or `None` for the console and Quorate's own commands. `address` is
+/// the client address in the request's parameters.
+pub(super) fn identify<'a>(
+    client: &'a Client,
+    headers: &'a HeaderMap,
+    address: Option<&'a str>,
+) -> Option<ReadSource<'a>> {
+    let version = header(headers, &CLIENT_VERSION).filter(|it| it.starts_with("Nacos"));
+    let sdk = version.or_else(|| header(headers, &USER_AGENT)).unwrap_or_default();
+    if sdk.starts_with("quorate/") || headers.contains_key(&CONSOLE) {
+        return None;
+    }
+    let address = address.or_else(|| client_address::reported_ip(headers));
+    Some(ReadSource {
+        application: client_address::app(headers).unwrap_or_default(),
+        user: client.caller.user().unwrap_or_default(),
+        sdk,
+        ..ReadSource::new(ReadProtocol::Http, address, client.peer)
+    })
+}
+
+/// Records a read of a config through one of the client routes.
+pub(super) fn record_config(
+    app: &App,
+    client: &Client,
+    headers: &HeaderMap,
+    key: &GroupKey,
+    found: Option<&ResolvedConfig>,
+) {
+    if let Some(source) = identify(client, headers, None) {
+        app.usage.record_read(key, &source, found);
+    }
+}

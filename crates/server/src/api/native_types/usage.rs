@@ -1,0 +1,73 @@
+//! The responses of the routes that report who uses a config or a service.
+
+use serde::{Deserialize, Serialize};
+
+use super::config::ConfigName;
+use super::service::ServiceName;
+use crate::domain::naming::search::ServiceStatus;
+use crate::domain::usage::attribution::NamedReader;
+use crate::domain::usage::observation::Observation;
+use crate::domain::usage::readers::ConfigUse;
+
+/// Maximum number of readers or callers in a response.
+pub(crate) const MAX_CLIENT_ROWS: usize = 20_000;
+/// Maximum number of configs in a [`ReadersRequest`].
+pub(crate) const MAX_READERS_CONFIGS: usize = 1000;
+
+/// The body of `POST /quorate/v1/configs/readers`.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ReadersRequest {
+    pub(crate) configs: Vec<ConfigName>,
+}
+
+/// The response of `/quorate/v1/configs/readers`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ReadersReport {
+    pub(crate) configs: Vec<ConfigUseRow>,
+    #[serde(flatten)]
+    pub(crate) observation: Observation,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ConfigUseRow {
+    #[serde(flatten)]
+    pub(crate) name: ConfigName,
+    #[serde(flatten)]
+    pub(crate) usage: ConfigUse,
+}
+
+/// The response of `GET /quorate/v1/services/callers`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct CallersReport {
+    pub(crate) exists: bool,
+    /// Number of recorded callers, which can exceed the length of `callers`.
+    pub(crate) total: usize,
+    pub(crate) callers: Vec<NamedReader>,
+    /// All recorded callers by application, most recent first.
+    pub(crate) applications: Vec<CallingApplication>,
+    pub(crate) dependencies: Vec<DependencyRow>,
+    pub(crate) is_cut: bool,
+    #[serde(flatten)]
+    pub(crate) observation: Observation,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct CallingApplication {
+    /// Empty for the clients without a name.
+    pub(crate) name: String,
+    pub(crate) last_seen: u64,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct DependencyRow {
+    #[serde(flatten)]
+    pub(crate) name: ServiceName,
+    /// `None` if the service does not exist.
+    pub(crate) status: Option<ServiceStatus>,
+    pub(crate) last_seen: u64,
+}

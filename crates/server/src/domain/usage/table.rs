@@ -1,0 +1,358 @@
+//! The bounded table that every client read updates.
+//!
+//! A repeated read locks one shard and allocates nothing. A read of an existing item always updates
+//! its time, but new readers are added at a limited rate. Missing items have shards of their own,
+//! so that reads of random names evict nothing that exists.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, Hash};
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::record::{ClientRead, ReadSource, UsageRecord};
+use crate::codec::fast_hash::FastHash;
+
+const SHARDS: usize = 16;
+const EXISTING: ShardLimits = ShardLimits { keys: 12_500, reader_bytes: 1 << 20 };
+const MISSING: ShardLimits = ShardLimits { keys: 625, reader_bytes: 256 << 10 };
+/// Maximum number of readers of one item.
+const MAX_READERS: usize = 2000;
+/// The time in which a shard earns the right to add one reader.
+const ADMISSION_MS: u64 = 4;
+/// Maximum time that a shard can save up for a burst of new readers.
+const BURST_MS: u64 = 16_000;
+/// Only items with fewer readers than this may use the second half of a burst, so that heavy
+/// traffic does not hide the only reader of another item.
+const FEW_READERS: usize = 3;
+
+#[derive(Debug, Clone, Copy)]
+struct ShardLimits {
+    keys: usize,
+    reader_bytes: usize,
+}
+
+/// The rate limit for new readers: the time up to which the allowance is spent.
+#[derive(Debug, Default)]
+struct ReaderAllowance(u64);
+
+impl ReaderAllowance {
+    fn take(&mut self, readers: usize, now_ms: u64) -> bool {
+        self.0 = self.0.clamp(now_ms.saturating_sub(BURST_MS), now_ms);
+        let reserved_ms = if readers < FEW_READERS { 0 } else { BURST_MS / 2 };
+        let is_allowed = now_ms - self.0 >= reserved_ms + ADMISSION_MS;
+        if is_allowed {
+            self.0 += ADMISSION_MS;
+        }
+        is_allowed
+    }
+}
+
+#[derive(Debug)]
+struct UsageShard<K> {
+    limits: ShardLimits,
+    records: HashMap<K, UsageRecord, FastHash>,
+    reader_bytes: usize,
+    allowance: ReaderAllowance,
+    /// The latest [`UsageRecord::used_ms`] of an evicted record.
+    evicted_ms: u64,
+}
+
+impl<K: Clone + Eq + Hash> UsageShard<K> {
+    fn new(limits: ShardLimits) -> Self {
+        let (records, allowance) = Default::default();
+        Self { limits, records, reader_bytes: 0, allowance, evicted_ms: 0 }
+    }
+
+    /// Records a read. Returns false if the key has no record.
+    fn read(
+        &mut self,
+        key: &K,
+        source: &ReadSource<'_>,
+        revision: Option<u64>,
+        now_ms: u64,
+    ) -> bool {
+        let Some(record) = self.records.get_mut(key) else { return false };
+        record.read_ms = record.read_ms.max(now_ms);
+        let fingerprint = source.fingerprint();
+        let index = record.readers.partition_point(|(other, _)| *other < fingerprint);
+        if let Some((_, read)) = record.readers.get_mut(index).filter(|it| it.0 == fingerprint) {
+            read.repeat(revision, now_ms);
+        } else if self.allowance.take(record.readers.len(), now_ms) {
+            let read = Box::new(ClientRead::new(source, revision, now_ms));
+            self.reader_bytes += read.bytes();
+            record.readers.insert(index, (fingerprint, read));
+            if record.readers.len() > MAX_READERS {
+                self.reader_bytes -= record.keep_newest(MAX_READERS / 4 * 3);
+            }
+            self.evict_readers(now_ms);
+        } else {
+            record.is_cut = true;
+        }
+        true
+    }
+
+    /// Returns the record of a key, which is `initial` if there was none.
+    fn insert(&mut self, key: &K, initial: UsageRecord) -> &mut UsageRecord {
+        self.evict_records();
+        self.records.entry(key.clone()).or_insert_with(|| {
+            self.reader_bytes += initial.reader_bytes();
+            initial
+        })
+    }
+
+    fn remove(&mut self, key: &K) -> Option<UsageRecord> {
+        self.records.remove(key).inspect(|record| self.reader_bytes -= record.reader_bytes())
+    }
+
+    /// Removes the least recently used quarter of the records if the shard is full.
+    fn evict_records(&mut self) {
+        if self.records.len() < self.limits.keys {
+            return;
+        }
+        let mut times: Vec<_> = self.records.values().map(UsageRecord::used_ms).collect();
+        let count = times.len() / 4;
+        let cutoff = *times.select_nth_unstable(count).1;
+        let evicted = self.records.extract_if(|_, record| record.used_ms() <= cutoff).take(count);
+        self.reader_bytes -= evicted.map(|(_, record)| record.reader_bytes()).sum::<usize>();
+        self.evicted_ms = self.evicted_ms.max(cutoff);
+    }
+
+    /// Removes a quarter of the readers if they use too much memory.
+    fn evict_readers(&mut self, now_ms: u64) {
+        if self.reader_bytes <= self.limits.reader_bytes {
+            return;
+        }
+        // Weighting the age by the rank within its record removes the replaced pods of a popular
+        // item before the last reader of a rarely used one.
+        let scores = |record: &UsageRecord| {
+            let ranked = record.read_times().into_iter().zip(1_u64..);
+            ranked
+                .map(move |(ms, rank)| (now_ms.saturating_sub(ms) + 1).saturating_mul(rank * rank))
+        };
+        let mut all: Vec<_> = self.records.values().flat_map(scores).collect();
+        let kept = all.len() / 4 * 3;
+        let cutoff = *all.select_nth_unstable(kept).1;
+        for record in self.records.values_mut() {
+            let count = scores(record).take_while(|score| *score < cutoff).count();
+            self.reader_bytes -= record.keep_newest(count);
+        }
+    }
+}
+
+/// The records of the existing and the missing items whose keys hash to one lock.
+#[derive(Debug)]
+struct ShardPair<K> {
+    existing: UsageShard<K>,
+    missing: UsageShard<K>,
+}
+
+impl<K: Clone + Eq + Hash> ShardPair<K> {
+    /// Returns the record of an existing item, with the reads from before its creation.
+    fn promote(&mut self, key: &K) -> &mut UsageRecord {
+        self.existing.insert(key, self.missing.remove(key).unwrap_or_default())
+    }
+}
+
+/// The usage records of configs or of services. Visitors run under a lock that reads wait for.
+#[derive(Debug)]
+pub(crate) struct UsageTable<K> {
+    hasher: FastHash,
+    shards: [Mutex<ShardPair<K>>; SHARDS],
+}
+
+impl<K: Clone + Eq + Hash> Default for UsageTable<K> {
+    fn default() -> Self {
+        let pair =
+            || ShardPair { existing: UsageShard::new(EXISTING), missing: UsageShard::new(MISSING) };
+        Self { hasher: FastHash::default(), shards: std::array::from_fn(|_| Mutex::new(pair())) }
+    }
+}
+
+impl<K: Clone + Eq + Hash> UsageTable<K> {
+    #[expect(clippy::indexing_slicing, reason = "the index is a remainder of the length")]
+    fn lock(&self, key: &K) -> MutexGuard<'_, ShardPair<K>> {
+        let [byte, ..] = self.hasher.hash_one(key).to_le_bytes();
+        self.shards[usize::from(byte) % SHARDS].lock()
+    }
+
+    /// Records a read. Calls `exists`, without a lock, only if the item is not known to have existed.
+    pub(super) fn record(
+        &self,
+        key: &K,
+        source: &ReadSource<'_>,
+        revision: Option<u64>,
+        now_ms: u64,
+        exists: impl FnOnce() -> bool,
+    ) {
+        if self.lock(key).existing.read(key, source, revision, now_ms) {
+            return;
+        }
+        let exists = exists();
+        let mut pair = self.lock(key);
+        if exists {
+            pair.promote(key);
+            pair.existing.read(key, source, revision, now_ms);
+        } else if !pair.missing.read(key, source, revision, now_ms)
+            && pair.missing.allowance.take(FEW_READERS, now_ms)
+        {
+            pair.missing.insert(key, UsageRecord::default());
+            pair.missing.read(key, source, revision, now_ms);
+        }
+    }
+
+    /// Marks an existing item as in use until the next [`Self::settle_listeners`].
+    pub(super) fn mark_listened(&self, key: &K, exists: impl FnOnce() -> bool) {
+        if let Some(record) = self.lock(key).existing.records.get_mut(key) {
+            record.is_listened = true;
+            return;
+        }
+        if exists() {
+            self.lock(key).promote(key).is_listened = true;
+        }
+    }
+
+    /// Replaces the marks of [`Self::mark_listened`] with the time `now_ms`.
+    pub(super) fn settle_listeners(&self, now_ms: u64) {
+        for pair in &self.shards {
+            let shard = &mut pair.lock().existing;
+            shard.evicted_ms = shard.evicted_ms.min(now_ms);
+            for record in shard.records.values_mut().filter(|record| record.is_listened) {
+                (record.is_listened, record.listened_ms) = (false, now_ms);
+            }
+        }
+    }
+
+    /// Returns the time up to which uses of existing items may have been evicted, at most `now_ms`.
+    pub(super) fn evicted_ms(&self, now_ms: u64) -> u64 {
+        self.shards.iter().map(|pair| pair.lock().existing.evicted_ms).fold(0, u64::max).min(now_ms)
+    }
+
+    pub(super) fn get(&self, key: &K) -> UsageRecord {
+        let pair = self.lock(key);
+        let record = pair.existing.records.get(key).or_else(|| pair.missing.records.get(key));
+        record.cloned().unwrap_or_default()
+    }
+
+    /// Returns the results of `select` for the records of existing items.
+    pub(super) fn select<T>(&self, select: impl Fn(&K, &UsageRecord) -> Option<T>) -> Vec<T> {
+        let mut selected = Vec::new();
+        for pair in &self.shards {
+            let records = &pair.lock().existing.records;
+            selected.extend(records.iter().filter_map(|(key, record)| select(key, record)));
+        }
+        selected
+    }
+
+    /// Adds a saved record of an existing item.
+    pub(super) fn restore(&self, key: &K, record: UsageRecord) {
+        self.lock(key).existing.insert(key, record);
+    }
+
+    /// Visits the reads of existing and missing items from `since_ms` on. Blocking.
+    pub(crate) fn visit(&self, since_ms: u64, mut visit: impl FnMut(&K, &ClientRead)) {
+        self.visit_mut(since_ms, |key, read| visit(key, read));
+    }
+
+    /// Like [`Self::visit`]. The visitor must not change a read's [`ClientRead::bytes`].
+    pub(super) fn visit_mut(&self, since_ms: u64, mut visit: impl FnMut(&K, &mut ClientRead)) {
+        for pair in &self.shards {
+            let ShardPair { existing, missing } = &mut *pair.lock();
+            for (key, record) in existing.records.iter_mut().chain(&mut missing.records) {
+                let reads = record.readers.iter_mut().filter(|(_, read)| read.last_ms >= since_ms);
+                reads.for_each(|(_, read)| visit(key, read));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::super::record::ReadProtocol;
+    use super::*;
+
+    const START: u64 = 1_800_000_000_000;
+
+    fn source(client: u32) -> ReadSource<'static> {
+        ReadSource::new(ReadProtocol::Http, None, Ipv4Addr::from(client).into())
+    }
+
+    fn has_reader(table: &UsageTable<u32>, key: u32, client: u32) -> bool {
+        let address = Ipv4Addr::from(client).to_string();
+        table.get(&key).reads().any(|read| read.client.address == address)
+    }
+
+    fn assert_bounded(table: &UsageTable<u32>) {
+        for pair in &table.shards {
+            let pair = pair.lock();
+            for shard in [&pair.existing, &pair.missing] {
+                let bytes: usize = shard.records.values().map(UsageRecord::reader_bytes).sum();
+                assert_eq!(shard.reader_bytes, bytes);
+                assert!(bytes <= shard.limits.reader_bytes);
+                assert!(shard.records.len() <= shard.limits.keys);
+            }
+        }
+    }
+
+    #[test]
+    fn reader_keeps_first_read_of_its_revision() {
+        let table = UsageTable::default();
+        for (ms, revision) in [(0, None), (1, Some(7)), (2, Some(7))] {
+            table.record(&1, &source(1), revision, START + ms, || revision.is_some());
+        }
+        let mut reads = Vec::new();
+        table.visit(0, |_, it| reads.push((it.revision, it.is_update, it.first_ms, it.last_ms)));
+        assert_eq!(reads, [(Some(7), true, START + 1, START + 2)]);
+        assert_bounded(&table);
+    }
+
+    #[test]
+    fn missing_keys_evict_no_existing_record() {
+        let table = UsageTable::default();
+        table.record(&0, &source(0), Some(1), START, || true);
+        for key in 1..30_000 {
+            table.record(&key, &source(key), None, START + u64::from(key), || false);
+        }
+        assert!(has_reader(&table, 0, 0) && has_reader(&table, 29_999, 29_999));
+        assert_eq!(table.evicted_ms(u64::MAX), 0);
+        assert_bounded(&table);
+    }
+
+    #[test]
+    fn pod_churn_keeps_current_and_rare_readers() {
+        let table = UsageTable::default();
+        table.record(&1000, &source(0), Some(1), START, || true);
+        for pod in 1..=100_000 {
+            let now_ms = START + u64::from(pod) * 1000;
+            table.record(&(pod % 40), &source(pod), Some(1), now_ms, || true);
+        }
+        assert!(has_reader(&table, 1000, 0));
+        assert!((99_960..=100_000).all(|pod| has_reader(&table, pod % 40, pod)));
+        assert!(table.get(&1).is_cut && !table.get(&1000).is_cut);
+        assert_bounded(&table);
+    }
+
+    #[test]
+    fn flood_of_readers_loses_no_read_time_or_first_reader() {
+        let table = UsageTable::default();
+        (0..5000).for_each(|client| table.record(&0, &source(client), Some(1), START, || true));
+        table.record(&0, &source(5000), Some(1), START + 1, || true);
+        assert_eq!((table.get(&0).read_ms, table.get(&0).is_cut), (START + 1, true));
+        assert!(!has_reader(&table, 0, 5000));
+        for key in 1..200 {
+            table.record(&key, &source(0), Some(1), START + 1, || true);
+            assert!(has_reader(&table, key, 0));
+        }
+    }
+
+    #[test]
+    fn eviction_time_covers_every_evicted_record() {
+        let mut shard = UsageShard::new(ShardLimits { keys: 100, reader_bytes: 0 });
+        shard.insert(&0, UsageRecord::default()).is_listened = true;
+        (1..1000).for_each(|key| shard.insert(&key, UsageRecord::default()).read_ms = key);
+        assert!(shard.records.len() <= 100 && shard.records.contains_key(&0));
+        assert!(shard.evicted_ms < 950);
+        assert!((shard.evicted_ms + 1..1000).all(|key| shard.records.contains_key(&key)));
+    }
+}

@@ -58,6 +58,7 @@ mod service;
 pub(crate) mod session;
 mod suggestions;
 mod time_arg;
+mod usage;
 mod watch_loop;
 
 use std::ffi::OsString;

@@ -8,6 +8,7 @@ mod rollback;
 mod spellings;
 mod stale_node;
 mod tag_release;
+mod usage;
 
 use std::net::TcpListener;
 

@@ -15,6 +15,7 @@ pub(super) mod restore;
 pub(super) mod rollback;
 pub(crate) mod transfer;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -26,7 +27,7 @@ use super::data_args::parameter;
 use super::open_rollouts::OpenRollouts;
 use super::paging::RowList;
 use super::rollout::args::RolloutFlags;
-use super::{omissions, seen_namespaces};
+use super::{omissions, seen_namespaces, usage};
 use crate::api::native_types::config::{
     ChangesResult, ConfigClients, ConfigSummary, MatchList, SearchMatch, SyntaxCheck, SyntaxProblem,
 };
@@ -66,7 +67,7 @@ pub(crate) struct ContentSource {
 /// A `config` subcommand. Names have the form `[[NAMESPACE/]GROUP/]DATA-ID`.
 #[derive(Debug, Clone)]
 pub(crate) enum ConfigTask {
-    List { query: String, limit: usize },
+    List { query: String, unused: Option<String>, limit: usize },
     Get { name: String, revision: Option<u64> },
     View { name: String, id: Option<u64> },
     Publish(Box<PublishTask>),
@@ -76,6 +77,7 @@ pub(crate) enum ConfigTask {
     History { name: Option<String>, group: Option<String>, only_deleted: bool, limit: usize },
     Search { text: String, group: Option<String>, limit: usize },
     Listeners { name: String },
+    Readers { name: String, limit: usize },
     Watch { name: String },
 }
 
@@ -252,7 +254,9 @@ fn explain_note(error: anyhow::Error) -> anyhow::Error {
 impl ConfigTask {
     pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let text = match self {
-            Self::List { query, limit } => list(ctx, &query, limit).await?,
+            Self::List { query, unused, limit } => {
+                list(ctx, &query, unused.as_deref(), limit).await?
+            }
             Self::Get { name, revision: Some(revision) } => {
                 let content = history::content_at(ctx, &ctx.name(&name)?, revision).await?;
                 ctx.format_result(&json!({"revision": revision, "content": content}), content)
@@ -285,14 +289,23 @@ impl ConfigTask {
                 search(ctx, &text, group.as_deref(), limit).await?
             }
             Self::Listeners { name } => listeners(ctx, &ctx.name(&name)?).await?,
+            Self::Readers { name, limit } => usage::readers(ctx, &ctx.name(&name)?, limit).await?,
             Self::Watch { name } => return watch(ctx, &ctx.name(&name)?).await,
         };
         Ok(text.into())
     }
 }
 
-async fn list(ctx: &CommandContext, query: &str, limit: usize) -> Result<String> {
+async fn list(
+    ctx: &CommandContext,
+    query: &str,
+    unused: Option<&str>,
+    limit: usize,
+) -> Result<String> {
     let path = format!("/quorate/v1/configs?{}{query}", ctx.namespace_query());
+    if let Some(period) = unused {
+        return usage::unused(ctx, &path, period, limit).await;
+    }
     let RowList { rows, is_truncated } = ctx.rows::<ConfigSummary>(&path, limit).await?;
     Ok(ctx.format_rows(&rows, |rows| {
         let mut lines = vec![row(["NAME", "TYPE", "BYTES", "CHANGED", "BY"])];
@@ -320,6 +333,7 @@ async fn delete(
         let current = ctx.fetch_existing(name).await?;
         changes.push(ConfigChange::remove(name, current.reported_md5.clone()));
     }
+    usage::note_use(ctx, &names).await;
     if rollout.abort_rollouts {
         let open = OpenRollouts::load(ctx).await?.within(|name, _| names.contains(name));
         rollout.settle(ctx, open, &changes, false).await?;
@@ -330,6 +344,12 @@ async fn delete(
     let response = ctx.commit_changes(&changes, rollout.wait).await?;
     omissions::warn(&response.omissions);
     let revision = plain_text(&response.revision);
+    // `config revert` changes only the selected namespace, which a profile may set.
+    for namespace in names.iter().map(|name| &name.namespace).collect::<BTreeSet<_>>() {
+        print_error(&format!(
+            "to undo, run: quorate config revert --revision {revision} -n {namespace}"
+        ));
+    }
     let names: Vec<_> = names.iter().map(ResourceName::to_string).collect();
     let text = format!("deleted {} at revision {revision}\n", names.join(", "));
     Ok(ctx.format_result(&response, text).into())

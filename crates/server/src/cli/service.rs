@@ -14,7 +14,7 @@ use self::instances::{address, all};
 use self::settings::ServiceUpdateFlags;
 use super::command_context::CommandContext;
 use super::paging::RowList;
-use super::seen_namespaces;
+use super::{seen_namespaces, usage};
 use crate::api::native_types::service::{InstanceRow, InstancesUpdated, ServiceRow};
 use crate::client::ApiResponse;
 use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
@@ -30,6 +30,7 @@ pub(crate) enum ServiceTask {
     Get { name: String },
     AllInstances { group: Option<String>, limit: usize },
     Watch { name: String },
+    Subscribers { name: String, limit: usize },
     Create { name: String },
     Update { name: String, flags: ServiceUpdateFlags },
     Delete { name: String },
@@ -77,6 +78,9 @@ impl ServiceTask {
                 instances::list(ctx, group.as_deref(), limit).await?
             }
             Self::Watch { name } => return watch(ctx, &service(ctx, &name)?).await,
+            Self::Subscribers { name, limit } => {
+                usage::callers(ctx, &service(ctx, &name)?, limit).await?
+            }
             Self::Create { name } => {
                 let name = service(ctx, &name)?;
                 let form = name.v3_query("serviceName");

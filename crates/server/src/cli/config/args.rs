@@ -14,6 +14,7 @@ use super::{ConfigTask, ContentSource, DiffTarget};
 use crate::cli::data_args::{GroupFlag, LimitFlag, NoteFlag, parameter};
 use crate::cli::rollout::args::RolloutFlags;
 use crate::client::config_metadata::FileMetadata;
+use crate::codec::time::duration_ms;
 
 #[derive(Debug, Clone, Subcommand)]
 pub(in crate::cli) enum ConfigCommand {
@@ -49,6 +50,9 @@ pub(in crate::cli) enum ConfigCommand {
         /// Configuration, as [[NAMESPACE/]GROUP/]DATA-ID
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
+        /// Accepted for consistency with other commands; this one never asks for confirmation
+        #[arg(long, short)]
+        yes: bool,
         #[command(flatten)]
         rollout: RolloutFlags,
         #[command(flatten)]
@@ -117,6 +121,14 @@ pub(in crate::cli) enum ConfigCommand {
     },
     /// List the clients that listen to a configuration
     Listeners(ConfigNameArg),
+    /// Show when a configuration was last read, and by which clients
+    #[command(alias = "usage")]
+    Readers {
+        #[command(flatten)]
+        config: ConfigNameArg,
+        #[command(flatten)]
+        limit: LimitFlag,
+    },
     /// Print each change to a configuration until interrupted
     Watch(ConfigNameArg),
     /// Import configurations from a directory, a ZIP archive or a key-value export
@@ -142,6 +154,7 @@ impl ConfigCommand {
             | Self::History { .. }
             | Self::Search { .. }
             | Self::Listeners(_)
+            | Self::Readers { .. }
             | Self::Watch(_)
             | Self::Export(_) => None,
         }
@@ -158,8 +171,16 @@ pub(in crate::cli) struct ConfigListArgs {
     /// Sort order: name, time or user [default: name]
     #[arg(long, value_name = "BY")]
     sort: Option<String>,
+    /// List only configurations without a client read or listener in this period, such as 30d
+    #[arg(long, value_name = "PERIOD", value_parser = period)]
+    unused: Option<String>,
     #[command(flatten)]
     limit: LimitFlag,
+}
+
+fn period(text: &str) -> Result<String, &'static str> {
+    let is_valid = duration_ms(text).is_some_and(|ms| ms > 0);
+    is_valid.then(|| text.to_owned()).ok_or("expected a period such as 30d or 12h")
 }
 
 impl ConfigListArgs {
@@ -173,7 +194,7 @@ impl ConfigListArgs {
             parameter("sort", self.sort),
             parameter("type", types),
         ];
-        ConfigTask::List { query: query.concat(), limit: self.limit.rows }
+        ConfigTask::List { query: query.concat(), unused: self.unused, limit: self.limit.rows }
     }
 }
 

@@ -115,6 +115,9 @@ fn config_command(command: ConfigCommand, group: &GroupFlag) -> DataCommand {
             ConfigTask::Search { text, group: group.selected(), limit: limit.rows }
         }
         ConfigCommand::Listeners(config) => ConfigTask::Listeners { name: config.qualified(group) },
+        ConfigCommand::Readers { config, limit } => {
+            ConfigTask::Readers { name: config.qualified(group), limit: limit.rows }
+        }
         ConfigCommand::Watch(config) => ConfigTask::Watch { name: config.qualified(group) },
         ConfigCommand::Revert(args) => return DataCommand::Revert(rollback_task(&args, group)),
         ConfigCommand::Rollback(args) => return DataCommand::Rollback(rollback_task(&args, group)),

@@ -41,6 +41,14 @@ pub(in crate::cli) enum ServiceCommand {
     },
     /// List the instances of a service after each change
     Watch(ServiceNameArg),
+    /// List the callers and dependencies of a service
+    #[command(visible_alias = "callers", alias = "dependencies")]
+    Subscribers {
+        #[command(flatten)]
+        service: ServiceNameArg,
+        #[command(flatten)]
+        limit: LimitFlag,
+    },
     /// Create a service without instances
     #[command(visible_alias = "add")]
     Create(ServiceNameArg),
@@ -155,6 +163,9 @@ impl ServiceCommand {
             }
             Self::Get(service) => ServiceTask::Get { name: name(service) },
             Self::Watch(service) => ServiceTask::Watch { name: name(service) },
+            Self::Subscribers { service, limit } => {
+                ServiceTask::Subscribers { name: name(service), limit: limit.rows }
+            }
             Self::Create(service) => ServiceTask::Create { name: name(service) },
             Self::Instances { name, service, limit } => match name.or(service) {
                 Some(name) => ServiceTask::Get { name: group.qualify(&name) },

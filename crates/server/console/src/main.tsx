@@ -16,6 +16,7 @@ import "./styles/login.css";
 import "./styles/overview.css";
 import "./styles/configs.css";
 import "./styles/manage.css";
+import "./styles/call_graph.css";
 import "./styles/publishing.css";
 import "./styles/rollouts.css";
 import "./styles/ai_registry.css";

@@ -1,8 +1,10 @@
 // Config API: list, read, publish, delete, roll back and check syntax.
 
+import { t } from "../i18n.ts";
 import type { ContentWarning } from "./content_warnings.ts";
 import { requestJson, requestData } from "./client.ts";
 import { type ConfigKind, noteOmissions } from "./kinds.ts";
+import type { UnusedBasis } from "./observation.ts";
 
 export interface ConfigKey {
   namespace: string;
@@ -61,6 +63,8 @@ export interface Filter {
   kind?: string | undefined;
   tag?: string;
   type?: string;
+  /** Selects the configs without a read or listener in a period, such as `30d`. */
+  unused?: string;
   sort?: (typeof SORTS)[number];
   /** Reverses the default direction of `sort`. */
   isReversed?: boolean;
@@ -122,12 +126,13 @@ function toSummary({ dataId, time, app, ...same }: WireRow): ConfigSummary {
 }
 
 const LIST = "/quorate/v1/configs";
-const filterParams = ({ namespace, name, kind, tag, type, sort, isReversed = false }: Filter) => ({
+const filterParams = ({ namespace, name, kind, tag, type, unused, sort, isReversed = false }: Filter) => ({
   namespace,
   name: name || undefined,
   kind,
   tags: tag || undefined,
   type: type || undefined,
+  unused: unused || undefined,
   sort,
   // The default direction is descending for `time` and ascending otherwise.
   order: isReversed ? (sort === "time" ? "asc" : "desc") : undefined,
@@ -139,13 +144,16 @@ export async function findConfigs(
   page: number,
   size: number,
   signal?: AbortSignal,
-): Promise<Page<ConfigSummary>> {
+): Promise<Page<ConfigSummary> & { unused: UnusedBasis | undefined }> {
   const params = { ...filterParams(filter), skip: page * size, limit: size };
-  const { total, configs } = (await requestJson("GET", LIST, { params, signal })) as {
+  const { total, configs, unused } = (await requestJson("GET", LIST, { params, signal })) as {
     total: number;
     configs: WireRow[];
+    unused?: UnusedBasis;
   };
-  return { total, items: configs.map(toSummary) };
+  // An older node ignores the parameter and lists everything.
+  if (filter.unused && unused === undefined) throw new Error(t("unusedUnsupported"));
+  return { total, items: configs.map(toSummary), unused };
 }
 
 /** Maximum number of rows in one response. */

@@ -1,4 +1,4 @@
-// Naming API: services, instances and subscribers.
+// Naming API: services and instances.
 
 import { requestJson } from "./client.ts";
 import { type Page, MAX_PAGE_SIZE } from "./configs.ts";
@@ -143,25 +143,4 @@ export async function updateInstances(
 ): Promise<void> {
   const instances = addresses.map(({ ip, port, cluster }) => ({ ip, port, cluster }));
   await requestJson("POST", `${PATH}/instances`, { json: { ...keyParams(key), instances, ...override } });
-}
-
-export interface Subscriber {
-  ip: string;
-  port: number;
-  app: string;
-  agent: string;
-}
-
-/** Returns a service's subscribers. `silentNodes` counts the nodes that did not report theirs. */
-export async function listSubscribers(
-  key: ServiceKey,
-  signal?: AbortSignal,
-): Promise<Page<Subscriber> & { silentNodes: number }> {
-  const params = { ...keyParams(key), limit: MAX_PAGE_SIZE };
-  const { total, silentNodes, subscribers } = (await requestJson("GET", `${PATH}/subscribers`, { params, signal })) as {
-    total: number;
-    silentNodes: number;
-    subscribers: Subscriber[];
-  };
-  return { total, silentNodes, items: subscribers };
 }

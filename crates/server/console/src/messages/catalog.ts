@@ -19,6 +19,7 @@ import { PUBLISHING } from "./publishing.ts";
 import { ROLLOUTS } from "./rollouts.ts";
 import { SERVICE_HEALTH } from "./service_health.ts";
 import { SERVICES } from "./services.ts";
+import { USAGE } from "./usage.ts";
 
 const MESSAGES = {
   ...ACCESS,
@@ -40,6 +41,7 @@ const MESSAGES = {
   ...ROLLOUTS,
   ...SERVICE_HEALTH,
   ...SERVICES,
+  ...USAGE,
 } as const satisfies Record<string, readonly [en: string, zh: string]>;
 
 export type MessageKey = keyof typeof MESSAGES;

@@ -175,8 +175,8 @@ export const SERVICES = {
   subscriberClient: ["Client version", "客户端版本"],
   noSubscribers: ["No subscribers", "没有订阅者"],
   noSubscribersHint: [
-    "Clients that subscribe to this service appear here. Clients that only query it do not.",
-    "订阅此服务的客户端会显示在这里，仅查询的客户端不会显示。",
+    "Clients that subscribe to this service, or query it over HTTP, gRPC or DNS, appear here.",
+    "订阅此服务，或通过 HTTP、gRPC、DNS 查询此服务的客户端会显示在这里。",
   ],
   subscribersTruncated: ["Showing the first {n} of {total} subscribers.", "仅显示 {total} 个订阅者中的前 {n} 个。"],
   resultsIncomplete: [

@@ -3,12 +3,15 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { isConflict } from "../../api/client.ts";
+import { errorMessage, isConflict } from "../../api/client.ts";
 import type { ConfigKey } from "../../api/configs.ts";
+import { getLastReaders, type ReadersReport } from "../../api/usage.ts";
+import { Alert } from "../../components/alert.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
 import { configFacts, namespaceFact } from "../../components/facts.tsx";
 import { namespaceName } from "../../components/namespace.tsx";
-import { useQuery } from "../../hooks/query.ts";
+import { observationText } from "../../components/usage.tsx";
+import { type Query, useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { namespace } from "../../router.ts";
 import { getAudience } from "./delivery.ts";
@@ -17,6 +20,7 @@ import { isValidNote, NoteField } from "./note_field.tsx";
 import { PublishOptions } from "./publish_options.tsx";
 import { usePublishPlan } from "./publish_plan.ts";
 import { ConfigNames, showOutcome } from "./undo.tsx";
+import { describeUse, hasUse } from "./usage.tsx";
 
 function Consequences({ configKey }: { configKey: ConfigKey }): JSX.Element {
   const audience = useQuery((signal) => getAudience(configKey, signal), []).data;
@@ -28,6 +32,31 @@ function Consequences({ configKey }: { configKey: ConfigKey }): JSX.Element {
       <Recipients listeners={audience?.listeners} />
     </>
   );
+}
+
+function UsageNotice({ query: { data, error } }: { query: Query<ReadersReport> }): JSX.Element | null {
+  if (error !== undefined) return <Alert tone="warn">{t("usageUnchecked", { reason: errorMessage(error) })}</Alert>;
+  if (data === undefined) return null;
+  const { configs, silentNodes } = data;
+  const n = configs.filter(hasUse).length;
+  return (
+    <p class={n + silentNodes > 0 ? "text-warn" : "muted"}>
+      {configs.length === 1 ? configs.map(describeUse) : t("usageSomeUsed", { n, total: configs.length })}{" "}
+      {silentNodes > 0 && t("resultsIncomplete", { n: silentNodes })} <span class="muted">{observationText(data)}</span>
+    </p>
+  );
+}
+
+const usageLine = ({ use }: { use: string }): JSX.Element => <div class="text-warn">{use}</div>;
+
+/** Lists the configs with their use. Used ones come first, because the list scrolls. */
+function UsedNames({ configs, report }: { configs: ConfigKey[]; report: ReadersReport | undefined }): JSX.Element {
+  const rows = configs.map(({ namespace: ns, group, id }, index) => {
+    const use = report?.configs[index];
+    return { namespace: ns, group, id, use: use && hasUse(use) ? describeUse(use) : "" };
+  });
+  const sorted = rows.toSorted((a, b) => Number(a.use === "") - Number(b.use === ""));
+  return <ConfigNames configs={sorted} detail={usageLine} />;
 }
 
 interface DeleteProps {
@@ -44,6 +73,7 @@ export function DeleteDialog({ onDeleted, onClose, ...props }: DeleteProps): JSX
   const ns = configs[0]?.namespace ?? namespace.value;
   const names = { n: configs.length, name: single?.id ?? "", namespace: namespaceName(ns) };
   const plan = usePublishPlan(configs);
+  const usage = useQuery((signal) => getLastReaders(configs, signal), []);
   const remove = async () => {
     try {
       const outcome = await plan.submit(
@@ -63,7 +93,7 @@ export function DeleteDialog({ onDeleted, onClose, ...props }: DeleteProps): JSX
       size={plan.choices.length > 1 ? "medium" : "small"}
       facts={single ? configFacts(single) : [namespaceFact(ns)]}
       isDangerous
-      isReady={plan.isReady && isValidNote(note)}
+      isReady={plan.isReady && !usage.isLoading && isValidNote(note)}
       onDone={remove}
       onClose={onClose}
     >
@@ -71,10 +101,11 @@ export function DeleteDialog({ onDeleted, onClose, ...props }: DeleteProps): JSX
         <Consequences configKey={single} />
       ) : (
         <>
-          <ConfigNames configs={configs} />
+          <UsedNames configs={configs} report={usage.data} />
           <p>{t("deleteManyDetail")}</p>
         </>
       )}
+      <UsageNotice query={usage} />
       <PublishOptions plan={plan} />
       <NoteField note={note} onInput={setNote} />
     </ConfirmDialog>

@@ -1,4 +1,4 @@
-// The config detail page, with content, history and listeners tabs.
+// The config detail page, with content, history, listeners and readers tabs.
 
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
@@ -32,6 +32,7 @@ import { MaskedContent } from "./masked_content.tsx";
 import { pendingRollback, type Proposal } from "./proposal.ts";
 import { ReviewDialog } from "./publish_review.tsx";
 import { hideSecrets, MaskingNotice, reveal } from "./reveal.tsx";
+import { LastRead, ReadersTab } from "./usage.tsx";
 
 /** Opens a copy of the config as a new draft, without replacing other drafts of new configs. */
 function duplicate(live: Config): void {
@@ -47,6 +48,7 @@ function describe(key: ConfigKey, live: Config | MaskedVersion | undefined): Fac
   return [
     ...facts,
     { label: t("modifiedAt"), value: <span title={formatDateTime(live.modified)}>{modified}</span> },
+    ...(live.md5 === null ? [] : [{ label: t("usageLastRead"), value: <LastRead configKey={key} /> }]),
     ...(live.md5 === null ? [] : [{ label: "MD5", value: live.md5, isCode: true }]),
   ];
 }
@@ -104,7 +106,8 @@ function RequestedReview({
   );
 }
 
-const TABS = ["content", "history", "listeners"] as const;
+const TABS = ["content", "history", "listeners", "readers"] as const;
+const isAboutClients = (tab: (typeof TABS)[number]): boolean => tab === "listeners" || tab === "readers";
 
 export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element {
   const { group, id } = configKey;
@@ -117,7 +120,7 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
   // Links from release 0.2 name the listeners tab `clients`.
   const requestedTab = queryParam("tab") === "clients" ? "listeners" : queryParam("tab");
   const may = useCan(configKey);
-  const tabs = TABS.filter((it) => it !== "listeners" || may("r"));
+  const tabs = TABS.filter((it) => !isAboutClients(it) || may("r"));
   const tab = tabs.find((it) => it === requestedTab) ?? "content";
   const control = useChangeControl(configKey).data;
   const { live, masked, masking, isHidden = false } = query.data ?? {};
@@ -172,6 +175,7 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
     if (tab === "history") return <HistoryTab configKey={configKey} shown={shown} mayWrite={mayWrite} />;
     if (tab === "listeners")
       return <ListenersTab configKey={configKey} stableMd5={(isLocked && current?.md5) || undefined} />;
+    if (tab === "readers") return <ReadersTab configKey={configKey} />;
     if (masked !== undefined) return <MaskedContent version={masked} />;
     if (live !== undefined || (hasDraft && !isHidden))
       return <ContentTab configKey={configKey} live={live} mayWrite={mayEdit} />;
@@ -213,7 +217,7 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
           keep={{ group, id }}
         />
       }
-      isFilled={tab !== "listeners"}
+      isFilled={!isAboutClients(tab)}
       class="config-page"
     >
       {isStale && query.data && (
@@ -223,7 +227,7 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
       )}
       {control && <ChangeBanners configKey={configKey} control={control} />}
       {query.data && <GrayBanners configKey={configKey} mayWrite={mayWrite} onChanged={query.refetch} />}
-      {masking?.isMasked && tab !== "listeners" && (
+      {masking?.isMasked && !isAboutClients(tab) && (
         <MaskingNotice
           isRevealed={!isHidden}
           mayReveal={masking.mayReveal}

@@ -6,6 +6,7 @@ import { useEffect, useState } from "preact/hooks";
 import { exportArchive } from "../../api/archive.ts";
 import { type ConfigSummary, type Filter, findConfigs, MAX_PAGE_SIZE, SORTS } from "../../api/configs.ts";
 import { ONLY_REGISTRY } from "../../api/kinds.ts";
+import type { UnusedBasis } from "../../api/observation.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Filters } from "../../components/filters.tsx";
 import { Icon } from "../../components/icon.tsx";
@@ -27,6 +28,7 @@ import { DeleteDialog } from "./delete.tsx";
 import { ImportDialog } from "./import.tsx";
 import { configHref, saveFile } from "./links.ts";
 import { RegistryCheckbox, shownKinds } from "./registry_filter.tsx";
+import { UnusedNotice, UnusedSelect } from "./usage.tsx";
 
 export function Tags({ tags }: { tags: string }): JSX.Element {
   const all = tags.split(",").filter((tag) => tag.trim() !== "");
@@ -171,12 +173,14 @@ export function ConfigsPage(): JSX.Element {
   const [generation, setGeneration] = useState(0);
   const [isImporting, setImporting] = useState(false);
   const [deleted, setDeleted] = useState<ConfigSummary[]>([]);
+  const [basis, setBasis] = useState<UnusedBasis | undefined>(undefined);
   const sort = SORTS.find((it) => it === queryParam("sort")) ?? "name";
   const isReversed = queryParam("order") !== "";
-  const filter = { namespace: ns, name: queryParam("q"), tag: queryParam("tag"), kind: shownKinds(), sort, isReversed };
+  const [name, tag, unused] = [queryParam("q"), queryParam("tag"), queryParam("unused")];
+  const filter = { namespace: ns, name, tag, unused, kind: shownKinds(), sort, isReversed };
   const registry = useQuery((signal) => findConfigs({ namespace: ns, kind: ONLY_REGISTRY }, 0, 1, signal), [ns]);
   const documents = registry.data?.total ?? 0;
-  const isFiltered = filter.name + filter.tag !== "";
+  const isFiltered = name + tag + unused !== "";
   // Clicking the current sort column reverses the order.
   const sortBy = (by: string) =>
     updateQuery({ sort: by === "name" ? "" : by, order: by === sort && !isReversed ? "other" : "" });
@@ -234,6 +238,7 @@ export function ConfigsPage(): JSX.Element {
           { name: "tag", label: t("tag") },
         ]}
       />
+      {can("r", { namespace: ns, kind: "configs" }) && <UnusedSelect />}
       {documents > 0 && <RegistryCheckbox count={documents} />}
       {selected.size > 0 ? (
         <SelectionActions rows={[...selected.values()]} onDelete={() => setDeleted([...selected.values()])} />
@@ -245,7 +250,7 @@ export function ConfigsPage(): JSX.Element {
     </>
   );
   const noResults = (
-    <NoRows text="" onClear={() => updateQuery({ q: "", tag: "" })}>
+    <NoRows text="" onClear={() => updateQuery({ q: "", tag: "", unused: "" })}>
       {filter.name !== "" && (
         <a class="button" href={href("search", { q: filter.name })}>
           {t("searchContents")}
@@ -266,6 +271,7 @@ export function ConfigsPage(): JSX.Element {
       {deleted.length > 0 && (
         <DeleteDialog configs={deleted} onDeleted={clearSelection} onClose={() => setDeleted([])} />
       )}
+      {basis && <UnusedNotice basis={basis} />}
       <VirtualTable
         class="config-list"
         label={t("navConfigs")}
@@ -287,6 +293,7 @@ export function ConfigsPage(): JSX.Element {
         find={async (index, size, signal) => {
           const found = await findConfigs(filter, index, size, signal);
           refreshSelection(found.items);
+          setBasis(found.unused);
           return found;
         }}
         row={(row) => cells(row, () => setDeleted([row]))}

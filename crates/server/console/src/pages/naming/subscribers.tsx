@@ -1,36 +1,53 @@
-// The clients that subscribe to a service.
+// The callers and the dependencies of a service.
 
 import type { JSX } from "preact";
 
-import { listSubscribers, type ServiceKey, type Subscriber } from "../../api/services.ts";
+import type { ServiceKey } from "../../api/services.ts";
+import { type CallersReport, type Dependency, getCallers } from "../../api/usage.ts";
 import { Alert } from "../../components/alert.tsx";
+import { Status } from "../../components/badge.tsx";
 import { IncompleteResults } from "../../components/incomplete_results.tsx";
 import { LoadState } from "../../components/load_state.tsx";
+import { NamespaceLabel } from "../../components/namespace.tsx";
 import { EmptyState } from "../../components/states.tsx";
+import { RelativeTime } from "../../components/time.tsx";
+import { observationText, ReaderTable } from "../../components/usage.tsx";
 import { usePolling, useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
+import { CallGraph, dependencyHref, dependencyTone } from "./call_graph.tsx";
 
-const POLL_INTERVAL_MS = 5000;
+const POLL_INTERVAL_MS = 10_000;
 
-function SubscriberTable({ subscribers }: { subscribers: Subscriber[] }): JSX.Element {
-  if (subscribers.length === 0) {
-    return <EmptyState icon="listeners" title={t("noSubscribers")} text={t("noSubscribersHint")} />;
-  }
+function DependencyTable({ dependencies }: { dependencies: Dependency[] }): JSX.Element {
   return (
-    <table>
+    <table aria-label={t("usageDependsOn")}>
       <thead>
         <tr>
-          <th>{t("address")}</th>
-          <th>{t("subscriberClient")}</th>
-          <th>{t("application")}</th>
+          {(["service", "namespace", "group", "state", "usageLastSeen"] as const).map((it) => (
+            <th key={it}>{t(it)}</th>
+          ))}
         </tr>
       </thead>
       <tbody>
-        {subscribers.map(({ ip, port, agent, app }) => (
-          <tr key={`${ip} ${port} ${agent} ${app}`}>
-            <td class="mono">{port === 0 ? ip : `${ip}:${port}`}</td>
-            <td>{agent}</td>
-            <td>{app}</td>
+        {dependencies.map((it) => (
+          <tr key={dependencyHref(it)}>
+            <td>
+              <a class="link" href={dependencyHref(it)}>
+                {it.name}
+              </a>
+            </td>
+            <td>
+              <NamespaceLabel id={it.namespace} />
+            </td>
+            <td>{it.group}</td>
+            <td>
+              <Status tone={dependencyTone(it)}>
+                {it.status === null ? t("serviceNotFound") : t(`serviceStatus_${it.status}`)}
+              </Status>
+            </td>
+            <td>
+              <RelativeTime ms={it.lastSeen} />
+            </td>
           </tr>
         ))}
       </tbody>
@@ -38,18 +55,38 @@ function SubscriberTable({ subscribers }: { subscribers: Subscriber[] }): JSX.El
   );
 }
 
-export function Subscribers({ serviceKey }: { serviceKey: ServiceKey }): JSX.Element {
-  const query = useQuery((signal) => listSubscribers(serviceKey, signal), []);
-  usePolling(POLL_INTERVAL_MS, query);
+function Report({ name, report }: { name: string; report: CallersReport }): JSX.Element {
+  const { total, callers, dependencies, isCut, silentNodes } = report;
   return (
-    <LoadState query={query}>
-      {({ total, silentNodes, items }) => (
-        <>
-          <IncompleteResults unreachableNodes={silentNodes} />
-          {total > items.length && <Alert>{t("subscribersTruncated", { n: items.length, total })}</Alert>}
-          <SubscriberTable subscribers={items} />
-        </>
+    <>
+      <IncompleteResults unreachableNodes={silentNodes} />
+      {total + dependencies.length > 0 ? (
+        <CallGraph name={name} report={report} />
+      ) : (
+        <EmptyState icon="listeners" title={t("noSubscribers")} text={t("noSubscribersHint")} />
       )}
-    </LoadState>
+      <p class="muted">
+        {observationText(report)} {isCut && t("usageCut")}
+      </p>
+      {dependencies.length > 0 && (
+        <section class="stack">
+          <h2>{t("usageDependsOn")}</h2>
+          <DependencyTable dependencies={dependencies} />
+        </section>
+      )}
+      {total > 0 && (
+        <section class="stack">
+          <h2>{t("usageCalledBy")}</h2>
+          {total > callers.length && <Alert>{t("subscribersTruncated", { n: callers.length, total })}</Alert>}
+          <ReaderTable label={t("usageCalledBy")} readers={callers} />
+        </section>
+      )}
+    </>
   );
+}
+
+export function Subscribers({ serviceKey }: { serviceKey: ServiceKey }): JSX.Element {
+  const query = useQuery((signal) => getCallers(serviceKey, signal), []);
+  usePolling(POLL_INTERVAL_MS, query);
+  return <LoadState query={query}>{(report) => <Report name={serviceKey.name} report={report} />}</LoadState>;
 }

@@ -11,6 +11,7 @@ pub mod fuzz {
     pub use crate::codec::lenient_json::fuzz as lenient_json;
     pub use crate::codec::properties::fuzz as properties;
     pub use crate::domain::config::masking::view::fuzz as masked_view;
+    pub use crate::domain::config::promotion::comparison::fuzz as promotion;
     pub use crate::domain::config::validation::fuzz as pitfalls;
     pub use crate::migration::sql_dump::sql::fuzz as sql_dump;
 

@@ -12,6 +12,7 @@ pub(crate) mod config;
 pub(crate) mod encryption;
 pub(crate) mod mcp;
 pub(crate) mod policy;
+pub(crate) mod promotion;
 pub(crate) mod restore;
 pub(crate) mod rollout;
 pub(crate) mod service;

@@ -16,6 +16,7 @@ pub(crate) mod long_poll;
 pub(crate) mod masking;
 pub(crate) mod omissions;
 pub(crate) mod poll_switches;
+pub(crate) mod promotion;
 pub(crate) mod read_tracker;
 pub(crate) mod registry_check;
 pub(crate) mod registry_gaps;

@@ -9,10 +9,10 @@
 
 pub(crate) mod detection;
 pub(crate) mod embedded;
-mod flat;
+pub(super) mod flat;
 mod names;
 pub(crate) mod rules;
-mod source;
+pub(super) mod source;
 #[cfg(test)]
 mod tests;
 pub(crate) mod versions;
@@ -154,7 +154,7 @@ impl ConfigMasking {
     }
 
     /// Returns a masking that also hides what `other` hides.
-    fn and(&self, other: &Self) -> Self {
+    pub(super) fn and(&self, other: &Self) -> Self {
         match (self, other) {
             (Self::Hidden(reason), _) | (_, Self::Hidden(reason)) => Self::Hidden(*reason),
             (Self::Values(own), Self::Values(other)) if Arc::ptr_eq(own, other) => self.clone(),
@@ -216,13 +216,18 @@ impl RevealAuditor<'_> {
     /// Records that stored content is shown, if the config is normally masked.
     pub(super) fn record(&self, state: &State, key: &GroupKey) {
         if is_masked(state, key) {
-            self.audit.record(AuditEvent {
-                actor: self.actor.clone(),
-                action: REVEAL_ACTION.to_owned(),
-                resource: key.resource_path().to_string(),
-                outcome: Outcome::Done,
-            });
+            self.record_always(key);
         }
+    }
+
+    /// Records a reveal, even in a namespace without masking rules.
+    pub(super) fn record_always(&self, key: &GroupKey) {
+        self.audit.record(AuditEvent {
+            actor: self.actor.clone(),
+            action: REVEAL_ACTION.to_owned(),
+            resource: key.resource_path().to_string(),
+            outcome: Outcome::Done,
+        });
     }
 }
 

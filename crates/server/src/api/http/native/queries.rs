@@ -10,6 +10,7 @@ mod history;
 mod locks;
 mod masked;
 mod me;
+mod promotion;
 mod restore;
 mod search;
 mod services;
@@ -61,6 +62,8 @@ pub(crate) enum ViewRoute {
     Diff,
     /// `GET /quorate/v1/configs/masking`: returns a namespace's masking rules.
     Masking,
+    /// `POST /quorate/v1/configs/promotion`: plans the promotion of keys to another config.
+    Promotion,
     /// `GET /quorate/v1/counts`: counts the resources that the caller can read.
     Counts,
     /// `GET /quorate/v1/history`: lists config changes.
@@ -133,7 +136,8 @@ where
         // there misses no change, and a read with that `min-revision` returns nothing older. Other
         // queries read later, so their header is never ahead of their rows.
         let state = QuerySnapshot::take(&app.node);
-        let is_read = parts.method.is_safe() || route == ViewRoute::RestorePlan;
+        let is_read = parts.method.is_safe()
+            || matches!(route, ViewRoute::RestorePlan | ViewRoute::Promotion);
         read_at = is_read.then_some(state.revision());
         let actor = || client_address::actor(&app, &client, &parts.headers);
         match route {
@@ -144,6 +148,10 @@ where
                 masked::diff(&app, state, client.caller.clone(), actor(), &parameters).await
             }
             ViewRoute::Masking => masked::rules(&state, &client.caller, &parameters),
+            ViewRoute::Promotion => {
+                let caller = client.caller.clone();
+                promotion::handle(&app, state, caller, actor(), &parameters, buffered).await
+            }
             ViewRoute::RestorePlan => restore::plan(&app, client.caller, &buffered.bytes).await,
             ViewRoute::Restore => {
                 restore::apply(&app, &client, &parts, &parameters, buffered).await

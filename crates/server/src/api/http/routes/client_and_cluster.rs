@@ -73,6 +73,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/configs/clients" Native View(ViewRoute::Clients), READ;
     GET Root "/quorate/v1/configs/diff" Native View(ViewRoute::Diff), MASKED_READ;
     GET Root "/quorate/v1/configs/masking" Native View(ViewRoute::Masking), MASKED_READ;
+    POST Root "/quorate/v1/configs/promotion" Native View(ViewRoute::Promotion), READ;
     GET Root "/quorate/v1/configs/readers" Native View(ViewRoute::Readers), READ;
     POST Root "/quorate/v1/configs/readers" Native View(ViewRoute::BatchReaders), READ;
     GET Root "/quorate/v1/configs/view" Native View(ViewRoute::Version), MASKED_READ;

@@ -16,24 +16,24 @@ static EMPTY_LIST: SourceScalar<'static> = SourceScalar::plain("[]");
 static EMPTY_MAPPING: SourceScalar<'static> = SourceScalar::plain("{}");
 
 /// A scalar, an empty collection or the tag of a collection.
-pub(super) struct FlatValue<'a> {
+pub(crate) struct FlatValue<'a> {
     /// The number of the YAML document.
-    pub(super) document: usize,
-    pub(super) path: String,
+    pub(crate) document: usize,
+    pub(crate) path: String,
     /// The index of the last key of the path in [`FlatContent::keys`].
-    pub(super) key: Option<usize>,
-    pub(super) node: NodeIndex,
-    pub(super) scalar: &'a SourceScalar<'a>,
+    pub(crate) key: Option<usize>,
+    pub(crate) node: NodeIndex,
+    pub(crate) scalar: &'a SourceScalar<'a>,
 }
 
 /// A mapping key in a path.
-pub(super) struct FlatKey<'a> {
+pub(crate) struct FlatKey<'a> {
     /// The index of the previous key of the path.
-    pub(super) parent: Option<usize>,
+    pub(crate) parent: Option<usize>,
     /// The offset of the key in the path.
-    pub(super) offset: usize,
-    pub(super) node: NodeIndex,
-    pub(super) name: &'a str,
+    pub(crate) offset: usize,
+    pub(crate) node: NodeIndex,
+    pub(crate) name: &'a str,
 }
 
 struct MappingField<'a> {
@@ -43,16 +43,16 @@ struct MappingField<'a> {
 }
 
 /// The values of a tree in source order, with aliases and merge keys expanded.
-pub(super) struct FlatContent<'a> {
-    pub(super) values: Vec<FlatValue<'a>>,
-    pub(super) keys: Vec<FlatKey<'a>>,
-    pub(super) tree: &'a SourceTree<'a>,
+pub(crate) struct FlatContent<'a> {
+    pub(crate) values: Vec<FlatValue<'a>>,
+    pub(crate) keys: Vec<FlatKey<'a>>,
+    pub(crate) tree: &'a SourceTree<'a>,
     document: usize,
     bytes: usize,
 }
 
 impl<'a> FlatContent<'a> {
-    pub(super) fn new(tree: &'a SourceTree<'a>) -> Result<Self, UnreadableContent> {
+    pub(crate) fn new(tree: &'a SourceTree<'a>) -> Result<Self, UnreadableContent> {
         let mut flat = Self { values: Vec::new(), keys: Vec::new(), tree, document: 0, bytes: 0 };
         for root in &tree.documents {
             match flat.node(*root, 0)? {

@@ -25,23 +25,23 @@ const MAX_NODES: usize = 1 << 19;
 
 /// The reason content has no tree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum UnreadableContent {
+pub(crate) enum UnreadableContent {
     Malformed,
     TooLarge,
 }
 
 /// The index of a node in its tree. A YAML alias has the index of its anchor.
-pub(super) type NodeIndex = usize;
+pub(crate) type NodeIndex = usize;
 
-pub(super) struct SourceScalar<'a> {
+pub(crate) struct SourceScalar<'a> {
     /// The text without quotes and escape sequences, in which secrets are recognized.
-    pub(super) value: Cow<'a, str>,
+    pub(crate) value: Cow<'a, str>,
     /// The text that a view shows.
-    pub(super) written: Cow<'a, str>,
+    pub(crate) written: Cow<'a, str>,
 }
 
 impl<'a> SourceScalar<'a> {
-    pub(super) const fn plain(text: &'a str) -> Self {
+    pub(crate) const fn plain(text: &'a str) -> Self {
         Self { value: Cow::Borrowed(text), written: Cow::Borrowed(text) }
     }
 
@@ -60,7 +60,7 @@ impl<'a> SourceScalar<'a> {
 }
 
 /// Returns whether a string without quotes could be mistaken for another type or another string.
-fn needs_quotes(text: &str) -> bool {
+pub(crate) fn needs_quotes(text: &str) -> bool {
     const KEYWORDS: &str = "true false null ~ yes no on off y n inf nan .inf .nan << [] {}";
     let unsigned = text.trim_start_matches(['+', '-']);
     let is_number_or_date = unsigned.starts_with(|it: char| it.is_ascii_digit() || it == '.')
@@ -74,7 +74,7 @@ fn needs_quotes(text: &str) -> bool {
         || KEYWORDS.split(' ').any(|it| it.eq_ignore_ascii_case(unsigned))
 }
 
-pub(super) enum SourceNode<'a> {
+pub(crate) enum SourceNode<'a> {
     Scalar(SourceScalar<'a>),
     List(Vec<NodeIndex>),
     /// Keys and values in turn, including repeated keys.
@@ -83,20 +83,20 @@ pub(super) enum SourceNode<'a> {
 
 /// The nodes of all documents. They are in one list, so deep nesting needs no recursion.
 #[derive(Default)]
-pub(super) struct SourceTree<'a> {
-    pub(super) nodes: Vec<SourceNode<'a>>,
-    pub(super) documents: Vec<NodeIndex>,
+pub(crate) struct SourceTree<'a> {
+    pub(crate) nodes: Vec<SourceNode<'a>>,
+    pub(crate) documents: Vec<NodeIndex>,
     /// The YAML tags of collections.
-    pub(super) tags: HashMap<NodeIndex, SourceScalar<'a>>,
+    pub(crate) tags: HashMap<NodeIndex, SourceScalar<'a>>,
     /// The nodes that, as keys, are probably the rest of a value: `b` in `{password: a,b}`, or a line
     /// of Base64 in properties.
-    pub(super) fragments: HashSet<NodeIndex>,
+    pub(crate) fragments: HashSet<NodeIndex>,
     /// The collections that the parser has started and not ended.
     open: Vec<NodeIndex>,
 }
 
 impl<'a> SourceTree<'a> {
-    pub(super) fn parse(kind: ContentType, content: &'a [u8]) -> Result<Self, UnreadableContent> {
+    pub(crate) fn parse(kind: ContentType, content: &'a [u8]) -> Result<Self, UnreadableContent> {
         if content.len() > MAX_CONTENT_BYTES {
             return Err(UnreadableContent::TooLarge);
         }

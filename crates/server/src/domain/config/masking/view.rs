@@ -105,6 +105,13 @@ impl ViewEntry {
     }
 }
 
+/// One value, as a view shows it.
+pub(crate) struct ViewLine<'a> {
+    pub(crate) path: &'a str,
+    pub(crate) shown: &'a str,
+    pub(crate) is_secret: bool,
+}
+
 /// Parsed content with its secrets marked. It holds them for comparison, so it is not `Debug`.
 pub(crate) struct MaskedView {
     entries: Vec<ViewEntry>,
@@ -144,9 +151,19 @@ impl MaskedView {
         self.render(|_| "")
     }
 
+    /// Returns the line of the value at `index` in [`FlatContent::values`].
+    pub(crate) fn line(&self, index: usize) -> Option<ViewLine<'_>> {
+        let ViewEntry { at, shown, secret } = self.entries.get(index)?;
+        Some(ViewLine { path: &at.path, shown, is_secret: secret.is_some() })
+    }
+
+    pub(crate) fn has_secrets(&self) -> bool {
+        self.entries.iter().any(|it| it.secret.is_some())
+    }
+
     /// Masks the values that the other side of a diff masks: at the same path, under a renamed key,
     /// or anywhere if they are distinctive. If comparison is denied, only the path counts.
-    pub(super) fn hide_secrets_of(&mut self, other: &Self, comparison: SecretComparison) {
+    pub(crate) fn hide_secrets_of(&mut self, other: &Self, comparison: SecretComparison) {
         let own_paths: BTreeSet<_> = self.entries.iter().map(|it| &it.at).collect();
         let other_paths: BTreeSet<_> = other.entries.iter().map(|it| &it.at).collect();
         let masked = other.entries.iter().filter(|it| it.shown == PLACEHOLDER);
@@ -239,7 +256,7 @@ fn push_escaped(text: &mut String, part: &str) {
 }
 
 /// Returns the format in which to parse a config.
-fn format(data_id: &str, declared: ContentType) -> ContentType {
+pub(crate) fn format(data_id: &str, declared: ContentType) -> ContentType {
     let extension = data_id.rsplit_once('.').map(|(_, end)| end.to_ascii_lowercase());
     let implied = match extension.as_deref() {
         Some("yaml" | "yml") => ContentType::Yaml,

@@ -1,0 +1,60 @@
+//! Plans the promotion of keys from one config to another.
+
+use hyper::StatusCode;
+use serde_json::{Value, json};
+
+use super::{ViewParameters, bad_request, error_response, scan_failed};
+use crate::api::http::body::BufferedBody;
+use crate::api::http::response::EarlyResponse;
+use crate::api::native_types::config::ConfigName;
+use crate::api::native_types::promotion::PromotionRequest;
+use crate::api::params;
+use crate::api::state::App;
+use crate::audit::Actor;
+use crate::auth::Caller;
+use crate::codec::bounded_json::parse_measured;
+use crate::domain::config::masking::RevealAuditor;
+use crate::domain::config::promotion::KeyPromotion;
+use crate::domain::query_snapshot::QuerySnapshot;
+
+pub(super) async fn handle(
+    app: &App,
+    state: QuerySnapshot,
+    caller: Caller,
+    actor: Actor,
+    parameters: &ViewParameters<'_>,
+    body: BufferedBody,
+) -> Result<Value, EarlyResponse> {
+    let actor = parameters.is_reveal()?.then_some(actor);
+    // The body is parsed in the work queue, because only its bytes count against a budget.
+    let job = app.scan_documents(move |app, _| {
+        let auditor = actor.map(|actor| RevealAuditor { audit: &app.audit, actor });
+        plan(&state, &caller, auditor.as_ref(), &body)
+    });
+    job.await.map_err(scan_failed)?
+}
+
+fn plan(
+    state: &QuerySnapshot,
+    caller: &Caller,
+    reveal: Option<&RevealAuditor<'_>>,
+    body: &BufferedBody,
+) -> Result<Value, EarlyResponse> {
+    let PromotionRequest { source, target, selection, with_content } =
+        parse_measured(&body.bytes).map_err(|error| bad_request(&error.to_string()))?;
+    let key = |name: &ConfigName| {
+        params::checked_key(&name.namespace, &name.data_id, &name.group)
+            .map_err(|reason| bad_request(&reason.to_string()))
+    };
+    let promotion = KeyPromotion {
+        source: caller.authorize(key(&source)?)?,
+        target: caller.authorize(key(&target)?)?,
+        selection,
+    };
+    let Some(mut plan) = promotion.plan(state, reveal) else {
+        let message = format!("config {} does not exist", source.parts().join("/"));
+        return Err(error_response(StatusCode::NOT_FOUND, &message));
+    };
+    plan.content.take_if(|_| !with_content);
+    Ok(json!(plan))
+}

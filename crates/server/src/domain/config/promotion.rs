@@ -1,0 +1,154 @@
+//! Promotion: plans how selected keys of one config are copied into another.
+//!
+//! [`keys`] reads both texts, [`changes`] compares them, [`edit`] changes the target's text at the
+//! positions in its [`outline`], and [`merge`] verifies the result. Nothing is written: the client
+//! publishes the result like any other content.
+
+mod changes;
+pub(crate) mod comparison;
+mod edit;
+mod format;
+mod keys;
+mod merge;
+mod outline;
+pub(crate) mod plan;
+mod render;
+#[cfg(test)]
+mod tests;
+mod text;
+
+use std::sync::Arc;
+
+use quorate_core::content::ContentType;
+use quorate_core::key::GroupKey;
+use quorate_core::model::config::ConfigEntry;
+use quorate_core::store::State;
+
+use self::comparison::{PlanVisibility, TextComparison};
+use self::format::KeyedFormat;
+use self::plan::{KeySelection, PromotionObstacle, PromotionPlan};
+use super::masking::rules::{SecretPatterns, SecretRules};
+use super::masking::view::{self, HiddenReason};
+use super::masking::write_check::is_client_encrypted;
+use super::masking::{ConfigMasking, NamespaceSecrets, RevealAuditor};
+use crate::auth::{Allowed, Read};
+use crate::codec::properties;
+use crate::domain::config_kind::ConfigKind;
+use crate::domain::query_snapshot::QuerySnapshot;
+
+/// A promotion to plan. Masked read permission is not enough on either side, because the result
+/// has the secrets of both, and the list of changes would confirm a guessed one.
+pub(crate) struct KeyPromotion {
+    pub(crate) source: Allowed<Read, GroupKey>,
+    pub(crate) target: Allowed<Read, GroupKey>,
+    pub(crate) selection: KeySelection,
+}
+
+impl KeyPromotion {
+    /// Returns the plan, or `None` if the source does not exist. With an auditor, the plan reveals
+    /// secrets. Blocking.
+    pub(crate) fn plan(
+        &self,
+        QuerySnapshot { state }: &QuerySnapshot,
+        reveal: Option<&RevealAuditor<'_>>,
+    ) -> Option<PromotionPlan> {
+        let (source, target) = (state.config(&self.source)?, state.config(&self.target));
+        let masking = self.masking(state);
+        let visibility = match reveal {
+            Some(auditor) => {
+                auditor.record_always(&self.source);
+                auditor.record_always(&self.target);
+                PlanVisibility::Revealed
+            }
+            None if masking.is_some() => PlanVisibility::Masked,
+            None => PlanVisibility::Unrestricted,
+        };
+        let plan = self
+            .compare(source, target, masking, visibility)
+            .unwrap_or_else(|it| PromotionPlan { obstacle: Some(it), ..PromotionPlan::default() });
+        let target_md5 = target.map(|it| it.md5().to_string());
+        Some(PromotionPlan { source_md5: source.md5().to_string(), target_md5, ..plan })
+    }
+
+    /// Returns a masking that hides what either side's namespace hides.
+    fn masking(&self, state: &State) -> Option<ConfigMasking> {
+        let sides = [&self.source, &self.target].into_iter().filter_map(|key| {
+            NamespaceSecrets::load(state, key.namespace()).masking(key.group(), key.data_id())
+        });
+        sides.reduce(|source, target| source.and(&target))
+    }
+
+    fn compare(
+        &self,
+        source: &ConfigEntry,
+        target: Option<&ConfigEntry>,
+        masking: Option<ConfigMasking>,
+        visibility: PlanVisibility,
+    ) -> Result<PromotionPlan, PromotionObstacle> {
+        let sides = [Some((&*self.source, source)), target.map(|it| (&*self.target, it))];
+        let format = common_format(sides.into_iter().flatten())?;
+        let name = || format.content_type().as_str().to_owned();
+        let (source, target) = (source.content(), target.map(ConfigEntry::content));
+        let source =
+            str::from_utf8(&source).map_err(|_| PromotionObstacle::MalformedSource(name()))?;
+        let target = target.as_deref().map(str::from_utf8).transpose();
+        let target = target.map_err(|_| PromotionObstacle::MalformedTarget(name()))?;
+        // A line without a separator may be a pasted secret, which would be listed as a key.
+        let has_bare_line = |text| properties::parse(text).flatten().any(|it| !it.has_separator);
+        if visibility == PlanVisibility::Masked
+            && format == KeyedFormat::Properties
+            && target
+                .into_iter()
+                .chain([source])
+                .any(|it| has_bare_line(it.trim_start_matches('\u{feff}')))
+        {
+            return Err(PromotionObstacle::Hidden(HiddenReason::Unparsable));
+        }
+        let mut selection = self.selection.clone();
+        // Even an added key can weaken a policy or unmask a secret.
+        if ConfigKind::by_name(self.target.parts()) == ConfigKind::Rules {
+            selection.keys.get_or_insert_default();
+        }
+        let rules = secret_rules(masking, visibility)?;
+        TextComparison { format, source, target, rules: &rules, visibility }.plan(&selection)
+    }
+}
+
+/// Returns the format of configs whose keys may be promoted. One without a type takes the other's.
+fn common_format<'a>(
+    sides: impl Iterator<Item = (&'a GroupKey, &'a ConfigEntry)>,
+) -> Result<KeyedFormat, PromotionObstacle> {
+    let mut types = Vec::new();
+    for (key, entry) in sides {
+        match ConfigKind::of(key, &entry.content()) {
+            ConfigKind::Ordinary | ConfigKind::Rules => {}
+            ConfigKind::McpServer | ConfigKind::Agent | ConfigKind::MigrationState => {
+                return Err(PromotionObstacle::Managed);
+            }
+        }
+        if is_client_encrypted(key, &entry.detail().encrypted_data_key) {
+            return Err(PromotionObstacle::Encrypted);
+        }
+        types.push(view::format(key.data_id(), entry.content_type()));
+    }
+    types.retain(|it| !matches!(it, ContentType::Text | ContentType::Unset));
+    types.dedup();
+    let format = KeyedFormat::ALL.into_iter().find(|it| types == [it.content_type()]);
+    format.ok_or(PromotionObstacle::Format)
+}
+
+/// Returns the rules that identify secrets. In a hidden config, every value is one.
+fn secret_rules(
+    masking: Option<ConfigMasking>,
+    visibility: PlanVisibility,
+) -> Result<Arc<SecretRules>, PromotionObstacle> {
+    match masking.unwrap_or_else(ConfigMasking::built_in) {
+        ConfigMasking::Values(rules) => Ok(rules),
+        ConfigMasking::Hidden(reason) => {
+            let all = SecretPatterns { keys: vec!["*".to_owned()], ..SecretPatterns::default() };
+            let rules =
+                SecretRules::compile(all).ok().filter(|_| visibility == PlanVisibility::Revealed);
+            rules.map(Arc::new).ok_or(PromotionObstacle::Hidden(reason))
+        }
+    }
+}

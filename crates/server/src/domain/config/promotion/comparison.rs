@@ -1,0 +1,238 @@
+//! Builds the plan for two texts, with the secrets of both masked.
+
+use super::changes::{KeyGroup, differences, select};
+use super::format::KeyedFormat;
+use super::keys::{KeyedText, ProfileKey, ValuePart, with_separators};
+use super::merge::{MergeFailure, extract, merge};
+use super::plan::{KeyChange, KeyChangeKind, KeySelection, PromotionObstacle, PromotionPlan};
+use super::text::{slice, split_comment};
+use crate::codec::excerpt::limit_message;
+use crate::domain::config::masking::ContentDiff;
+use crate::domain::config::masking::embedded::has_secret;
+use crate::domain::config::masking::rules::SecretRules;
+use crate::domain::config::masking::source::UnreadableContent;
+use crate::domain::config::masking::view::{MaskedView, PLACEHOLDER, SecretComparison};
+
+const BOM: char = '\u{feff}';
+
+/// The extent to which a plan hides content.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PlanVisibility {
+    /// A namespace has masking rules, so the diff is always a masked view.
+    Masked,
+    /// The diff is a masked view only if the content has secrets.
+    Unrestricted,
+    Revealed,
+}
+
+/// The texts of a promotion, and the rules that apply to them.
+pub(super) struct TextComparison<'a> {
+    pub(super) format: KeyedFormat,
+    pub(super) source: &'a str,
+    pub(super) target: Option<&'a str>,
+    pub(super) rules: &'a SecretRules,
+    pub(super) visibility: PlanVisibility,
+}
+
+struct ComparedSide {
+    keyed: KeyedText,
+    view: MaskedView,
+}
+
+impl ComparedSide {
+    fn parts(&self, group: &KeyGroup<'_>) -> impl Iterator<Item = &ValuePart> {
+        group.keys.iter().filter_map(|it| self.keyed.values.get(it)).flat_map(|it| &it.parts)
+    }
+
+    fn is_secret(&self, group: &KeyGroup<'_>) -> bool {
+        self.parts(group).any(|part| self.view.line(part.index).is_none_or(|it| it.is_secret))
+    }
+
+    /// Returns the visible start of a key, if the view hides the rest.
+    fn masked_path(&self, key: &ProfileKey) -> Option<&str> {
+        let part = self.keyed.values.get(key)?.parts.first()?;
+        let shown = self.view.line(part.index)?.path;
+        (!shown.starts_with(slice(&part.path, ..part.key_bytes))).then_some(shown)
+    }
+
+    /// Returns the group's value, with one line for each scalar.
+    fn display(&self, group: &KeyGroup<'_>, visibility: PlanVisibility) -> Option<String> {
+        let lines = self.parts(group).filter_map(|part| {
+            let line = self.view.line(part.index)?;
+            let (path, text) = match visibility {
+                PlanVisibility::Revealed => (&*part.path, &*part.text),
+                PlanVisibility::Masked | PlanVisibility::Unrestricted => (line.path, line.shown),
+            };
+            let key = slice(&part.path, ..part.key_bytes);
+            let label =
+                if group.keys.len() > 1 { path } else { path.strip_prefix(key).unwrap_or("") };
+            Some(if label.is_empty() { text.to_owned() } else { format!("{label} = {text}") })
+        });
+        let mut lines: Vec<_> = lines.collect();
+        lines.dedup();
+        (!lines.is_empty()).then(|| limit_message(&lines.join("\n")).into_owned())
+    }
+}
+
+impl TextComparison<'_> {
+    /// Lists the changes, and applies the selected ones. Runs the parsers on the calling thread.
+    pub(super) fn plan(
+        &self,
+        selection: &KeySelection,
+    ) -> Result<PromotionPlan, PromotionObstacle> {
+        let sides = self.sides()?;
+        let [source, target] = &sides;
+        let groups = differences(&source.keyed, &target.keyed);
+        let mut changes: Vec<_> =
+            groups.iter().zip(1..).map(|(group, row)| self.describe(&sides, group, row)).collect();
+        let result = select(selection, [&source.keyed, &target.keyed], &groups, &mut changes)
+            .and_then(|()| self.apply(&sides, &groups, &changes));
+        let mut plan = PromotionPlan { changes, ..PromotionPlan::default() };
+        match result {
+            Ok(content) => plan.content = content,
+            Err(obstacle) => plan.obstacle = Some(obstacle),
+        }
+        plan.diff = plan.content.as_deref().map(|it| self.diff(&sides, it));
+        Ok(plan)
+    }
+
+    fn view(&self, text: &str) -> MaskedView {
+        let text = with_separators(self.format, text.trim_start_matches(BOM));
+        MaskedView::new(self.rules, "", self.format.content_type(), text.as_bytes())
+    }
+
+    fn sides(&self) -> Result<[ComparedSide; 2], PromotionObstacle> {
+        let side = |text: &str, malformed: fn(String) -> PromotionObstacle| {
+            let keyed = KeyedText::parse(self.format, text.trim_start_matches(BOM));
+            let keyed = keyed.map_err(|error| match error {
+                UnreadableContent::Malformed => {
+                    malformed(self.format.content_type().as_str().into())
+                }
+                UnreadableContent::TooLarge => PromotionObstacle::TooLarge,
+            })?;
+            let view = Some(self.view(text)).filter(|it| it.hidden().is_none());
+            view.map(|view| ComparedSide { keyed, view }).ok_or(PromotionObstacle::TooLarge)
+        };
+        let empty = if self.format == KeyedFormat::Json { "{}\n" } else { "" };
+        let mut source = side(self.source, PromotionObstacle::MalformedSource)?;
+        let mut target = side(self.target.unwrap_or(empty), PromotionObstacle::MalformedTarget)?;
+        source.view.hide_secrets_of(&target.view, SecretComparison::Allowed);
+        target.view.hide_secrets_of(&source.view, SecretComparison::Allowed);
+        // Two single documents correspond, even if each names its own environment as its profile.
+        if source.keyed.documents.len() == 1 && target.keyed.documents.len() == 1 {
+            source.keyed.ignore_profiles();
+            target.keyed.ignore_profiles();
+        }
+        Ok([source, target])
+    }
+
+    /// Returns the name to show for a key, if a part of it is secret.
+    fn masked_name(&self, sides: &[ComparedSide; 2], key: &ProfileKey) -> Option<String> {
+        let start = sides.iter().find_map(|it| it.masked_path(key))?;
+        let start =
+            start.strip_suffix(PLACEHOLDER).map_or_else(|| format!("{start}."), str::to_owned);
+        let name = key.with_path(&(start + PLACEHOLDER));
+        (self.visibility != PlanVisibility::Revealed).then(|| name.to_string())
+    }
+
+    fn describe(&self, sides: &[ComparedSide; 2], group: &KeyGroup<'_>, row: usize) -> KeyChange {
+        let [source, target] = sides.each_ref().map(|it| it.display(group, self.visibility));
+        let masked = self.masked_name(sides, &group.name);
+        KeyChange {
+            key: masked.map_or_else(|| group.name.to_string(), |name| format!("{name}#{row}")),
+            kind: match (&source, &target) {
+                (_, None) => KeyChangeKind::Added,
+                (None, Some(_)) => KeyChangeKind::Removed,
+                (Some(_), Some(_)) => KeyChangeKind::Changed,
+            },
+            source,
+            target,
+            is_secret: sides.iter().any(|it| it.is_secret(group)),
+            is_selected: false,
+        }
+    }
+
+    fn apply(
+        &self,
+        sides: &[ComparedSide; 2],
+        groups: &[KeyGroup<'_>],
+        changes: &[KeyChange],
+    ) -> Result<Option<String>, PromotionObstacle> {
+        let ([source, target], mut keys) = (sides, Vec::new());
+        for (group, change) in groups.iter().zip(changes).filter(|(_, it)| it.is_selected) {
+            if source.parts(group).any(|it| it.text.contains(PLACEHOLDER)) {
+                return Err(PromotionObstacle::Placeholder(change.key.clone()));
+            }
+            keys.extend(&group.keys);
+        }
+        if keys.is_empty() {
+            return Ok(None);
+        }
+        let merged = match self.target {
+            Some(_) => merge(&source.keyed, &target.keyed, &keys),
+            None => match self.without_secret_comments(&source.keyed) {
+                Some(cleaned) => extract(&cleaned, &target.keyed, &keys),
+                None => merge(&source.keyed, &target.keyed, &keys),
+            },
+        };
+        let name = |key| self.masked_name(sides, &key).unwrap_or_else(|| key.to_string());
+        let text = merged.map_err(|failure| match failure {
+            MergeFailure::Unwritable(key) => PromotionObstacle::Unwritable(name(key)),
+            MergeFailure::SideEffect(key) => PromotionObstacle::SideEffect(name(key)),
+            MergeFailure::TooLarge => PromotionObstacle::TooLarge,
+        })?;
+        let has_bom = self.target.unwrap_or(self.source).starts_with(BOM);
+        Ok(Some(if has_bom { format!("{BOM}{text}") } else { text }))
+    }
+
+    /// Removes comments such as `# password: old`. Returns `None` if that would change a value.
+    fn without_secret_comments(&self, source: &KeyedText) -> Option<KeyedText> {
+        let lines = source.text.split_inclusive('\n').flat_map(|line| {
+            let (content, line_break) = line.split_at(line.trim_ascii_end().len());
+            let is_comment = self.format == KeyedFormat::Properties && content.starts_with('!');
+            let parts = if is_comment { ("", content) } else { split_comment(content) };
+            match parts {
+                (_, comment) if !has_secret(self.rules, comment) => [line, ""],
+                ("", _) => ["", ""],
+                (code, _) => [code, line_break],
+            }
+        });
+        source.reparse(&lines.collect::<String>()).ok().filter(|it| it.values == source.values)
+    }
+
+    fn diff(&self, sides: &[ComparedSide; 2], content: &str) -> ContentDiff {
+        let is_masked = match self.visibility {
+            PlanVisibility::Masked => true,
+            PlanVisibility::Unrestricted => sides.iter().any(|it| it.view.has_secrets()),
+            PlanVisibility::Revealed => false,
+        };
+        let (before, after) = if is_masked {
+            let ([_, target], mut result) = (sides, self.view(content));
+            sides.iter().for_each(|it| result.hide_secrets_of(&it.view, SecretComparison::Allowed));
+            let after = result.text_after(&target.view, SecretComparison::Allowed);
+            (self.target.map(|_| target.view.text()), after)
+        } else {
+            (self.target.map(str::to_owned), content.to_owned())
+        };
+        let after = Some(after);
+        ContentDiff { before, after, is_masked, is_changed: true, may_reveal: true, hidden: None }
+    }
+}
+
+/// Entry point of the fuzz target `promotion`. The input is a source and a target, separated by a
+/// zero byte. Planning never panics, and promoting every change leaves none.
+pub fn fuzz(bytes: &[u8]) {
+    let (input, rules) = (String::from_utf8_lossy(bytes), &SecretRules::default());
+    let (source, target) = input.split_once('\0').map_or((&*input, None), |(a, b)| (a, Some(b)));
+    let keys = Some(vec!["*".to_owned()]);
+    let all = KeySelection { keys, include_secrets: true, prune: true, exclude: Vec::new() };
+    for format in KeyedFormat::ALL {
+        let visibility = PlanVisibility::Masked;
+        let comparison = TextComparison { format, source, target, rules, visibility };
+        drop(comparison.plan(&KeySelection::default()));
+        if let Ok(PromotionPlan { content: Some(result), .. }) = comparison.plan(&all) {
+            let again = TextComparison { target: Some(&result), ..comparison }.plan(&all);
+            assert!(again.is_ok_and(|it| it.changes.is_empty()), "{format:?}: {result:?}");
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! The outline of properties. As in Spring Boot, the line `#---` separates documents.
+
+use super::{EntryShape, OutlineEntry};
+use crate::codec::properties::{self, Property};
+use crate::domain::config::promotion::format::KeyedFormat;
+use crate::domain::config::promotion::text::{after_blanks, line_end, next_line, slice};
+
+pub(super) fn read(text: &str) -> Option<Vec<OutlineEntry>> {
+    let mut documents = Vec::new();
+    let (mut line, mut at) = (1, 0);
+    for property in properties::parse(text) {
+        let property = property.ok()?;
+        let mut starts_document = documents.is_empty();
+        while line < property.line {
+            let skipped = slice(text, at..line_end(text, at));
+            starts_document |= matches!(skipped.trim_end(), "#---" | "!---");
+            (line, at) = (line + 1, next_line(text, at));
+        }
+        documents.extend(starts_document.then(|| OutlineEntry::empty_document(at)));
+        documents.last_mut()?.children.push(entry(text, after_blanks(text, at), &property));
+    }
+    Some(documents)
+}
+
+fn entry(text: &str, start: usize, property: &Property) -> OutlineEntry {
+    let first_end = line_end(text, start);
+    let (mut end, mut joined_bytes) = (first_end, first_end - start);
+    while slice(text, ..end).bytes().rev().take_while(|it| *it == b'\\').count() % 2 == 1
+        && end < text.len()
+    {
+        let continuation = after_blanks(text, next_line(text, end));
+        end = line_end(text, continuation);
+        joined_bytes = joined_bytes + (end - continuation) - 1;
+    }
+    let value = start + joined_bytes.saturating_sub(property.written_value.len())..end;
+    let path = KeyedFormat::Properties.child_path("", &property.key);
+    let has_value = property.has_separator || !property.value.is_empty();
+    let is_simple = has_value && path == property.key && value.start <= first_end;
+    let shape = if is_simple { EntryShape::Value } else { EntryShape::Statement };
+    OutlineEntry { value, ..OutlineEntry::new(path, shape, start..end) }
+}

@@ -1,0 +1,89 @@
+//! The selection that a promotion takes, and the plan that it returns.
+
+use serde::{Deserialize, Serialize};
+
+use crate::domain::config::masking::ContentDiff;
+use crate::domain::config::masking::view::{HiddenReason, PLACEHOLDER};
+
+/// Maximum number of patterns in each list of a selection. Exact names do not count.
+pub(super) const MAX_KEY_PATTERNS: usize = 100;
+
+/// The changes to promote. A name selects its change, whatever its kind. A pattern, which is a glob
+/// or a parent key, selects secrets and removals only if the flags allow them.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub(crate) struct KeySelection {
+    /// Names and patterns. `None` selects the added keys.
+    pub(crate) keys: Option<Vec<String>>,
+    pub(crate) exclude: Vec<String>,
+    pub(crate) include_secrets: bool,
+    pub(crate) prune: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum KeyChangeKind {
+    Added,
+    Changed,
+    Removed,
+}
+
+/// One difference between the source and the target.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct KeyChange {
+    pub(crate) key: String,
+    pub(crate) kind: KeyChangeKind,
+    /// The values for display: masked, and shortened if they are long.
+    pub(crate) source: Option<String>,
+    pub(crate) target: Option<String>,
+    pub(crate) is_secret: bool,
+    pub(crate) is_selected: bool,
+}
+
+/// The reason a promotion has no result.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(tag = "code", content = "subject", rename_all = "camelCase")]
+pub(crate) enum PromotionObstacle {
+    #[error(
+        "only yaml, properties, json or toml content has keys, and both sides need the same type"
+    )]
+    Format,
+    #[error("the source is not a well-formed {0} mapping of keys to values")]
+    MalformedSource(String),
+    #[error("the target is not a well-formed {0} mapping of keys to values")]
+    MalformedTarget(String),
+    #[error("the content is too large or too deeply nested to compare by key")]
+    TooLarge,
+    #[error("the content is encrypted by its clients, so the server cannot read its keys")]
+    Encrypted,
+    #[error("the content is hidden because {}", .0.explanation())]
+    Hidden(HiddenReason),
+    #[error("it belongs to the AI registry or to a migration")]
+    Managed,
+    #[error("no key matches {0:?}")]
+    UnknownKey(String),
+    #[error("more than {MAX_KEY_PATTERNS} of the given keys are patterns or do not exist")]
+    TooManyPatterns,
+    #[error("key {0:?} cannot be edited in the target's text, for example because of a YAML alias")]
+    Unwritable(String),
+    #[error("key {0:?} is not selected but would change too, for example through a YAML anchor")]
+    SideEffect(String),
+    #[error("key {0:?} has {PLACEHOLDER} in the source instead of its real value")]
+    Placeholder(String),
+}
+
+/// The changes between two configs, and the result of promoting the selected ones.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct PromotionPlan {
+    pub(crate) changes: Vec<KeyChange>,
+    pub(crate) obstacle: Option<PromotionObstacle>,
+    /// The target before and after.
+    pub(crate) diff: Option<ContentDiff>,
+    /// The content to publish, with its secrets. `None` if nothing is selected.
+    pub(crate) content: Option<String>,
+    pub(crate) source_md5: String,
+    /// `None` if the target does not exist.
+    pub(crate) target_md5: Option<String>,
+}

@@ -10,6 +10,7 @@ mod history;
 pub(crate) mod import_formats;
 pub(super) mod masked_diff;
 mod name_clashes;
+mod promote;
 pub(super) mod publishing;
 pub(super) mod restore;
 pub(super) mod rollback;
@@ -21,6 +22,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, anyhow, bail};
 use serde_json::{Value, json};
 
+use self::promote::args::{CopyConfigArgs, NamespacePair, PromoteKeysArgs};
 use self::publishing::PublishTask;
 use super::command_context::CommandContext;
 use super::data_args::parameter;
@@ -71,9 +73,11 @@ pub(crate) enum ConfigTask {
     Get { name: String, revision: Option<u64> },
     View { name: String, id: Option<u64> },
     Publish(Box<PublishTask>),
+    Promote(Box<PromoteKeysArgs>),
+    Copy(Box<CopyConfigArgs>),
     Delete { names: Vec<String>, rollout: RolloutFlags },
     Edit { name: String, is_confirmed: bool },
-    Diff { name: String, target: DiffTarget },
+    Diff { name: String, target: DiffTarget, namespaces: NamespacePair },
     History { name: Option<String>, group: Option<String>, only_deleted: bool, limit: usize },
     Search { text: String, group: Option<String>, limit: usize },
     Listeners { name: String },
@@ -271,7 +275,13 @@ impl ConfigTask {
             Self::Edit { name, is_confirmed } => {
                 publishing::edit_and_publish(ctx, &ctx.name(&name)?, is_confirmed).await?
             }
-            Self::Diff { name, target } => {
+            Self::Promote(args) => return promote::promote(ctx, &args).await,
+            Self::Copy(args) => return promote::copy(ctx, &args).await,
+            Self::Diff { name, namespaces, .. } if namespaces.to.is_some() => {
+                let [from, to] = namespaces.resolve(ctx, &name, None)?;
+                return history::diff(ctx, &from, DiffTarget::Config(to.to_string())).await;
+            }
+            Self::Diff { name, target, .. } => {
                 return history::diff(ctx, &ctx.name(&name)?, target).await;
             }
             Self::History { name, group, only_deleted, limit } => {

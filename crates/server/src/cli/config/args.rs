@@ -6,6 +6,7 @@ use clap::{ArgGroup, Args, Subcommand};
 
 use super::content_args::{ConfigNameArg, EncodingFlag, OptionalConfigNameArg, SourceArgs};
 use super::gray::args::GrayArgs;
+use super::promote::args::{CopyConfigArgs, NamespacePair, PromoteKeysArgs};
 use super::publishing::PublishTask;
 use super::restore::args::ConfigRestoreArgs;
 use super::rollback::{RollbackSelector, RollbackTask};
@@ -70,6 +71,17 @@ pub(in crate::cli) enum ConfigCommand {
     },
     /// Show the last change, or compare with a file, revision or other configuration
     Diff(DiffArgs),
+    /// Promote selected keys to another namespace, which keeps its other values and its comments
+    #[command(override_usage = "\
+        quorate config promote [OPTIONS] NAME [--from NAMESPACE] --to NAMESPACE\n       \
+        quorate config promote [OPTIONS] NAME TARGET")]
+    Promote(Box<PromoteKeysArgs>),
+    /// Copy a whole configuration to another namespace or name
+    #[command(visible_aliases = ["cp", "clone"])]
+    #[command(override_usage = "\
+        quorate config copy [OPTIONS] NAME [--from NAMESPACE] --to NAMESPACE\n       \
+        quorate config copy [OPTIONS] NAME TARGET")]
+    Copy(Box<CopyConfigArgs>),
     /// List the change history, newest first
     History {
         #[command(flatten)]
@@ -145,6 +157,8 @@ impl ConfigCommand {
             Self::Delete { note, .. } | Self::Edit { note, .. } => Some(note),
             Self::Revert(args) | Self::Rollback(args) => Some(&args.note),
             Self::Restore(args) => Some(&args.note),
+            Self::Promote(args) => Some(&args.common.note),
+            Self::Copy(args) => Some(&args.common.note),
             Self::Gray(args) => args.note(),
             Self::Import(args) => Some(&args.common.note),
             Self::List(_)
@@ -267,13 +281,16 @@ pub(in crate::cli) fn publish_task(args: PublishArgs, group: &GroupFlag) -> Publ
 #[derive(Debug, Clone, Args)]
 #[command(
     after_help = "Exit code: 0 if there are no differences, 1 if there are, 2 on error.",
-    group = ArgGroup::new("with").args(["other", "file", "revision"])
+    group = ArgGroup::new("with").args(["other", "file", "revision", "to"]),
+    mut_arg("from", |flag| flag.conflicts_with_all(["other", "file", "revision"]))
 )]
 pub(in crate::cli) struct DiffArgs {
     #[command(flatten)]
     config: ConfigNameArg,
     /// Configuration to compare with
     other: Option<String>,
+    #[command(flatten)]
+    namespaces: NamespacePair,
     /// Compare with this file; - is standard input
     #[arg(long, short)]
     file: Option<PathBuf>,
@@ -294,7 +311,7 @@ impl DiffArgs {
             (.., Some(revision)) => DiffTarget::Revision(revision),
             (None, None, None) => DiffTarget::Last,
         };
-        ConfigTask::Diff { name: self.config.qualified(group), target }
+        ConfigTask::Diff { name: self.config.qualified(group), target, namespaces: self.namespaces }
     }
 }
 

@@ -215,12 +215,21 @@ async fn diff_content(
         }
         DiffTarget::Config(other) => {
             let hint = "to compare with a file, use --file";
+            let is_qualified = other.ends_with(&format!("/{}/{}", name.group, name.name));
             let other = ctx.name(&other)?;
             if other == *name {
                 bail!("cannot compare {name} with itself; {hint}");
             }
-            let new =
-                ctx.fetch_existing(&other).await.map_err(|error| anyhow!("{error:#}; {hint}"))?;
+            let new = match ctx.fetch_existing(&other).await {
+                // The user may still be allowed to see the masked view.
+                Err(error) if error_status(&error) == Some(403) => {
+                    return diff_masked_views(ctx, name, DiffTarget::Config(other.to_string()))
+                        .await?
+                        .ok_or(error);
+                }
+                new if is_qualified => new?,
+                new => new.map_err(|error| anyhow!("{error:#}; {hint}"))?,
+            };
             ctx.local_diff(current, new.side(&other, &other.to_string())).await
         }
         DiffTarget::File(ContentSource { file, encoding }) => {

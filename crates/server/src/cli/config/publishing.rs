@@ -11,7 +11,7 @@ use crate::cli::command_context::CommandContext;
 use crate::cli::open_rollouts::OpenRollouts;
 use crate::cli::rollout::args::RolloutFlags;
 use crate::cli::{namespace_check, seen_namespaces};
-use crate::client::change_request::{ConfigChange, is_up_to_date, publish};
+use crate::client::change_request::{ConfigChange, ConfigPublish, is_up_to_date, publish};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::{ResourceName, check_content};
@@ -66,18 +66,8 @@ impl PublishTask {
         }
         let content = change.content.clone();
         ctx.warn_about_content(&name, change.content_type(), &content).await?;
-        if !is_dry_run && rollout.is_requested() {
-            return rollout.submit(ctx, &[change.into()], "").await;
-        }
         if !is_dry_run {
-            let verb = if current.content().is_none() { "created" } else { "updated" };
-            return Ok(published(
-                ctx,
-                verb,
-                &name,
-                &ctx.commit_changes(&[change.into()], rollout.wait).await?,
-            )
-            .into());
+            return submit(ctx, change, &rollout).await;
         }
         seen_namespaces::note(&name.namespace);
         let (title, file) = (name.to_string(), source.file.to_string_lossy());
@@ -85,24 +75,46 @@ impl PublishTask {
         let after = before.with(&file, Some(&content));
         let after = LocalSide { content_type: Some(change.content_type()), ..after };
         let diff = ctx.local_diff(before, after).await?;
-        ctx.warn_about_policies(&[change.clone().into()]).await;
-        let clients = ctx.listeners(&name).await?.total;
-        let rejection = if rollout.is_requested() {
-            rollout.rejection_reason(ctx, &[change.clone().into()]).await?
-        } else {
-            ctx.rejection_reason(&change).await?
-        };
-        let report = json!({"difference": diff, "clients": clients, "refusal": rejection});
-        let clients = pluralize(clients, "client");
-        let (is_success, summary) = match rejection {
-            None => (true, format!("dry run: {clients} would be notified")),
-            Some(reason) => (false, format!("dry run: the publish would be rejected: {reason}")),
-        };
-        Ok(CommandOutput {
-            is_success,
-            text: ctx.format_result(&report, format!("{diff}{summary}\n")),
-        })
+        preview(ctx, &change, &rollout, &diff).await
     }
+}
+
+/// Publishes a change directly, or through a rollout if the flags request one.
+pub(super) async fn submit(
+    ctx: &CommandContext,
+    change: ConfigPublish,
+    rollout: &RolloutFlags,
+) -> Result<CommandOutput> {
+    if rollout.is_requested() {
+        return rollout.submit(ctx, &[change.into()], "").await;
+    }
+    let name = ResourceName::from(&change.name);
+    let verb = if change.expected_md5.is_none() { "created" } else { "updated" };
+    let result = ctx.commit_changes(&[change.into()], rollout.wait).await?;
+    Ok(published(ctx, verb, &name, &result).into())
+}
+
+/// Reports a dry run: the `diff`, and whether the server would accept the change.
+pub(super) async fn preview(
+    ctx: &CommandContext,
+    change: &ConfigPublish,
+    rollout: &RolloutFlags,
+    diff: &str,
+) -> Result<CommandOutput> {
+    ctx.warn_about_policies(&[change.clone().into()]).await;
+    let clients = ctx.listeners(&ResourceName::from(&change.name)).await?.total;
+    let rejection = if rollout.is_requested() {
+        rollout.rejection_reason(ctx, &[change.clone().into()]).await?
+    } else {
+        ctx.rejection_reason(change).await?
+    };
+    let report = json!({"difference": diff, "clients": clients, "refusal": rejection});
+    let clients = pluralize(clients, "client");
+    let (is_success, summary) = match rejection {
+        None => (true, format!("dry run: {clients} would be notified")),
+        Some(reason) => (false, format!("dry run: the publish would be rejected: {reason}")),
+    };
+    Ok(CommandOutput { is_success, text: ctx.format_result(&report, format!("{diff}{summary}\n")) })
 }
 
 /// Runs `config edit`.
@@ -139,7 +151,7 @@ pub(super) async fn edit_and_publish(
     ))
 }
 
-fn unchanged(ctx: &CommandContext, name: &ResourceName) -> String {
+pub(super) fn unchanged(ctx: &CommandContext, name: &ResourceName) -> String {
     ctx.format_result(&ChangesResult::default(), format!("{name} is unchanged\n"))
 }
 

@@ -105,6 +105,14 @@ fn config_command(command: ConfigCommand, group: &GroupFlag) -> DataCommand {
             ConfigTask::Edit { name: config.qualified(group), is_confirmed: yes }
         }
         ConfigCommand::Diff(args) => args.task(group),
+        ConfigCommand::Promote(mut args) => {
+            args.common.qualify(group);
+            ConfigTask::Promote(args)
+        }
+        ConfigCommand::Copy(mut args) => {
+            args.common.qualify(group);
+            ConfigTask::Copy(args)
+        }
         ConfigCommand::History { config, removed, limit } => ConfigTask::History {
             name: config.qualified(group),
             group: group.selected(),

@@ -1,0 +1,95 @@
+//! `config promote`, `config copy` and `config diff --to`, with masking, permissions and a policy.
+
+use serde_json::{Value, json};
+
+use super::{MARKER, MaskedCluster, content};
+
+const PROMOTE: &str = "config promote g/db.yml --from dev --to prod";
+const STAGING: &str = "db:\n  url: dev\n  password: @@\n  pool: 5\nshardkey: @@2\n";
+const PROD: &str = "# Production\ndb:\n    url: prod # primary\n    password: @@\nown: 1\n";
+
+impl MaskedCluster {
+    async fn put(&self, key: &str, content: &str) {
+        let response = self.publish("nacos", &format!("/nacos/v1/cs/configs?{key}"), content).await;
+        assert_eq!(response.text(), "true", "{key}");
+    }
+
+    /// Runs a command as the administrator, and checks that it prints `expected` and no secret.
+    async fn assert_prints(&self, line: &str, expected: &str) {
+        let output = self.cli("nacos", line).await;
+        let text = format!("{}{}", output.stdout, output.stderr);
+        assert!(text.contains(expected) && !text.contains(MARKER), "{line}: {text}");
+    }
+
+    async fn stored(&self, name: &str) -> String {
+        self.cli("nacos", &format!("config get {name}")).await.stdout
+    }
+}
+
+#[tokio::test]
+async fn promotion_keeps_target_values_and_obeys_policy() {
+    let masked = MaskedCluster::start().await;
+    let before = content(PROD, "prod");
+    masked.put("tenant=dev&group=g&dataId=db.yml", &content(STAGING, "dev")).await;
+    masked.put("tenant=prod&group=g&dataId=db.yml&desc=kept", &before).await;
+
+    masked.assert_prints("config diff g/db.yml --from dev --to prod", "+db.url = prod").await;
+    masked.assert_prints(&format!("{PROMOTE} --dry-run"), "+db.pool = 5").await;
+    masked.assert_prints(&format!("{PROMOTE} --key typo"), "no key matches \"typo\"").await;
+    assert_eq!(masked.stored("prod/g/db.yml").await, before);
+    masked.assert_prints(&format!("{PROMOTE} --note pool"), "left out 2 secrets").await;
+    let after = before.replace("own:", "    pool: 5\nown:");
+    assert_eq!(masked.stored("prod/g/db.yml").await, after);
+    masked.assert_prints(PROMOTE, "prod/g/db.yml is unchanged").await;
+    masked.assert_prints("config history prod/g/db.yml", "pool").await;
+    masked.assert_prints("config list -n prod --json", "kept").await;
+
+    masked.assert_prints("config promote dev/g/db.yml --to new", "created new/g/db.yml").await;
+    assert_eq!(masked.stored("new/g/db.yml").await, "db:\n  url: dev\n  pool: 5\n");
+    check_read_permission_is_required(&masked).await;
+    check_whole_copies(&masked).await;
+
+    let policy = r#"{"rules": [{"approvals": 1}]}"#;
+    masked.put("tenant=prod&group=QUORATE&dataId=policy.json", policy).await;
+    masked.assert_prints(&format!("{PROMOTE} --all"), "this command with `--rollout none`").await;
+    let output = masked.cli("nacos", &format!("{PROMOTE} --all --rollout none --json")).await;
+    let rollout: Value = serde_json::from_str(&output.stdout).unwrap();
+    assert!(rollout["id"].is_u64() && rollout["keys"][0]["isSelected"] == true, "{rollout}");
+    assert_eq!(masked.stored("prod/g/db.yml").await, after);
+
+    assert!(masked.reveals().await.is_empty());
+    let revealed = masked.cli("nacos", &format!("{PROMOTE} --dry-run --reveal")).await;
+    assert!(revealed.stdout.contains(MARKER), "{revealed:?}");
+    assert_eq!(masked.reveals().await.len(), 2);
+}
+
+async fn check_read_permission_is_required(masked: &MaskedCluster) {
+    let name = |namespace: &str| json!({"namespace": namespace, "group": "g", "dataId": "db.yml"});
+    for (from, to) in [("dev", "prod"), ("prod", "dev")] {
+        let body = json!({"source": name(from), "target": name(to)}).to_string();
+        for (user, status) in [("editor", 403), ("dev", 403), ("nacos", 200)] {
+            let response = masked.post(user, "/quorate/v1/configs/promotion", &body).await;
+            assert_eq!(response.status, status, "{user}: {response:?}");
+            assert!(!response.text().contains(MARKER), "{user}: {response:?}");
+        }
+    }
+}
+
+async fn check_whole_copies(masked: &MaskedCluster) {
+    masked.put("tenant=dev&group=g&dataId=cipher-a.yml&encryptedDataKey=k3y", "AAAA").await;
+    for (data_id, reason) in [
+        ("notes.txt", "yaml, properties, json or toml"),
+        ("cipher-a.yml", "encrypted"),
+        ("cipher-AES-a.properties", "--reveal"),
+    ] {
+        masked.assert_prints(&format!("config promote dev/g/{data_id} --to new"), reason).await;
+        masked.assert_prints(&format!("config copy dev/g/{data_id} --to new"), "created").await;
+    }
+    masked.assert_prints("config get new/g/cipher-a.yml --json", "k3y").await;
+    masked.put("tenant=new&group=g&dataId=view.txt", "a = <quorate:masked>").await;
+    masked.assert_prints("config copy new/g/view.txt --to prod", "instead of a real value").await;
+    let copy = "config copy dev/g/db.yml new/g/db.yml";
+    masked.assert_prints(copy, "pass --overwrite").await;
+    masked.assert_prints(&format!("{copy} --overwrite"), "secret \"db.password\"").await;
+    assert_eq!(masked.stored("new/g/db.yml").await, content(STAGING, "dev"));
+}

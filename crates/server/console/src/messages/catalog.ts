@@ -14,6 +14,7 @@ import { OPERATIONS } from "./operations.ts";
 import { OVERVIEW } from "./overview.ts";
 import { POLICIES } from "./policies.ts";
 import { PROBLEMS } from "./problems.ts";
+import { PROMOTION } from "./promotion.ts";
 import { PROTECTION } from "./protection.ts";
 import { PUBLISHING } from "./publishing.ts";
 import { ROLLOUTS } from "./rollouts.ts";
@@ -36,6 +37,7 @@ const MESSAGES = {
   ...OVERVIEW,
   ...POLICIES,
   ...PROBLEMS,
+  ...PROMOTION,
   ...PROTECTION,
   ...PUBLISHING,
   ...ROLLOUTS,

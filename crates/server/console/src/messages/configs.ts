@@ -115,8 +115,8 @@ export const CONFIGS = {
 
   compareTitle: ["Compare namespaces", "对比命名空间"],
   compareDescription: [
-    "Find configurations that differ between two namespaces, and clone them to the target.",
-    "查找两个命名空间之间有差异的配置，并克隆到目标空间。",
+    "Find configurations that differ between two namespaces, and promote selected keys or clone them whole.",
+    "查找两个命名空间之间有差异的配置，并按配置项同步或整体克隆到目标空间。",
   ],
   compareSource: ["Source", "源空间"],
   compareTarget: ["Target", "目标空间"],

@@ -1,10 +1,11 @@
-// Compares the configs of two namespaces and clones them from one to the other.
+// Compares the configs of two namespaces and promotes or clones them from one to the other.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { isConflict } from "../../api/client.ts";
 import { type ConfigSummary, type ConfigWrite, findAllConfigs, getConfig, MAX_PAGE_SIZE } from "../../api/configs.ts";
+import { type KeyChange, planPromotion } from "../../api/promotion.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge } from "../../components/badge.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
@@ -21,9 +22,11 @@ import { can } from "../../permissions.ts";
 import { href, namespace, navigate, queryParam, updateQuery } from "../../router.ts";
 import { qualifiedName, selection } from "../../selection.ts";
 import { hasQuorum } from "../../status.ts";
+import { SecretWarning } from "./key_changes.tsx";
 import { viewConfig } from "./live_config.ts";
 import { isValidNote, NoteField } from "./note_field.tsx";
-import { MAX_RENDERED_ROWS, type PlannedChange, PlannedChanges } from "./planned_changes.tsx";
+import { MAX_RENDERED_ROWS, type PlannedChange, PlannedChanges, PlannedDiff } from "./planned_changes.tsx";
+import { PromoteDialog } from "./promote.tsx";
 import { PublishOptions } from "./publish_options.tsx";
 import { usePublishPlan } from "./publish_plan.ts";
 import { RegistryCheckbox, shownKinds } from "./registry_filter.tsx";
@@ -82,6 +85,23 @@ function cloneWrites(all: Difference[]): Promise<ConfigWrite[]> {
   return mapLimited(all, toWrite);
 }
 
+const KEYED_FORMAT = /(^|\.)(ya?ml|properties|json|toml)$/i;
+
+/** Returns whether the contents differ, are readable, and probably have keys. */
+function isPromotable({ id, source, target }: Difference): boolean {
+  if (source === undefined || source.md5 === null || target?.md5 === null || source.md5 === target?.md5) return false;
+  const isKeyed = [id, source.type, target?.type ?? ""].some((it) => KEYED_FORMAT.test(it));
+  return isKeyed && (source.kind === "ordinary" || source.kind === "rules");
+}
+
+/** Returns the secrets that a clone changes, or `undefined` if they are unknown. */
+async function findSecrets(it: Difference, signal: AbortSignal): Promise<KeyChange[] | undefined> {
+  if (it.source === undefined || it.source.md5 === it.target?.md5) return [];
+  if (!isPromotable(it)) return undefined;
+  const plan = await planPromotion(it.source, it, { keys: [] }, signal).catch(() => undefined);
+  return plan?.obstacle === null ? plan.changes.filter((change) => change.isSecret) : undefined;
+}
+
 interface CloneProps {
   configs: Difference[];
   to: string;
@@ -101,6 +121,22 @@ function CloneDialog({ to, onChanged, onClose, ...props }: CloneProps): JSX.Elem
   const updated = configs.filter((it) => it.target !== undefined);
   const overwrites = updated.length > 0;
   const plan = usePublishPlan(configs, { canStage: overwrites, updated });
+  const [shown, setShown] = useState(updated[0] ?? configs[0]);
+  const secrets = useQuery((signal) => mapLimited(configs, (it) => findSecrets(it, signal)), []).data;
+  const detail = (it: Difference) => {
+    const found = secrets?.[configs.indexOf(it)];
+    return (
+      <>
+        {effectOf(it)}{" "}
+        {configs.length > 1 && (
+          <button type="button" class="link" aria-pressed={it === shown} onClick={() => setShown(it)}>
+            {t("viewDiff")}
+          </button>
+        )}{" "}
+        {found ? <SecretWarning changes={found} /> : secrets && <span class="muted">{t("cloneUnchecked")}</span>}
+      </>
+    );
+  };
   const submit = async () => {
     try {
       const outcome = await plan.submit(await cloneWrites(configs), note);
@@ -120,13 +156,21 @@ function CloneDialog({ to, onChanged, onClose, ...props }: CloneProps): JSX.Elem
       title={t(configs.length === 1 ? "cloneOneTitle" : "cloneManyTitle", names)}
       action={plan.action ?? t(overwrites ? "cloneAndOverwrite" : "cloneConfigs")}
       facts={facts}
-      size="medium"
+      size="large"
       isDangerous={overwrites || plan.isEmergency}
-      isReady={plan.isReady && isValidNote(note)}
+      isReady={secrets !== undefined && plan.isReady && isValidNote(note)}
       onDone={submit}
       onClose={onClose}
     >
-      <ConfigNames configs={configs} detail={effectOf} />
+      <ConfigNames configs={configs} detail={detail} />
+      {updated.some(isPromotable) && <p class="muted">{t("cloneReplacesAll")}</p>}
+      {shown && (
+        <PlannedDiff
+          key={qualifiedName(shown)}
+          plan={shown}
+          names={[`${namespaceName(to)} · ${shown.id}`, `${namespaceName(namespace.value)} · ${shown.id}`]}
+        />
+      )}
       {configs.some((it) => it.source?.hasGray || it.target?.hasGray) && (
         <Alert tone="warn">{t("cloneWithoutGray")}</Alert>
       )}
@@ -173,6 +217,7 @@ function List({ all, to, isPreselected, onChanged }: ListProps): JSX.Element {
   const clonable = all.filter((it) => it.source !== undefined);
   const [chosen, setChosen] = useState(() => new Set(isPreselected ? clonable.map(qualifiedName) : []));
   const [isConfirming, setConfirming] = useState(false);
+  const [promoted, setPromoted] = useState<ConfigSummary>();
   const configs = clonable.filter((it) => chosen.has(qualifiedName(it)));
   const toggle = (it: Difference) => {
     const next = new Set(chosen);
@@ -222,7 +267,11 @@ function List({ all, to, isPreselected, onChanged }: ListProps): JSX.Element {
         all={all}
         names={[namespaceName(to), namespaceName(namespace.value)]}
         selection={mayWrite ? rows : undefined}
+        promotion={mayWrite ? { isOffered: isPromotable, start: (it) => setPromoted(it.source) } : undefined}
       />
+      {promoted && (
+        <PromoteDialog source={promoted} to={to} onChanged={onChanged} onClose={() => setPromoted(undefined)} />
+      )}
       {isConfirming && (
         <CloneDialog configs={configs} to={to} onChanged={onChanged} onClose={() => setConfirming(false)} />
       )}

@@ -42,20 +42,14 @@ function PlainDiff({ plan, names }: { plan: PlannedChange; names: Names }): JSX.
   return <LoadState query={query}>{(versions) => <VersionDiff id={plan.id} names={names} {...versions} />}</LoadState>;
 }
 
-function DiffDialog({ plan, names, onClose }: { plan: PlannedChange; names: Names; onClose: () => void }): JSX.Element {
+export function PlannedDiff({ plan, names }: { plan: PlannedChange; names: Names }): JSX.Element {
   const plain = <PlainDiff plan={plan} names={names} />;
-  return (
-    <Dialog title={plan.id} size="large" onClose={onClose}>
-      <div class="body review last">
-        {plan.stored === undefined ? (
-          <RevealGate keys={plan.existing ? [plan.existing] : []}>{plain}</RevealGate>
-        ) : (
-          <MaskedOrPlainDiff {...plan.stored} names={names}>
-            {plain}
-          </MaskedOrPlainDiff>
-        )}
-      </div>
-    </Dialog>
+  return plan.stored === undefined ? (
+    <RevealGate keys={plan.existing ? [plan.existing] : []}>{plain}</RevealGate>
+  ) : (
+    <MaskedOrPlainDiff {...plan.stored} names={names}>
+      {plain}
+    </MaskedOrPlainDiff>
   );
 }
 
@@ -69,6 +63,7 @@ interface PlannedChangesProps<T> {
         toggle: (item: T) => void;
       }
     | undefined;
+  promotion?: { isOffered: (item: T) => boolean; start: (item: T) => void } | undefined;
 }
 
 export const MAX_RENDERED_ROWS = 1000;
@@ -77,8 +72,20 @@ export function PlannedChanges<T extends PlannedChange>({
   all,
   names,
   selection,
+  promotion,
 }: PlannedChangesProps<T>): JSX.Element {
   const [open, setOpen] = useState<T | undefined>(undefined);
+  const promoteButton = (item: T, style: string) => {
+    const start = () => {
+      setOpen(undefined);
+      promotion?.start(item);
+    };
+    return (
+      <button type="button" class={style} onClick={start}>
+        {t("promoteKeys")}
+      </button>
+    );
+  };
   return (
     <>
       <table>
@@ -92,6 +99,7 @@ export function PlannedChanges<T extends PlannedChange>({
             <th>{t("dataId")}</th>
             <th>{t("group")}</th>
             <th>{t("state")}</th>
+            {promotion && <th>{t("actions")}</th>}
           </tr>
         </thead>
         <tbody>
@@ -113,11 +121,19 @@ export function PlannedChanges<T extends PlannedChange>({
               <td class="nowrap">
                 <Status tone={TONES[it.status]}>{t(`plan_${it.status}`)}</Status>
               </td>
+              {promotion && <td class="actions">{promotion.isOffered(it) && promoteButton(it, "quiet")}</td>}
             </tr>
           ))}
         </tbody>
       </table>
-      {open !== undefined && <DiffDialog plan={open} names={names} onClose={() => setOpen(undefined)} />}
+      {open !== undefined && (
+        <Dialog title={open.id} size="large" onClose={() => setOpen(undefined)}>
+          <div class="body review last">
+            <PlannedDiff plan={open} names={names} />
+          </div>
+          {promotion?.isOffered(open) && <footer>{promoteButton(open, "button primary")}</footer>}
+        </Dialog>
+      )}
     </>
   );
 }

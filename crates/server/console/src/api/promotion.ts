@@ -1,0 +1,49 @@
+// Promotion API: compares two configs by key, and merges the selected keys.
+
+import { requestJson } from "./client.ts";
+import { type ConfigKey, keyParams } from "./configs.ts";
+import type { MaskedVersion, TextDiff } from "./masking.ts";
+
+export interface KeyChange {
+  key: string;
+  kind: "added" | "changed" | "removed";
+  source: string | null;
+  target: string | null;
+  isSecret: boolean;
+  isSelected: boolean;
+}
+
+export type Obstacle =
+  | { code: "hidden"; subject: NonNullable<MaskedVersion["hidden"]> }
+  | { code: "format" | "tooLarge" | "encrypted" | "managed" | "tooManyPatterns"; subject?: undefined }
+  | { code: "malformedSource" | "malformedTarget"; subject: string }
+  | { code: "unknownKey" | "unwritable" | "sideEffect" | "placeholder"; subject: string };
+
+export interface Promotion {
+  changes: KeyChange[];
+  /** Why the selection has no result. */
+  obstacle: Obstacle | null;
+  diff: TextDiff | null;
+  /** The content to publish, if it was requested. It is not masked. */
+  content: string | null;
+  sourceMd5: string;
+  targetMd5: string | null;
+}
+
+interface PromotionOptions {
+  /** If absent, the server selects the added keys. */
+  keys?: string[] | undefined;
+  reveal?: boolean;
+  withContent?: boolean;
+}
+
+export async function planPromotion(
+  source: ConfigKey,
+  target: ConfigKey,
+  { keys, reveal, withContent }: PromotionOptions,
+  signal?: AbortSignal,
+): Promise<Promotion> {
+  const json = { source: keyParams(source), target: keyParams(target), selection: { keys }, withContent };
+  const path = `/quorate/v1/configs/promotion?reveal=${reveal === true}`;
+  return (await requestJson("POST", path, { json, signal })) as Promotion;
+}

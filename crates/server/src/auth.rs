@@ -17,6 +17,7 @@
 //! - [`records`], [`encryption`]: the stored records and their secrets.
 //! - [`cache`], [`connection_cache`]: caches of authenticated callers.
 //! - [`denial_reason`], [`denial_summary`], [`last_used`]: reasons for a denial, recent denials and last use.
+//! - [`denied_clients`]: the keys that each client was denied.
 
 mod ai;
 mod authenticate;
@@ -27,6 +28,7 @@ mod connection_cache;
 mod console_session;
 mod denial_reason;
 mod denial_summary;
+mod denied_clients;
 mod dn;
 pub(crate) mod encryption;
 mod last_used;
@@ -66,6 +68,7 @@ pub(crate) use self::caller::{Caller, Denied, MAX_AUTHOR_UNITS, RequestOrigin, R
 pub(crate) use self::connection_cache::LastCaller;
 pub(crate) use self::console_session::{ConsoleSession, Logouts};
 pub(crate) use self::denial_summary::{DenialSummary, Denials, RECENT_MS};
+pub(crate) use self::denied_clients::{ClientDenial, MAX_DENIED_BODY_BYTES, RequestedKey};
 use self::last_used::LastUsed;
 use self::ldap::LdapClient;
 pub(crate) use self::ldap::{BindAccount, LdapSettings};

@@ -8,6 +8,7 @@
 //! - [`clock`], [`cpu_stats`]: wall-clock time and CPU usage.
 //! - [`fd_limit`], [`memory_budget`]: limits on file descriptors and buffered bytes.
 //! - [`memory_limit`]: the memory limit, and the default data quota.
+//! - [`recent_map`]: a map with a size limit.
 //! - [`os`]: the calls that differ between Linux and macOS.
 
 pub(crate) mod address_filter;
@@ -21,5 +22,6 @@ pub(crate) mod key_file;
 pub(crate) mod memory_budget;
 pub(crate) mod memory_limit;
 pub(crate) mod os;
+pub(crate) mod recent_map;
 pub(crate) mod tls;
 pub(crate) mod work_queue;

@@ -40,7 +40,7 @@ async fn audit_lists_actions_from_all_nodes() {
         ("operator", "role grant", "developer: dev:*:* rw", "done"),
         ("dev", "login", "dev", "done"),
         ("", "login", "dev", "refused"),
-        ("dev", "read", "prod:orders", "refused"),
+        ("dev", "read", "prod:orders:config/app.yml", "refused"),
         ("nacos", "publish", "prod:orders:config/app.yml", "done"),
         ("nacos", "POST /nacos/v1/console/namespaces", "customNamespaceId=n1", "done"),
         ("", "start", env!("CARGO_PKG_VERSION"), "done"),

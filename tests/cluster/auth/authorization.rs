@@ -276,11 +276,12 @@ async fn grpc_enforces_permissions_and_revocations() {
             response.body["message"].as_str().unwrap_or("").to_owned(),
         )
     };
+    let reason = r#"user "one" does not have read permission on config "dev:g:a""#;
     let kind = "ConfigQueryResponse".to_owned();
     assert_eq!(query(&mut client, "").await, (kind.clone(), 403, UNAUTHENTICATED.to_owned()));
     assert_eq!(
         query(&mut client, auth_cluster.token("one")).await,
-        (kind, 403, FORBIDDEN.to_owned())
+        (kind, 403, format!("{FORBIDDEN} Reason: {reason}"))
     );
     let token = auth_cluster.token("dev");
     assert_eq!(query(&mut client, token).await.1, 0);
@@ -351,7 +352,7 @@ async fn observe_mode_records_denials_before_enforcement() {
     let key = json!({"dataId": "a", "group": "payments", "tenant": "prod"});
     assert_eq!(grpc.request("ConfigQueryRequest", &key).await.unwrap().error_code(), 300);
     let denials = admin_ok(&cluster, &["auth", "refusals"]).await;
-    let (_, row) = denials.split_once("prod:payments").unwrap();
+    let (_, row) = denials.split_once("prod:payments:config/a").unwrap();
     assert!(row.split_whitespace().take(2).eq(["r", "1"]), "expected one denial: {denials}");
     admin_ok(&cluster, &["auth", "enforce", "--anyway"]).await;
     assert_eq!(client.call("POST", &path).await.unwrap().status, 403);

@@ -43,7 +43,7 @@ async fn denial_names_caller_action_and_resource() {
         ),
         ("dev", "PUT", rename, "administer permission on any config, service or lock"),
         ("dev", "PUT", password, "permission to change this user's password"),
-        ("one", "POST", &publish, "write permission on any config, service or lock"),
+        ("one", "POST", &publish, r#"write permission on config "prod:orders:app.yml""#),
         (
             "one",
             "GET",
@@ -56,7 +56,7 @@ async fn denial_names_caller_action_and_resource() {
         assert_eq!(message, FORBIDDEN, "{path}");
     }
 
-    let lacks = "does not have write permission on any config, service or lock";
+    let lacks = r#"does not have write permission on config "prod:orders:app.yml""#;
     let (header, message) = denial(&auth_cluster, "", "POST", &publish).await;
     assert_eq!(
         (header, &*message),

@@ -108,7 +108,7 @@ async fn denials_survive_restart_and_are_counted_per_client() {
     counts.sort_unstable_by_key(|(client, _)| *client);
     assert_eq!(counts, [("curl/8", &json!(1)), ("orders/1.0", &json!(2))]);
     let error = admin_command(&cluster, &["auth", "enforce"]).await.expect_failure();
-    assert!(error.contains("orders/1.0: r prod:orders, last at "), "{error}");
+    assert!(error.contains("orders/1.0: r prod:orders:config/app.yml, last at "), "{error}");
     // In `observe` mode, a list request also counts as a denial if `enforce` mode would have
     // filtered rows from its result.
     admin_ok(&cluster, &["role", "grant", "anonymous", "dev:*:*", "r"]).await;

@@ -29,6 +29,7 @@ mod payload;
 mod push_scheduler;
 mod read_source;
 mod rebalance;
+mod requested_keys;
 mod status;
 mod stream;
 mod unary;

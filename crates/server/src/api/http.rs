@@ -31,6 +31,7 @@ pub(crate) mod native;
 mod parse_errors;
 mod read_source;
 mod request_sender;
+mod requested_keys;
 mod response;
 mod response_body;
 mod response_budget;

@@ -64,7 +64,7 @@ impl Auth {
 
     /// Returns the caller for a DNS query.
     pub(crate) fn dns_caller(&self, address: IpAddr) -> Caller {
-        let origin = RequestOrigin { address, client: DNS_ROLE, is_local: false };
+        let origin = RequestOrigin::new(address, DNS_ROLE);
         self.new_caller(Ok(self.reserved_session(DNS_ROLE)), origin)
     }
 

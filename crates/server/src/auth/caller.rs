@@ -2,7 +2,7 @@
 //!
 //! Long file: the checks are kept together so that they can be audited in one place.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,12 +11,15 @@ use parking_lot::Mutex;
 
 use super::authorized::{ActionMarker, Allowed, Resource};
 use super::denial_reason::{DenialReason, MissingPermission, RequiredGrant};
-use super::denial_summary::{Denials, DeniedRequest};
+use super::denial_summary::{Denials, DeniedRequest, truncate_client};
+use super::denied_clients::{ClientDenial, RequestedKey};
 use super::permissions::{Action, Area, PermissionSet, ResourceKind, ResourcePath};
 use super::session::Session;
 
 /// Maximum number of config or service groups for which one list request records a denial.
 const MAX_RECORDED_GROUPS: usize = 100;
+/// Maximum number of a client's keys in one group for which one request records a denial.
+const MAX_RECORDED_KEYS: usize = 8;
 /// Maximum length of the author name that is stored with a write, in UTF-16 code units.
 pub(crate) const MAX_AUTHOR_UNITS: usize = 128;
 
@@ -36,8 +39,18 @@ pub(crate) struct RequestOrigin<'a> {
     pub(crate) address: IpAddr,
     /// The client's self-reported name.
     pub(crate) client: &'a str,
+    /// The application name that the client reports, if any.
+    pub(crate) application: &'a str,
+    /// The source port, which identifies a gRPC connection. `None` for other protocols.
+    pub(crate) port: Option<u16>,
     /// Whether the request comes directly from this host. Evaluated only for the operator key.
     pub(crate) is_local: bool,
+}
+
+impl<'a> RequestOrigin<'a> {
+    pub(crate) const fn new(address: IpAddr, client: &'a str) -> Self {
+        Self { address, client, application: "", port: None, is_local: false }
+    }
 }
 
 /// The access that a route requires. It is checked before any parameter is parsed.
@@ -148,11 +161,13 @@ struct CallerContext {
     session: Arc<Session>,
     address: IpAddr,
     client: Box<str>,
+    application: Box<str>,
+    port: Option<u16>,
     denials: Arc<Denials>,
     /// If false (observe mode), denials are only recorded.
     is_enforced: bool,
-    /// The group and action pairs for which a denial has already been recorded.
-    groups: Mutex<BTreeSet<String>>,
+    /// The number of denials for each pair of a group and an action.
+    groups: Mutex<BTreeMap<String, usize>>,
 }
 
 impl CallerContext {
@@ -182,20 +197,38 @@ impl CallerContext {
     fn shows_denied_row(&self, path: ResourcePath<'_>) -> bool {
         !self.is_enforced
             && (!self.session.permissions.allows_any(Action::Read)
-                || self.deny_group(path, Action::Read).is_ok())
+                || self.deny_group(path, Action::Read, 1).is_ok())
     }
 
-    /// Like [`Self::deny_key`], but records only one denial per group.
-    fn deny_group(&self, path: ResourcePath<'_>, action: Action) -> Result<(), Denied> {
+    /// Like [`Self::deny_key`], but records at most `max` denials per group.
+    fn deny_group(&self, path: ResourcePath<'_>, action: Action, max: usize) -> Result<(), Denied> {
         let group = format!("{}:{} {}", path.namespace, path.group, action.letter());
         let mut groups = self.groups.lock();
-        let is_new = groups.len() < MAX_RECORDED_GROUPS && groups.insert(group);
+        let is_recorded = groups.len() < MAX_RECORDED_GROUPS
+            && *groups.entry(group).and_modify(|count| *count += 1).or_default() < max;
         drop(groups);
-        if is_new { self.deny_key(path, action) } else { self.outcome() }
+        if is_recorded { self.deny_key(path, action) } else { self.outcome() }
     }
 
     fn deny_key(&self, path: ResourcePath<'_>, action: Action) -> Result<(), Denied> {
-        self.deny(&format!("{}:{}", path.namespace, path.group), action)
+        let parts = [path.namespace, path.group, path.name].map(Some);
+        if self.is_enforced
+            && let Some(key) = RequestedKey::new(path.kind, parts)
+        {
+            // The name of a gRPC client is its SDK, followed by its application.
+            let sdk = self.client.strip_suffix(&format!(" {}", self.application));
+            let denial = ClientDenial {
+                user: self.session.user.clone(),
+                address: self.address.to_canonical(),
+                port: self.port,
+                sdk: truncate_client(sdk.unwrap_or(&self.client)),
+                application: truncate_client(&self.application),
+                key,
+                action,
+            };
+            self.denials.clients.record(denial, &self.session);
+        }
+        self.deny(&path.to_string(), action)
     }
 }
 
@@ -206,9 +239,18 @@ impl Caller {
         denials: Arc<Denials>,
         is_enforced: bool,
     ) -> Self {
-        let RequestOrigin { address, client, is_local: _ } = origin;
-        let (client, groups) = (client.into(), Mutex::default());
-        let context = CallerContext { session, address, client, denials, is_enforced, groups };
+        let RequestOrigin { address, client, application, port, is_local: _ } = origin;
+        let (client, application, groups) = (client.into(), application.into(), Mutex::default());
+        let context = CallerContext {
+            session,
+            address,
+            client,
+            application,
+            port,
+            denials,
+            is_enforced,
+            groups,
+        };
         Self { context: Some(Arc::new(context)), has_permission: false }
     }
 
@@ -269,6 +311,27 @@ impl Caller {
         Ok(self)
     }
 
+    /// Returns whether [`Self::authorize_route`] denies a read or write of keys, whichever they are.
+    #[inline]
+    pub(crate) fn is_denied_all_keys(&self, required: RequiredAccess) -> bool {
+        matches!(required, RequiredAccess::Keys(action @ (Action::Read | Action::Write))
+            if self.permissions().is_some_and(|it| !it.allows_any(action)))
+    }
+
+    /// Denies a request for which [`Self::is_denied_all_keys`] holds, and names its keys.
+    pub(crate) fn deny_all_keys(self, required: RequiredAccess, keys: &[RequestedKey]) -> Denied {
+        let mut first = None;
+        if let (Some(context), RequiredAccess::Keys(action)) = (&self.context, required) {
+            for path in keys.iter().take(MAX_RECORDED_KEYS).map(RequestedKey::path) {
+                let Err(denied) = context.deny_key(path, action) else { continue };
+                first.get_or_insert(
+                    denied.with_reason(context, MissingPermission::on(path, action)),
+                );
+            }
+        }
+        first.or_else(|| self.authorize_route(required).err()).unwrap_or(Denied::FORBIDDEN)
+    }
+
     /// Returns whether the caller has the route's permission. If so, it need not be on localhost.
     pub(crate) const fn has_permission(&self) -> bool {
         self.has_permission
@@ -318,22 +381,14 @@ impl Caller {
         path: impl Fn(&K) -> ResourcePath<'_>,
     ) -> Result<Allowed<super::Read, Vec<K>>, Denied> {
         if let Some(context) = &self.context {
-            let (mut denied, mut last_group) = (None, None);
+            let mut denied = None;
             keys.retain(|key| {
                 let path = path(key);
                 let action = path.required_action(Action::Read);
                 if context.session.permissions.allows(action, path) {
                     return true;
                 }
-                // A client can have thousands of keys in a few groups, so consecutive keys of the
-                // same group record only one denial.
-                let group = format!("{}:{}", path.namespace, path.group);
-                let result = if last_group.as_ref() == Some(&group) {
-                    context.outcome()
-                } else {
-                    context.deny(&group, action)
-                };
-                last_group = Some(group);
+                let result = context.deny_group(path, action, MAX_RECORDED_KEYS);
                 let Err(denial) = result else { return true };
                 denied.get_or_insert_with(|| {
                     denial.with_reason(context, MissingPermission::on(path, action))
@@ -380,12 +435,13 @@ impl Caller {
     }
 
     /// Returns whether the action is still allowed on a key that a connection already uses. A
-    /// connection can have many keys, so this records only one denial per group.
+    /// connection can have many keys, so this records only a few denials per group.
     pub(crate) fn is_still_allowed<A: ActionMarker>(&self, key: &impl Resource) -> bool {
         let Some(context) = &self.context else { return true };
         let path = key.resource_path();
         let action = path.required_action(A::ACTION);
-        context.session.permissions.allows(action, path) || context.deny_group(path, action).is_ok()
+        context.session.permissions.allows(action, path)
+            || context.deny_group(path, action, MAX_RECORDED_KEYS).is_ok()
     }
 
     /// Returns whether the caller was created while access control was off.
@@ -528,8 +584,9 @@ impl Caller {
     #[inline]
     pub(super) fn session_and_origin(&self) -> Option<(&Arc<Session>, RequestOrigin<'_>)> {
         let context = self.context.as_deref()?;
-        let (address, client) = (context.address, &*context.client);
-        Some((&context.session, RequestOrigin { address, client, is_local: false }))
+        let (application, port) = (&*context.application, context.port);
+        let origin = RequestOrigin::new(context.address, &context.client);
+        Some((&context.session, RequestOrigin { application, port, ..origin }))
     }
 
     /// Returns whether `other` is a clone of this caller.

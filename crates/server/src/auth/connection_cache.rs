@@ -39,6 +39,7 @@ struct TokenUse {
     texts: Box<[u8]>,
     token_bytes: usize,
     address: IpAddr,
+    application: Box<str>,
     time: CacheEpoch,
     caller: Caller,
 }
@@ -46,12 +47,13 @@ struct TokenUse {
 impl TokenUse {
     fn new(token: &str, origin: RequestOrigin<'_>, time: CacheEpoch, caller: Caller) -> Self {
         let texts = [token.as_bytes(), origin.client.as_bytes()].concat().into();
-        Self { texts, token_bytes: token.len(), address: origin.address, time, caller }
+        let (address, application) = (origin.address, origin.application.into());
+        Self { texts, token_bytes: token.len(), address, application, time, caller }
     }
 
     #[inline]
     fn matches(&self, token: &str, origin: RequestOrigin<'_>) -> bool {
-        let RequestOrigin { address, client, is_local: is_here } = origin;
+        let RequestOrigin { address, client, application, port: _, is_local: is_here } = origin;
         let (cached_token, cached_client) = self.texts.split_at(self.token_bytes);
         // Avoid `==` on an empty slice: its dangling pointer costs about 200 ns on some processors.
         let is_client = cached_client.len() == client.len()
@@ -59,6 +61,7 @@ impl TokenUse {
         !is_here
             && self.address == address
             && is_client
+            && self.application.bytes().eq(application.bytes())
             && constant_time_eq(cached_token, token.as_bytes())
     }
 }
@@ -104,7 +107,7 @@ impl Auth {
         let is_cacheable = !origin.is_local
             && caller.is_enforced()
             && caller.user().is_some()
-            && token.len() + origin.client.len() <= MAX_CACHED_BYTES;
+            && token.len() + origin.client.len() + origin.application.len() <= MAX_CACHED_BYTES;
         let used = || TokenUse::new(token, origin, time, caller.clone());
         *last.0.lock() = is_cacheable.then(used).map(Box::new);
         Some(caller)
@@ -117,8 +120,7 @@ mod tests {
 
     #[test]
     fn cached_caller_requires_same_token_client_and_address() {
-        let origin =
-            RequestOrigin { address: [127, 0, 0, 1].into(), client: "java", is_local: false };
+        let origin = RequestOrigin::new([127, 0, 0, 1].into(), "java");
         let token = "0123456789".repeat(4);
         let used = TokenUse::new(&token, origin, CacheEpoch::default(), Caller::unrestricted());
         assert!(used.matches(&token, origin));
@@ -137,6 +139,7 @@ mod tests {
             RequestOrigin { client: "", ..origin },
             RequestOrigin { client: "jav!", ..origin },
             RequestOrigin { address: [127, 0, 0, 2].into(), ..origin },
+            RequestOrigin { application: "shop", ..origin },
             RequestOrigin { is_local: true, ..origin },
         ] {
             assert!(!used.matches(&token, other), "{other:?}");

@@ -9,14 +9,18 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::denied_clients::DeniedClients;
 use super::permissions::Action;
 use crate::audit::{Actor, AuditEvent, AuditFilter, AuditLog, Outcome, reader};
 use crate::platform::clock;
+use crate::platform::recent_map::RecentMap;
 
-/// Maximum number of denial summaries in memory. At the limit, only existing ones are updated.
+/// Maximum number of denial summaries in memory.
 const MAX_SUMMARIES: usize = 10_000;
 /// Maximum stored length of a client name, in characters.
 const MAX_CLIENT_CHARS: usize = 100;
+/// Maximum stored length of a resource, in characters.
+const MAX_RESOURCE_CHARS: usize = 1024;
 /// Time for which a denial is considered recent, in milliseconds.
 pub(crate) const RECENT_MS: u64 = 24 * 60 * 60 * 1000;
 /// The reason shown for denials that are known only from the audit log.
@@ -31,7 +35,7 @@ pub(crate) struct DenialSummary {
     pub(crate) address: String,
     /// The client's self-reported name.
     pub(crate) client: String,
-    /// The denied resource. For a config or service, this is only `namespace:group`.
+    /// The denied resource. A key is written as in a permission, such as `dev:G:config/app`.
     pub(crate) resource: String,
     pub(crate) action: String,
     pub(crate) reason: String,
@@ -73,13 +77,14 @@ pub(super) struct DeniedRequest<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Denials {
     /// Denials since the node started.
-    rows: Mutex<HashMap<DenialKey, DenialCount>>,
+    rows: Mutex<RecentMap<DenialKey, DenialCount, MAX_SUMMARIES>>,
+    pub(super) clients: DeniedClients,
     /// Start time of the node, in Unix milliseconds.
     started_ms: u64,
     audit: Arc<AuditLog>,
 }
 
-fn truncate_client(client: &str) -> Box<str> {
+pub(super) fn truncate_client(client: &str) -> Box<str> {
     client.chars().take(MAX_CLIENT_CHARS).collect()
 }
 
@@ -106,15 +111,13 @@ impl Denials {
             user: user.into(),
             address: address.to_canonical(),
             client: truncate_client(client),
-            resource: resource.into(),
+            resource: resource.chars().take(MAX_RESOURCE_CHARS).collect(),
             action: action.letter(),
         };
-        let mut rows = self.rows.lock();
-        if rows.len() >= MAX_SUMMARIES && !rows.contains_key(&key) {
-            return;
-        }
-        let row = rows.entry(key).or_insert(DenialCount { reason, count: 0, last_ms: 0 });
-        (row.reason, row.count, row.last_ms) = (reason, row.count + 1, clock::unix_ms());
+        self.rows.lock().update(key, |row| {
+            let count = row.map_or(0, |row| row.count) + 1;
+            DenialCount { reason, count, last_ms: clock::unix_ms() }
+        });
     }
 
     /// Reads from the audit log the last day's denials that precede this node's start.
@@ -154,7 +157,7 @@ impl Denials {
     /// The audit log cannot be read.
     pub(crate) fn list(&self) -> io::Result<Vec<DenialSummary>> {
         let mut rows = self.read_audit_log()?;
-        for (key, row) in &*self.rows.lock() {
+        for (key, row) in self.rows.lock().iter() {
             let existing = rows.entry(key.clone()).or_insert(DenialCount { count: 0, ..*row });
             *existing = DenialCount { count: existing.count + row.count, ..*row };
         }
@@ -194,6 +197,8 @@ mod tests {
         for number in 0..2 * MAX_SUMMARIES {
             denials.record(denied_read("", "", &number.to_string()));
         }
-        assert_eq!(denials.list().unwrap().len(), MAX_SUMMARIES);
+        denials.record(denied_read("latest", "", ""));
+        let rows = denials.list().unwrap();
+        assert!(rows.len() <= MAX_SUMMARIES && rows.iter().any(|row| row.user == "latest"));
     }
 }

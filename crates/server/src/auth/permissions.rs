@@ -12,7 +12,7 @@ use quorate_core::key::PUBLIC_NAMESPACE;
 use crate::codec::glob::matches;
 
 /// An action that a permission can grant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Action {
     Read,
     Write,
@@ -74,7 +74,7 @@ impl Actions {
 }
 
 /// The type of a resource.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ResourceKind {
     Config,
     Naming,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::cache::SessionKey;
-use super::{ANONYMOUS_ROLE, Auth, AuthState, Caller, RequestOrigin, Resource};
+use super::{ANONYMOUS_ROLE, Auth, AuthState, Caller, ClientDenial, RequestOrigin, Resource};
 use crate::platform::clock;
 
 /// The caller's credential is no longer valid.
@@ -57,6 +57,18 @@ impl Auth {
             Some((_, origin)) => self.reauthorize(caller, origin).ok(),
             None => (self.auth_state() == AuthState::Off).then(Caller::unrestricted),
         }
+    }
+
+    /// Returns the recent denials that the current permissions would repeat, each with its time in
+    /// Unix milliseconds.
+    pub(crate) fn unresolved_denials(&self) -> Vec<(ClientDenial, u64)> {
+        let all = self.denials.clients.list().into_iter();
+        all.filter_map(|(denial, (session, last_ms))| {
+            let caller = self.new_caller(Ok(session), RequestOrigin::new(denial.address, ""));
+            let is_allowed = self.try_reauthorize(&caller)?.can(&denial.key.path(), denial.action);
+            (!is_allowed).then_some((denial, last_ms))
+        })
+        .collect()
     }
 
     /// Returns whether a caller may still read a key.

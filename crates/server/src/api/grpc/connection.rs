@@ -3,7 +3,7 @@
 
 mod auth;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -25,6 +25,7 @@ use tokio::time::{Duration, Instant, timeout};
 use self::auth::ConnectionAuth;
 pub(super) use self::auth::RevokedResource;
 use super::connection_services::ConnectionServices;
+use super::handler_context::truncate;
 use super::outbox::Outbox;
 use crate::auth::{LastCaller, RequestOrigin};
 use crate::platform::clock;
@@ -96,6 +97,8 @@ pub(super) struct Connection {
     pub(super) created_ms: u64,
     node: Node,
     setup: OnceLock<Setup>,
+    /// The application name from a request header. Some SDKs omit it from a naming setup.
+    header_application: OnceLock<String>,
     no_labels: ClientLabels,
     waiter: OnceLock<WaiterId>,
     /// Signaled when the setup completes.
@@ -152,6 +155,7 @@ impl Connection {
             created_ms,
             node,
             setup: OnceLock::new(),
+            header_application: OnceLock::new(),
             no_labels: ClientLabels::default(),
             lifetime: OnceLock::new(),
             waiter: OnceLock::new(),
@@ -335,7 +339,20 @@ impl Connection {
             Some(setup) => setup.version_and_app.as_deref().unwrap_or(&setup.version),
             None => "",
         };
-        RequestOrigin { address: self.peer.ip(), client, is_local: false }
+        let (application, port) = (self.application().unwrap_or_default(), Some(self.peer.port()));
+        RequestOrigin { application, port, ..RequestOrigin::new(self.peer.ip(), client) }
+    }
+
+    /// Returns the application name that the client has sent.
+    fn application(&self) -> Option<&str> {
+        self.setup()?.app().or_else(|| self.header_application.get().map(String::as_str))
+    }
+
+    /// Records the application name in a request's headers.
+    pub(super) fn record_application(&self, headers: &BTreeMap<String, String>) {
+        if let Some(name) = headers.get("app") {
+            self.header_application.get_or_init(|| truncate(name.clone()));
+        }
     }
 
     /// Records that the client has made an authorized request.

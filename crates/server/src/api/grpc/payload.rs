@@ -216,7 +216,11 @@ pub(crate) struct GrpcError {
 
 impl From<Denied> for GrpcError {
     fn from(denied: Denied) -> Self {
-        Self::new(403, denied.to_string())
+        if denied.is_unauthenticated() {
+            return Self::new(403, denied.to_string());
+        }
+        // SDKs log this message, and gRPC responses have no header for the reason.
+        Self::new(403, format!("{denied} Reason: {}", denied.reason()))
     }
 }
 

@@ -13,7 +13,7 @@ use super::handler_context::{HandlerOutput, RequestContext};
 use super::http2::Message;
 use super::outbox::topic::Module;
 use super::payload::{GrpcError, JsonObject, Payload, encode_response, parts};
-use super::{Server, ai_support, fuzzy_watch, lock, naming};
+use super::{Server, ai_support, fuzzy_watch, lock, naming, requested_keys};
 use crate::api::rate_limit::RATE_LIMITED;
 use crate::auth::{Action, AuthState, AuthUnavailable, Caller, Credentials, RequiredAccess};
 use crate::codec::json_size::escaped_bytes;
@@ -205,6 +205,7 @@ pub(super) async fn handle_unary(
     if is_counted && !rates.allows_address(connection.peer.ip()) {
         return reject(rate_limited(server, kind)).await;
     }
+    connection.record_application(&metadata.headers);
     let caller =
         match authenticate(server, connection, kind.required_access(), &metadata.headers).await {
             Ok(caller) => caller,
@@ -212,6 +213,10 @@ pub(super) async fn handle_unary(
                 return GrpcError::new(503, AuthUnavailable.to_string()).error_response();
             }
         };
+    if caller.is_denied_all_keys(kind.required_access()) {
+        let denied = caller.deny_all_keys(kind.required_access(), &requested_keys::find(&body));
+        return reject(error_output(kind, denied.into())).await;
+    }
     let caller = match caller.authorize_route(kind.required_access()) {
         Ok(caller) => {
             if is_counted {

@@ -21,12 +21,12 @@ use super::response::{
 };
 use super::response_future::ResponseFuture;
 use super::routes::RouteSpec;
-use super::{body, client_address, credentials, denial, dispatch};
+use super::{body, client_address, credentials, denial, dispatch, requested_keys};
 use crate::api::rate_limit::RATE_LIMITED;
 use crate::api::state::App;
 use crate::auth::{
-    AuthState, AuthUnavailable, Caller, Credentials, Denied, LastCaller, RequestOrigin,
-    RequiredAccess, request_signing,
+    AuthState, AuthUnavailable, Caller, Credentials, Denied, LastCaller, MAX_DENIED_BODY_BYTES,
+    RequestOrigin, RequiredAccess, request_signing,
 };
 use crate::codec::form::FormParams;
 use crate::platform::memory_budget::BudgetPermit;
@@ -170,6 +170,8 @@ fn origin<'a>(
     RequestOrigin {
         address: client_address::verified_address(app, headers, peer),
         client: client_address::header(headers, &USER_AGENT).unwrap_or_default(),
+        application: client_address::app(headers).unwrap_or_default(),
+        port: None,
         is_local: is_operator && client_address::is_local(headers, peer),
     }
 }
@@ -255,6 +257,9 @@ where
 {
     let uri = request.uri().clone();
     let required = route_spec.required_access;
+    if caller.is_denied_all_keys(required) {
+        return ResponseFuture::pending(deny_all_keys(app.clone(), caller, route_spec, request));
+    }
     match caller.authorize_route(required) {
         Ok(caller)
             if required != RequiredAccess::Public && !app.rate_limiter.allows_user(&caller) =>
@@ -267,13 +272,40 @@ where
             future
         }
         Err(denied) => {
-            let mut rejection = denial_response(app, &denied, uri.path());
-            if app.is_near_connection_limit() {
-                rejection.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-            }
-            dispatch::respond_now(app, route_spec, rejection)
+            dispatch::respond_now(app, route_spec, route_denial(app, &denied, uri.path()))
         }
     }
+}
+
+/// Denies a caller that has no permission on any key, and records the keys that it requested.
+async fn deny_all_keys<B>(
+    app: App,
+    caller: Caller,
+    route_spec: &'static RouteSpec,
+    request: Request<RequestBody<B>>,
+) -> Response
+where
+    B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
+{
+    let (parts, body) = request.into_parts();
+    let is_small = body.size_hint().upper().is_some_and(|it| it <= MAX_DENIED_BODY_BYTES as u64);
+    let form = if is_small && body::has_form(&parts.headers) {
+        body::read_unauthenticated(&app, body, parts.uri.path()).await.ok()
+    } else {
+        None
+    };
+    let keys = requested_keys::find(&parts, &form.map(|it| it.bytes.clone()).unwrap_or_default());
+    let denied = caller.deny_all_keys(route_spec.required_access, &keys);
+    dispatch::finish(&app, route_spec, route_denial(&app, &denied, parts.uri.path()))
+}
+
+/// Returns the response to a caller without the route's permission.
+fn route_denial(app: &App, denied: &Denied, path: &str) -> Response {
+    let mut rejection = denial_response(app, denied, path);
+    if app.is_near_connection_limit() {
+        rejection.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    rejection
 }
 
 /// Dispatches the request, and records it in the audit log if it is administrative.

@@ -1,0 +1,29 @@
+//! Finds the keys in a request that is denied before its handler runs, so that the denial names them.
+
+use bytes::Bytes;
+
+use crate::auth::permissions::LOCK_GROUP;
+use crate::auth::{MAX_DENIED_BODY_BYTES, RequestedKey, ResourceKind};
+use crate::codec::lenient_json::JsonFields;
+
+/// Returns the configs, the service or the lock that a request names.
+pub(super) fn find(body: &Bytes) -> Vec<RequestedKey> {
+    let parsed = (body.len() <= MAX_DENIED_BODY_BYTES).then(|| JsonFields::parse(body));
+    let Some(Ok(fields)) = parsed else { return Vec::new() };
+    let listened = fields.objects("configListenContexts").unwrap_or_default();
+    listened.iter().chain([&fields]).filter_map(key).collect()
+}
+
+fn key(fields: &JsonFields) -> Option<RequestedKey> {
+    let read = |kind, names: [&str; 3]| {
+        let parts = names.map(|name| fields.text(name).ok().flatten());
+        RequestedKey::new(kind, parts.each_ref().map(Option::as_deref))
+    };
+    let lock = || {
+        let name = fields.object("lockInstance").ok()??.text("key").ok()?;
+        RequestedKey::new(ResourceKind::Lock, [None, Some(LOCK_GROUP), name.as_deref()])
+    };
+    read(ResourceKind::Config, ["tenant", "group", "dataId"])
+        .or_else(|| read(ResourceKind::Naming, ["namespace", "groupName", "serviceName"]))
+        .or_else(lock)
+}

@@ -2,7 +2,7 @@
 //! restart them.
 //!
 //! The tests are grouped by subject: [`ai`], [`raft`], [`storage`], [`auth`], [`config`], [`naming`], [`http`],
-//! [`events`], [`gates`], [`grpc`], [`cli`], [`client_failover`], [`node`], [`policy`] and [`released`].
+//! [`events`], [`gates`], [`grpc`], [`cli`], [`client_failover`], [`clients`], [`node`], [`policy`] and [`released`].
 
 #![cfg(test)]
 
@@ -13,6 +13,7 @@ mod ai;
 mod auth;
 mod cli;
 mod client_failover;
+mod clients;
 mod config;
 mod events;
 mod gates;

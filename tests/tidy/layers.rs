@@ -35,6 +35,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "domain::access",
             "domain::after_restore",
             "domain::ai",
+            "domain::clients",
             "domain::resource_counts",
             "domain::rollout",
         ],

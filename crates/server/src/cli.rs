@@ -2,7 +2,7 @@
 //!
 //! A command's module executes it, and its `args` submodule defines and parses its arguments.
 //!
-//! - Data: [`config`], [`rollout`], [`service`] and [`namespace`], which [`data_command`] dispatches. They share
+//! - Data: [`config`], [`rollout`], [`service`], [`clients`] and [`namespace`], which [`data_command`] dispatches. They share
 //!   [`data_args`], [`command_context`], [`paging`], [`watch_loop`], [`omissions`],
 //!   [`seen_namespaces`] and [`namespace_check`].
 //! - AI registry: [`mcp`] and [`agent_card`], which are also data commands and share [`ai_registry`]
@@ -25,6 +25,7 @@ mod args;
 mod argument_rewrite;
 mod audit;
 pub(crate) mod backup;
+mod clients;
 mod cluster;
 mod command_context;
 pub(crate) mod config;
@@ -81,7 +82,9 @@ use self::config::args::ConfigCommand;
 use self::config::transfer::args::ApplyArgs;
 use self::connection_args::{ClientFlags, Environment};
 use self::data_command::DataTask;
-use self::data_command::args::{self as data, NamespaceArgs, RevealArgs, RolloutArgs, ScopedArgs};
+use self::data_command::args::{
+    self as data, ClientArgs, NamespaceArgs, RevealArgs, RolloutArgs, ScopedArgs,
+};
 use self::doctor::DoctorCommand;
 use self::encryption::EncryptionTask;
 use self::encryption::args::EncryptionAction;
@@ -128,6 +131,9 @@ enum RootCommand {
     /// Manage services and their instances
     #[command(aliases = ["services", "svc"], mut_arg("json", json_help(DATA_JSON_HELP)))]
     Service(RemoteArgs<ScopedArgs<Nested<ServiceCommand>>>),
+    /// List and diagnose the applications that use the cluster
+    #[command(alias = "clients", mut_arg("json", json_help(DATA_JSON_HELP)))]
+    Client(RemoteArgs<ClientArgs>),
     /// Manage MCP servers and their tools
     #[command(mut_arg("json", json_help(DATA_JSON_HELP)))]
     Mcp(RemoteArgs<McpArgs>),
@@ -271,6 +277,7 @@ impl RootCommand {
             Self::Serve(args) => Invocation::Serve(args.settings(env)),
             Self::Config(args) => Invocation::Data(args.task(env, data::config)?),
             Self::Service(args) => Invocation::Data(args.task(env, data::service)?),
+            Self::Client(args) => Invocation::Data(args.task(env, data::client)?),
             Self::Mcp(args) => Invocation::Data(args.task(env, data::mcp)?),
             Self::AgentCard(args) => Invocation::Data(args.task(env, data::agent_card)?),
             Self::Namespace(args) => Invocation::Data(args.task(env, data::namespace)?),

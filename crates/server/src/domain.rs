@@ -5,6 +5,7 @@
 //! - [`config_kind`]: the kinds of data that are stored as configs.
 //! - [`ai`]: MCP servers and A2A agents.
 //! - [`application`], [`client_identity`]: the grouping of listeners, and the names of clients.
+//! - [`clients`]: the list of clients, and their problems.
 //! - [`strategy`]: the steps and gates that a policy requires and a rollout follows.
 //! - [`backup`], [`encryption`]: scheduled backups and encryption at rest.
 //! - [`after_restore`]: the work that a restored cluster suspends.
@@ -26,6 +27,7 @@ pub(crate) mod ai;
 pub(crate) mod application;
 pub(crate) mod backup;
 pub(crate) mod client_identity;
+pub(crate) mod clients;
 pub(crate) mod cluster_health;
 pub(crate) mod config;
 pub(crate) mod config_kind;

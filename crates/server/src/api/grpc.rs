@@ -320,6 +320,7 @@ impl ConnectionGuard {
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         let Self { server, connection, number, _permit } = self;
+        connection.record_disconnect(&server.app.client_activity);
         server.connections.lock().remove(number);
         connection.end();
         naming_lifecycle::clean_up(server, connection);

@@ -18,6 +18,7 @@ use crate::audit::{Actor, AuditLog};
 use crate::auth::{self, Auth, AuthState};
 use crate::domain::access::transaction::AccessTransaction;
 use crate::domain::ai::registry::AiRegistry;
+use crate::domain::clients::activity::ClientActivity;
 use crate::domain::config::poll_switches::SwitchCache;
 use crate::domain::config::read_tracker::ReadTracker;
 use crate::domain::integrations::Integrations;
@@ -118,6 +119,7 @@ pub(crate) struct AppState {
     pub(crate) rate_limiter: RateLimiters,
     pub(crate) http_failover: Arc<HttpFailover>,
     pub(crate) switches: SwitchCache,
+    pub(crate) client_activity: ClientActivity,
     pub(crate) auth: Auth,
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) self_ip: Box<str>,
@@ -230,6 +232,7 @@ impl App {
                 rate_limiter,
                 http_failover: Arc::default(),
                 switches,
+                client_activity: ClientActivity::new(),
                 auth,
                 audit,
                 self_ip,

@@ -27,14 +27,21 @@ impl RequestedKey {
     const MAX_CHARS: usize = 512;
 
     /// Creates a key from an unvalidated namespace, group and name, with the defaults of Nacos.
-    /// Returns `None` if the name is missing or a part is too long.
+    /// Returns `None` if the name is missing or a part is too long. So does a wildcard, which would
+    /// widen the permission that operators are advised to grant.
     pub(crate) fn new(kind: ResourceKind, parts: [Option<&str>; 3]) -> Option<Self> {
         let [namespace, group, name] = parts.map(|part| part.filter(|it| !it.trim().is_empty()));
         let grouped = name?.split_once("@@").filter(|_| kind == ResourceKind::Naming);
         let (group, name) = grouped.unwrap_or((group.unwrap_or("DEFAULT_GROUP"), name?));
         let parts = [namespace.unwrap_or("public"), group, name];
         let fits = parts.iter().all(|part| part.chars().count() <= Self::MAX_CHARS);
-        fits.then(|| Self { kind, parts: parts.map(str::to_owned) })
+        let is_literal = |part: &&str| !part.contains('*');
+        let is_exact = if kind == ResourceKind::Lock {
+            is_literal(&name)
+        } else {
+            parts.iter().all(is_literal)
+        };
+        (fits && is_exact).then(|| Self { kind, parts: parts.map(str::to_owned) })
     }
 
     pub(crate) fn path(&self) -> ResourcePath<'_> {

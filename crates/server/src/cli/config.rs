@@ -406,7 +406,7 @@ async fn search(
 
 async fn listeners(ctx: &CommandContext, name: &ResourceName) -> Result<String> {
     let response = ctx.listeners(name).await?;
-    if response.total == 0 {
+    if response.total == 0 || response.is_missing {
         seen_namespaces::note(&name.namespace);
     }
     if ctx.is_json {
@@ -414,7 +414,8 @@ async fn listeners(ctx: &CommandContext, name: &ResourceName) -> Result<String> 
     }
     let mut lines = vec![row(["ADDRESS", "APPLICATION", "PROTOCOL", "NODE", "CURRENT"])];
     for it in &response.clients {
-        lines.push(row([&*it.address, &it.app, &it.protocol, &it.node, yes_or_no(it.is_current)]));
+        let current = if response.is_missing { "-" } else { yes_or_no(it.is_current) };
+        lines.push(row([&*it.address, &it.app, &it.protocol, &it.node, current]));
     }
     let unresponsive_note = match response.silent_nodes {
         0 => String::new(),
@@ -423,10 +424,14 @@ async fn listeners(ctx: &CommandContext, name: &ResourceName) -> Result<String> 
         }
     };
     let (current, total) = (response.current, response.total);
-    Ok(format!(
-        "{}{current} of {total} clients have the current content\n{unresponsive_note}",
-        table(&lines)
-    ))
+    let summary = if response.is_missing {
+        let hint = response.suggestion.as_ref().map(|it| format!("; {}", it.hint(&name.name)));
+        let listeners = pluralize(total, "listener");
+        format!("configuration {name} does not exist ({listeners}){}", hint.unwrap_or_default())
+    } else {
+        format!("{current} of {total} clients have the current content")
+    };
+    Ok(format!("{}{summary}\n{unresponsive_note}", table(&lines)))
 }
 
 /// Prints each change until the process is interrupted.

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 
 use super::agent_card::args::AgentCardCommand;
+use super::clients::ClientCommand;
 use super::command_context::CommandContext;
 use super::config::gray::GrayTask;
 use super::config::restore::ConfigRestoreTask;
@@ -34,6 +35,7 @@ pub(crate) enum DataCommand {
     Gray(GrayTask),
     Rollout(RolloutCommand),
     Service(ServiceTask),
+    Client(ClientCommand),
     Mcp(Box<McpCommand>),
     AgentCard(AgentCardCommand),
     Namespace(NamespaceTask),
@@ -70,6 +72,7 @@ impl DataCommand {
             Self::Gray(task) => task.perform(ctx).await.map(CommandOutput::from),
             Self::Rollout(command) => command.perform(ctx).await,
             Self::Service(task) => task.perform(ctx).await,
+            Self::Client(command) => command.perform(ctx).await.map(CommandOutput::from),
             Self::Mcp(command) => command.perform(ctx).await,
             Self::AgentCard(command) => command.perform(ctx).await.map(CommandOutput::from),
             Self::Namespace(task) => task.perform(ctx).await.map(CommandOutput::from),

@@ -3,7 +3,10 @@
 use clap::Command;
 
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Configurations and services", &["config", "apply", "rollout", "service", "namespace"]),
+    (
+        "Configurations and services",
+        &["config", "apply", "rollout", "service", "client", "namespace"],
+    ),
     ("AI registry", &["mcp", "agent-card"]),
     ("Events", &["watch", "webhook", "endpoint"]),
     ("Nodes and clusters", &["serve", "doctor", "status", "health", "cluster", "kubernetes"]),

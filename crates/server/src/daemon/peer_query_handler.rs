@@ -15,6 +15,7 @@ use crate::api::grpc::Server;
 use crate::api::http::native::cluster::describe;
 use crate::api::state::App;
 use crate::domain::access::audit;
+use crate::domain::clients::local::{self, ClientSources};
 use crate::domain::cluster_health;
 use crate::domain::config::{listener_clients, listeners};
 use crate::domain::naming::unhealthy_cause;
@@ -54,6 +55,28 @@ async fn sample_listeners(
     let (node, status) = (node.clone(), Arc::clone(&server.app().rollouts));
     let sample = move || serde_json::to_vec(&local_listeners(&node, &scope, &status.failed_starts));
     Ok(tokio::task::spawn_blocking(sample).await?)
+}
+
+async fn report_clients(
+    server: &Server,
+    address_hash: Option<String>,
+) -> Result<serde_json::Result<Vec<u8>>, QueryFailure> {
+    let (app, server) = (server.app(), server.clone());
+    let report = app.scan_blocking(&app.searches, move |app, _| {
+        let sources = ClientSources {
+            node: &app.node,
+            auth: &app.auth,
+            naming: &app.naming,
+            usage: &app.usage,
+            activity: &app.client_activity,
+        };
+        serde_json::to_vec(&local::report(
+            sources,
+            server.connected_clients(),
+            address_hash.as_deref(),
+        ))
+    });
+    Ok(report.await?)
 }
 
 async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, QueryFailure> {
@@ -97,6 +120,7 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
             });
             serde_json::to_vec(&found.await?)
         }
+        PeerQuery::Clients { address_hash } => report_clients(server, address_hash).await?,
         PeerQuery::RolloutListeners { keys, labels } => {
             let scope = SampleScope { keys: parse_versions(keys)?, labels, updates: 0 };
             sample_listeners(node, server, scope).await?

@@ -51,6 +51,8 @@ pub(crate) enum PeerQuery {
     /// Returns the node's listeners at a client address, as
     /// [`crate::domain::config::listener_clients::NodeListeners`].
     ClientsAtAddress { address: String, namespace: Option<String> },
+    /// Returns the node's report of all clients, or of those whose address has this hash.
+    Clients { address_hash: Option<String> },
     /// Returns a map of the metrics that the clients at an address report.
     ClientMetrics {
         ip: String,

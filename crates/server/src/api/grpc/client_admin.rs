@@ -16,6 +16,7 @@ use super::Server;
 use super::connection::Connection;
 use super::payload::{JsonObject, push};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
+use crate::domain::clients::local::ConnectedClient;
 
 /// Timeout for a client to respond to a metrics query.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -26,6 +27,10 @@ impl Server {
     pub(super) fn registered_connections(&self) -> Vec<Arc<Connection>> {
         let all = self.connections.lock();
         all.values().filter(|connection| connection.setup().is_some()).cloned().collect()
+    }
+
+    pub(crate) fn connected_clients(&self) -> Vec<ConnectedClient> {
+        self.registered_connections().iter().filter_map(|it| it.connected_client()).collect()
     }
 
     /// Returns the number of open connections.

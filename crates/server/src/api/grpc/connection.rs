@@ -2,6 +2,7 @@
 //! it is removed when the connection closes.
 
 mod auth;
+mod identity;
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;

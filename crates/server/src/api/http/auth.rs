@@ -258,6 +258,8 @@ where
     let uri = request.uri().clone();
     let required = route_spec.required_access;
     if caller.is_denied_all_keys(required) {
+        let address = client_address::verified_address(app, request.headers(), peer);
+        record_request(app, address, &caller, route_spec, &request);
         return ResponseFuture::pending(deny_all_keys(app.clone(), caller, route_spec, request));
     }
     match caller.authorize_route(required) {
@@ -299,6 +301,22 @@ where
     dispatch::finish(&app, route_spec, route_denial(&app, &denied, parts.uri.path()))
 }
 
+/// Records the sender of a request to the Nacos API, other than a login.
+#[inline]
+fn record_request<B>(
+    app: &App,
+    address: IpAddr,
+    caller: &Caller,
+    route_spec: &RouteSpec,
+    request: &Request<B>,
+) {
+    let is_native = request.uri().path().starts_with("/quorate/");
+    if route_spec.required_access != RequiredAccess::Public && !is_native {
+        let agent = client_address::sdk(request.headers());
+        app.client_activity.record_request(address, caller.identity().0, agent);
+    }
+}
+
 /// Returns the response to a caller without the route's permission.
 fn route_denial(app: &App, denied: &Denied, path: &str) -> Response {
     let mut rejection = denial_response(app, denied, path);
@@ -321,6 +339,7 @@ where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
     let address = client_address::verified_address(app, request.headers(), peer);
+    record_request(app, address, &caller, route_spec, &request);
     let client = Client { peer, address, caller, is_audited: is_audited(route_spec) };
     let Some(audit_guard) = AuditGuard::start(app, &client, &request) else {
         return dispatch::serve(app, client, route_spec, request);

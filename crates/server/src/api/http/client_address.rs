@@ -11,11 +11,14 @@ use super::forwarded::{FORWARDED_FOR, REAL_IP, is_forwarded};
 use super::request_sender::Client;
 use crate::api::state::App;
 use crate::audit::Actor;
+use crate::auth::Caller;
 use crate::codec::hex_and_address;
+use crate::domain::client_identity::ClientIdentity;
 use crate::platform::fd_limit::is_localhost;
 
 static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 static VIPSERVER_TAG: HeaderName = HeaderName::from_static("vipserver-tag");
+static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-version");
 static APP_NAME: HeaderName = HeaderName::from_static("client-appname");
 
 /// Maximum length of a reported client address. The address is stored with each write.
@@ -144,6 +147,17 @@ pub(crate) fn labels(headers: &HeaderMap, peer: IpAddr, tag: Option<&str>) -> Cl
 /// Returns the application name that the client reports.
 pub(crate) fn app(headers: &HeaderMap) -> Option<&str> {
     header(headers, &APP_NAME)
+}
+
+/// Returns the SDK and its version, or the name of another HTTP client.
+pub(crate) fn sdk(headers: &HeaderMap) -> &str {
+    let version = header(headers, &CLIENT_VERSION).filter(|it| it.starts_with("Nacos"));
+    version.or_else(|| header(headers, &USER_AGENT)).unwrap_or_default()
+}
+
+pub(crate) fn identity(headers: &HeaderMap, peer: IpAddr, caller: &Caller) -> ClientIdentity {
+    let application = app(headers).unwrap_or_default();
+    ClientIdentity::new(&ip(headers, peer), application, caller.identity().0, sdk(headers))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use quorate_core::key::GroupKey;
 use serde::{Deserialize, Serialize};
 
 use super::service::ServiceName;
+use crate::domain::clients::ItemSuggestion;
 use crate::domain::config::listeners::DeliveryReport;
 use crate::domain::config::masking::rules::SecretPatterns;
 use crate::domain::config::masking::versions::VersionView;
@@ -237,6 +238,16 @@ pub(crate) struct ConfigClients {
     /// Whether `clients` was truncated at the limit.
     pub(crate) is_cut: bool,
     pub(crate) clients: Vec<ConfigClient>,
+    /// Whether the config does not exist, not even as a gray release.
+    pub(crate) is_missing: bool,
+    /// The closest match, if a missing config has listeners.
+    pub(crate) suggestion: Option<ItemSuggestion>,
+}
+
+/// The response of `GET /quorate/v1/suggestion`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ClosestMatch {
+    pub(crate) suggestion: Option<ItemSuggestion>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -5,6 +5,7 @@ use clap::Args;
 use super::{DataCommand, DataTask};
 use crate::cli::agent_card::args::AgentCardArgs;
 use crate::cli::args::Nested;
+use crate::cli::clients::ClientCommand;
 use crate::cli::config::ConfigTask;
 use crate::cli::config::args::{ConfigCommand, publish_task, rollback_task};
 use crate::cli::config::publishing::PublishTask;
@@ -53,6 +54,14 @@ pub(in crate::cli) struct RolloutArgs {
     namespace: NamespaceFlag,
     #[command(subcommand)]
     command: RolloutCommand,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct ClientArgs {
+    #[command(flatten)]
+    namespace: NamespaceFlag,
+    #[command(subcommand)]
+    command: ClientCommand,
 }
 
 fn task(command: DataCommand, namespace: NamespaceFlag, flags: &ClientFlags<'_>) -> DataTask {
@@ -145,6 +154,10 @@ pub(in crate::cli) fn service(
 ) -> DataTask {
     let command = DataCommand::Service(scoped.args.command.task(&scoped.group, flags));
     task(command, scoped.namespace, flags)
+}
+
+pub(in crate::cli) fn client(args: ClientArgs, flags: &ClientFlags<'_>) -> DataTask {
+    task(DataCommand::Client(args.command), args.namespace, flags)
 }
 
 pub(in crate::cli) fn mcp(args: McpArgs, flags: &ClientFlags<'_>) -> DataTask {

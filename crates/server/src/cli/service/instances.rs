@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::PATH;
 use crate::api::native_types::service::{InstanceRow, ServiceRow};
+use crate::cli::clients::service_not_found;
 use crate::cli::command_context::CommandContext;
 use crate::cli::paging::RowList;
 use crate::cli::seen_namespaces;
@@ -29,7 +30,7 @@ pub(super) async fn all(
     match ctx.rows(&path, usize::MAX).await {
         Err(error) if error_status(&error) == Some(404) => {
             seen_namespaces::note(&name.namespace);
-            bail!(name.not_found("service"))
+            bail!(service_not_found(ctx, name).await)
         }
         result => Ok(result?.rows),
     }

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::NACOS_SERVICE;
+use crate::cli::clients::service_not_found;
 use crate::cli::command_context::CommandContext;
 use crate::cli::seen_namespaces;
 use crate::client::resource_name::ResourceName;
@@ -63,7 +64,7 @@ pub(super) async fn update(
     let response = ctx.server.get(&format!("{NACOS_SERVICE}?{key}")).await?;
     if response.status == 404 {
         seen_namespaces::note(&name.namespace);
-        bail!(name.not_found("service"));
+        bail!(service_not_found(ctx, name).await);
     }
     let current = parse_response::<DataEnvelope<CurrentService>>(&response)?.data;
     let mut result = Value::Null;

@@ -82,6 +82,15 @@ pub(crate) fn list_local(node: &Node, key: &GroupKey, max: usize) -> ListenerLis
     list
 }
 
+/// Returns whether a config has neither formal content nor a gray release.
+pub(crate) fn is_missing(node: &Node, key: &GroupKey) -> bool {
+    node.store().with_state(|state| {
+        let has_gray =
+            state.gray_releases(key).is_some_and(|all| all.iter().any(|it| it.is_active()));
+        state.config(key).is_none() && !has_gray
+    })
+}
+
 /// Returns a key's listeners on all nodes, and the number of nodes that did not respond.
 pub(crate) async fn list_all(
     node: &Node,

@@ -92,6 +92,15 @@ async fn log_in(
     let credentials = read(parts, &params)?;
     let LoginOutcome { name, logged_in } = verify(app, peer, parts, &credentials).await?;
     let is_open = matches!(app.auth.auth_state(), AuthState::Off | AuthState::Observing);
+    // An unknown name may be a password. While access control is off, connections have no user.
+    let has_name = app.auth.auth_state() != AuthState::Off
+        && (logged_in.is_some() || !is_open && has_user(&app.node, &name));
+    app.client_activity.record_login(
+        client_address::verified_address(app, &parts.headers, peer),
+        if has_name { &name } else { "" },
+        client_address::sdk(&parts.headers),
+        is_open || logged_in.is_some(),
+    );
     Ok(match logged_in {
         Some(LoggedIn { token, ttl, is_admin }) => {
             login_response(&name, &token, reported_ttl(&parts.headers, ttl), is_admin)

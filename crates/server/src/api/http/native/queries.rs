@@ -7,6 +7,7 @@ pub(crate) mod events;
 mod gray;
 mod gray_changes;
 mod history;
+mod listeners;
 mod locks;
 mod masked;
 mod me;
@@ -54,6 +55,10 @@ pub(crate) enum ViewRoute {
     Configs,
     /// `GET /quorate/v1/configs/clients`: lists the clients that listen to one config.
     Clients,
+    /// `GET /quorate/v1/clients`: lists and diagnoses the clients of all nodes.
+    ClientList,
+    /// `GET /quorate/v1/suggestion`: returns the closest match for a config or service.
+    Suggestion,
     /// `POST /quorate/v1/configs/check`: checks the syntax of unpublished content.
     Draft,
     /// `GET /quorate/v1/configs/view`: returns one version of a config, with its secrets masked.
@@ -173,7 +178,9 @@ where
                 usage::readers_of_many(&app, &client.caller, &buffered.bytes).await
             }
             ViewRoute::Configs => configs::handle(&app, state, client.caller, &parameters).await,
-            ViewRoute::Clients => clients::handle(&app, &client.caller, &parameters).await,
+            ViewRoute::Clients => listeners::handle(&app, &client.caller, &parameters).await,
+            ViewRoute::ClientList => clients::list(&app, &client.caller, &parameters).await,
+            ViewRoute::Suggestion => clients::suggestion(&app, &client.caller, &parameters).await,
             ViewRoute::History => history::handle(&app, state, client.caller, &parameters).await,
             ViewRoute::GrayList => gray::list(&app, state, client.caller, &parameters).await,
             ViewRoute::GrayContent => gray::get(&state, &client.caller, &parameters),
@@ -181,7 +188,7 @@ where
                 gray_changes::start(&app, &client, &parts, &parameters, buffered).await
             }
             ViewRoute::StopGray => gray_changes::stop(&app, &client, &parts, &parameters).await,
-            ViewRoute::Listeners => clients::at_address(&app, &client.caller, &parameters).await,
+            ViewRoute::Listeners => listeners::at_address(&app, &client.caller, &parameters).await,
             ViewRoute::Locks => locks::handle(&app, client.caller, &parameters).await,
             ViewRoute::Status => Ok(status::handle(&app, &client, &parts)),
             ViewRoute::Problems => Ok(status::list_problems(&app, &client, &parts).await),

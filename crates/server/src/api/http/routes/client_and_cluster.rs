@@ -87,6 +87,8 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     PUT Root "/quorate/v1/gray/release" Native View(ViewRoute::StartGray), WRITE;
     DELETE Root "/quorate/v1/gray/release" Native View(ViewRoute::StopGray), WRITE;
     GET Root "/quorate/v1/history" Native View(ViewRoute::History), MASKED_LIST;
+    GET Root "/quorate/v1/clients" Native View(ViewRoute::ClientList), LIST;
+    GET Root "/quorate/v1/suggestion" Native View(ViewRoute::Suggestion), READ;
     GET Root "/quorate/v1/listeners" Native View(ViewRoute::Listeners), LIST;
     GET Root "/quorate/v1/locks" Native View(ViewRoute::Locks), LIST;
     POST Root "/quorate/v1/locks/acquire" Native Locks(LockRoute::Acquire), WRITE;

@@ -1,86 +1,58 @@
-//! Lists the listeners of a config or at a client address.
+//! Lists and diagnoses clients, and suggests the item that a misspelled name refers to.
 
-use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::configs::ROW_LIMITS;
-use super::{ViewParameters, bad_request};
+use super::{ViewParameters, scan};
 use crate::api::http::response::EarlyResponse;
-use crate::api::native_types::config::{ConfigClient, ConfigClients, ConfigName};
+use crate::api::native_types::config::ClosestMatch;
 use crate::api::state::App;
-use crate::auth::Caller;
-use crate::domain::ListSlice;
-use crate::domain::config::listener_clients::{
-    self, AddressListeners, ConfigListener, ListeningClient,
-};
+use crate::auth::{Allowed, Caller, Read, Resource};
+use crate::domain::clients::{self, ClientFilter, ItemName, ItemSuggestion};
 
-/// Default and maximum number of clients per response.
-const CLIENT_LIMITS: (usize, usize) = (1000, 10_000);
+/// Default and maximum number of clients per response, without and with their items.
+const ROW_LIMITS: (usize, usize) = (100, 10_000);
+const DETAIL_LIMITS: (usize, usize) = (20, 100);
 
-pub(super) async fn handle(
+pub(super) async fn list(
     app: &App,
     caller: &Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Value, EarlyResponse> {
-    let key = caller.authorize(parameters.key()?)?;
-    let max = parameters.number("limit", CLIENT_LIMITS.0, CLIENT_LIMITS.1)?;
-    let (all, unreachable_nodes) = listener_clients::list_all(&app.node, &key, max).await;
-    let clients: Vec<_> = all.clients.into_iter().map(|(node, it)| row(node, it)).collect();
-    Ok(json!(ConfigClients {
-        total: all.total,
-        current: all.current,
-        silent_nodes: unreachable_nodes,
-        is_cut: clients.len() < all.total,
-        clients,
-    }))
+    let text = |name| parameters.text(name).map(|it| it.unwrap_or_default().trim().to_owned());
+    let client = text("client")?;
+    let (default, max) = if client.is_empty() { ROW_LIMITS } else { DETAIL_LIMITS };
+    let filter = ClientFilter {
+        client,
+        search: text("q")?.to_lowercase(),
+        application: text("application")?.to_lowercase(),
+        address: text("address")?.to_lowercase(),
+        user: text("user")?.to_lowercase(),
+        sdk: text("sdk")?.to_lowercase(),
+        namespace: parameters.namespace()?.map(|id| id.as_str().to_owned()),
+        only_problems: parameters.choice("problems", [("false", false), ("true", true)])?,
+        skip: parameters.position()?,
+        limit: parameters.number("limit", default, max)?,
+    };
+    Ok(json!(clients::list(&app.node, caller, filter).await))
 }
 
-/// The response of `GET /quorate/v1/listeners`.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct ListenerPage {
-    total: usize,
-    listeners: Vec<ListenerRow>,
-    next: Option<String>,
-    is_cut: bool,
-    silent_nodes: usize,
-}
-
-#[derive(Serialize)]
-struct ListenerRow {
-    #[serde(flatten)]
-    config: ConfigName,
-    #[serde(flatten)]
-    client: ConfigClient,
-}
-
-pub(super) async fn at_address(
+pub(super) async fn suggestion(
     app: &App,
     caller: &Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Value, EarlyResponse> {
-    let address = parameters.text("address")?;
-    let address = address.ok_or_else(|| bad_request("the address parameter is required"))?;
-    let (namespace, skip) = (parameters.namespace()?, parameters.position()?);
-    let limit = parameters.number("limit", ROW_LIMITS.0, ROW_LIMITS.1)?;
-    let AddressListeners { listeners, is_cut, unreachable_nodes } =
-        listener_clients::at_address(&app.node, caller, address.trim(), namespace.as_ref()).await;
-    let ListSlice { total, items, next } =
-        ListSlice::select(listeners, skip, limit).map(|ConfigListener { key, node, client }| {
-            ListenerRow { config: (&key).into(), client: row(node, client) }
-        });
-    let next = next.map(|next| next.to_string());
-    Ok(json!(ListenerPage {
-        total,
-        listeners: items,
-        next,
-        is_cut,
-        silent_nodes: unreachable_nodes
-    }))
+    let suggestion = match parameters.service()? {
+        Some(key) => closest_match(app, caller, &caller.authorize(key)?).await?,
+        None => closest_match(app, caller, &caller.authorize(parameters.key()?)?).await?,
+    };
+    Ok(json!(ClosestMatch { suggestion }))
 }
 
-fn row(node: String, listener: ListeningClient) -> ConfigClient {
-    let ListeningClient { address, app, tag, polls, md5, is_current } = listener;
-    let protocol = if polls { "http" } else { "grpc" }.to_owned();
-    ConfigClient { address, app, tag, protocol, node, md5, is_current }
+pub(super) async fn closest_match<K: Resource + Sync>(
+    app: &App,
+    caller: &Caller,
+    key: &Allowed<Read, K>,
+) -> Result<Option<ItemSuggestion>, EarlyResponse> {
+    let (caller, item) = (caller.clone(), ItemName::new(&**key));
+    scan(app, move |app, _| clients::closest_match(&app.node, &caller, &item)).await
 }

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::clients::closest_match;
 use super::configs::ROW_LIMITS;
 use super::{ViewParameters, bad_request, error_response, failed, malformed, scan};
 use crate::api::http::response::EarlyResponse;
@@ -136,12 +137,14 @@ pub(super) async fn instances(
         limit,
     };
     let found = search::instances(&app.node, &key, &filter);
-    let (service, ListSlice { total, items, next }) = found.ok_or_else(|| {
+    let Some((service, ListSlice { total, items, next })) = found else {
         let (namespace, group, name) = (key.namespace(), key.group(), key.name());
+        let suggestion = closest_match(app, caller, &key).await.unwrap_or_default();
+        let hint = suggestion.map(|it| format!("; {}", it.hint(name))).unwrap_or_default();
         let text =
-            format!("service {name:?} not found in namespace {namespace:?}, group {group:?}");
-        error_response(StatusCode::NOT_FOUND, &text)
-    })?;
+            format!("service {name:?} not found in namespace {namespace:?}, group {group:?}{hint}");
+        return Err(error_response(StatusCode::NOT_FOUND, &text));
+    };
     let causes = unhealthy_cause::causes(&app.node, &service, &items).await;
     let protected = service.protected_clusters();
     let rows = items.iter().zip(causes).map(|(it, unhealthy)| InstanceRow {

@@ -31,7 +31,7 @@ use crate::api::http::response::{
 use crate::api::http::{body, client_address};
 use crate::api::http_failover::STALE;
 use crate::api::state::App;
-use crate::auth::{Allowed, Caller, Read, Resource};
+use crate::auth::{Action, Allowed, Caller, Read, Resource};
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::long_poll::{self, RegisteredPoll};
 use crate::telemetry::client_log::{self, PollLine};
@@ -110,6 +110,7 @@ where
     let start = Instant::now();
     let labels = client_address::labels(&parts.headers, client.peer, None);
     let labels = labels.with_app(client_address::app(&parts.headers).unwrap_or_default());
+    let identity = client_address::identity(&parts.headers, client.peer, &client.caller);
     let ip = client_log::is_enabled().then(|| labels.ip().to_owned());
     let buffered = match body::read(&app, body, parts.uri.path()).await {
         Ok(buffered) => buffered,
@@ -126,6 +127,9 @@ where
         Ok(poll_form) => poll_form,
         Err(rejection) => return PollStep::Respond(rejection),
     };
+    let keys = poll_form.keys.iter().map(|polled| &polled.key);
+    app.client_activity
+        .record_poll(identity, keys.filter(|key| client.caller.can(*key, Action::Read)));
     let line = ip.map(|ip| {
         let number = |number| u32::try_from(number).unwrap_or(u32::MAX);
         let (keys, length) = (number(poll_form.count), number(poll_form.length));

@@ -1,0 +1,95 @@
+//! Lists the listeners of a config or at a client address.
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::clients::closest_match;
+use super::configs::ROW_LIMITS;
+use super::{ViewParameters, bad_request};
+use crate::api::http::response::EarlyResponse;
+use crate::api::native_types::config::{ConfigClient, ConfigClients, ConfigName};
+use crate::api::state::App;
+use crate::auth::Caller;
+use crate::domain::ListSlice;
+use crate::domain::config::listener_clients::{
+    self, AddressListeners, ConfigListener, ListeningClient,
+};
+
+/// Default and maximum number of clients per response.
+const CLIENT_LIMITS: (usize, usize) = (1000, 10_000);
+
+pub(super) async fn handle(
+    app: &App,
+    caller: &Caller,
+    parameters: &ViewParameters<'_>,
+) -> Result<Value, EarlyResponse> {
+    let key = caller.authorize(parameters.key()?)?;
+    let max = parameters.number("limit", CLIENT_LIMITS.0, CLIENT_LIMITS.1)?;
+    let (all, unreachable_nodes) = listener_clients::list_all(&app.node, &key, max).await;
+    let clients: Vec<_> = all.clients.into_iter().map(|(node, it)| row(node, it)).collect();
+    let is_missing = listener_clients::is_missing(&app.node, &key);
+    let suggestion =
+        if is_missing && all.total > 0 { closest_match(app, caller, &key).await? } else { None };
+    Ok(json!(ConfigClients {
+        total: all.total,
+        current: all.current,
+        silent_nodes: unreachable_nodes,
+        is_cut: clients.len() < all.total,
+        clients,
+        is_missing,
+        suggestion,
+    }))
+}
+
+/// The response of `GET /quorate/v1/listeners`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ListenerPage {
+    total: usize,
+    listeners: Vec<ListenerRow>,
+    next: Option<String>,
+    is_cut: bool,
+    silent_nodes: usize,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ListenerRow {
+    #[serde(flatten)]
+    config: ConfigName,
+    #[serde(flatten)]
+    client: ConfigClient,
+    is_missing: bool,
+}
+
+pub(super) async fn at_address(
+    app: &App,
+    caller: &Caller,
+    parameters: &ViewParameters<'_>,
+) -> Result<Value, EarlyResponse> {
+    let address = parameters.text("address")?;
+    let address = address.ok_or_else(|| bad_request("the address parameter is required"))?;
+    let (namespace, skip) = (parameters.namespace()?, parameters.position()?);
+    let limit = parameters.number("limit", ROW_LIMITS.0, ROW_LIMITS.1)?;
+    let AddressListeners { listeners, is_cut, unreachable_nodes } =
+        listener_clients::at_address(&app.node, caller, address.trim(), namespace.as_ref()).await;
+    let ListSlice { total, items, next } =
+        ListSlice::select(listeners, skip, limit).map(|ConfigListener { key, node, client }| {
+            let is_missing = listener_clients::is_missing(&app.node, &key);
+            ListenerRow { config: (&key).into(), client: row(node, client), is_missing }
+        });
+    let next = next.map(|next| next.to_string());
+    Ok(json!(ListenerPage {
+        total,
+        listeners: items,
+        next,
+        is_cut,
+        silent_nodes: unreachable_nodes
+    }))
+}
+
+fn row(node: String, listener: ListeningClient) -> ConfigClient {
+    let ListeningClient { address, app, tag, polls, md5, is_current } = listener;
+    let protocol = if polls { "http" } else { "grpc" }.to_owned();
+    ConfigClient { address, app, tag, protocol, node, md5, is_current }
+}

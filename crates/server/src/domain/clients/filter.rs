@@ -1,0 +1,83 @@
+//! The criteria of a client search.
+
+use std::net::{IpAddr, SocketAddr};
+
+use super::grouping::ClientGroup;
+use super::report::{HASH_CHARS, short_hash};
+use super::sdk;
+use crate::codec::name_filter;
+
+/// Criteria that must all hold. An empty string matches every client.
+#[derive(Debug, Clone)]
+pub(crate) struct ClientFilter {
+    /// A complete ID, address or application name.
+    pub(crate) client: String,
+    /// A lowercase [`name_filter`] for any of the next four attributes.
+    pub(crate) search: String,
+    pub(crate) application: String,
+    /// A complete IP address matches only itself.
+    pub(crate) address: String,
+    pub(crate) user: String,
+    pub(crate) sdk: String,
+    pub(crate) namespace: Option<String>,
+    pub(crate) only_problems: bool,
+    pub(crate) skip: usize,
+    pub(crate) limit: usize,
+}
+
+/// Returns the standard spelling of an IP address, which may have a port.
+fn parse_address(text: &str) -> Option<String> {
+    let ip = text.parse::<IpAddr>().or_else(|_| text.parse::<SocketAddr>().map(|it| it.ip()));
+    ip.ok().map(|ip| ip.to_canonical().to_string())
+}
+
+impl ClientFilter {
+    /// Returns the hash of the only address that can match, so that nodes report nothing else.
+    pub(super) fn address_hash(&self) -> Option<String> {
+        let id = &self.client;
+        if id.len() == 2 * HASH_CHARS && id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return id.get(..HASH_CHARS).map(str::to_owned);
+        }
+        let address =
+            [id, &self.address, &self.search].into_iter().find_map(|it| parse_address(it));
+        address.map(|address| short_hash(&address))
+    }
+
+    pub(super) fn matches(&self, group: &ClientGroup) -> bool {
+        let (name, identity) = (group.name().0, &group.identity);
+        let addresses = || group.channels.iter().flat_map(|it| it.channel.addresses());
+        let has_address = |filter: &str| match parse_address(filter) {
+            Some(address) => addresses().any(|it| it == address),
+            None => addresses().any(|it| name_filter::matches(filter, it)),
+        };
+        let has_sdk = |filter: &str| {
+            name_filter::matches(filter, &identity.sdk)
+                || name_filter::matches(filter, &sdk::label(&identity.sdk))
+        };
+        let is_selected = ["", &group.id, name, &identity.address].contains(&self.client.as_str())
+            || parse_address(&self.client).is_some_and(|address| has_address(&address));
+        let is_found =
+            [name, &identity.user].iter().any(|it| name_filter::matches(&self.search, it))
+                || has_address(&self.search)
+                || has_sdk(&self.search);
+        is_selected
+            && is_found
+            && name_filter::matches(&self.application, name)
+            && name_filter::matches(&self.user, &identity.user)
+            && has_address(&self.address)
+            && has_sdk(&self.sdk)
+            && (!self.only_problems || group.has_problems())
+            && self.namespace.as_ref().is_none_or(|id| belongs_to(group, id))
+    }
+}
+
+/// Returns whether a client uses a namespace or probably meant to. A client that did not get past
+/// its login can belong to any namespace.
+fn belongs_to(group: &ClientGroup, namespace: &str) -> bool {
+    group.channels.iter().any(|it| it.login.is_some())
+        || group.items().any(|it| {
+            let intended = it.suggestion.as_ref().filter(|_| it.finding.is_some());
+            it.item.namespace == namespace
+                || intended.is_some_and(|it| it.item.namespace == namespace)
+        })
+}

@@ -1,0 +1,123 @@
+//! The problems that a client can have, with their causes and next steps.
+
+use serde::{Deserialize, Serialize};
+
+use super::item::{ClientItemKind, ItemName, ItemSuggestion};
+use crate::codec::date::iso8601_seconds;
+use crate::codec::shell::quote;
+
+/// A problem of a client. Clients with the same cause have equal findings.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub(crate) enum ClientFinding {
+    /// `user` is empty if no user has the name that was sent.
+    LoginFailed {
+        user: String,
+    },
+    /// An SDK logged in over HTTP, but did not connect to this gRPC port.
+    NeverConnected {
+        port: u16,
+    },
+    /// `user` is empty if the client has no valid credentials.
+    Denied {
+        user: String,
+        action: String,
+        resource: String,
+    },
+    /// The client registers in `namespace`, which was not created and resembles the namespace `id`.
+    WrongNamespace {
+        namespace: String,
+        id: String,
+    },
+    Missing {
+        item: ItemName,
+        suggestion: Option<ItemSuggestion>,
+    },
+    Down {
+        item: ItemName,
+        since_ms: Option<u64>,
+    },
+    Outdated {
+        item: ItemName,
+    },
+}
+
+impl ClientFinding {
+    /// Returns the name of the variant in problem codes.
+    pub(crate) const fn kind(&self) -> &'static str {
+        match self {
+            Self::LoginFailed { .. } => "login_failed",
+            Self::NeverConnected { .. } => "never_connected",
+            Self::Denied { .. } => "denied",
+            Self::WrongNamespace { .. } => "wrong_namespace",
+            Self::Missing { .. } => "missing",
+            Self::Down { .. } => "down",
+            Self::Outdated { .. } => "outdated",
+        }
+    }
+
+    /// Returns a sentence that states the problem.
+    pub(crate) fn cause(&self) -> String {
+        match self {
+            Self::LoginFailed { user } if user.is_empty() => "Login failed: unknown user.".into(),
+            Self::LoginFailed { user } => format!("Login failed for user {user}."),
+            Self::NeverConnected { port } => {
+                format!("Logged in but never connected: gRPC port {port} may be blocked.")
+            }
+            Self::Denied { user, action, resource } if user.is_empty() => {
+                format!("Denied: a client without valid credentials needs {action} on {resource}.")
+            }
+            Self::Denied { user, action, resource } => {
+                format!("Denied: user {user} needs {action} on {resource}.")
+            }
+            Self::WrongNamespace { namespace, id } => {
+                format!(
+                    "Registers in namespace {namespace}, which has not been created (did you mean {id}?)."
+                )
+            }
+            Self::Missing { item, suggestion } => {
+                let noun =
+                    if item.kind == ClientItemKind::Config { "Configuration" } else { "Service" };
+                let hint = suggestion.as_ref().map(|it| format!(" ({})", it.hint(&item.name)));
+                format!("{noun} {item} does not exist{}.", hint.unwrap_or_default())
+            }
+            Self::Down { item, since_ms: None } => format!("Service {item} has no instances."),
+            Self::Down { item, since_ms: Some(since) } => {
+                format!("Service {item} has been down since {}.", iso8601_seconds(*since))
+            }
+            Self::Outdated { item } => format!("The client's copy of {item} is outdated."),
+        }
+    }
+
+    pub(crate) fn next_step(&self) -> String {
+        match self {
+            Self::LoginFailed { .. } => "Check the application's user name and password.".into(),
+            Self::NeverConnected { .. } => {
+                "Open the HTTP port plus 1000 (by default, 9848) in firewalls and load balancers."
+                    .into()
+            }
+            Self::Denied { user, .. } if user.is_empty() => {
+                "Give the application a valid user name and password.".into()
+            }
+            Self::Denied { action, resource, .. } => {
+                format!(
+                    "Run `quorate role grant ROLE {} {action}` for one of the user's roles.",
+                    quote(resource)
+                )
+            }
+            Self::WrongNamespace { id, .. } => {
+                format!("Set the application's namespace to the ID {id}, not a display name.")
+            }
+            Self::Missing { suggestion: Some(suggestion), .. } => {
+                format!("If the application needs {}, correct its settings.", suggestion.item)
+            }
+            Self::Missing { .. } => "Check the name, or start the service's provider.".into(),
+            Self::Down { item, .. } => {
+                format!("Run `quorate service events {}`.", quote(&item.to_string()))
+            }
+            Self::Outdated { .. } => {
+                "Check the application's log for a blocked listener, or restart it.".into()
+            }
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! Recognizes the items that Spring and Dubbo request whether or not they exist.
+
+use std::collections::HashSet;
+
+use super::item::{ClientItemKind, ItemName};
+use super::spelling::stem;
+
+/// The endings of the data IDs of Dubbo's settings and governance rules.
+const DUBBO_SUFFIXES: [&str; 5] =
+    ["dubbo.properties", ".configurators", "-router", ".migration", ".MESHAPPRULE"];
+
+/// Returns whether an item is a rule, a mapping, metadata or an interface of Dubbo.
+pub(super) fn is_dubbo(ItemName { kind, group, name, .. }: &ItemName) -> bool {
+    if *kind == ClientItemKind::Service {
+        return name.starts_with("providers:") || name.starts_with("consumers:");
+    }
+    // `vets-router` can be the name of an application, unlike `vets.tag-router`.
+    group == "mapping" || name.contains('.') && DUBBO_SUFFIXES.iter().any(|it| name.ends_with(it))
+}
+
+/// Returns the data IDs that form Spring's pattern: at least two of `app`, `app.yml` and
+/// `app-PROFILE.yml`.
+pub(super) fn spring_data_ids<'a>(data_ids: &HashSet<&'a str>) -> HashSet<&'a str> {
+    let mut found = HashSet::new();
+    for &name in data_ids {
+        let extension = name.strip_prefix(stem(name)).filter(|it| !it.is_empty());
+        let Some(extension) = extension else { continue };
+        let applications = name.match_indices('-').filter_map(|(at, _)| name.get(..at));
+        let bases = applications.map(|application| format!("{application}{extension}"));
+        for base in bases.chain([stem(name).to_owned()]) {
+            found.extend(data_ids.get(base.as_str()).into_iter().flat_map(|base| [name, *base]));
+        }
+    }
+    found
+}

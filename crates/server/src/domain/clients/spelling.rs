@@ -1,0 +1,61 @@
+//! Compares a requested name with an existing one.
+
+use super::item::NameDifference;
+
+const EXTENSIONS: [&str; 9] =
+    ["yml", "yaml", "properties", "json", "xml", "toml", "txt", "conf", "html"];
+const SEPARATORS: [char; 3] = ['-', '_', '.'];
+/// Length from which two words that differ in one inner letter are unlikely to be different words.
+const LONG_WORD: usize = 5;
+
+/// Returns a name without its extension, if that is the name of a format.
+pub(super) fn stem(name: &str) -> &str {
+    let is_format = |text: &str| EXTENSIONS.iter().any(|it| it.eq_ignore_ascii_case(text));
+    name.rsplit_once('.').filter(|(_, extension)| is_format(extension)).map_or(name, |it| it.0)
+}
+
+/// Returns the stem in lowercase and without separators.
+pub(super) fn normalized(name: &str) -> String {
+    stem(name).to_lowercase().replace(SEPARATORS, "")
+}
+
+/// Returns how two different names differ, or `None` if they are unrelated.
+pub(super) fn difference(requested: &str, existing: &str) -> Option<NameDifference> {
+    if stem(requested) == stem(existing) {
+        Some(NameDifference::Extension)
+    } else if normalized(requested) == normalized(existing) {
+        Some(NameDifference::Spelling)
+    } else {
+        // The second comparison finds a typo in the extension.
+        typo(stem(requested), stem(existing))
+            .or_else(|| typo(requested, existing).map(|_| NameDifference::Extension))
+    }
+}
+
+/// Recognizes one missing, extra or wrong letter, or two swapped ones.
+fn typo(one: &str, other: &str) -> Option<NameDifference> {
+    let mut names = [one, other].map(|name| name.to_lowercase().chars().collect::<Vec<_>>());
+    names.sort_by_key(Vec::len);
+    let [short, long] = &names;
+    let start = short.iter().zip(long).take_while(|(a, b)| a == b).count();
+    let ends = short.get(start..)?.iter().rev().zip(long.iter().rev());
+    let end = ends.take_while(|(a, b)| a == b).count();
+    let edit = (short.get(start..short.len() - end)?, long.get(start..long.len() - end)?);
+    // A digit tells shards, versions and regions apart, and a Chinese character is a whole word.
+    if short.len() < 3 || !edit.0.iter().chain(edit.1).all(char::is_ascii_alphabetic) {
+        return None;
+    }
+    match edit {
+        ([a, b], [c, d]) if (a, b) == (d, c) => Some(NameDifference::Spelling),
+        ([] | [_], [letter]) => {
+            let before = long.iter().take(start).rev().take_while(|it| it.is_alphabetic()).count();
+            let after = long.iter().skip(start + 1).take_while(|it| it.is_alphabetic()).count();
+            // `orders` and `order`, or `nodea` and `nodeb`, can be different items.
+            let is_suffix = after == 0 && (*letter == 's' || !edit.0.is_empty());
+            let is_clear = before > 0 && !is_suffix && before + 1 + after >= LONG_WORD;
+            let kind = if is_clear { NameDifference::Spelling } else { NameDifference::Similar };
+            (before + after > 1).then_some(kind)
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,5 @@
+//! Tests of the client list and its diagnoses.
+
+mod diagnosis;
+mod fixture;
+mod scale;

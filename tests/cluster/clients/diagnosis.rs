@@ -1,0 +1,136 @@
+//! Stages the mistakes of clients, and checks what an operator sees.
+
+use serde_json::Value;
+
+use super::fixture::SdkConnection;
+use crate::auth::fixture::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path};
+use crate::harness::wait_until_eq;
+
+/// Waits until `viewer` sees these clients, each as its name followed by the kinds of its findings.
+async fn expect_clients(auth: &AuthCluster, viewer: &str, query: &str, expected: &str) {
+    wait_until_eq(expected.to_owned(), async || {
+        let (_, text) =
+            auth.request_as(viewer, "GET", &format!("/quorate/v1/clients?{query}")).await;
+        let page: Value = serde_json::from_str(&text).unwrap();
+        let rows = page["clients"].as_array().expect(&text).iter().map(|row| {
+            let kinds = row["findings"].as_array().unwrap().iter().map(|it| &it["kind"]);
+            let words = [&row["application"]].into_iter().chain(kinds);
+            words.map(|it| it.as_str().unwrap()).collect::<Vec<_>>().join(" ")
+        });
+        rows.collect::<Vec<_>>().join(", ")
+    })
+    .await;
+}
+
+#[track_caller]
+fn assert_contains(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part:?} is not in:\n{text}");
+    }
+}
+
+#[tokio::test]
+async fn connections_on_all_nodes_form_diagnosed_clients() {
+    let mut auth = AuthCluster::start(3).await;
+    admin_ok(&auth.cluster, &["namespace", "create", "prod", "--name", "Production"]).await;
+    auth.wait_applied().await;
+    let open = async |node: usize, name: &str| {
+        SdkConnection::open(&auth.cluster.nodes()[node], "127.0.3.7", name, auth.token("nacos"))
+            .await
+    };
+    let (mut spring, mut provider) = (open(0, "unknown").await, open(1, "unknown").await);
+    spring.listen(&["prod/orders/app", "prod/orders/app.yml", "prod/orders/app-eu.yml"]).await;
+    provider.register("prod/payments/app").await;
+    let (mut config, mut naming) = (open(1, "web").await, open(2, "web").await);
+    config.listen(&["prod/orders/app.yaml", "Production/orders/other", "dev/orders/other"]).await;
+    naming.subscribe("prod/orders/app").await;
+    let mut stray = open(2, "stray\u{1b}[2J").await;
+    stray.register("Production/g/stray").await;
+
+    let web = "web missing missing missing";
+    expect_clients(&auth, "nacos", "", &format!("stray\u{1b}[2J wrongNamespace, {web}, app")).await;
+    expect_clients(&auth, "nacos", "q=WE&sdk=java+2.5&user=nacos&address=127.0.3.", web).await;
+    expect_clients(&auth, "nacos", "address=127.0.3.70", "").await;
+    // `dev` may not read the closest match, and `one` may not read the service that names `app`.
+    expect_clients(&auth, "dev", "", "web").await;
+    expect_clients(&auth, "one", "", "nacos").await;
+
+    let list = admin_ok(&auth.cluster, &["client", "list", "--problems"]).await;
+    assert_contains(&list, &["stray\\u{1b}[2J", "2 clients"]);
+    let (id, _) = list.lines().find_map(|line| line.split_once("  web")).unwrap();
+    for client in [id, "web", "127.0.3.7"] {
+        let shown = admin_ok(&auth.cluster, &["client", "show", client]).await;
+        assert_contains(
+            &shown,
+            &["did you mean app.yml?", "namespace ID prod", "exists in group payments"],
+        );
+    }
+    let listeners = admin_ok(&auth.cluster, &["config", "listeners", "prod/orders/app.yaml"]).await;
+    assert_contains(&listeners, &["does not exist", "did you mean app.yml?"]);
+    let error = admin_command(&auth.cluster, &["service", "get", "prod/g/app"]).await;
+    assert_contains(&error.expect_failure(), &["exists in group payments"]);
+
+    drop((config, naming, stray));
+    expect_clients(&auth, "nacos", "", "app").await;
+    auth.cluster.node(2).stop().await;
+    assert_contains(
+        &admin_ok(&auth.cluster, &["client", "list"]).await,
+        &["1 node did not respond"],
+    );
+}
+
+#[tokio::test]
+async fn denial_names_resource_until_permission_is_granted() {
+    let auth = AuthCluster::start(1).await;
+    let (cluster, token) = (&auth.cluster, auth.token("one"));
+    let mut shop = SdkConnection::open(&cluster.nodes()[0], "127.0.3.8", "shop", token).await;
+    shop.listen(&["prod/orders/app.yml", "prod/orders/other"]).await;
+    assert_contains(&shop.register("prod/g/shop").await.text, &["prod:g:shop"]);
+    let headers = [("accessToken", token), ("Client-AppName", "legacy")];
+    let form = "namespaceId=prod&serviceName=g@@old&ip=127.0.0.1&port=80";
+    let response = cluster.client(0).post_form("/nacos/v1/ns/instance", &headers, form).await;
+    assert_eq!(response.unwrap().status, 403);
+
+    let resources = ["prod:g:naming/shop", "prod:g:naming/old", "prod:orders:config/other"];
+    for command in [&["auth", "denials"][..], &["audit"], &["client", "show", "127.0.0.1"]] {
+        assert_contains(&admin_ok(cluster, command).await, &resources);
+    }
+    expect_clients(&auth, "nacos", "", "legacy denied, shop denied denied").await;
+    expect_clients(&auth, "dev", "", "").await;
+    admin_ok(cluster, &["role", "grant", "reader", "prod:g:naming/*", "w"]).await;
+    expect_clients(&auth, "nacos", "", "shop denied").await;
+}
+
+#[tokio::test]
+#[ignore = "faults: waits for the grace periods of logins and pushes"]
+async fn stuck_clients_are_reported_after_grace_period() {
+    let auth = AuthCluster::start(3).await;
+    auth.wait_applied().await;
+    let cluster = &auth.cluster;
+    for (user, agent, password) in [
+        ("nacos", "Java/17", PASSWORD),
+        ("dev", "Java/17", PASSWORD),
+        ("one", "curl/8", PASSWORD),
+        ("one", "Java/17", PASSWORD),
+        ("dev", "Go-http-client/1.1", "wrong"),
+    ] {
+        let path = format!("/nacos/v1/auth/users/login?username={user}&password={password}");
+        cluster.client(0).post_with(&path, &[("User-Agent", agent)]).await.unwrap();
+    }
+    let legacy = [("accessToken", auth.token("dev")), ("User-Agent", "Nacos-Java-Client:v1.4.8")];
+    cluster.client(1).get_with(&config_path("dev", "a"), &legacy).await.unwrap();
+    let open = async |address: &str, name: &str| {
+        let mut connection =
+            SdkConnection::open(&cluster.nodes()[2], address, name, auth.token("nacos")).await;
+        connection.listen(&["dev/g/a"]).await;
+        connection
+    };
+    let _connections = (open("127.0.3.1", "canary").await, open("127.0.3.2", "stable").await);
+    let gray = [("accessToken", auth.token("nacos")), ("betaIps", "127.0.3.1")];
+    let path = format!("{}&content=new", config_path("dev", "a"));
+    assert_eq!(cluster.client(2).post_with(&path, &gray).await.unwrap().text(), "true");
+
+    expect_clients(&auth, "nacos", "q=canary", "canary").await;
+    let all = "canary outdated, dev loginFailed, one neverConnected, dev, stable";
+    expect_clients(&auth, "nacos", "", all).await;
+}

@@ -1,0 +1,66 @@
+//! A gRPC connection with a chosen address, application name and token.
+
+use serde_json::{Value, json};
+
+use crate::harness::{GrpcClient, GrpcMessage, Node, payload};
+
+const SDK: &str = "Nacos-Java-Client:v2.5.1";
+
+pub(super) struct SdkConnection {
+    grpc: GrpcClient,
+    token: String,
+}
+
+/// Splits `NAMESPACE/GROUP/NAME`.
+fn parts(name: &str) -> [&str; 3] {
+    name.split('/').collect::<Vec<_>>().try_into().unwrap()
+}
+
+impl SdkConnection {
+    pub(super) async fn open(node: &Node, address: &str, application: &str, token: &str) -> Self {
+        let body =
+            json!({"clientVersion": SDK, "abilityTable": {}, "labels": {"AppName": application}});
+        let mut setup = payload("ConnectionSetupRequest", body.to_string());
+        address.clone_into(&mut setup.metadata.as_mut().unwrap().client_ip);
+        let mut grpc = GrpcClient::connect(node.grpc()).await.unwrap();
+        grpc.open_stream(setup).await.unwrap();
+        assert_eq!(grpc.next().await.unwrap().unwrap().kind, "SetupAckRequest");
+        Self { grpc, token: token.to_owned() }
+    }
+
+    /// Acknowledges pushes, so that the server does not close the connection as idle.
+    pub(super) async fn stay_connected(mut self) {
+        while self.grpc.next_push("ClientDetectionRequest").await.is_ok() {}
+    }
+
+    async fn request(&mut self, kind: &str, body: &Value) -> GrpcMessage {
+        self.grpc.request_as(&self.token, kind, body).await.unwrap()
+    }
+
+    /// Reads configs and then listens to them, as SDKs do.
+    pub(super) async fn listen(&mut self, names: &[&str]) {
+        let mut contexts = Vec::new();
+        for [tenant, group, data_id] in names.iter().map(|name| parts(name)) {
+            let mut key = json!({"tenant": tenant, "group": group, "dataId": data_id});
+            let read = self.request("ConfigQueryRequest", &key).await;
+            key["md5"] = read.body["md5"].as_str().unwrap_or_default().into();
+            contexts.push(key);
+        }
+        let body = json!({"listen": true, "configListenContexts": contexts});
+        self.request("ConfigBatchListenRequest", &body).await;
+    }
+
+    pub(super) async fn register(&mut self, name: &str) -> GrpcMessage {
+        let [namespace, group, service] = parts(name);
+        let body = json!({"namespace": namespace, "groupName": group, "serviceName": service,
+            "type": "registerInstance", "instance": {"ip": "127.0.0.1", "port": 80}});
+        self.request("InstanceRequest", &body).await
+    }
+
+    pub(super) async fn subscribe(&mut self, name: &str) {
+        let [namespace, group, service] = parts(name);
+        let body = json!({"namespace": namespace, "groupName": group, "serviceName": service,
+            "subscribe": true});
+        assert!(self.request("SubscribeServiceRequest", &body).await.is_success());
+    }
+}

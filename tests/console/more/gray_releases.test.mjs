@@ -147,23 +147,3 @@ test("the Listeners tab shows outdated clients", async () => {
   await close();
   await Promise.all(clients.map((it) => it.stop()));
 });
-
-test("the Listeners page finds the configs of a client address", async () => {
-  const listeners = { "first.txt": "10.6.0.1", "second.txt": "10.6.0.1", "third.txt": "10.6.0.11" };
-  const clients = [];
-  for (const [id, address] of Object.entries(listeners)) {
-    await server.publish(id, "text", { type: "text" });
-    clients.push(await listen(server, id, address));
-  }
-  const { page, close } = await world.enter("/console/listeners", { bypassCSP: true });
-  const address = page.getByRole("searchbox", { name: "Client IP address" });
-  await address.fill("10.6.0");
-  await page.getByText("10.6.0 is not a complete IP address.").waitFor();
-  await address.fill("10.6.0.1:51234");
-  for (const id of ["first.txt", "second.txt"])
-    await page.getByRole("row", { name: id }).getByText("Up to date").waitFor();
-  assert.equal(await page.getByRole("row", { name: "third.txt" }).count(), 0);
-  assert.deepEqual(await accessibilityViolations(page), []);
-  await close();
-  await Promise.all(clients.map((it) => it.stop()));
-});

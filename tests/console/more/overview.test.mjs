@@ -74,10 +74,10 @@ test("a user lands in a readable namespace and is offered only permitted pages",
   assert.equal(await page.getByRole("combobox", { name: "Namespace" }).inputValue(), "prod");
   assert.deepEqual(await sidebar(page).getByRole("link").allInnerTexts(), [
     "Overview",
+    "Clients",
     "Configurations",
     "Rollouts",
     "Gray releases",
-    "Listeners",
     "Changes",
     "Compare",
     "Namespaces",

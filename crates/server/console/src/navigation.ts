@@ -30,7 +30,18 @@ export const readsAiRegistry = (): boolean => hasAiRegistry() && canAnywhere("r"
 const readsArea = (area: Area) => (): boolean => can("r", { area });
 
 export const NAVIGATION: readonly NavigationGroup[] = [
-  { entries: [{ page: "overview", label: "navOverview", icon: "overview", isAllowed: always }] },
+  {
+    entries: [
+      { page: "overview", label: "navOverview", icon: "overview", isAllowed: always },
+      {
+        page: "clients",
+        label: "navClients",
+        icon: "listeners",
+        subpages: ["client", "listeners"],
+        isAllowed: () => canAnywhere("r"),
+      },
+    ],
+  },
   {
     label: "navGroupConfig",
     entries: [
@@ -51,14 +62,6 @@ export const NAVIGATION: readonly NavigationGroup[] = [
         isAllowed: () => listsConfigs() || readsAiRegistry(),
       },
       { page: "gray", label: "navGray", icon: "gray", kind: "configs", isAllowed: listsConfigs },
-      {
-        page: "listeners",
-        label: "navListeners",
-        icon: "listeners",
-        kind: "configs",
-        action: "r",
-        isAllowed: readsConfigs,
-      },
       { page: "changes", label: "navChanges", icon: "history", kind: "configs", isAllowed: listsConfigs },
       { page: "compare", label: "navCompare", icon: "compare", kind: "configs", action: "r", isAllowed: readsConfigs },
     ],

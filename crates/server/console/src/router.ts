@@ -22,6 +22,8 @@ export const PAGES = [
   "rollouts",
   "rollout",
   "gray",
+  "clients",
+  "client",
   "listeners",
   "locks",
   "changes",
@@ -79,7 +81,7 @@ export function href(to: PageName, query: QueryParams = {}): string {
 
 /** The last URL of each list page, including its filters. */
 const lastListUrls: Partial<Record<PageName, { namespace: string; address: string }>> = {};
-const LIST_PAGES: ReadonlySet<PageName> = new Set(["configs", "services", "mcp-servers", "agents"]);
+const LIST_PAGES: ReadonlySet<PageName> = new Set(["configs", "services", "clients", "mcp-servers", "agents"]);
 effect(() => {
   if (page.value === undefined || !LIST_PAGES.has(page.value)) return;
   lastListUrls[page.value] = {

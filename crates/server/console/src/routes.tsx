@@ -13,7 +13,6 @@ import { ConfigsPage } from "./pages/config/list.tsx";
 import { CreateConfigPage } from "./pages/config/create.tsx";
 import { SearchPage } from "./pages/search.tsx";
 import { GrayReleasesPage } from "./pages/config/gray_releases.tsx";
-import { ListenersPage } from "./pages/config/listeners.tsx";
 import { HelpPage } from "./pages/overview/help.tsx";
 import { OverviewPage } from "./pages/overview/overview.tsx";
 import { hasAiRegistry } from "./permissions.ts";
@@ -22,6 +21,7 @@ import { href, namespace, page, queryParam } from "./router.ts";
 // The pages that an operator needs during an outage, such as Overview and Cluster, stay in the main script.
 const administration = () => import("./pages/administration.ts");
 const ai = () => import("./pages/ai.ts");
+const clients = () => import("./pages/clients.ts");
 const discovery = () => import("./pages/discovery.ts");
 const rollouts = () => import("./pages/rollouts.ts");
 
@@ -39,6 +39,8 @@ const AgentsPage = lazy(async () => (await ai()).AgentsPage);
 const McpServerPage = lazy(async () => (await ai()).McpServerPage);
 const McpServersPage = lazy(async () => (await ai()).McpServersPage);
 const ComparePage = lazy(async () => (await import("./pages/config/compare.tsx")).ComparePage);
+const ClientPage = lazy(async () => (await clients()).ClientPage);
+const ClientsPage = lazy(async () => (await clients()).ClientsPage);
 const RolloutPage = lazy(async () => (await rollouts()).RolloutPage);
 const RolloutsPage = lazy(async () => (await rollouts()).RolloutsPage);
 const ServicePage = lazy(async () => (await discovery()).ServicePage);
@@ -105,8 +107,14 @@ export function CurrentPage(): JSX.Element {
       return <IntegrationsPage />;
     case "gray":
       return <GrayReleasesPage />;
-    case "listeners":
-      return <ListenersPage />;
+    case "clients":
+      return <ClientsPage />;
+    case "client":
+    case "listeners": {
+      // Bookmarks have the form `listeners?address=IP`.
+      const client = queryParam("id") || queryParam("address");
+      return client === "" ? <ClientsPage /> : <ClientPage key={client} client={client} />;
+    }
     case "locks":
       return <LocksPage />;
     case "backup":

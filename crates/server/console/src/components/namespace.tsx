@@ -4,6 +4,8 @@ import { signal } from "@preact/signals";
 import type { JSX } from "preact";
 
 import { listNamespaces, type Namespace } from "../api/server.ts";
+import { t } from "../i18n.ts";
+import { me } from "../permissions.ts";
 import { PUBLIC } from "../router.ts";
 
 export const cachedNamespaces = signal<Namespace[]>([]);
@@ -36,11 +38,30 @@ export const namespaceName = (id: string): string => cachedNamespaces.value.find
 /** Returns "name (ID)". Names are not unique, so confirmations show both. */
 export const namespaceTitle = (id: string): string => titleOf({ id, name: namespaceName(id) });
 
+/** Returns whether a namespace is known not to have been created. Clients can use any ID. */
+export function isUncreated(id: string): boolean {
+  // The list omits the namespaces in which the user has no permission, and is empty while it loads.
+  const all = cachedNamespaces.value;
+  const isVisible = me.value?.isAdmin === true || me.value?.mode !== "enforce" || Object.hasOwn(me.value.namespaces, id);
+  return all.length > 0 && !all.some((it) => it.id === id) && (isVisible || namespaceIdHint(id) !== undefined);
+}
+
+/** Names the intended ID, if `id` is a display name or differs from an ID only in case. */
+export function namespaceIdHint(id: string): string | undefined {
+  const find = (field: "id" | "name") => cachedNamespaces.value.find((it) => it[field].toLowerCase() === id.toLowerCase());
+  const [byId, byName] = [find("id"), find("name")];
+  if (byId !== undefined) return t("namespaceWrongCase", { id: byId.id });
+  return byName && t("namespaceIsDisplayName", { name: id, id: byName.id });
+}
+
+export const uncreatedHint = (id: string): string => namespaceIdHint(id) ?? t("namespaceUncreatedHint");
+
 export function NamespaceLabel({ id, hasId = false }: { id: string; hasId?: boolean }): JSX.Element {
+  const name = hasId ? namespaceTitle(id) : namespaceName(id);
   return (
-    <span class="namespace-label" title={id} style={{ "--hue": hue(id) }}>
+    <span class="namespace-label" title={isUncreated(id) ? uncreatedHint(id) : id} style={{ "--hue": hue(id) }}>
       <span class="swatch" />
-      {hasId ? namespaceTitle(id) : namespaceName(id)}
+      {isUncreated(id) ? t("namespaceUncreated", { id }) : name}
     </span>
   );
 }

@@ -11,7 +11,7 @@ import { t } from "../i18n.ts";
 import { useServerEvents } from "../hooks/query.ts";
 import { confirmLeaving } from "../unsaved_edits.ts";
 import { FormDialog } from "./dialog.tsx";
-import { cachedNamespaces, hue, refreshNamespaces, titleOf } from "./namespace.tsx";
+import { cachedNamespaces, hue, isUncreated, refreshNamespaces, titleOf } from "./namespace.tsx";
 
 /** Returns the name of the draft being edited on the current page, if any. */
 function openDraft(): string | undefined {
@@ -50,7 +50,7 @@ export function NamespaceSwitcher(): JSX.Element {
       <select value={id} onChange={(event) => choose(event.currentTarget)}>
         {all.map((it) => (
           <option key={it.id} value={it.id}>
-            {titleOf(it)}
+            {isUncreated(it.id) ? t("namespaceUncreated", { id: it.id }) : titleOf(it)}
           </option>
         ))}
       </select>

@@ -9,7 +9,7 @@ import { t } from "../i18n.ts";
 import { type NavigationEntry, navigationEntry } from "../navigation.ts";
 import { can, canAnywhere, listAction, me } from "../permissions.ts";
 import { href, namespace, page, PUBLIC, queryParam, updateQuery } from "../router.ts";
-import { NamespaceLabel, namespaceName } from "./namespace.tsx";
+import { namespaceIdHint, NamespaceLabel, namespaceName } from "./namespace.tsx";
 import { Page } from "./page.tsx";
 import { EmptyState, Loading, PermissionDenied } from "./states.tsx";
 
@@ -54,7 +54,7 @@ function UnlistedNamespace({ entry, children }: { entry: NavigationEntry; childr
         icon="namespace"
         role="alert"
         title={t("namespaceNotFound")}
-        text={t(seesAll ? "namespaceNotFoundText" : "namespaceNotVisibleText", { id })}
+        text={namespaceIdHint(id) ?? t(seesAll ? "namespaceNotFoundText" : "namespaceNotVisibleText", { id })}
       >
         <Suggestions entry={entry} />
       </EmptyState>

@@ -2,6 +2,7 @@
 
 import { ACCESS } from "./access.ts";
 import { AI_REGISTRY } from "./ai_registry.ts";
+import { CLIENTS } from "./clients.ts";
 import { CLUSTER } from "./cluster.ts";
 import { COMMON } from "./common.ts";
 import { CONFIGS } from "./configs.ts";
@@ -25,6 +26,7 @@ import { USAGE } from "./usage.ts";
 const MESSAGES = {
   ...ACCESS,
   ...AI_REGISTRY,
+  ...CLIENTS,
   ...CLUSTER,
   ...COMMON,
   ...CONFIGS,

@@ -147,23 +147,8 @@ export const CONFIGS = {
     "对比后配置已被修改，未执行克隆。请取消并重新查看差异。",
   ],
 
-  listenersDescription: [
-    "Find the configurations that a client listens to, in all namespaces.",
-    "查询客户端在所有命名空间中监听的配置。",
-  ],
-  clientAddress: ["Client IP address", "客户端 IP"],
-  listenersPrompt: ["Enter a client's IP address", "请输入客户端 IP"],
-  listenersPromptText: [
-    "To find the listeners of one configuration instead, open its Listeners tab.",
-    "如需按配置查询，请打开该配置的“监听查询”页签。",
-  ],
-  addressIncomplete: ["{address} is not a complete IP address.", "{address} 不是完整的 IP 地址。"],
   noListeners: ["No listeners", "没有监听者"],
   noListenersText: ["No connected client listens to this configuration.", "当前没有客户端监听此配置。"],
-  noListenersAtText: [
-    "No client at {address} listens to a configuration that you can read.",
-    "{address} 上没有客户端监听你有权读取的配置。",
-  ],
   listenersUpToDate: ["Listeners up to date: {n} of {all}.", "已同步 {n}/{all}。"],
   listenersIncomplete: [
     "Listeners may be missing. Nodes that did not respond: {n}.",

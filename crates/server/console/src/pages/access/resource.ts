@@ -79,11 +79,14 @@ export function namespaceWarning(resource: string, namespaces: Namespace[]): str
 }
 
 /**
- * Returns the builder's fields for a denial, whose resource is `namespace:group`, a namespace, a cluster area or `*`.
+ * Returns the builder's fields for a denial, whose resource is a key, a namespace, a cluster area or `*`.
+ * Older nodes report a key as `namespace:group`.
  * Returns `undefined` if only an administrator can make the request.
  */
 export function resourceForDenial({ resource }: Denial, namespaces: Namespace[]): ResourceForm | undefined {
-  if (resource === "*") return EMPTY_RESOURCE;
+  if (resource === "*") return { ...EMPTY_RESOURCE, type: "config" };
+  const key = /^(?<namespace>[^:]+):(?<group>[^/]+):(?<type>config|naming|lock|ai)\/(?<name>.+)$/.exec(resource);
+  if (key !== null) return { ...EMPTY_RESOURCE, ...key.groups };
   const [namespace = "", ...group] = resource.split(":");
   if (group.length > 0) return { ...EMPTY_RESOURCE, namespace, group: group.join(":") };
   if (namespaces.some((it) => it.id === resource)) return { ...EMPTY_RESOURCE, namespace };

@@ -25,6 +25,7 @@ import { formatNumber, t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
 import { FreezeDialog } from "../policy/freeze.tsx";
 import { MaskingDialog, MaskingSwitch, useMaskedNamespaces } from "./masking.tsx";
+import { UncreatedNamespaces } from "./uncreated_namespaces.tsx";
 
 interface NamespaceDialogProps {
   /** Absent when creating a namespace. */
@@ -264,6 +265,7 @@ export function NamespacesPage(): JSX.Element {
           </table>
         )}
       </LoadState>
+      <UncreatedNamespaces />
       {dialog?.kind === "new" && <NamespaceDialog onDone={done} onClose={close} />}
       {dialog?.kind === "edit" && <NamespaceDialog target={dialog.target} onDone={done} onClose={close} />}
       {dialog?.kind === "freeze" && <FreezeDialog namespace={dialog.target.id} onClose={close} />}

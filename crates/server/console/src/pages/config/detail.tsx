@@ -18,6 +18,7 @@ import { configDraftKey, draftKey, drafts, setDraft, versionOf } from "../../dra
 import { formatDateTime, formatRelativeTime, t } from "../../i18n.ts";
 import { useCan } from "../../permissions.ts";
 import { href, listHref, navigate, page, queryParam, updateQuery } from "../../router.ts";
+import { ClosestMatch } from "../clients/closest_match.tsx";
 import { hasQuorum } from "../../status.ts";
 import { ChangeBanners, useChangeControl } from "./change_banners.tsx";
 import { ContentTab } from "./content_tab.tsx";
@@ -184,6 +185,7 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
         title={t("configNotFound")}
         text={t("configNotFoundText", { name: id, group, namespace: namespaceName(configKey.namespace) })}
       >
+        {may("r") && <ClosestMatch kind="config" namespace={configKey.namespace} group={group} name={id} />}
         <a class="button" href={configHref(configKey, { tab: "history" })}>
           {t("viewHistory")}
         </a>

@@ -11,9 +11,10 @@ import { EmptyState } from "../../components/states.tsx";
 import { usePolling, useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { href } from "../../router.ts";
+import { SuggestionLink } from "../clients/closest_match.tsx";
 import { type Audience, getAudience, releaseFor } from "./delivery.ts";
 
-export const LISTENER_POLL_MS = 3000;
+const LISTENER_POLL_MS = 3000;
 const MAX_NAMED_CLIENTS = 3;
 
 /** Summarizes the listeners that a change notifies. */
@@ -32,7 +33,8 @@ export function Recipients({ listeners }: { listeners: Listeners | undefined }):
   );
 }
 
-export function ListenerStatus({ listener }: { listener: Listener }): JSX.Element {
+function ListenerStatus({ listener, isMissing }: { listener: Listener; isMissing: boolean }): JSX.Element {
+  if (isMissing) return <Status tone="warn">{t("configMissing")}</Status>;
   return listener.isCurrent ? (
     <Status tone="good">{t("upToDate")}</Status>
   ) : (
@@ -40,7 +42,7 @@ export function ListenerStatus({ listener }: { listener: Listener }): JSX.Elemen
   );
 }
 
-export const protocolName = ({ protocol }: Listener): string => (protocol === "grpc" ? "gRPC" : protocol.toUpperCase());
+export const protocolName = (protocol: string): string => (protocol === "grpc" ? "gRPC" : protocol.toUpperCase());
 
 interface ListenersProps {
   configKey: ConfigKey;
@@ -54,26 +56,26 @@ function Table({ listeners, releases, stableMd5 }: Audience & Pick<ListenersProp
     const isInCohort = stableMd5 !== undefined && listener.isCurrent && listener.md5 !== stableMd5;
     return isInCohort ? <Badge tone="info">{t("newVersion")}</Badge> : t("currentVersion");
   };
-  const { total, current, items } = listeners;
+  const { total, current, items, isMissing, suggestion } = listeners;
   if (total === 0) return <EmptyState title={t("noListeners")} text={t("noListenersText")} />;
   const row = ([key, [it, ...same]]: [string, Listener[]]) =>
     it && (
       <tr key={key}>
         <td>
-          <a class="link mono" href={href("listeners", { address: it.address })}>
+          <a class="link mono" href={href("client", { id: it.address })}>
             {it.address}
           </a>
           {same.length > 0 && <span class="muted"> × {same.length + 1}</span>}
         </td>
         <td>
-          <ListenerStatus listener={it} />
+          <ListenerStatus listener={it} isMissing={isMissing} />
         </td>
-        <td>{received(it)}</td>
+        <td>{isMissing ? "–" : received(it)}</td>
         <td data-label={t("application")}>
           {it.app} {it.tag !== "" && <span class="tag">{it.tag}</span>}
         </td>
         <td data-label={t("listenerProtocol")} class="muted">
-          {protocolName(it)}
+          {protocolName(it.protocol)}
         </td>
         <td data-label={t("node")} class="mono muted">
           {it.node}
@@ -83,7 +85,8 @@ function Table({ listeners, releases, stableMd5 }: Audience & Pick<ListenersProp
   return (
     <>
       <p class="muted">
-        {t("listenersUpToDate", { n: current, all: total })}
+        {suggestion && <SuggestionLink suggestion={suggestion} />}
+        {!isMissing && t("listenersUpToDate", { n: current, all: total })}
         {total > items.length && ` ${t("firstOnes", { n: items.length })}`}
       </p>
       <table>

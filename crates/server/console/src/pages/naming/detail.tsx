@@ -17,6 +17,7 @@ import { WriteButton } from "../../components/write_controls.tsx";
 import { usePolling, useQuery, useServerEvents } from "../../hooks/query.ts";
 import { formatNumber, t } from "../../i18n.ts";
 import { listHref, navigate, queryParam } from "../../router.ts";
+import { ClosestMatch } from "../clients/closest_match.tsx";
 import { Instances } from "./instances.tsx";
 import { DeleteServiceDialog, EditServiceDialog } from "./service_dialogs.tsx";
 import { Settings } from "./settings.tsx";
@@ -66,7 +67,9 @@ export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Ele
     const text = t("serviceNotFoundHint", { namespace: namespaceTitle(namespace), group, name });
     return (
       <Page title={name} breadcrumb={breadcrumb}>
-        <EmptyState icon="service" title={t("serviceNotFound")} text={text} />
+        <EmptyState icon="service" title={t("serviceNotFound")} text={text}>
+          <ClosestMatch kind="service" namespace={namespace} group={group} name={name} />
+        </EmptyState>
       </Page>
     );
   }

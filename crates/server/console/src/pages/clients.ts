@@ -1,0 +1,4 @@
+// The client pages, which are loaded on first use.
+
+export { ClientPage } from "./clients/detail.tsx";
+export { ClientsPage } from "./clients/list.tsx";

@@ -1,0 +1,42 @@
+// The translated cause and next step of a client's problem.
+
+import type { Finding, ItemName, Suggestion } from "../../api/clients.ts";
+import { formatDateTime, t } from "../../i18n.ts";
+
+const fullName = ({ namespace, group, name }: ItemName): string => `${namespace}/${group}/${name}`;
+
+export function suggestionText({ difference, item: { namespace, group, name } }: Suggestion): string {
+  if (difference === "namespaceId") return t("suggestNamespaceId", { name, namespace });
+  if (difference === "namespace") return t("suggestNamespace", { name, namespace });
+  return difference === "group" ? t("suggestGroup", { name, group }) : t("suggestName", { name });
+}
+
+export function findingCause(finding: Finding): string {
+  switch (finding.kind) {
+    case "loginFailed":
+      return finding.user === "" ? t("findingUnknownUser") : t("findingLoginFailed", finding);
+    case "neverConnected":
+      return t("findingNeverConnected", { port: String(finding.port) });
+    case "denied":
+      return t(finding.user === "" ? "findingAnonymous" : "findingDenied", finding);
+    case "wrongNamespace":
+      return t("findingWrongNamespace", finding);
+    case "missing": {
+      const { item, suggestion } = finding;
+      const text = t(item.kind === "config" ? "findingNoConfig" : "findingNoService", { name: fullName(item) });
+      return suggestion === null ? text : `${text} ${suggestionText(suggestion)}`;
+    }
+    case "down":
+      return finding.sinceMs === null
+        ? t("findingNoInstances", { name: fullName(finding.item) })
+        : t("findingDown", { name: fullName(finding.item), time: formatDateTime(finding.sinceMs) });
+    case "outdated":
+      return t("findingOutdated", { name: fullName(finding.item) });
+  }
+}
+
+export function findingNextStep(finding: Finding): string {
+  if (finding.kind === "denied" && finding.user === "") return t("findingStep_loginFailed");
+  if (finding.kind === "missing" && finding.suggestion === null) return t("findingStartProvider");
+  return t(`findingStep_${finding.kind}`);
+}

@@ -345,7 +345,7 @@ impl Connection {
     }
 
     /// Returns the application name that the client has sent.
-    fn application(&self) -> Option<&str> {
+    pub(super) fn application(&self) -> Option<&str> {
         self.setup()?.app().or_else(|| self.header_application.get().map(String::as_str))
     }
 

@@ -2,7 +2,6 @@
 
 use quorate_core::naming::ServiceKey;
 
-use super::connection::Setup;
 use super::handler_context::RequestContext;
 use crate::domain::naming::services;
 use crate::domain::usage::{ReadProtocol, ReadSource};
@@ -12,7 +11,7 @@ pub(super) fn identify(context: RequestContext<'_>) -> ReadSource<'_> {
     let setup = context.connection.setup();
     let address = setup.map(|setup| setup.client_ip.as_str());
     ReadSource {
-        application: setup.and_then(Setup::app).unwrap_or_default(),
+        application: context.connection.application().unwrap_or_default(),
         user: context.caller.user().unwrap_or_default(),
         sdk: setup.map_or("", |setup| &setup.version),
         ..ReadSource::new(ReadProtocol::Grpc, address, context.connection.peer.ip())

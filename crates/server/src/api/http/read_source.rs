@@ -1,16 +1,14 @@
 //! Identifies the application behind an HTTP read, for the usage records.
 
-use hyper::header::{HeaderMap, HeaderName, USER_AGENT};
+use hyper::header::HeaderMap;
 use quorate_core::key::GroupKey;
 use quorate_core::store::ResolvedConfig;
 
-use super::client_address::{self, header};
+use super::client_address;
 use super::console_request::CONSOLE;
 use super::request_sender::Client;
 use crate::api::state::App;
 use crate::domain::usage::{ReadProtocol, ReadSource};
-
-static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-version");
 
 /// Returns the sender of a read, or `None` for the console and Quorate's own commands. `address` is
 /// the client address in the request's parameters.
@@ -19,8 +17,7 @@ pub(super) fn identify<'a>(
     headers: &'a HeaderMap,
     address: Option<&'a str>,
 ) -> Option<ReadSource<'a>> {
-    let version = header(headers, &CLIENT_VERSION).filter(|it| it.starts_with("Nacos"));
-    let sdk = version.or_else(|| header(headers, &USER_AGENT)).unwrap_or_default();
+    let sdk = client_address::sdk(headers);
     if sdk.starts_with("quorate/") || headers.contains_key(&CONSOLE) {
         return None;
     }

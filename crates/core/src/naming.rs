@@ -4,11 +4,13 @@
 //! Naming data replicated by Raft (metadata overrides and persistent instances) is in the KV store,
 //! [`crate::model::kv`]. The server merges the two.
 
+pub mod change;
 pub mod filter;
 pub mod instance;
 pub mod key;
 pub mod registry;
 
+pub use self::change::{ChangeCause, ChangeEffect};
 pub use self::instance::{Instance, InstanceAddress, InstanceId, Metadata};
 pub use self::key::{ClientId, DEFAULT_CLUSTER, ServiceKey};
 pub use self::registry::Registry;

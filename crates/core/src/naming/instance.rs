@@ -188,6 +188,12 @@ impl Instance {
         strip_brackets(&self.ip).parse().ok()
     }
 
+    /// Returns whether the instance is healthy, is enabled and has a weight.
+    #[must_use]
+    pub fn is_serving(&self) -> bool {
+        self.healthy && self.enabled && self.weight > 0.0
+    }
+
     /// Returns the cluster name.
     #[must_use]
     pub fn cluster(&self) -> &str {

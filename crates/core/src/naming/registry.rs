@@ -4,9 +4,11 @@
 //! node modifies only its own record set, and receives the other nodes' sets as deltas
 //! ([`node_records`]). The view of a service merges all sets ([`view`]). The newest registration at
 //! each address wins, however often a client moved between nodes. [`liveness`] handles heartbeats
-//! and expiry, and [`orphans`] handles the records of unreachable nodes.
+//! and expiry, and [`orphans`] handles the records of unreachable nodes. [`journal`] records each
+//! change with its cause.
 
 mod codec;
+pub mod journal;
 pub mod liveness;
 pub mod node_records;
 pub mod orphans;
@@ -23,9 +25,11 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use self::journal::{InstanceJournal, Suspicion};
 use self::node_records::{NodeRecords, SetId, SyncState};
 use self::orphans::SweepProgress;
 pub use self::view::{ServiceCounts, ServiceView};
+use super::change::{ChangeCause, ChangeEffect};
 use super::instance::{Instance, InstanceAddress, Metadata};
 use super::key::{ClientId, ServiceKey};
 use crate::time::WallClock;
@@ -133,6 +137,9 @@ struct RegistryState {
     /// The services that changed since the last call to [`Registry::changed`].
     dirty: ChangedServices,
     override_lookup: Option<OverrideLookup>,
+    journal: InstanceJournal,
+    /// The services that may have lost their last serving instance.
+    suspects: HashMap<ServiceKey, Suspicion>,
 }
 
 /// Returns an instance's metadata merged with the operator's override, or `None` if there is no
@@ -268,10 +275,17 @@ impl RegistryState {
             existing.records.get(&(record_key.0.clone(), local_set))
         };
         let local_record = local_record.map(|local_record| Arc::clone(&local_record.record));
+        let (is_serving, mut suspicion) = (record.data.is_serving(), Suspicion::Changed);
         if let Some(before) =
             existing.records.insert(record_key, RecordState { record, last_heartbeat })
         {
             set.remove(before.record.version);
+            if !before.record.data.instances().is_empty() {
+                suspicion = Suspicion::LostInstance;
+            }
+        }
+        if !is_serving {
+            self.suspect(&service, suspicion);
         }
         if is_tombstone {
             self.prune(&service);
@@ -294,6 +308,9 @@ impl RegistryState {
         }
         if is_empty || matches!(data, RecordData::Live(_)) {
             self.touch(service);
+        }
+        if !data.instances().is_empty() {
+            self.suspect(service, Suspicion::LostInstance);
         }
     }
 
@@ -328,6 +345,8 @@ impl Registry {
             last_absent_change: 0,
             dirty: ChangedServices::default(),
             override_lookup: None,
+            journal: InstanceJournal::default(),
+            suspects: HashMap::new(),
         };
         let expires = AtomicBool::new(true);
         Self {
@@ -385,14 +404,19 @@ impl Registry {
             let local = state.newest(service, client).filter(|(set, _)| *set == state.local_set);
             let before = match local {
                 Some((_, Registration { data: RecordData::Live(existing), version, .. })) => {
-                    Some((*version, *existing == instances && !client.uses_heartbeats()))
+                    Some((*version, *existing == instances))
                 }
                 _ => None,
             };
-            if let Some((version, true)) = before {
+            if let Some((version, true)) = before
+                && !client.uses_heartbeats()
+            {
                 // An identical registration counts as a heartbeat and notifies no subscriber.
                 state.record_heartbeat(version, now);
                 return false;
+            }
+            if before.is_none_or(|(_, is_identical)| !is_identical) {
+                state.journal_replacement(service, client, &instances, ChangeCause::ClientRequest);
             }
             let timestamp = state.timestamp();
             state.write_own(service, client, RecordData::Live(instances), timestamp, now);
@@ -400,15 +424,29 @@ impl Registry {
         })
     }
 
-    /// Deregisters a client's instances by writing a tombstone. If this node knows no live record
-    /// of the client, the tombstone covers `address`, the instance address in the request. That
-    /// removes a registration that a failed node left behind, or that this node has not received
-    /// from an unreachable one. Returns `None` if there was nothing to remove.
+    /// Like [`Registry::remove`], at the client's request.
     pub fn deregister(
         &self,
         service: &ServiceKey,
         client: &ClientId,
         address: Option<&InstanceAddress>,
+        now: Instant,
+    ) -> Option<RecordVersion> {
+        self.remove(service, client, address, Some(ChangeCause::Deregistered), now)
+    }
+
+    /// Removes a client's instances by writing a tombstone. If this node knows no live record
+    /// of the client, the tombstone covers `address`, the instance address in the request. That
+    /// removes a registration that a failed node left behind, or that this node has not received
+    /// from an unreachable one. Returns `None` if there was nothing to remove.
+    ///
+    /// `cause` is `None` for a client that has moved, which the journal omits.
+    pub fn remove(
+        &self,
+        service: &ServiceKey,
+        client: &ClientId,
+        address: Option<&InstanceAddress>,
+        cause: Option<ChangeCause>,
         now: Instant,
     ) -> Option<RecordVersion> {
         self.write(|state| {
@@ -420,13 +458,28 @@ impl Registry {
                 _ => {
                     let address = address?;
                     let timestamp = match state.orphan_timestamp_at(service, address) {
-                        Some(timestamp) => timestamp,
+                        Some(timestamp) => {
+                            if let Some(cause) = cause {
+                                let (address, removed) = (address.clone(), ChangeEffect::Removed);
+                                state.journal_change(
+                                    service,
+                                    Some(client),
+                                    address,
+                                    removed,
+                                    cause,
+                                );
+                            }
+                            timestamp
+                        }
                         None if state.may_lack_records() => state.timestamp(),
                         None => return None,
                     };
                     (Box::from([address.clone()]), timestamp)
                 }
             };
+            if let Some(cause) = cause {
+                state.journal_replacement(service, client, &[], cause);
+            }
             Some(state.write_own(service, client, RecordData::Tombstone(addresses), timestamp, now))
         })
     }
@@ -442,7 +495,10 @@ impl Registry {
 
     /// Marks a service as changed after its Raft-replicated data changed.
     pub fn touch(&self, service: &ServiceKey) {
-        self.write(|state| state.touch(service));
+        self.write(|state| {
+            state.touch(service);
+            state.suspect(service, Suspicion::Changed);
+        });
     }
 
     /// Marks all services as changed after the Raft-replicated state was replaced.

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::node_records::{SetId, SyncState};
 use super::{RecordData, Registration, Registry, RegistryState};
+use crate::naming::change::ChangeCause;
 use crate::naming::instance::{Instance, InstanceAddress, Metadata};
 use crate::naming::key::{ClientId, ServiceKey};
 
@@ -133,8 +134,10 @@ impl RegistryState {
         if instances.iter().all(|instance| instance.healthy) {
             return;
         }
-        let revived = instances.iter().map(|it| Instance { healthy: true, ..it.clone() }).collect();
+        let revived: Box<[_]> =
+            instances.iter().map(|it| Instance { healthy: true, ..it.clone() }).collect();
         let Registration { service, client, timestamp, .. } = &*record;
+        self.journal_replacement(service, client, &revived, ChangeCause::HeartbeatResumed);
         self.write_own(service, client, RecordData::Live(revived), *timestamp, now);
     }
 
@@ -164,6 +167,10 @@ impl RegistryState {
             // no addresses, so that the newer registration is unaffected.
             self.write_own(service, client, RecordData::Tombstone(Box::default()), 0, now);
             return;
+        }
+        // A minority cannot tell a dead client from one that has moved.
+        if !self.is_minority {
+            self.journal_replacement(service, client, &remaining, ChangeCause::HeartbeatExpired);
         }
         let published = if remaining.is_empty() {
             RecordData::Tombstone(instances.iter().map(Instance::instance_address).collect())
@@ -356,8 +363,10 @@ impl RegistryState {
     fn take_over(&mut self, service: &ServiceKey, client: &ClientId, now: Instant) {
         let Some((_, record)) = self.newest(service, client) else { return };
         let RecordData::Live(instances) = &record.data else { return };
-        let revived = instances.iter().map(|it| Instance { healthy: true, ..it.clone() }).collect();
+        let revived: Box<[_]> =
+            instances.iter().map(|it| Instance { healthy: true, ..it.clone() }).collect();
         let timestamp = record.timestamp + 1;
+        self.journal_replacement(service, client, &revived, ChangeCause::HeartbeatResumed);
         self.write_own(service, client, RecordData::Live(revived), timestamp, now);
     }
 }

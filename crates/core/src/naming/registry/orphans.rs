@@ -5,6 +5,7 @@
 //! therefore runs in batches, and revisits a service only when it changes or a deadline passes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -12,7 +13,8 @@ use tokio::time::Instant;
 use super::liveness::HeartbeatTimeouts;
 use super::node_records::{NodeRecords, SetId, SyncState};
 use super::{RecordData, RecordState, Registration, Registry, RegistryState};
-use crate::naming::instance::InstanceAddress;
+use crate::naming::change::{ChangeCause, ChangeEffect};
+use crate::naming::instance::{Instance, InstanceAddress};
 use crate::naming::key::{ClientId, ServiceKey};
 
 /// Records swept per lock acquisition, about one millisecond of work.
@@ -165,17 +167,19 @@ impl RegistryState {
             live.cloned().partition(|record| record.client.uses_heartbeats());
         let is_expired = orphaned_for >= policy.max_retention;
         let mut remaining = OrphanCounts::default();
+        let mut expired = Vec::new();
         for record in heartbeat_records {
             // An HTTP client can send heartbeats to any node, so the loss of its owner node does
             // not explain missing ones. Its instances expire by their own delete timeout, without
             // mass-removal protection.
             let timeout = self.max_delete_timeout(&record);
             if is_expired || orphaned_for > timeout {
-                self.drop_orphan(id, record.version);
+                expired.push(record);
             } else {
                 remaining.due = Some(remaining.due.map_or(timeout, |due| due.min(timeout)));
             }
         }
+        self.remove_lost(service, id, &expired);
         if !connection_records.is_empty() {
             let sets = self.instance_sets(service);
             let (lost, all) = (sets.iter().filter(|set| **set == id).count(), sets.len());
@@ -187,10 +191,27 @@ impl RegistryState {
                 if lost > 0 {
                     tracing::info!(%service, lost, all, "removed the ephemeral instances of an unreachable node");
                 }
-                connection_records.iter().for_each(|record| self.drop_orphan(id, record.version));
+                self.remove_lost(service, id, &connection_records);
             }
         }
         (remaining != OrphanCounts::default()).then_some(remaining)
+    }
+
+    /// Drops records of an orphaned set, and journals the instances whose clients have not moved.
+    fn remove_lost(&mut self, service: &ServiceKey, id: SetId, records: &[Arc<Registration>]) {
+        if records.is_empty() {
+            return;
+        }
+        let listed = self.addresses(service).into_iter().filter(|(_, (_, _, set, _))| *set == id);
+        let mut listed: BTreeSet<_> = listed.map(|(address, _)| address).collect();
+        for record in records {
+            let (client, cause) = (Some(&record.client), ChangeCause::NodeLost);
+            let addresses = record.data.instances().iter().map(Instance::instance_address);
+            for address in addresses.filter(|address| listed.remove(address)) {
+                self.journal_change(service, client, address, ChangeEffect::Removed, cause);
+            }
+            self.drop_orphan(id, record.version);
+        }
     }
 
     /// Returns the longest delete timeout among the record's instances.

@@ -1,6 +1,7 @@
 //! Tests of several registries that exchange deltas without a network.
 
 mod convergence;
+mod journal;
 mod partitions;
 
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -63,7 +63,7 @@ impl RegistryState {
     /// Returns the winning registration at each address. A reachable node's record wins over an
     /// orphaned one; otherwise the newest wins. An orphaned record is ignored if a newer tombstone
     /// covers its address.
-    fn addresses(
+    pub(super) fn addresses(
         &self,
         service: &ServiceKey,
     ) -> BTreeMap<InstanceAddress, (bool, u64, SetId, &Instance)> {

@@ -1,0 +1,99 @@
+//! The changes of an instance that a service's timeline shows, and their causes.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::instance::{Instance, InstanceAddress};
+use super::key::ClientId;
+
+/// The effect of a change on an instance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeEffect {
+    /// The instance joined the service.
+    Registered,
+    /// The instance left the service.
+    Removed,
+    /// The instance became unhealthy.
+    Unhealthy,
+    /// The instance became healthy.
+    Healthy,
+    /// The instance was disabled.
+    Disabled,
+    /// The instance was enabled.
+    Enabled,
+    /// The weight or the metadata changed.
+    Updated,
+}
+
+impl ChangeEffect {
+    /// Returns the most significant difference between two states of an instance, if there is one.
+    #[must_use]
+    pub fn between(before: Option<&Instance>, after: &Instance) -> Option<Self> {
+        let Some(before) = before else { return Some(Self::Registered) };
+        if before.healthy != after.healthy {
+            Some(if after.healthy { Self::Healthy } else { Self::Unhealthy })
+        } else if before.enabled != after.enabled {
+            Some(if after.enabled { Self::Enabled } else { Self::Disabled })
+        } else {
+            let is_updated = before.weight != after.weight || before.metadata != after.metadata;
+            is_updated.then_some(Self::Updated)
+        }
+    }
+}
+
+/// The cause of a change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeCause {
+    /// The client sent a registration.
+    ClientRequest,
+    /// The client deregistered the instance, or left it out of its next registration.
+    Deregistered,
+    /// The client's gRPC connection closed or timed out.
+    ConnectionClosed,
+    /// No heartbeat arrived within the instance's timeout.
+    HeartbeatExpired,
+    /// A heartbeat arrived for an unhealthy instance.
+    HeartbeatResumed,
+    /// The client lost its permission or its credential.
+    PermissionRevoked,
+    /// The owner node failed or restarted, and the client did not register again.
+    NodeLost,
+    /// The result of a persistent instance's health check changed.
+    HealthCheck,
+    /// An operator made the change.
+    Operator,
+}
+
+impl fmt::Display for ChangeCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::ClientRequest => "client request",
+            Self::Deregistered => "deregistered",
+            Self::ConnectionClosed => "connection closed",
+            Self::HeartbeatExpired => "heartbeat expired",
+            Self::HeartbeatResumed => "heartbeat resumed",
+            Self::PermissionRevoked => "permission revoked",
+            Self::NodeLost => "owner node lost",
+            Self::HealthCheck => "health check",
+            Self::Operator => "operator change",
+        })
+    }
+}
+
+/// One change of one instance.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JournalEntry {
+    /// The Unix time in milliseconds.
+    pub time_ms: u64,
+    /// The address of the instance.
+    pub address: InstanceAddress,
+    /// The client whose ephemeral registration changed.
+    pub client: Option<ClientId>,
+    /// The effect on the instance.
+    pub effect: ChangeEffect,
+    /// The cause.
+    pub cause: ChangeCause,
+}

@@ -5,4 +5,5 @@ mod http_instances;
 mod prometheus_sd;
 mod pushes;
 mod service_discovery;
+mod timeline;
 mod udp_push;

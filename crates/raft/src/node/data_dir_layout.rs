@@ -24,13 +24,15 @@ const STORE: &str = "sled";
 const SECRET: &str = "secret";
 /// The files and subdirectories that hold a cluster's data, and are moved aside when the node joins
 /// another cluster.
-const CLUSTER_DATA: [&str; 10] = [
+const CLUSTER_DATA: [&str; 12] = [
     "raft",
     "snapshot",
     STORE,
     "audit",
     "instances.known",
     "instances.tmp",
+    "timeline.jsonl",
+    "timeline.tmp",
     "usage.json",
     "usage.tmp",
     WATERMARK_FILE,

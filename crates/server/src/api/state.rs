@@ -23,6 +23,7 @@ use crate::domain::config::poll_switches::SwitchCache;
 use crate::domain::config::read_tracker::ReadTracker;
 use crate::domain::integrations::Integrations;
 use crate::domain::naming::state::{Naming, NamingSettings};
+use crate::domain::naming::timeline::ServiceTimeline;
 use crate::domain::rollout::status::RolloutStatus;
 use crate::domain::scan_cancellation::{CancelGuard, Cancellation};
 use crate::domain::traffic_history::TrafficSeries;
@@ -124,6 +125,7 @@ pub(crate) struct AppState {
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) self_ip: Box<str>,
     pub(crate) naming: Arc<Naming>,
+    pub(crate) timeline: Arc<ServiceTimeline>,
     pub(crate) ai: AiRegistry,
     pub(crate) integrations: Arc<Integrations>,
     pub(crate) rollouts: Arc<RolloutStatus>,
@@ -217,6 +219,7 @@ impl App {
 
         Self {
             shared: Arc::new(AppState {
+                timeline: Arc::new(ServiceTimeline::new(Arc::clone(&naming))),
                 ai: AiRegistry::new(node.clone()),
                 node,
                 backup,

@@ -1,6 +1,7 @@
 //! `quorate service`: lists services, and registers and changes their instances.
 
 pub(super) mod args;
+mod events;
 mod instances;
 mod settings;
 
@@ -20,6 +21,7 @@ use crate::client::ApiResponse;
 use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::client::response::{Received, parse_response};
 use crate::codec::form::encoded;
+use crate::domain::naming::search::ServiceStatus;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pluralize, print_error, row, table, truncation_note};
 
@@ -29,6 +31,7 @@ pub(crate) enum ServiceTask {
     List { query: String, group: Option<String>, limit: usize },
     Get { name: String },
     AllInstances { group: Option<String>, limit: usize },
+    Events { name: String, since: Option<String>, limit: usize },
     Watch { name: String },
     Subscribers { name: String, limit: usize },
     Create { name: String },
@@ -76,6 +79,9 @@ impl ServiceTask {
             Self::Get { name } => instances::show(ctx, &service(ctx, &name)?).await?,
             Self::AllInstances { group, limit } => {
                 instances::list(ctx, group.as_deref(), limit).await?
+            }
+            Self::Events { name, since, limit } => {
+                events::show(ctx, &service(ctx, &name)?, since, limit).await?
             }
             Self::Watch { name } => return watch(ctx, &service(ctx, &name)?).await,
             Self::Subscribers { name, limit } => {
@@ -258,11 +264,20 @@ async fn update(
 }
 
 fn format_table(rows: &[Received<ServiceRow>]) -> String {
-    let mut lines = vec![row(["NAME", "HEALTHY", "ENABLED", "INSTANCES"])];
+    let mut lines = vec![row(["NAME", "HEALTHY", "ENABLED", "INSTANCES", "STATUS"])];
     lines.extend(rows.iter().map(|it| {
         let [healthy, enabled, instances] =
             [it.healthy, it.enabled, it.instances].map(|count| count.to_string());
-        row([ResourceName::from(&it.name).to_string(), healthy, enabled, instances])
+        let status = match it.status {
+            Some(ServiceStatus::Down) => {
+                it.outage.map_or("Down".to_owned(), events::describe_outage)
+            }
+            Some(ServiceStatus::Degraded) => "Degraded".to_owned(),
+            Some(ServiceStatus::Ok) => "Healthy".to_owned(),
+            Some(ServiceStatus::Empty) => "Empty".to_owned(),
+            None => "-".to_owned(),
+        };
+        row([ResourceName::from(&it.name).to_string(), healthy, enabled, instances, status])
     }));
     table(&lines)
 }

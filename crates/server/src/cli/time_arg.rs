@@ -25,3 +25,8 @@ pub(super) fn rfc3339(text: &str) -> Result<String, InvalidTime> {
         None => time::parse(text, clock::unix_ms()).map(ZonedTime::to_rfc3339),
     }
 }
+
+/// Checks an age or a time. It is sent as written, so that the server's clock measures an age.
+pub(super) fn since(text: &str) -> Result<String, InvalidTime> {
+    time::parse_since(text, clock::unix_ms()).map(|_| text.to_owned())
+}

@@ -47,6 +47,11 @@ pub(crate) fn parse(text: &str, now_ms: u64) -> Result<ZonedTime, InvalidTime> {
     })
 }
 
+/// Like [`parse`], for the start of a period, where an age needs no `ago`.
+pub(crate) fn parse_since(text: &str, now_ms: u64) -> Result<ZonedTime, InvalidTime> {
+    relative(text, now_ms).map_or_else(|| parse(text, now_ms), Ok)
+}
+
 /// Parses an RFC 3339 time into Unix milliseconds.
 pub(crate) fn rfc3339_ms(text: &str) -> Option<u64> {
     rfc3339(text).map(ZonedTime::unix_ms)

@@ -9,7 +9,9 @@ use crate::api::state::App;
 use crate::domain::access::{audit, maintenance, oidc_refresh};
 use crate::domain::ai::mcp::direct_sync;
 use crate::domain::integrations::supervisor;
-use crate::domain::naming::{health_check, metadata_gc, notify, state as naming_state, udp_push};
+use crate::domain::naming::{
+    health_check, metadata_gc, notify, outage_monitor, state as naming_state, udp_push,
+};
 use crate::domain::rollout::controller;
 use crate::domain::{after_restore, backup, invalidation, lock, traffic_history};
 
@@ -30,6 +32,9 @@ pub(super) fn spawn(app: &App, tasks: &TaskTracker, stop: &CancellationToken) {
         &app.naming.invalidations,
     ))));
     tasks.spawn(stop.clone().run_until_cancelled_owned(udp_push::run(Arc::clone(&app.naming))));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&app.timeline).run()));
+    let outages = outage_monitor::run(Arc::clone(&app.naming));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(outages));
     tasks.spawn(stop.clone().run_until_cancelled_owned(lock::run_sweeper(app.node.clone())));
     let http_failover = Arc::clone(&app.http_failover).run(app.node.clone());
     tasks.spawn(stop.clone().run_until_cancelled_owned(http_failover));

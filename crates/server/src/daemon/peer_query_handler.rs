@@ -18,8 +18,9 @@ use crate::domain::access::audit;
 use crate::domain::clients::local::{self, ClientSources};
 use crate::domain::cluster_health;
 use crate::domain::config::{listener_clients, listeners};
-use crate::domain::naming::unhealthy_cause;
-use crate::domain::peer_query::{Load, PeerQuery, UsageQuery};
+use crate::domain::naming::timeline::receipts::local_receipts;
+use crate::domain::naming::{activity, unhealthy_cause};
+use crate::domain::peer_query::{Load, PeerQuery, TimelineQuery, UsageQuery};
 use crate::domain::rollout::gates::instances::count_by_connection;
 use crate::domain::rollout::gates::listeners::local_listeners;
 use crate::domain::rollout::gates::sample::SampleScope;
@@ -163,9 +164,10 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
         }
         PeerQuery::Usage(query) => Ok(report_usage(server.app(), query).await?),
         PeerQuery::RemoveService(service) => {
-            node.naming().remove_service(&service);
+            server.app().timeline.record_deletion(&service).await;
             serde_json::to_vec(&())
         }
+        PeerQuery::Timeline(query) => Ok(report_timeline(server.app().clone(), query).await?),
         PeerQuery::Connections => serde_json::to_vec(&server.describe_connections()),
         PeerQuery::ConnectionShare => serde_json::to_vec(&server.connection_share()),
         PeerQuery::Load => serde_json::to_vec(&load(node, server)),
@@ -203,6 +205,26 @@ async fn report_usage(app: &App, query: UsageQuery) -> Result<Vec<u8>, QueryFail
         })
     });
     report.await?
+}
+
+async fn report_timeline(app: App, query: TimelineQuery) -> Result<Vec<u8>, QueryFailure> {
+    // A flush itself queries the receipts, so that query cannot wait for one.
+    if !matches!(query, TimelineQuery::ConfigReceipts(_)) {
+        app.timeline.flush().await;
+    }
+    let report =
+        move || match query {
+            TimelineQuery::ServiceEvents(service) => {
+                serde_json::to_vec(&app.timeline.local_events(&service))
+            }
+            TimelineQuery::ServiceActivity(services) => serde_json::to_vec(
+                &activity::local_activity(&app.naming, &app.timeline, &app.usage, services),
+            ),
+            TimelineQuery::ConfigReceipts(addresses) => {
+                serde_json::to_vec(&local_receipts(&app.node, &app.usage, &addresses))
+            }
+        };
+    Ok(tokio::task::spawn_blocking(report).await??)
 }
 
 /// Parses pairs of a config key and an MD5.

@@ -212,6 +212,7 @@ async fn stop_all(
     // Stop naming first. Otherwise, closing the client connections would deregister their
     // instances.
     app.naming.stop().await;
+    app.timeline.flush().await;
     node.polls().close();
     stop.cancel();
     tasks.close();
@@ -335,6 +336,7 @@ fn naming_settings(settings: &Settings, ports: &Ports) -> naming_state::NamingSe
     let limits = &settings.limits;
     naming_state::NamingSettings {
         merge_window: limits.push_merge_window,
+        data_dir: settings.data_dir.clone(),
         deadline: limits.proposal_deadline,
         health_check_filter: AddressFilter {
             networks: settings.probe_networks.clone(),

@@ -2,7 +2,7 @@
 //! node, because it is derived from the replicated state when it is read.
 //!
 //! - [`cursor`], [`event`]: positions in the feed, and the JSON of an event.
-//! - [`ring`]: the stored rollout and policy events. Config changes come from the history.
+//! - [`ring`]: the stored rollout, policy and service events. Config changes come from the history.
 //! - [`filter`], [`reader`]: select events, and read them after a cursor.
 //! - [`watch`]: a client's watch, with its heartbeats and permission checks.
 //! - [`authors`], [`wait`]: look up who made a config change, and wait for new events.

@@ -5,10 +5,13 @@
 //! - [`search`], [`publishers`], [`service_info`], [`instance_list`]: queries and cached instance lists.
 //! - [`unhealthy_cause`]: the reason that an instance is unhealthy.
 //! - [`records`]: the replicated records. [`checker`]: the health checkers in them.
+//! - [`timeline`]: the changes of each service's instances, with their causes.
+//! - [`outages`], [`outage_record`], [`outage_monitor`], [`activity`]: the services that are down.
 //! - [`subscribe`]: the subscribers of each service. [`list_changes`]: whether they need a push.
 //! - [`state`]: the state of the background tasks, which are [`notify`], [`udp_push`],
 //!   [`health_check`] and [`metadata_gc`].
 
+pub(crate) mod activity;
 pub(crate) mod batch_update;
 pub(crate) mod checker;
 pub(crate) mod health_check;
@@ -18,6 +21,9 @@ pub(crate) mod instances;
 mod list_changes;
 pub(crate) mod metadata_gc;
 pub(crate) mod notify;
+pub(crate) mod outage_monitor;
+mod outage_record;
+pub(crate) mod outages;
 pub(crate) mod publishers;
 pub(crate) mod records;
 pub(crate) mod search;
@@ -26,6 +32,7 @@ pub(crate) mod services;
 pub(crate) mod state;
 pub(crate) mod subscribe;
 pub(crate) mod switches;
+pub(crate) mod timeline;
 pub(crate) mod udp_push;
 pub(crate) mod unhealthy_cause;
 

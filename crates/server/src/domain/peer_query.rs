@@ -1,6 +1,7 @@
 //! JSON queries between nodes, outside Raft. A node returns an error for a query that it does not
 //! know, and the requester continues without that node's response.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -83,6 +84,8 @@ pub(crate) enum PeerQuery {
     Alarms,
     /// Returns the leader's [`crate::domain::rollout::status::LiveGates`] of a rollout, or null.
     RolloutGates(u64),
+    /// Queries the service timeline.
+    Timeline(TimelineQuery),
     /// Tells the node that an empty service was deleted.
     RemoveService(ServiceKey),
     /// Returns the requests that the node denied or would have denied.
@@ -125,6 +128,17 @@ pub(crate) enum UsageQuery {
     Readers { keys: Vec<String>, limit: usize },
     /// Returns [`super::usage::readers::NodeLastUses`].
     LastUses { namespace: Option<String> },
+}
+
+/// A query for the timelines and outages of services.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum TimelineQuery {
+    /// Returns the node's part of a service's timeline.
+    ServiceEvents(ServiceKey),
+    /// Returns the [`super::naming::activity::ServiceActivity`] of each service.
+    ServiceActivity(Vec<ServiceKey>),
+    /// Returns each [`super::naming::timeline::receipts::ConfigReceipt`] of these client addresses.
+    ConfigReceipts(BTreeSet<String>),
 }
 
 /// The inputs for rebalancing that one node reports.

@@ -3,7 +3,7 @@
 
 use quorate_core::command::WriteSource;
 use quorate_core::key::NamespaceId;
-use quorate_core::naming::{Instance, ServiceKey};
+use quorate_core::naming::{ChangeCause, Instance, ServiceKey};
 
 use super::connection_services::RegisteredEndpoints;
 use super::handler_context::{HandlerOutput, RequestContext};
@@ -92,7 +92,8 @@ pub(super) async fn deregister_endpoints(
         let mut removed = Vec::new();
         for (key, RegisteredEndpoints { service, .. }) in selected {
             let overrides = StaleOverrides::dropped_by(node, &key, &connection.client, &[]);
-            instances::deregister(node, &service, &connection.client, None);
+            let cause = Some(ChangeCause::Deregistered);
+            instances::deregister(node, &service, &connection.client, None, cause);
             services.published.remove(&key);
             removed.push((service, overrides));
         }

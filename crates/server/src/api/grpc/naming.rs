@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use quorate_core::naming::filter::InstanceFilter;
 use quorate_core::naming::instance::weight;
-use quorate_core::naming::{Instance, InstanceAddress, InstanceId, Metadata, ServiceKey};
+use quorate_core::naming::{
+    ChangeCause, Instance, InstanceAddress, InstanceId, Metadata, ServiceKey,
+};
 use tokio::time::Instant;
 
 use super::Server;
@@ -173,14 +175,16 @@ async fn deregister(
 ) -> Result<(), GrpcError> {
     let (node, deadline) = (&server.app.node, server.app.deadline());
     let last = StaleOverrides::for_addresses(node, key, std::slice::from_ref(address));
+    let cause = ChangeCause::Deregistered;
+    server.app.timeline.registrants.note(&connection.client, || connection.identity());
     let was_published = connection.with_services(|services| {
-        instances::deregister(node, key, &connection.client, Some(address));
+        instances::deregister(node, key, &connection.client, Some(address), Some(cause));
         services.published.remove(&**key)
     });
     match was_published {
         Some(true) => last.remove(node, key, deadline).await,
         Some(false) => {
-            instances::deregister_persistent_fallback(node, key, address, deadline).await?
+            instances::deregister_persistent_fallback(node, key, address, cause, deadline).await?
         }
         None => {}
     }
@@ -251,13 +255,15 @@ pub(super) async fn persistent(context: RequestContext<'_>, fields: &JsonFields)
         let (key, instance) = (caller.authorize(sent_service.key()?)?, sent?);
         match &*kind {
             REGISTER => {
-                instances::register_persistent(node, &key, &instance, deadline).await?;
+                let cause = ChangeCause::ClientRequest;
+                instances::register_persistent(node, &key, &instance, cause, deadline).await?;
             }
             DEREGISTER => {
                 instances::deregister_persistent(
                     node,
                     &key,
                     &instance.instance_address(),
+                    ChangeCause::Deregistered,
                     deadline,
                 )
                 .await?;

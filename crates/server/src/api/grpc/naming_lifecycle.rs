@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
-use quorate_core::naming::{ClientId, Instance, ServiceKey};
+use quorate_core::naming::{ChangeCause, ClientId, Instance, ServiceKey};
 use quorate_raft::node::Staleness;
 use tokio::time::Instant;
 
@@ -38,7 +38,15 @@ const FIRST_PUSH_DELAY: Duration = Duration::from_millis(200);
 /// has a deadline to register again. A client gets a grace period if it disconnected while this
 /// process was paused, or if the server forced it to reconnect or move.
 #[derive(Debug, Default)]
-pub(super) struct DisconnectedClients(HashMap<ServiceKey, Vec<(ClientId, Instant)>>);
+pub(super) struct DisconnectedClients(HashMap<ServiceKey, Vec<DisconnectedClient>>);
+
+#[derive(Debug)]
+struct DisconnectedClient {
+    client: ClientId,
+    until: Instant,
+    /// The cause of the removal, unless the client registers again.
+    cause: ChangeCause,
+}
 
 /// Deregisters the old instances of clients that have registered again or whose deadline has passed.
 pub(super) fn deregister_expired(server: &Server, now: Instant) {
@@ -51,11 +59,12 @@ pub(super) fn deregister_expired(server: &Server, now: Instant) {
     server.disconnected.lock().0.retain(|service, clients| {
         let succeeded = node.naming().superseded_clients(service);
         let mut replaced = None;
-        clients.retain_mut(|(client, until)| {
+        clients.retain_mut(|DisconnectedClient { client, until, cause }| {
             let is_over = now >= *until;
             if is_over {
                 let service = Allowed::unchecked(service.clone());
-                instances::deregister(node, &service, client, None);
+                let cause = (!succeeded.contains(client)).then_some(*cause);
+                instances::deregister(node, &service, client, None, cause);
             } else if succeeded.contains(client) {
                 // A third node could otherwise receive the removal before the new registration.
                 // If that registration has ended too, the old one must not keep the instance listed.
@@ -122,7 +131,8 @@ pub(super) fn reauthorize(server: &Server, connection: &Connection, caller: &Cal
             if !is_allowed {
                 connection.record_revoked(RevokedResource::Instances(service.clone()));
                 let service = Allowed::unchecked(service.clone());
-                instances::deregister(&server.app.node, &service, &connection.client, None);
+                let cause = Some(ChangeCause::PermissionRevoked);
+                instances::deregister(&server.app.node, &service, &connection.client, None, cause);
             }
             is_allowed
         });
@@ -153,14 +163,21 @@ pub(super) fn clean_up(server: &Server, connection: &Connection) {
     } else {
         second_reconnect_grace(connection).max(node.disconnect_grace())
     };
+    let is_revoked = !is_moving && connection.is_reconnect_forced();
+    let cause =
+        if is_revoked { ChangeCause::PermissionRevoked } else { ChangeCause::ConnectionClosed };
+    if !services.published.is_empty() {
+        server.app.timeline.registrants.note(client, || connection.identity());
+    }
     // If this node is shutting down, leave the instances registered. The other nodes remove them.
     for service in services.published.iter().filter(|_| !server.app.naming.is_stopping()) {
         if grace.is_zero() {
             let service = Allowed::unchecked(service.clone());
-            instances::deregister(node, &service, client, None);
+            instances::deregister(node, &service, client, None, Some(cause));
         } else {
-            let until = (client.clone(), Instant::now() + grace);
-            server.disconnected.lock().0.entry(service.clone()).or_default().push(until);
+            let (client, until) = (client.clone(), Instant::now() + grace);
+            let waiting = DisconnectedClient { client, until, cause };
+            server.disconnected.lock().0.entry(service.clone()).or_default().push(waiting);
         }
     }
     for service in services.subscribed.keys() {

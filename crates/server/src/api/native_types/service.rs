@@ -4,6 +4,7 @@ use quorate_core::naming::ServiceKey;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::domain::naming::outages::Outage;
 use crate::domain::naming::search::ServiceStatus;
 use crate::domain::naming::unhealthy_cause::UnhealthyCause;
 
@@ -50,6 +51,9 @@ pub(crate) struct ServiceRow {
     pub(crate) available: usize,
     /// The service's overall health. Older servers omit this field, `disabled` and `available`.
     pub(crate) status: Option<ServiceStatus>,
+    /// The beginning and the cause of the status `down`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) outage: Option<Outage>,
     pub(crate) is_ephemeral: bool,
     pub(crate) is_protected: bool,
     pub(crate) may_write: bool,

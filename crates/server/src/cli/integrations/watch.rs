@@ -140,6 +140,7 @@ fn describe(event: &FeedEvent) -> String {
     let name = |key: &EventKey| format!("{}/{}/{}", key.namespace, key.group, key.data_id);
     let mut parts = vec![event.time.clone(), event.id.clone(), event.kind.clone()];
     parts.extend(event.actor.iter().map(|actor| format!("actor={actor}")));
+    parts.extend(event.service.iter().map(|it| format!("service={}", it.full_name())));
     parts.extend(event.rollout.map(|id| format!("rollout={id}")));
     parts.extend(event.step.map(|step| format!("step={step}")));
     parts.extend(event.reason.iter().map(|reason| format!("reason={reason:?}")));

@@ -6,6 +6,7 @@ use super::settings::ServiceUpdateFlags;
 use super::{InstanceChange, Registration, ServiceTask};
 use crate::cli::connection_args::ClientFlags;
 use crate::cli::data_args::{ContextPathFlag, GroupFlag, LimitFlag, parameter};
+use crate::cli::time_arg;
 
 const WEIGHT_HELP: &str = "Weight from 0 (no traffic) to 10000; instances start with 1";
 
@@ -36,6 +37,17 @@ pub(in crate::cli) enum ServiceCommand {
         /// Same as NAME
         #[arg(long, value_name = "NAME", conflicts_with_all = ["name", "rows"])]
         service: Option<String>,
+        #[command(flatten)]
+        limit: LimitFlag,
+    },
+    /// Show the registrations, removals and health changes of a service, with their causes
+    #[command(aliases = ["timeline", "history"])]
+    Events {
+        #[command(flatten)]
+        service: ServiceNameArg,
+        /// Maximum age of the events, such as 12h, or a time such as "2026-03-01 14:30 +08:00"
+        #[arg(long, value_name = "AGE|TIME", value_parser = time_arg::since)]
+        since: Option<String>,
         #[command(flatten)]
         limit: LimitFlag,
     },
@@ -162,6 +174,9 @@ impl ServiceCommand {
                 ServiceTask::List { query, group: group.selected(), limit: limit.rows }
             }
             Self::Get(service) => ServiceTask::Get { name: name(service) },
+            Self::Events { service, since, limit } => {
+                ServiceTask::Events { name: name(service), since, limit: limit.rows }
+            }
             Self::Watch(service) => ServiceTask::Watch { name: name(service) },
             Self::Subscribers { service, limit } => {
                 ServiceTask::Subscribers { name: name(service), limit: limit.rows }

@@ -4,6 +4,7 @@ use anyhow::{Result, bail};
 use serde_json::json;
 
 use super::PATH;
+use super::events::outage_note;
 use crate::api::native_types::service::{InstanceRow, ServiceRow};
 use crate::cli::clients::service_not_found;
 use crate::cli::command_context::CommandContext;
@@ -47,6 +48,7 @@ pub(super) fn address(InstanceRow { ip, port, .. }: &InstanceRow) -> String {
 /// Lists the instances of one service.
 pub(super) async fn show(ctx: &CommandContext, name: &ResourceName) -> Result<String> {
     let rows = all(ctx, name, "").await?;
+    let outage = outage_note(ctx, name).await?;
     Ok(ctx.format_rows(&rows, |rows| {
         let mut lines = vec![row(COLUMNS)];
         lines.extend(rows.iter().map(|it| cells(it)));
@@ -59,7 +61,7 @@ pub(super) async fn show(ctx: &CommandContext, name: &ResourceName) -> Result<St
                 shell::quote(&name.to_string())
             ),
         };
-        table(&lines) + &escape_control_chars(&note)
+        table(&lines) + &escape_control_chars(&(note + &outage))
     }))
 }
 

@@ -3,6 +3,7 @@
 
 use quorate_core::key::GroupKey;
 use quorate_core::model::history::Operation;
+use quorate_core::naming::{ChangeCause, ServiceKey};
 use quorate_core::store::HistoryEntry;
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +11,9 @@ use serde::{Deserialize, Serialize};
 pub(crate) const CONFIG_CHANGED: &str = "config.changed";
 /// The type of the event that reports missing events.
 pub(crate) const GAP: &str = "gap";
+/// The types of the events that begin and end an outage.
+pub(crate) const SERVICE_DOWN: &str = "service.down";
+pub(crate) const SERVICE_RECOVERED: &str = "service.recovered";
 
 /// The event of one revision.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +35,8 @@ pub(crate) struct FeedEvent {
     pub(crate) step: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) service: Option<EventService>,
     /// The configs that a rollout or policy event is about, whether or not they changed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) configs: Vec<EventKey>,
@@ -41,8 +47,32 @@ pub(crate) struct FeedEvent {
     pub(crate) changes: Vec<EventChange>,
 }
 
-/// The key of a config in an event.
+/// The service and the outage of a `service.down` or `service.recovered` event.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct EventService {
+    pub(crate) namespace: String,
+    pub(crate) group: String,
+    pub(crate) name: String,
+    pub(crate) down_since_ms: u64,
+    pub(crate) recovered_ms: Option<u64>,
+    pub(crate) cause: Option<ChangeCause>,
+    pub(crate) subscribers: usize,
+}
+
+impl EventService {
+    pub(super) fn key(&self) -> Option<ServiceKey> {
+        ServiceKey::new(&self.namespace, &self.group, &self.name).ok()
+    }
+
+    /// Returns `NAMESPACE/GROUP/NAME`.
+    pub(crate) fn full_name(&self) -> String {
+        format!("{}/{}/{}", self.namespace, self.group, self.name)
+    }
+}
+
+/// The key of a config in an event.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct EventKey {
     pub(crate) namespace: String,

@@ -1,9 +1,10 @@
 //! Selects the events, and the parts of an event, that one consumer receives.
 
 use quorate_core::key::GroupKey;
+use quorate_core::naming::ServiceKey;
 use serde::{Deserialize, Serialize};
 
-use super::event::{CONFIG_CHANGED, GAP};
+use super::event::{CONFIG_CHANGED, GAP, SERVICE_DOWN, SERVICE_RECOVERED};
 use crate::auth::{Action, Caller};
 use crate::codec::excerpt::excerpt;
 use crate::codec::glob;
@@ -13,7 +14,7 @@ pub(crate) const MAX_PATTERN_BYTES: usize = 512;
 /// Maximum number of type patterns in a filter.
 const MAX_TYPES: usize = 32;
 
-const EVENT_TYPES: [&str; 17] = [
+const EVENT_TYPES: [&str; 19] = [
     CONFIG_CHANGED,
     GAP,
     "policy.emergency",
@@ -31,6 +32,8 @@ const EVENT_TYPES: [&str; 17] = [
     "rollout.rolled_back",
     "rollout.running",
     "rollout.step",
+    SERVICE_DOWN,
+    SERVICE_RECOVERED,
 ];
 
 /// The reason a filter is invalid.
@@ -132,11 +135,19 @@ impl FeedConsumer<'_> {
     }
 
     pub(super) fn receives_key(&self, key: &GroupKey) -> bool {
-        let [namespace, group, data_id] = key.parts();
+        self.wants_name(key.parts()) && self.caller.can_list(key)
+    }
+
+    pub(super) fn receives_service(&self, key: &ServiceKey) -> bool {
+        self.wants_name([key.namespace(), key.group(), key.name()])
+            && self.caller.can(key, Action::Read)
+    }
+
+    /// The data ID pattern also applies to the name of a service.
+    fn wants_name(&self, [namespace, group, name]: [&str; 3]) -> bool {
         self.wants_namespace(namespace)
             && glob::matches(&self.filter.group, group)
-            && glob::matches(&self.filter.data_id, data_id)
-            && self.caller.can_list(key)
+            && glob::matches(&self.filter.data_id, name)
     }
 
     /// Returns whether the consumer may read a key, regardless of its filter.

@@ -161,7 +161,9 @@ impl FeedReader {
             stored.keys.iter().filter_map(|key| GroupKey::from_record(key).ok()).collect();
         let configs: Vec<_> =
             keys.iter().filter(|key| consumer.receives_key(key)).map(EventKey::from).collect();
-        let is_visible = if stored.keys.is_empty() {
+        let is_visible = if let Some(service) = &stored.service {
+            service.key().is_some_and(|key| consumer.receives_service(&key))
+        } else if stored.keys.is_empty() {
             consumer.receives_namespace(&stored.namespace)
         } else {
             !configs.is_empty()
@@ -175,11 +177,13 @@ impl FeedReader {
         let created = stored.kind.starts_with("rollout.").then_some(revision.0);
         // The reason can be about any of the keys, so it requires permission for all of them.
         let may_read_all = is_visible && keys.iter().all(|key| consumer.may_read(key));
-        let is_in_namespace = consumer.receives_namespace(&stored.namespace);
+        let is_in_namespace =
+            stored.service.is_some() || consumer.receives_namespace(&stored.namespace);
         let event = &mut next.event;
         event.actor = Some(stored.actor).filter(|actor| !actor.is_empty());
         event.namespace = Some(stored.namespace).filter(|it| is_in_namespace && !it.is_empty());
         event.rollout = stored.rollout.or(created);
+        event.service = stored.service;
         event.step = stored.step;
         event.reason = stored.reason.filter(|_| may_read_all);
         (event.configs, event.changes) = (configs, changes);

@@ -1,13 +1,15 @@
-//! The ring of rollout and policy events: KV entries that are named after their revision. The leader
+//! The ring of rollout, policy and service events: KV entries named after their revision. The leader
 //! removes the oldest, and records the highest removed revision as the ring's floor.
 
 use bytes::Bytes;
 use quorate_core::key::GroupKey;
 use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
+use quorate_core::naming::ServiceKey;
 use quorate_core::store::State;
 use quorate_core::time::Revision;
 use serde::{Deserialize, Serialize};
 
+use super::event::{EventService, SERVICE_DOWN, SERVICE_RECOVERED};
 use crate::domain::kv::put;
 use crate::platform::clock;
 
@@ -57,13 +59,15 @@ pub(super) struct StoredEvent {
     pub(super) keys: Vec<String>,
     pub(super) step: Option<u32>,
     pub(super) reason: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) service: Option<EventService>,
 }
 
 /// Returns the operation that appends an event. It has no precondition, because apply names the
 /// entry after the revision of its transaction. A transaction can therefore have only one event.
 pub(crate) fn append(event: NewEvent) -> KvOp {
     let NewEvent { kind, actor, namespace, rollout, keys, step, reason } = event;
-    let stored = StoredEvent {
+    append_stored(&StoredEvent {
         kind,
         time_ms: clock::unix_ms(),
         actor,
@@ -72,9 +76,39 @@ pub(crate) fn append(event: NewEvent) -> KvOp {
         keys: keys.iter().map(|key| key.as_str().to_owned()).collect(),
         step,
         reason: reason.map(|reason| reason.chars().take(MAX_REASON_CHARS).collect()),
-    };
+        service: None,
+    })
+}
+
+/// Like [`append`], for the beginning or the end of an outage.
+pub(crate) fn append_service(service: EventService) -> KvOp {
+    let is_down = service.recovered_ms.is_none();
+    append_stored(&StoredEvent {
+        kind: if is_down { SERVICE_DOWN } else { SERVICE_RECOVERED }.to_owned(),
+        time_ms: clock::unix_ms(),
+        namespace: service.namespace.clone(),
+        reason: service.cause.filter(|_| is_down).map(|cause| cause.to_string()),
+        service: Some(service),
+        ..StoredEvent::default()
+    })
+}
+
+/// Returns the events of one service, oldest first. Blocks, because it scans the ring.
+pub(crate) fn service_events(state: &State, service: &ServiceKey) -> Vec<EventService> {
+    // Searching for the name is much faster than parsing every event.
+    let name = serde_json::to_vec(service.name()).unwrap_or_default();
+    let finder = memchr::memmem::Finder::new(&name);
+    state
+        .kv_entries_with_prefix(Table::Event, "")
+        .filter(|(_, entry)| finder.find(&entry.value).is_some())
+        .filter_map(|(_, entry)| serde_json::from_slice::<StoredEvent>(&entry.value).ok()?.service)
+        .filter(|event| event.key().as_ref() == Some(service))
+        .collect()
+}
+
+fn append_stored(stored: &StoredEvent) -> KvOp {
     // Serializing strings and numbers cannot fail.
-    let value = serde_json::to_vec(&stored).map(Bytes::from).unwrap_or_default();
+    let value = serde_json::to_vec(stored).map(Bytes::from).unwrap_or_default();
     KvOp {
         key: KvKey::new(Table::Event, ""),
         precondition: Precondition::Any,

@@ -11,7 +11,7 @@ use quorate_core::time::{LogTime, Revision, Timestamp};
 
 use super::authors::AuthorCache;
 use super::cursor::{EventId, FeedCursor};
-use super::event::FeedEvent;
+use super::event::{EventService, FeedEvent};
 use super::filter::{FeedConsumer, FeedFilter, FilterError};
 use super::reader::{FeedReader, FeedStep, floor};
 use super::ring::{self, NewEvent, RingLimits};
@@ -99,6 +99,20 @@ impl FeedFixture {
             format!("{} {} {names}", event.revision, event.kind).trim_end().to_owned()
         };
         self.read(after, filter, "*").iter().map(describe).collect()
+    }
+}
+
+#[test]
+fn service_event_matches_type_name_and_namespace_filters() {
+    let feed = FeedFixture::new();
+    let [namespace, group, name] = ["prod", "G", "orders"].map(str::to_owned);
+    let service = EventService { namespace, group, name, ..EventService::default() };
+    feed.apply([Command::KvTransaction(vec![ring::append_service(service)])]);
+    assert_eq!(feed.summary("1", &filter(&["service.*"], "ord*")), ["2 service.down"]);
+    for (kind, name, namespaces) in
+        [("config.changed", "*", "*"), ("*", "a.yml", "*"), ("*", "*", "dev")]
+    {
+        assert!(feed.read("1", &filter(&[kind], name), namespaces).is_empty());
     }
 }
 

@@ -6,7 +6,10 @@
 use quorate_core::key::GroupKey;
 use quorate_core::store::State;
 
-use crate::domain::events::event::{CONFIG_CHANGED, EventKey, FeedEvent, GAP};
+use crate::codec::date::iso8601;
+use crate::domain::events::event::{
+    CONFIG_CHANGED, EventKey, FeedEvent, GAP, SERVICE_DOWN, SERVICE_RECOVERED,
+};
 use crate::domain::policy::stored::NamespacePolicy;
 use crate::platform::clock;
 
@@ -14,7 +17,8 @@ use crate::platform::clock;
 pub(super) const TEST_EVENT: &str = "webhook.test";
 const PENDING: &str = "rollout.pending";
 /// The events of a chat webhook that selects no types.
-pub(super) const DEFAULT_CHAT_TYPES: [&str; 3] = [PENDING, "rollout.paused", "rollout.rolled_back"];
+pub(super) const DEFAULT_CHAT_TYPES: [&str; 5] =
+    [PENDING, "rollout.paused", "rollout.rolled_back", SERVICE_DOWN, SERVICE_RECOVERED];
 
 const MAX_CONFIGS: usize = 3;
 const MAX_CONFIG_BYTES: usize = 200;
@@ -41,7 +45,13 @@ pub(super) fn chat_text(event: &FeedEvent) -> String {
     let changed = event.changes.iter().map(|change| &change.key);
     let keys: Vec<_> =
         if event.configs.is_empty() { changed.collect() } else { event.configs.iter().collect() };
-    let namespace = event.namespace.as_deref().filter(|_| keys.is_empty());
+    let namespace =
+        event.namespace.as_deref().filter(|_| keys.is_empty() && event.service.is_none());
+    if let Some(service) = &event.service {
+        lines.push(format!("Service: {}", inert(&service.full_name(), MAX_CONFIG_BYTES)));
+        lines.push(format!("Outage began: {}", iso8601(service.down_since_ms)));
+        lines.push(format!("Subscribers: {}", service.subscribers));
+    }
     lines.extend(namespace.map(|it| format!("Namespace: {}", inert(it, MAX_NAME_BYTES))));
     lines.extend(keys.iter().take(MAX_CONFIGS).map(|key| {
         let name = format!("{}/{}/{}", key.namespace, key.group, key.data_id);
@@ -63,6 +73,8 @@ fn headline(event: &FeedEvent) -> String {
         let text = match kind {
             CONFIG_CHANGED => "configs were changed",
             GAP => "some notifications may be missing",
+            SERVICE_DOWN => "a service is down",
+            SERVICE_RECOVERED => "a service has recovered",
             TEST_EVENT => "this is a test message",
             "policy.frozen" => "a freeze was added",
             "policy.emergency" => "an emergency change bypassed the policy",
@@ -102,6 +114,7 @@ fn next_commands(event: &FeedEvent) -> Vec<String> {
             return actions.iter().map(line).collect();
         }
         (TEST_EVENT, None) => "webhook ls",
+        (SERVICE_DOWN | SERVICE_RECOVERED, None) => "service events SERVICE",
         (GAP, None) => "rollout ls",
         (_, None) => "config history -n NAMESPACE",
     };
@@ -156,6 +169,7 @@ fn continues_host_name(rest: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::domain::events::event::EventService;
 
     fn event(kind: &str, text: &str, configs: usize) -> FeedEvent {
         let (namespace, group) = ("prod".to_owned(), "G".to_owned());
@@ -195,6 +209,21 @@ mod tests {
                 assert!(!message.contains(link), "{link} in {message}");
             }
         }
+    }
+
+    #[test]
+    fn outage_message_names_service_as_inert_text() {
+        let [namespace, group, name] = ["prod", "G", "<@all>"].map(str::to_owned);
+        let service = Some(EventService {
+            namespace,
+            group,
+            name,
+            subscribers: 5,
+            ..EventService::default()
+        });
+        let text = chat_text(&FeedEvent { rollout: None, service, ..event(SERVICE_DOWN, "a", 0) });
+        let start = "Quorate: a service is down\nService: prod/G/＜＠all＞\n";
+        assert!(text.starts_with(start) && text.contains("Subscribers: 5\n"), "{text}");
     }
 
     #[test]

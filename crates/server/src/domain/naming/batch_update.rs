@@ -1,7 +1,7 @@
 //! Atomically updates the overrides (attributes set by an operator) of several instances in one
 //! service.
 
-use quorate_core::naming::{Instance, InstanceAddress, Metadata, ServiceKey};
+use quorate_core::naming::{ChangeCause, Instance, InstanceAddress, Metadata, ServiceKey};
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant as Moment;
@@ -72,6 +72,7 @@ pub(crate) async fn change(
     let instances = find(node, key, addresses)?;
     let subject = Subject::Service(ServiceKey::clone(key));
     let changed = update_kv(node, subject, deadline, |state| {
+        let mut effects = Vec::new();
         let write = |instance: &Instance| {
             let address = (&*instance.ip, instance.port, instance.cluster());
             let kv_key = records::override_key(key, address.0, address.1, address.2);
@@ -82,11 +83,17 @@ pub(crate) async fn change(
             };
             let after = change.apply_to(&before);
             before.check_growth(&after.metadata, max_metadata)?;
+            effects.extend(before.effect_of(&after).map(|it| (instance.instance_address(), it)));
             Ok(kv::put(kv_key, &after, at))
         };
-        Ok((instances.iter().map(write).collect::<Result<_, NamingError>>()?, ()))
+        let writes: Result<Vec<_>, NamingError> = instances.iter().map(write).collect();
+        writes.map(|writes| (writes, effects))
     });
-    changed.await.map(|((), revision)| revision)
+    let (effects, revision) = changed.await?;
+    for (address, effect) in effects {
+        node.naming().record_change(key, address, effect, ChangeCause::Operator);
+    }
+    Ok(revision)
 }
 
 #[cfg(test)]

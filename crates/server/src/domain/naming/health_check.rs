@@ -14,7 +14,7 @@ use hyper::Request;
 use hyper::header::{HOST, HeaderValue, USER_AGENT};
 use hyper_util::rt::TokioIo;
 use quorate_core::naming::instance::authority;
-use quorate_core::naming::{Instance, ServiceKey};
+use quorate_core::naming::{ChangeCause, Instance, ServiceKey};
 use rustix::io::Errno;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -152,6 +152,7 @@ async fn check(
         &instance.ip,
         instance.port,
         is_healthy,
+        ChangeCause::HealthCheck,
         naming.deadline(),
     )
     .await

@@ -1,6 +1,6 @@
 //! Updates the health of persistent instances, for operators and health checks.
 
-use quorate_core::naming::{Instance, ServiceKey};
+use quorate_core::naming::{ChangeCause, ChangeEffect, Instance, ServiceKey};
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
@@ -28,7 +28,7 @@ pub(crate) async fn set_health(
         let text = format!("health check is still working, service: {service}, cluster: {cluster}");
         return Err(NamingError::new(NamingCode::Server, text));
     }
-    write_health(node, key, ip, port, is_healthy, deadline).await
+    write_health(node, key, ip, port, is_healthy, ChangeCause::Operator, deadline).await
 }
 
 /// Stores a persistent instance's health, if the instance exists and its health differs.
@@ -38,17 +38,23 @@ pub(crate) async fn write_health(
     ip: &str,
     port: u16,
     is_healthy: bool,
+    cause: ChangeCause,
     deadline: Instant,
 ) -> Result<(), NamingError> {
     let kv_key = records::instance_key(key, ip, port);
     let written = update_kv(node, Subject::Service(key.clone()), deadline, |state| {
         let current =
             records::instance(state, &kv_key).filter(|current| current.value.healthy != is_healthy);
+        let address = current.as_ref().map(|current| current.value.instance_address());
         let write = current.map(|Versioned { value, revision: at }| {
             let next = Instance { healthy: is_healthy, ..value };
             kv::put(kv_key.clone(), &next, Some(at))
         });
-        Ok((write.into_iter().collect(), ()))
+        Ok::<_, NamingError>((write.into_iter().collect(), address))
     });
-    written.await.map(drop)
+    if let (Some(address), _) = written.await? {
+        let effect = if is_healthy { ChangeEffect::Healthy } else { ChangeEffect::Unhealthy };
+        node.naming().record_change(key, address, effect, cause);
+    }
+    Ok(())
 }

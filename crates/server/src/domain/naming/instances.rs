@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
 use quorate_core::naming::registry::liveness::HeartbeatResult;
-use quorate_core::naming::{ClientId, Instance, InstanceAddress, Metadata, ServiceKey};
+use quorate_core::naming::{
+    ChangeCause, ChangeEffect, ClientId, Instance, InstanceAddress, Metadata, ServiceKey,
+};
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
@@ -89,14 +91,16 @@ pub(crate) fn register(
     Ok(node.naming().register(key, client, instances, Instant::now()))
 }
 
-/// Deregisters a client's instances. Does nothing if it has none.
+/// Deregisters a client's instances. Does nothing if it has none. `cause` is `None` if the client
+/// has moved to another connection.
 pub(crate) fn deregister(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
     client: &ClientId,
     address: Option<&InstanceAddress>,
+    cause: Option<ChangeCause>,
 ) {
-    node.naming().deregister(key, client, address, Instant::now());
+    node.naming().remove(key, client, address, cause, Instant::now());
 }
 
 /// Deregisters the instance at an address, even if it was just registered on another node. If no
@@ -107,10 +111,11 @@ pub(crate) async fn deregister_at(
     key: &Allowed<Write, ServiceKey>,
     address: &InstanceAddress,
     is_ephemeral: bool,
+    cause: ChangeCause,
     deadline: Instant,
 ) -> Result<(), NamingError> {
     if (!is_ephemeral || is_persistent(node, key, address))
-        && deregister_persistent(node, key, address, deadline).await?
+        && deregister_persistent(node, key, address, cause, deadline).await?
     {
         return Ok(());
     }
@@ -122,20 +127,20 @@ pub(crate) async fn deregister_at(
     }
     let was_known = is_known();
     let last = StaleOverrides::for_addresses(node, key, std::slice::from_ref(address));
-    deregister(node, key, &client, Some(address));
+    deregister(node, key, &client, Some(address), Some(cause));
     if is_ephemeral && !was_known {
         // No HTTP client owns the instance, but a gRPC connection that is still open may. An
         // instance that is part of a batch registration is kept, because a batch is registered as a
         // unit.
         for (client, existing) in node.naming().publishers(key) {
             if matches!(&existing[..], [it] if it.instance_address() == *address) {
-                deregister(node, key, &client, Some(address));
+                deregister(node, key, &client, Some(address), Some(cause));
             }
         }
     }
     last.remove(node, key, deadline).await;
     if is_ephemeral && !was_known {
-        deregister_persistent_fallback(node, key, address, deadline).await?;
+        deregister_persistent_fallback(node, key, address, cause, deadline).await?;
     }
     Ok(())
 }
@@ -151,6 +156,7 @@ pub(crate) async fn deregister_persistent_fallback(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
     address: &InstanceAddress,
+    cause: ChangeCause,
     deadline: Instant,
 ) -> Result<(), NamingError> {
     // A persistent instance may have just been registered through another node, so catch up before
@@ -160,7 +166,7 @@ pub(crate) async fn deregister_persistent_fallback(
         || node.read_barrier(deadline.min(Instant::now() + BEST_EFFORT_TIMEOUT)).await.is_ok()
             && is_persistent(node, key, address);
     if exists {
-        deregister_persistent(node, key, address, deadline).await?;
+        deregister_persistent(node, key, address, cause, deadline).await?;
     }
     Ok(())
 }
@@ -257,12 +263,17 @@ pub(crate) async fn register_persistent(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
     instance: &Instance,
+    cause: ChangeCause,
     deadline: Instant,
 ) -> Result<(), NamingError> {
     check_kind(node, key, false, "register")?;
     let kv_key = records::instance_key(key, &instance.ip, instance.port);
+    let before = node.store().with_state(|state| records::instance(state, &kv_key));
     let write = KvOp { precondition: Precondition::Any, ..kv::put(kv_key, instance, None) };
     write_kv(node, key, vec![write], deadline).await?;
+    if let Some(effect) = ChangeEffect::between(before.as_ref().map(|it| &it.value), instance) {
+        node.naming().record_change(key, instance.instance_address(), effect, cause);
+    }
     Ok(())
 }
 
@@ -271,6 +282,7 @@ pub(crate) async fn deregister_persistent(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
     address: &InstanceAddress,
+    cause: ChangeCause,
     deadline: Instant,
 ) -> Result<bool, NamingError> {
     if !is_persistent(node, key, address) {
@@ -291,6 +303,8 @@ pub(crate) async fn deregister_persistent(
         [records::instance_key(key, ip, *port), records::override_key(key, ip, *port, cluster)];
     let delete = |key| KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete };
     write_kv(node, key, cells.map(delete).into(), deadline).await?;
+    let removed = InstanceAddress { cluster: cluster.into(), ..address.clone() };
+    node.naming().record_change(key, removed, ChangeEffect::Removed, cause);
     retain_empty_service(node, key, deadline).await;
     Ok(true)
 }
@@ -382,9 +396,14 @@ pub(crate) async fn update_override(
             Some(Versioned { value, revision: at }) => (value, Some(at)),
             None => (initial.clone(), None),
         };
-        Ok((vec![kv::put(kv_key.clone(), &change(before), at)], ()))
+        let after = change(before.clone());
+        Ok::<_, NamingError>((vec![kv::put(kv_key.clone(), &after, at)], before.effect_of(&after)))
     });
-    changed.await.map(drop)
+    if let (Some(effect), _) = changed.await? {
+        let address = InstanceAddress { ip: ip.into(), port, cluster: cluster.into() };
+        node.naming().record_change(key, address, effect, ChangeCause::Operator);
+    }
+    Ok(())
 }
 
 /// Replaces the override of an instance. The service must exist, but the instance need not.
@@ -407,7 +426,8 @@ pub(crate) async fn update(
     let address = InstanceLocation::from(instance);
     let replacement =
         |_| InstanceOverride { enabled: *enabled, weight: *weight, metadata: metadata.clone() };
-    update_override(node, key, address, &InstanceOverride::default(), deadline, replacement).await
+    let current = find(node, key, address).map(|(_, it)| InstanceOverride::neutral_for(&it));
+    update_override(node, key, address, &current.unwrap_or_default(), deadline, replacement).await
 }
 
 /// Returns the keys and modification revisions of a service's overrides that have no instance.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::model::kv::{KvEntry, KvKey, SEPARATOR, Table};
 use quorate_core::naming::filter::InstanceFilter;
-use quorate_core::naming::{Instance, Metadata, ServiceKey};
+use quorate_core::naming::{ChangeEffect, Instance, Metadata, ServiceKey};
 use quorate_core::store::{State, Store};
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
@@ -136,6 +136,15 @@ impl InstanceOverride {
         Err(NamingError::new(NamingCode::Metadata, text))
     }
 
+    /// Returns the effect of replacing this override with `next`, if they differ.
+    pub(super) fn effect_of(&self, next: &Self) -> Option<ChangeEffect> {
+        match (self.enabled, next.enabled) {
+            (true, false) => Some(ChangeEffect::Disabled),
+            (false, true) => Some(ChangeEffect::Enabled),
+            _ => (self != next).then_some(ChangeEffect::Updated),
+        }
+    }
+
     /// Returns an override that leaves the instance's own values unchanged.
     pub(crate) fn neutral_for(instance: &Instance) -> Self {
         let Instance { enabled, weight, .. } = *instance;
@@ -150,7 +159,7 @@ pub(crate) struct Versioned<T> {
     pub(crate) revision: Revision,
 }
 
-fn read<T: DeserializeOwned>(entry: &KvEntry) -> Option<Versioned<T>> {
+pub(super) fn read<T: DeserializeOwned>(entry: &KvEntry) -> Option<Versioned<T>> {
     match serde_json::from_slice(&entry.value) {
         Ok(value) => Some(Versioned { value, revision: entry.modify_revision }),
         Err(error) => {

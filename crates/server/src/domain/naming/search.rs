@@ -3,11 +3,12 @@
 
 use quorate_core::naming::filter::InstanceFilter;
 use quorate_core::naming::{Instance, Metadata, ServiceKey};
-use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
+use super::outages::{self, Outage};
 use super::records::{self, Service};
 use super::services;
+use super::state::Naming;
 use crate::auth::{Allowed, Caller, Read};
 use crate::codec::{glob, name_filter};
 use crate::domain::ListSlice;
@@ -60,7 +61,7 @@ pub(crate) enum ServiceStatus {
     /// Some instance is unhealthy, is disabled or has the weight 0.
     Degraded,
     Ok,
-    /// The service has no instances.
+    /// The service has no instances, and has not recently lost them.
     Empty,
 }
 
@@ -76,6 +77,7 @@ pub(crate) struct ServiceSummary {
     /// threshold is reached.
     pub(crate) available: usize,
     pub(crate) status: ServiceStatus,
+    pub(crate) outage: Option<Outage>,
     pub(crate) is_ephemeral: bool,
     /// Whether the protection threshold is reached, so that clients receive all instances.
     pub(crate) is_protected: bool,
@@ -83,12 +85,14 @@ pub(crate) struct ServiceSummary {
 }
 
 /// Counts a service's instances.
-pub(crate) fn summarize(caller: &Caller, service: &Service) -> ServiceSummary {
+pub(crate) fn summarize(naming: &Naming, caller: &Caller, service: &Service) -> ServiceSummary {
     let all = &service.instances;
     let count = |is: fn(&&Instance) -> bool| all.iter().filter(is).count();
     let listed = InstanceFilter::default().apply(all, service.threshold());
-    let status = match count(|it| it.healthy && it.enabled && it.weight > 0.0) {
-        _ if all.is_empty() => ServiceStatus::Empty,
+    let serving = count(|it| it.is_serving());
+    let outage = if serving == 0 { outages::find(naming, &service.key) } else { None };
+    let status = match serving {
+        _ if all.is_empty() && outage.is_none() => ServiceStatus::Empty,
         0 => ServiceStatus::Down,
         serving if serving < all.len() => ServiceStatus::Degraded,
         _ => ServiceStatus::Ok,
@@ -101,6 +105,7 @@ pub(crate) fn summarize(caller: &Caller, service: &Service) -> ServiceSummary {
         enabled: count(|it| it.enabled),
         available: listed.instances.iter().filter(|it| it.healthy && it.weight > 0.0).count(),
         status,
+        outage,
         is_ephemeral: service.is_ephemeral,
         is_protected: listed.is_protected,
         may_write: caller.can_write(&service.key),
@@ -115,26 +120,33 @@ fn has_address_prefix(instance: &Instance, address: &str) -> bool {
 
 /// Returns a slice of the matching services that the caller may read.
 pub(crate) fn find(
-    node: &Node,
+    naming: &Naming,
     caller: &Caller,
     filter: &ServiceFilter,
     cancellation: &Cancellation,
 ) -> ListSlice<ServiceSummary> {
     let ServiceFilter { namespace, name, address, metadata, statuses, is_by_health, skip, limit } =
         filter;
-    let mut keys = services::all(node, caller, namespace.as_deref(), cancellation);
+    let (node, namespace) = (&naming.node, namespace.as_deref());
+    let mut all = services::all_unchecked(node, namespace);
+    // Nacos's lists omit a service soon after it has lost its instances.
+    let down = outages::tracked_services(naming).into_iter();
+    all.extend(down.filter(|key| namespace.is_none_or(|it| it == key.namespace())));
+    let mut keys: Vec<_> =
+        cancellation.until_canceled(all).filter(|key| caller.can_list(key)).collect();
     keys.retain(|key| [key.name(), key.group()].iter().any(|it| name_filter::matches(name, it)));
     let snapshot = |key: &ServiceKey| records::snapshot(node, key);
     if address.is_empty() && metadata.0.is_empty() && statuses.is_empty() && !is_by_health {
         return ListSlice::select(keys, *skip, *limit)
-            .map(|key| summarize(caller, &snapshot(&key)));
+            .map(|key| summarize(naming, caller, &snapshot(&key)));
     }
-    let found = cancellation.until_canceled(&keys).map(|key| snapshot(key));
+    let found = cancellation.until_canceled(&keys).map(snapshot);
     let found = found.filter(|it| {
         (address.is_empty() || it.instances.iter().any(|it| has_address_prefix(it, address)))
             && metadata.matches_service(it)
     });
-    let mut rows: Vec<ServiceSummary> = found.map(|service| summarize(caller, &service)).collect();
+    let mut rows: Vec<ServiceSummary> =
+        found.map(|service| summarize(naming, caller, &service)).collect();
     rows.retain(|row| statuses.is_empty() || statuses.contains(&row.status));
     if *is_by_health {
         rows.sort_by_key(|row| row.status);
@@ -156,12 +168,13 @@ pub(crate) struct InstanceSearch<'a> {
 /// Returns a service and a slice of its matching instances, unhealthy ones first. Returns `None` for
 /// an unknown service.
 pub(crate) fn instances(
-    node: &Node,
+    naming: &Naming,
     key: &Allowed<Read, ServiceKey>,
     search: &InstanceSearch<'_>,
 ) -> Option<(Service, ListSlice<Instance>)> {
     let InstanceSearch { cluster, address, metadata, skip, limit } = search;
-    let service = Some(records::snapshot(node, key)).filter(|service| service.exists)?;
+    let service = Some(records::snapshot(&naming.node, key))
+        .filter(|service| service.exists || outages::find(naming, key).is_some())?;
     let mut found: Vec<&Instance> = service.instances.iter().collect();
     found.retain(|it| {
         cluster.is_none_or(|name| name == it.cluster())

@@ -9,7 +9,8 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::records::{self, Cluster, Selector, Service, ServiceSettings, Versioned};
-use super::{NamingCode, NamingError, write_kv};
+use super::state::Naming;
+use super::{NamingCode, NamingError, outage_record, outages, write_kv};
 use crate::auth::{Allowed, Caller, Read, Write};
 use crate::domain::error::{OperationError, Subject};
 use crate::domain::kv;
@@ -126,14 +127,15 @@ pub(crate) async fn set_cluster(
     .await
 }
 
-/// Deletes a service that has no instances, with its settings and overrides.
+/// Deletes a service that has no instances, with its settings, overrides and outage.
 pub(crate) async fn remove(
-    node: &Node,
+    naming: &Naming,
     key: &Allowed<Write, ServiceKey>,
     deadline: Instant,
 ) -> Result<(), NamingError> {
+    let node = &naming.node;
     let service = records::snapshot(node, key);
-    if !service.exists {
+    if !service.exists && outages::find(naming, key).is_none() {
         return Err(not_found(key));
     }
     if !service.instances.is_empty() {
@@ -147,7 +149,8 @@ pub(crate) async fn remove(
     let prefix = format!("{}{SEPARATOR}", key.as_str());
     let overrides =
         state.kv_entries_with_prefix(Table::Overlay, &prefix).map(|(key, _)| key.clone());
-    let cells = std::iter::once(records::service_key(key)).chain(overrides);
+    let outage = (node.feature_level() >= DELIVERY_LEVEL).then(|| outage_record::key(key));
+    let cells = std::iter::once(records::service_key(key)).chain(overrides).chain(outage);
     let delete = |key| KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete };
     write_kv(node, key, cells.map(delete).collect(), deadline).await?;
     // Each node keeps an empty service listed for a minute, so notify all nodes to drop it now. A node

@@ -2,6 +2,8 @@
 //! notifications and removal of stale instance overrides. [`quorate_raft::ephemeral`] synchronizes
 //! ephemeral instances between nodes.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -15,6 +17,7 @@ use tokio::time::Instant;
 
 use super::health_check::schedule::Schedule;
 use super::list_changes::ListChanges;
+use super::outage_record::Outage;
 use super::service_info::InstanceListCache;
 use super::subscribe::Subscriptions;
 use super::switches::{self, Switches};
@@ -30,6 +33,8 @@ use crate::telemetry::metrics::Metrics;
 pub(crate) struct NamingSettings {
     /// Time after a push during which further changes to the service are merged into one push.
     pub(crate) merge_window: Duration,
+    /// The directory of the timeline's file.
+    pub(crate) data_dir: PathBuf,
     /// Timeout for a write to commit.
     pub(crate) deadline: Duration,
     /// The addresses that health checks may connect to.
@@ -54,6 +59,8 @@ pub(crate) struct Naming {
     pub(super) switches: Mutex<(Option<Revision>, Arc<Switches>)>,
     /// The health checks that this node runs.
     pub(super) health_checks: Mutex<Schedule>,
+    /// The outages that this node has noticed and the leader has not announced.
+    pub(super) pending_outages: Mutex<BTreeMap<ServiceKey, Outage>>,
     is_stopping: AtomicBool,
 }
 
@@ -79,6 +86,7 @@ impl Naming {
             invalidations,
             switches: Mutex::default(),
             health_checks: Mutex::default(),
+            pending_outages: Mutex::default(),
             is_stopping: AtomicBool::new(false),
         }
     }

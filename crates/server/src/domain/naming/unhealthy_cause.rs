@@ -59,7 +59,7 @@ impl UnhealthyCause {
         Self { reason, http_status: None, time: None, node: None }
     }
 
-    fn from_check(FailedCheck { failure, time_ms }: FailedCheck) -> Self {
+    pub(super) fn from_check(FailedCheck { failure, time_ms }: FailedCheck) -> Self {
         let reason = match failure {
             CheckFailure::Dns => UnhealthyReason::DnsFailed,
             CheckFailure::ConnectionRefused => UnhealthyReason::ConnectionRefused,

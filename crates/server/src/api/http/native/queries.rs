@@ -83,6 +83,8 @@ pub(crate) enum ViewRoute {
     Search,
     /// `GET /quorate/v1/services`: lists services.
     Services,
+    /// `GET /quorate/v1/services/events`: returns the timeline of a service.
+    ServiceEvents,
     /// `GET /quorate/v1/services/instances`: lists the instances of a service.
     Instances,
     /// `POST /quorate/v1/services/instances`: updates instances of a service.
@@ -165,6 +167,7 @@ where
             ViewRoute::Counts => me::counts(&app, client.caller).await,
             ViewRoute::Me => me::handle(&app, &client, &parts, &parameters),
             ViewRoute::Services => services::handle(&app, client.caller, &parameters).await,
+            ViewRoute::ServiceEvents => services::events(&app, &client.caller, &parameters).await,
             ViewRoute::Instances => services::instances(&app, &client.caller, &parameters).await,
             ViewRoute::ChangeInstances => {
                 services::change(&app, &client.caller, &buffered.bytes).await

@@ -111,6 +111,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/series" Native View(ViewRoute::Series), read(Area::Metrics);
     GET Root "/quorate/v1/services" Native View(ViewRoute::Services), LIST;
     GET Root "/quorate/v1/services/callers" Native View(ViewRoute::Callers), READ;
+    GET Root "/quorate/v1/services/events" Native View(ViewRoute::ServiceEvents), READ;
     GET Root "/quorate/v1/services/instances" Native View(ViewRoute::Instances), READ;
     POST Root "/quorate/v1/services/instances" Native View(ViewRoute::ChangeInstances), WRITE;
     GET Root "/quorate/v1/services/subscribers" Native View(ViewRoute::Subscribers), READ;

@@ -3,12 +3,15 @@
 use std::borrow::Cow;
 
 use hyper::StatusCode;
-use quorate_core::naming::{ClientId, Instance, InstanceAddress, InstanceId, ServiceKey};
+use quorate_core::naming::{
+    ChangeCause, ClientId, Instance, InstanceAddress, InstanceId, ServiceKey,
+};
 use serde_json::json;
 
 use super::super::envelope::{ApiError, ApiVersion, result};
 use super::param_values::{self, BeatInfo};
 use super::{NamingOperation, NamingParams, NamingRequest, code};
+use crate::api::http::client_address;
 use crate::api::http::response::{PLAIN_JSON, Response, TEXT, check_failed, respond, unavailable};
 use crate::api::http_failover::STALE;
 use crate::api::params::naming as check;
@@ -28,14 +31,27 @@ fn parse_target(request: &NamingRequest) -> Result<InstanceTarget, ApiError> {
     Ok((key, instance, is_ephemeral))
 }
 
+/// Returns the cause of a request's change. SDKs do not use the admin and console routes.
+const fn cause(request: &NamingRequest, if_client: ChangeCause) -> ChangeCause {
+    match request.route.version {
+        ApiVersion::V1 | ApiVersion::V2 => if_client,
+        ApiVersion::Admin | ApiVersion::Console => ChangeCause::Operator,
+    }
+}
+
 pub(super) async fn register(request: &NamingRequest) -> Result<Response, ApiError> {
     let (key, instance, is_ephemeral) = parse_target(request)?;
     let node = &request.app.node;
     if is_ephemeral {
         let client = ClientId::for_address(&instance.ip, instance.port);
+        let (headers, sender) = (&request.parts.headers, &request.client);
+        let identity = || client_address::identity(headers, sender.peer, &sender.caller);
+        request.app.timeline.registrants.note(&client, identity);
         instances::register(node, &key, &client, Box::new([instance]))?;
     } else {
-        instances::register_persistent(node, &key, &instance, request.app.deadline()).await?;
+        let cause = cause(request, ChangeCause::ClientRequest);
+        instances::register_persistent(node, &key, &instance, cause, request.app.deadline())
+            .await?;
     }
     Ok(request.done())
 }
@@ -71,7 +87,8 @@ pub(super) async fn deregister(request: &NamingRequest) -> Result<Response, ApiE
         (request.authorized_key(&parameters)?, address, parameters.is_ephemeral()?)
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
-    instances::deregister_at(node, &key, &address, is_ephemeral, deadline).await?;
+    let cause = cause(request, ChangeCause::Deregistered);
+    instances::deregister_at(node, &key, &address, is_ephemeral, cause, deadline).await?;
     Ok(request.done())
 }
 

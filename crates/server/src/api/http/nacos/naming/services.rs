@@ -93,7 +93,7 @@ fn no_service(key: &ServiceKey) -> NamingError {
 
 pub(super) async fn remove(request: &NamingRequest) -> Result<Response, ApiError> {
     let key = request.authorized_key(&request.parameters()?)?;
-    services::remove(&request.app.node, &key, request.app.deadline()).await?;
+    services::remove(&request.app.naming, &key, request.app.deadline()).await?;
     Ok(request.done())
 }
 

@@ -20,6 +20,7 @@ use crate::api::params::naming as check;
 use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read};
 use crate::codec::bounded_json::parse_measured;
+use crate::codec::time;
 use crate::domain::ListSlice;
 use crate::domain::naming::NamingError;
 use crate::domain::naming::batch_update::{self, InstanceUpdate};
@@ -27,10 +28,13 @@ use crate::domain::naming::search::{
     self, InstanceSearch, MetadataFilter, ServiceFilter, ServiceStatus, ServiceSummary,
 };
 use crate::domain::naming::subscribe::{self, Subscriber};
+use crate::domain::naming::timeline::query::{self as timeline, MAX_LISTED_EVENTS};
 use crate::domain::naming::unhealthy_cause;
+use crate::platform::clock;
 
 /// Timeout for other nodes to report their subscribers.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+const DEFAULT_LISTED_EVENTS: usize = 500;
 /// Maximum number of instances in one update.
 const MAX_UPDATED_INSTANCES: usize = 1000;
 
@@ -61,9 +65,10 @@ pub(super) async fn handle(
         skip,
         limit: max,
     };
-    let found =
-        scan(app, move |app, cancellation| search::find(&app.node, &caller, &filter, cancellation))
-            .await?;
+    let found = scan(app, move |app, cancellation| {
+        search::find(&app.naming, &caller, &filter, cancellation)
+    })
+    .await?;
     let ListSlice { total, items, next } = found.map(service_row);
     Ok(json!(ServiceList { total, services: items, next: next.map(|next| next.to_string()) }))
 }
@@ -77,6 +82,7 @@ fn service_row(summary: ServiceSummary) -> ServiceRow {
         enabled,
         available,
         status,
+        outage,
         is_ephemeral,
         is_protected,
         may_write,
@@ -90,6 +96,7 @@ fn service_row(summary: ServiceSummary) -> ServiceRow {
         disabled: instances - enabled,
         available,
         status: Some(status),
+        outage,
         is_ephemeral,
         is_protected,
         may_write,
@@ -121,6 +128,15 @@ pub(super) fn authorized_service(
     Ok(caller.authorize(key)?)
 }
 
+async fn not_found(app: &App, caller: &Caller, key: &Allowed<Read, ServiceKey>) -> EarlyResponse {
+    let (namespace, group, name) = (key.namespace(), key.group(), key.name());
+    let suggestion = closest_match(app, caller, key).await.unwrap_or_default();
+    let hint = suggestion.map(|it| format!("; {}", it.hint(name))).unwrap_or_default();
+    let text =
+        format!("service {name:?} not found in namespace {namespace:?}, group {group:?}{hint}");
+    error_response(StatusCode::NOT_FOUND, &text)
+}
+
 pub(super) async fn instances(
     app: &App,
     caller: &Caller,
@@ -136,14 +152,9 @@ pub(super) async fn instances(
         skip,
         limit,
     };
-    let found = search::instances(&app.node, &key, &filter);
+    let found = search::instances(&app.naming, &key, &filter);
     let Some((service, ListSlice { total, items, next })) = found else {
-        let (namespace, group, name) = (key.namespace(), key.group(), key.name());
-        let suggestion = closest_match(app, caller, &key).await.unwrap_or_default();
-        let hint = suggestion.map(|it| format!("; {}", it.hint(name))).unwrap_or_default();
-        let text =
-            format!("service {name:?} not found in namespace {namespace:?}, group {group:?}{hint}");
-        return Err(error_response(StatusCode::NOT_FOUND, &text));
+        return Err(not_found(app, caller, &key).await);
     };
     let causes = unhealthy_cause::causes(&app.node, &service, &items).await;
     let protected = service.protected_clusters();
@@ -167,8 +178,25 @@ pub(super) async fn instances(
         total,
         instances: rows.collect(),
         next: next.map(|next| next.to_string()),
-        service: Some(service_row(search::summarize(caller, &service))),
+        service: Some(service_row(search::summarize(&app.naming, caller, &service))),
     }))
+}
+
+pub(super) async fn events(
+    app: &App,
+    caller: &Caller,
+    parameters: &ViewParameters<'_>,
+) -> Result<Value, EarlyResponse> {
+    let key = authorized_service(caller, parameters)?;
+    let since = parameters.text("since")?.map(|text| time::parse_since(&text, clock::unix_ms()));
+    let since =
+        since.transpose().map_err(|error| bad_request(&format!("invalid since: {error}")))?;
+    let since_ms = since.map_or(0, time::ZonedTime::unix_ms);
+    let limit = parameters.number("limit", DEFAULT_LISTED_EVENTS, MAX_LISTED_EVENTS)?;
+    match timeline::list(&app.naming, caller, &key, since_ms, limit).await {
+        Some(list) => Ok(json!(list)),
+        None => Err(not_found(app, caller, &key).await),
+    }
 }
 
 #[derive(Deserialize)]

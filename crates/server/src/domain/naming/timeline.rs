@@ -1,0 +1,189 @@
+//! The timeline of each service. A node records the changes that it makes itself, and a query
+//! merges the events of all nodes (docs/decisions/service-timeline.md).
+//!
+//! - [`event`]: an event. [`history`], [`file`]: this node's events in memory and on disk.
+//! - [`receipts`]: the config changes that a client received before its instance failed.
+//! - [`query`]: the merged timeline of one service.
+
+pub(crate) mod event;
+mod file;
+mod history;
+pub(crate) mod query;
+pub(crate) mod receipts;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_core::naming::change::JournalEntry;
+use quorate_core::naming::registry::journal::{InstanceJournal, Suspicion};
+use quorate_core::naming::{ChangeCause, ChangeEffect, ServiceKey};
+use tokio::sync::{Notify, watch};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout};
+
+use self::event::{ServiceEvent, ServiceEventKind};
+use self::file::TimelineFile;
+use self::history::{EventHistory, NodeEvents};
+use self::receipts::Registrants;
+use super::records;
+use super::state::Naming;
+use super::unhealthy_cause::UnhealthyCause;
+use crate::platform::clock;
+
+/// Maximum time for which a change stays in the registry's journal, where a crash loses it.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum pause per recorded event, so that queries cannot lift the journal's rate limit.
+const PAUSE_PER_EVENT: Duration = Duration::from_millis(1);
+/// Time for which a query waits for the latest changes to be recorded.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Timeout for a peer query that flushes the timeline.
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of removals that are logged per `LOG_INTERVAL`.
+const MAX_LOGGED_REMOVALS: u64 = 100;
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// This node's part of the timelines.
+pub(crate) struct ServiceTimeline {
+    naming: Arc<Naming>,
+    pub(crate) registrants: Registrants,
+    history: Mutex<EventHistory>,
+    flush_requested: Notify,
+    /// The time up to which changes are in the history.
+    recorded_until: watch::Sender<Option<Instant>>,
+}
+
+impl ServiceTimeline {
+    pub(crate) fn new(naming: Arc<Naming>) -> Self {
+        Self {
+            naming,
+            registrants: Registrants::default(),
+            history: Mutex::default(),
+            flush_requested: Notify::new(),
+            recorded_until: watch::Sender::new(None),
+        }
+    }
+
+    /// Waits until the earlier changes are recorded and saved, or until the timeout.
+    pub(crate) async fn flush(&self) {
+        let (now, mut recorded) = (Some(Instant::now()), self.recorded_until.subscribe());
+        self.flush_requested.notify_one();
+        drop(timeout(FLUSH_TIMEOUT, recorded.wait_for(|until| *until >= now)).await);
+    }
+
+    /// Returns this node's events of a service.
+    pub(crate) fn local_events(&self, service: &ServiceKey) -> NodeEvents {
+        self.history.lock().events(service)
+    }
+
+    /// Returns this node's last event that changed an instance of the service or deleted it.
+    pub(super) fn last_change(&self, service: &ServiceKey) -> Option<ServiceEvent> {
+        self.history.lock().last_change(service)
+    }
+
+    /// Drops a deleted service from this node's lists. The event keeps its last removal from being
+    /// taken for an outage, also after a restart.
+    pub(crate) async fn record_deletion(&self, service: &ServiceKey) {
+        let event = ServiceEvent::new(ServiceEventKind::Deleted, clock::unix_ms());
+        self.history.lock().push(service.clone(), event);
+        self.naming.pending_outages.lock().remove(service);
+        let registry = self.naming.node.naming();
+        registry.remove_service(service);
+        // A check that is in progress may add the outage again.
+        registry.suspect(service, Suspicion::Changed);
+        self.flush().await;
+    }
+
+    /// Loads the saved events, and then records changes until it is dropped.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let directory = self.naming.settings.data_dir.clone();
+        let opened = spawn_blocking(move || TimelineFile::open(&directory));
+        let Ok((mut file, saved)) = opened.await else { return };
+        let registry = self.naming.node.naming();
+        // The process may have stopped between a removal and the announcement of its outage.
+        saved.services_with_incidents().for_each(|it| registry.suspect(it, Suspicion::Changed));
+        self.history.lock().prepend(saved);
+        let mut log = RemovalLog { since: Instant::now(), removals: 0 };
+        loop {
+            let started = Instant::now();
+            let count = self.record(registry.take_journal(), &mut log).await;
+            log.report_suppressed();
+            file.save(&self.history).await;
+            self.recorded_until.send_replace(Some(started));
+            let pause = SAVE_INTERVAL.min(PAUSE_PER_EVENT * count);
+            sleep(pause).await;
+            let requested = self.flush_requested.notified();
+            timeout(SAVE_INTERVAL - pause, requested).await.unwrap_or_default();
+        }
+    }
+
+    /// Adds a journal to the history, and returns the number of its entries.
+    async fn record(&self, journal: InstanceJournal, log: &mut RemovalLog) -> u32 {
+        let (now_ms, mut count, mut dropped) = (clock::unix_ms(), 0, journal.dropped);
+        let (mut events, mut incidents) = (Vec::new(), Vec::new());
+        for (service, changes) in journal.services {
+            for entry in changes.entries {
+                count += 1;
+                log.record(&service, &entry);
+                incidents.extend(self.registrants.incident(&service, &entry));
+                let check = self.failed_check(&service, &entry);
+                events.push((service.clone(), ServiceEvent { check, ..ServiceEvent::from(entry) }));
+            }
+            if changes.dropped > 0 {
+                dropped += changes.dropped;
+                let event = ServiceEvent::new(ServiceEventKind::Dropped, now_ms);
+                events.push((service, ServiceEvent { count: Some(changes.dropped), ..event }));
+            }
+        }
+        self.registrants.renew_budget();
+        self.naming.metrics.events.timeline_dropped.inc_by(dropped);
+        let received = receipts::find(&self.naming.node, &incidents).await;
+        let mut history = self.history.lock();
+        for (service, event) in received.into_iter().chain(events) {
+            history.push(service, event);
+        }
+        if journal.dropped > 0 {
+            history.mark_dropped(now_ms);
+        }
+        count
+    }
+
+    fn failed_check(&self, service: &ServiceKey, entry: &JournalEntry) -> Option<UnhealthyCause> {
+        if (entry.effect, entry.cause) != (ChangeEffect::Unhealthy, ChangeCause::HealthCheck) {
+            return None;
+        }
+        let key = records::instance_key(service, &entry.address.ip, entry.address.port);
+        self.naming.health_checks.lock().last_failure(&key).map(UnhealthyCause::from_check)
+    }
+}
+
+/// The rate limit of the log lines about removals.
+struct RemovalLog {
+    since: Instant,
+    removals: u64,
+}
+
+impl RemovalLog {
+    fn record(&mut self, service: &ServiceKey, entry: &JournalEntry) {
+        if entry.effect != ChangeEffect::Removed {
+            return;
+        }
+        self.removals += 1;
+        if self.removals <= MAX_LOGGED_REMOVALS {
+            let (ip, port, cause) =
+                (&*entry.address.ip, entry.address.port, entry.cause.to_string());
+            tracing::info!(%service, ip, port, cause, "instance removed");
+        }
+    }
+
+    fn report_suppressed(&mut self) {
+        if self.since.elapsed() < LOG_INTERVAL {
+            return;
+        }
+        let count = self.removals.saturating_sub(MAX_LOGGED_REMOVALS);
+        if count > 0 {
+            tracing::info!(count, "further instance removals were not logged");
+        }
+        *self = Self { since: Instant::now(), removals: 0 };
+    }
+}

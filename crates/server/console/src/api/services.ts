@@ -22,6 +22,8 @@ export interface ServiceRow extends ServiceKey {
   /** Number of instances that receive traffic. */
   available: number;
   status: ServiceStatus;
+  /** The beginning and the cause of the status `down`. */
+  outage?: { sinceMs: number; cause: string | null };
   isEphemeral: boolean;
   /** Whether the protection threshold is reached, so that clients also receive unhealthy instances. */
   isProtected: boolean;

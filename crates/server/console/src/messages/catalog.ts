@@ -20,6 +20,7 @@ import { PROTECTION } from "./protection.ts";
 import { PUBLISHING } from "./publishing.ts";
 import { ROLLOUTS } from "./rollouts.ts";
 import { SERVICE_HEALTH } from "./service_health.ts";
+import { SERVICE_EVENTS } from "./service_events.ts";
 import { SERVICES } from "./services.ts";
 import { USAGE } from "./usage.ts";
 
@@ -44,6 +45,7 @@ const MESSAGES = {
   ...PUBLISHING,
   ...ROLLOUTS,
   ...SERVICE_HEALTH,
+  ...SERVICE_EVENTS,
   ...SERVICES,
   ...USAGE,
 } as const satisfies Record<string, readonly [en: string, zh: string]>;

@@ -1,4 +1,4 @@
-// The service detail page, with tabs for instances, subscribers and settings.
+// The service detail page, with tabs for instances, subscribers, events and settings.
 
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
@@ -18,13 +18,14 @@ import { usePolling, useQuery, useServerEvents } from "../../hooks/query.ts";
 import { formatNumber, t } from "../../i18n.ts";
 import { listHref, navigate, queryParam } from "../../router.ts";
 import { ClosestMatch } from "../clients/closest_match.tsx";
+import { DownAlert, Events, PastEvents } from "./events.tsx";
 import { Instances } from "./instances.tsx";
 import { DeleteServiceDialog, EditServiceDialog } from "./service_dialogs.tsx";
 import { Settings } from "./settings.tsx";
 import { ProtectionAlert, STATUS_TONES } from "./status.tsx";
 import { Subscribers } from "./subscribers.tsx";
 
-const TABS = ["instances", "subscribers", "settings"] as const;
+const TABS = ["instances", "subscribers", "events", "settings"] as const;
 /** The cause of a failing health check can change without a server event. */
 const CAUSE_POLL_INTERVAL_MS = 5000;
 
@@ -70,13 +71,17 @@ export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Ele
         <EmptyState icon="service" title={t("serviceNotFound")} text={text}>
           <ClosestMatch kind="service" namespace={namespace} group={group} name={name} />
         </EmptyState>
+        <PastEvents serviceKey={serviceKey} />
       </Page>
     );
   }
   const mayWrite = service?.mayWrite === true;
+  // The Nacos routes no longer know a service that is listed only because it is down.
+  const hasSettings = !isNotFound(settings.error);
   const tabs = [
     { id: "instances", label: t("instances"), count: service?.instances },
     { id: "subscribers", label: t("subscribers") },
+    { id: "events", label: t("serviceEvents") },
     { id: "settings", label: t("serviceSettings") },
   ];
   const close = () => setDialog(undefined);
@@ -89,7 +94,7 @@ export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Ele
       actions={
         mayWrite && (
           <>
-            <WriteButton label={t("editService")} icon="edit" onClick={() => setDialog("edit")} />
+            {hasSettings && <WriteButton label={t("editService")} icon="edit" onClick={() => setDialog("edit")} />}
             <WriteButton
               label={t("deleteService")}
               variant="danger-outline"
@@ -101,12 +106,14 @@ export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Ele
       }
       tabs={<Tabs tabs={tabs} current={tab} keep={{ group, name }} />}
     >
-      {service?.status === "down" && <Alert tone="bad">{t("serviceDownDetail")}</Alert>}
+      {service?.status === "down" && <DownAlert service={service} />}
       {instances.data && <ProtectionAlert list={instances.data} />}
       {service?.mayWrite === false && <Alert tone="neutral">{t("serviceReadOnly")}</Alert>}
       {tab === "instances" && <Instances serviceKey={serviceKey} query={instances} />}
       {tab === "subscribers" && <Subscribers serviceKey={serviceKey} />}
-      {tab === "settings" && (
+      {tab === "events" && <Events serviceKey={serviceKey} />}
+      {tab === "settings" && !hasSettings && <EmptyState icon="service" text={t("outageNoSettings")} />}
+      {tab === "settings" && hasSettings && (
         <LoadState query={settings}>
           {(data) => <Settings serviceKey={serviceKey} settings={data} mayWrite={mayWrite} onChange={refetch} />}
         </LoadState>

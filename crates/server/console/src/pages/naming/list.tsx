@@ -24,6 +24,7 @@ function cells(row: ServiceRow, onDelete: (key: ServiceKey) => void): JSX.Elemen
   const key = { group: row.group, name: row.name };
   const actions = [
     { label: t("subscribers"), to: href("service", { ...key, tab: "subscribers" }) },
+    { label: t("serviceEvents"), to: href("service", { ...key, tab: "events" }) },
     { label: t("serviceSettings"), to: href("service", { ...key, tab: "settings" }) },
     writeAction({
       label: t("deleteService"),

@@ -13,6 +13,7 @@ import {
 import { Alert } from "../../components/alert.tsx";
 import { Badge, Status } from "../../components/badge.tsx";
 import { formatDateTime, t } from "../../i18n.ts";
+import { causeText } from "../../instance_causes.ts";
 
 export const STATUS_TONES = { ok: "good", degraded: "warn", down: "bad", empty: "neutral" } as const;
 
@@ -23,7 +24,8 @@ export function ServiceStatusLabel({ service: { status } }: { service: ServiceRo
 }
 
 /** Explains why instances of a service are not available. Empty for a healthy service. */
-export function describeProblems({ instances, healthy, disabled, isProtected, status }: ServiceRow): string {
+export function describeProblems({ instances, healthy, disabled, isProtected, status, outage }: ServiceRow): string {
+  if (instances === 0) return outage?.cause ? causeText(outage.cause) : "";
   const problems = [
     isProtected && healthy < instances && t("protectionActive"),
     healthy < instances && t("unhealthyCount", { n: instances - healthy }),
@@ -45,7 +47,7 @@ export function ProtectionAlert({ list: { service, items } }: { list: InstanceLi
   );
 }
 
-function Cause({ cause: { reason, httpStatus, time } }: { cause: UnhealthyCause }): JSX.Element {
+export function Cause({ cause: { reason, httpStatus, time } }: { cause: UnhealthyCause }): JSX.Element {
   const known = UNHEALTHY_REASONS.find((it) => it === reason);
   const timeLabel = reason === "heartbeat_missed" ? "lastHeartbeatAt" : "lastCheckAt";
   return (

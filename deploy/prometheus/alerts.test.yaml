@@ -168,3 +168,21 @@ tests:
         eval_time: 65m
         exp_samples:
           - {labels: '{alertname="QuorateRolloutPaused"}', value: 1}
+
+  - name: a service is down on a majority of the nodes
+    interval: 1m
+    input_series:
+      - {series: 'quorate_naming_services_down{job="q", instance="a"}', values: 1x20}
+      - {series: 'quorate_naming_services_down{job="q", instance="b"}', values: 0x4 1x5 0x9}
+      - {series: 'quorate_naming_services_down{job="q", instance="c"}', values: 0x20}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples: []
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="QuorateServiceDown"}', value: 1}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 12m
+        exp_samples: []

@@ -177,6 +177,15 @@ groups:
             Its clients have different versions, and its configurations are locked. Run
             `quorate rollout ls --state paused`, then resume or abort it.
 
+      # The median ignores a node that is partitioned from the majority, or is starting.
+      - alert: QuorateServiceDown
+        expr: quantile by (job) (0.5, quorate_naming_services_down) >= 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} services have no healthy instance"
+          description: Run `quorate doctor` to list them, and `quorate service delete` for a retired service.
+
       - alert: QuorateWebhookLagging
         expr: max by (job, webhook) (quorate_webhook_lag_seconds) > 900
         for: 1m

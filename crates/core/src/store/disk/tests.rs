@@ -20,7 +20,7 @@ use proptest::prelude::*;
 use super::fixtures::{BatchSource, assert_same, command, key, noise, publish, remove};
 use super::rebuild::write_diff;
 use super::scan::Slices;
-use super::sled_db::catch_sled_panic;
+use super::sled_db::{catch_sled_panic, open_db};
 use super::sled_tree::SledTree;
 use super::{DiskError, DiskOptions, DiskStore, LoadResult, directory, load};
 use crate::command::Command;
@@ -58,7 +58,7 @@ fn copy(from: &Path, to: &Path) {
 
 /// Returns the number of keys in the tree and the number of blob files outside sled's log.
 fn sled_stats(dir: &Path) -> (usize, usize) {
-    let db = sled::open(dir).unwrap();
+    let db = open_db(dir, &options()).unwrap();
     let blobs = fs::read_dir(dir.join("blobs")).unwrap().count();
     (db.len(), blobs)
 }
@@ -408,7 +408,7 @@ fn load_rejects_newer_format() {
     let temp_dir = tempfile::tempdir().unwrap();
     let dir = temp_dir.path().join("sled");
     run(async { write_commands(&dir, (0..10).map(nth_command).collect()).await });
-    let db = sled::open(&dir).unwrap();
+    let db = open_db(&dir, &options()).unwrap();
     db.insert(b"f", &3_u32.to_be_bytes()).unwrap();
     drop(db);
     assert!(matches!(DiskStore::load(&dir, &options()), LoadResult::Unusable { .. }));
@@ -429,7 +429,7 @@ fn load_detects_rows_that_do_not_match_header() {
         let temp_dir = tempfile::tempdir().unwrap();
         let dir = temp_dir.path().join("sled");
         run(async { write_commands(&dir, (0..10).map(nth_command).collect()).await });
-        let db = sled::open(&dir).unwrap();
+        let db = open_db(&dir, &options()).unwrap();
         edit(&db);
         drop(db);
         assert!(

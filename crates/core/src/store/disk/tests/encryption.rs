@@ -135,7 +135,7 @@ async fn load_rejects_modified_row_with_valid_checksums() {
     let dir = temp_dir.path().join("sled");
     write_markers(&dir, &[1]).await;
     assert!(!has_marker(&dir));
-    let db = sled::open(&dir).unwrap();
+    let db = open_db(&dir, &options()).unwrap();
     let entry = rows::config_key(&key(9));
     let old = db.get(&entry).unwrap().unwrap();
     let Body::Inline(row) = EntryValue::decode(&old).unwrap().body else { panic!("chunked") };
@@ -156,7 +156,7 @@ async fn store_is_suspended_at_usage_limit_of_file_key_until_rebuilt() {
     let temp_dir = tempfile::tempdir().unwrap();
     let dir = temp_dir.path().join("sled");
     write_markers(&dir, &[1]).await;
-    let db = sled::open(&dir).unwrap();
+    let db = open_db(&dir, &options()).unwrap();
     let count = db.insert(b"w", &(1_u64 << 31).to_be_bytes()).unwrap().unwrap();
     assert!(u64::from_be_bytes((*count).try_into().unwrap()) >= 13, "every row is counted");
     db.flush().unwrap();

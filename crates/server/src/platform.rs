@@ -16,6 +16,7 @@ pub(crate) mod backup_storage;
 pub(crate) mod blocking;
 pub(crate) mod clock;
 pub(crate) mod cpu_stats;
+pub(crate) mod cpu_timer;
 pub(crate) mod fd_limit;
 pub(crate) mod http_client;
 pub(crate) mod key_file;

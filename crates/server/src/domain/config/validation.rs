@@ -59,7 +59,7 @@ const MIN_RULES_BYTES: usize = 16 << 10;
 /// The stack for compiling schemas, whose recursion has large frames.
 const COMPILER_STACK_BYTES: usize = 32 << 20;
 
-/// The steps and time of schema validation in a small slot of the work queue, and in the large one.
+/// The steps and CPU time of schema validation in a small slot of the work queue, and in the large one.
 const SMALL_WORK: (usize, Duration) = (500_000, Duration::from_millis(500));
 const LARGE_WORK: (usize, Duration) = (20_000_000, Duration::from_secs(20));
 

@@ -2,7 +2,7 @@
 //! and because a secret refers to them. Each step only hides more.
 
 use std::collections::{HashMap, HashSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use aho_corasick::{AhoCorasick, AhoCorasickKind, MatchKind};
 
@@ -11,8 +11,9 @@ use super::flat::{FlatContent, FlatValue};
 use super::names::{is_boolean, looks_generated, segments};
 use super::rules::SecretRules;
 use super::source::UnreadableContent;
+use crate::platform::cpu_timer::CpuTimer;
 
-/// Maximum time for matching against the rules, whose cost depends on their patterns.
+/// Maximum CPU time for matching against the rules, whose cost depends on their patterns.
 const MAX_MATCH_TIME: Duration = Duration::from_secs(10);
 /// Minimum length of a secret that is also looked for inside other values.
 const MIN_CONTAINED_BYTES: usize = 8;
@@ -54,7 +55,7 @@ pub(super) fn detect<'a>(
         labels: HashMap::new(),
         declared: HashSet::new(),
         pairs: HashSet::new(),
-        started: Instant::now(),
+        timer: CpuTimer::start(),
     };
     content.values.iter().try_for_each(|value| detector.note_neighbor(value))?;
     let mut found =
@@ -96,12 +97,16 @@ struct SecretDetector<'a, 'r> {
     declared: HashSet<(usize, &'a str)>,
     /// The list items that have a `value`, so that their `key` is a name.
     pairs: HashSet<(usize, &'a str)>,
-    started: Instant,
+    timer: CpuTimer,
 }
 
 impl<'a> SecretDetector<'a, '_> {
     fn check_time(&self) -> Result<(), UnreadableContent> {
-        if self.timer.exceeds(MAX_MATCH_TIME) { Err(UnreadableContent::TooLarge) } else { Ok(()) }
+        if self.timer.exceeds(MAX_MATCH_TIME) {
+            Err(UnreadableContent::TooLarge)
+        } else {
+            Ok(())
+        }
     }
 
     /// Records what a value says about the values next to it.

@@ -8,11 +8,13 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::hash::{BuildHasher, RandomState};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use jsonschema::JsonType;
 use jsonschema::json::{Array, Json, Node, NodeIdentity, Object, SerdeJson, cmp};
 use serde_json::{Map, Number, Value};
+
+use crate::platform::cpu_timer::CpuTimer;
 
 #[cfg(not(panic = "unwind"))]
 compile_error!("the limits on schema validation require panic = \"unwind\"");
@@ -47,7 +49,7 @@ pub(super) struct ValidationBudget {
     steps: usize,
     max_steps: usize,
     /// Steps do not cover the parts of a schema that never read the document, so time does.
-    started: Instant,
+    timer: CpuTimer,
     max_time: Duration,
     /// The number of results that the validator may still cache.
     cacheable: usize,
@@ -63,7 +65,7 @@ impl ValidationBudget {
         Self {
             steps: 0,
             max_steps,
-            started: Instant::now(),
+            timer: CpuTimer::start(),
             max_time,
             cacheable: max_steps / 32,
             stack_base: 0,
@@ -120,7 +122,7 @@ fn charge(steps: usize) {
         if budget.stack_bytes() > MAX_STACK_BYTES {
             stop(ValidationLimit::Stack);
         }
-        if is_clock_due && budget.started.elapsed() > budget.max_time {
+        if is_clock_due && budget.timer.exceeds(budget.max_time) {
             stop(ValidationLimit::Time(budget.max_time));
         }
     });

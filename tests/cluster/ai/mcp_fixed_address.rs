@@ -155,6 +155,8 @@ async fn only_fixed_address_is_reported_as_not_checked() {
     data(&admin.write("POST", &form(7001)).await);
     let shown = admin_ok(&cluster, &["mcp", "get", "notes"]).await;
     assert!(shown.contains(":7001/7001 (not checked)"), "{shown}");
+    let services = admin_ok(&cluster, &["service", "list"]).await;
+    assert!(services.contains("Not checked"), "{services}");
 
     post(&admin, "/nacos/v1/ns/instance?serviceName=pool&ip=127.0.0.1&port=7002").await;
     let service =

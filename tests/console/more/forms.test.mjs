@@ -141,6 +141,8 @@ test("a fixed MCP address is not checked, and a new version copies it", async ()
   await submit(page.getByRole("dialog"), "Release");
   const { version, backendEndpoints } = await getMcp(server, "fixed");
   assert.deepEqual([version, backendEndpoints[0].port], ["2", server.ports[0]]);
+  await page.getByRole("link", { name: "Services" }).click();
+  await page.getByRole("row", { name: "fixed::2" }).getByText("Not checked").waitFor();
   await close();
 });
 

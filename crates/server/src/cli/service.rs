@@ -273,6 +273,7 @@ fn format_table(rows: &[Received<ServiceRow>]) -> String {
                 it.outage.map_or("Down".to_owned(), events::describe_outage)
             }
             Some(ServiceStatus::Degraded) => "Degraded".to_owned(),
+            Some(ServiceStatus::Ok) if it.unchecked == it.instances => "Not checked".to_owned(),
             Some(ServiceStatus::Ok) => "Healthy".to_owned(),
             Some(ServiceStatus::Empty) => "Empty".to_owned(),
             None => "-".to_owned(),

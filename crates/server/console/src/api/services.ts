@@ -17,6 +17,8 @@ export interface ServiceRow extends ServiceKey {
   clusters: number;
   instances: number;
   healthy: number;
+  /** Number of instances whose health nothing checks. */
+  unchecked?: number;
   /** Number of instances that are offline. */
   disabled: number;
   /** Number of instances that receive traffic. */

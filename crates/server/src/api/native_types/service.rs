@@ -45,6 +45,8 @@ pub(crate) struct ServiceRow {
     pub(crate) clusters: usize,
     pub(crate) instances: usize,
     pub(crate) healthy: usize,
+    /// The number of instances whose health nothing checks.
+    pub(crate) unchecked: usize,
     pub(crate) enabled: usize,
     pub(crate) disabled: usize,
     /// The number of instances that receive traffic.

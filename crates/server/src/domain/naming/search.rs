@@ -72,6 +72,8 @@ pub(crate) struct ServiceSummary {
     pub(crate) clusters: usize,
     pub(crate) instances: usize,
     pub(crate) healthy: usize,
+    /// Number of instances whose health nothing checks.
+    pub(crate) unchecked: usize,
     pub(crate) enabled: usize,
     /// Number of instances that receive traffic. It includes unhealthy ones while the protection
     /// threshold is reached.
@@ -102,6 +104,7 @@ pub(crate) fn summarize(naming: &Naming, caller: &Caller, service: &Service) -> 
         clusters: service.clusters().len(),
         instances: all.len(),
         healthy: count(|it| it.healthy),
+        unchecked: all.iter().filter(|it| !service.is_checked(it)).count(),
         enabled: count(|it| it.enabled),
         available: listed.instances.iter().filter(|it| it.healthy && it.weight > 0.0).count(),
         status,

@@ -22,7 +22,7 @@ import { DownAlert, Events, PastEvents } from "./events.tsx";
 import { Instances } from "./instances.tsx";
 import { DeleteServiceDialog, EditServiceDialog } from "./service_dialogs.tsx";
 import { Settings } from "./settings.tsx";
-import { ProtectionAlert, STATUS_TONES } from "./status.tsx";
+import { ProtectionAlert, serviceStatus } from "./status.tsx";
 import { Subscribers } from "./subscribers.tsx";
 
 const TABS = ["instances", "subscribers", "events", "settings"] as const;
@@ -89,7 +89,7 @@ export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Ele
     <Page
       title={name}
       breadcrumb={breadcrumb}
-      badges={service && <Badge tone={STATUS_TONES[service.status]}>{t(`serviceStatus_${service.status}`)}</Badge>}
+      badges={service && <Badge {...serviceStatus(service)} />}
       description={<Summary serviceKey={serviceKey} service={service} />}
       actions={
         mayWrite && (

@@ -11,16 +11,21 @@ import {
   type UnhealthyCause,
 } from "../../api/services.ts";
 import { Alert } from "../../components/alert.tsx";
-import { Badge, Status } from "../../components/badge.tsx";
+import { Badge, Status, type Tone } from "../../components/badge.tsx";
 import { formatDateTime, t } from "../../i18n.ts";
 import { causeText } from "../../instance_causes.ts";
 
 export const STATUS_TONES = { ok: "good", degraded: "warn", down: "bad", empty: "neutral" } as const;
 
-export function ServiceStatusLabel({ service: { status } }: { service: ServiceRow }): JSX.Element {
+export function serviceStatus({ status, instances, unchecked }: ServiceRow): { tone: Tone; children: string } {
   // During an upgrade, an older node can respond without a status.
-  if (!SERVICE_STATUSES.includes(status)) return <Status>{t("serviceStatusUnknown")}</Status>;
-  return <Status tone={STATUS_TONES[status]}>{t(`serviceStatus_${status}`)}</Status>;
+  if (!SERVICE_STATUSES.includes(status)) return { tone: "neutral", children: t("serviceStatusUnknown") };
+  if (status === "ok" && unchecked === instances) return { tone: "neutral", children: t("instanceNotChecked") };
+  return { tone: STATUS_TONES[status], children: t(`serviceStatus_${status}`) };
+}
+
+export function ServiceStatusLabel({ service }: { service: ServiceRow }): JSX.Element {
+  return <Status {...serviceStatus(service)} />;
 }
 
 /** Explains why instances of a service are not available. Empty for a healthy service. */

@@ -131,7 +131,7 @@ function setup(
     format.of(languageOf(options.format)),
     editorTheme,
     EditorView.lineWrapping,
-    EditorView.contentAttributes.of({ "aria-label": options.label }),
+    EditorView.contentAttributes.of({ "aria-label": options.label, tabindex: "0" }),
     search({ top: true }),
     highlightSelectionMatches(),
     errorLineField,

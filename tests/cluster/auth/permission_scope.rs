@@ -117,6 +117,8 @@ async fn write_permission_cannot_change_validation_rules() {
                    &useInstancePort4Check=true&healthChecker=";
     let http = format!("{checker}%7B%22type%22%3A%22HTTP%22%2C%22headers%22%3A%22a%3Ab%22%7D");
     auth_cluster.assert_denied("dev", "PUT", &http, FORBIDDEN).await;
+    let mysql = format!("{checker}%7B%22type%22%3A%22MYSQL%22%2C%22user%22%3A%22a%22%7D");
+    auth_cluster.assert_denied("dev", "PUT", &mysql, FORBIDDEN).await;
     let capacity = "/nacos/v1/cs/capacity?tenant=prod";
     auth_cluster.assert_denied("dev", "GET", capacity, FORBIDDEN).await;
     auth_cluster

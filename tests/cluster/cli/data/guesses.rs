@@ -29,9 +29,10 @@ async fn tips_name_only_related_and_harmless_commands() {
 async fn guessed_commands_work() {
     let auth_cluster = AuthCluster::start(1).await;
     let cli = Cli::logged_in(&auth_cluster, "nacos");
-    cli.ok("service register orders 127.0.0.1:1 --ephemeral").await;
+    let address = auth_cluster.cluster.client(0).address();
+    cli.ok(&format!("service register orders {address}")).await;
     for line in ["instance list", "instances ls orders", "instance list --service orders"] {
-        assert_eq!(cli.json(line).await[0]["port"], 1, "{line}");
+        assert_eq!(cli.json(line).await[0]["port"], address.port(), "{line}");
     }
 
     cli.publish("app", "1").await;

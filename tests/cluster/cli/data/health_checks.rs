@@ -74,6 +74,8 @@ async fn negative_threshold_turns_protection_off() {
         assert_eq!(response.status, 200, "{path}: {response:?}");
         serde_json::from_str::<Value>(response.text()).unwrap_or_default()
     };
+    // The instances send no heartbeats, and must not expire.
+    call("PUT", "operator/switches?entry=healthCheckEnabled&value=false").await;
     call("POST", "instance?ip=127.0.0.1&port=1&clusterName=east&healthy=false").await;
     call("POST", "instance?ip=127.0.0.1&port=2&clusterName=west").await;
     call("PUT", "service?protectThreshold=0&metadata=team%3Dblue").await;

@@ -9,7 +9,7 @@ use crate::migration::nacos_client::NacosCluster;
 pub(super) fn adapt(cluster: &mut NacosCluster) -> Vec<String> {
     let Some(mut fields) = cluster.checker.as_object().cloned() else { return Vec::new() };
     let mut warnings = Vec::new();
-    let spec = loop {
+    let mut spec = loop {
         let error = match CheckerSpec::parse(fields.clone()) {
             Ok(spec) => break spec,
             Err(error) => error,
@@ -29,9 +29,11 @@ pub(super) fn adapt(cluster: &mut NacosCluster) -> Vec<String> {
             }
         }
     };
-    if let Checker::Http { expected_response_code: code @ 201.., .. } = spec.checker {
-        warnings
-            .push(format!("instances must return the expected status {code}; Nacos requires 200"));
+    if let Checker::Http { expected_response_code: code, .. } = &mut spec.checker
+        && *code != 200
+    {
+        warnings.push(format!("Nacos ignores expectedResponseCode {code}; still expecting 200"));
+        *code = 200;
     }
     if let Checker::Mysql { user: Some(user), .. } = &spec.checker {
         warnings.push(format!("MySQL must let {user:?} log in from Quorate's nodes, without TLS"));
@@ -54,7 +56,7 @@ mod tests {
         for (checker, expected, warnings) in [
             (http("a:b", 200), http("a:b", 200), 0),
             (http("a:b|c", 0), http("a:b", 200), 2),
-            (http("", 204), http("", 204), 1),
+            (http("", 204), http("", 200), 1),
             (json!({"type": "TCP", "headers": "a:b"}), json!({"type": "TCP"}), 1),
             (json!({"type": "REDIS"}), json!({"type": "NONE"}), 1),
         ] {

@@ -83,6 +83,7 @@ export const CLUSTER = {
     "Letters, digits, hyphens and underscores. Leave empty to generate an ID. It cannot be changed later.",
     "可包含字母、数字、连字符和下划线，留空则自动生成。创建后不可修改。",
   ],
+  namespacePublicText: ["Default namespace", "默认命名空间"],
   namespaceDefault: ["Default", "保留空间"],
   namespaceCompare: ["Compare with {name}", "与 {name} 对比"],
   namespaceCreated: ["Namespace {name} created.", "已创建命名空间 {name}。"],

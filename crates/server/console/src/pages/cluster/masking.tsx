@@ -55,7 +55,7 @@ export function MaskingSwitch({ namespace, isOn, onToggle }: MaskingProps & { on
     onToggle();
   };
   return (
-    <label class="inline nowrap">
+    <label class="masking-switch nowrap">
       <input
         type="checkbox"
         role="switch"

@@ -208,7 +208,7 @@ function NamespaceRow({ item, isMasked, onOpen }: NamespaceRowProps): JSX.Elemen
           />
         )}
       </td>
-      <td class="grow muted">{description}</td>
+      <td class="grow muted">{isPublic ? t("namespacePublicText") : description}</td>
       <td class="actions">
         <RowActions
           name={name}

@@ -47,7 +47,8 @@ test("a stalled rollout and a service that is down are listed in both languages,
   await english.page.getByRole("button", { name: "Resume" }).waitFor();
   await english.close();
 
-  const { page, close } = await world.enter("/console/", { locale: "zh-CN", viewport: NARROW });
+  const { page, close } = await world.enter("/console/", { viewport: NARROW });
+  await page.locator(".top-bar").getByRole("button", { name: "中文" }).click();
   await problems(page, "待处理问题").getByText("下一步：修复或上线实例。").waitFor();
   assert.equal(await page.locator(".page").evaluate((it) => it.scrollWidth - it.clientWidth), 0);
   await page.getByRole("link", { name: "服务 public/DEFAULT_GROUP/ledger 不可用" }).click();

@@ -51,7 +51,7 @@ export interface WebhookSettings {
   dataId: string;
 }
 
-interface DeliveryCause {
+export interface DeliveryCause {
   code: string;
   /** The receiver's HTTP status or error code. */
   response: string | null;

@@ -2,6 +2,7 @@
 
 import { requestJson } from "./client.ts";
 import type { Finding } from "./clients.ts";
+import type { DeliveryCause } from "./integrations.ts";
 import type { RolloutCause } from "./rollouts.ts";
 
 export type ProblemSubject =
@@ -23,7 +24,7 @@ export type ProblemSubject =
     }
   | { type: "rollout"; id: number; namespace: string; dataId: string; cause: RolloutCause }
   | { type: "backup"; failures: number }
-  | { type: "webhook"; name: string };
+  | { type: "webhook"; name: string; cause: DeliveryCause | null };
 
 /** The texts are in English. */
 export interface Problem {

@@ -45,6 +45,6 @@ pub(super) fn failed_webhook(webhook: WebhookSummary) -> Option<Problem> {
         next_step,
         command: Some("quorate webhook list".to_owned()),
         time: webhook.failing_since,
-        subject: ProblemSubject::Webhook { name },
+        subject: ProblemSubject::Webhook { name, cause: webhook.last_error_cause },
     })
 }

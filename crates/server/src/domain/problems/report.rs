@@ -7,6 +7,7 @@ use quorate_core::naming::ChangeCause;
 use serde::Serialize;
 
 use crate::domain::clients::ClientCause;
+use crate::domain::integrations::webhook::DeliveryCause;
 use crate::domain::rollout::record::RolloutCause;
 
 /// The limit applies to each code, so that one kind of problem cannot hide the others.
@@ -64,6 +65,7 @@ pub(super) enum ProblemSubject {
         failures: u32,
     },
     Webhook {
+        cause: Option<DeliveryCause>,
         name: String,
     },
 }

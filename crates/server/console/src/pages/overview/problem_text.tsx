@@ -2,6 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 
+import { explainDeliveryError } from "../../api/integrations.ts";
 import type { Problem, ProblemSubject } from "../../api/problems.ts";
 import { formatList, language, t } from "../../i18n.ts";
 import { causeText } from "../../instance_causes.ts";
@@ -95,7 +96,7 @@ export function problemText(problem: Problem): ProblemText {
       const known = code === "webhook_disabled" ? code : "webhook_failing";
       return {
         title: t(`problem_${known}`, { name: subject.name }),
-        cause: english(problem.cause),
+        cause: explainDeliveryError(problem.cause, subject.cause),
         nextStep: t(`remedy_${known}`),
         to: href("integrations"),
       };

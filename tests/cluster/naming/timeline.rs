@@ -168,6 +168,8 @@ async fn outage_is_announced_once_across_leader_change_and_restart() {
     cluster.start_all();
     cluster.wait_ready().await;
     wait_for_output(&cluster, "service list", "Down since").await;
+    let counts = cluster.client(0).get_path("/quorate/v1/counts").await.unwrap();
+    assert!(counts.text().contains("\"services\":2"), "{counts:?}");
     let mut client = NamingClient::connect(&cluster, other).await;
     client.register("steady", 80).await;
     client.register("h", 80).await;

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use quorate_raft::node::Node;
 
 use super::namespace;
-use super::naming::{records, services};
+use super::naming::state::Naming;
+use super::naming::{records, search};
 use super::scan_cancellation::Cancellation;
 use crate::auth::Caller;
 
@@ -29,11 +30,16 @@ pub(crate) struct Counts {
 }
 
 /// Counts everything that the caller may read.
-pub(crate) fn count(node: &Node, caller: &Caller, cancellation: &Cancellation) -> Counts {
+pub(crate) fn count(
+    node: &Node,
+    naming: &Naming,
+    caller: &Caller,
+    cancellation: &Cancellation,
+) -> Counts {
     let configs = namespace::config_counts(node, caller, cancellation);
     let mut counts = Counts { configs: configs.values().sum(), ..Counts::default() };
     let mut services_in: BTreeMap<String, usize> = BTreeMap::new();
-    for key in cancellation.until_canceled(services::all(node, caller, None, cancellation)) {
+    for key in cancellation.until_canceled(search::listed(naming, caller, None, cancellation)) {
         let instances = records::snapshot(node, &key).instances;
         counts.services += 1;
         counts.instances += instances.len();

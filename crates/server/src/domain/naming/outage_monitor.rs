@@ -134,6 +134,8 @@ impl OutageMonitor {
             };
             let is_empty = self.is_empty(&service);
             if is_empty && activity.is_deleted() {
+                // After a restart, its tombstones would list the service again.
+                node.naming().remove_service(&service);
                 self.set_pending(&service, None);
                 continue;
             }

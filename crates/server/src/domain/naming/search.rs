@@ -121,6 +121,20 @@ fn has_address_prefix(instance: &Instance, address: &str) -> bool {
     plain(&format!("{}:{}", instance.ip, instance.port)).starts_with(&plain(address))
 }
 
+/// Returns the services that the caller may read. Unlike Nacos's lists, this keeps a service that
+/// has lost its instances for as long as it is down.
+pub(crate) fn listed(
+    naming: &Naming,
+    caller: &Caller,
+    namespace: Option<&str>,
+    cancellation: &Cancellation,
+) -> Vec<ServiceKey> {
+    let mut all = services::all_unchecked(&naming.node, namespace);
+    let down = outages::tracked_services(naming).into_iter();
+    all.extend(down.filter(|key| namespace.is_none_or(|it| it == key.namespace())));
+    cancellation.until_canceled(all).filter(|key| caller.can_list(key)).collect()
+}
+
 /// Returns a slice of the matching services that the caller may read.
 pub(crate) fn find(
     naming: &Naming,
@@ -130,15 +144,9 @@ pub(crate) fn find(
 ) -> ListSlice<ServiceSummary> {
     let ServiceFilter { namespace, name, address, metadata, statuses, is_by_health, skip, limit } =
         filter;
-    let (node, namespace) = (&naming.node, namespace.as_deref());
-    let mut all = services::all_unchecked(node, namespace);
-    // Nacos's lists omit a service soon after it has lost its instances.
-    let down = outages::tracked_services(naming).into_iter();
-    all.extend(down.filter(|key| namespace.is_none_or(|it| it == key.namespace())));
-    let mut keys: Vec<_> =
-        cancellation.until_canceled(all).filter(|key| caller.can_list(key)).collect();
+    let mut keys = listed(naming, caller, namespace.as_deref(), cancellation);
     keys.retain(|key| [key.name(), key.group()].iter().any(|it| name_filter::matches(name, it)));
-    let snapshot = |key: &ServiceKey| records::snapshot(node, key);
+    let snapshot = |key: &ServiceKey| records::snapshot(&naming.node, key);
     if address.is_empty() && metadata.0.is_empty() && statuses.is_empty() && !is_by_health {
         return ListSlice::select(keys, *skip, *limit)
             .map(|key| summarize(naming, caller, &snapshot(&key)));

@@ -122,7 +122,7 @@ pub(super) async fn counts(app: &App, principal: Caller) -> Result<Value, EarlyR
     let status = app.node.status();
     let reachable = status.members.iter().filter(|it| it.is_reachable).count();
     let counts = scan(app, move |app, cancellation| {
-        resource_counts::count(&app.node, &principal, cancellation)
+        resource_counts::count(&app.node, &app.naming, &principal, cancellation)
     })
     .await?;
     let Counts { namespaces, configs, services, instances, healthy_instances } = counts;

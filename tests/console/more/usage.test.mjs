@@ -58,3 +58,11 @@ test("the graph leads from a service to its dependency and shows polling callers
   await assertAccessible(page);
   await close();
 });
+
+test("a service that does not exist still lists its callers", async () => {
+  await world.server.request("GET", "/nacos/v1/ns/instance/list", { serviceName: "ledgr", app: "till" });
+  const { page, close } = await world.enter("/console/service?group=DEFAULT_GROUP&name=ledgr&tab=subscribers");
+  await page.getByText("Service not found").waitFor();
+  await page.getByRole("cell", { name: "till" }).waitFor();
+  await close();
+});

@@ -71,7 +71,7 @@ export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Ele
         <EmptyState icon="service" title={t("serviceNotFound")} text={text}>
           <ClosestMatch kind="service" namespace={namespace} group={group} name={name} />
         </EmptyState>
-        <PastEvents serviceKey={serviceKey} />
+        {tab === "subscribers" ? <Subscribers serviceKey={serviceKey} /> : <PastEvents serviceKey={serviceKey} />}
       </Page>
     );
   }

@@ -1,5 +1,7 @@
 //! Stages the mistakes of clients, and checks what an operator sees.
 
+use std::time::{Duration, Instant};
+
 use serde_json::Value;
 
 use super::fixture::SdkConnection;
@@ -41,6 +43,7 @@ async fn connections_on_all_nodes_form_diagnosed_clients() {
     let (mut spring, mut provider) = (open(0, "unknown").await, open(1, "unknown").await);
     spring.listen(&["prod/orders/app", "prod/orders/app.yml", "prod/orders/app-eu.yml"]).await;
     provider.register("prod/payments/app").await;
+    provider.subscribe("prod/DEFAULT_GROUP/Dubbo-Nacos-Test").await;
     let (mut config, mut naming) = (open(1, "web").await, open(2, "web").await);
     config.listen(&["prod/orders/app.yaml", "Production/orders/other", "dev/orders/other"]).await;
     naming.subscribe("prod/orders/app").await;
@@ -126,11 +129,13 @@ async fn stuck_clients_are_reported_after_grace_period() {
         connection
     };
     let _connections = (open("127.0.3.1", "canary").await, open("127.0.3.2", "stable").await);
+    let start = Instant::now();
     let gray = [("accessToken", auth.token("nacos")), ("betaIps", "127.0.3.1")];
     let path = format!("{}&content=new", config_path("dev", "a"));
     assert_eq!(cluster.client(2).post_with(&path, &gray).await.unwrap().text(), "true");
 
-    expect_clients(&auth, "nacos", "q=canary", "canary").await;
+    expect_clients(&auth, "nacos", "q=canary", "canary outdated").await;
+    assert!(start.elapsed() > Duration::from_secs(9), "a push in flight was reported");
     let all = "canary outdated, dev loginFailed, one neverConnected, dev, stable";
     expect_clients(&auth, "nacos", "", all).await;
 }

@@ -98,7 +98,7 @@ fn check_items(uses: &[(&ReportedItem, &ItemUse)], suggester: &mut Suggester) ->
             ItemStatus::Absent if !is_dubbo(item) => {
                 let context = context.get_or_insert_with(|| RequestPattern::new(uses));
                 suggestion = context.suggest(item, suggester);
-                context.is_mistake(item, suggestion.as_ref()).then(|| {
+                context.is_mistake(item, suggestion.as_ref(), suggester).then(|| {
                     status = ItemStatus::Missing;
                     ClientFinding::Missing { item: item.clone(), suggestion: suggestion.clone() }
                 })
@@ -150,7 +150,12 @@ impl<'a> RequestPattern<'a> {
         suggestion.filter(|it| !self.received.contains(&it.item))
     }
 
-    fn is_mistake(&self, item: &ItemName, suggestion: Option<&ItemSuggestion>) -> bool {
+    fn is_mistake(
+        &self,
+        item: &ItemName,
+        suggestion: Option<&ItemSuggestion>,
+        suggester: &Suggester,
+    ) -> bool {
         let is_spring = self.is_spring(item);
         item.kind == ClientItemKind::Service
             || suggestion.is_some_and(|it| match it.difference {
@@ -160,7 +165,11 @@ impl<'a> RequestPattern<'a> {
                 NameDifference::Group => !(is_spring && self.receives_spring_config),
                 NameDifference::Similar => !is_spring,
                 // Environments have the same data IDs, and not all of them need each one.
-                NameDifference::Namespace => !is_spring && self.received.is_empty(),
+                NameDifference::Namespace => {
+                    self.received.is_empty()
+                        && (!is_spring
+                            || suggester.is_only_created(&it.item.namespace, &item.namespace))
+                }
             })
     }
 }

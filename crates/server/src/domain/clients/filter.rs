@@ -4,7 +4,6 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::grouping::ClientGroup;
 use super::report::{HASH_CHARS, short_hash};
-use super::sdk;
 use crate::codec::name_filter;
 
 /// Criteria that must all hold. An empty string matches every client.
@@ -52,7 +51,7 @@ impl ClientFilter {
         };
         let has_sdk = |filter: &str| {
             name_filter::matches(filter, &identity.sdk)
-                || name_filter::matches(filter, &sdk::label(&identity.sdk))
+                || name_filter::matches(filter, &group.sdk())
         };
         let is_selected = ["", &group.id, name, &identity.address].contains(&self.client.as_str())
             || parse_address(&self.client).is_some_and(|address| has_address(&address));

@@ -9,10 +9,15 @@ use super::spelling::stem;
 const DUBBO_SUFFIXES: [&str; 5] =
     ["dubbo.properties", ".configurators", "-router", ".migration", ".MESHAPPRULE"];
 
-/// Returns whether an item is a rule, a mapping, metadata or an interface of Dubbo.
+/// The service that Dubbo queries at startup to test its connection.
+const DUBBO_PROBE: &str = "Dubbo-Nacos-Test";
+
+/// Returns whether an item is a rule, a mapping, the probe or an interface of Dubbo.
 pub(super) fn is_dubbo(ItemName { kind, group, name, .. }: &ItemName) -> bool {
     if *kind == ClientItemKind::Service {
-        return name.starts_with("providers:") || name.starts_with("consumers:");
+        return name == DUBBO_PROBE
+            || name.starts_with("providers:")
+            || name.starts_with("consumers:");
     }
     // `vets-router` can be the name of an application, unlike `vets.tag-router`.
     group == "mapping" || name.contains('.') && DUBBO_SUFFIXES.iter().any(|it| name.ends_with(it))

@@ -10,7 +10,7 @@ use super::diagnosis::DiagnosedChannel;
 use super::finding::ClientFinding;
 use super::frameworks::is_dubbo;
 use super::item::{ClientItemKind, ItemRelation};
-use super::report::{ChannelKind, short_hash};
+use super::report::{ChannelKind, ClientChannel, short_hash};
 use super::row::{ClientItem, ClientRow};
 use super::sdk;
 use crate::domain::client_identity::{ClientIdentity, NameSource};
@@ -40,6 +40,17 @@ impl ClientGroup {
     pub(super) fn name(&self) -> (&str, NameSource) {
         let registered = self.items().filter(|it| it.relation == ItemRelation::Registers);
         self.identity.name(registered.map(|it| it.item.name.as_str()))
+    }
+
+    /// Returns the short name and version of the SDK.
+    pub(super) fn sdk(&self) -> String {
+        let polls = self.channels.iter().any(|it| it.channel.kind == ChannelKind::LongPoll);
+        // Only Java 1.x uses long polls, and they have no version.
+        if polls && self.identity.sdk.starts_with("Java/") {
+            "Java 1.x".to_owned()
+        } else {
+            sdk::label(&self.identity.sdk)
+        }
     }
 
     pub(super) fn findings(&self) -> BTreeSet<&ClientFinding> {
@@ -79,7 +90,7 @@ impl ClientGroup {
             address: self.identity.address.clone(),
             source_addresses: channels().filter_map(|it| it.source.clone()).collect(),
             user: self.identity.user.clone(),
-            sdk: sdk::label(&self.identity.sdk),
+            sdk: self.sdk(),
             agent: self.identity.sdk.clone(),
             protocols: protocols.map(str::to_owned).collect(),
             nodes: self.channels.iter().map(|it| it.node.to_string()).collect(),
@@ -111,14 +122,10 @@ pub(super) fn group(channels: Vec<DiagnosedChannel>) -> Vec<ClientGroup> {
     }
     let mut groups = Vec::new();
     for (address, mut channels) in by_address {
-        // The order must not depend on the node that serves the query.
+        // A channel can join an earlier one, so those that identify a client best come first.
         channels.sort_by_cached_key(|it| {
-            (
-                it.items.is_empty(),
-                it.channel.kind,
-                it.channel.opened_ms,
-                it.channel.identity.clone(),
-            )
+            let ClientChannel { identity, kind, opened_ms, .. } = &it.channel;
+            (it.items.is_empty(), !sdk::is_sdk(&identity.sdk), *kind, *opened_ms, identity.clone())
         });
         let mut clients = BTreeMap::<_, Vec<_>>::new();
         for (key, channel) in client_keys(&channels).into_iter().zip(channels) {
@@ -145,9 +152,16 @@ fn client_keys(channels: &[DiagnosedChannel]) -> Vec<(ClientIdentity, String)> {
     let mut owners = HashMap::new();
     if all.len() <= MAX_COMPARED {
         owners = pair_connections(&all);
+        let instances = all.iter().filter(|it| it.kind == ChannelKind::Heartbeats).count();
         for channel in all.iter().filter(|it| !it.is_distinctive) {
             let hosts = all.iter().filter(|it| it.is_distinctive || it.index < channel.index);
-            let hosts = hosts.filter(|host| channel.can_join(host));
+            let hosts = hosts.filter(|host| {
+                if channel.kind == ChannelKind::Heartbeats {
+                    channel.is_instance_of(host, instances)
+                } else {
+                    channel.can_join(host)
+                }
+            });
             if let Some(host) = hosts.min_by_key(|host| channel.distance(host)) {
                 owners.insert(channel.index, owners.get(&host.index).copied().unwrap_or(host));
             }
@@ -225,18 +239,27 @@ impl<'a> ChannelTraits<'a> {
         (self.identity.clone(), label)
     }
 
+    /// Returns whether an HTTP client probably sends these heartbeats. `instances` is the number of
+    /// instances with heartbeats at the address.
+    fn is_instance_of(&self, host: &Self, instances: usize) -> bool {
+        let may_register = sdk::is_sdk(&host.identity.sdk) || host.identity.application.is_empty();
+        matches!(host.kind, ChannelKind::LongPoll | ChannelKind::HttpRequests)
+            && (self.shares_name(host) || instances == 1 && may_register)
+    }
+
     fn can_join(&self, host: &Self) -> bool {
         let (own, other) = (self.identity, host.identity);
-        if self.kind == ChannelKind::Heartbeats {
-            let is_http = matches!(host.kind, ChannelKind::LongPoll | ChannelKind::HttpRequests);
-            return is_http && (self.shares_name(host) || other.sdk.starts_with("Nacos-"));
-        }
         // A connection has no user until its first request.
         let is_idle = self.kind == ChannelKind::Connection && self.items.is_empty();
         // An application can also call the HTTP API without its SDK.
-        let is_plain_http = !self.kind.is_grpc() && !own.sdk.starts_with("Nacos-");
+        let is_plain_http = !self.kind.is_grpc() && !sdk::is_sdk(&own.sdk);
+        // Java 1.x sends its version with naming requests, and the JDK's with config requests.
+        let is_same_sdk = !host.kind.is_grpc()
+            && sdk::is_sdk(&other.sdk)
+            && sdk::language(&own.sdk) == sdk::language(&other.sdk);
         (own.user == other.user || is_idle && own.user.is_empty())
-            && (own.sdk == other.sdk || is_plain_http && !own.application.is_empty())
+            && (own.sdk == other.sdk
+                || is_plain_http && (is_same_sdk || !own.application.is_empty()))
             && (own.application == other.application
                 || own.application.is_empty() && self.omits_name)
             && (self.service.is_none() || host.service.is_none() || self.service == host.service)
@@ -257,3 +280,6 @@ impl<'a> ChannelTraits<'a> {
         (!self.shares_name(host), self.opened_ms.abs_diff(host.opened_ms))
     }
 }
+
+#[cfg(test)]
+mod tests;

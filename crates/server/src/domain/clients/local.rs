@@ -307,7 +307,12 @@ impl ReportBuilder<'_> {
     fn read_channel(&self, read: &ClientRead) -> Option<ChannelKind> {
         let has_left = || self.sources.activity.has_left_since(&read.client, read.last_ms);
         match read.protocol {
-            _ if !self.accepts(&read.client.address) => None,
+            // A connection may have been selected by its socket address.
+            _ if !self.accepts(&read.client.address)
+                && !self.watched.contains_key(&read.client) =>
+            {
+                None
+            }
             ReadProtocol::Http => Some(ChannelKind::HttpRequests),
             ReadProtocol::Grpc => (!has_left()).then_some(ChannelKind::GrpcRequests),
             // The sender of a DNS query is a resolver.

@@ -13,6 +13,11 @@ pub(super) fn language(agent: &str) -> &str {
     }
 }
 
+/// Returns whether the agent names an SDK, rather than an HTTP library.
+pub(super) fn is_sdk(agent: &str) -> bool {
+    agent.starts_with("Nacos-")
+}
+
 fn version(agent: &str) -> Option<&str> {
     Some(agent.strip_prefix("Nacos-")?.split_once(':')?.1.trim_start_matches('v'))
 }

@@ -78,6 +78,13 @@ impl Suggester {
         self.is_cut |= items.next().is_some();
     }
 
+    /// Returns whether `existing` was created explicitly, and `requested` was not.
+    pub(super) fn is_only_created(&self, existing: &str, requested: &str) -> bool {
+        existing != PUBLIC_NAMESPACE
+            && self.namespaces.contains_key(existing)
+            && !self.namespaces.contains_key(requested)
+    }
+
     /// Returns the ID that was meant, if `requested` is a display name or a misspelled ID.
     pub(super) fn intended_namespace(&self, requested: &str) -> Option<&str> {
         if self.namespaces.contains_key(requested) {

@@ -60,6 +60,7 @@ fn mistake_causes_one_warning() {
         (SPRING, "evts-service.yml"),
         (SPRING, "other/vets-service.yml"),
         ("Production/G/vets Production/G/vets.yml", "vets.yml"),
+        ("live/G/vets live/G/vets.yml", "vets.yml"),
         ("PROD/G/vets.yml", "vets.yml"),
         ("public/G/vets.yml", "vets.yml"),
         ("vets-service", "vets-service.yml"),

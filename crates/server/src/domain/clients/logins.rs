@@ -1,6 +1,6 @@
 //! Finds the SDKs that did not get past their login on any node.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::activity::REQUEST_INTERVAL_MS;
 use super::finding::ClientFinding;
@@ -17,6 +17,8 @@ const CONNECT_GRACE_MS: u64 = 10_000;
 #[derive(Default)]
 pub(super) struct LoginEvidence<'a> {
     last_ms: HashMap<(ContactKind, [&'a str; 3]), u64>,
+    /// The addresses and SDK languages that have had a connection with a user.
+    identified: HashSet<[&'a str; 2]>,
     now_ms: u64,
 }
 
@@ -49,6 +51,9 @@ impl<'a> LoginEvidence<'a> {
 
     fn add(&mut self, kind: ContactKind, address: &'a str, client: &'a ClientIdentity, at: u64) {
         let key = (kind, [address, &client.user, sdk::language(&client.sdk)]);
+        if kind == ContactKind::Connection && !client.user.is_empty() {
+            self.identified.insert([address, sdk::language(&client.sdk)]);
+        }
         let last_ms = self.last_ms.entry(key).or_default();
         *last_ms = at.max(*last_ms);
     }
@@ -79,7 +84,11 @@ impl<'a> LoginEvidence<'a> {
                         "",
                     ))
                 };
-                let connected_ms = connected(user.as_str()).max(connected(""));
+                let mut connected_ms = connected(user.as_str());
+                // An idle connection has no user. Next to one with a user, it is that client's.
+                if !self.identified.contains(&[address, language]) {
+                    connected_ms = connected_ms.max(connected(""));
+                }
                 let uses_http = !sdk::may_use_grpc(agent)
                     || last(ContactKind::HttpRequest, user, language) > 0
                     || last(ContactKind::HttpRequest, user, "") + REQUEST_INTERVAL_MS
@@ -102,6 +111,22 @@ mod tests {
     fn contact(kind: ContactKind, user: &str, agent: &str, second: u64) -> (Contact, ContactTimes) {
         let client = ClientIdentity::new("127.0.0.1", "", user, agent);
         (Contact { kind, client }, ContactTimes { first_ms: second * 1000, last_ms: second * 1000 })
+    }
+
+    #[test]
+    fn idle_connection_of_other_user_does_not_explain_login() {
+        let (login, times) = contact(ContactKind::Login, "shop", "Python/3.11 aiohttp/3.14", 100);
+        for (users, is_reported) in [(&[""][..], false), (&["", "pay"], true)] {
+            let connect = |user: &&str| {
+                contact(ContactKind::Connection, user, "Nacos-Python-Client:v3.2.0", 101)
+            };
+            let reports = [NodeClients {
+                contacts: users.iter().map(connect).collect(),
+                ..NodeClients::default()
+            }];
+            let finding = LoginEvidence::new(&reports, 120_000).check(&login, times, 9848);
+            assert_eq!(finding.is_some(), is_reported, "{users:?}");
+        }
     }
 
     #[test]

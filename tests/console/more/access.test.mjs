@@ -183,9 +183,9 @@ test("a recorded denial is resolved with the grant shortcut", async () => {
   const credentials = { username: "blocked", password: PASSWORD };
   assert.equal(await readStatus(credentials), 403);
   const { page, close } = await world.enter("/console/access?tab=mode&q=blocked");
-  await button(row(page, "prod:DEFAULT_GROUP"), "Grant").click();
+  await button(row(page, "prod:DEFAULT_GROUP:config/app.yml"), "Grant").click();
   const form = dialog(page, "Grant permission to blocked");
-  await form.getByText(/^prod:DEFAULT_GROUP:config\/\w/).waitFor();
+  await form.getByText("prod:DEFAULT_GROUP:config/app.yml").waitFor();
   await field(form, "Role").fill("unblocked");
   await submit(form, "Grant");
   assert.equal(await readStatus(credentials), 200);

@@ -18,10 +18,10 @@ after(() => {
   return world?.end();
 });
 
-async function listenToMissing(application, dataId) {
+async function listenToMissing(application, dataId, namespace = "public") {
   const { server } = world;
   const headers = { accessToken: await server.logIn(), "Client-AppName": application, "Long-Pulling-Timeout": "120000" };
-  const body = new URLSearchParams({ "Listening-Configs": `${dataId}\u0002DEFAULT_GROUP\u0002\u0001` });
+  const body = new URLSearchParams({ "Listening-Configs": `${dataId}\u0002DEFAULT_GROUP\u0002\u0002${namespace}\u0001` });
   const request = { method: "POST", headers, body, signal: polls.signal };
   fetch(`${server.address}/nacos/v1/cs/configs/listener`, request).catch(() => undefined);
 }
@@ -53,7 +53,9 @@ test("a display name that is used as a namespace ID is marked", async () => {
   const { server } = world;
   await server.request("POST", "/v3/console/core/namespace", { customNamespaceId: "eu", namespaceName: "Europe" });
   await server.publish("stray.txt", "text", { namespaceId: "Europe" });
+  await listenToMissing("shouting", "vets.yml", "PUBLIC");
   const { page, close } = await world.enter("/console/namespaces");
+  await page.getByRole("row", { name: "IDs are case-sensitive. Use the ID public." }).waitFor();
   await page.getByRole("row", { name: "Europe is a display name. Use the ID eu." }).waitFor();
   for (const path of ["overview", "search?q=stray"]) {
     await page.goto(`/console/${path}`);

@@ -1,17 +1,29 @@
-// The namespace IDs that have configs or services, but were never created.
+// The namespace IDs that have configs, services or misconfigured clients, but were never created.
 
 import type { JSX } from "preact";
 
+import { findClients } from "../../api/clients.ts";
 import { getCounts } from "../../api/server.ts";
 import { isUncreated, NamespaceLabel, uncreatedHint } from "../../components/namespace.tsx";
 import { Card } from "../../components/page.tsx";
 import { useQuery } from "../../hooks/query.ts";
 import { formatNumber, t } from "../../i18n.ts";
+import { canAnywhere } from "../../permissions.ts";
 import { href } from "../../router.ts";
+
+/** Returns the namespaces in which clients request something that does not exist. */
+async function requestedNamespaces(signal: AbortSignal): Promise<Set<string>> {
+  if (!canAnywhere("r")) return new Set();
+  const { clients } = await findClients({ problems: "true" }, signal);
+  return new Set(clients.flatMap((it) => it.findings).flatMap((it) => (it.kind === "missing" ? it.item.namespace : [])));
+}
 
 export function UncreatedNamespaces(): JSX.Element | null {
   const counts = useQuery(getCounts, []);
-  const rows = counts.data?.namespaces.filter((it) => isUncreated(it.id) && it.configs + it.services > 0) ?? [];
+  const requested = useQuery(requestedNamespaces, []);
+  const used = counts.data?.namespaces.filter((it) => it.configs + it.services > 0) ?? [];
+  const empty = [...(requested.data ?? [])].filter((id) => !used.some((it) => it.id === id));
+  const rows = [...used, ...empty.map((id) => ({ id, configs: 0, services: 0 }))].filter((it) => isUncreated(it.id));
   if (rows.length === 0) return null;
   return (
     <Card title={t("uncreatedNamespaces")} isFlush>
@@ -27,7 +39,7 @@ export function UncreatedNamespaces(): JSX.Element | null {
           {rows.map(({ id, configs, services }) => (
             <tr key={id}>
               <td>
-                <a class="link" href={href(configs > 0 ? "configs" : "services", { ns: id })}>
+                <a class="link" href={href(configs > 0 ? "configs" : services > 0 ? "services" : "clients", { ns: id })}>
                   <NamespaceLabel id={id} />
                 </a>
               </td>

@@ -56,8 +56,9 @@ async fn doctor_lists_visible_problems_until_they_are_fixed() {
     let publish = format!("{}&content=y", config_path("dev", "a"));
     assert_eq!(auth.request_as("nacos", "POST", &publish).await.0, 200);
     let set_enabled = async |is_enabled: bool| {
-        let instance = "namespaceId=prod&serviceName=ledger&ip=127.0.0.1&port=80";
-        let path = format!("/nacos/v1/ns/instance?{instance}&enabled={is_enabled}");
+        let instance = "namespaceId=prod&serviceName=ledger&ephemeral=false&ip=127.0.0.1";
+        let port = node.client().address().port();
+        let path = format!("/nacos/v1/ns/instance?{instance}&port={port}&enabled={is_enabled}");
         assert_eq!(auth.request_as("nacos", "POST", &path).await.0, 200);
     };
     set_enabled(false).await;

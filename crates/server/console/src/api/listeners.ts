@@ -21,8 +21,8 @@ export interface Listeners {
   current: number;
   /** Number of nodes that did not report their listeners. */
   silentNodes: number;
-  isMissing: boolean;
-  suggestion: Suggestion | null;
+  isMissing?: boolean;
+  suggestion?: Suggestion;
   items: Listener[];
 }
 

@@ -239,8 +239,10 @@ pub(crate) struct ConfigClients {
     pub(crate) is_cut: bool,
     pub(crate) clients: Vec<ConfigClient>,
     /// Whether the config does not exist, not even as a gray release.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_missing: bool,
     /// The closest match, if a missing config has listeners.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) suggestion: Option<ItemSuggestion>,
 }
 

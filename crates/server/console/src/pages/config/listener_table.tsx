@@ -56,7 +56,7 @@ function Table({ listeners, releases, stableMd5 }: Audience & Pick<ListenersProp
     const isInCohort = stableMd5 !== undefined && listener.isCurrent && listener.md5 !== stableMd5;
     return isInCohort ? <Badge tone="info">{t("newVersion")}</Badge> : t("currentVersion");
   };
-  const { total, current, items, isMissing, suggestion } = listeners;
+  const { total, current, items, isMissing = false, suggestion } = listeners;
   if (total === 0) return <EmptyState title={t("noListeners")} text={t("noListenersText")} />;
   const row = ([key, [it, ...same]]: [string, Listener[]]) =>
     it && (

@@ -59,6 +59,7 @@ struct ListenerRow {
     config: ConfigName,
     #[serde(flatten)]
     client: ConfigClient,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_missing: bool,
 }
 

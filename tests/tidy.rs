@@ -337,7 +337,7 @@ fn registered_metrics() -> BTreeSet<String> {
 
 #[test]
 fn metrics_page_matches_registered_metrics() {
-    let text = fs::read_to_string(root().join("docs/metrics.md")).unwrap();
+    let text = fs::read_to_string(root().join("docs/reference/metrics.md")).unwrap();
     let listed: BTreeSet<_> = text
         .lines()
         .filter_map(|line| line.strip_prefix("| `")?.split_once('`').map(|(name, _)| name))
@@ -349,7 +349,7 @@ fn metrics_page_matches_registered_metrics() {
         .filter(|name| !listed.contains(name.as_str()) && !listed.contains(total(name).as_str()))
         .cloned()
         .collect();
-    assert_none("add a row to docs/metrics.md", &missing);
+    assert_none("add a row to docs/reference/metrics.md", &missing);
     let stale: Vec<_> = listed
         .iter()
         .filter(|name| {
@@ -358,13 +358,13 @@ fn metrics_page_matches_registered_metrics() {
         })
         .map(|name| (*name).to_owned())
         .collect();
-    assert_none("docs/metrics.md lists metrics that are not registered", &stale);
+    assert_none("docs/reference/metrics.md lists metrics that are not registered", &stale);
 }
 
 /// Alerts must use exported sample names. For example, a histogram `x` has no sample named `x`.
 #[test]
 fn alerts_reference_existing_metrics() {
-    let metrics = fs::read_to_string(root().join("docs/metrics.md")).unwrap();
+    let metrics = fs::read_to_string(root().join("docs/reference/metrics.md")).unwrap();
     let mut samples = BTreeSet::new();
     for row in metrics.lines().filter_map(|line| line.strip_prefix("| `")) {
         let (name, rest) = row.split_once("` | ").expect("a name and its kind");

@@ -1,6 +1,6 @@
 """Client load that records acknowledged writes.
 
-Writes are retried only as docs/guarantees.md allows: immediately if nothing was sent or
+Writes are retried only as docs/reference/guarantees.md allows: immediately if nothing was sent or
 written, and after a read if the outcome is unknown.
 """
 

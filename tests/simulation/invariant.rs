@@ -1,4 +1,4 @@
-//! Invariant checkers, one file for each guarantee in docs/guarantees.md.
+//! Invariant checkers, one file for each guarantee in docs/reference/guarantees.md.
 
 pub(crate) mod acknowledged;
 pub(crate) mod at_most_once;

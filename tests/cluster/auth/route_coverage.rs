@@ -10,9 +10,9 @@ use tokio::net::TcpStream;
 use super::fixture::{AuthCluster, FORBIDDEN, UNAUTHENTICATED, config_path};
 use crate::harness::{READY_TIMEOUT, within};
 
-/// Returns the method, path and required access of each route in `docs/routes.md`.
+/// Returns the method, path and required access of each route in `docs/reference/routes.md`.
 pub(crate) fn routes() -> Vec<(String, String, String)> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/routes.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/routes.md");
     let text = std::fs::read_to_string(path).expect("the list");
     let rows = text.lines().filter(|line| line.contains("| `/"));
     rows.map(|line| {

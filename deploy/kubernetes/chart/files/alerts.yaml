@@ -5,7 +5,7 @@
 #       static_configs: [{targets: ["node-1:8848", "node-2:8848", "node-3:8848"]}]
 #   rule_files: [alerts.yaml]
 #
-# See docs/metrics.md for the metrics and docs/operations/troubleshooting.md for remedies.
+# See docs/reference/metrics.md for the metrics and docs/operations/troubleshooting.md for remedies.
 groups:
   - name: quorate
     rules:

@@ -45,7 +45,7 @@ async fn queries(masked: &MaskedCluster, data_id: &str) -> Vec<String> {
     .into()
 }
 
-/// The routes come from docs/routes.md, which a unit test keeps equal to the route table.
+/// The routes come from docs/reference/routes.md, which a unit test keeps equal to the route table.
 #[tokio::test]
 async fn masked_read_user_gets_no_secret_from_any_route() {
     let masked = MaskedCluster::start().await;

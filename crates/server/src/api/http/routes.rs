@@ -1,6 +1,6 @@
 //! The route table, the only place that defines paths. Its rows determine routing, the `Allow`
 //! header, required permissions, request metrics, the settings that disable routes, and
-//! docs/routes.md.
+//! docs/reference/routes.md.
 
 mod agents;
 mod client_and_cluster;

@@ -1,4 +1,4 @@
-//! Tests of the route table's invariants and lookup, and the generator of docs/routes.md.
+//! Tests of the route table's invariants and lookup, and the generator of docs/reference/routes.md.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ This page lists every HTTP route. It is generated from the route table.
 Paths are relative to the context path (`/nacos` by default). A path marked ¹ is also served without the context path,
 and a path marked ² only without it. A query parameter in a path selects a different route than the path alone.
 
-The Access column shows what the caller needs when [access control](security/rbac.md) is enforced:
+The Access column shows what the caller needs when [access control](../security/rbac.md) is enforced:
 
 | Access | Requirement |
 |---|---|
@@ -32,7 +32,7 @@ The Access column shows what the caller needs when [access control](security/rba
 | `known` | Any authenticated user |
 | `own` | Any authenticated user, for changes to that user's own account; an administrator, for other accounts |
 | `rows` | Read permission on at least one resource. The response lists only what the caller can read. |
-| `masked-rows` | Like `rows`, but [masked read](security/secret-masking.md) permission also lists a config |
+| `masked-rows` | Like `rows`, but [masked read](../security/secret-masking.md) permission also lists a config |
 | `masked` | Read or masked read permission on the config in the request |
 | `read`, `write`, `administer` | That permission on the config, service, lock, MCP server, agent or namespace in the request |
 | `AREA read`, `AREA write` | That permission on `cluster/AREA`. The `access` area is for administrators only. |
@@ -40,8 +40,8 @@ The Access column shows what the caller needs when [access control](security/rba
 A denied request receives 403. Its `Quorate-Denied` response header names the caller and the missing permission, in
 one percent-encoded sentence. Routes that make changes also reject cross-site browser requests.
 
-Error responses have a stable [error code](reference/error-codes.md). The console's pages, and its requests to
-`/quorate/v1` and `/v3`, are also served [below a path prefix](deployment/load-balancers.md#serve-the-console-under-a-path-prefix).
+Error responses have a stable [error code](error-codes.md). The console's pages, and its requests to
+`/quorate/v1` and `/v3`, are also served [below a path prefix](../deployment/load-balancers.md#serve-the-console-under-a-path-prefix).
 
 If a route has a setting and that setting is `false`, the route returns 410, or 404 for `ai_registry`. The last column
 is the value of the `operation` label of `quorate_requests_total`.
@@ -98,7 +98,7 @@ fn access_label(required: RequiredAccess) -> String {
     }
 }
 
-/// Returns an API's name in docs/routes.md and its path prefixes.
+/// Returns an API's name in docs/reference/routes.md and its path prefixes.
 fn name_and_paths(generation: ApiFamily) -> (&'static str, &'static [&'static str]) {
     match generation {
         ApiFamily::V1 => ("v1", &["/v1/"]),
@@ -113,7 +113,7 @@ fn name_and_paths(generation: ApiFamily) -> (&'static str, &'static [&'static st
 
 #[test]
 fn list_of_routes_is_current() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/routes.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/routes.md");
     let rendered = render_routes();
     if std::env::var_os("QUORATE_WRITE_ROUTES").is_some() {
         std::fs::write(path, &rendered).unwrap();
@@ -121,8 +121,8 @@ fn list_of_routes_is_current() {
     let is_same = std::fs::read_to_string(path).is_ok_and(|written| written == rendered);
     assert!(
         is_same,
-        "docs/routes.md is outdated; run QUORATE_WRITE_ROUTES=1 cargo test -p quorate-server \
-         list_of_routes"
+        "docs/reference/routes.md is outdated; run QUORATE_WRITE_ROUTES=1 cargo test \
+         -p quorate-server list_of_routes"
     );
 }
 

@@ -57,6 +57,26 @@ fn list<'a>(indent: &str, arguments: impl Iterator<Item = &'a Arg>) -> String {
     arguments.map(item).collect()
 }
 
+/// Replaces the list items that repeat their last description in the page's current section with
+/// one item that names them.
+fn without_repeats(page: &str, items: &str) -> String {
+    let section = page.rsplit("\n## ").next().unwrap();
+    let mut text = String::new();
+    let mut repeated = Vec::new();
+    for item in items.lines() {
+        let (name, _) = item.split_once(": ").unwrap();
+        if section.lines().rfind(|line| line.starts_with(name)) == Some(item) {
+            repeated.push(name.trim_start_matches([' ', '-']));
+        } else {
+            text.push_str(&format!("{item}\n"));
+        }
+    }
+    if !repeated.is_empty() {
+        text.push_str(&format!("  - As above: {}\n", repeated.join(", ")));
+    }
+    text
+}
+
 fn about(command: &Command) -> String {
     escaped(&command.get_about().map(ToString::to_string).unwrap_or_default())
 }
@@ -88,7 +108,8 @@ fn section(page: &mut String, parents: &[&str], command: &Command) {
         page.push_str(&format!("- {summary}\n"));
         let lines = notes.iter().flat_map(|notes| notes.lines()).filter(|line| !line.is_empty());
         page.extend(lines.map(|line| format!("  {}\n", line.trim())));
-        page.push_str(&list("  ", own()));
+        let arguments = without_repeats(page, &list("  ", own()));
+        page.push_str(&arguments);
     }
     for inner in command.get_subcommands().filter(|inner| !inner.is_hide_set()) {
         section(page, &path, inner);

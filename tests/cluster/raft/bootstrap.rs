@@ -82,6 +82,8 @@ async fn check_history_of_writes_during_bootstrap() {
     };
     cluster.node(2).start();
     let keys = futures_util::future::join_all((0..30).map(publish)).await;
+    // A starting node accepts writes up to 3 s before it serves reads.
+    cluster.wait_ready().await;
     cluster.wait_converged().await;
     for key in keys {
         assert_creation_in_history(cluster.client(0), &key).await;

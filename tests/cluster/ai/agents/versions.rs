@@ -1,6 +1,7 @@
 //! Releases, deletions and the stored layout of agent versions.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
@@ -25,7 +26,15 @@ async fn concurrent_agent_releases_keep_every_version() {
     let versions: BTreeSet<_> = (0..18).map(|number| format!("1.{number}")).collect();
     let release = async |(number, version): (usize, &String)| {
         let mut replica = AgentConnection::open(&cluster, number % 3).await;
-        replica.release(&card("busy", version), number % 2 == 0).await;
+        let (card, is_latest, sent_at) = (card("busy", version), number % 2 == 0, Instant::now());
+        let response = replica.try_release(&card, is_latest).await;
+        // The releases commit one at a time. On a busy machine, the last ones may reach the write
+        // deadline, but the server must not give up earlier.
+        if !response.is_success() {
+            assert!(response.text.contains("nothing was written"), "{response:?}");
+            assert!(sent_at.elapsed().as_secs() >= 9, "{response:?}");
+            replica.release(&card, is_latest).await;
+        }
     };
     join_all(versions.iter().enumerate().map(release)).await;
     let listed = admins[0].versions("busy").await;

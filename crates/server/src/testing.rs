@@ -13,6 +13,7 @@ pub mod fuzz {
     pub use crate::domain::config::masking::view::fuzz as masked_view;
     pub use crate::domain::config::promotion::comparison::fuzz as promotion;
     pub use crate::domain::config::validation::fuzz as pitfalls;
+    pub use crate::domain::naming::health_check::mysql::fuzz as mysql_check;
     pub use crate::migration::sql_dump::sql::fuzz as sql_dump;
 
     /// Compares the HPACK decoder with an independent one on the header blocks of one connection.

@@ -2,7 +2,7 @@
 //! the result only when it changes.
 
 pub(crate) mod failure;
-mod mysql;
+pub(crate) mod mysql;
 pub(crate) mod schedule;
 
 use std::net::SocketAddr;

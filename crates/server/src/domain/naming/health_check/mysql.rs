@@ -6,6 +6,7 @@ mod password;
 
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -191,6 +192,15 @@ fn response(greeting: &[u8], login: MysqlLogin<'_>) -> Option<Vec<u8>> {
         response.push(0);
     }
     Some(response)
+}
+
+/// Entry point of the fuzz target `mysql_check`. The first byte is the length of the greeting, and
+/// the others are what the server sends. No response may cause a panic.
+pub fn fuzz(bytes: &[u8]) {
+    let Some((length, responses)) = bytes.split_first() else { return };
+    let mut stream = tokio::io::join(responses, tokio::io::sink());
+    let login = MysqlLogin { user: "user", password: "password", statement: Some("select 1") };
+    let _any_outcome = session(&mut stream, usize::from(*length), login).now_or_never();
 }
 
 #[cfg(test)]

@@ -374,6 +374,7 @@ async fn first_administrator_requires_local_operator_key() {
     let path = "/nacos/v3/auth/user/admin?password=S3cret!x";
     let unknown = client.call("POST", path).await.unwrap();
     assert!(unknown.status == 403 && unknown.text().contains("quorate user add"), "{unknown:?}");
+    assert!(unknown.text().contains("first_password_file"), "{unknown:?}");
     let elsewhere = client.with_source_ip(Ipv4Addr::new(127, 0, 0, 2));
     assert_eq!(elsewhere.post_with(path, &key).await.unwrap().status, 403);
     let create_path =
@@ -405,7 +406,13 @@ async fn first_administrator_is_created_from_password_file() {
         // Some clients log in only once, so a ready node must already know the administrator.
         assert!(log_in(&client, "nacos", PASSWORD).await.is_some());
     }
-    let path = "/nacos/v3/auth/user/admin?password=x";
-    let response = cluster.client(0).call("POST", path).await.unwrap();
-    assert!(response.status == 403 && response.text().contains("quorate user add"), "{response:?}");
+    let client = cluster.client(0);
+    for path in ["/nacos/v1/auth/users/admin", "/nacos/v3/auth/user/admin"] {
+        let response = client.post_form(path, &[], "password=x").await.unwrap();
+        assert!(
+            response.status == 200 && response.text().contains(r#""code":409"#),
+            "{response:?}"
+        );
+    }
+    assert!(log_in(client, "nacos", PASSWORD).await.is_some());
 }

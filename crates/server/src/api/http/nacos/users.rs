@@ -199,7 +199,8 @@ async fn run(
 }
 
 /// Creates the first administrator. The request must be local, and if the node listens on a
-/// non-loopback address it must carry the operator key.
+/// non-loopback address it must carry the operator key. Once an administrator exists, every caller
+/// gets Nacos's conflict response, because setup scripts repeat this request without credentials.
 async fn create_first_admin(
     app: &App,
     client: &Client,
@@ -207,13 +208,16 @@ async fn create_first_admin(
     parts: &Parts,
     params: &FormParams<'_>,
 ) -> Result<Response, ApiError> {
+    if users::has_admin(&app.node) {
+        return Ok(admin_exists(version));
+    }
     let is_allowed = client.caller.is_admin()
         || !client.caller.is_enforced()
             && !app.auth.is_exposed()
             && is_permitted_or_local(client, parts);
     if !is_allowed {
         let text = "to create the first administrator, run `quorate user add nacos --admin` on a node's \
-             host";
+             host, or set first_password_file";
         return Ok(forbidden(text, version));
     }
     let given = params.first("password").map_err(malformed)?.filter(|text| !text.trim().is_empty());
@@ -226,12 +230,17 @@ async fn create_first_admin(
     let created = json!({"username": FIRST_ADMIN, "password": password});
     Ok(match (version, is_created) {
         (ApiVersion::V1, true) => bare(created),
-        (ApiVersion::V1, false) => rest(409, None, "have admin user cannot use it"),
         (_, true) => success(created),
-        (_, false) => {
-            result(StatusCode::OK, ResultCode(409, "have admin user cannot use it."), Value::Null)
-        }
+        (_, false) => admin_exists(version),
     })
+}
+
+fn admin_exists(version: ApiVersion) -> Response {
+    if version == ApiVersion::V1 {
+        rest(409, None, "have admin user cannot use it")
+    } else {
+        result(StatusCode::OK, ResultCode(409, "have admin user cannot use it."), Value::Null)
+    }
 }
 
 /// Lists the matching users, roles or permissions. A name search returns all matches; the other

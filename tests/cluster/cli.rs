@@ -10,5 +10,6 @@ mod migrate_finish;
 pub(crate) mod migrate_fixture;
 mod migrate_rejected;
 mod migrate_sync;
+mod nacos_variables;
 mod secret_files;
 mod sql_import;

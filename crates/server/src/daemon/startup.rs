@@ -25,7 +25,9 @@ use tokio_util::task::TaskTracker;
 use super::bind::{self, Listeners};
 use super::peer_query_handler::ServerQueryHandler;
 use super::shutdown_signals::ShutdownSignals;
-use super::{auth_bootstrap, background_tasks, file_reload, prepare_data_dir, sd_notify};
+use super::{
+    auth_bootstrap, background_tasks, file_reload, nacos_container, prepare_data_dir, sd_notify,
+};
 use crate::api::state::{self, App, AppParts};
 use crate::api::{dns, grpc, http};
 use crate::audit::{AuditEvent, AuditLog};
@@ -105,7 +107,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     let ports = listeners.ports()?;
     let mut signals = ShutdownSignals::install()?;
     let mut registry = Registry::default();
-    warn_about_unknown_variables();
+    warn_about_ignored_environment(&settings.data_dir);
     let metrics = Arc::new(Metrics::register(&mut registry));
     let expiry = ExpiryMonitor::register(&mut registry);
     let max_polls = settings.limits.max_held_polls.unwrap_or(connections).min(connections);
@@ -368,7 +370,9 @@ fn local_probe_address(mut http: SocketAddr) -> SocketAddr {
     http
 }
 
-fn warn_about_unknown_variables() {
+fn warn_about_ignored_environment(data_dir: &Path) {
+    nacos_container::warn_about_variables();
+    nacos_container::warn_about_unused_volume(data_dir);
     let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
     let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
     for (name, suggestion) in unknown_variables(variables) {

@@ -91,12 +91,6 @@ pub(crate) fn unknown_variables(
         NON_SETTING_VARIABLES.contains(&name)
             || SETTINGS.iter().any(|it| names(it).any(|known| known == name))
     };
-    // Ignore the variables that Kubernetes injects for a Service named `quorate`. Unlike a user's
-    // `_PORT` variable, they have a URL as the value.
-    let is_kubernetes_variable = |name: &str, value: &str| {
-        name.ends_with("_PORT") && value.contains("://")
-            || ["_PORT_", "_SERVICE_"].iter().any(|part| name.contains(part))
-    };
     let near =
         |name: &str| SETTINGS.iter().find(|it| names(it).any(|known| is_similar(name, &known)));
     let own = variables.filter(|(name, _)| name.starts_with(&env_name("")));
@@ -110,6 +104,13 @@ pub(crate) fn unknown_variables(
             (name, suggestion.map(|it| it.env))
         })
         .collect()
+}
+
+/// Returns whether Kubernetes injected the variable for a Service. Unlike a user's `_PORT` variable,
+/// such a variable has a URL as its value.
+pub(crate) fn is_kubernetes_variable(name: &str, value: &str) -> bool {
+    name.ends_with("_PORT") && value.contains("://")
+        || ["_PORT_", "_SERVICE_"].iter().any(|part| name.contains(part))
 }
 
 /// Maps a variable such as `QUORATE_GRPC_PORT` to the matching listen address setting.

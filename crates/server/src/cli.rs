@@ -10,6 +10,7 @@
 //! - Administration: [`doctor`], [`cluster`], [`backup`], [`encryption`], [`health`], [`access`],
 //!   [`audit`] and [`session`].
 //! - [`integrations`]: endpoints, webhooks and `quorate watch`.
+//! - [`init_secrets`]: the secret files of the Compose cluster.
 //! - [`kubernetes`]: the upgrade hooks of the Helm chart.
 //! - [`migrate`]: the command that runs a [`crate::migration`].
 //! - [`serve`]: the flags of `quorate serve`. [`crate::settings`] validates them later, so that all
@@ -36,6 +37,7 @@ mod doctor;
 mod encryption;
 mod health;
 mod help_groups;
+mod init_secrets;
 mod integrations;
 mod key_file_args;
 mod kubernetes;
@@ -90,6 +92,7 @@ use self::encryption::EncryptionTask;
 use self::encryption::args::EncryptionAction;
 use self::health::HealthCheck;
 use self::health::args::HealthArgs;
+use self::init_secrets::InitSecretsArgs;
 use self::integrations::IntegrationTask;
 use self::integrations::args::{EndpointCommand, WatchArgs, WebhookCommand};
 use self::kubernetes::{KubernetesAction, KubernetesCommand};
@@ -204,6 +207,10 @@ enum RootCommand {
     /// Import access control data from Nacos
     #[command(mut_arg("json", json_help("Print the output as JSON")))]
     Access(RemoteArgs<Nested<AccessImportCommand>>),
+    /// Generate a cluster secret and a first password, unless their files exist
+    #[command(after_help = "Only their owner can read the new files. If you run this \
+        command as root, they belong to the owner of their directory.")]
+    InitSecrets(InitSecretsArgs),
     /// Run a hook of the Helm chart inside a Kubernetes pod
     Kubernetes(RemoteArgs<Nested<KubernetesAction>>),
     /// Log in with a password and save the token for later commands
@@ -227,6 +234,8 @@ pub(crate) enum Invocation {
     Cluster(ClusterCommand),
     /// List the current problems.
     Doctor(DoctorCommand),
+    /// Generate the secret files of a new cluster.
+    InitSecrets(InitSecretsArgs),
     /// Run an upgrade hook in a Kubernetes pod.
     Kubernetes(KubernetesCommand),
     /// Manage access control or read the audit log.
@@ -298,6 +307,7 @@ impl RootCommand {
                 }
                 ClusterSubcommand::Recover(args) => args.task(flags).map(Invocation::Files),
             })??,
+            Self::InitSecrets(args) => Invocation::InitSecrets(args),
             Self::Kubernetes(args) => Invocation::Kubernetes(
                 args.task(env, |args, flags| KubernetesCommand::new(args.command, flags))?,
             ),

@@ -58,6 +58,10 @@ pub fn run() -> ExitCode {
         Invocation::Migrate(task) => task.run(),
         Invocation::Files(task) => task.run(),
         Invocation::Encryption(task) => task.run(),
+        Invocation::InitSecrets(args) => match args.run() {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => exit_with_error(&format!("{error:#}")),
+        },
         Invocation::Complete(shell) => {
             // Ignore write errors, because a closed pipe, as with `| head`, is not a failure.
             drop(io::stdout().lock().write_all(&cli::completion(shell)));

@@ -1,7 +1,10 @@
-//! Warnings about stray whitespace in password and secret files.
+//! Password and secret files: generating them, and warnings about stray whitespace.
+
+use std::os::unix::fs::{MetadataExt, symlink};
+use std::path::Path;
 
 use crate::auth::fixture::{admin_command, log_in};
-use crate::harness::{Cluster, Options, READY_TIMEOUT, wait_until};
+use crate::harness::{Cluster, Options, READY_TIMEOUT, quorate, wait_until};
 
 #[tokio::test]
 async fn stray_whitespace_is_reported_and_kept() {
@@ -29,4 +32,32 @@ async fn stray_whitespace_is_reported_and_kept() {
         let is_warned = output.stderr.contains(&format!("warning: the password in {path}"));
         assert!(output.success && is_warned == is_stray, "{user}: {}", output.stderr);
     }
+}
+
+#[tokio::test]
+async fn init_secrets_generates_only_missing_files_and_updates_the_copies() {
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [source, copies] = directories.each_ref().map(tempfile::TempDir::path);
+    let args = ["init-secrets", source.to_str().unwrap(), "--copy-to", copies.to_str().unwrap()];
+    let read = |directory: &Path| {
+        ["cluster-secret", "first-password"].map(|name| {
+            let path = directory.join(name);
+            assert_eq!(path.metadata().unwrap().mode() & 0o777, 0o600, "{name}");
+            std::fs::read_to_string(path).unwrap()
+        })
+    };
+    let output = quorate(&args).await.expect_success();
+    assert!(read(source).iter().all(|it| it.len() >= 24 && !output.contains(it.as_str())));
+    assert_eq!(read(copies), read(source));
+
+    let [_, password] = read(source);
+    let secret = source.join("cluster-secret");
+    std::fs::write(&secret, "a secret of all nodes\n").unwrap();
+    quorate(&args).await.expect_success();
+    assert_eq!(read(copies), ["a secret of all nodes\n".to_owned(), password]);
+
+    std::fs::remove_file(&secret).unwrap();
+    symlink("missing", &secret).unwrap();
+    let error = quorate(&args).await.expect_failure();
+    assert!(error.contains("cannot read") && secret.is_symlink(), "{error}");
 }

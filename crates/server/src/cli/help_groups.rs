@@ -9,7 +9,10 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("AI registry", &["mcp", "agent-card"]),
     ("Events", &["watch", "webhook", "endpoint"]),
-    ("Nodes and clusters", &["serve", "doctor", "status", "health", "cluster", "kubernetes"]),
+    (
+        "Nodes and clusters",
+        &["serve", "doctor", "status", "health", "cluster", "init-secrets", "kubernetes"],
+    ),
     ("Data protection", &["backup", "check", "encryption"]),
     ("Access control", &["auth", "user", "role", "token", "issuer", "audit"]),
     ("Migration from Nacos", &["migrate", "access"]),

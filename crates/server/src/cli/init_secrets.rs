@@ -1,0 +1,75 @@
+//! `quorate init-secrets`: generates the secret files of a new cluster. `deploy/compose.yaml` runs
+//! it before the nodes start, because the image has no shell.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use clap::Args;
+
+use crate::auth::tokens::random_string;
+use crate::terminal::output;
+
+/// The name of each file, and the number of characters in its generated secret.
+const SECRET_FILES: [(&str, usize); 2] = [("cluster-secret", 43), ("first-password", 24)];
+
+#[derive(Debug, Args)]
+pub(crate) struct InitSecretsArgs {
+    /// Existing directory for the files cluster-secret and first-password
+    directory: PathBuf,
+    /// Existing directory that receives a copy of both files, replacing earlier copies
+    #[arg(long, value_name = "DIRECTORY")]
+    copy_to: Option<PathBuf>,
+}
+
+impl InitSecretsArgs {
+    /// Generates the files that are missing or empty, and copies both files.
+    ///
+    /// # Errors
+    /// A file cannot be read or written.
+    pub(crate) fn run(&self) -> Result<()> {
+        let write = |directory: &Path, name: &str, secret: &[u8]| {
+            write_private(directory, name, secret)
+                .with_context(|| format!("cannot write {name} in {}", directory.display()))
+        };
+        for (name, length) in SECRET_FILES {
+            let path = self.directory.join(name);
+            let mut secret = match fs::read(&path) {
+                // A dangling link is an error: its target may exist outside the container.
+                Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => {
+                    Vec::new()
+                }
+                read => read.with_context(|| format!("cannot read {}", path.display()))?,
+            };
+            let action = if secret.is_empty() {
+                secret = random_string(length)?.into_bytes();
+                write(&self.directory, name, &secret)?;
+                "generated"
+            } else {
+                "kept"
+            };
+            output::print(&format!("{action} {}\n", path.display()));
+            if let Some(directory) = &self.copy_to {
+                write(directory, name, &secret)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Atomically writes a file with mode 0600. Root gives the file to the directory's owner.
+fn write_private(directory: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    let owner = directory.metadata()?;
+    let new = directory.join(name).with_extension("new");
+    drop(fs::remove_file(&new));
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&new)?;
+    if rustix::process::geteuid().is_root() && file.metadata()?.uid() != owner.uid() {
+        fchown(&file, Some(owner.uid()), Some(owner.gid()))?;
+    }
+    file.write_all(content)?;
+    file.sync_all()?;
+    fs::rename(&new, directory.join(name))?;
+    File::open(directory)?.sync_all()
+}

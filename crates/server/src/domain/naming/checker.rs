@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use hyper::header::{CONTENT_LENGTH, HeaderName, HeaderValue, TRANSFER_ENCODING};
 use hyper::http::uri::PathAndQuery;
+use percent_encoding::{AsciiSet, utf8_percent_encode};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
@@ -171,9 +172,11 @@ fn is_valid_path(path: &str) -> bool {
     !is_url && !path.contains('#') && request_target(path).is_some()
 }
 
-/// Parses the `path` of an HTTP checker. The leading slash is optional.
+/// Parses the `path` of an HTTP checker. The leading slash is optional, and characters outside
+/// ASCII are percent-encoded.
 pub(super) fn request_target(path: &str) -> Option<PathAndQuery> {
-    format!("/{}", path.strip_prefix('/').unwrap_or(path)).parse().ok()
+    let path = utf8_percent_encode(path.strip_prefix('/').unwrap_or(path), &AsciiSet::EMPTY);
+    format!("/{path}").parse().ok()
 }
 
 /// Splits the `headers` of an HTTP checker.
@@ -214,6 +217,12 @@ mod tests {
             serde_json::from_str(r#"{"type":"MYSQL","user":"u","pwd":1,"cmd":null}"#).unwrap();
         let (user, pwd) = (Some("u".to_owned()), Some("1".to_owned()));
         assert_eq!(mysql, Checker::Mysql { user, pwd, cmd: None });
+    }
+
+    #[test]
+    fn request_target_is_encoded_once() {
+        let target = request_target("/健康?a=%20é").unwrap();
+        assert_eq!(target.as_str(), "/%E5%81%A5%E5%BA%B7?a=%20%C3%A9");
     }
 
     fn parse(json: &str) -> Result<CheckerSpec, InvalidChecker> {

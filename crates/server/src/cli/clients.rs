@@ -205,9 +205,17 @@ fn item_row(it: &ClientItem) -> Vec<String> {
 
 /// Returns the error message for a missing service, with the closest match.
 pub(super) async fn service_not_found(ctx: &CommandContext, name: &ResourceName) -> String {
-    let path = format!("/quorate/v1/suggestion?{}", name.query("service"));
+    name.not_found("service") + &closest_match_hint(ctx, name, "service").await
+}
+
+/// Returns the error message for a missing configuration, with the closest match.
+pub(super) async fn config_not_found(ctx: &CommandContext, name: &ResourceName) -> String {
+    name.not_found("configuration") + &closest_match_hint(ctx, name, "dataId").await
+}
+
+async fn closest_match_hint(ctx: &CommandContext, name: &ResourceName, field: &str) -> String {
+    let path = format!("/quorate/v1/suggestion?{}", name.query(field));
     // The hint is optional, and an older server does not have the route.
     let found = ctx.server.get_json::<ClosestMatch>(&path).await.unwrap_or_default();
-    let hint = found.suggestion.map(|it| format!("; {}", it.hint(&name.name)));
-    name.not_found("service") + &hint.unwrap_or_default()
+    found.suggestion.map(|it| format!("; {}", it.hint(&name.name))).unwrap_or_default()
 }

@@ -19,11 +19,12 @@ pub(crate) mod transfer;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail};
 use serde_json::{Value, json};
 
 use self::promote::args::{CopyConfigArgs, NamespacePair, PromoteKeysArgs};
 use self::publishing::PublishTask;
+use super::clients::config_not_found;
 use super::command_context::CommandContext;
 use super::data_args::parameter;
 use super::open_rollouts::OpenRollouts;
@@ -149,7 +150,10 @@ impl CommandContext {
         &self,
         name: &ResourceName,
     ) -> Result<Received<CurrentConfig>> {
-        self.fetch_details(name).await?.with_context(|| name.not_found("configuration"))
+        let Some(config) = self.fetch_details(name).await? else {
+            bail!(config_not_found(self, name).await)
+        };
+        Ok(config)
     }
 
     /// Commits `changes` atomically. With `wait_for_listeners`, also waits for listeners to receive them.

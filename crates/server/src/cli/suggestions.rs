@@ -25,6 +25,16 @@ fn advice(command: &str, unknown: &str) -> Option<&'static str> {
         ("agent-card" | "agent-cards", "promote" | "set-latest") => {
             "to promote a version, run `quorate agent-card publish FILE --overwrite --latest`"
         }
+        ("promote", _) => {
+            "to promote keys, run `quorate config promote NAME --from NAMESPACE --to NAMESPACE`; \
+             see also `quorate rollout promote` and `quorate config gray promote`"
+        }
+        ("compare", _) | ("config" | "configs", "compare" | "cmp") => {
+            "to compare configurations, run `quorate config diff NAME --from NAMESPACE --to NAMESPACE`"
+        }
+        ("copy" | "cp" | "clone", _) => {
+            "to copy a configuration, run `quorate config copy NAME --from NAMESPACE --to NAMESPACE`"
+        }
         _ => return None,
     })
 }

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::masked_diff::{LocalSide, StoredSide};
 use super::{ContentSource, DiffTarget};
 use crate::api::native_types::config::{HistoryList, HistoryOperation, HistoryRow, VersionAt};
+use crate::cli::clients::config_not_found;
 use crate::cli::command_context::CommandContext;
 use crate::cli::paging::RowList;
 use crate::client::current_config::CurrentConfig;
@@ -211,7 +212,7 @@ async fn diff_content(
             ctx.local_diff(entry.stored(ctx).await?.side(name, &label), current).await
         }
         DiffTarget::Config(_) | DiffTarget::File(_) if live.content().is_none() => {
-            bail!(name.not_found("configuration"));
+            bail!(config_not_found(ctx, name).await);
         }
         DiffTarget::Config(other) => {
             let hint = "to compare with a file, use --file";

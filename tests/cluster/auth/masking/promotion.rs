@@ -48,10 +48,15 @@ async fn promotion_keeps_target_values_and_obeys_policy() {
     assert_eq!(masked.stored("new/g/db.yml").await, "db:\n  url: dev\n  pool: 5\n");
     check_read_permission_is_required(&masked).await;
     check_whole_copies(&masked).await;
+    check_warnings_and_hints(&masked).await;
 
     let policy = r#"{"rules": [{"approvals": 1}]}"#;
     masked.put("tenant=prod&group=QUORATE&dataId=policy.json", policy).await;
-    masked.assert_prints(&format!("{PROMOTE} --all"), "this command with `--rollout none`").await;
+    for flags in ["--all", "--all --dry-run", "--all --dry-run --json"] {
+        masked
+            .assert_prints(&format!("{PROMOTE} {flags}"), "this command with `--rollout none`")
+            .await;
+    }
     let output = masked.cli("nacos", &format!("{PROMOTE} --all --rollout none --json")).await;
     let rollout: Value = serde_json::from_str(&output.stdout).unwrap();
     assert!(rollout["id"].is_u64() && rollout["keys"][0]["isSelected"] == true, "{rollout}");
@@ -72,6 +77,22 @@ async fn check_read_permission_is_required(masked: &MaskedCluster) {
             assert_eq!(response.status, status, "{user}: {response:?}");
             assert!(!response.text().contains(MARKER), "{user}: {response:?}");
         }
+    }
+}
+
+async fn check_warnings_and_hints(masked: &MaskedCluster) {
+    masked.put("tenant=dev&group=g&dataId=own.yml", "monkey: banana\nA: 1\n").await;
+    masked.put("tenant=prod&group=g&dataId=own.yml", "a: 9\n").await;
+    masked.put("tenant=dev&group=g&dataId=maven.yml", "a: 1\nv: @project.version@\n").await;
+    for (command, expected) in [
+        ("promote g/own.yml", "adding \"A\" may override"),
+        ("copy g/own.yml --dry-run", "does not mask secret \"monkey\""),
+        ("promote g/own.yml --key monkey", "does not mask secret \"monkey\""),
+        ("promote g/maven.yml", "syntax error at line 2"),
+        ("promote g/db.yaml", "did you mean db.yml?"),
+        ("diff g/db.yaml", "did you mean db.yml?"),
+    ] {
+        masked.assert_prints(&format!("config {command} --from dev --to prod"), expected).await;
     }
 }
 

@@ -11,12 +11,13 @@ export interface KeyChange {
   target: string | null;
   isSecret: boolean;
   isSelected: boolean;
+  risks: ("overrides" | "unmasked")[];
 }
 
 export type Obstacle =
   | { code: "hidden"; subject: NonNullable<MaskedVersion["hidden"]> }
   | { code: "format" | "tooLarge" | "encrypted" | "managed" | "tooManyPatterns"; subject?: undefined }
-  | { code: "malformedSource" | "malformedTarget"; subject: string }
+  | { code: "malformedSource" | "malformedTarget"; subject: { format: string; line: number | null } }
   | { code: "unknownKey" | "unwritable" | "sideEffect" | "placeholder"; subject: string };
 
 export interface Promotion {

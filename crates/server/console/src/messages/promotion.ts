@@ -12,8 +12,8 @@ export const PROMOTION = {
     "已选择 {total} 项变更中的 {n} 项。目标配置的其他值和注释保持不变。",
   ],
   promotionCreates: [
-    "The target does not exist. It is created with the selected keys only.",
-    "目标配置不存在，将仅使用所选配置项创建。",
+    "The target does not exist. It is created with the selected keys only, without comments.",
+    "目标配置不存在，将仅使用所选配置项创建，不复制注释。",
   ],
   promotionEqual: ["All keys have the same values.", "所有配置项的值都相同。"],
   promotionConflict: [
@@ -27,6 +27,15 @@ export const PROMOTION = {
   secretKeys_added: ["Copies secrets from the source: {list}", "将从源配置复制敏感值：{list}"],
   secretKeys_changed: ["Replaces secrets in the target: {list}", "将替换目标配置中的敏感值：{list}"],
   secretKeys_removed: ["Removes secrets from the target: {list}", "将删除目标配置中的敏感值：{list}"],
+  secretKeysUnmasked: [
+    "The target does not mask these secrets, so users with masked read permission would see them: {list}. Add them to its QUORATE/secrets.json first.",
+    "目标命名空间不会对这些敏感值脱敏，拥有脱敏读取权限的用户将看到明文：{list}。请先将其加入目标的 QUORATE/secrets.json。",
+  ],
+  keyOverrides: [
+    "May override a value that the target has in another profile or spelling.",
+    "可能覆盖目标配置在其他 profile 或其他写法下的值。",
+  ],
+  promotionErrorLine: ["Syntax error at line {line}.", "第 {line} 行有语法错误。"],
   cloneUnchecked: ["Not checked for secrets. Review the diff.", "未检查敏感值，请查看差异。"],
   cloneReplacesAll: [
     "Cloning replaces the whole configuration. To keep the target's own values, cancel and select Promote keys.",
@@ -44,8 +53,8 @@ export const PROMOTION = {
   obstacle_unknownKey: ["{name} no longer exists. Cancel and compare again.", "{name} 已不存在，请取消并重新对比。"],
   obstacle_tooManyPatterns: ["The keys have changed. Cancel and compare again.", "配置项已变化，请取消并重新对比。"],
   obstacle_unwritable: [
-    "{name} cannot be edited in the target's text, for example because of a YAML alias. Clear it, and edit the target.",
-    "无法在目标配置中修改 {name}（例如使用了 YAML 别名）。请取消选择，并手动编辑目标配置。",
+    "{name} cannot be edited in the target's text (in YAML, usually because of an alias). Clear it, and edit the target.",
+    "无法在目标配置中修改 {name}（在 YAML 中通常由别名引起）。请取消选择，并手动编辑目标配置。",
   ],
   obstacle_sideEffect: [
     "{name} would change too, for example through a YAML anchor. Select it, or edit the target.",

@@ -6,7 +6,7 @@ mod report;
 
 use std::io::{IsTerminal as _, Write as _};
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Map, Value, json};
 
 use self::args::{CopyConfigArgs, PromoteKeysArgs, SourceTargetArgs};
@@ -14,6 +14,7 @@ use super::edit::prompt_choice;
 use super::masked_diff::render;
 use super::publishing;
 use crate::api::native_types::promotion::PromotionRequest;
+use crate::cli::clients::config_not_found;
 use crate::cli::command_context::CommandContext;
 use crate::cli::namespace_check;
 use crate::cli::open_rollouts::OpenRollouts;
@@ -25,7 +26,7 @@ use crate::client::response::error_status;
 use crate::domain::config::masking::CIPHER_PREFIX;
 use crate::domain::config::masking::view::PLACEHOLDER;
 use crate::domain::config::promotion::plan::{
-    KeyChangeKind, KeySelection, PromotionObstacle, PromotionPlan,
+    KeyChangeKind, KeyRisk, KeySelection, PromotionObstacle, PromotionPlan,
 };
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pretty_json, print, print_error};
@@ -47,7 +48,9 @@ impl SourceTargetArgs {
     ) -> Result<ComparedConfigs> {
         let [from, to] = self.namespaces.resolve(ctx, &self.name, self.target.as_deref())?;
         let source = ctx.fetch_latest(&from).await?;
-        ensure!(source.content().is_some(), from.not_found("configuration"));
+        if source.content().is_none() {
+            bail!(config_not_found(ctx, &from).await);
+        }
         let target = ctx.fetch_for_write(&to).await?;
         namespace_check::warn(ctx).await;
         let request = PromotionRequest {
@@ -99,12 +102,16 @@ impl SourceTargetArgs {
         if change.is_none() || self.rollout.abort_rollouts {
             let open = OpenRollouts::for_config(ctx, to).await?;
             let changes = Vec::from_iter(change.clone().map(ConfigChange::from));
-            self.rollout.settle(ctx, open, &changes, self.dry_run).await?;
+            self.rollout.settle(ctx, open, &changes, self.dry_run).await.map_err(explain_policy)?;
         }
         match change {
             None => Ok(publishing::unchanged(ctx, to).into()),
             Some(change) if self.dry_run => {
-                publishing::preview(ctx, &change, &self.rollout, diff).await
+                let mut output = publishing::preview(ctx, &change, &self.rollout, diff).await?;
+                if !output.is_success {
+                    output.text = correct_advice(&output.text).unwrap_or(output.text);
+                }
+                Ok(output)
             }
             Some(change) => {
                 publishing::submit(ctx, change, &self.rollout).await.map_err(explain_policy)
@@ -114,12 +121,13 @@ impl SourceTargetArgs {
 }
 
 /// Corrects the server's advice to use `config publish`, which would replace the whole target.
+fn correct_advice(message: &str) -> Option<String> {
+    let (before, after) = message.rsplit_once("with `quorate config publish ")?;
+    Some(format!("{before}repeat this command with `{after}"))
+}
+
 fn explain_policy(error: anyhow::Error) -> anyhow::Error {
-    let message = error.to_string();
-    match message.split_once("with `quorate config publish ") {
-        Some((before, after)) => anyhow!("{before}repeat this command with `{after}"),
-        None => error,
-    }
+    correct_advice(&error.to_string()).map_or(error, anyhow::Error::msg)
 }
 
 pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Result<CommandOutput> {
@@ -128,10 +136,16 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
     if let Some(obstacle) = &plan.obstacle {
         bail!("cannot promote {from} to {to} by key: {obstacle}. {}", report::advice(obstacle));
     }
+    for change in &plan.changes {
+        // An override is also the reason that a key is left out.
+        let risks =
+            change.risks.iter().filter(|it| change.is_selected || **it == KeyRisk::Overrides);
+        risks.for_each(|risk| print_error(&report::warning(&change.key, *risk)));
+    }
     let mut summary = report::changes(&plan.changes);
     let mut metadata = FileMetadata::default();
     if target.content().is_none() {
-        summary.insert_str(0, &format!("{to} does not exist yet\n"));
+        summary.insert_str(0, &format!("{to} does not exist yet; comments are not copied\n"));
         metadata = source.metadata();
     }
     let change = plan.content.as_deref().map(|content| publish(&to, content, &metadata, &target));
@@ -196,5 +210,8 @@ fn warn_about_secrets(plan: &PromotionPlan) {
             KeyChangeKind::Removed => "removes the target's",
         };
         print_error(&format!("warning: the copy {effect} secret {:?}", change.key));
+        if change.risks.contains(&KeyRisk::Unmasked) {
+            print_error(&report::warning(&change.key, KeyRisk::Unmasked));
+        }
     }
 }

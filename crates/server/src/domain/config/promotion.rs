@@ -5,12 +5,14 @@
 //! publishes the result like any other content.
 
 mod changes;
+mod comments;
 pub(crate) mod comparison;
 mod edit;
 mod format;
 mod keys;
 mod merge;
 mod outline;
+mod overrides;
 pub(crate) mod plan;
 mod render;
 #[cfg(test)]
@@ -22,11 +24,10 @@ use std::sync::Arc;
 use quorate_core::content::ContentType;
 use quorate_core::key::GroupKey;
 use quorate_core::model::config::ConfigEntry;
-use quorate_core::store::State;
 
 use self::comparison::{PlanVisibility, TextComparison};
 use self::format::KeyedFormat;
-use self::plan::{KeySelection, PromotionObstacle, PromotionPlan};
+use self::plan::{KeySelection, MalformedMapping, PromotionObstacle, PromotionPlan};
 use super::masking::rules::{SecretPatterns, SecretRules};
 use super::masking::view::{self, HiddenReason};
 use super::masking::write_check::is_client_encrypted;
@@ -53,46 +54,40 @@ impl KeyPromotion {
         reveal: Option<&RevealAuditor<'_>>,
     ) -> Option<PromotionPlan> {
         let (source, target) = (state.config(&self.source)?, state.config(&self.target));
-        let masking = self.masking(state);
+        let maskings = [&self.source, &self.target].map(|key| {
+            NamespaceSecrets::load(state, key.namespace()).masking(key.group(), key.data_id())
+        });
         let visibility = match reveal {
             Some(auditor) => {
                 auditor.record_always(&self.source);
                 auditor.record_always(&self.target);
                 PlanVisibility::Revealed
             }
-            None if masking.is_some() => PlanVisibility::Masked,
+            None if maskings.iter().any(Option::is_some) => PlanVisibility::Masked,
             None => PlanVisibility::Unrestricted,
         };
         let plan = self
-            .compare(source, target, masking, visibility)
+            .compare(source, target, maskings, visibility)
             .unwrap_or_else(|it| PromotionPlan { obstacle: Some(it), ..PromotionPlan::default() });
         let target_md5 = target.map(|it| it.md5().to_string());
         Some(PromotionPlan { source_md5: source.md5().to_string(), target_md5, ..plan })
-    }
-
-    /// Returns a masking that hides what either side's namespace hides.
-    fn masking(&self, state: &State) -> Option<ConfigMasking> {
-        let sides = [&self.source, &self.target].into_iter().filter_map(|key| {
-            NamespaceSecrets::load(state, key.namespace()).masking(key.group(), key.data_id())
-        });
-        sides.reduce(|source, target| source.and(&target))
     }
 
     fn compare(
         &self,
         source: &ConfigEntry,
         target: Option<&ConfigEntry>,
-        masking: Option<ConfigMasking>,
+        [source_masking, target_masking]: [Option<ConfigMasking>; 2],
         visibility: PlanVisibility,
     ) -> Result<PromotionPlan, PromotionObstacle> {
         let sides = [Some((&*self.source, source)), target.map(|it| (&*self.target, it))];
         let format = common_format(sides.into_iter().flatten())?;
-        let name = || format.content_type().as_str().to_owned();
         let (source, target) = (source.content(), target.map(ConfigEntry::content));
-        let source =
-            str::from_utf8(&source).map_err(|_| PromotionObstacle::MalformedSource(name()))?;
-        let target = target.as_deref().map(str::from_utf8).transpose();
-        let target = target.map_err(|_| PromotionObstacle::MalformedTarget(name()))?;
+        let decode =
+            |bytes| str::from_utf8(bytes).map_err(|_| MalformedMapping::new(format, bytes));
+        let source = decode(&source).map_err(PromotionObstacle::MalformedSource)?;
+        let target = target.as_deref().map(decode).transpose();
+        let target = target.map_err(PromotionObstacle::MalformedTarget)?;
         // A line without a separator may be a pasted secret, which would be listed as a key.
         let has_bare_line = |text| properties::parse(text).flatten().any(|it| !it.has_separator);
         if visibility == PlanVisibility::Masked
@@ -109,8 +104,10 @@ impl KeyPromotion {
         if ConfigKind::by_name(self.target.parts()) == ConfigKind::Rules {
             selection.keys.get_or_insert_default();
         }
-        let rules = secret_rules(masking, visibility)?;
-        TextComparison { format, source, target, rules: &rules, visibility }.plan(&selection)
+        let target_rules = &*secret_rules(target_masking.clone(), visibility)?;
+        let masking = source_masking.into_iter().chain(target_masking).reduce(|a, b| a.and(&b));
+        let rules = &*secret_rules(masking, visibility)?;
+        TextComparison { format, source, target, rules, target_rules, visibility }.plan(&selection)
     }
 }
 

@@ -11,12 +11,16 @@ import { formatList, t } from "../../i18n.ts";
 const KINDS = ["changed", "removed", "added"] as const;
 const TONES = { added: "good", changed: "warn", removed: "bad" } as const;
 
-/** Names the secrets that the changes replace, remove or copy. */
+/** Names the secrets that the changes replace, remove, copy or expose. */
 export function SecretWarning({ changes }: { changes: KeyChange[] }): JSX.Element | null {
   const lines = KINDS.flatMap((kind) => {
     const keys = changes.filter((it) => it.isSecret && it.kind === kind).map((it) => it.key);
     return keys.length === 0 ? [] : [<div key={kind}>{t(`secretKeys_${kind}`, { list: formatList(keys) })}</div>];
   });
+  const unmasked = changes.filter((it) => it.risks.includes("unmasked")).map((it) => it.key);
+  if (unmasked.length > 0) {
+    lines.push(<div key="unmasked">{t("secretKeysUnmasked", { list: formatList(unmasked) })}</div>);
+  }
   return lines.length === 0 ? null : <Alert tone="warn">{lines}</Alert>;
 }
 
@@ -38,13 +42,14 @@ export function KeyChanges({ changes, selected, onToggle }: KeyChangesProps): JS
         </tr>
       </thead>
       <tbody>
-        {changes.map(({ key, kind, source, target, isSecret }) => (
+        {changes.map(({ key, kind, source, target, isSecret, risks }) => (
           <tr key={key}>
             <td class="grow">
               <label class="check mono">
                 <RowCheckbox name={key} isPicked={selected.has(key)} onToggle={() => onToggle(key)} />
                 {key}
               </label>
+              {risks.includes("overrides") && <div class="muted">{t("keyOverrides")}</div>}
             </td>
             <td class="nowrap">
               <Badge tone={TONES[kind]}>{t(`keyChange_${kind}`)}</Badge>{" "}

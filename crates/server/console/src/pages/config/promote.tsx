@@ -22,8 +22,12 @@ import { usePublishPlan } from "./publish_plan.ts";
 import { MaskingNotice } from "./reveal.tsx";
 import { showOutcome } from "./undo.tsx";
 
-const explain = ({ code, subject }: Obstacle): string =>
-  code === "hidden" ? t(`hidden_${subject}`) : t(`obstacle_${code}`, { name: subject ?? "" });
+function explain({ code, subject }: Obstacle): string {
+  if (code === "hidden") return t(`hidden_${subject}`);
+  if (typeof subject !== "object") return t(`obstacle_${code}`, { name: subject ?? "" });
+  const problem = t(`obstacle_${code}`, { name: subject.format });
+  return subject.line === null ? problem : `${problem} ${t("promotionErrorLine", { line: subject.line })}`;
+}
 
 /** Returns the write of a result. Fails if either config has changed since the user saw the changes. */
 async function toWrite(source: ConfigKey, key: ConfigKey, result: Promotion, shown?: Promotion): Promise<ConfigWrite> {
@@ -99,7 +103,7 @@ export function PromoteDialog({ source, to, onChanged, onClose }: PromoteProps):
         <>
           <p>{isNew ? t("promotionCreates") : t("promotionCount", { n: keys.length, total: changes.length })}</p>
           <KeyChanges changes={changes} selected={new Set(keys)} onToggle={toggle} />
-          <SecretWarning changes={selected} />
+          <SecretWarning changes={preview.data?.changes.filter((it) => it.isSelected) ?? selected} />
         </>
       )}
       <LoadState query={initial.data ? preview : initial}>

@@ -1,6 +1,8 @@
 //! Describes a promotion's changes, and what to do about those that it leaves out.
 
-use crate::domain::config::promotion::plan::{KeyChange, KeyChangeKind, PromotionObstacle};
+use crate::domain::config::promotion::plan::{
+    KeyChange, KeyChangeKind, KeyRisk, PromotionObstacle,
+};
 use crate::terminal::output::{plain_text, pluralize, row, table, yes_or_no};
 
 const MAX_VALUE_CHARS: usize = 48;
@@ -38,14 +40,27 @@ pub(super) fn changes(changes: &[KeyChange]) -> String {
     text
 }
 
+pub(super) fn warning(key: &str, risk: KeyRisk) -> String {
+    match risk {
+        KeyRisk::Overrides => format!(
+            "warning: adding {key:?} may override a value that the target has in another profile \
+             or spelling"
+        ),
+        KeyRisk::Unmasked => format!(
+            "warning: the target does not mask secret {key:?}, so users with masked read \
+             permission would see it. Add the key to the target's QUORATE/secrets.json"
+        ),
+    }
+}
+
 pub(super) const fn advice(obstacle: &PromotionObstacle) -> &'static str {
     use PromotionObstacle as Obstacle;
     match obstacle {
-        Obstacle::Format
-        | Obstacle::MalformedSource(_)
-        | Obstacle::MalformedTarget(_)
-        | Obstacle::TooLarge => {
+        Obstacle::Format | Obstacle::MalformedTarget(_) | Obstacle::TooLarge => {
             "Change the target with `quorate config edit`, or replace it with `quorate config copy`"
+        }
+        Obstacle::MalformedSource(_) => {
+            "Correct the source with `quorate config edit`, or copy it whole with `quorate config copy`"
         }
         Obstacle::Encrypted => "To copy it with its data key, use `quorate config copy`",
         Obstacle::Hidden(_) => "Pass --reveal to list its keys and values",

@@ -19,7 +19,7 @@ use crate::domain::config::validation::syntax;
 /// Maximum size of content that is parsed.
 const MAX_CONTENT_BYTES: usize = 1 << 20;
 /// Maximum memory for parsing it.
-const MAX_PARSE_MEMORY: usize = 96 << 20;
+pub(crate) const MAX_PARSE_MEMORY: usize = 96 << 20;
 /// Maximum number of nodes. The lines of a larger tree exceed the size of a view.
 const MAX_NODES: usize = 1 << 19;
 

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use super::keys::{KeyedText, KeyedValue, ProfileKey};
-use super::plan::{KeyChange, KeyChangeKind, KeySelection, MAX_KEY_PATTERNS, PromotionObstacle};
+use super::plan::{
+    KeyChange, KeyChangeKind, KeyRisk, KeySelection, MAX_KEY_PATTERNS, PromotionObstacle,
+};
 use crate::codec::excerpt::excerpt;
 use crate::codec::glob;
 
@@ -20,19 +22,15 @@ pub(super) fn differences<'a>(source: &'a KeyedText, target: &'a KeyedText) -> V
     };
     let mut removed = target.in_order();
     removed.retain(|(key, _)| only_in(target, source, key));
-    let spellings: BTreeMap<_, _> = removed.iter().map(|(key, _)| (relaxed(key), *key)).collect();
     let (mut named, mut filled) = (Vec::new(), BTreeSet::new());
     for (key, value) in source.in_order() {
         if target.values.get(key) == Some(value) {
             continue;
         }
-        // A new key replaces a value if the target has one at its parent, or in another spelling.
+        // A new key replaces a value if the target has one at its parent.
         let mut replaced = value.parents(key).find(|it| only_in(target, source, it));
         filled
             .extend(replaced.take_if(|it| target.values.get(it).is_some_and(KeyedValue::is_empty)));
-        if source.format.has_spring_keys() && only_in(source, target, key) {
-            replaced = replaced.or_else(|| spellings.get(&relaxed(key)).copied().cloned());
-        }
         named.push((replaced.unwrap_or_else(|| key.clone()), key));
     }
     for (key, value) in removed.into_iter().filter(|(key, _)| !filled.contains(*key)) {
@@ -44,11 +42,6 @@ pub(super) fn differences<'a>(source: &'a KeyedText, target: &'a KeyedText) -> V
     named.iter().for_each(|(name, key)| groups.entry(name).or_default().push(*key));
     let group = |name| Some(KeyGroup { keys: groups.remove(name)?, name: ProfileKey::clone(name) });
     named.iter().map(|(name, _)| name).filter_map(group).collect()
-}
-
-/// Returns the key as Spring binds it: `max-size`, `max_size` and `maxSize` are the same.
-fn relaxed(key: &ProfileKey) -> ProfileKey {
-    key.with_path(&key.path.replace(['-', '_'], "").to_ascii_lowercase())
 }
 
 /// One list of a [`KeySelection`].
@@ -86,19 +79,11 @@ fn covers(pattern: &str, key: &str) -> bool {
         || key.strip_prefix(pattern).is_some_and(|rest| rest.starts_with(['.', '@']))
 }
 
-/// Returns whether a key overrides the target's own values from elsewhere: an activation key turns
-/// them all off, and a profile's key takes precedence over a default that the source does not share.
-fn overrides_target(source: &KeyedText, target: &KeyedText, key: &ProfileKey) -> bool {
-    let default = ProfileKey { profile: String::new(), path: key.path.clone() };
-    let own = target.values.get(&default).filter(|it| source.values.get(&default) != Some(it));
-    key.is_activation() || own.is_some() && !target.values.contains_key(key)
-}
-
 /// Marks the selected `changes`, which describe `groups`. A selection may name the source's
 /// unchanged keys, so that repeating a promotion is not an error.
 pub(super) fn select(
     selection: &KeySelection,
-    [source, target]: [&KeyedText; 2],
+    source: &KeyedText,
     groups: &[KeyGroup<'_>],
     changes: &mut [KeyChange],
 ) -> Result<(), PromotionObstacle> {
@@ -118,7 +103,7 @@ pub(super) fn select(
             None => {
                 is_allowed
                     && change.kind != KeyChangeKind::Changed
-                    && !overrides_target(source, target, &group.name)
+                    && !change.risks.contains(&KeyRisk::Overrides)
             }
         };
         change.is_selected =

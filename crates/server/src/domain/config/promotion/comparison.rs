@@ -1,14 +1,18 @@
 //! Builds the plan for two texts, with the secrets of both masked.
 
 use super::changes::{KeyGroup, differences, select};
+use super::comments::without_comments;
 use super::format::KeyedFormat;
 use super::keys::{KeyedText, ProfileKey, ValuePart, with_separators};
 use super::merge::{MergeFailure, extract, merge};
-use super::plan::{KeyChange, KeyChangeKind, KeySelection, PromotionObstacle, PromotionPlan};
-use super::text::{slice, split_comment};
+use super::overrides::OverridableNames;
+use super::plan::{
+    KeyChange, KeyChangeKind, KeyRisk, KeySelection, MalformedMapping, PromotionObstacle,
+    PromotionPlan,
+};
+use super::text::{line_break, slice};
 use crate::codec::excerpt::limit_message;
 use crate::domain::config::masking::ContentDiff;
-use crate::domain::config::masking::embedded::has_secret;
 use crate::domain::config::masking::rules::SecretRules;
 use crate::domain::config::masking::source::UnreadableContent;
 use crate::domain::config::masking::view::{MaskedView, PLACEHOLDER, SecretComparison};
@@ -30,7 +34,9 @@ pub(super) struct TextComparison<'a> {
     pub(super) format: KeyedFormat,
     pub(super) source: &'a str,
     pub(super) target: Option<&'a str>,
+    /// The rules of both namespaces.
     pub(super) rules: &'a SecretRules,
+    pub(super) target_rules: &'a SecretRules,
     pub(super) visibility: PlanVisibility,
 }
 
@@ -46,6 +52,16 @@ impl ComparedSide {
 
     fn is_secret(&self, group: &KeyGroup<'_>) -> bool {
         self.parts(group).any(|part| self.view.line(part.index).is_none_or(|it| it.is_secret))
+    }
+
+    /// Returns whether this side shows a part of the group's value that `source` masks.
+    fn reveals(&self, source: &Self, group: &KeyGroup<'_>) -> bool {
+        source.parts(group).zip(self.parts(group)).any(|(theirs, own)| {
+            let lines = source.view.line(theirs.index).zip(self.view.line(own.index));
+            lines.is_some_and(|(theirs, own)| {
+                theirs.is_secret && own.shown != PLACEHOLDER && own.shown != theirs.shown
+            })
+        })
     }
 
     /// Returns the visible start of a key, if the view hides the rest.
@@ -85,7 +101,13 @@ impl TextComparison<'_> {
         let groups = differences(&source.keyed, &target.keyed);
         let mut changes: Vec<_> =
             groups.iter().zip(1..).map(|(group, row)| self.describe(&sides, group, row)).collect();
-        let result = select(selection, [&source.keyed, &target.keyed], &groups, &mut changes)
+        let overridable = OverridableNames::new(&source.keyed, &target.keyed);
+        for (group, change) in groups.iter().zip(&mut changes) {
+            if change.kind == KeyChangeKind::Added && overridable.is_affected_by(&group.name) {
+                change.risks.push(KeyRisk::Overrides);
+            }
+        }
+        let result = select(selection, &source.keyed, &groups, &mut changes)
             .and_then(|()| self.apply(&sides, &groups, &changes));
         let mut plan = PromotionPlan { changes, ..PromotionPlan::default() };
         match result {
@@ -93,24 +115,45 @@ impl TextComparison<'_> {
             Err(obstacle) => plan.obstacle = Some(obstacle),
         }
         plan.diff = plan.content.as_deref().map(|it| self.diff(&sides, it));
+        if source.view.has_secrets() {
+            self.mark_unmasked(&sides, &groups, &mut plan);
+        }
         Ok(plan)
     }
 
-    fn view(&self, text: &str) -> MaskedView {
+    /// Marks the secrets that the target's own rules miss in the result, or else in a whole copy.
+    fn mark_unmasked(
+        &self,
+        [source, target]: &[ComparedSide; 2],
+        groups: &[KeyGroup<'_>],
+        plan: &mut PromotionPlan,
+    ) {
+        let text = plan.content.as_deref().unwrap_or(self.source).trim_start_matches(BOM);
+        let Ok(mut keyed) = source.keyed.reparse(text) else { return };
+        keyed.adopt_spellings(&target.keyed);
+        let result = ComparedSide { keyed, view: self.view(self.target_rules, text) };
+        for (group, change) in groups.iter().zip(&mut plan.changes) {
+            if (change.is_selected || plan.content.is_none()) && result.reveals(source, group) {
+                change.risks.push(KeyRisk::Unmasked);
+            }
+        }
+    }
+
+    fn view(&self, rules: &SecretRules, text: &str) -> MaskedView {
         let text = with_separators(self.format, text.trim_start_matches(BOM));
-        MaskedView::new(self.rules, "", self.format.content_type(), text.as_bytes())
+        MaskedView::new(rules, "", self.format.content_type(), text.as_bytes())
     }
 
     fn sides(&self) -> Result<[ComparedSide; 2], PromotionObstacle> {
-        let side = |text: &str, malformed: fn(String) -> PromotionObstacle| {
-            let keyed = KeyedText::parse(self.format, text.trim_start_matches(BOM));
-            let keyed = keyed.map_err(|error| match error {
+        let side = |text: &str, malformed: fn(MalformedMapping) -> PromotionObstacle| {
+            let text = text.trim_start_matches(BOM);
+            let keyed = KeyedText::parse(self.format, text).map_err(|error| match error {
                 UnreadableContent::Malformed => {
-                    malformed(self.format.content_type().as_str().into())
+                    malformed(MalformedMapping::new(self.format, text.as_bytes()))
                 }
                 UnreadableContent::TooLarge => PromotionObstacle::TooLarge,
             })?;
-            let view = Some(self.view(text)).filter(|it| it.hidden().is_none());
+            let view = Some(self.view(self.rules, text)).filter(|it| it.hidden().is_none());
             view.map(|view| ComparedSide { keyed, view }).ok_or(PromotionObstacle::TooLarge)
         };
         let empty = if self.format == KeyedFormat::Json { "{}\n" } else { "" };
@@ -123,6 +166,7 @@ impl TextComparison<'_> {
             source.keyed.ignore_profiles();
             target.keyed.ignore_profiles();
         }
+        source.keyed.adopt_spellings(&target.keyed);
         Ok([source, target])
     }
 
@@ -149,6 +193,7 @@ impl TextComparison<'_> {
             target,
             is_secret: sides.iter().any(|it| it.is_secret(group)),
             is_selected: false,
+            risks: Vec::new(),
         }
     }
 
@@ -158,22 +203,18 @@ impl TextComparison<'_> {
         groups: &[KeyGroup<'_>],
         changes: &[KeyChange],
     ) -> Result<Option<String>, PromotionObstacle> {
-        let ([source, target], mut keys) = (sides, Vec::new());
+        let ([source, target], mut keys) = (sides, Vec::<&ProfileKey>::new());
         for (group, change) in groups.iter().zip(changes).filter(|(_, it)| it.is_selected) {
             if source.parts(group).any(|it| it.text.contains(PLACEHOLDER)) {
                 return Err(PromotionObstacle::Placeholder(change.key.clone()));
             }
             keys.extend(&group.keys);
         }
-        if keys.is_empty() {
-            return Ok(None);
-        }
-        let merged = match self.target {
-            Some(_) => merge(&source.keyed, &target.keyed, &keys),
-            None => match self.without_secret_comments(&source.keyed) {
-                Some(cleaned) => extract(&cleaned, &target.keyed, &keys),
-                None => merge(&source.keyed, &target.keyed, &keys),
-            },
+        let Some(first) = keys.first() else { return Ok(None) };
+        let merged = match (copyable(&source.keyed, &target.keyed), self.target) {
+            (Some(source), Some(_)) => merge(&source, &target.keyed, &keys),
+            (Some(source), None) => extract(&source, &target.keyed, &keys),
+            (None, _) => Err(MergeFailure::Unwritable(ProfileKey::clone(first))),
         };
         let name = |key| self.masked_name(sides, &key).unwrap_or_else(|| key.to_string());
         let text = merged.map_err(|failure| match failure {
@@ -185,21 +226,6 @@ impl TextComparison<'_> {
         Ok(Some(if has_bom { format!("{BOM}{text}") } else { text }))
     }
 
-    /// Removes comments such as `# password: old`. Returns `None` if that would change a value.
-    fn without_secret_comments(&self, source: &KeyedText) -> Option<KeyedText> {
-        let lines = source.text.split_inclusive('\n').flat_map(|line| {
-            let (content, line_break) = line.split_at(line.trim_ascii_end().len());
-            let is_comment = self.format == KeyedFormat::Properties && content.starts_with('!');
-            let parts = if is_comment { ("", content) } else { split_comment(content) };
-            match parts {
-                (_, comment) if !has_secret(self.rules, comment) => [line, ""],
-                ("", _) => ["", ""],
-                (code, _) => [code, line_break],
-            }
-        });
-        source.reparse(&lines.collect::<String>()).ok().filter(|it| it.values == source.values)
-    }
-
     fn diff(&self, sides: &[ComparedSide; 2], content: &str) -> ContentDiff {
         let is_masked = match self.visibility {
             PlanVisibility::Masked => true,
@@ -207,7 +233,7 @@ impl TextComparison<'_> {
             PlanVisibility::Revealed => false,
         };
         let (before, after) = if is_masked {
-            let ([_, target], mut result) = (sides, self.view(content));
+            let ([_, target], mut result) = (sides, self.view(self.rules, content));
             sides.iter().for_each(|it| result.hide_secrets_of(&it.view, SecretComparison::Allowed));
             let after = result.text_after(&target.view, SecretComparison::Allowed);
             (self.target.map(|_| target.view.text()), after)
@@ -219,6 +245,18 @@ impl TextComparison<'_> {
     }
 }
 
+/// Returns the source in the form from which text is copied, or `None` if that changes a value.
+fn copyable(source: &KeyedText, target: &KeyedText) -> Option<KeyedText> {
+    let mut text = without_comments(source);
+    // Without an empty line to continue on, the value would absorb the target's next line.
+    if source.format == KeyedFormat::Properties && text.ends_with('\\') {
+        text.push_str(line_break(&source.text));
+    }
+    let mut copy = source.reparse(&text).ok()?;
+    copy.adopt_spellings(target);
+    (copy.values == source.values).then_some(copy)
+}
+
 /// Entry point of the fuzz target `promotion`. The input is a source and a target, separated by a
 /// zero byte. Planning never panics, and promoting every change leaves none.
 pub fn fuzz(bytes: &[u8]) {
@@ -228,7 +266,8 @@ pub fn fuzz(bytes: &[u8]) {
     let all = KeySelection { keys, include_secrets: true, prune: true, exclude: Vec::new() };
     for format in KeyedFormat::ALL {
         let visibility = PlanVisibility::Masked;
-        let comparison = TextComparison { format, source, target, rules, visibility };
+        let comparison =
+            TextComparison { format, source, target, rules, target_rules: rules, visibility };
         drop(comparison.plan(&KeySelection::default()));
         if let Ok(PromotionPlan { content: Some(result), .. }) = comparison.plan(&all) {
             let again = TextComparison { target: Some(&result), ..comparison }.plan(&all);

@@ -76,7 +76,7 @@ pub(super) fn edit(
     let mut additions: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (key, value) in source.in_order().into_iter().filter(|(key, _)| keys.contains(key)) {
         let entries = source_entries
-            .get(&(value.document, &*key.path))
+            .get(&(value.document, &*value.written_path))
             .filter(|all| mode == CopyMode::Verbatim && all.iter().all(|it| !it.has_references))
             .map_or(&[][..], Vec::as_slice);
         if entries.is_empty() && mode == CopyMode::Verbatim && !key.is_activation() {
@@ -357,6 +357,10 @@ impl<'a> TextEditor<'a> {
     fn add_documents(&mut self, keys: Vec<CopiedKey<'a>>) {
         let KeyedText { format, profiles, .. } = self.renderer.source;
         let separator = if *format == KeyedFormat::Yaml { "---\n" } else { "#---\n" };
+        let last = self.target.documents.last().and_then(|it| it.children.last());
+        let is_continued =
+            *format == KeyedFormat::Properties && last.is_some_and(|it| it.is_open_ended);
+        let gap = if is_continued { "\n" } else { "" };
         let place = KeyPlacement { indent: Some(""), is_in_braces: false };
         let profile =
             |key: &CopiedKey<'a>| profiles.get(key.value.document).map_or("", String::as_str);
@@ -368,7 +372,7 @@ impl<'a> TextEditor<'a> {
                 Some(first) if profile.is_empty() => {
                     self.insert(before_blanks(&self.text, first.span.start), lines + separator);
                 }
-                Some(_) | None => self.insert(self.text.len(), format!("{separator}{lines}")),
+                Some(_) | None => self.insert(self.text.len(), format!("{gap}{separator}{lines}")),
             }
         }
     }

@@ -41,6 +41,14 @@ impl KeyedFormat {
         if parent.is_empty() { name } else { format!("{parent}.{name}") }
     }
 
+    /// Returns a name that is equal for all paths that Spring may bind to the same property.
+    pub(super) fn bound_name(self, path: &str) -> String {
+        if !self.has_spring_keys() {
+            return path.to_owned();
+        }
+        list_name(path).unwrap_or(path).replace(['-', '_'], "").to_ascii_lowercase()
+    }
+
     /// Returns a name with quotes, if it needs them.
     pub(super) fn spell(self, name: &str) -> String {
         let is_bare = match self {
@@ -59,6 +67,20 @@ impl KeyedFormat {
 /// Quotes a string as in JSON, which YAML and TOML accept too.
 pub(super) fn quote(text: &str) -> String {
     Value::from(text).to_string()
+}
+
+/// Returns `maxSize` for `max-size` and `max_size`. Paths with brackets or slashes are literal.
+pub(super) fn camel_case(path: &str) -> String {
+    if path.contains(['[', '/']) {
+        return path.to_owned();
+    }
+    let (mut name, mut rest) = (String::new(), path.chars().peekable());
+    while let Some(next) = rest.next() {
+        let ends_word = matches!(next, '-' | '_') && name.ends_with(char::is_alphanumeric);
+        let initial = rest.next_if(|it| ends_word && it.is_ascii_lowercase());
+        name.push(initial.map_or(next, |it| it.to_ascii_uppercase()));
+    }
+    name
 }
 
 fn list_name(property: &str) -> Option<&str> {

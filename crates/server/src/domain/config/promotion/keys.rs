@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 
-use super::format::{KeyedFormat, quote};
+use super::format::{KeyedFormat, camel_case, quote};
 use super::outline::{self, OutlineEntry};
 use super::text::{line_end, slice};
 use crate::codec::properties;
@@ -73,6 +73,8 @@ pub(super) struct ValuePart {
 #[derive(Default)]
 pub(super) struct KeyedValue {
     pub(super) document: usize,
+    /// The path as this text spells it.
+    pub(super) written_path: String,
     pub(super) levels: Vec<KeyLevel>,
     pub(super) parts: Vec<ValuePart>,
     /// The YAML value on one line, with its aliases expanded.
@@ -162,6 +164,30 @@ impl KeyedText {
         let values = std::mem::take(&mut self.values).into_iter();
         self.values =
             values.map(|(key, it)| (ProfileKey { profile: String::new(), ..key }, it)).collect();
+    }
+
+    /// Renames keys such as `maxSize` to the target's `max-size`, so that only their values change.
+    pub(super) fn adopt_spellings(&mut self, target: &Self) {
+        // The lines of an indexed property are copied with their keys.
+        let can_rename = |value: &KeyedValue| match target.format {
+            KeyedFormat::Yaml => true,
+            KeyedFormat::Properties => value.parts.iter().all(|it| it.path.len() == it.key_bytes),
+            KeyedFormat::Json | KeyedFormat::Toml => false,
+        };
+        let only_in = |own: &Self, other: &Self| -> BTreeMap<_, _> {
+            let values = own.values.iter();
+            let values =
+                values.filter(|(key, it)| can_rename(it) && !other.values.contains_key(key));
+            values.map(|(key, _)| (key.with_path(&camel_case(&key.path)), key.clone())).collect()
+        };
+        let added = only_in(self, target);
+        for (name, key) in only_in(target, self) {
+            if let Some(KeyedValue { levels, .. }) = target.values.get(&key)
+                && let Some(value) = added.get(&name).and_then(|it| self.values.remove(it))
+            {
+                self.values.insert(key, KeyedValue { levels: levels.clone(), ..value });
+            }
+        }
     }
 
     /// Returns the keys and values in the order of the text.
@@ -256,11 +282,12 @@ fn group_values(
         let is_first =
             definitions.insert((document, path.clone(), (!is_item).then_some(last.node)));
         let profile = profiles.get(document).cloned().unwrap_or_default();
-        let keyed: &mut KeyedValue = values.entry(ProfileKey { profile, path }).or_default();
+        let keyed: &mut KeyedValue =
+            values.entry(ProfileKey { profile, path: path.clone() }).or_default();
         if is_first {
             let node = value_nodes.get(&last.node).filter(|_| format == KeyedFormat::Yaml);
             let inline = node.map(|it| inline_yaml(flat.tree, *it)).unwrap_or_default();
-            *keyed = KeyedValue { document, levels, parts: Vec::new(), inline };
+            *keyed = KeyedValue { document, written_path: path, levels, parts: Vec::new(), inline };
         }
         let text = canonical(format, value.scalar);
         keyed.parts.push(ValuePart { index, path: value.path.clone(), key_bytes, text });

@@ -35,7 +35,7 @@ pub(super) struct OutlineEntry {
     pub(super) body: Option<Range<usize>>,
     /// Whether the value contains a YAML anchor or alias, and so is valid only in this text.
     pub(super) has_references: bool,
-    /// Whether the entry ends with a block scalar that would change if a line followed directly.
+    /// Whether the entry ends with a block scalar or a backslash that would absorb a following line.
     pub(super) is_open_ended: bool,
     pub(super) children: Vec<Self>,
 }

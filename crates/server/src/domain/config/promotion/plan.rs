@@ -2,8 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::format::KeyedFormat;
 use crate::domain::config::masking::ContentDiff;
+use crate::domain::config::masking::source::MAX_PARSE_MEMORY;
 use crate::domain::config::masking::view::{HiddenReason, PLACEHOLDER};
+use crate::domain::config::validation::syntax;
 
 /// Maximum number of patterns in each list of a selection. Exact names do not count.
 pub(super) const MAX_KEY_PATTERNS: usize = 100;
@@ -28,6 +31,16 @@ pub(crate) enum KeyChangeKind {
     Removed,
 }
 
+/// An effect of a change that its values do not show.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum KeyRisk {
+    /// The added key may take precedence over a value in another profile or spelling.
+    Overrides,
+    /// The target's masked view would show this secret.
+    Unmasked,
+}
+
 /// One difference between the source and the target.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -39,6 +52,26 @@ pub(crate) struct KeyChange {
     pub(crate) target: Option<String>,
     pub(crate) is_secret: bool,
     pub(crate) is_selected: bool,
+    pub(crate) risks: Vec<KeyRisk>,
+}
+
+/// Content that has no keys. The parser's message is omitted, because it can quote a secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error(
+    "not a well-formed {format} mapping of keys to values{}",
+    .line.map(|it| format!(": syntax error at line {it}")).unwrap_or_default()
+)]
+pub(crate) struct MalformedMapping {
+    format: String,
+    line: Option<usize>,
+}
+
+impl MalformedMapping {
+    pub(super) fn new(format: KeyedFormat, content: &[u8]) -> Self {
+        let kind = format.content_type();
+        let line = syntax::error_line(kind, content, MAX_PARSE_MEMORY);
+        Self { format: kind.as_str().to_owned(), line }
+    }
 }
 
 /// The reason a promotion has no result.
@@ -49,10 +82,10 @@ pub(crate) enum PromotionObstacle {
         "only yaml, properties, json or toml content has keys, and both sides need the same type"
     )]
     Format,
-    #[error("the source is not a well-formed {0} mapping of keys to values")]
-    MalformedSource(String),
-    #[error("the target is not a well-formed {0} mapping of keys to values")]
-    MalformedTarget(String),
+    #[error("the source is {0}")]
+    MalformedSource(MalformedMapping),
+    #[error("the target is {0}")]
+    MalformedTarget(MalformedMapping),
     #[error("the content is too large or too deeply nested to compare by key")]
     TooLarge,
     #[error("the content is encrypted by its clients, so the server cannot read its keys")]
@@ -65,7 +98,9 @@ pub(crate) enum PromotionObstacle {
     UnknownKey(String),
     #[error("more than {MAX_KEY_PATTERNS} of the given keys are patterns or do not exist")]
     TooManyPatterns,
-    #[error("key {0:?} cannot be edited in the target's text, for example because of a YAML alias")]
+    #[error(
+        "key {0:?} cannot be edited in the target's text (in YAML, usually because of an alias)"
+    )]
     Unwritable(String),
     #[error("key {0:?} is not selected but would change too, for example through a YAML anchor")]
     SideEffect(String),

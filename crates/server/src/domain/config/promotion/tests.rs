@@ -4,7 +4,7 @@ mod generated;
 
 use super::comparison::{PlanVisibility, TextComparison};
 use super::format::KeyedFormat::{self, Json, Properties, Toml, Yaml};
-use super::plan::{KeySelection, PromotionObstacle, PromotionPlan};
+use super::plan::{KeyRisk, KeySelection, PromotionObstacle, PromotionPlan};
 use crate::domain::config::masking::rules::SecretRules;
 
 /// Plans a promotion of the space-separated `keys`. "" is the default selection or a missing target.
@@ -12,7 +12,8 @@ fn plan(format: KeyedFormat, source: &str, target: &str, keys: &str) -> Promotio
     let keys = (!keys.is_empty()).then(|| keys.split(' ').map(str::to_owned).collect());
     let (rules, visibility) = (&SecretRules::default(), PlanVisibility::Unrestricted);
     let target = Some(target).filter(|it| !it.is_empty());
-    let comparison = TextComparison { format, source, target, rules, visibility };
+    let comparison =
+        TextComparison { format, source, target, rules, target_rules: rules, visibility };
     comparison.plan(&KeySelection { keys, ..KeySelection::default() }).unwrap()
 }
 
@@ -204,7 +205,7 @@ fn secrets_are_copied_only_by_name_and_never_shown() {
     check(
         Yaml,
         &[
-            [source, "", "", "# db\nport: 1\n"],
+            [source, "", "", "port: 1\n"],
             [source, target, "*", "password: Prd9secret\nport: 1\n"],
             [source, target, "password", "password: Stg9secret\n"],
         ],
@@ -213,4 +214,90 @@ fn secrets_are_copied_only_by_name_and_never_shown() {
         PromotionPlan { content: None, ..plan(Yaml, source, target, "copy secrets.Key9secret") };
     let shown = serde_json::to_string(&plan).unwrap();
     assert!(plan.diff.is_some() && !shown.contains("9secret"), "{shown}");
+}
+
+#[test]
+fn secret_that_result_would_show_is_marked() {
+    let source = "password: Stg9secret\ncopy: Stg9secret\n";
+    assert_eq!(plan(Yaml, source, "a: 1\n", "copy").changes[1].risks, [KeyRisk::Unmasked]);
+    let both = plan(Yaml, source, "a: 1\n", "copy password");
+    assert!(both.changes.iter().all(|it| it.risks.is_empty()));
+}
+
+#[test]
+fn key_that_may_override_another_profile_needs_selection() {
+    for activation in ["spring.config.activate.on-profile", "spring.profiles"] {
+        let text = |profile, line| format!("a: 1\n---\n{activation}: '{profile}'\n{line}\n");
+        let target = text("prod", "db-url: prod");
+        for profile in ["prod | staging", "prod,staging", "!dev", "mysql"] {
+            for (line, is_safe) in [("db-url: s", false), ("dbUrl: s", false), ("new: s", true)] {
+                let plan = plan(Yaml, &text(profile, line), &target, "");
+                assert_eq!(plan.content.is_some(), is_safe, "{profile}: {line}");
+            }
+        }
+    }
+    let profile = "spring.profiles: x\nb: 9\n";
+    let [first, last] = [format!("a: 1\n---\n{profile}"), format!("{profile}---\na: 1\n")];
+    check(
+        Yaml,
+        &[
+            ["a: 1\nb: 1\n", &first, "", &format!("a: 1\nb: 1\n---\n{profile}")],
+            ["a: 1\nb: 1\n", &last, "", &last],
+            ["h[0]: s\n", "h: [p]\n", "", "h: [p]\n"],
+        ],
+    );
+}
+
+#[test]
+fn similar_name_never_removes_key_of_target() {
+    check(
+        Yaml,
+        &[
+            ["c: {\"-1\": f}", "c: {\"1\": ok}", "*", "c: {\"1\": ok, \"-1\": f}"],
+            ["a-1-2: 1\n", "a-12: 9\n", "*", "a-12: 9\na-1-2: 1\n"],
+            ["A: 1\n", "a: 9\n", "*", "a: 9\nA: 1\n"],
+            ["A: 1\n", "a: 9\n", "", "a: 9\n"],
+            ["A: 1\na: 1\n", "a: 9\n", "", "a: 9\nA: 1\n"],
+            ["myDb:\n  maxSize: 1\n", "my-db.max_size: 9 # q\n", "*", "my-db.max_size: 1 # q\n"],
+        ],
+    );
+    check(
+        Properties,
+        &[
+            ["maxSize=1\n", "max-size=9\n", "*", "max-size=1\n"],
+            ["m[a_b]=1\n", "m[a-b]=9\n", "*", "m[a-b]=9\nm[a_b]=1\n"],
+            ["aB[0]=1\n", "a-b[0]=9\n", "*", "a-b[0]=9\naB[0]=1\n"],
+        ],
+    );
+}
+
+#[test]
+fn comments_of_source_are_never_copied() {
+    check(
+        Yaml,
+        &[
+            ["l:\n- a # s\n# s\n- 'b #c' # s\n", "k: 1\n", "", "k: 1\nl:\n- a\n- 'b #c'\n"],
+            ["l: [a, # s\n  b]\n", "l: 1\n", "l", "l: [a,\n  b]\n"],
+            ["# 密码是Abc12345\r\na: 测 # root / Abc@12345\r\n", "", "", "a: 测\r\n"],
+            ["a: |+ # s\n  # x\n# s\n\nb: 1\n", "", "", "a: |+\n  # x\nb: 1\n"],
+        ],
+    );
+    check(Toml, &[["l = [\n1,#s\n# s\n'#']\n", "k = 1\n", "", "k = 1\nl = [\n1,\n'#']\n"]]);
+    let values = "a=1 # x\\\n# y\n#---\nb=2\n";
+    check(Properties, &[[&format!("# s\n  ! s\n{values}#s"), "", "", values]]);
+}
+
+#[test]
+fn final_backslash_of_properties_continues_no_other_line() {
+    let profile = "#---\nspring.profiles=x\nb=1\n";
+    check(
+        Properties,
+        &[
+            ["a=1\n", "p=C:\\", "", "a=1\np=C:\\"],
+            ["a=1\n", "p=C:\\\n", "", "a=1\np=C:\\\n"],
+            ["p=1\n", "p=C:\\", "p", "p=1"],
+            ["p=C:\\", "p=1\nz=1\n", "p", "p=C:\\\n\nz=1\n"],
+            [&format!("p=1\n{profile}"), "p=C:\\\n", "", &format!("p=C:\\\n\n{profile}")],
+        ],
+    );
 }

@@ -56,6 +56,11 @@ pub(super) fn reindent(text: &str, from: &str, to: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
+/// Returns whether a comment line separates the documents of properties, as in Spring Boot.
+pub(super) fn is_document_separator(line: &str) -> bool {
+    matches!(line.trim_end(), "#---" | "!---")
+}
+
 /// Splits a line before the blanks that precede its comment.
 pub(super) fn split_comment(line: &str) -> (&str, &str) {
     let mut marks = line.match_indices('#').map(|(at, _)| at);

@@ -113,6 +113,11 @@ pub(super) fn check(kind: ContentType, content: &[u8], memory: usize) -> Result<
     })
 }
 
+/// Returns the line of the first syntax error, if there is one.
+pub(crate) fn error_line(kind: ContentType, content: &[u8], memory: usize) -> Option<usize> {
+    check(kind, content, memory).err().filter(|it| !it.is_over_limit).map(|it| it.position.0)
+}
+
 fn read(kind: ContentType, text: &str, memory: usize) -> Result<(), ContentError> {
     match kind.as_str() {
         "json" => serde_json::from_str::<IgnoredAny>(text)

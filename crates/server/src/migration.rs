@@ -10,6 +10,7 @@
 
 pub(crate) mod access_tables;
 mod baseline;
+mod checkers;
 mod copy;
 mod database_inventory;
 mod ephemeral_instances;
@@ -20,9 +21,11 @@ mod log;
 pub(crate) mod nacos_client;
 mod progress;
 mod report;
+mod server_settings;
 mod services;
 mod source_and_target;
 pub(crate) mod sql_dump;
+mod switches;
 mod sync;
 mod sync_decision;
 mod sync_pass;
@@ -178,6 +181,7 @@ impl Migration {
         let mut copier = self.copier(&quorate, admin, baseline, saves_baseline);
         match self.step {
             MigrationStep::Plan | MigrationStep::Copy => {
+                source.warnings.push(server_settings::NOT_IN_DUMP.to_owned());
                 if saves_baseline {
                     let warning = "a migration is in progress: `follow` deletes the imported \
                         configurations that Nacos does not have";

@@ -1,7 +1,6 @@
 //! Copies an inventory to Quorate and records the baseline of the items on which both clusters then agree.
 
 mod configs;
-mod switches;
 
 use anyhow::Result;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -15,6 +14,7 @@ use super::progress::progress_bar;
 use super::report::{CopyReport, Tally};
 use super::services::{ServiceComparison, compare, copy_service};
 use super::source_and_target::PerSide;
+use super::switches;
 use crate::client::ApiClient;
 use crate::domain::config::masking::CIPHER_PREFIX;
 use crate::terminal::output::print_error;
@@ -59,7 +59,7 @@ impl Copier<'_> {
         report.kinds.push(("releases", self.releases(source, &mut report.notes).await?));
         report.kinds.push(("services", self.services(source).await?));
         self.save().await?;
-        report.kinds.push(("switches", self.switches(&source.switches).await?));
+        report.kinds.push(("switches", self.switches(source).await?));
         if let Some((tables, admin)) = source.access.as_ref().zip(self.admin) {
             let imported = tables.import_access(admin, self.replaces, self.is_dry_run).await?;
             report.access = Some(imported);
@@ -185,6 +185,27 @@ impl Copier<'_> {
             }
             if let Some(key) = key {
                 self.record(&key, Fingerprint::for_beta(release), Fingerprint::for_beta(release));
+            }
+        }
+        Ok(tally)
+    }
+
+    async fn switches(&self, source: &Inventory) -> Result<Tally> {
+        let mut tally = Tally::default();
+        if source.switches.is_empty() {
+            return Ok(tally);
+        }
+        for switch in switches::compare(&source.switches, &self.quorate.switches().await?) {
+            let name = switch.name.to_owned();
+            tally.found += 1;
+            if switch.is_same {
+                tally.same += 1;
+            } else if !switch.is_default_in_quorate && !self.replaces {
+                tally.different.push(name);
+            } else if self.is_dry_run {
+                tally.add_copied(name);
+            } else {
+                tally.add_result(name, &self.quorate.set_switch(switch.entry, &switch.value).await);
             }
         }
         Ok(tally)

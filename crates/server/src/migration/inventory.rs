@@ -14,7 +14,7 @@ use super::nacos_client::{
 };
 use super::progress::progress_bar;
 use super::services::read_source_services;
-use super::{CONCURRENCY, is_reserved, reserved_note};
+use super::{CONCURRENCY, is_reserved, reserved_note, server_settings, switches};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
@@ -236,6 +236,8 @@ impl Inventory {
             all.notes
                 .push("users, roles and naming switches: skipped with --namespaces".to_owned());
         }
+        all.notes.extend(switches::omissions(&all.switches));
+        all.warnings.extend(server_settings::warnings(nacos).await);
         all.warnings.push(API_LIMITS.to_owned());
         Ok(all)
     }

@@ -200,7 +200,13 @@ impl NacosClient {
         Ok(rows.iter().map(column_values).collect())
     }
 
-    fn is_quorate(&self) -> bool {
+    /// Returns the startup settings that the server reports.
+    pub(crate) async fn server_state(&self) -> Result<ColumnValues, NacosApiError> {
+        let path = self.route("/v3/admin/core/state", "/v1/console/server/state");
+        Ok(column_values(&self.get_json(&path).await?))
+    }
+
+    pub(crate) fn is_quorate(&self) -> bool {
         self.session.server == QUORATE
     }
 

@@ -1,18 +1,16 @@
 //! Services that must be copied because no client recreates them: those with persistent instances or with
 //! their own settings.
 
-mod checkers;
-
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper::Method;
 
-use super::CONCURRENCY;
 use super::item::Fingerprint;
 use super::nacos_client::{
     Instance, NacosApiError, NacosClient, NacosCluster, NacosService, has_entries,
 };
+use super::{CONCURRENCY, checkers};
 use crate::terminal::output::print_error;
 
 /// The result of comparing a Nacos service with the one in Quorate.

@@ -16,7 +16,7 @@ use super::progress::progress_bar;
 use super::report::{CopyReport, push_section};
 use super::services::{self, ServiceComparison, read_services, read_source_services};
 use super::source_and_target::PerSide;
-use super::{CONCURRENCY, is_reserved, reserved_note};
+use super::{CONCURRENCY, is_reserved, reserved_note, switches};
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::exit_code::CommandOutput;
@@ -94,6 +94,11 @@ impl Verification {
         }
         result.compare_configs(servers, &ids, known_betas(baseline, selection)).await?;
         result.compare_services(servers, &ids).await?;
+        if selection.namespaces.is_empty() {
+            result.compare_switches(servers).await;
+        } else {
+            result.warnings.push("naming switches: not compared with --namespaces".to_owned());
+        }
         result.warnings.push(API_LIMITS.to_owned());
         Ok(result)
     }
@@ -199,6 +204,18 @@ impl Verification {
             self.quorate_instances.extend(native.quorate.iter().map(|it| format!("{name} {it}")));
         }
         Ok(())
+    }
+
+    async fn compare_switches(&mut self, servers: PerSide<&NacosClient>) {
+        match servers.try_map(|server| server.switches()).await {
+            Ok(PerSide { nacos, quorate }) => {
+                let different =
+                    switches::compare(&nacos, &quorate).into_iter().filter(|it| !it.is_same);
+                self.different.extend(different.map(|it| format!("naming switch {}", it.name)));
+                self.warnings.extend(switches::omissions(&nacos));
+            }
+            Err(error) => self.warnings.push(format!("cannot compare naming switches: {error}")),
+        }
     }
 
     const fn is_equal(&self) -> bool {

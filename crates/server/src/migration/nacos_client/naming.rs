@@ -3,7 +3,6 @@
 mod rows;
 
 use hyper::Method;
-use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use self::rows::{
@@ -17,6 +16,14 @@ use crate::codec::form::encoded;
 use crate::terminal::output::plain_text;
 
 const PAGE_ROWS: usize = 500;
+/// The switches that Nacos 3.0 renamed.
+const RENAMED_SWITCHES: [(&str, &str); 5] = [
+    ("pushGoVersion", "pushVersionOfGo"),
+    ("pushJavaVersion", "pushVersionOfJava"),
+    ("pushPythonVersion", "pushVersionOfPython"),
+    ("pushCVersion", "pushVersionOfC"),
+    ("pushCSharpVersion", "pushVersionOfCsharp"),
+];
 
 /// Identifies an instance within its service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,19 +101,8 @@ impl Instance {
     }
 }
 
-/// The naming switches that Quorate supports. A switch that the server lacks is null.
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct NamingSwitches {
-    pub(crate) client_beat_interval: Value,
-    pub(crate) default_push_cache_millis: Value,
-    pub(crate) health_check_enabled: Value,
-    pub(crate) push_enabled: Value,
-    pub(crate) check_times: Value,
-    pub(crate) light_beat_enabled: Value,
-    pub(crate) default_instance_ephemeral: Value,
-    pub(crate) tcp_health_params: Value,
-}
+/// The naming switches that have a value, by their names in Nacos 3.
+pub(crate) type NamingSwitches = Map<String, Value>;
 
 /// Returns the service name in the `group@@service` form of API v1.
 fn grouped(ResourceName { group, name, .. }: &ResourceName) -> String {
@@ -365,7 +361,16 @@ impl NacosClient {
 
     pub(crate) async fn switches(&self) -> Result<NamingSwitches, NacosApiError> {
         let path = self.route("/v3/admin/ns/ops/switches", "/v1/ns/operator/switches");
-        Ok(from_object(&self.get_json(&path).await?))
+        let Value::Object(mut switches) = self.get_json(&path).await? else {
+            return Err(self.malformed(&path, "expected an object"));
+        };
+        switches.retain(|_, value| !value.is_null());
+        for (old, new) in RENAMED_SWITCHES {
+            if let Some(value) = switches.remove(old) {
+                switches.insert(new.to_owned(), value);
+            }
+        }
+        Ok(switches)
     }
 
     pub(crate) async fn set_switch(&self, entry: &str, value: &str) -> Result<(), NacosApiError> {

@@ -19,7 +19,7 @@ use hyper::Method;
 use serde::Deserialize;
 use serde_json::Value;
 
-use self::session::{Body, NacosSession, error_message};
+use self::session::{Body, NacosSession, USE_API_PORT, error_message};
 use crate::api::native_types::cluster::{ClusterStatus, HexId};
 use crate::api::native_types::rollout::{OpenChangeList, OpenChangeRow};
 use crate::client::lenient_serde::{from_object, or_default};
@@ -159,7 +159,7 @@ impl NacosClient {
         }
         let not_found = || {
             anyhow!(
-                "no Nacos API found at {url}; if Nacos has another context path, add it to the URL in --from"
+                "no Nacos API found at {url}; if Nacos has another context path, add it to the URL in --from{USE_API_PORT}"
             )
         };
         Err(first_error.map_or_else(not_found, Into::into))

@@ -27,6 +27,9 @@ const SUCCESS_CODES: [i64; 4] = [0, 200, 10200, 20404];
 /// Nacos's `RESOURCE_NOT_FOUND`, `INSTANCE_NOT_FOUND` and `SERVICE_NOT_EXIST`.
 const NOT_FOUND_CODES: [i64; 3] = [20004, 21003, 21008];
 
+pub(super) const USE_API_PORT: &str =
+    "; --from needs the API port of Nacos (8848 by default), not the console port";
+
 /// The connection to a cluster. Tests replace it with an in-memory server.
 pub(crate) trait NacosTransport {
     fn send<'a>(
@@ -210,9 +213,15 @@ impl NacosSession {
     }
 
     pub(super) fn status_error(&self, path: &str, response: &ApiResponse) -> NacosApiError {
+        let message = error_message(&response.body);
+        // The console of Nacos 3 accepts logins, but has none of the routes that follow.
+        let is_console = (response.status == 404 || message.contains("No static resource"))
+            && (!self.is_established || path.ends_with(super::NAMESPACES.v3));
         let advice = match (response.status, self.server, self.has_login()) {
+            (_, super::NACOS, _) if is_console => USE_API_PORT,
             (401 | 403, super::NACOS, false) => {
-                "; Nacos requires authentication, so pass --user and --password-file"
+                "; Nacos requires authentication, so pass --user and --password-file, and check that \
+                 --from has the API port (8848 by default)"
             }
             (401 | 403, super::NACOS, true) => "; check that --user is a Nacos administrator",
             (401 | 403, ..) => {
@@ -224,7 +233,7 @@ impl NacosSession {
             server: self.server,
             path: without_query(path).to_owned(),
             status: response.status,
-            message: error_message(&response.body),
+            message,
             advice,
         }
     }

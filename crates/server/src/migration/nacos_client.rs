@@ -2,6 +2,7 @@
 //! this client for both clusters.
 
 mod configs;
+mod connections;
 mod error;
 mod history;
 mod label_releases;
@@ -28,6 +29,7 @@ use crate::client::{ApiClient, ApiResponse, FORM, OutgoingRequest, UserPassword}
 use crate::codec::form::encoded;
 
 pub(crate) use self::configs::{GrayRelease, GrayRule};
+pub(crate) use self::connections::NacosConnections;
 pub(crate) use self::error::NacosApiError;
 pub(crate) use self::namespaces::Namespace;
 pub(crate) use self::naming::{

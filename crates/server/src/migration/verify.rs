@@ -11,7 +11,9 @@ use super::baseline::{Baseline, state_name};
 use super::ephemeral_instances::MIRROR_KEY;
 use super::inventory::{API_LIMITS, GrayReleases, MigrationScope, known_betas, namespace_ids};
 use super::item::{comparable_type, tag_set};
-use super::nacos_client::{GrayRule, Instance, NacosApiError, NacosClient, NacosService};
+use super::nacos_client::{
+    GrayRule, Instance, NacosApiError, NacosClient, NacosConnections, NacosService,
+};
 use super::progress::progress_bar;
 use super::report::{CopyReport, push_section};
 use super::services::{self, ServiceComparison, read_services, read_source_services};
@@ -24,6 +26,8 @@ use crate::terminal::output::{row, table};
 
 /// Maximum number of config or service names that the text output lists per client.
 const MAX_NAMES_PER_CLIENT: usize = 5;
+const UNDETECTED_CLIENTS: &str = "clients that use plain HTTP cannot be detected if they only read, \
+    or wait for a configuration that does not exist; check the access log of each Nacos server";
 
 /// The differences between the clusters, and their clients. The JSON field names are a stable interface, in
 /// which "there" is Nacos and "here" is Quorate.
@@ -63,6 +67,8 @@ pub(super) struct Verification {
     /// The services that each Nacos client subscribes to.
     #[serde(rename = "nacosSubscribers")]
     services_by_subscriber: BTreeMap<String, BTreeSet<String>>,
+    #[serde(rename = "nacosConnections")]
+    connections: NacosConnections,
     warnings: Vec<String>,
 }
 
@@ -99,7 +105,9 @@ impl Verification {
         } else {
             result.warnings.push("naming switches: not compared with --namespaces".to_owned());
         }
-        result.warnings.push(API_LIMITS.to_owned());
+        result.connections = servers.nacos.connections().await;
+        result.warnings.extend_from_slice(&result.connections.warnings);
+        result.warnings.extend([UNDETECTED_CLIENTS, API_LIMITS].map(str::to_owned));
         Ok(result)
     }
 
@@ -239,7 +247,7 @@ impl Verification {
         let subscribers =
             self.services_by_subscriber.iter().map(|it| describe("subscribes to", it));
         let instances = self.nacos_instances.iter().map(|it| format!("{it} is registered"));
-        listeners.chain(subscribers).chain(instances).collect()
+        listeners.chain(subscribers).chain(instances).chain(self.connections.lines()).collect()
     }
 
     fn to_text(&self, has_clients: bool) -> String {
@@ -374,6 +382,7 @@ pub(super) async fn finish(
     is_forced: bool,
     is_json: bool,
 ) -> Result<CommandOutput> {
+    let (mut warnings, mut is_unused) = (Vec::new(), false);
     if !is_forced {
         let baseline = Baseline::load(servers.quorate).await?;
         // `finish` deletes the whole baseline, so verify all of its namespaces, not just the
@@ -394,6 +403,8 @@ pub(super) async fn finish(
             };
             return Ok(CommandOutput { text, is_success: false });
         }
+        is_unused = scope.namespaces.is_empty() && result.connections.warnings.is_empty();
+        warnings = result.warnings;
     }
     let name = state_name();
     if servers.quorate.config(&name).await?.content().is_some() {
@@ -404,9 +415,16 @@ pub(super) async fn finish(
             .context("cannot delete the migration state")?;
     }
     let text = if is_json {
-        format!("{:#}\n", json!({"finished": true}))
+        format!("{:#}\n", json!({"finished": true, "warnings": warnings}))
     } else {
-        "finished: the sync has ended, and you can shut down Nacos\n".to_owned()
+        let mut text = String::new();
+        push_section(&mut text, "WARNINGS", &warnings);
+        let advice = if is_unused {
+            "and you can shut down Nacos"
+        } else {
+            "but not all clients were checked; keep Nacos running until you know that it is unused"
+        };
+        format!("{text}finished: the sync has ended, {advice}\n")
     };
     Ok(text.into())
 }

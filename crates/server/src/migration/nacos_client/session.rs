@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use futures_util::future::LocalBoxFuture;
 use hyper::Method;
 use serde::Deserialize;
@@ -39,6 +39,11 @@ pub(crate) trait NacosTransport {
 
     /// Sends `token` with all later requests.
     fn set_token(&self, token: &str);
+
+    /// Returns a client with the same token for one member of the cluster, if that is possible.
+    fn for_member(&self, _address: &str) -> Option<ApiClient> {
+        None
+    }
 }
 
 impl NacosTransport for ApiClient {
@@ -51,6 +56,10 @@ impl NacosTransport for ApiClient {
 
     fn set_token(&self, token: &str) {
         Self::set_token(self, token);
+    }
+
+    fn for_member(&self, address: &str) -> Option<ApiClient> {
+        self.for_node(address)
     }
 }
 
@@ -121,6 +130,17 @@ impl NacosSession {
         request: &OutgoingRequest<'_>,
     ) -> Result<ApiResponse, NacosApiError> {
         self.transport.send(request).await.map_err(|error| self.unreachable(&error))
+    }
+
+    /// Sends a request to one member of the cluster, with the current token.
+    pub(super) async fn send_to_member(
+        &self,
+        address: &str,
+        request: &OutgoingRequest<'_>,
+    ) -> Result<ApiResponse, NacosApiError> {
+        let member = self.transport.for_member(address).context("no direct connection is possible");
+        let member = member.map_err(|error| self.unreachable(&error))?;
+        self.send_with_backoff(&member, request, Body::Json).await
     }
 
     /// Sends a request. An error code inside an HTTP 200 response becomes the status of the result.

@@ -1,9 +1,28 @@
-//! Adapts health checkers, because Nacos stores values that it ignores and that Quorate rejects.
+//! Adapts and compares health checkers. Nacos stores values that it ignores and that Quorate rejects.
 
 use serde_json::{Value, json};
 
+use super::nacos_client::{Instance, NacosCluster};
 use crate::domain::naming::checker::{Checker, CheckerSpec, parse_header, split_headers};
-use crate::migration::nacos_client::NacosCluster;
+
+/// Returns a cluster as Quorate will store it.
+pub(super) fn adapted(cluster: &NacosCluster) -> NacosCluster {
+    let mut cluster = cluster.clone();
+    adapt(&mut cluster);
+    cluster
+}
+
+/// Returns the part of a health check that both clusters apply, or `None` for the default check.
+pub(super) fn comparable(cluster: &NacosCluster) -> Option<(Checker, Option<u64>)> {
+    let NacosCluster { checker, port, .. } = adapted(cluster);
+    let checker: Checker = serde_json::from_value(checker).unwrap_or_default();
+    (checker != Checker::Tcp || port.is_some()).then_some((checker, port))
+}
+
+/// Returns the health of an instance if it is data: if no health check determines it.
+pub(super) fn fixed_health(instance: &Instance) -> Option<bool> {
+    matches!(comparable(&instance.cluster), Some((Checker::None, _))).then_some(instance.is_healthy)
+}
 
 /// Rewrites a cluster's checker as Quorate will store it. Returns a warning for each difference.
 pub(super) fn adapt(cluster: &mut NacosCluster) -> Vec<String> {

@@ -191,7 +191,7 @@ impl Inventory {
         for id in &ids {
             names.extend(nacos.configs(id).await?.into_keys());
         }
-        all.services = read_source_services(nacos, &ids).await?;
+        all.services = read_source_services(nacos, &ids, &mut all.warnings).await?;
         for id in
             ids.iter().filter(|id| *id != DEFAULT_NAMESPACE && !all.namespaces.contains_key(*id))
         {

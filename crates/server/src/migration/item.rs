@@ -1,6 +1,6 @@
 //! The four kinds of synced items: how each is identified, compared, read and written.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use anyhow::{Context as _, Result, bail};
@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::nacos_client::{
-    Address, GrayRelease, GrayRule, Instance, NacosApiError, NacosClient, Namespace,
+    Address, GrayRelease, GrayRule, Instance, NacosApiError, NacosClient, NacosService, Namespace,
 };
+use super::{checkers, services};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
@@ -142,14 +143,13 @@ impl TryFrom<Vec<String>> for ItemKey {
 /// A digest of an item's state: the MD5 of its content, a colon, and a hash of its attributes.
 ///
 /// The two parts are separate because both clusters store content exactly, but may normalize
-/// attributes.
+/// attributes. An instance without the default health check has a hash of its check as a third part.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Fingerprint(String);
 
 impl Fingerprint {
     fn new(content_md5: &str, attributes: &Value) -> Self {
-        let hash = Md5::compute(attributes.to_string().as_bytes()).to_string();
-        Self(format!("{content_md5}:{}", hash.get(..ATTRIBUTE_DIGITS).unwrap_or_default()))
+        Self(format!("{content_md5}:{}", short_hash(attributes)))
     }
 
     pub(super) fn as_str(&self) -> &str {
@@ -183,12 +183,26 @@ impl Fingerprint {
         Self::new(&Md5::compute(content.as_bytes()).to_string(), &json!(clients))
     }
 
-    /// Returns the fingerprint of an instance. It leaves out health, because each cluster checks
-    /// that independently.
+    /// Returns the fingerprint of an instance. It includes the health only if there is no health
+    /// check, because each cluster runs its checks independently.
     pub(super) fn for_instance(instance: &Instance) -> Self {
-        let metadata: BTreeMap<_, _> = instance.metadata.iter().collect();
-        Self::new("", &json!([format!("{:.6}", instance.weight), instance.is_enabled, metadata]))
+        let check = checkers::comparable(&instance.cluster)
+            .map(|check| short_hash(&json!([check, checkers::fixed_health(instance)])));
+        Self::new("", &instance.attributes()).with_check(check.as_deref())
     }
+
+    /// Returns the part for the health check of an instance.
+    pub(super) fn check(&self) -> Option<&str> {
+        self.0.split(':').nth(2)
+    }
+
+    pub(super) fn with_check(&self, check: Option<&str>) -> Self {
+        Self(self.0.split(':').take(2).chain(check).collect::<Vec<_>>().join(":"))
+    }
+}
+
+fn short_hash(value: &Value) -> String {
+    Md5::compute(value.to_string().as_bytes()).to_string().chars().take(ATTRIBUTE_DIGITS).collect()
 }
 
 /// Returns the content type name that the APIs accept for a stored type. SQL scripts that seed a
@@ -218,7 +232,7 @@ pub(super) enum MigrationItem {
     Namespace(Namespace),
     Config(CurrentConfig),
     Beta(GrayRelease),
-    Instance(Instance),
+    Instance(Instance, Box<NacosService>),
 }
 
 impl MigrationItem {
@@ -227,7 +241,7 @@ impl MigrationItem {
             Self::Namespace(namespace) => Fingerprint::for_namespace(namespace),
             Self::Config(live) => Fingerprint::for_config(live),
             Self::Beta(release) => Fingerprint::for_beta(release),
-            Self::Instance(instance) => Fingerprint::for_instance(instance),
+            Self::Instance(instance, _) => Fingerprint::for_instance(instance),
         }
     }
 
@@ -236,9 +250,10 @@ impl MigrationItem {
     pub(super) fn attributes(&self) -> Option<Value> {
         match self {
             Self::Namespace(it) => Some(json!({"name": it.name, "description": it.description})),
-            Self::Instance(it) => Some(
-                json!({"weight": it.weight, "enabled": it.is_enabled, "metadata": it.metadata}),
-            ),
+            Self::Instance(it, _) => {
+                Some(json!({"weight": it.weight, "enabled": it.is_enabled, "metadata": it.metadata,
+                    "healthy": it.is_healthy, "checker": it.cluster.checker.get("type")}))
+            }
             Self::Config(_) | Self::Beta(_) => None,
         }
     }
@@ -256,11 +271,9 @@ impl MigrationItem {
             }
             ItemKey::Beta(name) => server.beta(name).await?.map(Self::Beta),
             ItemKey::Instance(name, address) => {
-                let service = server.service(name).await?;
-                let mut instances = service.into_iter().flat_map(|service| service.instances);
-                instances
-                    .find(|it| !it.is_ephemeral && it.address() == *address)
-                    .map(Self::Instance)
+                let Some(service) = server.service(name).await? else { return Ok(None) };
+                let instance = service.persistent().find(|it| it.address() == *address).cloned();
+                instance.map(|instance| Self::Instance(instance, Box::new(service)))
             }
         })
     }
@@ -296,18 +309,10 @@ impl MigrationItem {
                 server.publish_gray(name, release).await?;
             }
             (ItemKey::Beta(name), _, None) => server.stop_beta(name).await?,
-            (
-                ItemKey::Instance(name, _),
-                Some(Self::Instance(target)),
-                Some(Self::Instance(source)),
-            ) => {
-                let instance = Instance { is_healthy: target.is_healthy, ..source.clone() };
-                server.send_instance(Method::PUT, name, &instance).await?;
+            (ItemKey::Instance(..), _, Some(Self::Instance(instance, service))) => {
+                services::sync_instance(server, instance, service).await?;
             }
-            (ItemKey::Instance(name, _), None, Some(Self::Instance(source))) => {
-                server.send_instance(Method::POST, name, source).await?;
-            }
-            (ItemKey::Instance(name, _), Some(Self::Instance(target)), None) => {
+            (ItemKey::Instance(name, _), Some(Self::Instance(target, _)), None) => {
                 server.send_instance(Method::DELETE, name, target).await?;
             }
             _ => bail!("internal error: {key} has a value of another kind"),

@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper::Method;
+use serde_json::Value;
 
-use super::item::Fingerprint;
 use super::nacos_client::{
     Instance, NacosApiError, NacosClient, NacosCluster, NacosService, has_entries,
 };
 use super::{CONCURRENCY, checkers};
-use crate::terminal::output::print_error;
 
 /// The result of comparing a Nacos service with the one in Quorate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,8 +28,9 @@ impl NacosService {
         was_created || self.persistent().next().is_some() || self.has_settings()
     }
 
-    fn has_settings(&self) -> bool {
+    pub(super) fn has_settings(&self) -> bool {
         self.threshold != 0.0
+            || self.selector.is_some()
             || has_entries(&self.metadata)
             || self.clusters.iter().any(NacosCluster::has_settings)
     }
@@ -39,12 +39,41 @@ impl NacosService {
         self.instances.iter().filter(|it| !it.is_ephemeral)
     }
 
-    /// Returns true if the service has a persistent instance with the same address and attributes.
+    fn cluster(&self, name: &str) -> Option<&NacosCluster> {
+        self.clusters.iter().find(|it| it.name == name)
+    }
+
+    /// Returns the persistent instance that has the address of `instance`.
+    fn counterpart(&self, instance: &Instance) -> Option<&Instance> {
+        let address = instance.address();
+        self.persistent().find(|it| it.address() == address)
+    }
+
+    /// Returns true if the service has an equal persistent instance with the same health check.
     pub(super) fn contains(&self, instance: &Instance) -> bool {
-        self.persistent().any(|other| {
-            other.address() == instance.address()
-                && Fingerprint::for_instance(other) == Fingerprint::for_instance(instance)
+        self.counterpart(instance).is_some_and(|other| {
+            other.attributes() == instance.attributes()
+                && checkers::comparable(&other.cluster) == checkers::comparable(&instance.cluster)
+                && checkers::fixed_health(other) == checkers::fixed_health(instance)
         })
+    }
+
+    /// Returns a warning for each setting that will not have the same effect in Quorate.
+    fn warnings(&self) -> Vec<String> {
+        let (name, mut warnings) = (&self.name, Vec::new());
+        for cluster in &self.clusters {
+            let lines = checkers::adapt(&mut cluster.clone()).into_iter();
+            let cluster = &cluster.name;
+            warnings
+                .extend(lines.map(|it| format!("health check of {name}, cluster {cluster}: {it}")));
+        }
+        warnings.extend(self.selector.iter().map(|selector| {
+            format!(
+                "service {name}: Quorate stores the label selector {selector:?}, but returns all \
+                 instances to every consumer"
+            )
+        }));
+        warnings
     }
 }
 
@@ -63,21 +92,15 @@ pub(super) async fn read_services(
 }
 
 /// Reads the services to copy or verify. Unlike [`read_services`], it also looks up whether a
-/// service without instances is ephemeral, and adapts the health checkers.
+/// service without instances is ephemeral, and warns about settings that change their effect.
 pub(super) async fn read_source_services(
     nacos: &NacosClient,
     namespaces: &BTreeSet<String>,
+    warnings: &mut Vec<String>,
 ) -> Result<Vec<NacosService>, NacosApiError> {
     let mut services = read_services(nacos, namespaces).await?;
     for service in &mut services {
-        for cluster in &mut service.clusters {
-            for warning in checkers::adapt(cluster) {
-                let (service, cluster) = (&service.name, &cluster.name);
-                print_error(&format!(
-                    "warning: health check of {service}, cluster {cluster}: {warning}"
-                ));
-            }
-        }
+        warnings.extend(service.warnings());
         if service.instances.is_empty() && service.is_ephemeral.is_none() {
             service.is_ephemeral = nacos.is_ephemeral_service(&service.name).await;
         }
@@ -85,13 +108,26 @@ pub(super) async fn read_source_services(
     Ok(services)
 }
 
-/// Checks whether `target` has all settings and persistent instances of `source`. Additional
+fn is_same_metadata(one: &Value, other: &Value) -> bool {
+    one == other || !(has_entries(one) || has_entries(other))
+}
+
+/// Returns true if `target` has the settings of `cluster`. An absent cluster has the defaults.
+fn has_cluster(target: Option<&NacosService>, cluster: &NacosCluster) -> bool {
+    target.and_then(|it| it.cluster(&cluster.name)).map_or(!cluster.has_settings(), |other| {
+        checkers::comparable(other) == checkers::comparable(cluster)
+            && is_same_metadata(&other.metadata, &cluster.metadata)
+    })
+}
+
+/// Checks whether `target` has the settings and all persistent instances of `source`. Additional
 /// instances in `target` are not a difference.
 pub(super) fn compare(source: &NacosService, target: Option<&NacosService>) -> ServiceComparison {
     let Some(target) = target else { return ServiceComparison::Absent };
     let is_same = (source.threshold - target.threshold).abs() < 1e-6
-        && (!has_entries(&source.metadata) || source.metadata == target.metadata)
-        && source.clusters.iter().all(|it| !it.has_settings() || target.clusters.contains(it))
+        && is_same_metadata(&source.metadata, &target.metadata)
+        && source.selector == target.selector
+        && source.clusters.iter().all(|it| has_cluster(Some(target), it))
         && source.persistent().all(|it| target.contains(it));
     // Treat an empty service as absent, because an interrupted copy can leave one behind.
     let is_empty = target.persistent().next().is_none() && !target.has_settings();
@@ -102,34 +138,105 @@ pub(super) fn compare(source: &NacosService, target: Option<&NacosService>) -> S
     }
 }
 
-/// Creates or updates a service in Quorate and registers its persistent instances.
+/// Creates or updates a service and registers its persistent instances. The health checks come
+/// first, so that no instance fails a check that does not apply to it.
 pub(super) async fn copy_service(
-    quorate: &NacosClient,
+    server: &NacosClient,
     source: &NacosService,
     target: Option<&NacosService>,
 ) -> Result<(), NacosApiError> {
-    let has_ephemeral = source.instances.iter().any(|it| it.is_ephemeral);
-    let is_ephemeral = has_ephemeral || source.is_ephemeral == Some(true);
-    if let Err(error) = quorate.put_service(source, target.is_some(), is_ephemeral).await {
-        // Quorate may have just derived the service from the copied document of an MCP server.
-        if target.is_some() || quorate.service(&source.name).await?.is_none() {
-            return Err(error);
-        }
-        quorate.put_service(source, true, is_ephemeral).await?;
+    put_service(server, source, target.is_some()).await?;
+    for cluster in source.clusters.iter().filter(|it| !has_cluster(target, it)) {
+        server.set_cluster(&source.name, &checkers::adapted(cluster)).await?;
     }
     for instance in source.persistent() {
-        if target.is_some_and(|target| target.contains(instance)) {
-            continue;
+        put_instance(server, instance, source, target).await?;
+        put_health(server, instance, target).await?;
+    }
+    Ok(())
+}
+
+/// Writes one persistent instance of `source` with its health check. A new service gets the
+/// settings of `source`.
+pub(super) async fn sync_instance(
+    server: &NacosClient,
+    instance: &Instance,
+    source: &NacosService,
+) -> Result<(), NacosApiError> {
+    let target = server.service(&source.name).await?;
+    let (target, cluster) = (target.as_ref(), &instance.cluster);
+    let is_new = target.is_none_or(|it| it.instances.is_empty() && !it.has_settings());
+    if is_new && source.has_settings() {
+        put_service(server, source, target.is_some()).await?;
+    }
+    let replaces_cluster = match target.and_then(|it| it.counterpart(instance)) {
+        Some(old) => checkers::comparable(&old.cluster) != checkers::comparable(cluster),
+        // A new instance does not overwrite the settings of the cluster that it joins.
+        None => {
+            let old = target.and_then(|it| it.cluster(&cluster.name));
+            cluster.has_settings() && !old.is_some_and(NacosCluster::has_settings)
         }
+    };
+    if replaces_cluster {
+        server.set_cluster(&source.name, &checkers::adapted(cluster)).await?;
+        // The checker `NONE` freezes the last result of the old check for the whole cluster.
+        for member in source.persistent().filter(|it| it.cluster.name == cluster.name) {
+            put_health(server, member, target).await?;
+        }
+    } else {
+        put_health(server, instance, target).await?;
+    }
+    put_instance(server, instance, source, target).await
+}
+
+async fn put_service(
+    server: &NacosClient,
+    source: &NacosService,
+    exists: bool,
+) -> Result<(), NacosApiError> {
+    let has_ephemeral = source.instances.iter().any(|it| it.is_ephemeral);
+    let is_ephemeral = has_ephemeral || source.is_ephemeral == Some(true);
+    let result = server.put_service(source, exists, is_ephemeral).await;
+    // Another instance or the copied document of an MCP server may have just created the service.
+    if result.is_err() && !exists && server.service(&source.name).await?.is_some() {
+        return server.put_service(source, true, is_ephemeral).await;
+    }
+    result
+}
+
+async fn put_instance(
+    server: &NacosClient,
+    instance: &Instance,
+    source: &NacosService,
+    target: Option<&NacosService>,
+) -> Result<(), NacosApiError> {
+    match target.and_then(|it| it.counterpart(instance)) {
+        None => server.send_instance(Method::POST, &source.name, instance).await,
+        Some(old) if old.attributes() == instance.attributes() => Ok(()),
         // Update an existing instance instead of registering it again, because the values of an
         // earlier update would override the registration.
-        let mut existing = target.into_iter().flat_map(NacosService::persistent);
-        let exists = existing.any(|other| other.address() == instance.address());
-        let method = if exists { Method::PUT } else { Method::POST };
-        quorate.send_instance(method, &source.name, instance).await?;
+        Some(old) => {
+            let is_healthy = checkers::fixed_health(instance).unwrap_or(old.is_healthy);
+            let instance = Instance { is_healthy, ..instance.clone() };
+            server.send_instance(Method::PUT, &source.name, &instance).await
+        }
     }
-    for cluster in source.clusters.iter().filter(|it| it.has_settings()) {
-        quorate.set_cluster(&source.name, cluster).await?;
+}
+
+/// Copies the health of an unchecked instance that `target` already has.
+async fn put_health(
+    server: &NacosClient,
+    instance: &Instance,
+    target: Option<&NacosService>,
+) -> Result<(), NacosApiError> {
+    if let Some(target) = target
+        && let Some(old) = target.counterpart(instance)
+        && let Some(is_healthy) = checkers::fixed_health(instance)
+        && checkers::fixed_health(old) != Some(is_healthy)
+    {
+        // Register the instance again, because Nacos's health route mistakes it for an ephemeral one.
+        let instance = Instance { is_healthy, ..old.clone() };
+        server.send_instance(Method::POST, &target.name, &instance).await?;
     }
     Ok(())
 }

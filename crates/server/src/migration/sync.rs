@@ -271,6 +271,14 @@ impl<'a> Syncer<'a> {
         {
             agreed = PerSide::both(pending.value);
         }
+        // A health check on which the sides agree is not a change. It may have been synced with
+        // another instance, or the baseline may come from a release that did not record it.
+        let mut checks = current.nacos.iter().chain(&current.quorate).map(Fingerprint::check);
+        if let Some(check) = checks.next()
+            && checks.all(|other| other == check)
+        {
+            agreed = agreed.map(|it| it.as_ref().map(|it| it.with_check(check)));
+        }
         let is_unknown = self.baseline.header().is_upgraded && agreed == PerSide::default();
         let default = if is_unknown { SyncConflictPolicy::Skip } else { SyncConflictPolicy::Nacos };
         let policy = self.options.on_conflict.unwrap_or(default);
@@ -444,7 +452,10 @@ async fn send(
     }
     let mut stored = read(target).await?;
     for _ in 0..MAX_READ_BACKS {
-        if !is_async || stored != replaced {
+        // Nacos shows a new checker before the health that was written with it.
+        let has_check = stored.as_ref().and_then(Fingerprint::check)
+            == written.as_ref().and_then(Fingerprint::check);
+        if !is_async || (stored != replaced && has_check) {
             break;
         }
         tokio::time::sleep(READ_BACK_PAUSE).await;

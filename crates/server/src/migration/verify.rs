@@ -187,7 +187,7 @@ impl Verification {
         let by_name = |services: Vec<NacosService>| -> BTreeMap<_, _> {
             services.into_iter().map(|service| (service.name.clone(), service)).collect()
         };
-        let nacos = by_name(read_source_services(servers.nacos, ids).await?);
+        let nacos = by_name(read_source_services(servers.nacos, ids, &mut self.warnings).await?);
         let quorate = by_name(read_services(servers.quorate, ids).await?);
         self.services_by_subscriber = subscribers(servers.nacos, &nacos).await?;
         self.nacos_subscribers = self.services_by_subscriber.keys().cloned().collect();

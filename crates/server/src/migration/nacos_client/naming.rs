@@ -2,6 +2,8 @@
 
 mod rows;
 
+use std::collections::BTreeMap;
+
 use hyper::Method;
 use serde_json::{Map, Value, json};
 
@@ -39,7 +41,8 @@ pub(crate) struct NacosService {
     pub(crate) name: ResourceName,
     pub(crate) threshold: f64,
     pub(crate) metadata: Value,
-    pub(crate) selector: Value,
+    /// The expression of the label selector, if the service has one.
+    pub(crate) selector: Option<String>,
     /// Whether the service is ephemeral. `None` if the server does not report that.
     pub(crate) is_ephemeral: Option<bool>,
     pub(crate) clusters: Vec<NacosCluster>,
@@ -73,7 +76,7 @@ pub(crate) fn has_entries(metadata: &Value) -> bool {
 pub(crate) struct Instance {
     pub(crate) ip: String,
     pub(crate) port: u64,
-    pub(crate) cluster: String,
+    pub(crate) cluster: NacosCluster,
     pub(crate) weight: f64,
     pub(crate) is_healthy: bool,
     pub(crate) is_enabled: bool,
@@ -82,12 +85,12 @@ pub(crate) struct Instance {
 }
 
 impl Instance {
-    fn read(row: &Value) -> Self {
+    fn read(row: &Value, cluster: &NacosCluster) -> Self {
         let row: NacosInstanceRow = from_object(row);
         Self {
             ip: plain_text(&row.ip),
             port: row.port,
-            cluster: row.cluster_name.unwrap_or_else(|| "DEFAULT".to_owned()),
+            cluster: cluster.clone(),
             weight: row.weight.unwrap_or(1.0),
             is_healthy: row.healthy.unwrap_or(true),
             is_enabled: row.enabled.unwrap_or(true),
@@ -97,7 +100,13 @@ impl Instance {
     }
 
     pub(crate) fn address(&self) -> Address {
-        Address { ip: self.ip.clone(), port: self.port, cluster: self.cluster.clone() }
+        Address { ip: self.ip.clone(), port: self.port, cluster: self.cluster.name.clone() }
+    }
+
+    /// Returns the weight, the enabled flag and the metadata in a form for comparisons.
+    pub(crate) fn attributes(&self) -> Value {
+        let metadata: BTreeMap<_, _> = self.metadata.iter().collect();
+        json!([format!("{:.6}", self.weight), self.is_enabled, metadata])
     }
 }
 
@@ -164,13 +173,13 @@ impl NacosClient {
         }
         let mut instances = Vec::new();
         for cluster in &clusters {
-            instances.extend(self.instances_of(name, &cluster.name).await?);
+            instances.extend(self.instances_of(name, cluster).await?);
         }
         Ok(Some(NacosService {
             name: name.clone(),
             threshold: found.protect_threshold,
             metadata: found.metadata,
-            selector: found.selector,
+            selector: from_object::<NacosSelector>(&found.selector).expression,
             is_ephemeral: found.ephemeral,
             clusters,
             instances,
@@ -187,9 +196,9 @@ impl NacosClient {
     async fn instances_of(
         &self,
         name: &ResourceName,
-        cluster: &str,
+        cluster: &NacosCluster,
     ) -> Result<Vec<Instance>, NacosApiError> {
-        let query = format!("{}&clusterName={}", query(name), encoded(cluster));
+        let query = format!("{}&clusterName={}", query(name), encoded(&cluster.name));
         let path = self.route(
             &format!("/v3/admin/ns/instance/list?{query}"),
             &format!("/v1/ns/catalog/instances?{query}&"),
@@ -208,7 +217,7 @@ impl NacosClient {
                 rows => rows?,
             }
         };
-        Ok(rows.iter().map(Instance::read).collect())
+        Ok(rows.iter().map(|row| Instance::read(row, cluster)).collect())
     }
 
     /// Creates a service, or updates its settings if it `exists`.
@@ -220,10 +229,8 @@ impl NacosClient {
     ) -> Result<(), NacosApiError> {
         let NacosService { name, threshold, metadata, selector, .. } = service;
         let metadata = if has_entries(metadata) { metadata.to_string() } else { String::new() };
-        let selector = match from_object::<NacosSelector>(selector).r#type.as_str() {
-            "label" => selector.to_string(),
-            _ => String::new(),
-        };
+        let selector = selector.as_ref().map(|it| json!({"type": "label", "expression": it}));
+        let selector = selector.map(|it| it.to_string()).unwrap_or_default();
         let threshold = threshold.to_string();
         let is_ephemeral = is_ephemeral.to_string();
         let mut form = service_fields(name).to_vec();
@@ -232,8 +239,7 @@ impl NacosClient {
             ("metadata", &*metadata),
             ("selector", &*selector),
         ]);
-        // Send `ephemeral` only in API v3. Before Nacos 3.0, the first instance determines whether
-        // a service is ephemeral.
+        // API v1 has no such parameter, and creates only persistent services.
         if self.is_v3 {
             form.push(("ephemeral", &is_ephemeral));
         }
@@ -291,7 +297,7 @@ impl NacosClient {
         form.extend([
             ("ip", &**ip),
             ("port", &port),
-            ("clusterName", cluster),
+            ("clusterName", &cluster.name),
             ("weight", &weight),
             ("healthy", &healthy),
             ("enabled", &enabled),
@@ -323,7 +329,7 @@ impl NacosClient {
             form.extend([
                 ("ip", &**ip),
                 ("port", &port),
-                ("clusterName", cluster),
+                ("clusterName", &cluster.name),
                 ("heartBeat", "true"),
             ]);
             let path = format!("{}/v3/client/ns/instance", self.context);
@@ -331,7 +337,7 @@ impl NacosClient {
         }
         let service = grouped(name);
         let beat = json!({"serviceName": service, "ip": instance.ip, "port": instance.port,
-            "cluster": instance.cluster, "weight": instance.weight, "metadata": instance.metadata,
+            "cluster": instance.cluster.name, "weight": instance.weight, "metadata": instance.metadata,
             "scheduled": true});
         let key = query(name);
         let path = format!(

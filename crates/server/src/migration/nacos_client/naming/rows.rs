@@ -37,7 +37,7 @@ pub(super) struct NacosServiceDetails {
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct NacosSelector {
     #[serde(deserialize_with = "or_default")]
-    pub(super) r#type: String,
+    pub(super) expression: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -68,8 +68,6 @@ pub(super) struct NacosInstanceRow {
     pub(super) ip: Option<String>,
     #[serde(deserialize_with = "or_default")]
     pub(super) port: u64,
-    #[serde(deserialize_with = "or_default")]
-    pub(super) cluster_name: Option<String>,
     #[serde(deserialize_with = "or_default")]
     pub(super) weight: Option<f64>,
     #[serde(deserialize_with = "or_default")]

@@ -37,10 +37,10 @@ use anyhow::{Result, bail};
 
 use self::baseline::{Baseline, state_name};
 use self::copy::Copier;
-use self::inventory::Inventory;
+use self::inventory::{Inventory, namespace_ids};
 use self::nacos_client::{NAMESPACES, NacosApiError, NacosClient};
 use self::report::CopyReport;
-use self::source_and_target::PerSide;
+use self::source_and_target::{PerSide, Side};
 use self::verify::Verification;
 use super::client::{ApiClient, UserPassword};
 use crate::client::resource_name::ResourceName;
@@ -156,6 +156,18 @@ impl Migration {
                     "{key} was deleted in Nacos after it was copied; `follow` deletes it in Quorate"
                 ));
             }
+        }
+        let listed = servers.quorate.namespaces().await?;
+        let ids =
+            namespace_ids(servers.quorate, &listed, &self.selection, &baseline, &mut Vec::new())
+                .await;
+        let moved = services::read_services(servers.quorate, &ids).await.unwrap_or_else(|error| {
+            source.warnings.push(format!("cannot check the instances in Quorate: {error}"));
+            Vec::new()
+        });
+        for (services, side) in [(&source.services, Side::Nacos), (&moved, Side::Quorate)] {
+            let warnings = services.iter().flat_map(|it| ephemeral_instances::warnings(it, side));
+            source.warnings.extend(warnings);
         }
         let mut copier = self.copier(servers.quorate, admin, baseline, saves_baseline);
         Ok(self.output(&copier.copy(&source).await?))

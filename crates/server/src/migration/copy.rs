@@ -9,7 +9,9 @@ use super::CONCURRENCY;
 use super::baseline::{Baseline, BaselineTooLarge};
 use super::inventory::Inventory;
 use super::item::{Fingerprint, HIDDEN_DATA_KEY, ItemKey};
-use super::nacos_client::{GrayRule, NacosApiError, NacosClient, NacosService, Namespace};
+use super::nacos_client::{
+    GrayRule, Instance, NacosApiError, NacosClient, NacosService, Namespace,
+};
 use super::progress::progress_bar;
 use super::report::{CopyReport, Tally};
 use super::services::{ServiceComparison, compare, copy_service};
@@ -212,8 +214,10 @@ impl Copier<'_> {
     }
 
     async fn services(&mut self, source: &Inventory) -> Result<Tally> {
-        let services: Vec<_> = source.services.iter().filter(|it| it.needs_copy()).collect();
-        let mut tally = Tally { found: services.len(), ..Tally::default() };
+        let is_used =
+            |it: &&NacosService| it.needs_copy() || it.instances.iter().any(Instance::is_native);
+        let services: Vec<_> = source.services.iter().filter(is_used).collect();
+        let mut tally = Tally::default();
         let (this, progress) = (&*self, &progress_bar("copying services", services.len()));
         let copies = services.iter().map(|service| async move {
             let outcome = this.service(service).await;
@@ -224,10 +228,12 @@ impl Copier<'_> {
         for (service, (outcome, target)) in services.into_iter().zip(outcomes) {
             let name = service.name.to_string();
             match outcome {
+                ServiceOutcome::NothingToCopy => continue,
                 ServiceOutcome::Same => tally.same += 1,
                 ServiceOutcome::Different => tally.different.push(name),
                 ServiceOutcome::Copied(result) => tally.add_result(name, &result),
             }
+            tally.found += 1;
             for instance in service.persistent() {
                 if target.as_ref().is_some_and(|target| target.contains(instance)) {
                     let key = ItemKey::Instance(service.name.clone(), instance.address());
@@ -250,6 +256,9 @@ impl Copier<'_> {
             }
             target => target?,
         };
+        if !source.needs_copy() && !target.as_ref().is_some_and(NacosService::has_settings) {
+            return Ok((ServiceOutcome::NothingToCopy, target));
+        }
         let mut keys =
             source.persistent().map(|it| ItemKey::Instance(source.name.clone(), it.address()));
         let outcome = match compare(source, target.as_ref()) {
@@ -272,6 +281,8 @@ impl Copier<'_> {
 }
 
 enum ServiceOutcome {
+    /// The service has only ephemeral instances, and no settings in either cluster.
+    NothingToCopy,
     Same,
     Different,
     Copied(Result<(), NacosApiError>),

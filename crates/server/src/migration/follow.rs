@@ -14,7 +14,7 @@ use super::ephemeral_instances::Mirror;
 use super::inventory::MigrationScope;
 use super::log::{self, SyncEvent};
 use super::nacos_client::{NacosApiError, NacosClient};
-use super::source_and_target::PerSide;
+use super::source_and_target::{PerSide, Side};
 use super::sync::{SyncOptions, Syncer};
 use super::sync_pass::MigrationSync;
 use crate::auth::tokens::random_string;
@@ -55,7 +55,7 @@ pub(super) async fn follow(
     let id = random_string(16)?;
     baseline.claim(servers.quorate, url, id).await?;
 
-    let mirrors = PerSide { nacos: Mirror::new(url), quorate: Mirror::new("quorate") };
+    let mirrors = PerSide { nacos: Mirror::new(Side::Nacos), quorate: Mirror::new(Side::Quorate) };
     let syncer = Syncer::new(servers, baseline, options.sync, &log::print);
     let mut follower = MigrationSync::new(syncer, selection, &mirrors);
     let stop = CancellationToken::new();

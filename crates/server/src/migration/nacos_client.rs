@@ -23,6 +23,7 @@ use serde_json::Value;
 use self::session::{Body, NacosSession, USE_API_PORT, error_message};
 use crate::api::native_types::cluster::{ClusterStatus, HexId};
 use crate::api::native_types::rollout::{OpenChangeList, OpenChangeRow};
+use crate::api::params::naming::MIGRATION_HEADER;
 use crate::client::lenient_serde::{from_object, or_default};
 use crate::client::response::{DataEnvelope, ErrorDetails};
 use crate::client::{ApiClient, ApiResponse, FORM, OutgoingRequest, UserPassword};
@@ -208,7 +209,7 @@ impl NacosClient {
         Ok(column_values(&self.get_json(&path).await?))
     }
 
-    pub(crate) fn is_quorate(&self) -> bool {
+    fn is_quorate(&self) -> bool {
         self.session.server == QUORATE
     }
 
@@ -276,12 +277,14 @@ impl NacosClient {
         form: &[(&str, &str)],
         headers: &[(&'static str, &str)],
     ) -> Result<(), NacosApiError> {
+        let mut headers = headers.to_vec();
+        headers.extend(self.is_quorate().then_some((MIGRATION_HEADER, "true")));
         let request = OutgoingRequest {
             method,
             path,
             content_type: FORM,
             body: form_body(form).into(),
-            headers,
+            headers: &headers,
         };
         let response = self.send(&request, Body::Json).await?;
         let result = unwrap_envelope(serde_json::from_slice(&response.body).unwrap_or_default());

@@ -5,7 +5,8 @@ use super::nacos_client::NacosClient;
 /// The warning about settings that cannot be read from a running cluster.
 const NOT_IN_API: &str = "Nacos has no API for these settings, so review them yourself: \
     application.properties (token lifetime, TLS, parameter limits, instance expiry), connection and \
-    rate limits, plugins, and the health checkers of clusters without instances";
+    rate limits, plugins, the health checkers of clusters without instances, and the metadata that \
+    operators set on ephemeral instances";
 
 /// The warning about settings that are not read from a database dump.
 pub(super) const NOT_IN_DUMP: &str = "service settings, persistent instances, naming switches, \

@@ -179,9 +179,11 @@ impl<'a> MigrationSync<'a> {
             let server = self.syncer.servers[target];
             let updated =
                 self.mirrors[source].update(&instances[source], &instances[target], server);
-            if let Err(error) = updated.await {
+            for (service, error) in updated.await {
                 let message = format!("cannot mirror an instance to {target}; will retry");
-                self.report(&SyncEvent::error(message).with("error", error));
+                self.report(
+                    &SyncEvent::error(message).with("service", service).with("error", error),
+                );
             }
         }
     }

@@ -8,7 +8,6 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::baseline::{Baseline, state_name};
-use super::ephemeral_instances::MIRROR_KEY;
 use super::inventory::{API_LIMITS, GrayReleases, MigrationScope, known_betas, namespace_ids};
 use super::item::{comparable_type, tag_set};
 use super::nacos_client::{
@@ -195,7 +194,11 @@ impl Verification {
             subscribers(servers.quorate, &quorate).await?.into_keys().collect();
         for name in nacos.keys().chain(quorate.keys()).collect::<BTreeSet<_>>() {
             let service = PerSide { nacos: nacos.get(name), quorate: quorate.get(name) };
-            let is_copied = service.nacos.filter(|it| it.needs_copy()).is_none_or(|source| {
+            let has_settings = service.quorate.is_some_and(NacosService::has_settings);
+            let source = service.nacos.filter(|it| {
+                it.needs_copy() || (has_settings && it.instances.iter().any(Instance::is_native))
+            });
+            let is_copied = source.is_none_or(|source| {
                 services::compare(source, service.quorate) == ServiceComparison::Same
             });
             let enabled = service.map(|service| addresses(*service, |it| it.is_enabled));
@@ -204,10 +207,7 @@ impl Verification {
             } else {
                 self.services.push(name.to_string());
             }
-            let is_native = |it: &Instance| {
-                it.is_enabled && it.is_ephemeral && !it.metadata.contains_key(MIRROR_KEY)
-            };
-            let native = service.map(|service| addresses(*service, is_native));
+            let native = service.map(|service| addresses(*service, Instance::is_native));
             self.nacos_instances.extend(native.nacos.iter().map(|it| format!("{name} {it}")));
             self.quorate_instances.extend(native.quorate.iter().map(|it| format!("{name} {it}")));
         }

@@ -31,6 +31,11 @@ pub(crate) const METADATA_OVER_HTTP: usize = 1024;
 /// Default limit for instance metadata over gRPC, in UTF-16 units. It is higher than over HTTP
 /// because Dubbo providers register several thousand characters.
 pub(crate) const METADATA_OVER_GRPC: usize = 16 * 1024;
+/// The header with which `quorate migrate` selects the gRPC limit over HTTP. It needs no permission,
+/// because every caller can also register over gRPC.
+pub(crate) const MIGRATION_HEADER: &str = "quorate-migration";
+/// The length of the metadata that `quorate migrate follow` adds to a mirrored instance.
+pub(crate) const MIRROR_METADATA: usize = 84;
 
 /// Checks the namespace, group and name of a service. Blank values pass.
 pub(crate) fn names(namespace: &str, group: &str, service: &str) -> Result<(), ParamError> {

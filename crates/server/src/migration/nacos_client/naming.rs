@@ -302,7 +302,6 @@ impl NacosClient {
             ("healthy", &healthy),
             ("enabled", &enabled),
             ("ephemeral", &ephemeral),
-            ("metadata", &metadata),
         ]);
         let is_update = method == Method::PUT;
         let v3 = if is_update { "/v3/admin/ns/instance" } else { "/v3/client/ns/instance" };
@@ -313,6 +312,7 @@ impl NacosClient {
             let path = format!("{path}?{}", form_body(&form));
             return self.send_form(method, &path, &[], &[]).await;
         }
+        form.push(("metadata", &metadata));
         self.send_form(method, &path, &form, &[]).await
     }
 
@@ -339,13 +339,9 @@ impl NacosClient {
         let beat = json!({"serviceName": service, "ip": instance.ip, "port": instance.port,
             "cluster": instance.cluster.name, "weight": instance.weight, "metadata": instance.metadata,
             "scheduled": true});
-        let key = query(name);
-        let path = format!(
-            "{}/v1/ns/instance/beat?{key}&beat={}",
-            self.context,
-            encoded(&beat.to_string())
-        );
-        self.send_form(Method::PUT, &path, &[], &[]).await
+        // Send the instance in the body, because its metadata can exceed Nacos's limit for a URL.
+        let path = format!("{}/v1/ns/instance/beat?{}", self.context, query(name));
+        self.send_form(Method::PUT, &path, &[("beat", &beat.to_string())], &[]).await
     }
 
     /// Returns the addresses of the subscribers of a service.

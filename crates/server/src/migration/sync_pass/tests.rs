@@ -148,7 +148,8 @@ impl World {
                 Syncer::new(PerSide { nacos: &nacos, quorate: &quorate }, baseline, options, &log);
             let namespaces = ["public", "dev", "test", "never-created"].map(str::to_owned).to_vec();
             let selection = MigrationScope { namespaces, versions: 0 };
-            let mirrors = PerSide { nacos: Mirror::new("nacos"), quorate: Mirror::new("quorate") };
+            let mirrors =
+                PerSide { nacos: Mirror::new(Side::Nacos), quorate: Mirror::new(Side::Quorate) };
             let mut follower = MigrationSync::new(syncer, &selection, &mirrors);
             for _ in 0..passes {
                 let result = follower.pass().await;

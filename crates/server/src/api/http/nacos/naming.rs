@@ -35,7 +35,9 @@ use crate::api::http::request_sender::{Client, LOCAL_ONLY};
 use crate::api::http::response::{
     PLAIN_JSON, Response, TEXT, error_page, json, malformed, plain_error, respond,
 };
-use crate::api::params::naming::METADATA_OVER_HTTP;
+use crate::api::params::naming::{
+    METADATA_OVER_GRPC, METADATA_OVER_HTTP, MIGRATION_HEADER, MIRROR_METADATA,
+};
 use crate::api::state::App;
 use crate::auth::{ActionMarker, Allowed};
 use crate::codec::form::FormParams;
@@ -210,7 +212,11 @@ impl NamingRequest {
 
     /// Returns the maximum length of instance metadata, in characters.
     fn max_metadata(&self) -> usize {
-        self.app.limits.metadata.unwrap_or(METADATA_OVER_HTTP)
+        let limit = self.app.limits.metadata;
+        if self.parts.headers.contains_key(MIGRATION_HEADER) {
+            return limit.unwrap_or(METADATA_OVER_GRPC).saturating_add(MIRROR_METADATA);
+        }
+        limit.unwrap_or(METADATA_OVER_HTTP)
     }
 
     const fn is_v1(&self) -> bool {

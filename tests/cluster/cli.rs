@@ -8,6 +8,7 @@ mod file_import;
 mod migrate;
 mod migrate_finish;
 pub(crate) mod migrate_fixture;
+mod migrate_naming;
 mod migrate_rejected;
 mod migrate_sync;
 mod nacos_variables;

@@ -406,3 +406,19 @@ async fn plan_lists_names_that_quorate_rejects() {
         "x"
     );
 }
+
+#[tokio::test]
+async fn plan_recommends_api_port_for_console_address() {
+    let mut migration = MigrationFixture::new().await;
+    migration.from = start_mock_server(|_, path| {
+        ready(match path.as_str() {
+            "/v3/auth/user/login" => (200, Bytes::from(r#"{"accessToken":"t"}"#)),
+            _ => (500, Bytes::from(format!("No static resource {path}."))),
+        })
+    })
+    .await;
+    for line in ["plan FROM", "plan FROM --user nacos --password-file /dev/null"] {
+        let error = migration.run(line).await.expect_failure();
+        assert!(error.contains("8848 by default"), "{error}");
+    }
+}

@@ -1,9 +1,13 @@
 //! `quorate migrate finish` succeeds only when no client uses Nacos.
 
+use std::future::ready;
 use std::time::Duration;
 
+use bytes::Bytes;
+use serde_json::json;
+
 use super::migrate_fixture::{MigrationFixture, start_mock_server};
-use crate::harness::{Client, Key};
+use crate::harness::{Client, GrpcClient, Key};
 
 #[tokio::test]
 #[ignore = "long-faults: Nacos lists listeners slowly"]
@@ -35,4 +39,45 @@ async fn finish_finds_last_listener_on_slow_server() {
         "{}",
         printed.stdout
     );
+}
+
+#[tokio::test]
+async fn finish_checks_connections_of_every_member() {
+    let mut migration = MigrationFixture::new().await;
+    let address = migration.old.client(0).address();
+    let _reader = GrpcClient::set_up(migration.old.nodes()[0].grpc()).await.unwrap();
+    let connected = "is connected (application test, SDK Test:v1";
+    let printed = migration.run("finish FROM").await;
+    assert!(!printed.success && printed.stdout.contains(connected), "{printed:?}");
+
+    let failing = start_mock_server(|_, _| ready((500, Bytes::new()))).await.replace("http://", "");
+    for (member, count, is_finished, expected) in [
+        (address.to_string(), None, false, connected),
+        (failing.clone(), Some("2"), false, "SDK connections to 127.0.0.1"),
+        (failing.clone(), None, true, "not all clients were checked"),
+        (failing, Some("0"), true, "you can shut down Nacos"),
+    ] {
+        let members = json!([{"address": "127.0.0.1:0", "sdkConCount": 0},
+            {"address": member, "metric": {"sdkConCount": count}}]);
+        migration.from = start_mock_server(move |method, path| {
+            let data = match path.strip_prefix("/nacos/v3/admin/core/") {
+                Some("cluster/node/list") => Some(members.clone()),
+                Some("loader/cluster") => Some(json!({"detail": members})),
+                Some("loader/current") => Some(json!({"1": {"metaInfo": {"clusterSource": true}}})),
+                Some(_) | None => None,
+            };
+            async move {
+                if let Some(data) = data {
+                    return (200, Bytes::from(json!({"code": 0, "data": data}).to_string()));
+                }
+                let response = Client::new(address).call(&method, &path).await.unwrap();
+                (response.status, response.body)
+            }
+        })
+        .await;
+        let printed = migration.run("finish FROM").await;
+        assert_eq!(printed.success, is_finished, "{printed:?}");
+        assert!(printed.stdout.contains(expected), "{expected}: {printed:?}");
+        assert!(printed.stdout.contains("plain HTTP"), "{printed:?}");
+    }
 }

@@ -51,10 +51,12 @@ async fn init_secrets_generates_only_missing_files_and_updates_the_copies() {
     assert_eq!(read(copies), read(source));
 
     let [_, password] = read(source);
+    std::fs::remove_file(source.join("first-password")).unwrap();
     let secret = source.join("cluster-secret");
     std::fs::write(&secret, "a secret of all nodes\n").unwrap();
     quorate(&args).await.expect_success();
     assert_eq!(read(copies), ["a secret of all nodes\n".to_owned(), password]);
+    assert_eq!(read(source), read(copies));
 
     std::fs::remove_file(&secret).unwrap();
     symlink("missing", &secret).unwrap();

@@ -19,13 +19,13 @@ const SECRET_FILES: [(&str, usize); 2] = [("cluster-secret", 43), ("first-passwo
 pub(crate) struct InitSecretsArgs {
     /// Existing directory for the files cluster-secret and first-password
     directory: PathBuf,
-    /// Existing directory that receives a copy of both files, replacing earlier copies
+    /// Existing directory that receives a copy of both files; a missing file is restored from its copy
     #[arg(long, value_name = "DIRECTORY")]
     copy_to: Option<PathBuf>,
 }
 
 impl InitSecretsArgs {
-    /// Generates the files that are missing or empty, and copies both files.
+    /// Restores or generates the missing files, and copies both files.
     ///
     /// # Errors
     /// A file cannot be read or written.
@@ -36,19 +36,17 @@ impl InitSecretsArgs {
         };
         for (name, length) in SECRET_FILES {
             let path = self.directory.join(name);
-            let mut secret = match fs::read(&path) {
-                // A dangling link is an error: its target may exist outside the container.
-                Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => {
-                    Vec::new()
-                }
-                read => read.with_context(|| format!("cannot read {}", path.display()))?,
-            };
-            let action = if secret.is_empty() {
-                secret = random_string(length)?.into_bytes();
-                write(&self.directory, name, &secret)?;
-                "generated"
+            let (action, secret) = if let Some(secret) = read(&path)? {
+                ("kept", secret)
             } else {
-                "kept"
+                // A cluster may already use the copy, and a new secret could not decrypt its data.
+                let copy = self.copy_to.as_ref().map(|directory| read(&directory.join(name)));
+                let (action, secret) = match copy.transpose()?.flatten() {
+                    Some(secret) => ("restored", secret),
+                    None => ("generated", random_string(length)?.into_bytes()),
+                };
+                write(&self.directory, name, &secret)?;
+                (action, secret)
             };
             output::print(&format!("{action} {}\n", path.display()));
             if let Some(directory) = &self.copy_to {
@@ -56,6 +54,16 @@ impl InitSecretsArgs {
             }
         }
         Ok(())
+    }
+}
+
+/// Reads a file. Returns `None` if it is missing or empty.
+fn read(path: &Path) -> Result<Option<Vec<u8>>> {
+    match fs::read(path) {
+        Ok(secret) => Ok((!secret.is_empty()).then_some(secret)),
+        // A dangling link is an error: its target may exist outside the container.
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => Ok(None),
+        Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
     }
 }
 

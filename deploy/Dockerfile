@@ -1,10 +1,20 @@
-# Built by deploy/build-image.sh, which prepares stage/ as the build context. No base image is pulled.
+# Build from the root of the repository: docker build --file deploy/Dockerfile --tag quorate:local .
+
+# Any image with Rust, a C compiler, make and Bash.
+ARG BUILDER_IMAGE=rust:1.95-bookworm
+
+FROM ${BUILDER_IMAGE} AS build
+WORKDIR /src
+COPY . .
+RUN QUORATE_STAGE_ONLY=1 deploy/build-image.sh && mv deploy/stage/* / && rm -rf target
+
+# On a host, deploy/build-image.sh builds only this stage, with image/ and data/ as the context.
 FROM scratch
 
 # The binary, its libraries and the name resolution settings. The image has no shell.
-COPY image/ /
+COPY --from=build image/ /
 # A new named volume inherits its owner from this directory.
-COPY --chown=65532:65532 data/ /data/
+COPY --from=build --chown=65532:65532 data/ /data/
 
 USER 65532:65532
 ENV QUORATE_DATA_DIR=/data

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the image quorate:local from this checkout, without a base image or a registry. Also
+# Builds the image quorate:local with the host's toolchain, without a base image or a registry. Also
 # generates deploy/cluster-secret and deploy/first-password if they do not exist.
 #
 #   deploy/build-image.sh
@@ -31,6 +31,8 @@ stage_libraries() {
 binary=${QUORATE_BINARY:-$(deploy/build-binary.sh)}
 
 rm -rf "$stage"
+# The container's user must be able to read the image, whatever the caller's umask.
+umask 022
 mkdir -p "$stage/image/etc" "$stage/data"
 # The image has no symbols. build-packages.sh provides them as a separate file.
 objcopy --strip-all "$binary" "$stage/image/quorate"
@@ -46,15 +48,17 @@ fi
 
 [ -z "${QUORATE_STAGE_ONLY:-}" ] || exit 0
 
-# make_secret FILE BYTES: generates a secret. The file is world-readable because the container runs
-# as another user, so restrict access to its directory in production.
+# make_secret FILE BYTES: generates a secret. The file is world-readable so that a container can
+# mount it directly. On a shared host, restrict access to its directory.
 make_secret() {
   [ ! -s "$1" ] || return 0
-  (umask 022 && head -c "$2" /dev/urandom | od -An -tx1 | tr -d ' \n' >"$1")
+  head -c "$2" /dev/urandom | od -An -tx1 | tr -d ' \n' >"$1"
   log "generated $1"
 }
 make_secret deploy/cluster-secret 32
 make_secret deploy/first-password 12
 
-docker build --quiet --tag "$image" --file deploy/Dockerfile "$stage" >/dev/null
+# Use only the Dockerfile's last stage, so that Docker does not pull the builder image.
+sed -n '/^FROM scratch/,$p' deploy/Dockerfile | sed 's/ --from=build//' >"$stage/Dockerfile"
+docker build --quiet --tag "$image" "$stage" >/dev/null
 log "built $image ($(docker image inspect --format '{{.Size}}' "$image") bytes)"

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Tests the image and the Compose file with a real container engine. A single container must be
-# reachable on its published port. In the three-node cluster, a publish on one node must be readable
-# on the second and complete a long poll on the third. Writes must continue while the leader is
-# stopped, and all nodes must have the same state after it restarts.
+# Tests the image and the Compose file with a real container engine, in a copy of the checkout that
+# has no secret files. `docker compose up` must compile Quorate and start three nodes, which must
+# survive a leader failover and keep their data and secrets when they are recreated. Then it tests
+# docs/guides/replace-nacos-container.md.
 #
 #   deploy/check.sh
 #   deploy/check.sh --install   first installs Debian's Docker and Compose if they are missing
@@ -11,9 +11,10 @@
 # container, network or firewall rule behind. If Docker is installed but not running, root gets a
 # temporary engine in a separate network namespace.
 #
-# QUORATE_BINARY   existing binary to use instead of building one (deploy/build-image.sh)
+# QUORATE_BINARY   existing binary to use instead of compiling in Docker
+# BUILDER_IMAGE    image to compile in (default: one from deploy/assemble-builder.sh)
 set -uo pipefail
-cd "$(dirname "$0")" || exit
+cd "$(dirname "$0")/.." || exit
 case "$*" in
   '') may_install= ;;
   --install) may_install=yes ;;
@@ -27,6 +28,9 @@ compose=()
 # Access token of the administrator, set after login.
 token=
 export QUORATE_IMAGE=quorate:check
+assembled_builder=quorate-builder:check
+guide=$PWD/docs/guides/replace-nacos-container.md
+[ -z "${QUORATE_BINARY:-}" ] || QUORATE_BINARY=$(realpath "$QUORATE_BINARY")
 
 skip() { echo "SKIP deploy: $*"; exit 0; }
 fail() {
@@ -44,7 +48,7 @@ clean_up() {
     for _ in $(seq 50); do kill -0 "$engine_pid" 2>/dev/null || break; sleep 0.2; done
     if kill -0 "$engine_pid" 2>/dev/null; then kill -9 "$engine_pid"; fi
   elif [ ${#compose[@]} -gt 0 ]; then
-    docker image rm "$QUORATE_IMAGE" >/dev/null 2>&1
+    docker image rm "$QUORATE_IMAGE" "$assembled_builder" >/dev/null 2>&1
   fi
   rm -rf "$scratch" 2>/dev/null
 }
@@ -98,7 +102,7 @@ fi
 step "engine $(docker version --format '{{.Server.Version}}')"
 
 if docker compose version >/dev/null 2>&1; then compose=(docker compose); else compose=(docker-compose); fi
-compose+=(--project-name "$project" --file compose.yaml)
+compose+=(--project-name "$project")
 
 # --- helpers: nodes are numbered 1 to 3 ---------------------------------------------------------
 
@@ -150,30 +154,42 @@ states_match() {
   echo "$states"
   [ "$(echo "$states" | sort -u | wc -l)" = 1 ] && echo "$states" | grep -q 'stateHash":"[0-9a-f]'
 }
+all_become_healthy() {
+  local node
+  for node in 1 2 3; do within 60 is_healthy "$node" || fail "node-$node does not become healthy"; done
+}
+up() { "${compose[@]}" up -d >"$scratch/up.log" 2>&1 || fail "compose up: $(tail -n 30 "$scratch/up.log")"; }
+# log_in ADDRESS PASSWORD-FILE
+log_in() {
+  token=$(nacos "http://$1/nacos/v1/auth/users/login" --data-urlencode username=nacos \
+    --data-urlencode "password@$2" | field accessToken)
+  [ -n "$token" ] && [ "$token" != AUTH_DISABLED ]
+}
+anonymous_status() { token='' nacos -o /dev/null -w '%{http_code}' "http://$1/nacos/v1/cs/configs?dataId=a&group=b"; }
 
-# --- the check ----------------------------------------------------------------------------------
+# --- the cluster --------------------------------------------------------------------------------
 
-./build-image.sh || fail 'the image cannot be built'
-standalone=$(docker run --detach --publish 127.0.0.1::8848 "$QUORATE_IMAGE") || fail 'the image does not run'
-standalone_address=$(docker port "$standalone" 8848 | head -n 1)
-standalone_is_ready() { nacos --fail "http://$standalone_address/nacos/v1/console/health/readiness"; }
-within 30 standalone_is_ready || fail "the container is unreachable on its published port: $(docker logs "$standalone" 2>&1 | tail -n 5)"
-step 'a standalone container is reachable on its published port'
+mkdir "$scratch/checkout"
+git ls-files -z --cached --others --exclude-standard | tar -c --null --files-from - | tar -x -C "$scratch/checkout" &&
+  cd "$scratch/checkout/deploy" || fail 'cannot copy the checkout'
+# The nodes must start even if their user cannot enter this directory.
+chmod 700 .
+if [ -n "${QUORATE_BINARY:-}" ]; then
+  step 'QUORATE_BINARY is set, so the build stage of the Dockerfile is not tested'
+  ./build-image.sh && rm cluster-secret first-password || fail 'the image cannot be built'
+elif [ -z "${BUILDER_IMAGE:-}" ]; then
+  export BUILDER_IMAGE=$assembled_builder
+  ./assemble-builder.sh "$BUILDER_IMAGE" || fail 'the builder image cannot be assembled'
+fi
 
 # Use free ports to avoid conflicts with a running node or another check.
 export NODE_1_HTTP=0 NODE_2_HTTP=0 NODE_3_HTTP=0 NODE_1_GRPC=0 NODE_2_GRPC=0 NODE_3_GRPC=0
-"${compose[@]}" up -d >"$scratch/up.log" 2>&1 || fail "compose up: $(tail -n 3 "$scratch/up.log")"
-for node in 1 2 3; do within 60 is_healthy "$node" || fail "node-$node does not become healthy"; done
+up
+all_become_healthy
 step 'three nodes are healthy'
 
-log_in() {
-  token=$(nacos "http://$(address 1)/nacos/v1/auth/users/login" --data-urlencode username=nacos \
-    --data-urlencode "password@first-password" | grep -o '"accessToken":"[^"]*"' | cut -d '"' -f 4)
-  [ -n "$token" ] && [ "$token" != AUTH_DISABLED ]
-}
-anonymous_status=$(nacos -o /dev/null -w '%{http_code}' "http://$(address 1)/nacos/v1/cs/configs?dataId=a&group=b")
-[ "$anonymous_status" = 403 ] || fail "an anonymous request got status $anonymous_status"
-within 20 log_in || fail 'the first administrator cannot log in'
+[ "$(anonymous_status "$(address 1)")" = 403 ] || fail 'an anonymous request is not denied'
+within 20 log_in "$(address 1)" first-password || fail 'the first administrator cannot log in'
 step 'anonymous requests are denied, and the first administrator can log in'
 
 user=$(docker inspect --format '{{.Config.User}}' "$(container 1)")
@@ -217,4 +233,49 @@ within 60 is_healthy "$old_leader" || fail "node-$old_leader is not healthy afte
 within 20 has_content "$old_leader" third=3 || fail "node-$old_leader is missing the write that was made while it was down"
 within 20 states_match || fail 'the nodes have different states'
 step "$(tail -n 1 "$scratch/last")"
+
+secrets=$(cat cluster-secret first-password)
+docker cp "$(container 1):/quorate" "$scratch/quorate" >/dev/null || fail 'cannot copy the binary'
+"${compose[@]}" down >/dev/null 2>&1 || fail 'cannot remove the containers'
+QUORATE_BINARY=$scratch/quorate ./build-image.sh || fail 'build-image.sh cannot build the image'
+up
+all_become_healthy
+[ "$(cat cluster-secret first-password)" = "$secrets" ] || fail 'the secret files have changed'
+within 20 log_in "$(address 1)" first-password && within 5 has_content 1 third=3 || fail 'the data is lost'
+"${compose[@]}" down --volumes >/dev/null 2>&1 || fail 'cannot remove the cluster'
+step 'new containers from build-image.sh keep the data and the secrets'
+
+# --- replacing the Nacos container --------------------------------------------------------------
+
+is_ready() { nacos --fail "http://$1/nacos/v1/console/health/readiness"; }
+guide_block() { sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/p" "$guide" | grep -v '^```'; }
+
+token=
+standalone=$(docker run --detach --publish 127.0.0.1::8848 --env NACOS_AUTH_ENABLE=false \
+  --volume /home/nacos/data "$QUORATE_IMAGE") || fail 'the image does not run'
+server=$(docker port "$standalone" 8848 | head -n 1)
+within 30 is_ready "$server" || fail "the container is unreachable: $(docker logs --tail 5 "$standalone" 2>&1)"
+for warning in 'NACOS_AUTH_ENABLE.*QUORATE_AUTH' /home/nacos/data; do
+  grep -q "WARN.*$warning" <(docker logs "$standalone") || fail "no warning matches $warning"
+done
+[ "$(anonymous_status "$server")" = 403 ] || fail 'a Nacos variable turned authentication off'
+step "a container with Nacos's variable and volume warns about both"
+
+mkdir "$scratch/guide" && cd "$scratch/guide" || exit
+# Publish each container port once, on a free port.
+guide_block yaml | sed -E "s/quorate:local/$QUORATE_IMAGE/; /- 8080:/d; s/- [0-9]+:/- 127.0.0.1::/" >compose.yaml
+guide_block sh | sed "s/^docker compose/${compose[*]}/" | bash -e >"$scratch/up.log" 2>&1 ||
+  fail "the guide's commands: $(tail -n 5 "$scratch/up.log")"
+server=$("${compose[@]}" port nacos 8848)
+within 30 is_ready "$server" || fail "the guide's service does not become ready"
+[ "$(nacos --fail -d password=other "http://$server/nacos/v3/auth/user/admin" | field code)" = 409 ] ||
+  fail 'the administrator setup call does not return code 409'
+log_in "$server" secrets/nacos-password || fail "cannot log in with the guide's password"
+"${compose[@]}" exec -T nacos /quorate auth observe >/dev/null && [ "$(anonymous_status "$server")" = 404 ] ||
+  fail 'the observe mode does not admit anonymous clients'
+nacos "http://$server/nacos/actuator/prometheus" >"$scratch/metrics"
+while read -r metric; do
+  grep -q "^$metric" "$scratch/metrics" || fail "the guide names the unknown metric $metric"
+done < <(grep -o 'quorate_[a-z_]*' "$guide")
+step "the guide's service, commands and metrics work"
 echo 'PASS deploy'

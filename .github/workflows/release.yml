@@ -1,4 +1,5 @@
-# Builds the binary, packages and container image for a version tag, and attaches them to a draft release.
+# Builds the binary, packages and container images (amd64 and arm64) for a version tag, and
+# attaches them to a draft release.
 name: Release
 
 on:
@@ -32,6 +33,7 @@ jobs:
         run: |
           version=${GITHUB_REF_NAME#v}
           QUORATE_IMAGE="quorate:$version" deploy/build-image.sh
+          docker run --rm "quorate:$version" --version
           docker save "quorate:$version" | gzip >"dist/quorate-$version-image-$(uname -m).tar.gz"
         shell: bash
       - uses: actions/upload-artifact@v4

@@ -10,16 +10,20 @@ use std::process::Command;
 
 use crate::markdown::{Page, all_pages, repository_root};
 
-/// Commands that build or install the product. The `tests` and `image` steps of CI cover them.
-const BUILD_COMMANDS: [&str; 5] = [
+/// Commands that build or install the product. The `tests`, `image` and `compose-build` steps of CI
+/// cover them.
+const BUILD_COMMANDS: [&str; 7] = [
     "cargo test --workspace",
     "cargo build --release --locked",
     "sudo install target/release/quorate /usr/local/bin/",
     "deploy/build-packages.sh",
-    "deploy/build-image.sh",
+    "docker build --file deploy/Dockerfile --tag quorate:local .",
+    "docker compose -f deploy/compose.yaml up -d",
+    "cat deploy/first-password",
 ];
 
-/// Defines `start_node`, which replaces the running node as a user does in a second terminal.
+/// Defines `start_node`, which replaces the running node as a user does in a second terminal, and
+/// `start_watch`, which waits until the node holds the watch.
 const PRELUDE: &str = r#"
 set -euo pipefail
 ip link set lo up
@@ -31,6 +35,11 @@ start_node() {
   "$@" &
   node=$!
   until quorate health >/dev/null 2>&1; do kill -0 "$node"; sleep 0.1; done
+}
+start_watch() {
+  "$@" >watch.log 2>&1 &
+  trap "kill $!; stop_node" EXIT
+  until curl -s http://127.0.0.1:8848/metrics | grep '^quorate_held_polls 1'; do sleep 0.1; done
 }
 "#;
 
@@ -47,6 +56,8 @@ fn script(lines: Vec<String>) -> String {
         } else if line.starts_with("quorate config diff") {
             // Like diff(1), the command exits with 1 when it finds a difference.
             script.push_str(&format!("{line} || [ $? = 1 ]\n"));
+        } else if let Some(watch) = line.strip_suffix(" & sleep 1") {
+            script.push_str(&format!("start_watch {watch}\n"));
         } else if line.starts_with("quorate user ") {
             script.push_str(&format!("echo correct-horse-battery | {line}\n"));
         } else {
@@ -81,8 +92,11 @@ fn run_lines(lines: Vec<String>, check: &str) -> String {
 
 #[test]
 #[ignore = "system: needs a network namespace, ip and curl"]
-fn readme_starts_a_node_that_serves_the_console() {
-    let output = run("README.md", "curl -fsS http://127.0.0.1:8848/console/");
+fn readme_publishes_reads_watches_and_serves_the_console() {
+    let check = "until grep '^+greeting: hi' watch.log; do sleep 0.1; done
+                 curl -fsS http://127.0.0.1:8848/console/";
+    let output = run("README.md", check);
+    assert!(output.contains("\ngreeting: hello\n"), "{output}");
     assert!(output.to_lowercase().contains("<!doctype html>"), "{output}");
 }
 

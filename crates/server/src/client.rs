@@ -290,6 +290,8 @@ impl ApiClient {
             Some(_) | None => (*path).to_owned(),
         };
         let url = parse_url(&format!("{base}{path}"))?;
+        // A restarted node in observe mode does not reject the old key, but records a denial.
+        self.reload_operator_key();
         let authorization = self.authorization(&path, outgoing)?;
         let mut headers = headers.to_vec();
         headers.push(("content-type", content_type));

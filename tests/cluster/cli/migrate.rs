@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::migrate_fixture::{
     MigrationFixture, call, start_follow, start_mock_server, stop_follow,
 };
-use crate::harness::{Client, Key, READY_TIMEOUT, wait_until};
+use crate::harness::{Client, Key, READY_TIMEOUT, quorate_with, wait_until};
 
 /// The query string of a persistent instance.
 const PERSISTENT_INSTANCE: &str = "serviceName=db&groupName=G&ip=127.0.0.1&port=9&ephemeral=false";
@@ -421,4 +421,30 @@ async fn plan_recommends_api_port_for_console_address() {
         let error = migration.run(line).await.expect_failure();
         assert!(error.contains("8848 by default"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn follow_uses_new_operator_key_after_restart_in_observe_mode() {
+    let mut migration = MigrationFixture::new().await;
+    let (old, new) = (migration.old.client(0).clone(), migration.new.client(0).clone());
+    let (server, data) = (new.address().to_string(), migration.new.nodes()[0].data_dir());
+    let variables = [("QUORATE_SERVER", &*server), ("QUORATE_DATA_DIR", data.to_str().unwrap())];
+    quorate_with(&["auth", "observe"], &variables, "").await.expect_success();
+    let following = start_follow(&migration);
+    let sync = async |name: &str| {
+        let key = Key::new(name);
+        old.publish(&key, "1").await.acknowledged();
+        wait_until("the synced config", READY_TIMEOUT, async || new.read(&key).await).await;
+    };
+    sync("before").await;
+    migration.new.node(0).stop().await;
+    migration.new.node(0).start();
+    migration.new.wait_ready().await;
+    new.close_idle_connections();
+    sync("after").await;
+    stop_follow(following).await;
+    let denials = quorate_with(&["auth", "denials"], &variables, "").await.expect_success();
+    // The test's own reads are anonymous. Requests sent while the node starts can have the old key.
+    let lines: Vec<_> = denials.lines().filter(|line| line.contains("config/after")).collect();
+    assert!(matches!(lines[..], [line] if !line.contains("quorate/")), "{denials}");
 }

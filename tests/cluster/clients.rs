@@ -3,3 +3,4 @@
 mod diagnosis;
 mod fixture;
 mod scale;
+mod shared_host;

@@ -17,9 +17,11 @@ fn parts(name: &str) -> [&str; 3] {
 }
 
 impl SdkConnection {
+    /// An empty `application` is not sent, as on the naming connection of the Python SDK.
     pub(super) async fn open(node: &Node, address: &str, application: &str, token: &str) -> Self {
-        let body =
-            json!({"clientVersion": SDK, "abilityTable": {}, "labels": {"AppName": application}});
+        let labels =
+            if application.is_empty() { json!({}) } else { json!({"AppName": application}) };
+        let body = json!({"clientVersion": SDK, "abilityTable": {}, "labels": labels});
         let mut setup = payload("ConnectionSetupRequest", body.to_string());
         address.clone_into(&mut setup.metadata.as_mut().unwrap().client_ip);
         let mut grpc = GrpcClient::connect(node.grpc()).await.unwrap();

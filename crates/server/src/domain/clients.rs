@@ -39,7 +39,7 @@ pub(crate) use self::row::{ClientItem, ClientRow};
 pub(crate) use self::suggest::closest_match;
 use super::ListSlice;
 use super::peer_query::{PeerQuery, query_all_counting_failures};
-use crate::auth::Caller;
+use crate::auth::{Action, Area, Caller};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_CAUSES: usize = 100;
@@ -156,7 +156,11 @@ async fn survey<T: Default + Send + 'static>(
     let work = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         let (channels, is_cut) = diagnosis::diagnose(&node, &viewer, reports, silent_nodes);
-        (summarize(grouping::group(channels)), is_cut)
+        let mut groups = grouping::group(channels);
+        if !viewer.can_in_area(Area::Clients, Action::Read) {
+            groups.retain(|group| group.items().next().is_some());
+        }
+        (summarize(groups), is_cut)
     });
     let (summary, is_cut) = work.await.unwrap_or_else(|_| (T::default(), true));
     Surveyed { summary, silent_nodes, is_cut }

@@ -1,4 +1,4 @@
-//! Turns the nodes' reports into the channels, items and findings that a viewer may see.
+//! Turns the nodes' reports into channels with their items and findings.
 
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -18,16 +18,19 @@ use super::suggest::Suggester;
 use crate::auth::{Action, Area, Caller};
 use crate::platform::clock;
 
-/// A channel with the items that the viewer may read.
+/// A channel with its items.
 #[derive(Debug, Default)]
 pub(super) struct DiagnosedChannel {
     pub(super) channel: ClientChannel,
     pub(super) node: Rc<str>,
+    /// The items that the viewer may read.
     pub(super) items: Rc<[ClientItem]>,
+    /// Only for grouping, which must be the same for every viewer.
+    pub(super) all_items: Rc<[ClientItem]>,
     pub(super) login: Option<ClientFinding>,
 }
 
-/// Returns the channels that the viewer may see, and whether a limit was reached. Blocking.
+/// Returns the channels, and whether a limit was reached. Blocking.
 pub(super) fn diagnose(
     node: &Node,
     viewer: &Caller,
@@ -50,21 +53,17 @@ pub(super) fn diagnose(
     for report in reports {
         let lists = report.item_lists.iter().map(|uses| {
             let uses = uses.iter().filter_map(|it| Some((report.items.get(it.item)?, it)));
-            let mut items = check_items(&uses.collect::<Vec<_>>(), &mut suggester);
-            items.retain(|it| viewer.can(&it.item, Action::Read));
-            Rc::from(items)
+            let all: Rc<[ClientItem]> =
+                check_items(&uses.collect::<Vec<_>>(), &mut suggester).into();
+            let readable = all.iter().filter(|it| viewer.can(&it.item, Action::Read));
+            let readable: Rc<[ClientItem]> = readable.cloned().collect();
+            (if readable.len() == all.len() { Rc::clone(&all) } else { readable }, all)
         });
-        let (lists, node): (Vec<Rc<[ClientItem]>>, Rc<str>) = (lists.collect(), report.node.into());
+        let (lists, node): (Vec<_>, Rc<str>) = (lists.collect(), report.node.into());
         for channel in report.channels {
-            let items = lists.get(channel.item_list).cloned().unwrap_or_default();
-            if sees_all || !items.is_empty() {
-                channels.push(DiagnosedChannel {
-                    channel,
-                    node: Rc::clone(&node),
-                    items,
-                    login: None,
-                });
-            }
+            let (items, all_items) = lists.get(channel.item_list).cloned().unwrap_or_default();
+            let node = Rc::clone(&node);
+            channels.push(DiagnosedChannel { channel, node, items, all_items, login: None });
         }
     }
     (channels, is_cut || suggester.is_cut)
@@ -78,7 +77,7 @@ fn failed_logins(reports: &[NodeClients]) -> Vec<DiagnosedChannel> {
             login: Some(evidence.check(contact, *times, report.grpc_port)?),
             channel: ClientChannel::new(ChannelKind::Login, contact.client.clone(), times.last_ms),
             node: report.node.as_str().into(),
-            items: Rc::default(),
+            ..DiagnosedChannel::default()
         })
     })
     .collect()

@@ -125,7 +125,8 @@ pub(super) fn group(channels: Vec<DiagnosedChannel>) -> Vec<ClientGroup> {
         // A channel can join an earlier one, so those that identify a client best come first.
         channels.sort_by_cached_key(|it| {
             let ClientChannel { identity, kind, opened_ms, .. } = &it.channel;
-            (it.items.is_empty(), !sdk::is_sdk(&identity.sdk), *kind, *opened_ms, identity.clone())
+            let is_idle = it.all_items.is_empty();
+            (is_idle, !sdk::is_sdk(&identity.sdk), *kind, *opened_ms, identity.clone())
         });
         let mut clients = BTreeMap::<_, Vec<_>>::new();
         for (key, channel) in client_keys(&channels).into_iter().zip(channels) {
@@ -209,7 +210,8 @@ struct ChannelTraits<'a> {
 }
 
 impl<'a> ChannelTraits<'a> {
-    fn new(index: usize, DiagnosedChannel { channel, items, .. }: &'a DiagnosedChannel) -> Self {
+    fn new(index: usize, diagnosed: &'a DiagnosedChannel) -> Self {
+        let DiagnosedChannel { channel, all_items: items, .. } = diagnosed;
         let mut registered = items.iter().filter(|it| it.relation == ItemRelation::Registers);
         let service = registered.find(|it| !is_dubbo(&it.item)).map(|it| it.item.name.as_str());
         let has_own_items = !items.is_empty() && !items.iter().any(|it| is_dubbo(&it.item));

@@ -14,7 +14,8 @@ fn clients(channels: &[(ChannelKind, &str, ItemRelation, &str)]) -> Vec<String> 
         let item = ItemName { kind, namespace: "n".into(), group: "g".into(), name: name.into() };
         let item =
             ClientItem { item, relation, status: ItemStatus::Ok, suggestion: None, finding: None };
-        DiagnosedChannel { channel, items: [item].into(), ..DiagnosedChannel::default() }
+        let (items, all_items) = ([item.clone()].into(), [item].into());
+        DiagnosedChannel { channel, items, all_items, ..DiagnosedChannel::default() }
     });
     let describe = |client: &ClientGroup| {
         let names: Vec<_> = client.distinct_items().iter().map(|it| &*it.item.name).collect();

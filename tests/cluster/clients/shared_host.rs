@@ -1,0 +1,35 @@
+//! Applications that share an address and a user, and send no name on their naming connections.
+
+use serde_json::Value;
+
+use super::fixture::SdkConnection;
+use crate::auth::fixture::{AuthCluster, admin_ok};
+
+/// Returns the config and naming connections of an application.
+async fn start(auth: &AuthCluster, name: &str, config: &str, service: &str) -> [SdkConnection; 2] {
+    let (node, token) = (&auth.cluster.nodes()[0], auth.token("nacos"));
+    let mut configs = SdkConnection::open(node, "127.0.3.9", name, token).await;
+    configs.listen(&[config]).await;
+    let mut naming = SdkConnection::open(node, "127.0.3.9", "", token).await;
+    assert!(naming.register(service).await.is_success());
+    [configs, naming]
+}
+
+#[tokio::test]
+async fn pairing_does_not_depend_on_viewer() {
+    let auth = AuthCluster::start(1).await;
+    let _shop = start(&auth, "shop", "prod/orders/other", "prod/g/orders").await;
+    let _billing = start(&auth, "billing", "prod/orders/app.yml", "prod/g/billing").await;
+    admin_ok(&auth.cluster, &["role", "grant", "reader", "prod:g:naming/orders", "r"]).await;
+    for (name, readable) in [("shop", "orders"), ("billing", "app.yml")] {
+        let path = format!("/quorate/v1/clients?client={name}");
+        let show = async |viewer: &str| {
+            let (_, text) = auth.request_as(viewer, "GET", &path).await;
+            serde_json::from_str::<Value>(&text).unwrap()["clients"][0].clone()
+        };
+        let (full, limited) = (show("nacos").await, show("one").await);
+        assert_eq!(limited["id"], full["id"]);
+        assert_eq!(limited["totalItems"], 1);
+        assert_eq!(limited["items"][0]["name"], readable);
+    }
+}

@@ -105,6 +105,18 @@ async fn denial_names_resource_until_permission_is_granted() {
 }
 
 #[tokio::test]
+async fn client_is_found_by_any_name_and_by_user() {
+    let auth = AuthCluster::start(1).await;
+    let names = ["1.2.3.4", "deadbeefdeadbeef", "订单"];
+    for name in names {
+        let headers = [("accessToken", auth.token("dev")), ("Client-AppName", name)];
+        auth.cluster.client(0).get_with(&config_path("dev", "a"), &headers).await.unwrap();
+        assert_contains(&admin_ok(&auth.cluster, &["client", "show", name]).await, &[name]);
+    }
+    expect_clients(&auth, "nacos", "client=dev", &names.join(", ")).await;
+}
+
+#[tokio::test]
 #[ignore = "faults: waits for the grace periods of logins and pushes"]
 async fn stuck_clients_are_reported_after_grace_period() {
     let auth = AuthCluster::start(3).await;

@@ -25,7 +25,7 @@ pub(crate) enum ClientCommand {
     /// Show what a client listens to, subscribes to and registers, and diagnose it
     #[command(aliases = ["get", "describe"])]
     Show {
-        /// Client ID, IP address or application name
+        /// Client ID, IP address, application name or user
         #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
         client: String,
     },

@@ -89,6 +89,18 @@ pub(crate) struct ClientExample {
 /// Returns a page of the matching clients. The rows have their items if `filter.client` is set.
 pub(crate) async fn list(node: &Node, viewer: &Caller, filter: ClientFilter) -> ClientPage {
     let address_hash = filter.address_hash();
+    // An application name can look like an ID or an address.
+    let may_be_name = address_hash.is_some() && !filter.client.is_empty();
+    let page = list_at(node, viewer, filter.clone(), address_hash).await;
+    if page.total == 0 && may_be_name { list_at(node, viewer, filter, None).await } else { page }
+}
+
+async fn list_at(
+    node: &Node,
+    viewer: &Caller,
+    filter: ClientFilter,
+    address_hash: Option<String>,
+) -> ClientPage {
     let paginate = move |mut groups: Vec<ClientGroup>| {
         groups.retain(|group| filter.matches(group));
         let with_problems = groups.iter().filter(|group| group.has_problems()).count();

@@ -144,9 +144,9 @@ pub(crate) fn labels(headers: &HeaderMap, peer: IpAddr, tag: Option<&str>) -> Cl
     ClientLabels::new(&ip(headers, peer), tag.unwrap_or_else(carried))
 }
 
-/// Returns the application name that the client reports.
+/// Returns the application name that the client reports, which need not be ASCII.
 pub(crate) fn app(headers: &HeaderMap) -> Option<&str> {
-    header(headers, &APP_NAME)
+    headers.get(&APP_NAME).map(|it| std::str::from_utf8(it.as_bytes()).unwrap_or("(not UTF-8)"))
 }
 
 /// Returns the SDK and its version, or the name of another HTTP client.

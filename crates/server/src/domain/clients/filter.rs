@@ -9,7 +9,7 @@ use crate::codec::name_filter;
 /// Criteria that must all hold. An empty string matches every client.
 #[derive(Debug, Clone)]
 pub(crate) struct ClientFilter {
-    /// A complete ID, address or application name.
+    /// A complete ID, address, application name or user.
     pub(crate) client: String,
     /// A lowercase [`name_filter`] for any of the next four attributes.
     pub(crate) search: String,
@@ -53,7 +53,8 @@ impl ClientFilter {
             name_filter::matches(filter, &identity.sdk)
                 || name_filter::matches(filter, &group.sdk())
         };
-        let is_selected = ["", &group.id, name, &identity.address].contains(&self.client.as_str())
+        let is_selected = ["", &group.id, name, &identity.address, &identity.user]
+            .contains(&self.client.as_str())
             || parse_address(&self.client).is_some_and(|address| has_address(&address));
         let is_found =
             [name, &identity.user].iter().any(|it| name_filter::matches(&self.search, it))

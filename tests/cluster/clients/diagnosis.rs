@@ -74,7 +74,16 @@ async fn connections_on_all_nodes_form_diagnosed_clients() {
     assert_contains(&error.expect_failure(), &["exists in group payments"]);
 
     drop((config, naming, stray));
-    expect_clients(&auth, "nacos", "", "app").await;
+    // A crashed client keeps its problems until it runs with corrected settings.
+    expect_clients(&auth, "nacos", "q=stray", "").await;
+    wait_until_eq(true, async || {
+        let (_, text) = auth.request_as("nacos", "GET", "/quorate/v1/clients?client=web").await;
+        text.contains(r#""isConnected":false"#) && text.contains(r#""status":"missing""#)
+    })
+    .await;
+    let mut corrected = open(0, "web").await;
+    corrected.listen(&["prod/orders/app.yml"]).await;
+    expect_clients(&auth, "nacos", "", "app, web").await;
     auth.cluster.node(2).stop().await;
     assert_contains(
         &admin_ok(&auth.cluster, &["client", "list"]).await,

@@ -86,7 +86,7 @@ impl ClientActivity {
         }
     }
 
-    /// Records that a client has stopped listening, so that its earlier reads do not keep it listed.
+    /// Records that a client has stopped listening, so that its next run replaces its reads.
     pub(crate) fn record_departure(&self, client: ClientIdentity) {
         self.departures.lock().update(client, |_| clock::unix_ms());
     }

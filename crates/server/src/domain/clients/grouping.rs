@@ -122,6 +122,7 @@ pub(super) fn group(channels: Vec<DiagnosedChannel>) -> Vec<ClientGroup> {
     }
     let mut groups = Vec::new();
     for (address, mut channels) in by_address {
+        remove_replaced(&mut channels);
         // A channel can join an earlier one, so those that identify a client best come first.
         channels.sort_by_cached_key(|it| {
             let ClientChannel { identity, kind, opened_ms, .. } = &it.channel;
@@ -144,6 +145,23 @@ pub(super) fn group(channels: Vec<DiagnosedChannel>) -> Vec<ClientGroup> {
         (!it.has_problems(), name.is_empty(), name, it.identity.address.clone(), it.id.clone())
     });
     groups
+}
+
+/// Removes the reads of a closed connection whose client has connected again, so that a corrected
+/// mistake is no longer reported.
+fn remove_replaced(channels: &mut Vec<DiagnosedChannel>) {
+    if channels.iter().all(|it| it.channel.kind != ChannelKind::Closed) {
+        return;
+    }
+    let mut opened_ms = HashMap::<ClientIdentity, u64>::new();
+    for it in channels.iter().filter(|it| !it.all_items.is_empty()) {
+        let newest = opened_ms.entry(it.channel.identity.clone()).or_default();
+        *newest = it.channel.opened_ms.max(*newest);
+    }
+    channels.retain(|DiagnosedChannel { channel, .. }| {
+        channel.kind != ChannelKind::Closed
+            || opened_ms.get(&channel.identity).is_none_or(|ms| *ms < channel.last_ms)
+    });
 }
 
 /// Returns a key for each channel at one address. Channels with equal keys form a client.
@@ -259,7 +277,9 @@ impl<'a> ChannelTraits<'a> {
         let is_same_sdk = !host.kind.is_grpc()
             && sdk::is_sdk(&other.sdk)
             && sdk::language(&own.sdk) == sdk::language(&other.sdk);
-        (own.user == other.user || is_idle && own.user.is_empty())
+        // A process that has ended is not part of a running one.
+        ![self.kind, host.kind].contains(&ChannelKind::Closed)
+            && (own.user == other.user || is_idle && own.user.is_empty())
             && (own.sdk == other.sdk
                 || is_plain_http && (is_same_sdk || !own.application.is_empty()))
             && (own.application == other.application

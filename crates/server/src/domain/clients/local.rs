@@ -314,7 +314,8 @@ impl ReportBuilder<'_> {
                 None
             }
             ReadProtocol::Http => Some(ChannelKind::HttpRequests),
-            ReadProtocol::Grpc => (!has_left()).then_some(ChannelKind::GrpcRequests),
+            ReadProtocol::Grpc if has_left() => Some(ChannelKind::Closed),
+            ReadProtocol::Grpc => Some(ChannelKind::GrpcRequests),
             // The sender of a DNS query is a resolver.
             ReadProtocol::Dns => None,
         }

@@ -81,11 +81,13 @@ pub(super) enum ChannelKind {
     Login,
     /// An instance that is registered over HTTP. Only its address is known.
     Heartbeats,
+    /// The recent reads of a client that has since closed its connection.
+    Closed,
 }
 
 impl ChannelKind {
     pub(super) const fn is_grpc(self) -> bool {
-        matches!(self, Self::Connection | Self::GrpcRequests)
+        matches!(self, Self::Connection | Self::GrpcRequests | Self::Closed)
     }
 
     pub(super) const fn is_open(self) -> bool {

@@ -89,6 +89,8 @@ async fn connections_on_all_nodes_form_diagnosed_clients() {
         &admin_ok(&auth.cluster, &["client", "list"]).await,
         &["1 node did not respond"],
     );
+    let unused = admin_ok(&auth.cluster, &["config", "list", "--unused", "1s"]).await;
+    assert_contains(&unused, &["1 node did not respond", "the records are incomplete"]);
 }
 
 #[tokio::test]

@@ -41,7 +41,7 @@ test("a bulk delete lists the used configs first", async () => {
 test("the unused filter warns about a short observation", async () => {
   const { page, close } = await world.enter("/console/configs");
   await page.getByLabel("Usage").selectOption("30d");
-  await page.getByText(/does not cover the whole period.*Observation began/).waitFor();
+  await page.getByText(/records for this period are incomplete.*Observation began/).waitFor();
   await page.getByRole("link", { name: "billing.txt" }).waitFor({ state: "detached" });
   await page.getByRole("link", { name: "abandoned.txt" }).waitFor();
   await close();

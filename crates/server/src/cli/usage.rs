@@ -136,6 +136,9 @@ pub(super) async fn unused(
         format!(
             "no client read or listened to these configurations in the last {period}; recently changed ones are left out"
         )
+    } else if basis.observation.silent_nodes > 0 {
+        "warning: the records are incomplete, so these configurations may still be in use"
+            .to_owned()
     } else {
         format!(
             "warning: the observation covers less than {period}, so these configurations may be new or still in use"

@@ -38,8 +38,8 @@ export const USAGE = {
     "这些配置在此期间没有被客户端读取或监听。近期修改过的配置不会列出。",
   ],
   unusedInconclusive: [
-    "The observation does not cover the whole period, so these configurations may be new or still in use.",
-    "观察未覆盖整个时间段，这些配置可能是新建的，或仍在使用。",
+    "The records for this period are incomplete, so these configurations may be new or still in use.",
+    "该时间段的记录不完整，这些配置可能是新建的，或仍在使用。",
   ],
   unusedUnsupported: ["This node must be upgraded to list unused configurations.", "此节点需要升级才能列出未使用的配置。"],
 } as const;

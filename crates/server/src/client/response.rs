@@ -155,6 +155,11 @@ pub(crate) fn parse_response<T: DeserializeOwned>(
     }
     let detail = from_object::<ErrorDetails>(&body).into_message();
     let message = detail.as_deref().or(body.as_str()).unwrap_or_default();
+    if response.error_code.as_deref() == Some("starting") {
+        let cause = message.trim_start_matches("caused: ").trim_end_matches(';');
+        let message = format!("{cause}; if this lasts, run `quorate doctor`");
+        return Err(ResponseError::Status { status, message });
+    }
     Err(ResponseError::Status { status, message: with_valid_characters(message.trim().to_owned()) })
 }
 
@@ -217,6 +222,14 @@ mod tests {
             let error = check_response(&response(status, body)).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn starting_node_points_to_doctor() {
+        let mut starting = response(503, "caused: no data yet;");
+        starting.error_code = Some("starting".into());
+        let error = check_response(&starting).unwrap_err().to_string();
+        assert_eq!(error, "no data yet; if this lasts, run `quorate doctor` (503)");
     }
 
     #[test]

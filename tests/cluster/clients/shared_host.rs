@@ -3,7 +3,8 @@
 use serde_json::Value;
 
 use super::fixture::SdkConnection;
-use crate::auth::fixture::{AuthCluster, admin_ok};
+use crate::auth::fixture::{AuthCluster, admin_ok, config_path};
+use crate::harness::{READY_TIMEOUT, wait_until};
 
 /// Returns the config and naming connections of an application.
 async fn start(auth: &AuthCluster, name: &str, config: &str, service: &str) -> [SdkConnection; 2] {
@@ -31,5 +32,25 @@ async fn pairing_does_not_depend_on_viewer() {
         assert_eq!(limited["id"], full["id"]);
         assert_eq!(limited["totalItems"], 1);
         assert_eq!(limited["items"][0]["name"], readable);
+    }
+}
+
+#[tokio::test]
+async fn crash_is_not_blamed_on_change_of_neighbor() {
+    for names in [["shop", "invoices"], ["unknown", "unknown"]] {
+        let auth = AuthCluster::start(1).await;
+        for data_id in ["other", "app.yml"] {
+            let path = format!("{}&content=new", config_path("prod", data_id));
+            assert_eq!(auth.request_as("nacos", "POST", &path).await.0, 200);
+        }
+        let _neighbor = start(&auth, names[0], "prod/orders/other", "prod/g/orders").await;
+        drop(start(&auth, names[1], "prod/orders/app.yml", "prod/g/billing").await);
+        let text = wait_until("the removal", READY_TIMEOUT, async || {
+            let text = admin_ok(&auth.cluster, &["service", "events", "prod/g/billing"]).await;
+            text.contains("connection closed").then_some(text)
+        })
+        .await;
+        assert!(text.contains("app.yml") && !text.contains("orders/other"), "{text}");
+        assert!(!text.contains("ambiguous"), "{text}");
     }
 }

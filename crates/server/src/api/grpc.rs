@@ -321,6 +321,9 @@ impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         let Self { server, connection, number, _permit } = self;
         connection.record_disconnect(&server.app.client_activity);
+        if let Some(closed) = connection.config_connection() {
+            server.app.timeline.registrants.note_closed(closed);
+        }
         server.connections.lock().remove(number);
         connection.end();
         naming_lifecycle::clean_up(server, connection);

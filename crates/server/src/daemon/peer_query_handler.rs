@@ -167,7 +167,7 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
             server.app().timeline.record_deletion(&service).await;
             serde_json::to_vec(&())
         }
-        PeerQuery::Timeline(query) => Ok(report_timeline(server.app().clone(), query).await?),
+        PeerQuery::Timeline(query) => Ok(report_timeline(server.clone(), query).await?),
         PeerQuery::Connections => serde_json::to_vec(&server.describe_connections()),
         PeerQuery::ConnectionShare => serde_json::to_vec(&server.connection_share()),
         PeerQuery::Load => serde_json::to_vec(&load(node, server)),
@@ -207,7 +207,8 @@ async fn report_usage(app: &App, query: UsageQuery) -> Result<Vec<u8>, QueryFail
     report.await?
 }
 
-async fn report_timeline(app: App, query: TimelineQuery) -> Result<Vec<u8>, QueryFailure> {
+async fn report_timeline(server: Server, query: TimelineQuery) -> Result<Vec<u8>, QueryFailure> {
+    let app = server.app().clone();
     // A flush itself queries the receipts, so that query cannot wait for one.
     if !matches!(query, TimelineQuery::ConfigReceipts(_)) {
         app.timeline.flush().await;
@@ -221,7 +222,8 @@ async fn report_timeline(app: App, query: TimelineQuery) -> Result<Vec<u8>, Quer
                 &activity::local_activity(&app.naming, &app.timeline, &app.usage, services),
             ),
             TimelineQuery::ConfigReceipts(addresses) => {
-                serde_json::to_vec(&local_receipts(&app.node, &app.usage, &addresses))
+                let connections = server.config_connections(&addresses);
+                serde_json::to_vec(&local_receipts(&app.node, &app.usage, &addresses, connections))
             }
         };
     Ok(tokio::task::spawn_blocking(report).await??)

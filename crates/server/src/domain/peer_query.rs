@@ -137,7 +137,7 @@ pub(crate) enum TimelineQuery {
     ServiceEvents(ServiceKey),
     /// Returns the [`super::naming::activity::ServiceActivity`] of each service.
     ServiceActivity(Vec<ServiceKey>),
-    /// Returns each [`super::naming::timeline::receipts::ConfigReceipt`] of these client addresses.
+    /// Returns the [`super::naming::timeline::receipts::HostReceipts`] of these client addresses.
     ConfigReceipts(BTreeSet<String>),
 }
 

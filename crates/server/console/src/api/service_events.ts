@@ -13,6 +13,8 @@ export interface ServiceEvent {
   config?: { namespace: string; group: string; dataId: string };
   /** The revision of `config`. Absent if the config was deleted. */
   revision?: number;
+  /** Whether another process at the address may have received `config` instead. */
+  isAmbiguous?: boolean;
   subscribers?: number;
   /** The number of dropped changes. */
   count?: number;

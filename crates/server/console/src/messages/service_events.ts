@@ -27,6 +27,7 @@ export const SERVICE_EVENTS = {
   serviceEventDropped: ["Changes over the rate limit: {n}", "{n} 次变更超出速率限制"],
   serviceEventRevision: ["Revision {revision}", "版本号 {revision}"],
   serviceEventConfigDeleted: ["Configuration deleted", "配置已删除"],
+  serviceEventAmbiguous: ["Possibly received by another process at this address", "接收方可能是同一地址上的其他进程"],
   serviceEventsDropped: [
     "Events up to {time} may have been dropped by overload or a damaged file.",
     "{time} 及之前的部分事件可能因过载或文件损坏而丢失。",

@@ -1,7 +1,7 @@
 //! Administration of gRPC clients: listing connections, querying client metrics, and redirecting
 //! clients to other nodes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use super::connection::Connection;
 use super::payload::{JsonObject, push};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::domain::clients::local::ConnectedClient;
+use crate::domain::naming::timeline::pairing::ConfigConnection;
 
 /// Timeout for a client to respond to a metrics query.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -31,6 +32,15 @@ impl Server {
 
     pub(crate) fn connected_clients(&self) -> Vec<ConnectedClient> {
         self.registered_connections().iter().filter_map(|it| it.connected_client()).collect()
+    }
+
+    /// Returns the open and the recently closed config connections of the clients at these addresses.
+    pub(crate) fn config_connections(&self, addresses: &BTreeSet<String>) -> Vec<ConfigConnection> {
+        let all = self.registered_connections();
+        let selected = all.iter().filter(|it| addresses.contains(&*it.reported_address()));
+        let mut found: Vec<_> = selected.filter_map(|it| it.config_connection()).collect();
+        found.extend(self.app.timeline.registrants.closed_at(addresses));
+        found
     }
 
     /// Returns the number of open connections.

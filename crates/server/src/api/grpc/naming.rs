@@ -176,7 +176,7 @@ async fn deregister(
     let (node, deadline) = (&server.app.node, server.app.deadline());
     let last = StaleOverrides::for_addresses(node, key, std::slice::from_ref(address));
     let cause = ChangeCause::Deregistered;
-    server.app.timeline.registrants.note(&connection.client, || connection.identity());
+    server.app.timeline.registrants.note(&connection.client, || connection.registrant());
     let was_published = connection.with_services(|services| {
         instances::deregister(node, key, &connection.client, Some(address), Some(cause));
         services.published.remove(&**key)

@@ -77,6 +77,9 @@ fn cells(event: &ServiceEvent) -> Vec<String> {
                 event.revision.map_or("deleted".to_owned(), |it| format!("revision {it}"));
             format!("{}/{}/{}, {version}", it.namespace, it.group, it.data_id)
         }),
+        event
+            .is_ambiguous
+            .then(|| "ambiguous, possibly another process at this address".to_owned()),
         event.subscribers.map(|count| pluralize(count, "subscriber")),
         event.count.map(|count| format!("{} over the rate limit", pluralize(count, "change"))),
     ];

@@ -3,11 +3,13 @@
 //!
 //! - [`event`]: an event. [`history`], [`file`]: this node's events in memory and on disk.
 //! - [`receipts`]: the config changes that a client received before its instance failed.
+//! - [`pairing`]: the config connections of that client.
 //! - [`query`]: the merged timeline of one service.
 
 pub(crate) mod event;
 mod file;
 mod history;
+pub(crate) mod pairing;
 pub(crate) mod query;
 pub(crate) mod receipts;
 
@@ -137,9 +139,9 @@ impl ServiceTimeline {
         }
         self.registrants.renew_budget();
         self.naming.metrics.events.timeline_dropped.inc_by(dropped);
-        let received = receipts::find(&self.naming.node, &incidents).await;
+        let received = receipts::find(&self.naming.node, incidents).await;
         let mut history = self.history.lock();
-        for (service, event) in received.into_iter().chain(events) {
+        for (service, event) in received.events.into_iter().chain(events) {
             history.push(service, event);
         }
         if journal.dropped > 0 {

@@ -70,6 +70,7 @@ function EventRow({ event }: { event: ServiceEvent }): JSX.Element {
                 ? t("serviceEventConfigDeleted")
                 : t("serviceEventRevision", { revision: String(revision) })}
             </small>
+            {event.isAmbiguous === true && <small class="cell-note">{t("serviceEventAmbiguous")}</small>}
           </>
         )}
       </td>

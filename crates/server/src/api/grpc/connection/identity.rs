@@ -1,19 +1,55 @@
-//! The client behind a connection, as the client list shows it.
+//! The client behind a connection, as the client list and the timeline show it.
+
+use std::borrow::Cow;
+use std::collections::{BTreeSet, HashMap};
 
 use super::Connection;
 use crate::domain::client_identity::ClientIdentity;
 use crate::domain::clients::activity::ClientActivity;
 use crate::domain::clients::local::ConnectedClient;
+use crate::domain::naming::timeline::pairing::{
+    ConfigConnection, MAX_DATA_IDS, Registrant, RegistrantTimes,
+};
+use crate::platform::clock;
 
 impl Connection {
+    /// Returns the address that the client sent, or else that of its socket.
+    pub(in crate::api::grpc) fn reported_address(&self) -> Cow<'_, str> {
+        let reported = self.setup().map(|it| it.client_ip.as_str()).filter(|it| !it.is_empty());
+        reported.map_or_else(|| self.peer.ip().to_canonical().to_string().into(), Cow::Borrowed)
+    }
+
     pub(in crate::api::grpc) fn identity(&self) -> ClientIdentity {
-        let (reported, sdk) = self.setup().map_or(("", ""), |it| (&it.client_ip, &it.version));
+        let sdk = self.setup().map_or("", |it| &it.version);
         let (application, caller) = (self.application().unwrap_or_default(), self.caller());
-        let mut identity = ClientIdentity::new(reported, application, caller.identity().0, sdk);
-        if reported.is_empty() {
-            identity.address = self.peer.ip().to_canonical().to_string();
+        ClientIdentity::new(&self.reported_address(), application, caller.identity().0, sdk)
+    }
+
+    /// Describes the client at the moment when it deregisters or disconnects.
+    pub(in crate::api::grpc) fn registrant(&self) -> Registrant {
+        let (opened, active, ended) = (self.created_ms, self.active_ms(), clock::unix_ms());
+        Registrant {
+            client: self.identity(),
+            times: Some(RegistrantTimes { opened, active, ended }),
         }
-        identity
+    }
+
+    /// Describes the connection, unless it is only used for naming.
+    pub(in crate::api::grpc) fn config_connection(&self) -> Option<ConfigConnection> {
+        let labels = &self.setup()?.labels;
+        let is_naming = labels.iter().any(|(name, value)| name == "module" && value == "naming")
+            || self.with_services(|it| !it.is_empty())?;
+        let watches = self.watches.lock();
+        let keys = watches.iter().flat_map(HashMap::keys).take(MAX_DATA_IDS);
+        let data_ids: BTreeSet<_> = keys.map(|key| key.data_id().to_owned()).collect();
+        drop(watches);
+        (!is_naming || !data_ids.is_empty()).then(|| ConfigConnection {
+            id: self.id.clone(),
+            client: self.identity(),
+            opened_ms: self.created_ms,
+            closed_ms: None,
+            data_ids,
+        })
     }
 
     /// Describes the connection, unless it is not set up or has closed.

@@ -54,6 +54,9 @@ pub(crate) struct ServiceEvent {
     /// The number of dropped changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) count: Option<u64>,
+    /// Whether another process at the address may have received the config instead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_ambiguous: bool,
 }
 
 impl ServiceEvent {
@@ -71,6 +74,7 @@ impl ServiceEvent {
             revision: None,
             subscribers: None,
             count: None,
+            is_ambiguous: false,
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::api::params::naming as check;
 use crate::auth::{Allowed, Write};
 use crate::domain::naming::instances::{self, BeatOutcome, MetadataEdit};
 use crate::domain::naming::records::InstanceOverride;
+use crate::domain::naming::timeline::pairing::Registrant;
 use crate::domain::naming::{InstanceLocation, NamingCode};
 
 /// The service, the instance, and whether the instance is ephemeral.
@@ -46,7 +47,11 @@ pub(super) async fn register(request: &NamingRequest) -> Result<Response, ApiErr
         let client = ClientId::for_address(&instance.ip, instance.port);
         let (headers, sender) = (&request.parts.headers, &request.client);
         let identity = || client_address::identity(headers, sender.peer, &sender.caller);
-        request.app.timeline.registrants.note(&client, identity);
+        request
+            .app
+            .timeline
+            .registrants
+            .note(&client, || Registrant { client: identity(), times: None });
         instances::register(node, &key, &client, Box::new([instance]))?;
     } else {
         let cause = cause(request, ChangeCause::ClientRequest);

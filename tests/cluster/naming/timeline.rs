@@ -179,3 +179,24 @@ async fn outage_is_announced_once_across_leader_change_and_restart() {
     assert_eq!(types.into_values().collect::<Vec<_>>(), ["service.down", "service.recovered"]);
     wait_for_events(&cluster, "steady", "registered:client_request").await;
 }
+
+#[tokio::test]
+#[ignore = "long-faults: pauses a node for longer than the grace period of its clients"]
+async fn client_that_left_paused_node_causes_no_event() {
+    let cluster = Cluster::start(3).await;
+    let mut old = NamingClient::connect(&cluster, 2).await;
+    old.register("h", 80).await;
+    old.register("crashed", 80).await;
+    wait_until_eq(1, async || hosts(&cluster, 0).await.len()).await;
+    wait_for_events(&cluster, "crashed", "registered:client_request").await;
+    cluster.nodes()[2].signal("STOP");
+    drop(old);
+    let mut moved = NamingClient::connect(&cluster, 0).await;
+    for _ in 0..10 {
+        moved.register("h", 80).await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
+    }
+    cluster.nodes()[2].signal("CONT");
+    wait_for_output(&cluster, "service events crashed", "connection closed").await;
+    wait_for_events(&cluster, "h", "registered:client_request").await;
+}

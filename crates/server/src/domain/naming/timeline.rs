@@ -4,7 +4,7 @@
 //! - [`event`]: an event. [`history`], [`file`]: this node's events in memory and on disk.
 //! - [`receipts`]: the config changes that a client received before its instance failed.
 //! - [`pairing`]: the config connections of that client.
-//! - [`query`]: the merged timeline of one service.
+//! - [`query`]: the merged timeline of one service, without the refuted [`unconfirmed`] events.
 
 pub(crate) mod event;
 mod file;
@@ -12,6 +12,7 @@ mod history;
 pub(crate) mod pairing;
 pub(crate) mod query;
 pub(crate) mod receipts;
+mod unconfirmed;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +42,9 @@ const PAUSE_PER_EVENT: Duration = Duration::from_millis(1);
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Timeout for a peer query that flushes the timeline.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time between two journals that shows a process pause. For as long afterward, the node may not
+/// know where its clients have moved.
+const PROCESS_PAUSE: Duration = Duration::from_secs(10);
 /// Maximum number of removals that are logged per `LOG_INTERVAL`.
 const MAX_LOGGED_REMOVALS: u64 = 100;
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -106,9 +110,15 @@ impl ServiceTimeline {
         saved.services_with_incidents().for_each(|it| registry.suspect(it, Suspicion::Changed));
         self.history.lock().prepend(saved);
         let mut log = RemovalLog { since: Instant::now(), removals: 0 };
+        let (mut previous, mut resumed) = (Instant::now(), None::<Instant>);
         loop {
             let started = Instant::now();
-            let count = self.record(registry.take_journal(), &mut log).await;
+            let journal = registry.take_journal();
+            if std::mem::replace(&mut previous, started).elapsed() > PROCESS_PAUSE {
+                resumed = Some(Instant::now());
+            }
+            let was_paused = resumed.is_some_and(|it| it.elapsed() < PROCESS_PAUSE);
+            let count = self.record(journal, was_paused, &mut log).await;
             log.report_suppressed();
             file.save(&self.history).await;
             self.recorded_until.send_replace(Some(started));
@@ -120,13 +130,17 @@ impl ServiceTimeline {
     }
 
     /// Adds a journal to the history, and returns the number of its entries.
-    async fn record(&self, journal: InstanceJournal, log: &mut RemovalLog) -> u32 {
+    async fn record(
+        &self,
+        journal: InstanceJournal,
+        was_paused: bool,
+        log: &mut RemovalLog,
+    ) -> u32 {
         let (now_ms, mut count, mut dropped) = (clock::unix_ms(), 0, journal.dropped);
         let (mut events, mut incidents) = (Vec::new(), Vec::new());
         for (service, changes) in journal.services {
             for entry in changes.entries {
                 count += 1;
-                log.record(&service, &entry);
                 incidents.extend(self.registrants.incident(&service, &entry));
                 let check = self.failed_check(&service, &entry);
                 events.push((service.clone(), ServiceEvent { check, ..ServiceEvent::from(entry) }));
@@ -140,8 +154,14 @@ impl ServiceTimeline {
         self.registrants.renew_budget();
         self.naming.metrics.events.timeline_dropped.inc_by(dropped);
         let received = receipts::find(&self.naming.node, incidents).await;
+        let is_out_of_touch = was_paused || received.is_isolated;
+        let mut events: Vec<_> = received.events.into_iter().chain(events).collect();
+        for (service, event) in &mut events {
+            event.is_unconfirmed = is_out_of_touch && unconfirmed::may_be_move(event);
+            log.record(service, event);
+        }
         let mut history = self.history.lock();
-        for (service, event) in received.events.into_iter().chain(events) {
+        for (service, event) in events {
             history.push(service, event);
         }
         if journal.dropped > 0 {
@@ -166,15 +186,16 @@ struct RemovalLog {
 }
 
 impl RemovalLog {
-    fn record(&mut self, service: &ServiceKey, entry: &JournalEntry) {
-        if entry.effect != ChangeEffect::Removed {
+    fn record(&mut self, service: &ServiceKey, event: &ServiceEvent) {
+        if event.kind != ServiceEventKind::Instance(ChangeEffect::Removed) {
             return;
         }
         self.removals += 1;
         if self.removals <= MAX_LOGGED_REMOVALS {
-            let (ip, port, cause) =
-                (&*entry.address.ip, entry.address.port, entry.cause.to_string());
-            tracing::info!(%service, ip, port, cause, "instance removed");
+            let (ip, port) = (event.ip.as_deref(), event.port);
+            let cause = event.cause.map(|it| it.to_string());
+            let unconfirmed = event.is_unconfirmed.then_some(true);
+            tracing::info!(%service, ip, port, cause, unconfirmed, "instance removed");
         }
     }
 

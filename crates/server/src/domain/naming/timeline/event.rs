@@ -57,6 +57,9 @@ pub(crate) struct ServiceEvent {
     /// Whether another process at the address may have received the config instead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_ambiguous: bool,
+    /// Whether a paused or isolated node recorded the event, so that the client may only have moved.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unconfirmed: bool,
 }
 
 impl ServiceEvent {
@@ -75,6 +78,7 @@ impl ServiceEvent {
             subscribers: None,
             count: None,
             is_ambiguous: false,
+            is_unconfirmed: false,
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use quorate_core::key::GroupKey;
-use quorate_core::naming::{ChangeCause, ServiceKey};
+use quorate_core::naming::{ChangeCause, Instance, ServiceKey};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::QUERY_TIMEOUT;
 use super::event::{ServiceEvent, ServiceEventKind};
 use super::history::{NodeEvents, TimelineGaps};
+use super::unconfirmed::remove_refuted;
 use crate::auth::{Action, Allowed, Caller, Read};
 use crate::domain::events::event::{EventKey, EventService};
 use crate::domain::events::ring;
@@ -58,6 +59,11 @@ pub(crate) async fn list(
         return None;
     }
     events.sort_by_key(|event| event.time_ms);
+    if events.iter().any(|it| it.is_unconfirmed) {
+        let instances = naming.node.naming().view(key).instances;
+        let healthy = instances.iter().filter(|it| it.healthy).map(Instance::instance_address);
+        remove_refuted(&mut events, healthy.collect());
+    }
     remove_duplicates(&mut events);
     let may_read = |it: &EventKey| {
         GroupKey::parse(&it.namespace, &it.group, &it.data_id)

@@ -473,8 +473,9 @@ fn files_contain_no_machine_specific_paths() {
     let mut findings = Vec::new();
     for file in files() {
         for (number, line) in file.text.lines().enumerate() {
-            let at_home =
-                line.split(home).skip(1).any(|rest| rest.starts_with(char::is_alphabetic));
+            // The Nacos image has the same home directory on every machine.
+            let mut users = line.split(home).skip(1).filter(|rest| !rest.starts_with("nacos/"));
+            let at_home = users.any(|rest| rest.starts_with(char::is_alphabetic));
             if at_home || prefixes.iter().any(|place| line.contains(place)) {
                 findings.push(format!("{}:{}: {}", file.path, number + 1, line.trim()));
             }

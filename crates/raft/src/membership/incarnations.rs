@@ -4,7 +4,7 @@
 //! copies run, or that an outdated copy was restored. Every call therefore carries the caller's
 //! incarnation: its start counter and a random nonce. The first call of a new incarnation is
 //! checked against the previous incarnation. The check misses a copy if all nodes that knew the
-//! previous incarnation are down (docs/guarantees.md).
+//! previous incarnation are down (docs/reference/guarantees.md).
 
 use std::collections::BTreeMap;
 use std::fmt;

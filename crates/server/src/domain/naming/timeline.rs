@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::event::{ServiceEvent, ServiceEventKind};
 use self::file::TimelineFile;
 use self::history::{EventHistory, NodeEvents};
-use self::receipts::Registrants;
+use self::receipts::RecentRegistrants;
 use super::records;
 use super::state::Naming;
 use super::unhealthy_cause::UnhealthyCause;
@@ -52,7 +52,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// This node's part of the timelines.
 pub(crate) struct ServiceTimeline {
     naming: Arc<Naming>,
-    pub(crate) registrants: Registrants,
+    pub(crate) registrants: RecentRegistrants,
     history: Mutex<EventHistory>,
     flush_requested: Notify,
     /// The time up to which changes are in the history.
@@ -63,7 +63,7 @@ impl ServiceTimeline {
     pub(crate) fn new(naming: Arc<Naming>) -> Self {
         Self {
             naming,
-            registrants: Registrants::default(),
+            registrants: RecentRegistrants::default(),
             history: Mutex::default(),
             flush_requested: Notify::new(),
             recorded_until: watch::Sender::new(None),

@@ -21,18 +21,18 @@ pub(crate) const MAX_MATCHES: usize = 500;
 const MAX_WRITTEN: usize = 4 * MAX_MATCHES;
 
 /// A key, and whether it was deleted.
-type KeyChange = (Topic, bool);
+type TopicChange = (Topic, bool);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum FuzzyPush {
     Batch {
-        keys: Vec<KeyChange>,
+        keys: Vec<TopicChange>,
         total: usize,
         current: usize,
     },
     /// Reports that all batches of the initial sync have been acknowledged.
     Finished,
-    Change(KeyChange),
+    Change(TopicChange),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,10 +86,10 @@ impl FuzzySync {
         // that before reporting the key as deleted.
         let are_all = matches.len() < MAX_MATCHES;
         let deleted = self.known.difference(matches).filter(|key| are_all || !exists(key));
-        let deleted: Vec<KeyChange> = deleted.map(|key| (key.clone(), true)).collect();
+        let deleted: Vec<TopicChange> = deleted.map(|key| (key.clone(), true)).collect();
         let capacity = (MAX_MATCHES + deleted.len()).saturating_sub(self.known.len());
         let new = matches.difference(&self.known).take(capacity);
-        let mut all: Vec<KeyChange> = new.map(|key| (key.clone(), false)).collect();
+        let mut all: Vec<TopicChange> = new.map(|key| (key.clone(), false)).collect();
         all.extend(deleted);
         let batch = self.module.batch();
         let total = all.len().div_ceil(batch);
@@ -219,7 +219,7 @@ impl FuzzySync {
 }
 
 /// Adds the reported keys to `known`, and removes those reported as deleted.
-fn apply_changes(known: &mut BTreeSet<Topic>, reported: &[KeyChange]) {
+fn apply_changes(known: &mut BTreeSet<Topic>, reported: &[TopicChange]) {
     for (key, is_deleted) in reported {
         if *is_deleted {
             known.remove(key);
@@ -230,7 +230,7 @@ fn apply_changes(known: &mut BTreeSet<Topic>, reported: &[KeyChange]) {
 }
 
 impl FuzzyPush {
-    fn keys(&self) -> &[KeyChange] {
+    fn keys(&self) -> &[TopicChange] {
         match self {
             Self::Batch { keys, .. } => keys,
             Self::Change(known) => std::slice::from_ref(known),
@@ -259,7 +259,7 @@ impl FuzzyPush {
         &self,
         object: JsonObject,
         pattern: &str,
-        one: impl Fn(&KeyChange) -> JsonObject,
+        one: impl Fn(&TopicChange) -> JsonObject,
     ) -> JsonObject {
         let (contexts, total, current) = match self {
             Self::Batch { keys, total, current } => (keys.as_slice(), *total, *current),
@@ -278,7 +278,7 @@ impl FuzzyPush {
             let change = if *is_deleted { "DELETE_CONFIG" } else { "CONFIG_CHANGED" };
             return object.text("groupKey", &key.text()).text("changeType", change);
         }
-        let one = |(key, is_deleted): &KeyChange| {
+        let one = |(key, is_deleted): &TopicChange| {
             let change = if *is_deleted { "DELETE_CONFIG" } else { "ADD_CONFIG" };
             JsonObject::new().text("groupKey", &key.text()).text("changedType", change)
         };
@@ -286,7 +286,7 @@ impl FuzzyPush {
     }
 
     fn render_naming(&self, object: JsonObject, pattern: &str, is_first: bool) -> JsonObject {
-        let one = |object: JsonObject, (key, is_deleted): &KeyChange| {
+        let one = |object: JsonObject, (key, is_deleted): &TopicChange| {
             let change = if *is_deleted { "DELETE_SERVICE" } else { "ADD_SERVICE" };
             object.text("serviceKey", &key.text()).text("changedType", change)
         };

@@ -37,14 +37,14 @@ const MAX_CONNECTIONS_PER_ADDRESS: usize = 200;
 const MAX_RECEIPTS: usize = 2000;
 const MAX_RECEIPTS_PER_ADDRESS: usize = 100;
 const MAX_RECEIPTS_PER_INCIDENT: usize = 5;
-/// Maximum number of clients in each of the two generations of [`Registrants`].
+/// Maximum number of clients in each of the two generations of [`RecentRegistrants`].
 const GENERATION_SIZE: usize = 15_000;
 /// Maximum number of identities that are noted per journal, which caps their cost.
 const MAX_NOTES: usize = 1000;
 
 /// The identities of the clients that recently registered or left.
 #[derive(Default)]
-pub(crate) struct Registrants {
+pub(crate) struct RecentRegistrants {
     /// The newer generation comes first.
     generations: Mutex<[HashMap<ClientId, Registrant>; 2]>,
     /// Oldest first.
@@ -52,7 +52,7 @@ pub(crate) struct Registrants {
     notes: AtomicUsize,
 }
 
-impl Registrants {
+impl RecentRegistrants {
     /// Notes a client's identity. Without it, only the instance's address is matched.
     pub(crate) fn note(&self, client: &ClientId, identity: impl FnOnce() -> Registrant) {
         if self.notes.fetch_add(1, Ordering::Relaxed) >= MAX_NOTES {

@@ -26,8 +26,8 @@ use tokio::time::{Duration, Instant, timeout};
 use self::auth::ConnectionAuth;
 pub(super) use self::auth::RevokedResource;
 use super::connection_services::ConnectionServices;
-use super::handler_context::truncate;
 use super::outbox::Outbox;
+use super::payload::truncate;
 use crate::auth::{LastCaller, RequestOrigin};
 use crate::platform::clock;
 

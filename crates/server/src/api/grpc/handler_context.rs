@@ -22,10 +22,3 @@ pub(super) struct RequestContext<'a> {
     pub(super) connection: &'a Arc<Connection>,
     pub(super) caller: &'a Caller,
 }
-
-/// Truncates text sent by a client to 128 characters, to bound the memory of the copy that each
-/// subscription keeps.
-pub(super) fn truncate(text: String) -> String {
-    const MAX_CHARS: usize = 128;
-    if text.len() <= MAX_CHARS { text } else { text.chars().take(MAX_CHARS).collect() }
-}

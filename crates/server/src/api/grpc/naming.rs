@@ -13,8 +13,8 @@ use tokio::time::Instant;
 
 use super::Server;
 use super::connection::Connection;
-use super::handler_context::{HandlerOutput, RequestContext, truncate};
-use super::payload::{GrpcError, JsonObject};
+use super::handler_context::{HandlerOutput, RequestContext};
+use super::payload::{GrpcError, JsonObject, truncate};
 use super::read_source;
 use crate::api::params::{ParamError, naming as check};
 use crate::auth::{Allowed, Write};

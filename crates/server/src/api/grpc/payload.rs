@@ -237,6 +237,13 @@ impl GrpcError {
     }
 }
 
+/// Truncates text sent by a client to 128 characters, to bound the memory of the copy that each
+/// subscription keeps.
+pub(super) fn truncate(text: String) -> String {
+    const MAX_CHARS: usize = 128;
+    if text.len() <= MAX_CHARS { text } else { text.chars().take(MAX_CHARS).collect() }
+}
+
 #[cfg(test)]
 mod tests {
     use prost::Message as _;

@@ -19,6 +19,7 @@ pub(crate) mod health_update;
 mod instance_list;
 pub(crate) mod instances;
 mod list_changes;
+pub(crate) mod metadata_edit;
 pub(crate) mod metadata_gc;
 pub(crate) mod notify;
 pub(crate) mod outage_monitor;

@@ -5,6 +5,7 @@ use crate::naming::ChangeCause::{
     ClientRequest, ConnectionClosed, Deregistered, HeartbeatExpired, HeartbeatResumed, NodeLost,
 };
 use crate::naming::ChangeEffect::{Healthy, Registered, Removed, Unhealthy};
+use crate::naming::{ChangeCause, ChangeEffect};
 
 impl TestCluster {
     fn connect(&self, node: usize, id: &str, ports: &[u16]) -> ClientId {

@@ -16,7 +16,8 @@ use crate::api::http::response::{PLAIN_JSON, Response, TEXT, check_failed, respo
 use crate::api::http_failover::STALE;
 use crate::api::params::naming as check;
 use crate::auth::{Allowed, Write};
-use crate::domain::naming::instances::{self, BeatOutcome, MetadataEdit};
+use crate::domain::naming::instances::{self, BeatOutcome};
+use crate::domain::naming::metadata_edit::{self, MetadataEdit};
 use crate::domain::naming::records::InstanceOverride;
 use crate::domain::naming::timeline::pairing::Registrant;
 use crate::domain::naming::{InstanceLocation, NamingCode};
@@ -246,7 +247,7 @@ pub(super) async fn edit_metadata(request: &NamingRequest) -> Result<Response, A
         InstanceOverride::neutral_for
     };
 
-    let edited = instances::edit_metadata(
+    let edited = metadata_edit::edit_metadata(
         node,
         &key,
         &addresses,

@@ -1,0 +1,57 @@
+//! Edits the metadata of several instances of a service.
+
+use quorate_core::naming::{Instance, InstanceAddress, Metadata, ServiceKey};
+use quorate_raft::node::Node;
+use tokio::time::Instant;
+
+use super::instances::update_override;
+use super::records::{self, InstanceOverride, snapshot};
+use super::{InstanceLocation, NamingError};
+use crate::auth::{Allowed, Write};
+
+/// The kind of a batch metadata change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MetadataEdit {
+    /// Add or replace keys, up to this total length.
+    Put { max: usize },
+    /// Remove keys from the override.
+    Remove,
+}
+
+/// Updates the override metadata of the named instances, or of all if `named` is empty. `initial`
+/// returns the initial override for an instance that has none. Returns the affected addresses and
+/// whether the instances are ephemeral.
+pub(crate) async fn edit_metadata(
+    node: &Node,
+    key: &Allowed<Write, ServiceKey>,
+    named: &[InstanceAddress],
+    edit: MetadataEdit,
+    metadata: &Metadata,
+    initial: fn(&Instance) -> InstanceOverride,
+    deadline: Instant,
+) -> Result<(Vec<InstanceAddress>, bool), NamingError> {
+    let service = snapshot(node, key);
+    let all = service.instances.iter().map(|it| (it.instance_address(), initial(it)));
+    let selected: Vec<_> = all.filter(|it| named.is_empty() || named.contains(&it.0)).collect();
+    if let MetadataEdit::Put { max } = edit {
+        let state = node.store().snapshot();
+        for (InstanceAddress { ip, port, cluster }, _) in &selected {
+            let stored =
+                records::instance_override(&state, &records::override_key(key, ip, *port, cluster));
+            let before = stored.map(|it| it.value).unwrap_or_default();
+            before.check_growth(&before.metadata.with(metadata), max)?;
+        }
+    }
+    for (InstanceAddress { ip, port, cluster }, initial) in &selected {
+        let change = |before: InstanceOverride| InstanceOverride {
+            metadata: match edit {
+                MetadataEdit::Put { .. } => before.metadata.with(metadata),
+                MetadataEdit::Remove => before.metadata.without(metadata),
+            },
+            ..before
+        };
+        let address = InstanceLocation { ip, port: *port, cluster };
+        update_override(node, key, address, initial, deadline, change).await?;
+    }
+    Ok((selected.into_iter().map(|(address, _)| address).collect(), service.is_ephemeral))
+}

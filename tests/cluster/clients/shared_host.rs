@@ -54,3 +54,16 @@ async fn crash_is_not_blamed_on_change_of_neighbor() {
         assert!(!text.contains("ambiguous"), "{text}");
     }
 }
+
+#[tokio::test]
+async fn application_without_listeners_keeps_its_service() {
+    let auth = AuthCluster::start(1).await;
+    let open = async |name: &str| {
+        SdkConnection::open(&auth.cluster.nodes()[0], "127.0.3.9", name, auth.token("nacos")).await
+    };
+    let (mut neighbor, _idle, mut naming) = (open("job").await, open("pay").await, open("").await);
+    neighbor.listen(&["prod/orders/other"]).await;
+    naming.register("prod/g/pay").await;
+    let (_, text) = auth.request_as("nacos", "GET", "/quorate/v1/clients?client=pay").await;
+    assert!(text.contains("registers") && text.contains(r#""user":"nacos""#), "{text}");
+}

@@ -182,11 +182,17 @@ fn client_keys(channels: &[DiagnosedChannel]) -> Vec<(ClientIdentity, String)> {
                 }
             });
             if let Some(host) = hosts.min_by_key(|host| channel.distance(host)) {
-                owners.insert(channel.index, owners.get(&host.index).copied().unwrap_or(host));
+                let owner = owners.get(&host.index).copied().unwrap_or(host);
+                owners.entry(channel.index).or_insert(owner);
             }
         }
     }
-    all.iter().map(|it| owners.get(&it.index).copied().unwrap_or(it).key()).collect()
+    let owned = || all.iter().map(|it| (it, owners.get(&it.index).copied().unwrap_or(it)));
+    // An idle owner has no user, but the other connection of its pair has.
+    let identified = owned().filter(|(it, _)| !it.identity.user.is_empty());
+    let users: HashMap<_, _> =
+        identified.map(|(it, owner)| (owner.index, it.identity.user.as_str())).collect();
+    owned().map(|(_, owner)| owner.key(users.get(&owner.index).copied().unwrap_or(""))).collect()
 }
 
 /// Pairs config connections with naming connections. Returns, by index, the connection of each pair
@@ -197,7 +203,9 @@ fn pair_connections<'a>(all: &'a [ChannelTraits<'a>]) -> HashMap<usize, &'a Chan
     let only = |kind| -> Vec<_> {
         connections.clone().filter(|it| it.items.iter().all(|it| it.item.kind == kind)).collect()
     };
-    let (configs, namings) = (only(ClientItemKind::Config), only(ClientItemKind::Service));
+    let (mut configs, namings) = (only(ClientItemKind::Config), only(ClientItemKind::Service));
+    // An application without listeners can still send its name on an idle config connection.
+    configs.extend(all.iter().filter(|it| it.is_idle() && !it.identity.application.is_empty()));
     let pairs = configs.iter().flat_map(|config| namings.iter().map(move |it| (*config, *it)));
     let mut pairs: Vec<_> = pairs.filter(|(config, naming)| naming.can_join(config)).collect();
     pairs.sort_by_cached_key(|(config, naming)| naming.distance(config));
@@ -247,7 +255,7 @@ impl<'a> ChannelTraits<'a> {
     }
 
     /// Returns the identity, with a label that tells clients without a name apart.
-    fn key(&self) -> (ClientIdentity, String) {
+    fn key(&self, user: &str) -> (ClientIdentity, String) {
         let label = match self.service {
             _ if !self.identity.application.is_empty() => String::new(),
             Some(service) => service.to_owned(),
@@ -256,7 +264,7 @@ impl<'a> ChannelTraits<'a> {
             }
             None => String::new(),
         };
-        (self.identity.clone(), label)
+        (ClientIdentity { user: user.to_owned(), ..self.identity.clone() }, label)
     }
 
     /// Returns whether an HTTP client probably sends these heartbeats. `instances` is the number of
@@ -267,10 +275,15 @@ impl<'a> ChannelTraits<'a> {
             && (self.shares_name(host) || instances == 1 && may_register)
     }
 
+    fn is_idle(&self) -> bool {
+        self.kind == ChannelKind::Connection && self.items.is_empty()
+    }
+
     fn can_join(&self, host: &Self) -> bool {
         let (own, other) = (self.identity, host.identity);
         // A connection has no user until its first request.
-        let is_idle = self.kind == ChannelKind::Connection && self.items.is_empty();
+        let lacks_user = self.is_idle() && own.user.is_empty()
+            || self.is_distinctive && host.is_idle() && other.user.is_empty();
         // An application can also call the HTTP API without its SDK.
         let is_plain_http = !self.kind.is_grpc() && !sdk::is_sdk(&own.sdk);
         // Java 1.x sends its version with naming requests, and the JDK's with config requests.
@@ -279,7 +292,7 @@ impl<'a> ChannelTraits<'a> {
             && sdk::language(&own.sdk) == sdk::language(&other.sdk);
         // A process that has ended is not part of a running one.
         ![self.kind, host.kind].contains(&ChannelKind::Closed)
-            && (own.user == other.user || is_idle && own.user.is_empty())
+            && (own.user == other.user || lacks_user)
             && (own.sdk == other.sdk
                 || is_plain_http && (is_same_sdk || !own.application.is_empty()))
             && (own.application == other.application

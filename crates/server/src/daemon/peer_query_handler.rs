@@ -58,6 +58,19 @@ async fn sample_listeners(
     Ok(tokio::task::spawn_blocking(sample).await?)
 }
 
+async fn count_listeners_at(
+    app: &App,
+    keys: &[GroupKey],
+    revision: Revision,
+) -> Result<serde_json::Result<Vec<u8>>, QueryFailure> {
+    listeners::wait_until_notified(&app.node, revision).await?;
+    let mut counts = listeners::count_local(&app.node, keys);
+    for (key, counts) in keys.iter().zip(&mut counts) {
+        app.read_tracker.mark_readers(key, revision, counts);
+    }
+    Ok(serde_json::to_vec(&counts))
+}
+
 async fn report_clients(
     server: &Server,
     address_hash: Option<String>,
@@ -96,12 +109,7 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
         }
         PeerQuery::CountListenersAt { keys, revision } => {
             let keys = keys.into_iter().map(key).collect::<Result<Vec<_>, _>>()?;
-            listeners::wait_until_notified(node, Revision(revision)).await?;
-            let mut counts = listeners::count_local(node, &keys);
-            for (key, counts) in keys.iter().zip(&mut counts) {
-                server.app().read_tracker.mark_readers(key, Revision(revision), counts);
-            }
-            serde_json::to_vec(&counts)
+            count_listeners_at(server.app(), &keys, Revision(revision)).await?
         }
         PeerQuery::AffectedListeners { key: config_key, md5, rule } => {
             let md5 = Md5::parse(&md5).ok_or("invalid MD5 in peer query")?;

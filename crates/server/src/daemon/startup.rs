@@ -147,10 +147,8 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     });
     let usage = UsageFile::open(&settings.data_dir, &node, &app.naming, &app.usage);
     let server = grpc::Server::new(app.clone(), grpc_limits(&settings, connections));
-    node.set_query_handler(Arc::new(ServerQueryHandler {
-        node: node.clone(),
-        server: server.clone(),
-    }));
+    let query_handler = ServerQueryHandler { node: node.clone(), server: server.clone() };
+    node.set_query_handler(Arc::new(query_handler));
     let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
     background_tasks::spawn(&app, &tasks, &stop);
     tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&usage).run()));

@@ -61,11 +61,10 @@ fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RolloutError> {
 fn author(
     caller: &Caller,
     ip: String,
-    reason: Option<String>,
+    reason: Option<&str>,
     user: Option<String>,
 ) -> Result<WriteSource, RolloutError> {
-    let source =
-        WriteSource { user: caller.author_name(user), ip, note: read_note(reason.as_deref()) };
+    let source = WriteSource { user: caller.author_name(user), ip, note: read_note(reason) };
     check_author(&source).map_err(|error| {
         let field = if matches!(error, OperationError::InvalidNote) { "reason" } else { "user" };
         RolloutError::invalid(field, error.to_string().trim_start_matches("invalid note: "))
@@ -84,7 +83,13 @@ pub(super) fn action<'a>(
     let body: Option<RolloutActionBody> =
         if bytes.trim_ascii().is_empty() { None } else { parse_json(bytes)? };
     let RolloutActionBody { skips_steps, reason, user } = body.unwrap_or_default();
-    Ok(ActionRequest { id, action, caller, source: author(caller, ip, reason, user)?, skips_steps })
+    Ok(ActionRequest {
+        id,
+        action,
+        caller,
+        source: author(caller, ip, reason.as_deref(), user)?,
+        skips_steps,
+    })
 }
 
 /// Parses and authorizes the request for a new rollout.
@@ -100,7 +105,7 @@ pub(super) fn new_rollout(
             format!("must have 1 to {MAX_PARTS} entries"),
         ));
     }
-    let author = author(caller, ip, body.reason, body.user)?;
+    let author = author(caller, ip, body.reason.as_deref(), body.user)?;
     let (mut items, mut keys) = (Vec::new(), BTreeSet::new());
     for (index, change) in body.changes.into_iter().enumerate() {
         let invalid = |reason: String| RolloutError::invalid(format!("changes[{index}]"), reason);

@@ -30,7 +30,12 @@ async fn errors_have_stable_codes_and_details() {
             &*format!("{CONFIG}prod&dataId=a&content=x"),
             "permission_denied action=write&resource=prod%3Ag%3Aconfig%2Fa",
         ),
-        ("one", "DELETE", &format!("{CONFIG}prod&dataId=a"), "permission_denied action=write"),
+        (
+            "one",
+            "DELETE",
+            &format!("{CONFIG}prod&dataId=a"),
+            "permission_denied action=write&resource=prod%3Ag%3Aconfig%2Fa",
+        ),
         (
             "dev",
             "GET",

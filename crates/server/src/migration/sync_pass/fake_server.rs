@@ -94,9 +94,10 @@ impl FakeCluster {
                 ItemKey::Namespace(get("customNamespaceId") + &get("namespace")),
                 Some(get("namespaceName") + &get("namespaceShowName")),
             ),
-            (method, "/ns/instance") => {
+            ("DELETE", "/ns/instance") => (instance_key(get("port").parse().unwrap()), None),
+            (_, "/ns/instance") => {
                 let metadata: Value = serde_json::from_str(&get("metadata")).unwrap();
-                let value = metadata["value"].as_str().filter(|_| method != "DELETE");
+                let value = metadata["value"].as_str();
                 (instance_key(get("port").parse().unwrap()), value.map(str::to_owned))
             }
             _ => panic!("unexpected request {} {path}", request.method),

@@ -71,7 +71,7 @@ test("the audit log filters by user and outcome, and verifies every node", async
   await page.getByRole("row").filter({ hasText: "user add" }).filter({ hasText: "denied-app" }).waitFor();
   await field(page, "Exact username").fill("denied-app");
   await field(page, "Outcome").selectOption({ label: "Denied" });
-  await until("only the denial", async () => String(await column(page, 4)) === "public:SECRET");
+  await until("only the denial", async () => String(await column(page, 4)) === "public:SECRET:config/a");
   await assertAccessible(page);
   await field(page, "Outcome").selectOption({ label: "Failed" });
   await page.getByRole("heading", { name: "No audit records" }).waitFor();

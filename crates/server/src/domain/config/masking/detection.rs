@@ -102,11 +102,7 @@ struct SecretDetector<'a, 'r> {
 
 impl<'a> SecretDetector<'a, '_> {
     fn check_time(&self) -> Result<(), UnreadableContent> {
-        if self.timer.exceeds(MAX_MATCH_TIME) {
-            Err(UnreadableContent::TooLarge)
-        } else {
-            Ok(())
-        }
+        if self.timer.exceeds(MAX_MATCH_TIME) { Err(UnreadableContent::TooLarge) } else { Ok(()) }
     }
 
     /// Records what a value says about the values next to it.

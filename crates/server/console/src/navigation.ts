@@ -38,7 +38,7 @@ export const NAVIGATION: readonly NavigationGroup[] = [
         label: "navClients",
         icon: "listeners",
         subpages: ["client", "listeners"],
-        isAllowed: () => canAnywhere("r"),
+        isAllowed: () => readsConfigs() || canAnywhere("r", "services"),
       },
     ],
   },

@@ -8,8 +8,8 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use self::program::{Program, java_class, python_script};
-use crate::enforcing_options;
-use crate::harness::{Cluster, Options, READY_TIMEOUT, quorate, wait_until};
+use crate::harness::{Cluster, Options, READY_TIMEOUT, wait_until};
+use crate::{cli, enforcing_options};
 
 /// Lists the clients that registered an endpoint of the MCP server `remote`.
 const PUBLISHERS: &str = "/nacos/v3/admin/ns/client/service/publisher/list\
@@ -29,14 +29,6 @@ async fn check_script(name: &str) {
     let command = python_script(name).await;
     let cluster = start_cluster(Options::default()).await;
     Program::start(command, &cluster).finish().await;
-}
-
-/// Runs a CLI command on the first node, as its local administrator.
-async fn cli(cluster: &Cluster, args: &[&str]) -> String {
-    let server = format!("http://{}", cluster.client(0).address());
-    let data = cluster.nodes()[0].data_dir();
-    let connect_args = ["--server", &server, "--data-dir", data.to_str().unwrap()];
-    quorate(&[args, &connect_args].concat()).await.expect_success()
 }
 
 /// Starts a cluster that enforces authorization, and gives `command` the administrator's password.

@@ -10,6 +10,7 @@
 mod ai_registry;
 mod clients;
 mod endpoint;
+mod frameworks;
 #[path = "../harness/harness.rs"]
 mod harness;
 mod java_properties;
@@ -172,6 +173,14 @@ async fn rust_client_passes_config_cases() {
 #[ignore = "all-clients: additional client version"]
 async fn node_client_passes_config_cases() {
     check(Client::Node, Suite::Config, 3).await;
+}
+
+/// Runs a CLI command on the first node, as its local administrator.
+async fn cli(cluster: &Cluster, args: &[&str]) -> String {
+    let server = format!("http://{}", cluster.client(0).address());
+    let data = cluster.nodes()[0].data_dir();
+    let connect_args = ["--server", &server, "--data-dir", data.to_str().unwrap()];
+    quorate(&[args, &connect_args].concat()).await.expect_success()
 }
 
 /// Returns options that enforce authorization, with the clients' default password for the

@@ -48,6 +48,11 @@ impl SledRows {
         batch.insert(HEADER_KEY, HeaderRow::encode(totals, pending.header()));
         self.db.apply_batch(batch)?;
         self.totals = totals;
+        // sled frees replaced nodes and I/O buffers only every so many calls, and a batch is one
+        // call. Without these reads, several times the batch's size stays allocated until the next.
+        for _ in 0..pending.backlog().entries {
+            self.db.get(HEADER_KEY)?;
+        }
         Ok(())
     }
 

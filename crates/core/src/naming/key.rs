@@ -36,7 +36,7 @@ impl ServiceKey {
         if ![namespace, group, name].into_iter().all(is_valid_part) {
             return Err(InvalidService);
         }
-        Ok(Self(format!("{namespace}{SEPARATOR}{group}{SEPARATOR}{name}").into()))
+        Ok(Self([namespace, group, name].join(SEPARATOR.encode_utf8(&mut [0; 4])).into()))
     }
 
     /// Parses the stored form returned by [`ServiceKey::as_str`].

@@ -169,9 +169,11 @@ impl WallClocks {
     /// this node's reading.
     fn majority_time(&self, own: u64) -> u64 {
         let (last, at) = self.last;
-        let expected = last.0.saturating_add(millis(at.elapsed()));
-        let others = self.others.values().filter(|(_, at)| at.elapsed() < READING_TTL);
-        let others = others.map(|(date, at)| date.saturating_add(millis(at.elapsed())));
+        let now = Instant::now();
+        let expected = last.0.saturating_add(millis(now - at));
+        let others = self.others.values().map(|(date, at)| (date, now - *at));
+        let others = others.filter(|(_, age)| *age < READING_TTL);
+        let others = others.map(|(date, age)| date.saturating_add(millis(age)));
         let date = choose_majority_time(own, others, expected);
         if date < EARLIEST_MS { date.max(expected) } else { date }
     }

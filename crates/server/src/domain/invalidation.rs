@@ -5,7 +5,7 @@
 //! recorded here: for each [`InvalidationSubject`], the sequence number of its last change. A page that
 //! was idle or switched nodes may see an invalidation twice, but never misses one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use tokio::time::interval;
 
 use crate::auth::{Action, Area, Caller};
+use crate::codec::fast_hash::FastHash;
 
 /// Interval between checks for changes, which also limits how often a page is woken.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -43,7 +44,7 @@ const SKEW: u64 = 5_000_000;
 const MAX_CURSOR_AGE_US: u64 = 300_000_000;
 
 /// The subject of an invalidation other than a config change.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum InvalidationSubject {
     Service(ServiceKey),
     /// Any service may have changed.
@@ -114,7 +115,7 @@ impl InvalidationBatch {
 
 #[derive(Debug, Default)]
 struct InvalidationIndex {
-    numbers: BTreeMap<InvalidationSubject, u64>,
+    numbers: HashMap<InvalidationSubject, u64, FastHash>,
     subjects: BTreeMap<u64, InvalidationSubject>,
     last: u64,
     /// Events up to this sequence number may have been evicted.
@@ -239,8 +240,13 @@ impl InvalidationLog {
 
     /// Records a change. Call it once the change is visible to reads.
     pub(crate) fn record(&self, subject: InvalidationSubject) {
-        let now = self.now();
-        self.index.lock().record(subject, now);
+        self.record_each([subject]);
+    }
+
+    /// Like [`Self::record`], but reads the clock and takes the lock only once.
+    pub(crate) fn record_each(&self, subjects: impl IntoIterator<Item = InvalidationSubject>) {
+        let (now, mut index) = (self.now(), self.index.lock());
+        subjects.into_iter().for_each(|subject| index.record(subject, now));
     }
 
     /// Returns a receiver that is woken when there are new events.

@@ -121,9 +121,10 @@ impl RegistryState {
         let mut removed: BTreeMap<_, _> = before.iter().map(|it| (location(it), it)).collect();
         let mut changed: BTreeMap<_, _> =
             after.iter().map(|it| (location(it), (removed.remove(&location(it)), it))).collect();
-        // An HTTP client keeps its ID when it moves.
-        let may_have_moved =
-            !client.uses_heartbeats() && self.journal.visited < MAX_VISITED_RECORDS;
+        // A move begins one registration and ends another. An HTTP client keeps its ID when it moves.
+        let may_have_moved = (before.is_empty() || after.is_empty())
+            && !client.uses_heartbeats()
+            && self.journal.visited < MAX_VISITED_RECORDS;
         let mut visited = 0;
         for other in self.registrations(service).take_while(|_| may_have_moved) {
             visited += other.data.instances().len().max(1);

@@ -74,8 +74,10 @@ pub(crate) async fn run_notifications(naming: Arc<Naming>) {
         }
         for service in &changed.services {
             naming.feed.record(service);
-            naming.invalidations.record(InvalidationSubject::Service(service.clone()));
         }
+        naming
+            .invalidations
+            .record_each(changed.services.iter().cloned().map(InvalidationSubject::Service));
         let now = Instant::now();
         // A service whose window ends may also have just changed. The set avoids a double push.
         let mut to_notify: BTreeSet<_> = windows.due(now).into_iter().collect();

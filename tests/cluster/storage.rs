@@ -10,6 +10,8 @@ mod fd_exhaustion;
 mod file_modes;
 mod log_repair;
 mod memory_limit;
+#[cfg(target_os = "linux")]
+mod preallocation;
 mod recover;
 mod restore_revision;
 mod s3_backup;

@@ -376,6 +376,7 @@ fn first_segment(
 ) -> Result<(Arc<segment::Segment>, u64, bool), LogError> {
     let bytes = shared.options.segment_bytes.min(FIRST_SEGMENT_BYTES);
     let preallocated = PreallocatedFile::create(disk, dir, 1, bytes.into(), || true)
+        .and_then(|file| file.fill(disk, || true))
         .map_err(|e| LogError::io(dir, "create a segment in", e))?;
     let (state, keys) = (SegmentState::default(), &shared.options.keys);
     let prepared = PreparedSegment::new(disk, dir, &preallocated, 0, &state, keys)?;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_core::file_io;
+use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::host::Host;
 
@@ -56,6 +57,17 @@ impl LogDisk {
             return Err(io::ErrorKind::StorageFull.into());
         }
         self.host.write_at(file, bytes, offset)
+    }
+
+    /// Extends the empty `file` to `bytes` of zeros without writing them. Returns false if the file
+    /// system cannot.
+    pub(super) fn reserve(&self, file: &File, bytes: u64) -> bool {
+        #[cfg(test)]
+        if self.faults.full.load(Ordering::SeqCst) {
+            return false;
+        }
+        // The simulation models only writes.
+        !self.host.is_simulated() && fallocate(file, FallocateFlags::empty(), 0, bytes).is_ok()
     }
 
     /// Makes the content of `file` durable.

@@ -51,6 +51,7 @@ struct PreallocatorState {
 struct PreallocatorQueue {
     requested: Option<u64>,
     ready: Option<PreallocatedFile>,
+    to_fill: Option<PreallocatedFile>,
     to_delete: Vec<Arc<Segment>>,
     failed: Option<(PathBuf, &'static str, io::Error)>,
 }
@@ -89,6 +90,15 @@ impl Preallocator {
     pub(super) fn request(&self, sequence: u64) {
         self.state.work.lock().requested = Some(sequence);
         self.state.changed.notify_all();
+    }
+
+    /// Requests that the preallocated file is filled with zeros, if its space is only reserved.
+    pub(super) fn request_fill(&self) {
+        let reserved = self.state.work.lock().ready.take_if(|file| file.needs_fill);
+        if reserved.is_some() {
+            self.state.work.lock().to_fill = reserved;
+            self.state.changed.notify_all();
+        }
     }
 
     /// Queues segments for deletion, oldest first. Their purge must already be durable.
@@ -156,6 +166,7 @@ impl Drop for Preallocator {
 enum PreallocatorTask {
     Delete(Vec<Arc<Segment>>),
     Prepare(u64),
+    Fill(PreallocatedFile),
     Stop,
 }
 
@@ -172,6 +183,10 @@ impl PreallocatorState {
                     let preallocated = self.prepare(sequence);
                     self.handle_result(preallocated).await;
                 }
+                Some(PreallocatorTask::Fill(reserved)) => {
+                    let filled = self.fill(reserved);
+                    self.handle_result(filled).await;
+                }
                 Some(PreallocatorTask::Stop) | None => return,
             }
         }
@@ -183,23 +198,36 @@ impl PreallocatorState {
         } else if self.stopping.load(Ordering::Relaxed) {
             Some(PreallocatorTask::Stop)
         } else {
-            work.requested.map(PreallocatorTask::Prepare)
+            let fill = work.to_fill.take().map(PreallocatorTask::Fill);
+            fill.or(work.requested.map(PreallocatorTask::Prepare))
         }
     }
 
     fn prepare(&self, sequence: u64) -> io::Result<PreallocatedFile> {
+        let file =
+            PreallocatedFile::create(&self.disk, &self.dir, sequence, self.bytes, self.throttle())?;
+        self.metrics.disk_bytes.inc_by(i64::try_from(file.bytes).unwrap_or(i64::MAX));
+        Ok(file)
+    }
+
+    fn fill(&self, reserved: PreallocatedFile) -> io::Result<PreallocatedFile> {
+        let throttle = self.throttle();
+        reserved.fill(&self.disk, || throttle() && !self.awaited.load(Ordering::Relaxed))
+    }
+
+    /// Returns a function to call before each MiB of zeros. It returns false if the log is stopping.
+    fn throttle(&self) -> impl Fn() -> bool {
         let appended_at_start = self.metrics.appended_bytes.get();
         let chunks = Cell::new(0);
-        let should_continue = || {
+        move || {
             // Fill the file with zeros at least twice as fast as the log grows, so that the file is
-            // ready before the current segment is half full.
+            // ready before the current segment is full.
             let appended = self.metrics.appended_bytes.get() - appended_at_start;
             if chunks.replace(chunks.get() + 1) << 20 > 2 * appended {
                 self.pause();
             }
             !self.stopping.load(Ordering::Relaxed)
-        };
-        PreallocatedFile::create(&self.disk, &self.dir, sequence, self.bytes, should_continue)
+        }
     }
 
     fn pause(&self) {
@@ -215,9 +243,6 @@ impl PreallocatorState {
         match preallocated {
             Ok(preallocated) => {
                 self.gauges.set_next_available(true);
-                self.metrics
-                    .disk_bytes
-                    .inc_by(i64::try_from(preallocated.bytes).unwrap_or(i64::MAX));
                 let mut work = self.work.lock();
                 work.requested = None;
                 work.ready = Some(preallocated);

@@ -20,7 +20,7 @@ use quorate_core::file_io::read_range;
 
 use super::LogError;
 use super::corruption::LogCorruption;
-use super::disk::LogDisk;
+use super::disk::{LogDisk, is_resource_exhausted};
 use super::record;
 use super::segment_encryption::SegmentEncryption;
 use crate::types::LogIndex;
@@ -201,11 +201,13 @@ pub(super) struct PreallocatedFile {
     pub(super) sequence: u64,
     /// The file size.
     pub(super) bytes: u64,
+    /// Whether the space is only reserved, and [`Self::fill`] has not run.
+    pub(super) needs_fill: bool,
 }
 
 impl PreallocatedFile {
-    /// Creates and syncs a zero-filled file. Overwriting it later needs no block allocation or
-    /// journal commit.
+    /// Creates and syncs a file that reads as zeros. Writes the zeros only if the file system cannot
+    /// reserve the space otherwise.
     ///
     /// # Errors
     /// Returns the file system's error, or `Interrupted` if `should_continue` returns false. The file is then
@@ -221,14 +223,40 @@ impl PreallocatedFile {
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path)?;
         disk.host.created(&path);
-        match zero(disk, &file, 0, bytes, should_continue) {
-            Ok(()) => Ok(Self { file: Arc::new(file), path, sequence, bytes }),
+        let needs_fill = disk.reserve(&file, bytes);
+        let allocated = if needs_fill {
+            disk.host.sync(&file)
+        } else {
+            zero(disk, &file, 0, bytes, should_continue)
+        };
+        match allocated {
+            Ok(()) => Ok(Self { file: Arc::new(file), path, sequence, bytes, needs_fill }),
             Err(error) => {
                 // Remove the partial file, so that it takes no space on a disk that may be full.
                 disk.host.remove(&path)?;
                 Err(error)
             }
         }
+    }
+
+    /// Writes the zeros of a reserved file, so that overwriting them needs no journal commit. Ends
+    /// early if `should_continue` returns false or the disk is full, which only slows later fsyncs.
+    ///
+    /// # Errors
+    /// Returns any other error of the file system.
+    pub(super) fn fill(
+        self,
+        disk: &LogDisk,
+        should_continue: impl Fn() -> bool,
+    ) -> io::Result<Self> {
+        if self.needs_fill
+            && let Err(error) = zero(disk, &self.file, 0, self.bytes, should_continue)
+            && error.kind() != io::ErrorKind::Interrupted
+            && !is_resource_exhausted(&error)
+        {
+            return Err(error);
+        }
+        Ok(Self { needs_fill: false, ..self })
     }
 
     /// Returns the path that the file will have as a segment.

@@ -278,6 +278,10 @@ impl LogWriter {
             .await?;
             self.offset += len as u64;
             self.shared.gauges.set_extent(self.capacity, self.offset);
+            // Wait until the log grows, so that a quiet node does not write a segment of zeros.
+            if self.offset > self.capacity / 4 {
+                self.preallocator.request_fill();
+            }
             self.shared.metrics.appended_bytes.inc_by(len as u64);
             self.shared
                 .metrics

@@ -85,7 +85,7 @@ impl Default for LogOptions {
     fn default() -> Self {
         Self {
             segment_bytes: 64 << 20,
-            cache_bytes: 16 << 20,
+            cache_bytes: 4 << 20,
             read_bytes: 4 << 20,
             queue_bytes: 8 << 20,
             keys: Keys::default(),

@@ -35,7 +35,8 @@ const MAX_PUSH_LATENCY_MS: f64 = 50.0;
 /// Number of instances in the memory measurement, and the target bytes per instance on each node.
 const MEMORY_INSTANCES: u64 = 100_000;
 const MAX_BYTES_PER_INSTANCE: f64 = 600.0;
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// Long enough for all subscribers to connect to Nacos, which completes each setup asynchronously.
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NamingWorkload {

@@ -67,7 +67,7 @@ use self::cache::SessionCache;
 pub(crate) use self::caller::{Caller, Denied, MAX_AUTHOR_UNITS, RequestOrigin, RequiredAccess};
 pub(crate) use self::connection_cache::LastCaller;
 pub(crate) use self::console_session::{ConsoleSession, Logouts};
-pub(crate) use self::denial_summary::{DenialSummary, Denials, RECENT_MS};
+pub(crate) use self::denial_summary::{DenialSummary, Denials, MAX_CLIENT_CHARS, RECENT_MS};
 pub(crate) use self::denied_clients::{ClientDenial, MAX_DENIED_BODY_BYTES, RequestedKey};
 use self::last_used::LastUsed;
 use self::ldap::LdapClient;

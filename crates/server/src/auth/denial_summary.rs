@@ -17,8 +17,9 @@ use crate::platform::recent_map::RecentMap;
 
 /// Maximum number of denial summaries in memory.
 const MAX_SUMMARIES: usize = 10_000;
-/// Maximum stored length of a client name, in characters.
-const MAX_CLIENT_CHARS: usize = 100;
+/// Maximum stored length of a client's attribute. All records of a client use this limit, so that
+/// they can be matched.
+pub(crate) const MAX_CLIENT_CHARS: usize = 128;
 /// Maximum stored length of a resource, in characters.
 const MAX_RESOURCE_CHARS: usize = 1024;
 /// Time for which a denial is considered recent, in milliseconds.

@@ -3,9 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::application::chosen_name;
-
-/// Maximum stored length of an attribute, in characters.
-const MAX_CHARS: usize = 128;
+use crate::auth::MAX_CLIENT_CHARS;
 
 /// The attributes that tell clients apart. An unknown attribute is empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -24,8 +22,8 @@ impl ClientIdentity {
     /// Truncates the attributes, and drops an SDK's placeholder for the application name.
     pub(crate) fn new(address: &str, application: &str, user: &str, sdk: &str) -> Self {
         let application = chosen_name(Some(application)).unwrap_or_default();
-        let [address, application, user, sdk] =
-            [address, application, user, sdk].map(|text| text.chars().take(MAX_CHARS).collect());
+        let [address, application, user, sdk] = [address, application, user, sdk]
+            .map(|text| text.chars().take(MAX_CLIENT_CHARS).map(without_direction).collect());
         Self { address, application, user, sdk }
     }
 
@@ -49,6 +47,14 @@ impl ClientIdentity {
     }
 }
 
+/// Replaces a direction control, with which a name could reverse the text that follows it.
+const fn without_direction(character: char) -> char {
+    match character {
+        '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => char::REPLACEMENT_CHARACTER,
+        other => other,
+    }
+}
+
 /// The origin of a client's displayed name.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -58,4 +64,15 @@ pub(crate) enum NameSource {
     User,
     #[default]
     Unknown,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_cannot_reverse_following_text() {
+        let client = ClientIdentity::new("10.0.0.1", "订单\u{202e}gnp.exe", "", "");
+        assert_eq!(client.name([]).0, "订单\u{fffd}gnp.exe");
+    }
 }

@@ -3,7 +3,16 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
-import { assertAccessible, button, createNamespace, dialog, submit, waitForRollouts } from "../management.mjs";
+import {
+  assertAccessible,
+  button,
+  createNamespace,
+  createUser,
+  dialog,
+  enterAs,
+  submit,
+  waitForRollouts,
+} from "../management.mjs";
 import { startFixture } from "../user_actions.mjs";
 
 const STAGING = "db:\n  url: staging\n  password: Staging9\n  timeout: 5s\n  pool: 8\n";
@@ -70,5 +79,20 @@ test("a clone shows its diff and replaced secrets, and mixed changes make one re
   await submit(form, "Request approval");
   await page.waitForURL(/rollout=/);
   assert.equal((await world.live("db.yml", { namespaceId: "guarded" })).content, PROD);
+  await close();
+});
+
+test("configs that the user may only read masked are listed as not compared", async () => {
+  const permissions = { "left:*:config/same.yml": "r", "right:*:config/other.yml": "r" };
+  for (const namespace of ["left", "right"]) {
+    await createNamespace(world.server, namespace);
+    await publish(namespace, "same.yml", "a: 1\n");
+    await publish(namespace, "changed.yml", `a: ${namespace}\n`);
+    permissions[`${namespace}:*:config/*`] = "m";
+  }
+  await createUser(world.server, "support", permissions);
+  const { page, close } = await enterAs(world, "support", "/console/compare?ns=left&with=right");
+  for (const name of ["same.yml", "changed.yml"])
+    await page.getByRole("row", { name }).getByText("Not compared").waitFor();
   await close();
 });

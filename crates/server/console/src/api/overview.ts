@@ -40,6 +40,8 @@ interface UnhealthyServices {
     name: string;
     instances: number;
     available: number;
+    healthy: number;
+    isProtected: boolean;
     status: "down" | "degraded";
   }[];
 }

@@ -23,7 +23,7 @@ function ReaderRow({ reader }: { reader: Reader }): JSX.Element {
   const { application, nameSource, address, port, user, sdk, protocol, isSubscribed, lastSeen } = reader;
   return (
     <tr>
-      <td>
+      <td class="client-name">
         {application || <span class="muted">{t("usageUnnamed")}</span>}
         {(nameSource === "service" || nameSource === "user") && (
           <small class="muted"> {t(`usageNameFrom_${nameSource}`)}</small>

@@ -111,6 +111,7 @@ export const CONFIGS = {
   plan_sourceOnly: ["Only in source", "仅源空间存在"],
   plan_different: ["Different", "有差异"],
   plan_identical: ["Identical", "相同"],
+  plan_notCompared: ["Not compared: masked", "未对比：已脱敏"],
   plan_targetOnly: ["Only in target", "仅目标空间存在"],
 
   compareTitle: ["Compare namespaces", "对比命名空间"],

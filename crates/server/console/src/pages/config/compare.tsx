@@ -39,7 +39,16 @@ interface Difference extends PlannedChange {
   target: ConfigSummary | undefined;
 }
 
-const COMPARED = ["md5", "type", "description", "tags", "application"] as const;
+const METADATA = ["type", "description", "tags", "application"] as const;
+
+/** Returns `undefined` for equal configs. A config that the user may only read masked has no MD5. */
+function statusOf(source?: ConfigSummary, target?: ConfigSummary): Difference["status"] | undefined {
+  if (source === undefined) return "targetOnly";
+  if (target === undefined) return "sourceOnly";
+  if (METADATA.some((field) => source[field] !== target[field])) return "different";
+  if (source.md5 === null || target.md5 === null) return "notCompared";
+  return source.md5 === target.md5 ? undefined : "different";
+}
 
 /** Returns the configs that differ between the namespaces, sorted by name. */
 async function findDifferences(
@@ -55,8 +64,8 @@ async function findDifferences(
   const found: Difference[] = [];
   for (const name of new Set(only?.keys() ?? [...sources.keys(), ...targets.keys()])) {
     const [source, target] = [sources.get(name), targets.get(name)];
-    const row = source ?? target;
-    if (row === undefined || COMPARED.every((field) => source?.[field] === target?.[field])) continue;
+    const [row, status] = [source ?? target, statusOf(source, target)];
+    if (row === undefined || status === undefined) continue;
     // The state of a migration describes the whole cluster, so it must not be copied to a namespace.
     if (source?.kind === "migration" || target?.kind === "migration") continue;
     const loadVersions: PlannedChange["load"] = async (abort) => {
@@ -66,7 +75,6 @@ async function findDifferences(
       ]);
       return { before: before?.live, after: after?.live };
     };
-    const status = source === undefined ? "targetOnly" : target === undefined ? "sourceOnly" : "different";
     const key = { namespace: to, group: row.group, id: row.id };
     const request = { key, from: "current", to: "current", toNamespace: from } as const;
     const stored = { request, metadata: { before: target, after: source } };

@@ -21,6 +21,7 @@ const TONES = {
   different: "warn",
   identical: "neutral",
   targetOnly: "neutral",
+  notCompared: "neutral",
 } as const;
 
 export interface PlannedChange {

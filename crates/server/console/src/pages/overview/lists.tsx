@@ -86,7 +86,7 @@ export function UnhealthyServices(): JSX.Element {
             <EmptyState icon="success" text={t("overviewNoUnhealthy")} />
           ) : (
             <ul class="summary-list">
-              {services.map(({ namespace, group, name, status, available, instances }) => (
+              {services.map(({ namespace, group, name, status, available, instances, healthy, isProtected }) => (
                 <Item
                   key={JSON.stringify([namespace, group, name])}
                   name={name}
@@ -95,6 +95,7 @@ export function UnhealthyServices(): JSX.Element {
                   detail={group}
                 >
                   <span class="muted nowrap">{t("overviewAvailable", { available, instances })}</span>
+                  {isProtected && healthy < instances && <Badge tone="warn">{t("protectionActive")}</Badge>}
                   <Badge tone={status === "down" ? "bad" : "warn"}>
                     {t(status === "down" ? "overviewDown" : "overviewDegraded")}
                   </Badge>

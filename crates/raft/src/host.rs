@@ -185,6 +185,12 @@ impl Host {
         self.0.as_ref().map_or_else(|| os::boot_id().unwrap_or(0), |it| it.boot_id())
     }
 
+    /// Allocates `bytes` for `file` without writing them, and returns whether that succeeded. The
+    /// simulation models only writes, so it never succeeds there.
+    pub(crate) fn reserve(&self, file: &File, bytes: u64) -> bool {
+        !self.is_simulated() && os::reserve(file, bytes)
+    }
+
     /// Fills `bytes` with random data that is suitable for keys and nonces, unless simulated.
     ///
     /// # Errors

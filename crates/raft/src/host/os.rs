@@ -15,3 +15,15 @@ pub(super) fn boot_id() -> Option<u64> {
 pub(super) fn boot_id() -> Option<u64> {
     None
 }
+
+/// Allocates blocks that read as zeros, and returns whether that succeeded.
+#[cfg(target_os = "linux")]
+pub(super) fn reserve(file: &std::fs::File, bytes: u64) -> bool {
+    rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, bytes).is_ok()
+}
+
+/// Reserves nothing, so the caller writes the zeros.
+#[cfg(not(target_os = "linux"))]
+pub(super) fn reserve(_: &std::fs::File, _: u64) -> bool {
+    false
+}

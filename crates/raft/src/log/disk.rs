@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_core::file_io;
-use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::host::Host;
 
@@ -66,8 +65,7 @@ impl LogDisk {
         if self.faults.full.load(Ordering::SeqCst) {
             return false;
         }
-        // The simulation models only writes.
-        !self.host.is_simulated() && fallocate(file, FallocateFlags::empty(), 0, bytes).is_ok()
+        self.host.reserve(file, bytes)
     }
 
     /// Makes the content of `file` durable.

@@ -5,29 +5,36 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 static CALLS: AtomicU32 = AtomicU32::new(0);
+static PORTS: AtomicU32 = AtomicU32::new(0);
+
+/// The distance from the HTTP port to the gRPC port that Nacos clients expect.
+const GRPC_OFFSET: u16 = 1000;
+const CANDIDATE_PORTS: u32 = 10_000;
 
 /// Returns `count` addresses with free ports, on a loopback IP address unique to this call.
 pub(crate) fn free_addresses(count: usize) -> Vec<SocketAddr> {
     let ip = loopback(std::process::id(), CALLS.fetch_add(1, Ordering::Relaxed));
-    // Bind all listeners before releasing any, so that the ports differ.
-    let listeners: Vec<TcpListener> =
-        (0..count).map(|_| TcpListener::bind((ip, 0)).expect("a loopback address")).collect();
-    listeners.iter().map(|listener| listener.local_addr().expect("bound")).collect()
+    let is_free = |port: u16| TcpListener::bind((ip, port)).is_ok();
+    let candidates = (0..CANDIDATE_PORTS).map(|_| next_port());
+    let mut free = candidates.filter(|port| is_free(*port) && is_free(port + GRPC_OFFSET));
+    (0..count).map(|_| (ip, free.next().expect("a free loopback port")).into()).collect()
 }
 
-/// Returns the peer, HTTP and gRPC addresses of `count` nodes. The gRPC port is the HTTP port plus
-/// 1000, as Nacos clients expect.
+/// Returns the peer, HTTP and gRPC addresses of `count` nodes.
 pub(crate) fn free_nodes(count: usize) -> Vec<[SocketAddr; 3]> {
-    loop {
-        let addresses = free_addresses(2 * count);
-        let nodes = addresses.chunks(2).map(|addrs| {
-            let grpc = SocketAddr::new(addrs[1].ip(), addrs[1].port().checked_add(1000)?);
-            (!addresses.contains(&grpc)).then_some([addrs[0], addrs[1], grpc])
-        });
-        if let Some(nodes) = nodes.collect() {
-            return nodes;
-        }
-    }
+    let grpc = |http: SocketAddr| SocketAddr::new(http.ip(), http.port() + GRPC_OFFSET);
+    free_addresses(2 * count).chunks(2).map(|pair| [pair[0], pair[1], grpc(pair[1])]).collect()
+}
+
+/// Returns the next port below the kernel's ephemeral range. Every other thousand is left for gRPC.
+///
+/// A node refuses to call its own port numbers at any local address, so a mock server must not get
+/// one of them, neither from here nor from the kernel.
+fn next_port() -> u16 {
+    let count = PORTS.fetch_add(1, Ordering::Relaxed);
+    let number = std::process::id().wrapping_mul(1009).wrapping_add(count) % CANDIDATE_PORTS;
+    let number = u16::try_from(number).expect("below 10,000");
+    12_000 + number + number / GRPC_OFFSET * GRPC_OFFSET
 }
 
 /// Returns an address between 127.20.0.1 and 127.219.249.250.

@@ -24,6 +24,7 @@ mod dispatch;
 mod entry;
 mod error_code;
 mod forwarded;
+mod header_timer;
 mod health;
 pub(crate) mod mcp_registry;
 pub(crate) mod nacos;

@@ -12,7 +12,7 @@ use hyper::body::Incoming;
 use hyper::header::{HOST, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::Service;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use quorate_raft::node::connection_limit::{ConnectionClass, ConnectionPermit, accept};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -23,6 +23,7 @@ use tracing::{debug, info};
 
 use super::credentials::has_operator_key;
 use super::entry::{handle, handle_overflow};
+use super::header_timer::HeaderTimer;
 use super::parse_errors::ErrorBodyStream;
 use super::response_body::SentBody;
 use super::response_future::SentResponseFuture;
@@ -66,8 +67,7 @@ const HTTPS_REQUIRED: &[u8] =
 /// finish.
 pub(crate) async fn serve(listener: TcpListener, app: App, stop: CancellationToken) {
     let connections = TaskTracker::new();
-    let http = Builders::new(&app);
-    stop.run_until_cancelled(accept_all(&listener, &app, &http, &connections, &stop)).await;
+    stop.run_until_cancelled(accept_all(&listener, &app, &connections, &stop)).await;
     // Close the listener now. Otherwise the kernel would keep accepting connections that get no
     // response, and those clients could not tell that their writes were not applied.
     drop(listener);
@@ -79,30 +79,20 @@ pub(crate) async fn serve(listener: TcpListener, app: App, stop: CancellationTok
     app.detached_writes.wait().await;
 }
 
-struct Builders {
-    client: Arc<http1::Builder>,
-    near_limit: Arc<http1::Builder>,
-    overflow: Arc<http1::Builder>,
-}
-
-impl Builders {
-    fn new(app: &App) -> Self {
-        let mut overflow = builder(OVERFLOW_HEADER_TIMEOUT);
-        // Close an overflow connection after one response, to free its slot.
-        overflow.keep_alive(false);
-        let idle_timeout = app.limits.header_timeout;
-        Self {
-            client: Arc::new(builder(idle_timeout)),
-            near_limit: Arc::new(builder(idle_timeout.min(NEAR_LIMIT_IDLE_TIMEOUT))),
-            overflow: Arc::new(overflow),
-        }
-    }
-}
-
-fn builder(header_timeout: Duration) -> http1::Builder {
+/// Returns the HTTP settings of one connection.
+fn builder(Handler { app, is_overflow, .. }: &Handler) -> http1::Builder {
+    let header_timeout = if *is_overflow {
+        OVERFLOW_HEADER_TIMEOUT
+    } else if app.is_near_connection_limit() {
+        app.limits.header_timeout.min(NEAR_LIMIT_IDLE_TIMEOUT)
+    } else {
+        app.limits.header_timeout
+    };
     let mut http = http1::Builder::new();
+    // Close an overflow connection after one response, to free its slot.
+    http.keep_alive(!is_overflow);
     // hyper ignores the timeout unless it has a timer.
-    http.timer(TokioTimer::new()).header_read_timeout(header_timeout);
+    http.timer(HeaderTimer::new()).header_read_timeout(header_timeout);
     // Old clients look up header names in Nacos's capitalization, especially `Config-Type`.
     http.title_case_headers(true);
     // Limit the memory for a request's line and headers. The limit is high because one SDK sends up
@@ -114,7 +104,6 @@ fn builder(header_timeout: Duration) -> http1::Builder {
 async fn accept_all(
     listener: &TcpListener,
     app: &App,
-    http: &Builders,
     connections: &TaskTracker,
     stop: &CancellationToken,
 ) {
@@ -136,14 +125,6 @@ async fn accept_all(
             debug!(%error, "failed to set TCP_USER_TIMEOUT");
         }
         let is_overflow = permit.class() == ConnectionClass::Overflow;
-        let http = if is_overflow {
-            &http.overflow
-        } else if app.is_near_connection_limit() {
-            &http.near_limit
-        } else {
-            &http.client
-        };
-        let http = Arc::clone(http);
         let handler = Handler {
             app: app.clone(),
             peer: peer.ip().to_canonical(),
@@ -151,12 +132,15 @@ async fn accept_all(
             is_overflow,
             last_caller: LastCaller::default(),
         };
+        let http = builder(&handler);
+        // Every request polls the token, which takes its lock, so connections do not share one.
+        let stop = stop.child_token();
         let open = OpenConnection::new(&app.metrics, permit);
         match &app.http.tls {
-            None => drop(connections.spawn(run(http, stream, handler, stop.clone(), open))),
+            None => drop(connections.spawn(run(http, stream, handler, stop, open))),
             Some(tls) => {
                 let tracker = connections;
-                let (tls, connections, stop) = (Arc::clone(tls), connections.clone(), stop.clone());
+                let (tls, connections) = (Arc::clone(tls), connections.clone());
                 let receive = async move {
                     let received =
                         tls.accept(stream, peer.ip(), Protocol::Http, &open.metrics, || ());
@@ -198,7 +182,7 @@ fn write_now(stream: &TcpStream, response: &[u8]) {
 /// Serves one connection. The hyper connection is built here instead of being passed in, because an
 /// async function that pins an argument stores it in its future twice.
 async fn run<S: AsyncRead + AsyncWrite + Unpin>(
-    http: Arc<http1::Builder>,
+    http: http1::Builder,
     stream: S,
     handler: Handler,
     stop: CancellationToken,

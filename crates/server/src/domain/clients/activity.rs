@@ -1,6 +1,6 @@
 //! The facts about this node's recent clients that no connection or index retains.
 
-use std::hash::{BuildHasher as _, RandomState};
+use std::hash::BuildHasher as _;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,6 +9,7 @@ use quorate_core::key::GroupKey;
 
 use super::report::{Contact, ContactKind, ContactTimes, canonical_address};
 use super::sdk;
+use crate::codec::fast_hash::FastHash;
 use crate::domain::client_identity::ClientIdentity;
 use crate::platform::clock;
 use crate::platform::recent_map::RecentMap;
@@ -33,7 +34,7 @@ pub(crate) struct ClientActivity {
     departures: ActivityTable<ClientIdentity, u64>,
     /// Hashes of the clients that were recorded in this interval, so that most requests take no lock.
     recorded: Box<[AtomicU64]>,
-    hasher: RandomState,
+    hasher: FastHash,
 }
 
 impl ClientActivity {
@@ -44,7 +45,7 @@ impl ClientActivity {
             pollers: Mutex::default(),
             departures: Mutex::default(),
             recorded: (0..REQUEST_SLOTS).map(AtomicU64::new).collect(),
-            hasher: RandomState::new(),
+            hasher: FastHash::default(),
         }
     }
 

@@ -17,8 +17,8 @@ const CONTENT_BYTES: usize = 100;
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
 /// Delay before reading memory usage, so that memory freed after startup is returned to the OS.
 const SETTLE: Duration = Duration::from_secs(3);
-/// Target memory of an empty node: 25 MB plus 26 MB for openraft's statistics tables.
-const MAX_EMPTY_RSS_MB: f64 = 51.0;
+/// Target memory of an empty node.
+const MAX_EMPTY_RSS_MB: f64 = 25.0;
 
 /// Prints one table for single nodes and one for whole clusters.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {

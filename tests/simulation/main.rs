@@ -9,6 +9,7 @@
 mod client;
 mod disk;
 mod encryption;
+mod full_restart;
 mod history;
 mod host;
 mod instances;

@@ -246,7 +246,7 @@ fn leaders(world: &World) -> impl Iterator<Item = (usize, Status)> {
 }
 
 /// Returns the first node that considers itself leader.
-fn leader(world: &World) -> Option<(usize, Status)> {
+pub(crate) fn leader(world: &World) -> Option<(usize, Status)> {
     leaders(world).next()
 }
 

@@ -57,14 +57,19 @@ pub(crate) fn record_panics() {
     }));
 }
 
-/// Runs one seed on this thread.
-pub(crate) fn run(seed: u64) -> Report {
-    PANICS.with_borrow_mut(Vec::clear);
-    let runtime = tokio::runtime::Builder::new_current_thread()
+/// Returns a runtime on this thread whose clock advances only while all tasks are idle.
+pub(crate) fn paused_runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
         .build()
-        .expect("a runtime");
+        .expect("a runtime")
+}
+
+/// Runs one seed on this thread.
+pub(crate) fn run(seed: u64) -> Report {
+    PANICS.with_borrow_mut(Vec::clear);
+    let runtime = paused_runtime();
     let world = runtime.block_on(async { World::new(seed) });
     let result = std::panic::catch_unwind(AssertUnwindSafe(|| {
         let world = Arc::clone(&world);

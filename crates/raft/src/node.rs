@@ -181,9 +181,9 @@ impl Node {
     /// cluster rejected its identity or contradicts its committed entries.
     pub async fn failed(&self) -> String {
         let NodeContext { raft, handshakes, fence, .. } = &self.inner.context;
-        // Watch openraft's server metrics only to learn when Raft stops, which closes the channel.
-        // They rarely change, whereas its other metrics would wake this task on every write.
-        let mut metrics = raft.server_metrics();
+        // Watch openraft's vote only to learn when Raft stops, which closes the channel. It rarely
+        // changes, whereas the metrics would wake this task on every write.
+        let mut vote = raft.watch_vote_progress();
         let mut rejection = handshakes.rejection();
         loop {
             if let Some(reason) = rejection.borrow_and_update().clone() {
@@ -192,7 +192,7 @@ impl Node {
             tokio::select! {
                 biased;
                 reason = fence.contradicted() => return reason,
-                changed = metrics.changed() => if changed.is_err() {
+                changed = vote.changed() => if changed.is_err() {
                     let ended = raft.metrics().borrow_watched().running_state.clone();
                     return ended.err().map_or("Raft stopped".to_owned(), |reason| reason.to_string());
                 },

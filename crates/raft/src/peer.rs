@@ -8,11 +8,12 @@
 //! - `client`, `pool`, `connector`, `control_connection`, `listen`: outgoing and incoming
 //!   connections.
 //! - `tls`, [`certificates`], `authenticate`: encryption and peer authentication.
-//! - `heartbeat`, `latency_monitor`, `round_trips`, `append_timeout`, `stall_guard`: pacing and
-//!   timeouts.
+//! - `heartbeat`, `latency_monitor`, `round_trips`, `append_timeout`, `apply_backlog`,
+//!   `stall_guard`: pacing and timeouts.
 //! - `snapshot`, [`query`]: snapshot transfer, and the server's queries to other nodes.
 
 mod append_timeout;
+mod apply_backlog;
 pub(crate) mod authenticate;
 pub mod certificates;
 mod client;
@@ -41,10 +42,11 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tokio::sync::Notify;
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use crate::log::{ExhaustedResource, SpaceLevel};
@@ -152,11 +154,9 @@ impl Network {
 /// The traffic that a connection carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ConnectionPurpose {
-    /// Log entries and snapshots. openraft retries immediately, so `PeerConnection` adds a backoff
-    /// after a failure.
+    /// Log entries and snapshots. `PeerConnection` adds a backoff after a failure.
     Entries,
-    /// Heartbeats. They need no backoff, because they are sent at intervals and openraft times them
-    /// out.
+    /// Heartbeats. They need no backoff, because they are sent at intervals.
     Heartbeats,
 }
 
@@ -183,8 +183,8 @@ pub(crate) async fn fetch_vote_term(mut client: Client, local_id: NodeId) -> Opt
 }
 
 /// Initial backoff before reopening an append stream. It doubles with each consecutive failure, up
-/// to `MAX_BACKOFF`. openraft's own backoff does not cover a call that is rejected before it
-/// reads any input.
+/// to `MAX_BACKOFF`. openraft's own backoff does not grow, and ignores the first ten network
+/// errors.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// The backoff before resending a snapshot is multiplied by the number of consecutive failures, up
@@ -206,6 +206,12 @@ fn rpc_error(status: &tonic::Status) -> RpcError {
     } else {
         RPCError::Unreachable(Unreachable::from_string(status))
     }
+}
+
+/// Converts the timeout of a call. openraft never cancels a call, and a gRPC deadline does not cover
+/// the wait for a connection, so each call needs a timeout here.
+fn timed_out(error: Elapsed) -> RpcError {
+    RPCError::Network(NetworkError::from_string(error))
 }
 
 fn malformed(error: MalformedMessage) -> RpcError {
@@ -259,6 +265,45 @@ impl PeerConnection {
         rpc_error(status)
     }
 
+    async fn open_append_stream<S>(&mut self, input: S) -> Result<AppendStream<'_>, RpcError>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
+    {
+        let (stall_guard, inflight) = (StallGuard::default(), InflightAppends::default());
+        let (peer_space, target) = (Arc::clone(&self.network.peer_space), self.target);
+        let has_space = move || peer_space.get(target) != SpaceLevel::Exhausted;
+        let requests = inflight.track(stall_guard.watch(input, has_space)).map(append_to_wire);
+        let responses = timeout(RESPONSE_TIMEOUT, self.client()?.append(requests))
+            .await
+            .unwrap_or_else(|_| Err(tonic::Status::unavailable("request timed out")))
+            .map_err(|status| self.error(&status))?
+            .into_inner();
+        let (peer_space, target) = (Arc::clone(&self.network.peer_space), self.target);
+        let failures = &mut self.failures;
+        let decoded = inflight.with_timeout(responses).map(move |response| match response {
+            Ok(response) => {
+                *failures = 0;
+                let resource = if response.lacks_files {
+                    ExhaustedResource::FileDescriptors
+                } else {
+                    ExhaustedResource::DiskSpace
+                };
+                peer_space.record(target, response.space().into(), resource);
+                append_reply_from_wire(response).map_err(malformed)
+            }
+            Err(status) => {
+                if status.code() == tonic::Code::ResourceExhausted {
+                    peer_space.mark_exhausted(target);
+                }
+                Err(rpc_error(&status))
+            }
+        });
+        // After the last response, yield the stall guard's error if the guard ended the stream.
+        let stuck = stream::once(async move { stall_guard.error().map(Err) });
+        let decoded: AppendStream<'_> = Box::pin(decoded.chain(stuck.filter_map(ready)));
+        Ok(decoded)
+    }
+
     async fn request_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
@@ -267,13 +312,15 @@ impl PeerConnection {
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let mut request = tonic::Request::new(vote_request_to_wire(&rpc, is_pre_vote));
         request.set_timeout(option.hard_ttl());
-        let reply =
-            self.control_client()?.vote(request).await.map_err(|status| self.error(&status))?;
+        let reply = timeout(option.hard_ttl(), self.control_client()?.vote(request))
+            .await
+            .map_err(timed_out)?
+            .map_err(|status| self.error(&status))?;
         vote_reply_from_wire(reply.into_inner()).map_err(malformed)
     }
 }
 
-type AppendStream<'a> = BoxStream<'a, Result<StreamAppendResult<TypeConfig>, RpcError>>;
+type AppendStream<'a> = BoxStream<'a, Result<AppendResult<TypeConfig>, RpcError>>;
 
 impl RaftNetworkV2<TypeConfig> for PeerConnection {
     type SnapshotData = SnapshotFile;
@@ -282,67 +329,41 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        let input = futures_util::stream::iter([rpc]);
-        let mut responses = RaftNetworkV2::stream_append(self, input, option).await?;
-        match responses.next().await {
-            Some(response) => response.map(AppendEntriesResponse::from),
-            None => Err(RPCError::Network(NetworkError::from_string("append stream ended"))),
-        }
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
+        let response = async {
+            // Read the stream to its end, because dropping it earlier resets the HTTP/2 stream.
+            let responses: Vec<_> =
+                self.open_append_stream(stream::iter([rpc])).await?.collect().await;
+            let ended = || RPCError::Network(NetworkError::from_string("append stream ended"));
+            responses.into_iter().next().ok_or_else(ended)?
+        };
+        timeout(option.hard_ttl(), response).await.map_err(timed_out)?
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
-        input: S,
-        _option: RPCOption,
+        mut input: S,
+        option: RPCOption,
     ) -> BoxFuture<'s, Result<AppendStream<'s>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
-            if self.purpose == ConnectionPurpose::Entries {
-                // Use the longest backoff while the peer's disk is full. Its heartbeat responses
-                // report when it has space again.
-                let is_full = self.network.peer_space.get(self.target) == SpaceLevel::Exhausted;
-                let pause = if is_full { MAX_BACKOFF } else { backoff(self.failures) };
-                tokio::time::sleep(pause).await;
-                // Count the attempt as failed in advance. A response from the peer resets the
-                // count.
-                self.failures = self.failures.saturating_add(1);
+            if self.purpose == ConnectionPurpose::Heartbeats
+                && let Some(heartbeat) = input.next().await
+            {
+                // A heartbeat is a stream of one request, and the next one waits for its response.
+                let response = self.append_entries(heartbeat, option).await;
+                return Ok(stream::iter([response]).boxed());
             }
-            let (stall_guard, inflight) = (StallGuard::default(), InflightAppends::default());
-            let (peer_space, target) = (Arc::clone(&self.network.peer_space), self.target);
-            let has_space = move || peer_space.get(target) != SpaceLevel::Exhausted;
-            let requests = inflight.track(stall_guard.watch(input, has_space)).map(append_to_wire);
-            let responses = timeout(RESPONSE_TIMEOUT, self.client()?.append(requests))
-                .await
-                .unwrap_or_else(|_| Err(tonic::Status::unavailable("request timed out")))
-                .map_err(|status| self.error(&status))?
-                .into_inner();
-            let (peer_space, target) = (Arc::clone(&self.network.peer_space), self.target);
-            let failures = &mut self.failures;
-            let decoded = inflight.with_timeout(responses).map(move |response| match response {
-                Ok(response) => {
-                    *failures = 0;
-                    let resource = if response.lacks_files {
-                        ExhaustedResource::FileDescriptors
-                    } else {
-                        ExhaustedResource::DiskSpace
-                    };
-                    peer_space.record(target, response.space().into(), resource);
-                    append_reply_from_wire(response).map_err(malformed)
-                }
-                Err(status) => {
-                    if status.code() == tonic::Code::ResourceExhausted {
-                        peer_space.mark_exhausted(target);
-                    }
-                    Err(rpc_error(&status))
-                }
-            });
-            // After the last response, yield the stall guard's error if the guard ended the stream.
-            let stuck = stream::once(async move { stall_guard.error().map(Err) });
-            let decoded: AppendStream<'s> = Box::pin(decoded.chain(stuck.filter_map(ready)));
-            Ok(decoded)
+            // Use the longest backoff while the peer's disk is full. Its heartbeat responses report
+            // when it has space again.
+            let is_full = self.network.peer_space.get(self.target) == SpaceLevel::Exhausted;
+            let pause = if is_full { MAX_BACKOFF } else { backoff(self.failures) };
+            tokio::time::sleep(pause).await;
+            // Count the attempt as failed in advance. A response from the peer resets the count.
+            self.failures = self.failures.saturating_add(1);
+            self.open_append_stream(input).await
         })
     }
 
@@ -390,10 +411,9 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let mut message = tonic::Request::new(transfer_to_wire(&request));
         message.set_timeout(option.hard_ttl());
-        let reply = self
-            .control_client()?
-            .transfer_leader(message)
+        let reply = timeout(option.hard_ttl(), self.control_client()?.transfer_leader(message))
             .await
+            .map_err(timed_out)?
             .map_err(|status| self.error(&status))?
             .into_inner();
         if reply.refused.is_empty() {

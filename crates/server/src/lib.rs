@@ -16,6 +16,8 @@
 //! - `telemetry`: logging and metrics.
 //! - `codec`: parsers and formatters.
 
+// A handler's future contains openraft's, and their nesting exceeds the default limit.
+#![recursion_limit = "256"]
 #![expect(missing_docs, reason = "the items of `testing` are not a public API")]
 
 mod api;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use openraft::{ChangeMembers, ServerState};
 use quorate_core::command::Command;
@@ -299,8 +299,8 @@ impl MembershipChanger {
             if !voters.contains(&to) {
                 return ChangeOutcome::Rejected(format!("node {} is not a voter", format_id(to)));
             }
-            // Check first that the target responds, because a transfer cannot be canceled, and
-            // stops writes until another node leads.
+            // Check first that the target responds, because a transfer stops writes until the next
+            // election.
             self.progress.await_metrics(|| !self.progress.is_unreachable(to)).await;
             if !self.responds(to, &members).await && self.leadership.is_leader() {
                 return ChangeOutcome::Rejected(format!(
@@ -346,9 +346,13 @@ impl MembershipChanger {
                 tracing::info!(members = self.format_members(), "{description}");
                 ChangeOutcome::Applied(description)
             }
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => {
-                ChangeOutcome::NotLeader
-            }
+            // A new leader accepts changes only after it has committed an entry of its own term.
+            Ok(Err(RaftError::APIError(
+                ClientWriteError::ForwardToLeader(_)
+                | ClientWriteError::ChangeMembershipError(
+                    ChangeMembershipError::UncommittedLeaderLog(_),
+                ),
+            ))) => ChangeOutcome::NotLeader,
             Ok(Err(RaftError::APIError(ClientWriteError::PreconditionFailed(_)))) => {
                 ChangeOutcome::Rejected(
                     "the membership changed concurrently: check `quorate cluster status` and try \
@@ -398,7 +402,7 @@ impl MembershipChanger {
 
     /// Returns an error message if no majority of `voters`, the voter set after the change, is
     /// reachable. The voters are contacted now, because a change that they cannot commit would
-    /// leave the cluster stuck in joint consensus.
+    /// leave the cluster without a quorum.
     async fn check_quorum(
         &self,
         voters: &BTreeSet<NodeId>,

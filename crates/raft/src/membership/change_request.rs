@@ -27,7 +27,7 @@ pub enum MembershipChange {
         /// The IDs of the members.
         ids: BTreeSet<NodeId>,
     },
-    /// Replaces a voter with a learner in one joint-consensus change.
+    /// Replaces a voter with a learner in one change.
     Replace {
         /// The voter to remove permanently.
         old: NodeId,

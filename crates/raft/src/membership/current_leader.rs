@@ -253,10 +253,10 @@ fn log_leader_change(before: Option<&Leader>, now: Option<&Leader>, local_id: No
 
 /// Makes sure that a node that was the leader when it stopped never resumes leading in that term.
 ///
-/// openraft would resume the stored leadership. But a leader sends entries to its followers before
-/// they are durable on its own disk. An entry lost here may survive on a follower, and a new entry
-/// with the same term and index would make the logs diverge permanently. The node therefore votes
-/// for itself in the next term, which ends the old one, and takes part in a normal election.
+/// openraft gives up the stored leadership only if the log still names this node as a member. A
+/// leader that lost its log would keep its vote, and a peer under repair would take that log as
+/// complete. The node therefore votes for itself in the next term, which ends the old one, and
+/// takes part in a normal election.
 pub(crate) async fn step_down_after_restart(log: &mut LogStore, id: NodeId) -> io::Result<()> {
     let Some(vote) = log.get_log_reader().await.read_vote().await? else { return Ok(()) };
     if !vote.committed || vote.leader_id.voted_for != id {

@@ -47,6 +47,9 @@ impl TryFrom<Members> for Membership {
     type Error = io::Error;
 
     fn try_from(Members { configs, nodes }: Members) -> io::Result<Self> {
+        if configs.iter().any(BTreeSet::is_empty) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "a voter set is empty"));
+        }
         Self::new(configs, nodes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 }

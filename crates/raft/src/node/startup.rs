@@ -62,7 +62,7 @@ fn raft_config(timing: Timing, fence: &Fence) -> Result<openraft::Config, StartE
         cluster_name: "quorate".to_owned(),
         heartbeat_interval: millis(timing.heartbeat_timeout()),
         election_timeout_min: millis(timing.election_min),
-        election_timeout_max: millis(timing.lease()),
+        election_timeout_max: millis(timing.election_max),
         enable_pre_vote: Some(true),
         enable_elect: fence.may_lead(),
         // The handshake admits a follower with a shorter log only if it knows of the damage.

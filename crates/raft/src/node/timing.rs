@@ -18,24 +18,11 @@ impl Timing {
         self.election_min.saturating_sub(Duration::from_millis(1))
     }
 
-    /// Returns openraft's `election_timeout_max`, which is also the leader's lease.
-    ///
-    /// openraft checks its election timer once per tick, which is 13/64 of its heartbeat interval.
-    /// The long interval from [`Self::heartbeat_timeout`] lengthens the tick, and so delays an
-    /// election by half of the added tick length on average. This function subtracts that delay.
-    pub(crate) fn lease(self) -> Duration {
-        let delay = self.heartbeat_timeout().saturating_sub(self.heartbeat) * 13 / 128;
-        // Subtract at most a quarter of the range between the minimum and maximum election
-        // timeouts. Timeouts that are too close together cause split votes.
-        let spread = self.election_max.saturating_sub(self.election_min);
-        self.election_max - delay.min(spread / 4)
-    }
-
-    /// Returns the longest round trip with which a node can win an election and keep its lease. A
-    /// vote times out after `election_min`. Heartbeats to a follower are sequential, so the last
-    /// acknowledged one is up to two round trips and one interval old.
+    /// Returns the longest round trip with which a node can win an election and keep its lease of
+    /// `election_max`. A vote times out after `election_min`. Heartbeats to a follower are
+    /// sequential, so the last acknowledged one is up to two round trips and one interval old.
     pub(crate) fn max_round_trip(self) -> Duration {
-        self.election_min.min(self.lease().saturating_sub(self.heartbeat) / 2)
+        self.election_min.min(self.election_max.saturating_sub(self.heartbeat) / 2)
     }
 
     /// Returns the timeout for connecting to a peer. TCP and TLS take two round trips, or four if
@@ -63,7 +50,7 @@ mod tests {
 
     #[test]
     fn documented_settings_leave_headroom() {
-        assert_eq!(timing(100, 400, 800).max_round_trip().as_millis(), 334);
+        assert_eq!(timing(100, 400, 800).max_round_trip().as_millis(), 350);
         assert!(timing(100, 1200, 2400).max_round_trip() > Duration::from_millis(900));
     }
 
@@ -72,7 +59,6 @@ mod tests {
         for timing in [timing(10, 20, 21), timing(19, 20, 30), timing(10, 60_000, 60_001)] {
             assert!(timing.heartbeat <= timing.heartbeat_timeout(), "{timing:?}");
             assert!(timing.heartbeat_timeout() < timing.election_min, "{timing:?}");
-            assert!(timing.lease() > timing.election_min, "{timing:?}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::vote::RaftLeaderId;
 
@@ -133,7 +133,7 @@ impl From<generated::Space> for SpaceLevel {
 }
 
 pub(crate) fn append_reply_to_wire(
-    result: &StreamAppendResult<TypeConfig>,
+    result: &AppendResult<TypeConfig>,
     space: SpaceLevel,
     resource: ExhaustedResource,
 ) -> generated::AppendReply {
@@ -141,10 +141,10 @@ pub(crate) fn append_reply_to_wire(
         Ok(last) => generated::append_reply::Result::Accepted(generated::Accepted {
             last: last.as_ref().map(log_id_to_wire),
         }),
-        Err(StreamAppendError::Conflict(id)) => {
+        Err(AppendError::Conflict { log_id: id, .. }) => {
             generated::append_reply::Result::Conflict(log_id_to_wire(id))
         }
-        Err(StreamAppendError::HigherVote(vote)) => {
+        Err(AppendError::HigherVote(vote)) => {
             generated::append_reply::Result::HigherVote(vote_to_wire(vote))
         }
     };
@@ -158,16 +158,16 @@ pub(crate) fn append_reply_to_wire(
 
 pub(crate) fn append_reply_from_wire(
     reply: generated::AppendReply,
-) -> Result<StreamAppendResult<TypeConfig>, MalformedMessage> {
+) -> Result<AppendResult<TypeConfig>, MalformedMessage> {
     Ok(match reply.result.ok_or(MalformedMessage("append result"))? {
         generated::append_reply::Result::Accepted(accepted) => {
             Ok(accepted.last.map(log_id_from_wire))
         }
         generated::append_reply::Result::Conflict(id) => {
-            Err(StreamAppendError::Conflict(log_id_from_wire(id)))
+            Err(AppendError::Conflict { log_id: log_id_from_wire(id), hint: None })
         }
         generated::append_reply::Result::HigherVote(vote) => {
-            Err(StreamAppendError::HigherVote(vote_from_wire(Some(vote))?))
+            Err(AppendError::HigherVote(vote_from_wire(Some(vote))?))
         }
     })
 }
@@ -179,19 +179,16 @@ pub(crate) fn vote_request_to_wire(
     generated::VoteRequest {
         vote: Some(vote_to_wire(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id_to_wire),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
         is_pre_vote,
     }
 }
 
+/// Decodes a vote request, except for its `is_pre_vote` and `leadership_transfer` flags.
 pub(crate) fn vote_request_from_wire(
     request: generated::VoteRequest,
 ) -> Result<VoteRequest<TypeConfig>, MalformedMessage> {
-    Ok(VoteRequest {
-        vote: vote_from_wire(request.vote)?,
-        last_log_id: request.last_log_id.map(log_id_from_wire),
-        leadership_transfer: request.leadership_transfer,
-    })
+    Ok(VoteRequest::new(vote_from_wire(request.vote)?, request.last_log_id.map(log_id_from_wire)))
 }
 
 /// Returns a pre-vote request whose only effect is a response with the receiver's vote and last

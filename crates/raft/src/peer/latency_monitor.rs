@@ -96,6 +96,7 @@ impl LatencyProber {
         let mut metrics = self.raft.server_metrics();
         let mut tasks = BTreeMap::new();
         loop {
+            let members = self.peers.stored_membership();
             let others: Vec<_> = self.peers.others().into_iter().map(|it| it.id).collect();
             tasks.retain(|id, _| others.contains(id));
             for id in others {
@@ -111,7 +112,9 @@ impl LatencyProber {
                     cancel
                 });
             }
-            if !matches!(self.tasks.run_until_stopped(metrics.changed()).await, Some(Ok(()))) {
+            let changed =
+                metrics.wait_until(|it| it.membership_config.log_id() != members.log_id());
+            if !matches!(self.tasks.run_until_stopped(changed).await, Some(Ok(_))) {
                 return;
             }
         }
@@ -168,7 +171,7 @@ mod tests {
         assert_eq!(alarm(&[], 1), None);
         assert!(alarm(&[1, 600, 600], 5).is_some());
         let text = alarm(&[600], 3).unwrap();
-        assert!(text.contains("600 ms to a:1; the election timeouts allow 334 ms"), "{text}");
+        assert!(text.contains("600 ms to a:1; the election timeouts allow 350 ms"), "{text}");
         assert!(text.contains("raft_election_min to 1200ms and raft_election_max to 2400ms"));
     }
 }

@@ -7,13 +7,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
-use openraft::raft::VoteResponse;
+use openraft::raft::{VoteRequest, VoteResponse};
 use quorate_core::command::ProposalId;
 use quorate_core::time::Revision;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::apply_backlog;
 use super::authenticate::{Caller, PeerAuthenticator};
 use super::codec::{
     append_from_wire, append_reply_to_wire, content_bytes, log_id_to_wire, transfer_from_wire,
@@ -46,8 +47,10 @@ const REJECTION_QUEUE_CAPACITY: usize = quorate_core::model::dedup::MAX_REPLIES;
 /// timeout expires (`peer/append_timeout.rs`).
 const REJECT_ENTRIES_AFTER: Duration = Duration::from_secs(5);
 /// Incoming heartbeats are rejected too once the log writer has spent this long on one batch,
-/// because they also wait for the disk.
+/// so that the leader stops counting on this node.
 const REJECT_HEARTBEATS_AFTER: Duration = Duration::from_secs(60);
+/// Incoming entries wait while more than this many bytes are committed but not applied.
+const MAX_BACKLOG_BYTES: u64 = 64 << 20;
 const DISK_STALLED: &str = "the follower's disk is unresponsive";
 
 type RpcResult<T> = Result<Response<T>, Status>;
@@ -115,6 +118,17 @@ fn unimplemented(error: impl fmt::Display) -> Status {
     Status::unimplemented(error.to_string())
 }
 
+/// Returns whether a candidate is the leader that this node last followed, and has all its entries.
+///
+/// After a restart, openraft renews that leader's lease. The lease permits a vote for the same
+/// leader, but no pre-vote, which would delay the first election after all nodes restart.
+fn is_returning_leader(request: &VoteRequest<TypeConfig>, own: &VoteResponse<TypeConfig>) -> bool {
+    let (candidate, leader) = (request.vote.leader_id, own.vote.leader_id);
+    candidate.voted_for == leader.voted_for
+        && candidate.term > leader.term
+        && request.last_log_id >= own.last_log_id
+}
+
 #[tonic::async_trait]
 impl generated::peer_server::Peer for PeerService {
     type AppendStream = BoxStream<generated::AppendReply>;
@@ -142,16 +156,27 @@ impl generated::peer_server::Peer for PeerService {
     ) -> RpcResult<generated::VoteReply> {
         self.authenticator.check_caller(Caller::from_request(&request)).await?;
         let request = request.into_inner();
-        let is_pre_vote = request.is_pre_vote;
-        let rpc = vote_request_from_wire(request)?;
+        let generated::VoteRequest { is_pre_vote, leadership_transfer, .. } = request;
+        let mut rpc = vote_request_from_wire(request)?;
         let raft = &self.raft;
+        if leadership_transfer {
+            // The request does not name the leader whose lease it overrides, so assume this node's.
+            let vote = raft.with_raft_state(|state| *state.vote_ref()).await.map_err(stopped)?;
+            rpc.leadership_transfer_from = Some(vote);
+        }
         // Read this first, so that a repair that ends now does not vouch for the shorter log.
         let is_fenced = !self.fence.may_lead();
         // Handle a forbidden vote as a pre-vote, which changes nothing, and then deny it.
         let may_vote = self.fence.may_vote_for(rpc.last_log_id);
-        let reply: VoteResponse<TypeConfig> =
-            if is_pre_vote || !may_vote { raft.pre_vote(rpc).await } else { raft.vote(rpc).await }
-                .map_err(stopped)?;
+        let mut reply: VoteResponse<TypeConfig> = if is_pre_vote || !may_vote {
+            raft.pre_vote(rpc.clone()).await
+        } else {
+            raft.vote(rpc.clone()).await
+        }
+        .map_err(stopped)?;
+        if is_pre_vote && is_returning_leader(&rpc, &reply) && !self.leadership.has_had_contact() {
+            reply.vote_granted = true;
+        }
         Ok(Response::new(generated::VoteReply {
             granted: reply.vote_granted && may_vote,
             membership: self.peers.stored_membership().log_id().as_ref().map(log_id_to_wire),
@@ -203,6 +228,16 @@ impl generated::peer_server::Peer for PeerService {
                 return None;
             }
             Some(request)
+        });
+        let (log, replica) = (self.log.clone(), Arc::clone(&self.replica));
+        let requests = requests.then(move |request| {
+            let (log, replica) = (log.clone(), Arc::clone(&replica));
+            async move {
+                if !request.entries.is_empty() {
+                    apply_backlog::wait_if_over(MAX_BACKLOG_BYTES, &log, &replica.progress).await;
+                }
+                request
+            }
         });
         let log = self.log.clone();
         let responses = self.raft.stream_append(requests).map(move |response| {

@@ -1,9 +1,8 @@
 //! Ends an append stream that cannot make progress.
 //!
-//! If the entries that a follower needs are purged during streaming, openraft 0.10.0-alpha.37
-//! repeats the same empty request forever, because it checks for the need of a snapshot only
-//! between streams. Likewise, a follower without disk space would be sent the same entries
-//! repeatedly.
+//! If the entries that a follower needs are missing from the log, openraft repeats the same empty
+//! request forever, because it checks for the need of a snapshot only between streams. Likewise, a
+//! follower without disk space would be sent the same entries repeatedly.
 
 use std::future::ready;
 use std::sync::{Arc, OnceLock};

@@ -1,9 +1,8 @@
 //! Confirms leadership with a quorum before a linearizable read (ReadIndex).
 //!
-//! openraft 0.10.0-alpha.37 has its own check, but can mistake the response to an older request for
-//! the response to a later empty request. A leader that resumed after a process pause therefore
-//! considered itself confirmed and served stale reads. Here, a read counts only responses to
-//! requests that were sent after it arrived.
+//! openraft has its own check, which infers from log IDs which request a response belongs to. A
+//! wrong match lets a leader that resumes after a process pause serve stale reads. Here, a read
+//! counts only responses to requests that were sent after it arrived.
 //!
 //! Each peer has one request in flight, which serves all reads that arrived before it. A request is
 //! not canceled when a majority has responded, because an HTTP/2 connection tolerates only a

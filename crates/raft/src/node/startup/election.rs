@@ -48,33 +48,48 @@ impl EarlyElection {
         let mut voters: Vec<_> = voters.map(|it| it.id).collect();
         voters.sort_unstable();
         let Ok(position) = voters.binary_search(&self.peers.id) else { return };
-        let is_alone = voters.len() == 1;
-        if !self.fence.may_lead() || !is_alone && !self.await_turn(position, voters.len()).await {
+        if !self.fence.may_lead() {
             return;
         }
-        // With a pre-vote, the election cannot disturb a leader that this node has not seen yet.
-        if self.raft.trigger().elect(!is_alone).await.is_err() {
+        if voters.len() == 1 {
+            return self.elect(false).await;
+        }
+        let term = || self.raft.metrics().borrow_watched().current_term;
+        let first_term = term();
+        if !self.await_majority(voters.len()).await {
+            return;
+        }
+        // The voters take turns, so that they do not split the vote. Each has a second turn, because
+        // a peer rejects the request until it has completed its own handshake.
+        for turns in [position, voters.len()] {
+            let delay = self.peers.timing().election_min / 8 * u32::try_from(turns).unwrap_or(0);
+            let is_due = self.tasks.sleep(delay).await
+                && term() == first_term
+                && !self.leadership.has_had_contact()
+                && self.log.space() == SpaceLevel::Enough;
+            if !is_due {
+                return;
+            }
+            // With a pre-vote, the election cannot disturb a leader that this node has not seen yet.
+            self.elect(true).await;
+        }
+    }
+
+    async fn elect(&self, with_pre_vote: bool) {
+        if self.raft.trigger().elect(with_pre_vote).await.is_err() {
             tracing::warn!("Raft stopped before it could start an election");
         }
     }
 
-    /// Waits for a majority without a leader, and then for a delay that differs between voters, so
-    /// that they do not split the vote. Returns false if Raft's own timer is due first, if an
-    /// election has started, or if this node has too little disk space to lead.
-    async fn await_turn(&self, position: usize, voters: usize) -> bool {
-        let timeout = self.peers.timing().election_min;
-        let term = || self.raft.metrics().borrow_watched().current_term;
-        let (first_term, started) = (term(), tokio::time::Instant::now());
+    /// Waits for a majority without a leader. Returns false if Raft's own timer is due first.
+    async fn await_majority(&self, voters: usize) -> bool {
+        let (timeout, started) = (self.peers.timing().election_min, tokio::time::Instant::now());
         while self.waiting_voters() < voters / 2 {
             if started.elapsed() >= timeout || !self.tasks.sleep(CHECK_INTERVAL).await {
                 return false;
             }
         }
-        let delay = timeout / 8 * u32::try_from(position).unwrap_or(0);
-        self.tasks.sleep(delay).await
-            && term() == first_term
-            && !self.leadership.has_had_contact()
-            && self.log.space() == SpaceLevel::Enough
+        true
     }
 
     /// Returns the number of other voters that respond but are not ready.

@@ -68,6 +68,28 @@ async fn unchecked_health_is_copied_synced_and_verified() {
 }
 
 #[tokio::test]
+async fn copied_update_does_not_hide_later_registration() {
+    let migration = MigrationFixture::new().await;
+    let (old, new) = (migration.old.client(0), migration.new.client(0));
+    let path = format!("{NAMING}/instance?{}", persistent("db"));
+    // The last copy has to replace an operator's override.
+    for (server, method, weight, key) in [
+        (old, "POST", 1.0, "a"),
+        (old, "POST", 2.0, "b"),
+        (new, "POST", 3.0, "c"),
+        (new, "PUT", 4.0, "c"),
+        (old, "POST", 5.0, "d"),
+    ] {
+        call(server, method, &format!("{path}&weight={weight}&metadata={key}%3D1")).await;
+        if server.address() == old.address() {
+            migration.run("copy FROM --replace").await.expect_success();
+        }
+        let shown: Value = serde_json::from_str(&call(new, "GET", &path).await).unwrap();
+        assert_eq!([&shown["weight"], &shown["metadata"]], [&json!(weight), &json!({key: "1"})]);
+    }
+}
+
+#[tokio::test]
 async fn follow_keeps_deletion_with_baseline_of_previous_release() {
     let migration = MigrationFixture::new().await;
     let (old, new) = (migration.old.client(0), migration.new.client(0));

@@ -2,6 +2,7 @@
 //! their own settings.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper::Method;
@@ -11,6 +12,11 @@ use super::nacos_client::{
     Instance, NacosApiError, NacosClient, NacosCluster, NacosService, has_entries,
 };
 use super::{CONCURRENCY, checkers};
+
+/// The pause between reads that check whether an instance write is visible. Nacos takes about 500
+/// ms to show such a write.
+pub(super) const READ_BACK_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const MAX_READ_BACKS: usize = 30;
 
 /// The result of comparing a Nacos service with the one in Quorate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -204,23 +210,45 @@ async fn put_service(
     result
 }
 
+/// Registers an instance. An update is the last resort, because it is stored as an operator's
+/// override, which hides the values that the application registers later.
 async fn put_instance(
     server: &NacosClient,
     instance: &Instance,
     source: &NacosService,
     target: Option<&NacosService>,
 ) -> Result<(), NacosApiError> {
-    match target.and_then(|it| it.counterpart(instance)) {
-        None => server.send_instance(Method::POST, &source.name, instance).await,
-        Some(old) if old.attributes() == instance.attributes() => Ok(()),
-        // Update an existing instance instead of registering it again, because the values of an
-        // earlier update would override the registration.
-        Some(old) => {
-            let is_healthy = checkers::fixed_health(instance).unwrap_or(old.is_healthy);
-            let instance = Instance { is_healthy, ..instance.clone() };
-            server.send_instance(Method::PUT, &source.name, &instance).await
-        }
+    let Some(old) = target.and_then(|it| it.counterpart(instance)) else {
+        return server.send_instance(Method::POST, &source.name, instance).await;
+    };
+    if old.attributes() == instance.attributes() {
+        return Ok(());
     }
+    let is_healthy = checkers::fixed_health(instance).unwrap_or(old.is_healthy);
+    let new = Instance { is_healthy, ..instance.clone() };
+    server.send_instance(Method::POST, &source.name, &new).await?;
+    for _ in 0..MAX_READ_BACKS {
+        let service = server.service(&source.name).await?;
+        let shown = service.as_ref().and_then(|it| it.counterpart(&new));
+        if shown.is_none_or(|shown| !keeps_old_value(old, &new, shown)) {
+            return Ok(());
+        }
+        tokio::time::sleep(READ_BACK_PAUSE).await;
+    }
+    // The instance already has an override. No API tells it apart from the registration.
+    server.send_instance(Method::PUT, &source.name, &new).await
+}
+
+/// Returns true if `shown` still has a value of `old` that `new` changes.
+fn keeps_old_value(old: &Instance, new: &Instance, shown: &Instance) -> bool {
+    fn is_kept<T: PartialEq>([old, new, shown]: &[T; 3]) -> bool {
+        old != new && old == shown
+    }
+    let versions = [old, new, shown];
+    let mut keys = old.metadata.keys().chain(new.metadata.keys());
+    is_kept(&versions.map(|it| it.weight))
+        || is_kept(&versions.map(|it| it.is_enabled))
+        || keys.any(|key| is_kept(&versions.map(|it| it.metadata.get(key))))
 }
 
 /// Copies the health of an unchecked instance that `target` already has.

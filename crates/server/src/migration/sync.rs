@@ -6,7 +6,6 @@
 //! cluster's list, because the guard against mass deletion examines only those lists.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use anyhow::Result;
 use futures_util::{StreamExt, stream};
@@ -16,6 +15,7 @@ use super::baseline::{Baseline, BaselineEntry, PendingWrite};
 use super::item::{Fingerprint, ItemKey, ItemKind, MigrationItem};
 use super::log::SyncEvent;
 use super::nacos_client::{NacosApiError, NacosClient};
+use super::services::{MAX_READ_BACKS, READ_BACK_PAUSE};
 use super::source_and_target::{PerSide, Side};
 use super::sync_decision::{SyncConflictPolicy, SyncDecision, decide};
 use crate::client::resource_name::ResourceName;
@@ -25,10 +25,6 @@ const BATCH_ITEMS: usize = 100;
 /// Maximum number of passes before an item that cannot be synced is retried. The delay starts at
 /// one pass and doubles.
 const MAX_DEFERRED_PASSES: u64 = 16;
-/// The pause between reads that check whether an instance write is visible. Nacos takes about 500
-/// ms to show such a write.
-const READ_BACK_PAUSE: Duration = Duration::from_millis(100);
-const MAX_READ_BACKS: usize = 30;
 const HISTORY_ATTEMPTS: usize = 2;
 /// Number of consecutive failed item reads after which a pass without any successful read counts as
 /// failed.

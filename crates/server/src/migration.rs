@@ -119,10 +119,10 @@ impl Migration {
             }
             MigrationStep::Verify => {
                 let baseline = readable_baseline(&quorate).await?.unwrap_or_default();
-                verify::verify(servers, selection, &baseline, self.is_json).await
+                verify::verify(servers, admin, selection, &baseline, self.is_json).await
             }
             MigrationStep::Finish { is_forced } => {
-                verify::finish(servers, selection, is_forced, self.is_json).await
+                verify::finish(servers, admin, selection, is_forced, self.is_json).await
             }
         }
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde_json::json;
 
 use super::migrate_fixture::{MigrationFixture, start_mock_server};
-use crate::harness::{Client, GrpcClient, Key};
+use crate::harness::{Client, GrpcClient, Key, quorate_with};
 
 #[tokio::test]
 #[ignore = "long-faults: Nacos lists listeners slowly"]
@@ -79,5 +79,22 @@ async fn finish_checks_connections_of_every_member() {
         assert_eq!(printed.success, is_finished, "{printed:?}");
         assert!(printed.stdout.contains(expected), "{expected}: {printed:?}");
         assert!(printed.stdout.contains("plain HTTP"), "{printed:?}");
+    }
+}
+
+#[tokio::test]
+async fn finish_names_user_that_was_not_copied() {
+    let migration = MigrationFixture::new().await;
+    let data = migration.old.nodes()[0].data_dir();
+    let variables =
+        [("QUORATE_SERVER", &*migration.from), ("QUORATE_DATA_DIR", data.to_str().unwrap())];
+    quorate_with(&["user", "add", "late", "--password-stdin"], &variables, "late-password\n")
+        .await
+        .expect_success();
+    for is_missing in [true, false] {
+        let printed = migration.run("finish FROM").await.expect_success();
+        assert_eq!(printed.contains("missing in Quorate: user late"), is_missing, "{printed}");
+        assert_eq!(printed.contains("you can shut down Nacos"), !is_missing, "{printed}");
+        migration.run("copy FROM").await.expect_success();
     }
 }

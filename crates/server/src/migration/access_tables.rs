@@ -54,10 +54,10 @@ struct ImportPlan {
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct AccessReport {
-    changed: Vec<String>,
+    pub(super) changed: Vec<String>,
     disabled: Vec<String>,
     not_understood: Vec<String>,
-    taken: Vec<String>,
+    pub(super) taken: Vec<String>,
 }
 
 impl AccessTables {

@@ -7,6 +7,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use serde_json::json;
 
+use super::access_tables::AccessTables;
 use super::baseline::{Baseline, state_name};
 use super::inventory::{API_LIMITS, GrayReleases, MigrationScope, known_betas, namespace_ids};
 use super::item::{comparable_type, tag_set};
@@ -18,6 +19,7 @@ use super::report::{CopyReport, push_section};
 use super::services::{self, ServiceComparison, read_services, read_source_services};
 use super::source_and_target::PerSide;
 use super::{CONCURRENCY, is_reserved, reserved_note, switches};
+use crate::client::ApiClient;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::exit_code::CommandOutput;
@@ -68,6 +70,9 @@ pub(super) struct Verification {
     services_by_subscriber: BTreeMap<String, BTreeSet<String>>,
     #[serde(rename = "nacosConnections")]
     connections: NacosConnections,
+    /// Whether Nacos has a user or role that Quorate lacks.
+    #[serde(skip)]
+    lacks_accounts: bool,
     warnings: Vec<String>,
 }
 
@@ -83,6 +88,7 @@ struct ConfigCheck<'a> {
 impl Verification {
     async fn run(
         servers: PerSide<&NacosClient>,
+        admin: &ApiClient,
         selection: &MigrationScope,
         baseline: &Baseline,
     ) -> Result<Self> {
@@ -101,8 +107,13 @@ impl Verification {
         result.compare_services(servers, &ids).await?;
         if selection.namespaces.is_empty() {
             result.compare_switches(servers).await;
+            if let Err(error) = result.compare_accounts(servers.nacos, admin).await {
+                result.warnings.push(format!("cannot compare users and roles: {error:#}"));
+            }
         } else {
-            result.warnings.push("naming switches: not compared with --namespaces".to_owned());
+            result.warnings.push(
+                "users, roles and naming switches: not compared with --namespaces".to_owned(),
+            );
         }
         result.connections = servers.nacos.connections().await;
         result.warnings.extend_from_slice(&result.connections.warnings);
@@ -224,6 +235,17 @@ impl Verification {
             }
             Err(error) => self.warnings.push(format!("cannot compare naming switches: {error}")),
         }
+    }
+
+    /// Warns about missing and different users and roles, which the operator may have intended.
+    async fn compare_accounts(&mut self, nacos: &NacosClient, admin: &ApiClient) -> Result<()> {
+        let (replace, dry_run) = (false, true);
+        let tables = AccessTables::from_nacos(nacos).await?;
+        let plan = tables.import_access(admin, replace, dry_run).await?;
+        self.lacks_accounts = !plan.taken.is_empty();
+        self.warnings.extend(plan.taken.iter().map(|it| format!("missing in Quorate: {it}")));
+        self.warnings.extend(plan.changed.iter().map(|it| format!("different in Quorate: {it}")));
+        Ok(())
     }
 
     const fn is_equal(&self) -> bool {
@@ -367,22 +389,26 @@ fn addresses(
 
 pub(super) async fn verify(
     servers: PerSide<&NacosClient>,
+    admin: &ApiClient,
     selection: &MigrationScope,
     baseline: &Baseline,
     is_json: bool,
 ) -> Result<CommandOutput> {
-    Ok(Verification::run(servers, selection, baseline).await?.output(is_json, true))
+    Ok(Verification::run(servers, admin, selection, baseline).await?.output(is_json, true))
 }
 
 /// Deletes the migration state, which ends `follow`. Unless it is forced, it first checks that the clusters
 /// are equal and that no client uses Nacos.
 pub(super) async fn finish(
     servers: PerSide<&NacosClient>,
+    admin: &ApiClient,
     selection: &MigrationScope,
     is_forced: bool,
     is_json: bool,
 ) -> Result<CommandOutput> {
-    let (mut warnings, mut is_unused) = (Vec::new(), false);
+    let mut warnings = Vec::new();
+    let mut advice =
+        "but not all clients were checked; keep Nacos running until you know that it is unused";
     if !is_forced {
         let baseline = Baseline::load(servers.quorate).await?;
         // `finish` deletes the whole baseline, so verify all of its namespaces, not just the
@@ -393,7 +419,7 @@ pub(super) async fn finish(
             ids.extend(baseline.entries().map(|(key, _)| key.namespace().to_owned()));
             scope.namespaces.extend(ids);
         }
-        let result = Verification::run(servers, &scope, &baseline).await?;
+        let result = Verification::run(servers, admin, &scope, &baseline).await?;
         if !result.is_equal() || !result.nacos_clients().is_empty() {
             let text = if is_json {
                 format!("{:#}\n", json!({"finished": false, "compared": result}))
@@ -403,7 +429,13 @@ pub(super) async fn finish(
             };
             return Ok(CommandOutput { text, is_success: false });
         }
-        is_unused = scope.namespaces.is_empty() && result.connections.warnings.is_empty();
+        if scope.namespaces.is_empty() && result.connections.warnings.is_empty() {
+            advice = if result.lacks_accounts {
+                "but users or roles are missing; import them before you stop Nacos"
+            } else {
+                "and you can shut down Nacos"
+            };
+        }
         warnings = result.warnings;
     }
     let name = state_name();
@@ -419,11 +451,6 @@ pub(super) async fn finish(
     } else {
         let mut text = String::new();
         push_section(&mut text, "WARNINGS", &warnings);
-        let advice = if is_unused {
-            "and you can shut down Nacos"
-        } else {
-            "but not all clients were checked; keep Nacos running until you know that it is unused"
-        };
         format!("{text}finished: the sync has ended, {advice}\n")
     };
     Ok(text.into())

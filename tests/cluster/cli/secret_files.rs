@@ -58,6 +58,11 @@ async fn init_secrets_generates_only_missing_files_and_updates_the_copies() {
     assert_eq!(read(copies), ["a secret of all nodes\n".to_owned(), password]);
     assert_eq!(read(source), read(copies));
 
+    let before = read(source);
+    std::fs::write(source.join("first-password"), "\r\n").unwrap();
+    quorate(&args).await.expect_success();
+    assert_eq!(read(source), before, "a blank file counts as missing");
+
     std::fs::remove_file(&secret).unwrap();
     symlink("missing", &secret).unwrap();
     let error = quorate(&args).await.expect_failure();

@@ -57,10 +57,10 @@ impl InitSecretsArgs {
     }
 }
 
-/// Reads a file. Returns `None` if it is missing or empty.
+/// Reads a file. Returns `None` if it is missing or blank.
 fn read(path: &Path) -> Result<Option<Vec<u8>>> {
     match fs::read(path) {
-        Ok(secret) => Ok((!secret.is_empty()).then_some(secret)),
+        Ok(secret) => Ok((!secret.trim_ascii().is_empty()).then_some(secret)),
         // A dangling link is an error: its target may exist outside the container.
         Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => Ok(None),
         Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),

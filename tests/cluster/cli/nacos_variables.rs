@@ -12,6 +12,7 @@ async fn nacos_variables_are_named_but_neither_applied_nor_disclosed() {
         ("MYSQL_SERVICE_PASSWORD", "Blue-Harbor", Some("quorate migrate")),
         ("NACOS_CONFIG_RETENTION_DAYS", "7", Some("QUORATE_HISTORY_KEEP")),
         ("nacos.server.contextPath", "/", Some("QUORATE_CONTEXT_PATH")),
+        ("SPRING_SQL_INIT_PLATFORM", "mysql", Some("quorate migrate")),
         ("NACOS_DEBUG", "y", Some("no equivalent")),
         ("NACOS_SERVICE_HOST", "127.0.0.1", None),
         ("NACOS_PORT", "tcp://127.0.0.1:8848", None),

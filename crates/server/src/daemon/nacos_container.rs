@@ -82,6 +82,7 @@ fn image_variable_replacement(name: &str, value: &str) -> Option<&'static str> {
         "NACOS_AUTH_SYSTEM_TYPE" => "for LDAP, use QUORATE_LDAP_URL",
         "NACOS_AI_REGISTRY_ENABLED" | "NACOS_AI_REGISTRY_PORT" => "use QUORATE_MCP_REGISTRY_LISTEN",
         "SPRING_DATASOURCE_PLATFORM"
+        | "SPRING_SQL_INIT_PLATFORM"
         | "EMBEDDED_STORAGE"
         | "DB_POOL_CONNECTION_TIMEOUT"
         | "MYSQL_DATABASE_NUM"
@@ -93,9 +94,9 @@ fn image_variable_replacement(name: &str, value: &str) -> Option<&'static str> {
         | "MYSQL_SERVICE_PASSWORD" => {
             "Quorate stores its data in QUORATE_DATA_DIR; copy the data with `quorate migrate`"
         }
-        "JVM_XMS" | "JVM_XMX" | "JVM_XMN" | "JVM_MS" | "JVM_MMS" | "JAVA_OPT" | "JAVA_OPT_EXT" => {
-            "Quorate has no JVM; set the container's memory limit"
-        }
+        "JVM_XMS" | "JVM_XMX" | "JVM_XMN" | "JVM_MS" | "JVM_MMS" | "JAVA_OPT" | "JAVA_OPTS"
+        | "JAVA_OPT_EXT" => "Quorate has no JVM; set the container's memory limit",
+        "TOMCAT_ACCESSLOG_ENABLED" => "add config-client-request=info to QUORATE_LOG",
         "FUNCTION_MODE" => "Quorate always serves both configurations and services",
         _ if has_nacos_prefix && !is_kubernetes_variable(name, value) => {
             "it has no equivalent; see docs/guides/replace-nacos-container.md"

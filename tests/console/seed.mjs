@@ -64,18 +64,19 @@ export async function client(address, username) {
 
 async function seedAccess(admin) {
   for (const [username, role, resource, action] of [
-    ["alice", "release-managers", "*:*:*", "rw"],
-    ["bob", "developers", "dev:*:*", "rw"],
+    ["deployer", "release-managers", "*:*:*", "rw"],
+    ["developer", "developers", "dev:*:*", "rw"],
     ["orders-app", "prod-readers", "prod:*:config/*", "r"],
   ]) {
     await admin("/v3/auth/user", { username, password: PASSWORD });
     await admin("/v3/auth/role", { role, username });
     await admin("/v3/auth/permission", { role, resource, action });
   }
-  await admin("/quorate/v1/access", { addToken: { name: "alice", roles: null, seconds: 30 * 86_400 } }, { json: true });
+  const addToken = { name: "deployer", roles: null, seconds: 30 * 86_400 };
+  await admin("/quorate/v1/access", { addToken }, { json: true });
 }
 
-async function seedConfigs(admin, alice) {
+async function seedConfigs(admin, deployer) {
   const path = "/v3/console/cs/config";
   const service = (namespaceId, app, content) => ({
     namespaceId,
@@ -97,13 +98,13 @@ async function seedConfigs(admin, alice) {
     );
   }
   const change = (app, values, note) => ({ ...service("prod", app, yaml(app, values)), note });
-  await alice(path, change("orders", { pool: 30 }, "Raise the pool size for the holiday sale"));
+  await deployer(path, change("orders", { pool: 30 }, "Raise the pool size for the holiday sale"));
   await admin(path, change("inventory", { timeout: "4s" }, "Allow for the slower warehouse API"));
-  await alice(path, change("payments", { timeout: "1s" }, "Try a shorter timeout"), {
+  await deployer(path, change("payments", { timeout: "1s" }, "Try a shorter timeout"), {
     headers: { betaIps: "10.0.2.11,10.0.2.12" },
   });
-  await alice(path, { ...change("checkout", { pool: 40 }, "Canary for the new pool size"), tag: "canary" });
-  await alice(path, change("orders", { pool: 30, timeout: "3s" }, "Fix timeouts at peak load"));
+  await deployer(path, { ...change("checkout", { pool: 40 }, "Canary for the new pool size"), tag: "canary" });
+  await deployer(path, change("orders", { pool: 30, timeout: "3s" }, "Fix timeouts at peak load"));
 }
 
 /** Registers instances and listeners, and keeps them alive until `signal` aborts. */
@@ -159,7 +160,7 @@ export async function seed({ address, ports }) {
     await admin("/v3/console/core/namespace", { customNamespaceId, namespaceName, namespaceDesc });
   }
   await seedAccess(admin);
-  await seedConfigs(admin, await client(address, "alice"));
+  await seedConfigs(admin, await client(address, "deployer"));
   await admin(
     "/quorate/v1/locks/acquire",
     { name: "nightly-settlement", owner: "payments-1", ttlMs: 600_000 },

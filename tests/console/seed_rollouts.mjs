@@ -81,10 +81,11 @@ async function seedPolicies(admin) {
 /** Creates rollouts 1 to 5: completed, rolled back, running, scheduled and awaiting review. Returns a cleanup function. */
 export async function seedRollouts(server) {
   const admin = await client(server.address, NAME);
-  await admin("/v3/auth/user", { username: "chen", password: PASSWORD });
-  await admin("/v3/auth/role", { role: "reviewers", username: "chen" });
+  await admin("/v3/auth/user", { username: "reviewer", password: PASSWORD });
+  await admin("/v3/auth/role", { role: "reviewers", username: "reviewer" });
   await admin("/v3/auth/permission", { role: "reviewers", resource: "prod:*:config/*", action: "vm" });
-  const [alice, chen] = [await client(server.address, "alice"), await client(server.address, "chen")];
+  const deployer = await client(server.address, "deployer");
+  const reviewer = await client(server.address, "reviewer");
   const receiver = await startReceiver();
   await seedIntegrations(admin, receiver.address().port);
   await seedPolicies(admin);
@@ -105,7 +106,7 @@ export async function seedRollouts(server) {
       description: `${app[0].toUpperCase()}${app.slice(1)} service`,
       content: yaml(app, values),
     };
-    await alice("/quorate/v1/rollouts", { changes: [{ publish }], reason, ...more }, { json: true });
+    await deployer("/quorate/v1/rollouts", { changes: [{ publish }], reason, ...more }, { json: true });
   };
   await create("shipping", { timeout: "5s" }, "Allow for the new carrier API");
   const steps = [
@@ -118,7 +119,7 @@ export async function seedRollouts(server) {
     notBefore: Date.now() + 43_200_000,
   });
   await create("accounts", { timeout: "1s" }, "Fail faster when the database is slow");
-  for (const id of [3, 5]) await chen(`/quorate/v1/rollouts/${id}/approve`, {}, { json: true });
+  for (const id of [3, 5]) await reviewer(`/quorate/v1/rollouts/${id}/approve`, {}, { json: true });
   const show = async (id) => JSON.parse(await server.request("GET", `/quorate/v1/rollouts/${id}`));
   await until("the rollback", async () => (await show(2)).state === "rolled_back");
   await until("the second step", async () => (await show(3)).step === 2, 90_000);

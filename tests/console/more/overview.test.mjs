@@ -56,7 +56,7 @@ test("the overview lists unhealthy services, gray releases and changes, and char
   assert.equal(await item("Unhealthy services", "orders").count(), 0);
   await item("Active gray releases", "payments.yaml").getByText("Production · 10.0.2.11, 10.0.2.12").waitFor();
   await item("Active gray releases", "checkout.yaml").getByText("Tag canary").waitFor();
-  await item("Recent changes", "orders.yaml").getByText("alice · Fix timeouts at peak load").waitFor();
+  await item("Recent changes", "orders.yaml").getByText("deployer · Fix timeouts at peak load").waitFor();
   for (const label of ["HTTP requests per minute", "Publishes per minute", "Open connections"]) {
     await page.getByRole("img", { name: new RegExp(`^${label}: .* peak of [1-9]`) }).waitFor({ timeout: 45_000 });
   }

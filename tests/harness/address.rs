@@ -1,8 +1,10 @@
 //! Loopback address allocation. Each call gets its own IP address, so that concurrent tests and
 //! outgoing connections from 127.0.0.1 cannot take a port that was found free.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU32, Ordering};
+
+use tokio::net::TcpSocket;
 
 static CALLS: AtomicU32 = AtomicU32::new(0);
 static PORTS: AtomicU32 = AtomicU32::new(0);
@@ -14,10 +16,17 @@ const CANDIDATE_PORTS: u32 = 10_000;
 /// Returns `count` addresses with free ports, on a loopback IP address unique to this call.
 pub(crate) fn free_addresses(count: usize) -> Vec<SocketAddr> {
     let ip = loopback(std::process::id(), CALLS.fetch_add(1, Ordering::Relaxed));
-    let is_free = |port: u16| TcpListener::bind((ip, port)).is_ok();
+    let is_free = |port: u16| can_bind((ip, port).into());
     let candidates = (0..CANDIDATE_PORTS).map(|_| next_port());
     let mut free = candidates.filter(|port| is_free(*port) && is_free(port + GRPC_OFFSET));
     (0..count).map(|_| (ip, free.next().expect("a free loopback port")).into()).collect()
+}
+
+/// Checks an address without listening on it. A process that another test is spawning holds a copy
+/// of the socket until its `exec`, and a copy that listens would keep the address in use.
+fn can_bind(address: SocketAddr) -> bool {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).and_then(|()| socket.bind(address)).is_ok()
 }
 
 /// Returns the peer, HTTP and gRPC addresses of `count` nodes.

@@ -27,14 +27,16 @@ const STAGES: [CrashPoints; 4] = [
 
 /// Activates `key`, crashes each node at its failpoint, and waits until all files use the key.
 async fn rotate_with_crashes(cluster: &mut Cluster, key: &str, points: CrashPoints) {
-    // Give the first point to the last node, because node 0 has to respond to the command.
+    // Give the first point to the last node, because node 0 has to propose the new key.
     for (at, point) in points.into_iter().rev().enumerate() {
         cluster.node(at).stop().await;
         cluster.node(at).crash_at(Some(point));
         cluster.node(at).start();
         cluster.wait_ready().await;
     }
-    rotate(cluster, key).await.expect_success();
+    // Node 0 can reach its failpoint before it responds. The status below proves the activation.
+    let output = rotate(cluster, key).await;
+    assert!(output.success || output.stderr.contains("the outcome is unknown"), "{output:?}");
     // Restart the nodes as they crash. A slow node needs a quorum to learn of the new key.
     let mut remaining = vec![0, 1, 2];
     while !remaining.is_empty() {

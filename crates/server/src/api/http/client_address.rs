@@ -24,9 +24,18 @@ static APP_NAME: HeaderName = HeaderName::from_static("client-appname");
 /// Maximum length of a reported client address. The address is stored with each write.
 const MAX_IP_BYTES: usize = 64;
 
+/// Returns the first value of a header. A request has so few headers that a scan costs less than
+/// hashing the name, and every read looks for several that are usually absent.
+pub(super) fn find_header<'a>(
+    headers: &'a HeaderMap,
+    name: &HeaderName,
+) -> Option<&'a HeaderValue> {
+    headers.iter().find_map(|(other, value)| (other == name).then_some(value))
+}
+
 /// Returns a header as a string, or `None` if it is missing or not visible ASCII.
 pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
-    headers.get(name).and_then(|value| value.to_str().ok())
+    find_header(headers, name).and_then(|value| value.to_str().ok())
 }
 
 /// Returns the client address as Nacos determines it: the first entry of `X-Forwarded-For`, else
@@ -146,7 +155,8 @@ pub(crate) fn labels(headers: &HeaderMap, peer: IpAddr, tag: Option<&str>) -> Cl
 
 /// Returns the application name that the client reports, which need not be ASCII.
 pub(crate) fn app(headers: &HeaderMap) -> Option<&str> {
-    headers.get(&APP_NAME).map(|it| std::str::from_utf8(it.as_bytes()).unwrap_or("(not UTF-8)"))
+    find_header(headers, &APP_NAME)
+        .map(|it| std::str::from_utf8(it.as_bytes()).unwrap_or("(not UTF-8)"))
 }
 
 /// Returns the SDK and its version, or the name of another HTTP client.

@@ -8,6 +8,7 @@ use http_body_util::Full;
 use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Request, Uri};
 
+use super::client_address::find_header;
 use super::console_request::CONSOLE;
 use super::response::{ErrorPageMark, Response, body_bytes};
 use super::routes::handler_id::HandlerId;
@@ -48,12 +49,13 @@ pub(super) fn inner<'a>(context: &str, path: &'a str) -> Cow<'a, str> {
 /// Returns whether the request's path may differ from the form that the route table uses.
 #[inline]
 pub(super) fn needs_rewrite<B>(context: &str, request: &Request<B>) -> bool {
-    context != DEFAULT_CONTEXT_PATH || request.headers().contains_key(&CONSOLE)
+    context != DEFAULT_CONTEXT_PATH || find_header(request.headers(), &CONSOLE).is_some()
 }
 
 /// Rewrites the request's path to the form that the route table uses.
 pub(super) fn rewrite_request<B>(context: &str, request: &mut Request<B>) {
-    let (path, is_console) = (request.uri().path(), request.headers().contains_key(&CONSOLE));
+    let (path, is_console) =
+        (request.uri().path(), find_header(request.headers(), &CONSOLE).is_some());
     let from_console = if is_console { console_path::api_path(context, path) } else { None };
     let is_proxied = from_console
         .as_deref()

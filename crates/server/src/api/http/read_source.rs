@@ -18,7 +18,7 @@ pub(super) fn identify<'a>(
     address: Option<&'a str>,
 ) -> Option<ReadSource<'a>> {
     let sdk = client_address::sdk(headers);
-    if sdk.starts_with("quorate/") || headers.contains_key(&CONSOLE) {
+    if sdk.starts_with("quorate/") || client_address::find_header(headers, &CONSOLE).is_some() {
         return None;
     }
     let address = address.or_else(|| client_address::reported_ip(headers));

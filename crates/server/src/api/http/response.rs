@@ -40,7 +40,7 @@ pub(crate) static PLAIN_JSON: HeaderValue = HeaderValue::from_static("applicatio
 /// The content type of plain text, including config content.
 pub(crate) static TEXT: HeaderValue = HeaderValue::from_static("text/plain;charset=UTF-8");
 
-static REVISION: HeaderName = HeaderName::from_static("quorate-revision");
+pub(crate) static REVISION: HeaderName = HeaderName::from_static("quorate-revision");
 /// The response header that lists the allowed characters when a parameter contains an illegal one.
 static ALLOWED: HeaderName = HeaderName::from_static("quorate-allowed");
 /// The response header that gives the reason for a failure when the body has no field for it.

@@ -25,8 +25,8 @@ use crate::api::http::body::{self, BufferedBody};
 use crate::api::http::nacos::param_check;
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
-    EarlyResponse, JSON, Response, TEXT, disable_sniffing, failed, forbid_caching, invalid,
-    malformed, missing, respond, set_revision, value,
+    EarlyResponse, JSON, REVISION, Response, TEXT, disable_sniffing, failed, forbid_caching,
+    invalid, malformed, missing, respond, set_revision, value,
 };
 use crate::api::http::{client_address, read_source};
 use crate::api::state::App;
@@ -185,7 +185,7 @@ static FOUND: LazyLock<HeaderMap> = LazyLock::new(|| {
     headers.insert(&ENCRYPTED_DATA_KEY, unknown());
     headers.insert(CONTENT_TYPE, TEXT.clone());
     disable_sniffing(&mut headers);
-    set_revision(&mut headers, Revision::default());
+    headers.insert(&REVISION, unknown());
     headers
 });
 

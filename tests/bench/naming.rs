@@ -73,7 +73,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         report::progress(&name);
         let ours = clusters.iter().find(|cluster| cluster.kind == Kind::Quorate);
         let length = ours.map_or(Ok(0), |cluster| fill_list(cluster, count))?;
-        for cluster in clusters.iter().filter(|cluster| cluster.kind == Kind::Rnacos) {
+        for cluster in clusters.iter().filter(|it| matches!(it.kind, Kind::Baseline | Kind::Rnacos))
+        {
             fill_list(cluster, count)?;
         }
         let workload = NamingWorkload::List(count, length);

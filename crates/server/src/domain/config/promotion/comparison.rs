@@ -269,7 +269,10 @@ pub fn fuzz(bytes: &[u8]) {
         let comparison =
             TextComparison { format, source, target, rules, target_rules: rules, visibility };
         drop(comparison.plan(&KeySelection::default()));
-        if let Ok(PromotionPlan { content: Some(result), .. }) = comparison.plan(&all) {
+        // If a key is named `*`, the selection means only that key.
+        if let Ok(PromotionPlan { content: Some(result), changes, .. }) = comparison.plan(&all)
+            && changes.iter().all(|it| it.key != "*")
+        {
             let again = TextComparison { target: Some(&result), ..comparison }.plan(&all);
             assert!(again.is_ok_and(|it| it.changes.is_empty()), "{format:?}: {result:?}");
         }

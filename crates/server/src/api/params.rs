@@ -58,6 +58,7 @@ const MAX_TAG_UNITS: usize = 16;
 pub(crate) struct ParamRule {
     name: &'static str,
     limit: usize,
+    /// The valid characters besides ASCII letters and digits.
     allows: fn(char) -> bool,
     /// Description of the valid characters.
     allowed: &'static str,
@@ -66,7 +67,7 @@ pub(crate) struct ParamRule {
 pub(crate) const NAMESPACE: ParamRule = ParamRule {
     name: "namespaceId/tenant",
     limit: 64,
-    allows: |c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'),
+    allows: |c| matches!(c, '_' | '-'),
     allowed: "letters, digits, _ and -",
 };
 pub(crate) const NAMESPACE_NAME: ParamRule = ParamRule {
@@ -143,7 +144,8 @@ impl ParamRule {
         // Reject `.` and `..`, because clients use these values as directory names in their local
         // cache.
         let is_dot_segment = matches!(value, "." | "..");
-        if !is_dot_segment && value.chars().all(allows) { Ok(()) } else { Err(self.illegal()) }
+        let is_valid = value.chars().all(|c| c.is_ascii_alphanumeric() || allows(c));
+        if is_valid && !is_dot_segment { Ok(()) } else { Err(self.illegal()) }
     }
 
     const fn illegal(&self) -> ParamError {

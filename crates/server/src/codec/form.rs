@@ -47,24 +47,35 @@ pub(crate) enum Form<'a> {
     },
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Coding {
-    Percent,
-    Plain,
+/// A value as the request has it.
+#[derive(Debug, Clone, Copy)]
+enum SentValue<'a> {
+    PercentEncoded(&'a [u8]),
+    Bytes(&'a [u8]),
+    Text(&'a str),
+}
+
+impl<'a> SentValue<'a> {
+    const fn as_bytes(self) -> &'a [u8] {
+        match self {
+            Self::PercentEncoded(bytes) | Self::Bytes(bytes) => bytes,
+            Self::Text(text) => text.as_bytes(),
+        }
+    }
 }
 
 #[derive(Debug)]
 struct Pair<'a> {
     name: Cow<'a, str>,
-    value: &'a [u8],
-    coding: Coding,
+    value: SentValue<'a>,
 }
 
 impl<'a> Pair<'a> {
     fn decoded(&self) -> Result<Cow<'a, str>, FormError> {
-        match self.coding {
-            Coding::Percent => decode(self.value),
-            Coding::Plain => text(self.value),
+        match self.value {
+            SentValue::PercentEncoded(bytes) => decode(bytes),
+            SentValue::Bytes(bytes) => text(bytes),
+            SentValue::Text(text) => Ok(Cow::Borrowed(text)),
         }
     }
 }
@@ -85,7 +96,7 @@ impl<'a> FormParams<'a> {
     /// parameters.
     pub(crate) fn parse(query: &'a str, form: Form<'a>) -> Result<Self, FormError> {
         let mut parsed = Self { pairs: Vec::with_capacity(8), file: None };
-        parsed.url_encoded(query.as_bytes())?;
+        parsed.query(query)?;
         match form {
             Form::None => {}
             Form::UrlEncoded(body) => parsed.url_encoded(body)?,
@@ -140,7 +151,7 @@ impl<'a> FormParams<'a> {
 
     /// Returns whether the parameter has exactly this value, compared without decoding.
     pub(crate) fn is(&self, name: &str, value: &str) -> bool {
-        self.pairs.iter().any(|pair| pair.name == name && pair.value == value.as_bytes())
+        self.pairs.iter().any(|pair| pair.name == name && pair.value.as_bytes() == value.as_bytes())
     }
 
     /// Returns the uploaded file.
@@ -148,17 +159,23 @@ impl<'a> FormParams<'a> {
         self.file
     }
 
-    fn push(
-        &mut self,
-        name: Cow<'a, str>,
-        value: &'a [u8],
-        coding: Coding,
-    ) -> Result<(), FormError> {
+    fn push(&mut self, name: Cow<'a, str>, value: SentValue<'a>) -> Result<(), FormError> {
         if self.pairs.len() == MAX_PAIRS {
             return Err(FormError::Count);
         }
-        self.pairs.push(Pair { name, value, coding });
+        self.pairs.push(Pair { name, value });
         Ok(())
+    }
+
+    fn query(&mut self, query: &'a str) -> Result<(), FormError> {
+        if memchr2(b'%', b'+', query.as_bytes()).is_some() {
+            return self.url_encoded(query.as_bytes());
+        }
+        // Most queries have no escapes, so their parts need neither decoding nor UTF-8 validation.
+        query.split('&').filter(|part| !part.is_empty()).try_for_each(|part| {
+            let (name, value) = part.split_once('=').unwrap_or((part, ""));
+            self.push(Cow::Borrowed(name), SentValue::Text(value))
+        })
     }
 
     fn url_encoded(&mut self, text: &'a [u8]) -> Result<(), FormError> {
@@ -169,7 +186,7 @@ impl<'a> FormParams<'a> {
                 continue;
             }
             let (name, value) = split_once(part, b"=").unwrap_or((part, b""));
-            self.push(decode(name)?, value, Coding::Percent)?;
+            self.push(decode(name)?, SentValue::PercentEncoded(value))?;
         }
         Ok(())
     }
@@ -191,7 +208,9 @@ impl<'a> FormParams<'a> {
             let (data, next) = split_once(data, &delimiter).ok_or(FormError::Multipart)?;
             let data = data.strip_prefix(b"\r\n").unwrap_or(b"");
             match parse_part(&text(head)?) {
-                Some(FormPart::Field(name)) => self.push(Cow::Owned(name), data, Coding::Plain)?,
+                Some(FormPart::Field(name)) => {
+                    self.push(Cow::Owned(name), SentValue::Bytes(data))?
+                }
                 Some(FormPart::File) => self.file = self.file.or(Some(data)),
                 None => {}
             }
@@ -303,6 +322,9 @@ pub(crate) fn encode(text: &str, into: &mut String) {
 pub fn fuzz_form(bytes: &[u8]) {
     let (boundary, body) = split_once(bytes, b"\n").unwrap_or((b"x", bytes));
     let boundary = std::str::from_utf8(boundary).unwrap_or("x");
+    let pairs = |query, form| FormParams::parse(query, form).map(|params| params.decode_all());
+    let as_form = pairs("", Form::UrlEncoded(boundary.as_bytes()));
+    assert_eq!(pairs(boundary, Form::None), as_form, "a query must parse like a form");
     for form in [Form::UrlEncoded(body), Form::Multipart { boundary, body }] {
         let Ok(params) = FormParams::parse(boundary, form) else { continue };
         assert!(params.pairs.len() <= MAX_PAIRS, "the number of pairs is bounded");

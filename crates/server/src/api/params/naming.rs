@@ -14,7 +14,7 @@ pub(super) const SERVICE: ParamRule = ParamRule {
 pub(super) const CLUSTER: ParamRule = ParamRule {
     name: "cluster",
     limit: 64,
-    allows: |c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'),
+    allows: |c| matches!(c, '_' | '-'),
     allowed: "letters, digits, _ and -",
 };
 /// The rule for an instance ID that a client sends. The limit is high because an ID contains an

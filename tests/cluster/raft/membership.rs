@@ -57,6 +57,22 @@ async fn cluster_grows_and_shrinks_under_load() {
 }
 
 #[tokio::test]
+async fn joining_voter_is_never_reported_unreachable() {
+    let mut cluster = Cluster::start_standalone(&Options::default()).await;
+    for count in [2, 3] {
+        let at = cluster.add_node(&Options::default());
+        cluster.node(at).start();
+        wait_until("the promotion", READY_TIMEOUT, async || {
+            let response = cluster.client(0).call("GET", "/quorate/v1/status").await.unwrap();
+            let status: serde_json::Value = serde_json::from_str(response.text()).unwrap();
+            assert_eq!(status["reachableVoters"], status["voters"], "{status}");
+            (status["voters"] == count).then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn node_returns_503_before_joining() {
     let mut cluster = Cluster::start_standalone(&Options::default()).await;
     let key = Key::new("a");

@@ -19,6 +19,7 @@ use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Replica;
 use crate::node::tasks::NodeTasks;
 use crate::peer::pool::PeerPool;
+use crate::types::StoredMembership;
 
 /// Interval between handshakes with each member.
 const HELLO_INTERVAL: Duration = Duration::from_secs(2);
@@ -76,6 +77,7 @@ impl MemberProber {
         let (mut pending, mut results) = (BTreeSet::<String>::new(), BTreeMap::new());
         let mut last_round = Instant::now();
         let mut requested = Some(last_round);
+        let mut probed = self.peers.stored_membership();
         loop {
             let pause =
                 if self.conflict.may_serve() { HELLO_INTERVAL } else { CONFLICT_HELLO_INTERVAL };
@@ -91,11 +93,12 @@ impl MemberProber {
                         check_due.notify_one();
                     }
                 }
-                () = self.hello_requested(), if requested.is_none() => {
+                () = self.hello_requested(&probed), if requested.is_none() => {
                     requested = Some(Instant::now() + EARLY_HELLO_DELAY);
                 }
                 () = sleep_until(next_round) => {
                     (last_round, requested) = (Instant::now(), None);
+                    probed = self.peers.stored_membership();
                     let addresses = self.start_probe_round();
                     results.retain(|address, _| addresses.contains::<String>(address));
                     self.publish_probes(&results);
@@ -112,13 +115,15 @@ impl MemberProber {
         }
     }
 
-    /// Resolves when a round of handshakes is needed ahead of schedule: on request, or to read the
-    /// peers' clocks after monotonic cluster time was set back.
-    async fn hello_requested(&self) {
+    /// Resolves when a round of handshakes is needed ahead of schedule: on request, to read the
+    /// peers' clocks after monotonic cluster time was set back, or for a member that `probed` lacks,
+    /// which counts as unreachable until its first handshake.
+    async fn hello_requested(&self, probed: &StoredMembership) {
         tokio::select! {
             biased;
             () = self.handshakes.hello_needed() => {}
             () = self.replica.clock.was_set_back() => {}
+            () = self.peers.member_added(probed) => {}
         }
     }
 

@@ -17,7 +17,7 @@ use super::change_request::ChangeOutcome;
 use super::current_leader::Leadership;
 use super::feature_level::{MemberLevels, wait_until};
 use super::handshake::Handshaker;
-use super::handshake::state::LocalNode;
+use super::handshake::state::{Handshakes, LocalNode};
 use super::progress::MemberProgress;
 use crate::node::alarms::{Alarm, AlarmKind, Alarms};
 use crate::node::base_parts::NodeContext;
@@ -60,6 +60,7 @@ pub(crate) struct Reconciler {
     alarms: Arc<Alarms>,
     tasks: Arc<NodeTasks>,
     handshaker: Arc<Handshaker>,
+    handshakes: Arc<Handshakes>,
     changer: Arc<MembershipChanger>,
     proposer: Arc<Proposer>,
     progress: MemberProgress,
@@ -87,6 +88,7 @@ impl Reconciler {
             alarms: Arc::clone(&context.alarms),
             tasks: Arc::clone(&context.tasks),
             handshaker: Arc::clone(handshaker),
+            handshakes: Arc::clone(&context.handshakes),
             changer: Arc::clone(changer),
             proposer: Arc::clone(proposer),
             progress: MemberProgress::new(context),
@@ -158,8 +160,11 @@ impl Reconciler {
         }
         let voters: BTreeSet<_> = members.membership().voter_ids().collect();
         let learners = members.membership().nodes().filter(|(id, _)| !voters.contains(id));
+        // A voter without a handshake would make the status report a lost quorum.
+        let reachable = self.handshakes.reachable();
         for (id, member) in learners {
             if member.stays_learner
+                || !reachable.contains(id)
                 || !self.progress.is_caught_up(*id)
                 || self.progress.is_unreachable(*id)
             {

@@ -70,6 +70,17 @@ impl PeerPool {
         Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config)
     }
 
+    /// Resolves when the membership has a node that `known` lacks. Never resolves after Raft stops.
+    pub(crate) async fn member_added(&self, known: &StoredMembership) {
+        let mut metrics = self.raft.server_metrics();
+        let is_known = |id: &NodeId| known.membership().get_node(id).is_some();
+        while self.stored_membership().membership().nodes().all(|(id, _)| is_known(id)) {
+            if metrics.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
     /// Returns whether this node has bootstrapped or joined a cluster.
     pub(crate) async fn is_initialized(&self) -> bool {
         // An error means that Raft has stopped, so there is nothing left to bootstrap.

@@ -18,7 +18,7 @@ fn quick_replace() -> Options {
 }
 
 /// Returns each member's ID, peer address and voter flag, as seen by node `at`.
-async fn members(cluster: &Cluster, at: usize) -> Vec<(String, String, bool)> {
+pub(super) async fn members(cluster: &Cluster, at: usize) -> Vec<(String, String, bool)> {
     let status = cluster_status(cluster.client(at)).await;
     let members = status["members"].as_array().expect("members").iter();
     let text = |value: &serde_json::Value| value.as_str().expect("a text").to_owned();

@@ -8,6 +8,7 @@ use tokio::io::{AsyncReadExt, copy};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
 
+use super::node_identity::members;
 use super::upgrade::old_binary;
 use crate::config::long_poll::{hold_polls, poll_response};
 use crate::harness::{
@@ -168,7 +169,7 @@ async fn log_size_stays_bounded() {
     }
 }
 
-/// Starts a proxy to `node`. Until `is_repaired` is set, it drops each connection after forwarding
+/// Starts a proxy to `node`. Unless `is_repaired` is set, it drops each connection after forwarding
 /// `byte_limit` bytes to the node.
 async fn start_flaky_proxy(
     node: SocketAddr,
@@ -208,6 +209,26 @@ async fn snapshot_transfer_resumes_after_disconnect() {
     let mut cluster = Cluster::start_with(3, &Options::small_log().stable_leader()).await;
     let leader = cluster.leader().await;
     let lagging = (leader + 1) % 3;
+    // Move the node behind the proxy first. A new address changes the membership, and openraft then
+    // restarts every transfer.
+    cluster.node(lagging).kill();
+    let (address, is_repaired) =
+        (cluster.nodes()[lagging].peer_address(), Arc::new(AtomicBool::new(true)));
+    let proxy =
+        start_flaky_proxy(address, 2 * 1024 * 1024, Arc::clone(&is_repaired)).await.to_string();
+    let own = cluster.nodes()[lagging].peer();
+    let peers = cluster.nodes().iter().map(|node| node.peer());
+    let peers: Vec<_> = peers.map(|peer| if peer == own { proxy.clone() } else { peer }).collect();
+    cluster.node(lagging).set_flag("--peers", &peers.join(","));
+    cluster.node(lagging).set_flag("--advertise", &proxy);
+    cluster.node(lagging).start();
+    cluster.wait_ready().await;
+    wait_until("the proxy's address in the members", READY_TIMEOUT, async || {
+        members(&cluster, leader).await.iter().any(|(_, peer, _)| *peer == proxy).then_some(())
+    })
+    .await;
+    cluster.wait_converged().await;
+
     cluster.node(lagging).kill();
     let mut seed = TestRng::new("contents");
     for number in 0..6 {
@@ -222,15 +243,7 @@ async fn snapshot_transfer_resumes_after_disconnect() {
     let leader_state = write_until_purged(cluster.client(leader), index, 0).await;
 
     // The snapshot is about 18 MiB.
-    let (address, is_repaired) =
-        (cluster.nodes()[lagging].peer_address(), Arc::<AtomicBool>::default());
-    let proxy =
-        start_flaky_proxy(address, 2 * 1024 * 1024, Arc::clone(&is_repaired)).await.to_string();
-    let own = cluster.nodes()[lagging].peer();
-    let peers = cluster.nodes().iter().map(|node| node.peer());
-    let peers: Vec<_> = peers.map(|peer| if peer == own { proxy.clone() } else { peer }).collect();
-    cluster.node(lagging).set_flag("--peers", &peers.join(","));
-    cluster.node(lagging).set_flag("--advertise", &proxy);
+    is_repaired.store(false, Ordering::Relaxed);
     let before = cluster.nodes()[leader].log();
     cluster.node(lagging).start();
     let (started_message, resumed_message) =

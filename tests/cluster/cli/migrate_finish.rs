@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::json;
 
-use super::migrate_fixture::{MigrationFixture, start_mock_server};
+use super::migrate_fixture::{MigrationFixture, call, start_mock_server};
 use crate::harness::{Client, GrpcClient, Key, quorate_with};
 
 #[tokio::test]
@@ -97,4 +97,25 @@ async fn finish_names_user_that_was_not_copied() {
         assert_eq!(printed.contains("you can shut down Nacos"), !is_missing, "{printed}");
         migration.run("copy FROM").await.expect_success();
     }
+}
+
+#[tokio::test]
+async fn provider_without_mirror_differs_only_for_consumers_on_nacos() {
+    let migration = MigrationFixture::new().await;
+    let mut provider = GrpcClient::set_up(migration.new.nodes()[0].grpc()).await.unwrap();
+    let body = json!({"namespace": "public", "groupName": "G", "serviceName": "moved",
+        "type": "registerInstance", "instance": {"ip": "127.0.0.1", "port": 1}});
+    assert!(provider.request("InstanceRequest", &body).await.unwrap().is_success());
+    let printed = migration.run("finish FROM").await.expect_success();
+    assert!(printed.contains("public/G/moved: not mirrored to Nacos"), "{printed}");
+
+    let service = "/nacos/v3/admin/ns/service?groupName=G&serviceName=moved&ephemeral=true";
+    call(migration.old.client(0), "POST", service).await;
+    let mut consumer = GrpcClient::set_up(migration.old.nodes()[0].grpc()).await.unwrap();
+    let body =
+        json!({"namespace": "public", "groupName": "G", "serviceName": "moved", "subscribe": true});
+    assert!(consumer.request("SubscribeServiceRequest", &body).await.unwrap().is_success());
+    let printed = migration.run("verify FROM").await;
+    let expected = "public/G/moved (missing or disabled in Nacos: 127.0.0.1:1)";
+    assert!(!printed.success && printed.stdout.contains(expected), "{printed:?}");
 }

@@ -1,5 +1,7 @@
 //! `quorate migrate verify` and `finish`: compares the clusters and finds the clients that still use Nacos.
 
+mod service;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
@@ -7,6 +9,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use serde_json::json;
 
+use self::service::{ServiceFindings, addresses, check_service};
 use super::access_tables::AccessTables;
 use super::baseline::{Baseline, state_name};
 use super::inventory::{API_LIMITS, GrayReleases, MigrationScope, known_betas, namespace_ids};
@@ -16,7 +19,7 @@ use super::nacos_client::{
 };
 use super::progress::progress_bar;
 use super::report::{CopyReport, push_section};
-use super::services::{self, ServiceComparison, read_services, read_source_services};
+use super::services::{read_services, read_source_services};
 use super::source_and_target::PerSide;
 use super::{CONCURRENCY, is_reserved, reserved_note, switches};
 use crate::client::ApiClient;
@@ -45,6 +48,8 @@ pub(super) struct Verification {
     different: Vec<String>,
     /// Services whose instances or settings differ.
     services: Vec<String>,
+    #[serde(rename = "serviceDifferences")]
+    service_differences: BTreeMap<String, Vec<String>>,
     #[serde(rename = "equalServices")]
     equal_services: usize,
     #[serde(rename = "listenersThere")]
@@ -203,20 +208,17 @@ impl Verification {
         self.nacos_subscribers = self.services_by_subscriber.keys().cloned().collect();
         self.quorate_subscribers =
             subscribers(servers.quorate, &quorate).await?.into_keys().collect();
+        let subscribed: BTreeSet<_> = self.services_by_subscriber.values().flatten().collect();
         for name in nacos.keys().chain(quorate.keys()).collect::<BTreeSet<_>>() {
             let service = PerSide { nacos: nacos.get(name), quorate: quorate.get(name) };
-            let has_settings = service.quorate.is_some_and(NacosService::has_settings);
-            let source = service.nacos.filter(|it| {
-                it.needs_copy() || (has_settings && it.instances.iter().any(Instance::is_native))
-            });
-            let is_copied = source.is_none_or(|source| {
-                services::compare(source, service.quorate) == ServiceComparison::Same
-            });
-            let enabled = service.map(|service| addresses(*service, |it| it.is_enabled));
-            if is_copied && enabled.nacos == enabled.quorate {
+            let has_consumers = subscribed.contains(&name.to_string());
+            let ServiceFindings { differences, warning } = check_service(service, has_consumers);
+            self.warnings.extend(warning.map(|it| format!("service {name}: {it}")));
+            if differences.is_empty() {
                 self.equal_services += 1;
             } else {
                 self.services.push(name.to_string());
+                self.service_differences.insert(name.to_string(), differences);
             }
             let native = service.map(|service| addresses(*service, Instance::is_native));
             self.nacos_instances.extend(native.nacos.iter().map(|it| format!("{name} {it}")));
@@ -280,7 +282,10 @@ impl Verification {
         push_section(&mut text, "ONLY IN NACOS", &self.only_in_nacos);
         push_section(&mut text, "ONLY IN QUORATE", &self.only_in_quorate);
         push_section(&mut text, "DIFFERENT", &self.different);
-        push_section(&mut text, "DIFFERENT SERVICES", &self.services);
+        let services = self.service_differences.iter();
+        let services: Vec<_> =
+            services.map(|(name, it)| format!("{name} ({})", it.join("; "))).collect();
+        push_section(&mut text, "DIFFERENT SERVICES", &services);
         push_section(&mut text, "WARNINGS", &self.warnings);
         if has_clients {
             let counts = |title: &str, nacos: &BTreeSet<String>, quorate: &BTreeSet<String>| {
@@ -377,14 +382,6 @@ async fn subscribers(
         }
     }
     Ok(by_subscriber)
-}
-
-fn addresses(
-    service: Option<&NacosService>,
-    filter: impl Fn(&Instance) -> bool,
-) -> BTreeSet<String> {
-    let instances = service.into_iter().flat_map(|service| &service.instances);
-    instances.filter(|it| filter(it)).map(|it| format!("{}:{}", it.ip, it.port)).collect()
 }
 
 pub(super) async fn verify(

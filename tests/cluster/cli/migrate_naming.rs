@@ -1,11 +1,15 @@
 //! `quorate migrate` with service settings, naming switches and large instance metadata.
 
 use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use super::migrate_fixture::{MigrationFixture, call, follow_command, start_follow, stop_follow};
+use super::migrate_fixture::{
+    MigrationFixture, call, follow_command, start_follow, start_mock_server, stop_follow,
+};
 use crate::harness::{Client, Key, READY_TIMEOUT, wait_until};
 
 const NAMING: &str = "/nacos/v1/ns";
@@ -166,4 +170,45 @@ async fn settings_are_copied_and_verified_or_listed() {
     }
     migration.run("copy FROM --replace").await.expect_success();
     migration.run("verify FROM").await.expect_success();
+}
+
+#[tokio::test]
+async fn mirror_stays_when_nacos_restarts_without_its_instances() {
+    let mut migration = MigrationFixture::new().await;
+    let (old, new) = (migration.old.client(0), migration.new.client(0));
+    let (address, is_down) = (old.address(), Arc::<AtomicBool>::default());
+    let shared = Arc::clone(&is_down);
+    migration.from = start_mock_server(move |method, path| {
+        let is_down = shared.load(Ordering::Relaxed);
+        async move {
+            if is_down {
+                return (500, "restarting".into());
+            }
+            let response = Client::new(address).call(&method, &path).await.unwrap();
+            (response.status, response.body)
+        }
+    })
+    .await;
+    let instance = |port| format!("{NAMING}/instance?serviceName=G@@a&ip=127.0.0.1&port={port}");
+    let list = "instance/list?serviceName=G@@a";
+    call(old, "POST", &instance(1)).await;
+    let mut following =
+        follow_command(&migration).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    wait_for_text(new, list, r#""port":1"#).await;
+
+    is_down.store(true, Ordering::Relaxed);
+    let mut log = BufReader::new(following.stderr.take().unwrap()).lines();
+    let failed_pass =
+        async { while !log.next_line().await.unwrap().unwrap().contains("/namespace/list") {} };
+    tokio::time::timeout(READY_TIMEOUT, failed_pass).await.unwrap();
+    call(old, "DELETE", &instance(1)).await;
+    is_down.store(false, Ordering::Relaxed);
+    // The second new mirror shows that a whole pass has run.
+    for port in [2, 3] {
+        call(old, "POST", &instance(port)).await;
+        wait_for_text(new, list, &format!(r#""port":{port}"#)).await;
+    }
+    let listed = call(new, "GET", &format!("{NAMING}/{list}")).await;
+    assert!(listed.contains(r#""port":1"#), "{listed}");
+    stop_follow(following).await;
 }

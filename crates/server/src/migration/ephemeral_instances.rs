@@ -3,12 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use hyper::Method;
 use parking_lot::Mutex;
 use serde_json::Value;
+use tokio::time::Instant;
 
 use super::CONCURRENCY;
 use super::log::{self, SyncEvent};
@@ -28,6 +30,9 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// unhealthy, and before it is deleted. The values are milliseconds.
 const TIMEOUTS: [(&str, &str); 2] =
     [("preserved.heart.beat.timeout", "20000"), ("preserved.ip.delete.timeout", "40000")];
+/// The time that providers get to register again after an outage of their cluster. The Java SDK
+/// retries its connection within 5 s, and registers within another 3 s.
+const REREGISTRATION_GRACE: Duration = Duration::from_secs(30);
 
 /// A service and an address in it.
 type InstanceKey = (ResourceName, Address);
@@ -144,11 +149,43 @@ impl ClusterInstances {
 pub(super) struct Mirror {
     source: Side,
     registered: Mutex<Instances>,
+    /// Whether the source has failed since the last update.
+    had_outage: AtomicBool,
+    /// The instances that an outage removed from the source, with the time when their mirror ends.
+    awaited: Mutex<BTreeMap<InstanceKey, Instant>>,
 }
 
 impl Mirror {
     pub(super) fn new(source: Side) -> Self {
-        Self { source, registered: Mutex::default() }
+        let (registered, had_outage, awaited) = Default::default();
+        Self { source, registered, had_outage, awaited }
+    }
+
+    /// Records that the source may have restarted and lost its ephemeral instances.
+    pub(super) fn note_outage(&self) {
+        self.had_outage.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns the mirrors that the target should have.
+    fn expected(
+        &self,
+        source: &ClusterInstances,
+        target: &ClusterInstances,
+        now: Instant,
+    ) -> Instances {
+        let (registered, mut awaited) = (self.registered.lock(), self.awaited.lock());
+        if self.had_outage.swap(false, Ordering::Relaxed) {
+            for key in registered.keys() {
+                // Repeated failures must not keep a dead provider listed.
+                awaited.entry(key.clone()).or_insert(now + REREGISTRATION_GRACE);
+            }
+        }
+        awaited.retain(|key, until| now < *until && !source.native.contains_key(key));
+        let kept =
+            awaited.keys().filter_map(|key| Some((key.clone(), registered.get(key)?.clone())));
+        let live = source.native.iter().filter(|(_, it)| it.is_healthy && it.is_enabled);
+        let live = live.map(|(key, instance)| (key.clone(), instance.mirror(self.source)));
+        live.chain(kept).filter(|(key, _)| !target.native.contains_key(key)).collect()
     }
 
     /// Keeps the mirrored instances alive, also while their source cluster is unreachable.
@@ -179,11 +216,7 @@ impl Mirror {
         target: &ClusterInstances,
         server: &NacosClient,
     ) -> BTreeMap<ResourceName, NacosApiError> {
-        let expected = source.native.iter().filter(|(key, instance)| {
-            instance.is_healthy && instance.is_enabled && !target.native.contains_key(key)
-        });
-        let expected: Instances =
-            expected.map(|(key, instance)| (key.clone(), instance.mirror(self.source))).collect();
+        let expected = self.expected(source, target, Instant::now());
         let registered = self.registered.lock().clone();
         let is_outdated = |(key, instance): &(&InstanceKey, &Instance)| {
             registered.get(*key) != Some(*instance) || !target.mirrored.contains(*key)
@@ -239,5 +272,48 @@ impl Mirror {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::migration::nacos_client::NacosCluster;
+
+    fn providers(ports: &[u64]) -> ClusterInstances {
+        let entry = |&port| {
+            let (checker, metadata) = Default::default();
+            let instance = Instance {
+                ip: "127.0.0.1".to_owned(),
+                port,
+                cluster: NacosCluster { name: "DEFAULT".to_owned(), checker, port: None, metadata },
+                weight: 1.0,
+                is_healthy: true,
+                is_enabled: true,
+                is_ephemeral: true,
+                metadata: serde_json::Map::new(),
+            };
+            ((ResourceName::new("public", "G", "orders"), instance.address()), instance)
+        };
+        ClusterInstances { native: ports.iter().map(entry).collect(), ..Default::default() }
+    }
+
+    #[test]
+    fn mirror_outlasts_outage_until_provider_returns_moves_or_times_out() {
+        let (mirror, start) = (Mirror::new(Side::Nacos), Instant::now());
+        let pass = |seconds, source: &[u64], target: &[u64]| -> Vec<u64> {
+            let now = start + Duration::from_secs(seconds);
+            let expected = mirror.expected(&providers(source), &providers(target), now);
+            mirror.registered.lock().clone_from(&expected);
+            expected.values().map(|it| it.port).collect()
+        };
+        assert_eq!(pass(0, &[1, 2, 3], &[]), [1, 2, 3]);
+        mirror.note_outage();
+        assert_eq!(pass(100, &[], &[]), [1, 2, 3]);
+        assert_eq!(pass(103, &[1], &[2]), [1, 3]);
+        assert_eq!(pass(106, &[], &[]), [3]);
+        mirror.note_outage();
+        assert_eq!(pass(129, &[], &[]), [3]);
+        assert!(pass(130, &[], &[]).is_empty());
     }
 }

@@ -90,7 +90,8 @@ impl<'a> MigrationSync<'a> {
     pub(super) async fn pass(&mut self) -> Result<()> {
         let servers = self.syncer.servers;
         self.syncer.baseline.refresh(servers.quorate).await?;
-        let namespaces = servers.try_map(|server| server.namespaces()).await?;
+        let namespaces = servers.try_map(|server| server.namespaces()).await;
+        let namespaces = namespaces.inspect_err(|error| self.note_outage(error))?;
         if self.syncer.pass.is_multiple_of(DISCOVERY_PASSES) {
             self.discover().await;
         }
@@ -109,8 +110,9 @@ impl<'a> MigrationSync<'a> {
 
         // A failure of the naming API must not stop the config sync, and vice versa.
         let instances = servers.try_map(|server| ClusterInstances::read(server, &scope)).await;
-        if let Ok(instances) = &instances {
-            self.mirror(instances).await;
+        match &instances {
+            Ok(instances) => self.mirror(instances).await,
+            Err(error) => self.note_outage(error),
         }
         let mut configs = servers.try_map(|server| list_configs(server, &scope)).await?;
         self.skip_reserved(&mut configs);
@@ -171,6 +173,13 @@ impl<'a> MigrationSync<'a> {
         let ids: BTreeSet<_> =
             ids.chain(baseline.entries().map(|(key, _)| key.namespace())).collect();
         ids.into_iter().filter(|id| self.selection.includes(id)).map(str::to_owned).collect()
+    }
+
+    /// Prepares for a restart of Nacos. Unlike Quorate, it starts without its ephemeral instances.
+    fn note_outage(&self, error: &NacosApiError) {
+        if error.is_from_nacos() {
+            self.mirrors.nacos.note_outage();
+        }
     }
 
     async fn mirror(&mut self, instances: &PerSide<ClusterInstances>) {

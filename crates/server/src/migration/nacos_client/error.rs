@@ -31,6 +31,16 @@ impl NacosApiError {
         }
     }
 
+    /// Returns true if the request went to Nacos rather than to Quorate.
+    pub(crate) fn is_from_nacos(&self) -> bool {
+        match self {
+            Self::Login { .. } => true,
+            Self::Unreachable { server, .. }
+            | Self::Status { server, .. }
+            | Self::Malformed { server, .. } => *server == super::NACOS,
+        }
+    }
+
     /// Returns the server's own explanation if there is one, or else the whole error.
     pub(crate) fn reason(&self) -> String {
         if let Self::Status { message, .. } = self { message.clone() } else { self.to_string() }

@@ -209,8 +209,8 @@ md5=$(printf 'first=1' | md5sum | cut -d ' ' -f 1)
   >"$scratch/poll") &
 poll=$!
 sleep 1 # Let the node hold the poll first. A poll that arrives after the change returns immediately.
-started=$SECONDS
 within 10 publish 2 second=2 || fail 'cannot publish on node-2'
+started=$SECONDS
 wait "$poll" || fail 'the long poll on node-3 failed'
 [ $((SECONDS - started)) -le 5 ] || fail "the long poll took $((SECONDS - started)) s"
 grep -q 'check.properties%02DEFAULT_GROUP%01' "$scratch/poll" ||

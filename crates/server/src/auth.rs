@@ -73,7 +73,7 @@ use self::last_used::LastUsed;
 use self::ldap::LdapClient;
 pub(crate) use self::ldap::{BindAccount, LdapSettings};
 pub(crate) use self::login::{Credentials, LoggedIn};
-pub(crate) use self::mode::AuthState;
+pub(crate) use self::mode::{AuthState, StoredMode};
 pub(crate) use self::nacos_token_key::{NacosTokenKey, TokenKeyError};
 use self::oidc::OidcKeyCache;
 pub(crate) use self::oidc::ca_and_secret_files::{ClientSecrets, IssuerFiles};

@@ -2,9 +2,40 @@
 
 use std::sync::atomic::Ordering;
 
+use quorate_core::store::Store;
+
 use super::Auth;
 use super::records::{self, AuthMode, ModeRecord};
-use super::settings::AuthSettings;
+
+/// The auth mode according to the replicated state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StoredMode {
+    /// The cluster is new, and this node has not applied the entry that creates the mode record.
+    AwaitingBootstrap,
+    /// The cluster is new, and no node has set the mode yet.
+    Unset,
+    Set(AuthMode),
+    /// A newer release wrote a mode that this one cannot parse.
+    Unreadable,
+    /// A release without access control created the cluster.
+    Absent,
+}
+
+impl StoredMode {
+    /// Reads the mode from one snapshot of the state. The bootstrap entry both creates the record
+    /// and ends the cluster's being new, so separate reads could take a new cluster for an old one.
+    pub(crate) fn read(store: &Store, was_created_with_auth: bool) -> Self {
+        let key = records::mode_key();
+        store.with_state(|state| match records::read(state, &key) {
+            Some(ModeRecord { mode }) => mode.map_or(Self::Unset, Self::Set),
+            None if state.kv_entry(&key).is_some() => Self::Unreadable,
+            None if was_created_with_auth && state.is_new_cluster(state.header().revision) => {
+                Self::AwaitingBootstrap
+            }
+            None => Self::Absent,
+        })
+    }
+}
 
 /// The effective auth mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,24 +74,75 @@ impl Auth {
     }
 
     fn read_auth_state(&self) -> AuthState {
-        let mode = records::mode_key();
-        let (exists, record): (bool, Option<ModeRecord>) = self
-            .node
-            .store()
-            .with_state(|state| (state.kv_entry(&mode).is_some(), records::read(state, &mode)));
-        let AuthSettings { waits_for_mode, was_created_with_auth, .. } = self.settings;
-        let is_new = was_created_with_auth && self.node.store().is_new_cluster();
-        match record {
-            Some(ModeRecord { mode: Some(AuthMode::Off) }) => AuthState::Off,
-            Some(ModeRecord { mode: Some(AuthMode::Observe) }) => AuthState::Observing,
-            Some(ModeRecord { mode: Some(AuthMode::Enforce) }) => AuthState::Enforcing,
-            _ if !waits_for_mode => AuthState::Off,
-            Some(ModeRecord { mode: None }) => AuthState::Pending,
-            None if is_new => AuthState::Pending,
-            // A newer release wrote a mode that this one cannot parse, so fail closed.
-            None if exists => AuthState::Pending,
-            // A cluster without a mode record was created by a release without access control.
-            None => AuthState::Off,
+        match StoredMode::read(self.node.store(), self.settings.was_created_with_auth) {
+            StoredMode::Set(AuthMode::Off) | StoredMode::Absent => AuthState::Off,
+            StoredMode::Set(AuthMode::Observe) => AuthState::Observing,
+            StoredMode::Set(AuthMode::Enforce) => AuthState::Enforcing,
+            _ if !self.settings.waits_for_mode => AuthState::Off,
+            StoredMode::AwaitingBootstrap | StoredMode::Unset | StoredMode::Unreadable => {
+                AuthState::Pending
+            }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Barrier;
+    use std::thread;
+
+    use quorate_core::command::{Command, Proposal, ProposalId};
+    use quorate_core::model::kv::AUTH_LEVEL;
+    use quorate_core::time::{Revision, Timestamp};
+
+    use super::*;
+
+    const BOOTSTRAP: Command = Command::Bootstrap { level: AUTH_LEVEL };
+
+    fn apply(store: &Store, revision: u64, command: Command) {
+        let proposal = Proposal { id: ProposalId::default(), time: Timestamp::at(0), command };
+        store.apply().proposal(Revision(revision), &proposal);
+    }
+
+    #[test]
+    fn new_cluster_awaits_bootstrap_at_every_revision() {
+        for bootstrap_at in 1..=8 {
+            let store = Store::default();
+            for revision in 1..bootstrap_at {
+                assert_eq!(StoredMode::read(&store, true), StoredMode::AwaitingBootstrap);
+                // An election appends an empty entry.
+                store.apply().set_applied(revision, revision, Revision(revision));
+            }
+            assert_eq!(StoredMode::read(&store, true), StoredMode::AwaitingBootstrap);
+            apply(&store, bootstrap_at, BOOTSTRAP);
+            assert_eq!(StoredMode::read(&store, true), StoredMode::Unset);
+        }
+    }
+
+    /// The writer takes the lock as soon as the reader releases it, so it would get between two
+    /// separate reads.
+    #[test]
+    fn new_cluster_is_never_taken_for_an_old_one_during_bootstrap() {
+        for _ in 0..500 {
+            let (store, start) = (Store::default(), Barrier::new(2));
+            thread::scope(|scope| {
+                scope.spawn(|| {
+                    start.wait();
+                    apply(&store, 1, BOOTSTRAP);
+                });
+                start.wait();
+                let mut reads = std::iter::repeat_with(|| StoredMode::read(&store, true));
+                let first_change = reads.find(|mode| *mode != StoredMode::AwaitingBootstrap);
+                assert_eq!(first_change, Some(StoredMode::Unset));
+            });
+        }
+    }
+
+    #[test]
+    fn old_cluster_does_not_await_bootstrap() {
+        let store = Store::default();
+        assert_eq!(StoredMode::read(&store, false), StoredMode::Absent);
+        apply(&store, 1, Command::RaiseLevel { level: AUTH_LEVEL });
+        assert_eq!(StoredMode::read(&store, true), StoredMode::Absent);
     }
 }

@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::api::state::App;
 use crate::audit::Actor;
-use crate::auth::AuthState;
 use crate::auth::records::AuthMode;
+use crate::auth::{AuthState, StoredMode};
 use crate::codec::text_encoding;
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
 use crate::domain::access::{mode, users};
@@ -108,13 +108,16 @@ async fn initialize_mode(app: &App, mode: AuthMode, password_file: Option<&Path>
     let node = &app.node;
     let mut is_admin_created = false;
     loop {
-        let is_new = mode::is_mode_unset(node);
-        if !is_new && (app.auth.auth_state() != AuthState::Pending || node.feature_level() > 1) {
-            return;
-        }
+        // Read the revision first, so that an entry that is applied during the attempt ends the wait.
+        let next = Revision(node.store().revision().0 + 1);
+        let is_unset = match StoredMode::read(node.store(), node.was_created_with_auth()) {
+            StoredMode::AwaitingBootstrap => false,
+            StoredMode::Unset => true,
+            StoredMode::Set(_) | StoredMode::Unreadable | StoredMode::Absent => return,
+        };
         let deadline = Instant::now() + ATTEMPT_TIMEOUT;
         if let Some(path) = password_file
-            && is_new
+            && is_unset
             && !is_admin_created
         {
             match create_first_admin(app, path).await {
@@ -126,7 +129,7 @@ async fn initialize_mode(app: &App, mode: AuthMode, password_file: Option<&Path>
                 }
             }
         }
-        if is_new && (is_admin_created || password_file.is_none()) {
+        if is_unset && (is_admin_created || password_file.is_none()) {
             let actor = actor();
             let transaction = AccessTransaction { deadline, ..app.access_transaction(&actor) };
             match mode::set_mode(transaction, mode, true).await {
@@ -137,7 +140,6 @@ async fn initialize_mode(app: &App, mode: AuthMode, password_file: Option<&Path>
                 Err(error) => tracing::debug!(?error, "cannot initialize access control; retrying"),
             }
         }
-        let next = Revision(node.store().revision().0 + 1);
         drop(node.wait_revision(next, deadline).await);
     }
 }

@@ -7,12 +7,11 @@ use std::time::Duration;
 use quorate_core::command::Command;
 use quorate_core::model::kv::{AUTH_LEVEL, KvOp};
 use quorate_core::store::State;
-use quorate_raft::node::Node;
 
 use super::transaction::{AccessChangeError, AccessTransaction, read_versioned};
 use crate::auth::ANONYMOUS_ROLE;
 use crate::auth::records::{
-    self, AuthMode, ModeRecord, OldSalt, Permission, Role, Salts, mode_key, role_key, salts_key,
+    AuthMode, ModeRecord, OldSalt, Permission, Role, Salts, mode_key, role_key, salts_key,
 };
 use crate::auth::tokens::random_string;
 use crate::domain::kv::put;
@@ -91,10 +90,4 @@ fn rotation(state: &State, fresh: &str, overlap: Duration) -> KvOp {
     older.insert(0, OldSalt { salt: current, until_ms });
     older.truncate(MAX_OLD_KEYS);
     put(salts_key(), &Salts { current: fresh.to_owned(), older }, revision)
-}
-
-/// Returns whether this is a new cluster whose auth mode is not set yet.
-pub(crate) fn is_mode_unset(node: &Node) -> bool {
-    let record = node.store().with_state(|state| records::read::<ModeRecord>(state, &mode_key()));
-    record.is_some_and(|record| record.mode.is_none())
 }

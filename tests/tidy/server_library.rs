@@ -34,8 +34,13 @@ fn released_log_targets_still_exist() {
         let module = format!("{name}::{}", path.trim_end_matches(".rs").replace('/', "::"));
         let macros = ["trace!(", "debug!(", "info!(", "warn!(", "error!("];
         for call in macros.into_iter().flat_map(|it| file.text.split(it).skip(1)) {
-            let explicit = call.trim_start().strip_prefix("target: \"");
-            let explicit = explicit.and_then(|rest| rest.split('"').next());
+            let explicit = match call.trim_start().strip_prefix("target: ") {
+                Some(rest) if rest.starts_with("LOG_TARGET") => {
+                    file.text.split("const LOG_TARGET").nth(1)
+                }
+                other => other,
+            };
+            let explicit = explicit.and_then(|rest| rest.split('"').nth(1));
             targets.insert(explicit.unwrap_or(module.trim_end_matches("::lib")).to_owned());
         }
     }

@@ -15,6 +15,9 @@ use tokio::time::{Instant, timeout_at};
 use crate::audit::AuditFilter;
 use crate::platform::cpu_stats;
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::peer_query";
+
 /// A query that one node sends to the other nodes. Config keys are strings in the form of
 /// `GroupKey::as_str`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -198,11 +201,13 @@ pub(crate) async fn query_all_counting_failures<T: DeserializeOwned>(
         let response = match peer_deadline {
             Some(deadline) => timeout_at(deadline, response)
                 .await
-                .inspect_err(|_| tracing::debug!("local query timed out"))
+                .inspect_err(|_| tracing::debug!(target: LOG_TARGET, "local query timed out"))
                 .ok()?,
             None => response.await,
         };
-        response.inspect_err(|error| tracing::debug!(%error, "local query failed")).ok()
+        response
+            .inspect_err(|error| tracing::debug!(target: LOG_TARGET, %error, "local query failed"))
+            .ok()
     };
     let (local, peers) = tokio::join!(local, peers);
     let peer_count = peers.len();
@@ -211,7 +216,10 @@ pub(crate) async fn query_all_counting_failures<T: DeserializeOwned>(
         match response {
             Ok(response) => responses.push(response),
             Err(reason) => {
-                tracing::debug!(node = format!("{id:016x}"), why = %reason, "peer query failed")
+                tracing::debug!(
+                    target: LOG_TARGET, node = format!("{id:016x}"), why = %reason,
+                    "peer query failed"
+                )
             }
         }
     }

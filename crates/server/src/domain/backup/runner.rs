@@ -23,6 +23,8 @@ use crate::platform::backup_storage::{BackupStorage, STALL_TIMEOUT};
 use crate::platform::clock;
 use crate::settings::BackupSettings;
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::backup::runner";
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeout for a read barrier or a write of the status, and the delay before that write is retried.
 const RAFT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -141,12 +143,14 @@ impl BackupRunner<'_> {
             Ok(upload) => {
                 let VerifiedBackup { url, size_bytes, state_hash, duration_ms, .. } =
                     &upload.backup;
-                tracing::info!(url, size_bytes, state_hash, duration_ms, "backup stored");
+                tracing::info!(
+                    target: LOG_TARGET, url, size_bytes, state_hash, duration_ms, "backup stored"
+                );
                 self.record(|status| status.add_success(&attempt, &upload.backup)).await;
                 self.apply_retention(&upload).await;
             }
             Err(error) => {
-                tracing::warn!(%error, "scheduled backup failed");
+                tracing::warn!(target: LOG_TARGET, %error, "scheduled backup failed");
                 let failure = FailedBackup {
                     time: clock::unix_ms(),
                     node: self.node.status().local_member.http,
@@ -206,7 +210,10 @@ impl BackupRunner<'_> {
             key_ids.extend(BackupName::parse(&file).map(|name| name.key_id));
         }
         if let Some(error) = &warning {
-            tracing::warn!(%error, "cannot delete an expired backup; retrying after the next one");
+            tracing::warn!(
+                target: LOG_TARGET, %error,
+                "cannot delete an expired backup; retrying after the next one"
+            );
         }
         let change = |status: &mut BackupStatus| {
             if status.last_success.as_ref() == Some(&upload.backup) {
@@ -223,7 +230,7 @@ impl BackupRunner<'_> {
         while let Err(error) =
             status::update(self.node, Instant::now() + RAFT_TIMEOUT, &change).await
         {
-            tracing::debug!(%error, "cannot write the backup status; retrying");
+            tracing::debug!(target: LOG_TARGET, %error, "cannot write the backup status; retrying");
             sleep(RAFT_TIMEOUT).await;
         }
     }

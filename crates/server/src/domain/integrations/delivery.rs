@@ -32,6 +32,8 @@ use crate::domain::events::wait::wait_for_write;
 use crate::domain::propose::update_kv;
 use crate::platform::clock;
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::integrations::delivery";
 /// The delay after a chat service's rate limit error without `Retry-After`. The limits are per minute.
 const RATE_LIMIT_DELAY: Duration = Duration::from_mins(1);
 /// The number of consecutive failures, which take 4 to 9 minutes, from which a chat service's
@@ -324,7 +326,7 @@ impl DeliveryWorker<'_> {
         let event = self.integrations.authors.complete(next).await;
         let Err(error) = self.integrations.post_event(hook, &event).await else {
             if self.failure.take().is_some() {
-                tracing::info!(webhook, "webhook delivery recovered");
+                tracing::info!(target: LOG_TARGET, webhook, "webhook delivery recovered");
             }
             self.reader.consume(cursor);
             (self.delivered_ms, self.discarded, self.failures) = (Some(clock::unix_ms()), None, 0);
@@ -334,14 +336,16 @@ impl DeliveryWorker<'_> {
         let (event, mut message) = (event.id.as_str(), error.to_string());
         let min_delay = match error.recovery(self.failures) {
             DeliveryRecovery::Discard => {
-                tracing::warn!(webhook, event, %error, "chat message discarded");
+                tracing::warn!(
+                    target: LOG_TARGET, webhook, event, %error, "chat message discarded"
+                );
                 self.reader.consume(cursor);
                 self.discarded = Some(format!("discarded event {event}: {error}"));
                 (self.failure, self.failures) = (None, 0);
                 return None;
             }
             DeliveryRecovery::Disable => {
-                tracing::warn!(webhook, event, %error, "webhook disabled");
+                tracing::warn!(target: LOG_TARGET, webhook, event, %error, "webhook disabled");
                 if !hook.record.format.is_standard() {
                     message =
                         format!("{error}; after fixing it, run `quorate webhook resume {webhook}`");
@@ -351,7 +355,10 @@ impl DeliveryWorker<'_> {
             }
             DeliveryRecovery::Retry(min_delay) => {
                 if self.failure.is_none() {
-                    tracing::warn!(webhook, event, %error, "webhook delivery failed; retrying");
+                    tracing::warn!(
+                        target: LOG_TARGET, webhook, event, %error,
+                        "webhook delivery failed; retrying"
+                    );
                 }
                 min_delay
             }
@@ -406,7 +413,9 @@ impl DeliveryWorker<'_> {
         };
         let (node, deadline) = (&self.integrations.node, Instant::now() + RAFT_TIMEOUT);
         if let Err(error) = update_kv(node, Subject::Integrations, deadline, decide).await {
-            tracing::debug!(webhook = self.name, %error, "cannot save the webhook's cursor");
+            tracing::debug!(
+                target: LOG_TARGET, webhook = self.name, %error, "cannot save the webhook's cursor"
+            );
         }
         self.next_save = Instant::now() + SAVE_INTERVAL;
     }

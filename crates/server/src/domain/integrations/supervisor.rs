@@ -22,6 +22,8 @@ use crate::domain::propose::update_kv;
 use crate::platform::clock;
 use crate::telemetry::metrics::Metrics;
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::integrations::supervisor";
 /// Interval at which the list of webhooks and the cluster secret are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const TRIM_INTERVAL: Duration = Duration::from_secs(10);
@@ -123,7 +125,7 @@ async fn trim_ring(integrations: &Integrations) {
             // More events than one batch may be over the limit.
             Ok(true) => continue,
             Ok(false) => {}
-            Err(error) => tracing::warn!(%error, "cannot trim the event ring"),
+            Err(error) => tracing::warn!(target: LOG_TARGET, %error, "cannot trim the event ring"),
         }
         sleep(TRIM_INTERVAL).await;
     }
@@ -137,11 +139,17 @@ async fn reencrypt(integrations: &Integrations) {
         sleep(CHECK_INTERVAL).await;
         match write_as_leader(integrations, writes).await {
             Ok(true) => {
-                tracing::info!("endpoint and webhook secrets encrypted with the new cluster secret")
+                tracing::info!(
+                    target: LOG_TARGET,
+                    "endpoint and webhook secrets encrypted with the new cluster secret"
+                )
             }
             Ok(false) => {}
             Err(error) => {
-                tracing::warn!(%error, "cannot encrypt endpoint and webhook secrets with the new cluster secret");
+                tracing::warn!(
+                    target: LOG_TARGET, %error,
+                    "cannot encrypt endpoint and webhook secrets with the new cluster secret"
+                );
             }
         }
     }

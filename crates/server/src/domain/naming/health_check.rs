@@ -32,6 +32,8 @@ use super::switches::{CheckIntervals, Switches};
 use crate::auth::records::{self, AuthMode, ModeRecord};
 use crate::platform::clock;
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::naming::health_check";
 /// Maximum number of concurrent checks, each of which uses a file descriptor.
 const MAX_CONCURRENT_CHECKS: usize = 256;
 /// The client connection limit is divided by this number to cap the concurrent health checks, so
@@ -108,26 +110,29 @@ async fn check(
         members,
     );
     let step_timeout = cluster.timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis);
-    let target = match timeout(step_timeout, addresses)
-        .await
-        .map_err(std::io::Error::from)
-        .flatten()
-    {
-        Ok(addresses) if addresses.is_empty() => Err(CheckFailure::NotAllowed),
-        Ok(addresses) => Ok(CheckTarget { host: &instance.ip, port, addresses, step_timeout }),
-        Err(error) if is_local_resource_error(&error) => Err(CheckFailure::LocalResources),
-        Err(error) => {
-            tracing::debug!(%service, ip = %instance.ip, %error, "cannot resolve the address to health-check");
-            Err(CheckFailure::Dns)
-        }
-    };
+    let target =
+        match timeout(step_timeout, addresses).await.map_err(std::io::Error::from).flatten() {
+            Ok(addresses) if addresses.is_empty() => Err(CheckFailure::NotAllowed),
+            Ok(addresses) => Ok(CheckTarget { host: &instance.ip, port, addresses, step_timeout }),
+            Err(error) if is_local_resource_error(&error) => Err(CheckFailure::LocalResources),
+            Err(error) => {
+                tracing::debug!(
+                    target: LOG_TARGET, %service, ip = %instance.ip, %error,
+                    "cannot resolve the address to health-check"
+                );
+                Err(CheckFailure::Dns)
+            }
+        };
     let is_disallowed = matches!(target, Err(CheckFailure::NotAllowed));
     let (outcome, intervals) = run_checker(&cluster, target, switches).await;
     let verdict = schedule.lock().complete(name, |probe| {
         if is_disallowed && !std::mem::replace(&mut probe.has_warned, true) {
             let ip = &instance.ip;
-            tracing::warn!(%service, %ip, port, "health check skipped: the address is not allowed by probe_networks or belongs \
-                 to a cluster node");
+            tracing::warn!(
+                target: LOG_TARGET, %service, %ip, port,
+                "health check skipped: the address is not allowed by probe_networks or belongs \
+                 to a cluster node"
+            );
         }
         let verdict =
             probe.record(outcome.into(), started.elapsed(), &intervals, switches.check_times);
@@ -144,7 +149,10 @@ async fn check(
     else {
         return;
     };
-    tracing::info!(%service, ip = %instance.ip, port = instance.port, is_healthy, "instance health changed");
+    tracing::info!(
+        target: LOG_TARGET, %service, ip = %instance.ip, port = instance.port, is_healthy,
+        "instance health changed"
+    );
 
     if let Err(error) = write_health(
         &naming.node,
@@ -158,7 +166,7 @@ async fn check(
     .await
     {
         // The next health check will try to store the result again.
-        tracing::warn!(%service, %error, "cannot store instance health");
+        tracing::warn!(target: LOG_TARGET, %service, %error, "cannot store instance health");
     }
 }
 

@@ -20,6 +20,9 @@ use crate::domain::error::{OperationError, Subject};
 use crate::domain::kv;
 use crate::domain::propose::update_kv;
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::naming::instances";
+
 /// Validates the weight, heartbeat settings and cluster name of an instance that is registered on
 /// its own, not in a batch.
 pub(crate) fn check(instance: &Instance) -> Result<(), NamingError> {
@@ -237,7 +240,10 @@ impl StaleOverrides {
         if !overrides.is_empty()
             && let Err(error) = remove_overrides(node, key, overrides, deadline).await
         {
-            tracing::debug!(service = %**key, %error, "cannot remove stale instance overrides; will retry");
+            tracing::debug!(
+                target: LOG_TARGET, service = %**key, %error,
+                "cannot remove stale instance overrides; will retry"
+            );
         }
     }
 }

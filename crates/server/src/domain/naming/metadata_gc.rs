@@ -13,6 +13,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use super::instances;
 use super::state::Naming;
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::naming::metadata_gc";
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// The grace period after which the override of an absent instance is removed.
 const GRACE_PERIOD: Duration = Duration::from_secs(60);
@@ -53,7 +55,10 @@ pub(crate) async fn run(naming: Arc<Naming>) {
             let result =
                 instances::remove_overrides(&naming.node, &service, old, naming.deadline()).await;
             if let Err(error) = result {
-                tracing::debug!(%service, %error, "cannot remove stale instance overrides; will retry");
+                tracing::debug!(
+                    target: LOG_TARGET, %service, %error,
+                    "cannot remove stale instance overrides; will retry"
+                );
             }
         }
     }

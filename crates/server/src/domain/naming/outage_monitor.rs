@@ -27,6 +27,8 @@ use crate::domain::kv;
 use crate::domain::propose::DELIVERY_LEVEL;
 use crate::platform::clock;
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::naming::outage_monitor";
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for which a service must stay down or up before that is announced. It spans two heartbeats.
 const DEBOUNCE: Duration = Duration::from_secs(10);
@@ -78,7 +80,9 @@ pub(crate) async fn run(naming: Arc<Naming>) {
             && !due.is_empty()
             && let Err(error) = monitor.announce(due).await
         {
-            tracing::debug!(%error, "cannot announce a service outage; will retry");
+            tracing::debug!(
+                target: LOG_TARGET, %error, "cannot announce a service outage; will retry"
+            );
         }
         if expired_at.elapsed() >= EXPIRY_INTERVAL {
             expired_at = Instant::now();
@@ -192,9 +196,9 @@ impl OutageMonitor {
             let writes = vec![write, ring::append_service(event)];
             write_kv(node, &service, writes, naming.deadline()).await?;
             if is_down {
-                tracing::warn!(%service, subscribers, "service down");
+                tracing::warn!(target: LOG_TARGET, %service, subscribers, "service down");
             } else {
-                tracing::info!(%service, "service recovered");
+                tracing::info!(target: LOG_TARGET, %service, "service recovered");
             }
         }
         Ok(())
@@ -228,7 +232,10 @@ impl OutageMonitor {
     async fn expire(&mut self) {
         let count = std::mem::take(&mut self.untracked);
         if count > 0 {
-            tracing::warn!(count, "too many services are down; further outages are not reported");
+            tracing::warn!(
+                target: LOG_TARGET, count,
+                "too many services are down; further outages are not reported"
+            );
         }
         let (naming, node) = (&self.naming, &self.naming.node);
         let empty = outages::tracked_services(naming).into_iter().filter(|it| self.is_empty(it));
@@ -254,7 +261,9 @@ impl OutageMonitor {
             && let Some((subject, _)) = self.abandoned.first_key_value()
             && let Err(error) = write_kv(node, subject, writes, naming.deadline()).await
         {
-            tracing::debug!(%error, "cannot remove expired service outages; will retry");
+            tracing::debug!(
+                target: LOG_TARGET, %error, "cannot remove expired service outages; will retry"
+            );
         }
     }
 }

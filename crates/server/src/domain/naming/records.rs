@@ -16,6 +16,8 @@ pub(crate) use super::checker::Checker;
 use super::checker::CheckerSpec;
 use super::{NamingCode, NamingError};
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::naming::records";
 /// The metadata key that controls whether instances expire without heartbeats.
 const CLIENT_BEAT: &str = "enableClientBeat";
 
@@ -163,7 +165,10 @@ pub(super) fn read<T: DeserializeOwned>(entry: &KvEntry) -> Option<Versioned<T>>
     match serde_json::from_slice(&entry.value) {
         Ok(value) => Some(Versioned { value, revision: entry.modify_revision }),
         Err(error) => {
-            tracing::error!(%error, revision = %entry.modify_revision, "malformed naming record; ignoring it");
+            tracing::error!(
+                target: LOG_TARGET, %error, revision = %entry.modify_revision,
+                "malformed naming record; ignoring it"
+            );
             None
         }
     }

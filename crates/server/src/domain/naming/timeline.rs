@@ -34,6 +34,8 @@ use super::state::Naming;
 use super::unhealthy_cause::UnhealthyCause;
 use crate::platform::clock;
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::naming::timeline";
 /// Maximum time for which a change stays in the registry's journal, where a crash loses it.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum pause per recorded event, so that queries cannot lift the journal's rate limit.
@@ -195,7 +197,9 @@ impl RemovalLog {
             let (ip, port) = (event.ip.as_deref(), event.port);
             let cause = event.cause.map(|it| it.to_string());
             let unconfirmed = event.is_unconfirmed.then_some(true);
-            tracing::info!(%service, ip, port, cause, unconfirmed, "instance removed");
+            tracing::info!(
+                target: LOG_TARGET, %service, ip, port, cause, unconfirmed, "instance removed"
+            );
         }
     }
 
@@ -205,7 +209,7 @@ impl RemovalLog {
         }
         let count = self.removals.saturating_sub(MAX_LOGGED_REMOVALS);
         if count > 0 {
-            tracing::info!(count, "further instance removals were not logged");
+            tracing::info!(target: LOG_TARGET, count, "further instance removals were not logged");
         }
         *self = Self { since: Instant::now(), removals: 0 };
     }

@@ -28,6 +28,8 @@ use super::state::Naming;
 use super::subscribe::{ServiceListener, Subscriber};
 use crate::auth::{Allowed, Read};
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::naming::udp_push";
 /// A push of at least this many bytes is compressed with gzip.
 const COMPRESSED_BYTES: usize = 1024;
 /// Maximum UDP payload size.
@@ -167,7 +169,10 @@ async fn open() -> UdpSocket {
         match UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await {
             Ok(socket) => return socket,
             Err(error) => {
-                tracing::warn!(%error, "cannot open a UDP socket for pushes to 1.x clients; retrying")
+                tracing::warn!(
+                    target: LOG_TARGET, %error,
+                    "cannot open a UDP socket for pushes to 1.x clients; retrying"
+                )
             }
         }
         sleep(RETRY_DELAY).await;
@@ -186,7 +191,9 @@ async fn execute_step(naming: &Naming, socket: &UdpSocket, lease_key: &LeaseKey,
                 Ok(()) => {
                     naming.metrics.udp.sent.inc();
                 }
-                Err(error) => tracing::debug!(%error, to = %lease_key.address, "UDP push failed"),
+                Err(error) => tracing::debug!(
+                    target: LOG_TARGET, %error, to = %lease_key.address, "UDP push failed"
+                ),
             }
         }
         LeaseStep::Abandon => {

@@ -23,6 +23,8 @@ use crate::domain::propose::{DELIVERY_LEVEL, is_conflict, propose};
 use crate::domain::strategy::step::cohort_rule;
 use crate::domain::strategy::timing::RolloutTiming;
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::rollout::driver";
 /// Timeout of a write. The next check repeats a transition that failed.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -108,9 +110,11 @@ impl RolloutDriver {
             Ok(()) => {}
             // Another update came first, or this node is no longer the leader.
             Err(RolloutError::Failed(error)) if is_conflict(&error) || !self.is_leading() => {
-                tracing::debug!(id, %error, "rollout transition superseded");
+                tracing::debug!(target: LOG_TARGET, id, %error, "rollout transition superseded");
             }
-            Err(error) => tracing::warn!(id, %error, "cannot advance a rollout"),
+            Err(error) => tracing::warn!(
+                target: LOG_TARGET, id, %error, "cannot advance a rollout"
+            ),
         }
     }
 
@@ -135,7 +139,7 @@ impl RolloutDriver {
         if !writes.is_empty()
             && let Err(error) = self.write(0, Command::KvTransaction(writes)).await
         {
-            tracing::warn!(%error, "cannot remove old rollouts");
+            tracing::warn!(target: LOG_TARGET, %error, "cannot remove old rollouts");
         }
     }
 

@@ -25,6 +25,8 @@ use super::storage::RolloutPhase;
 use crate::domain::peer_query::{PeerQuery, query_all};
 use crate::domain::strategy::timing::RolloutTiming;
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::rollout::status";
 /// Timeout for the leader to report its gate results.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -100,9 +102,15 @@ impl RolloutStatus {
         }
         let cause = after.cause.as_ref().map(|cause| cause.message.as_str());
         if state == RolloutState::RolledBack {
-            tracing::warn!(id, namespace = after.namespace, step, cause, "rollout rolled back");
+            tracing::warn!(
+                target: LOG_TARGET, id, namespace = after.namespace, step, cause,
+                "rollout rolled back"
+            );
         } else {
-            tracing::info!(id, namespace = after.namespace, %state, step, cause, "rollout changed");
+            tracing::info!(
+                target: LOG_TARGET, id, namespace = after.namespace, %state, step, cause,
+                "rollout changed"
+            );
         }
         if state.has_ended() {
             self.ended.get_or_create(&RolloutOutcomeLabels { outcome: state.as_str() }).inc();

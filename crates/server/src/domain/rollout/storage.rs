@@ -15,6 +15,8 @@ use super::progress::RolloutState;
 use super::record::{PlannedChange, PlannedOperation, Rollout};
 use crate::domain::kv;
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::rollout::storage";
 /// Maximum number of retained rollouts that have ended.
 const MAX_ENDED: usize = 1000;
 /// Maximum size of the records and contents of the pending rollouts, and of the ended ones.
@@ -84,7 +86,7 @@ pub(crate) struct StoredRollout {
 impl StoredRollout {
     pub(crate) fn decode(entry: &KvEntry) -> Option<Self> {
         let rollout = serde_json::from_slice(&entry.value)
-            .inspect_err(|error| tracing::warn!(%error, "cannot decode a rollout record"))
+            .inspect_err(|error| { tracing::warn!(target: LOG_TARGET, %error, "cannot decode a rollout record") })
             .ok()?;
         Some(Self {
             rollout,

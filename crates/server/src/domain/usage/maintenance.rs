@@ -22,6 +22,8 @@ use super::record::UsageRecord;
 use crate::domain::naming::state::Naming;
 use crate::platform::clock;
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::usage::maintenance";
 const FILE_NAME: &str = "usage.json";
 const MIN_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_INTERVAL: Duration = Duration::from_mins(4);
@@ -75,7 +77,10 @@ impl UsageFile {
         if let Err(error) = load(&path, usage) {
             usage.observation.lock().restart_at(clock::unix_ms());
             if error.kind() != io::ErrorKind::NotFound {
-                tracing::warn!(%error, path = %path.display(), "cannot load usage records; observation restarts");
+                tracing::warn!(
+                    target: LOG_TARGET, %error, path = %path.display(),
+                    "cannot load usage records; observation restarts"
+                );
             }
         }
         let (node, naming, usage) = (node.clone(), Arc::clone(naming), Arc::clone(usage));
@@ -96,7 +101,7 @@ impl UsageFile {
     pub(crate) async fn close(self: Arc<Self>) {
         let saved = spawn_blocking(move || self.save(SaveState::Closed));
         if tokio::time::timeout(CLOSE_TIMEOUT, saved).await.is_err() {
-            tracing::warn!("saving usage records timed out");
+            tracing::warn!(target: LOG_TARGET, "saving usage records timed out");
         }
     }
 
@@ -115,7 +120,10 @@ impl UsageFile {
                 // A partial file must not take the last free space from the Raft log.
                 drop(fs::remove_file(self.path.with_extension("tmp")));
                 if std::mem::replace(&mut *state, SaveState::Failing) != SaveState::Failing {
-                    tracing::warn!(%error, path = %self.path.display(), "cannot save usage records");
+                    tracing::warn!(
+                        target: LOG_TARGET, %error, path = %self.path.display(),
+                        "cannot save usage records"
+                    );
                 }
             }
         }

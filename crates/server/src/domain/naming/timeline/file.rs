@@ -13,6 +13,8 @@ use tokio::time::Instant;
 use super::history::{EventHistory, MAX_BYTES};
 use crate::platform::clock;
 
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::naming::timeline::file";
 const FILE_NAME: &str = "timeline.jsonl";
 const MAX_FILE_BYTES: usize = 2 * MAX_BYTES;
 const RETRY_DELAY: Duration = Duration::from_secs(30);
@@ -37,7 +39,9 @@ impl TimelineFile {
         let is_damaged = corrupt_lines > 0 || error.is_some();
         if is_damaged {
             let error = error.map(|error| error.to_string());
-            tracing::warn!(corrupt_lines, error, "part of the service timeline is lost");
+            tracing::warn!(
+                target: LOG_TARGET, corrupt_lines, error, "part of the service timeline is lost"
+            );
             history.mark_dropped(clock::unix_ms());
         }
         (Self { path, bytes: content.len(), repair_at: is_damaged.then(Instant::now) }, history)
@@ -68,7 +72,9 @@ impl TimelineFile {
             }
         };
         if let Ok(Err(error)) = written.await {
-            tracing::warn!(%error, "cannot save the service timeline; will retry");
+            tracing::warn!(
+                target: LOG_TARGET, %error, "cannot save the service timeline; will retry"
+            );
             self.repair_at = Some(Instant::now() + RETRY_DELAY);
         }
     }

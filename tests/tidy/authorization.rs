@@ -22,11 +22,15 @@ const BY_SERVER: &[(&str, usize, &str)] = &[
     ("api/http/nacos/config/v1/listen.rs", 1, "the request has no key"),
     ("domain/ai/catalog.rs", 1, "the namespaces that an operator has published to everyone"),
     ("domain/ai/changes.rs", 2, "the documents of an authorized MCP server or agent"),
-    ("domain/rollout/actions.rs", 1, "the documents of an authorized MCP server or agent"),
+    (
+        "domain/safe_changes/rollout/actions.rs",
+        1,
+        "the documents of an authorized MCP server or agent",
+    ),
     ("api/http/native/rollouts/view.rs", 1, "the documents of an authorized MCP server or agent"),
-    ("domain/naming/udp_push.rs", 1, "a subscription that the caller was authorized to make"),
+    ("domain/discovery/udp_push.rs", 1, "a subscription that the caller was authorized to make"),
     ("domain/config/listeners.rs", 1, "a peer query about a key that is already authorized"),
-    ("domain/naming/services.rs", 1, "only the services that are visible to the caller"),
+    ("domain/discovery/services.rs", 1, "only the services that are visible to the caller"),
     ("domain/config/request.rs", 1, "each item of the list is already authorized"),
 ];
 

@@ -1,60 +1,29 @@
 //! The protocol-independent operations. Each is a function that takes a typed request and returns a
 //! typed result or an error.
 //!
-//! - [`config`], [`naming`], [`namespace`], [`lock`]: the data that clients read and write.
-//! - [`config_kind`]: the kinds of data that are stored as configs.
-//! - [`ai`]: MCP servers and A2A agents.
-//! - [`application`], [`client_identity`]: the grouping of listeners, and the names of clients.
-//! - [`clients`]: the list of clients, and their problems.
-//! - [`strategy`]: the steps and gates that a policy requires and a rollout follows.
-//! - [`backup`], [`encryption`]: scheduled backups and encryption at rest.
-//! - [`after_restore`]: the work that a restored cluster suspends.
-//! - [`rollout`]: approved, scheduled and staged changes.
-//! - [`policy`]: approvals, required strategies and freezes, which every config write must pass.
+//! - [`config`]: configuration management.
+//! - [`discovery`]: services and their instances, which Nacos calls naming.
+//! - [`safe_changes`]: policies, rollouts, events and webhooks.
+//! - [`applications`]: the clients, their usage and their problems.
 //! - [`access`]: changes to users, roles, tokens and the auth mode.
-//! - [`invalidation`], [`resource_counts`], [`traffic_history`], [`cluster_health`]: the console's
-//!   reloads, totals, the last hour's traffic, and the quorum.
-//! - [`problems`]: the list of problems on Overview and in `quorate doctor`.
-//! - [`events`], [`integrations`]: the events of watches and webhooks, and outbound requests.
-//! - [`error`], [`propose`], [`kv`], [`scan_cancellation`], [`peer_query`]: the error type, replicated writes,
-//!   KV records, cancellation of scans, and queries to other nodes.
-//! - [`usage`]: the readers of configs and the callers of services.
-//! - [`query_snapshot`]: the state that one query reads.
+//! - [`ai`], [`lock`], [`namespace`]: MCP servers and A2A agents, distributed locks, and namespaces.
+//! - [`cluster`]: backups, encryption at rest, health and current problems.
+//! - [`operation`]: the errors, replicated writes and peer queries that all of them use.
 
 pub(crate) mod access;
-pub(crate) mod after_restore;
 pub(crate) mod ai;
-pub(crate) mod application;
-pub(crate) mod backup;
-pub(crate) mod client_identity;
-pub(crate) mod clients;
-pub(crate) mod cluster_health;
+pub(crate) mod applications;
+pub(crate) mod cluster;
 pub(crate) mod config;
-pub(crate) mod config_kind;
-pub(crate) mod encryption;
-pub(crate) mod error;
-pub(crate) mod events;
-pub(crate) mod integrations;
-pub(crate) mod invalidation;
-pub(crate) mod kv;
+pub(crate) mod discovery;
 pub(crate) mod lock;
 pub(crate) mod namespace;
-pub(crate) mod naming;
-pub(crate) mod peer_query;
-pub(crate) mod policy;
-pub(crate) mod problems;
-pub(crate) mod propose;
-pub(crate) mod query_snapshot;
+pub(crate) mod operation;
 #[cfg(test)]
 mod released_queries;
 #[cfg(test)]
 mod released_records;
-pub(crate) mod resource_counts;
-pub(crate) mod rollout;
-pub(crate) mod scan_cancellation;
-pub(crate) mod strategy;
-pub(crate) mod traffic_history;
-pub(crate) mod usage;
+pub(crate) mod safe_changes;
 
 /// A range of items from a list response, selected by offset.
 #[derive(Debug, Clone, PartialEq, Eq)]

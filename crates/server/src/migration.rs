@@ -44,7 +44,7 @@ use self::source_and_target::{PerSide, Side};
 use self::verify::Verification;
 use super::client::{ApiClient, UserPassword};
 use crate::client::resource_name::ResourceName;
-use crate::domain::config_kind::{BulkOperation, ConfigKind};
+use crate::domain::config::kind::{BulkOperation, ConfigKind};
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::print_error;
 

@@ -13,7 +13,7 @@ pub mod fuzz {
     pub use crate::domain::config::masking::view::fuzz as masked_view;
     pub use crate::domain::config::promotion::comparison::fuzz as promotion;
     pub use crate::domain::config::validation::fuzz as pitfalls;
-    pub use crate::domain::naming::health_check::mysql::fuzz as mysql_check;
+    pub use crate::domain::discovery::health_check::mysql::fuzz as mysql_check;
     pub use crate::migration::sql_dump::sql::fuzz as sql_dump;
 
     /// Compares the HPACK decoder with an independent one on the header blocks of one connection.
@@ -36,14 +36,14 @@ pub mod properties {
 
 /// The rollout state machine, for the simulation.
 pub mod rollout {
-    pub use crate::domain::rollout::decision::{
+    pub use crate::domain::safe_changes::rollout::decision::{
         DecisionContext, SampleHistory, SampleSummary, SampleVerdict, StartConditions,
         StartDecision, StepDecision, WaitReason, decide_start, decide_step,
     };
-    pub use crate::domain::rollout::effects::RolloutContents;
-    pub use crate::domain::rollout::progress::{
+    pub use crate::domain::safe_changes::rollout::effects::RolloutContents;
+    pub use crate::domain::safe_changes::rollout::progress::{
         CohortSelection, PauseReason, RolloutProgress, RolloutState, Transition,
     };
-    pub use crate::domain::strategy::step::{OnUnknown, RolloutStep, StepSelector};
-    pub use crate::domain::strategy::timing::RolloutTiming;
+    pub use crate::domain::safe_changes::strategy::step::{OnUnknown, RolloutStep, StepSelector};
+    pub use crate::domain::safe_changes::strategy::timing::RolloutTiming;
 }

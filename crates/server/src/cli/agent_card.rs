@@ -22,7 +22,7 @@ use crate::client::response::{Received, error_status};
 use crate::codec::form::encoded;
 use crate::domain::ai::agent::card::AgentCard;
 use crate::domain::ai::agent::index::AgentVersion;
-use crate::domain::config_kind::registry_document::{
+use crate::domain::config::kind::registry_document::{
     RegistryDocument, encode_name, encode_version,
 };
 use crate::terminal::output::{

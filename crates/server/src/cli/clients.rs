@@ -9,8 +9,10 @@ use crate::api::native_types::config::ClosestMatch;
 use crate::client::resource_name::ResourceName;
 use crate::codec::date::iso8601_seconds;
 use crate::codec::form::encoded;
-use crate::domain::client_identity::NameSource;
-use crate::domain::clients::{ClientFinding, ClientItem, ClientPage, ClientRow, ItemStatus};
+use crate::domain::applications::client_identity::NameSource;
+use crate::domain::applications::clients::{
+    ClientFinding, ClientItem, ClientPage, ClientRow, ItemStatus,
+};
 use crate::terminal::output::{or_dash, plain_text, pluralize, row, table, truncation_note};
 
 const PATH: &str = "/quorate/v1/clients";

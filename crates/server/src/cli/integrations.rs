@@ -21,9 +21,9 @@ use super::connection_args::ClientFlags;
 use crate::client::response::{Received, parse_response};
 use crate::client::{ApiClient, ConnectOptions, OutgoingRequest};
 use crate::codec::shell;
-use crate::domain::integrations::delivery::TestDelivery;
-use crate::domain::integrations::endpoint::{EndpointRequest, EndpointSummary};
-use crate::domain::integrations::webhook::{WebhookRequest, WebhookSummary};
+use crate::domain::safe_changes::integrations::delivery::TestDelivery;
+use crate::domain::safe_changes::integrations::endpoint::{EndpointRequest, EndpointSummary};
+use crate::domain::safe_changes::integrations::webhook::{WebhookRequest, WebhookSummary};
 use crate::terminal::exit_code::{CommandOutput, run_command};
 use crate::terminal::output::{
     escape_control_chars, plain_text, pretty_json, print_error, row, table, yes_or_no,

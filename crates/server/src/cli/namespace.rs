@@ -16,7 +16,7 @@ use crate::api::native_types::config::{ConfigList, ConfigSummary};
 use crate::client::resource_name::DEFAULT_NAMESPACE;
 use crate::client::response::{DataEnvelope, NamespaceRow, Received, parse_response};
 use crate::codec::form::encoded;
-use crate::domain::config_kind::ConfigKind;
+use crate::domain::config::kind::ConfigKind;
 use crate::terminal::output::{plain_text, pluralize, print_error, row, table};
 
 const PATH: &str = "/v3/console/core/namespace";

@@ -11,7 +11,7 @@ use crate::client::resource_name::ResourceName;
 use crate::client::response::{check_response, parse_response};
 use crate::codec::form::encoded;
 use crate::domain::config::omissions::Omission;
-use crate::domain::rollout::record::PlannedOperation;
+use crate::domain::safe_changes::rollout::record::PlannedOperation;
 use crate::terminal::output::print_error;
 
 /// The changes that pending, running and paused rollouts make to a command's configurations.

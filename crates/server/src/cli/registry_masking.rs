@@ -7,9 +7,9 @@ use super::ai_registry::namespace;
 use super::command_context::CommandContext;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::error_status;
+use crate::domain::config::kind::registry_document::RegistryDocument;
 use crate::domain::config::masking::ConfigMasking;
 use crate::domain::config::masking::view::mask_mcp_document;
-use crate::domain::config_kind::registry_document::RegistryDocument;
 use crate::terminal::output::print_error;
 
 /// The masking of one document, which is that of the configuration that stores it.

@@ -17,8 +17,8 @@ use super::paging::{ListRow, RowList};
 use crate::api::native_types::rollout::{RolloutList, RolloutView};
 use crate::client::response::Received;
 use crate::codec::date::iso8601;
-use crate::domain::rollout::actions::RolloutAction;
-use crate::domain::rollout::query::MetadataChange;
+use crate::domain::safe_changes::rollout::actions::RolloutAction;
+use crate::domain::safe_changes::rollout::query::MetadataChange;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{
     escape_control_chars, or_dash, plain_text, row, table, truncation_note,

@@ -21,7 +21,7 @@ use crate::client::ApiResponse;
 use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::client::response::{Received, parse_response};
 use crate::codec::form::encoded;
-use crate::domain::naming::search::ServiceStatus;
+use crate::domain::discovery::search::ServiceStatus;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pluralize, print_error, row, table, truncation_note};
 

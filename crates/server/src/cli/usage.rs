@@ -15,9 +15,9 @@ use crate::client::resource_name::ResourceName;
 use crate::client::response::Received;
 use crate::codec::date::iso8601_seconds;
 use crate::codec::form::encoded;
-use crate::domain::client_identity::NameSource;
-use crate::domain::usage::attribution::NamedReader;
-use crate::domain::usage::observation::Observation;
+use crate::domain::applications::client_identity::NameSource;
+use crate::domain::applications::usage::attribution::NamedReader;
+use crate::domain::applications::usage::observation::Observation;
 use crate::terminal::output::{
     or_dash, plain_text, pluralize, print_error, row, table, truncation_note, yes_or_no,
 };

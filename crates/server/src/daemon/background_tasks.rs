@@ -8,12 +8,13 @@ use tokio_util::task::TaskTracker;
 use crate::api::state::App;
 use crate::domain::access::{audit, maintenance, oidc_refresh};
 use crate::domain::ai::mcp::direct_sync;
-use crate::domain::integrations::supervisor;
-use crate::domain::naming::{
+use crate::domain::cluster::{after_restore, backup, invalidation, traffic_history};
+use crate::domain::discovery::{
     health_check, metadata_gc, notify, outage_monitor, state as naming_state, udp_push,
 };
-use crate::domain::rollout::controller;
-use crate::domain::{after_restore, backup, invalidation, lock, traffic_history};
+use crate::domain::lock;
+use crate::domain::safe_changes::integrations::supervisor;
+use crate::domain::safe_changes::rollout::controller;
 
 /// Starts the maintenance and notification tasks, which run until `stop` is canceled.
 pub(super) fn spawn(app: &App, tasks: &TaskTracker, stop: &CancellationToken) {

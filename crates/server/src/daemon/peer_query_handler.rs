@@ -1,4 +1,4 @@
-//! Handlers for the peer queries that other nodes send to this node ([`crate::domain::peer_query`]).
+//! Handlers for the peer queries that other nodes send to this node ([`crate::domain::operation::peer_query`]).
 
 use std::error::Error;
 use std::sync::Arc;
@@ -15,17 +15,17 @@ use crate::api::grpc::Server;
 use crate::api::http::native::cluster::describe;
 use crate::api::state::App;
 use crate::domain::access::audit;
-use crate::domain::clients::local::{self, ClientSources};
-use crate::domain::cluster_health;
+use crate::domain::applications::clients::local::{self, ClientSources};
+use crate::domain::applications::usage::callers::local_callers;
+use crate::domain::applications::usage::readers::{local_last_uses, local_readers};
+use crate::domain::cluster::health;
 use crate::domain::config::{listener_clients, listeners};
-use crate::domain::naming::timeline::receipts::local_receipts;
-use crate::domain::naming::{activity, unhealthy_cause};
-use crate::domain::peer_query::{Load, PeerQuery, TimelineQuery, UsageQuery};
-use crate::domain::rollout::gates::instances::count_by_connection;
-use crate::domain::rollout::gates::listeners::local_listeners;
-use crate::domain::rollout::gates::sample::SampleScope;
-use crate::domain::usage::callers::local_callers;
-use crate::domain::usage::readers::{local_last_uses, local_readers};
+use crate::domain::discovery::timeline::receipts::local_receipts;
+use crate::domain::discovery::{activity, unhealthy_cause};
+use crate::domain::operation::peer_query::{Load, PeerQuery, TimelineQuery, UsageQuery};
+use crate::domain::safe_changes::rollout::gates::instances::count_by_connection;
+use crate::domain::safe_changes::rollout::gates::listeners::local_listeners;
+use crate::domain::safe_changes::rollout::gates::sample::SampleScope;
 use crate::platform::cpu_stats;
 
 /// A failure of any query. The querying node receives only its message.
@@ -142,9 +142,9 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
         PeerQuery::UnhealthyCauses { service, instances } => serde_json::to_vec(
             &unhealthy_cause::local_causes(&server.app().naming, &service, &instances),
         ),
-        PeerQuery::Progress => serde_json::to_vec(&cluster_health::local_progress(node)),
+        PeerQuery::Progress => serde_json::to_vec(&health::local_progress(node)),
         PeerQuery::LeaderStatus => serde_json::to_vec(&node.is_leader().then(|| describe(node))),
-        PeerQuery::Alarms => serde_json::to_vec(&cluster_health::local_alarms(node)),
+        PeerQuery::Alarms => serde_json::to_vec(&health::local_alarms(node)),
         PeerQuery::ClientMetrics { ip, key } => {
             serde_json::to_vec(&server.client_metrics(&ip, key.as_deref()).await)
         }

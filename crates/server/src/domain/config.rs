@@ -9,6 +9,7 @@ pub(crate) mod dry_run;
 pub(crate) mod freezes;
 pub(crate) mod gray_list;
 pub(crate) mod history;
+pub(crate) mod kind;
 pub(crate) mod list;
 pub(crate) mod listener_clients;
 pub(crate) mod listeners;
@@ -45,10 +46,12 @@ pub(crate) use self::request::{
     PublishRequest, clone_metadata, from_archive_item, into_change_items, read_metadata, rule,
     stored_metadata, to_archive_item,
 };
-use super::error::{OperationError, Subject};
-use super::policy::emergency::Emergency;
-use super::policy::enforce::{PolicyOverride, propose_config_write, propose_or_bypass};
-use super::propose::is_conflict;
+use super::operation::error::{OperationError, Subject};
+use super::operation::propose::is_conflict;
+use super::safe_changes::policy::emergency::Emergency;
+use super::safe_changes::policy::enforce::{
+    PolicyOverride, propose_config_write, propose_or_bypass,
+};
 use crate::auth::{Allowed, MAX_AUTHOR_UNITS, Read, Write};
 
 /// The consistency level of a read.

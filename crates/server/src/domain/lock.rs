@@ -17,8 +17,8 @@ use quorate_raft::node::Node;
 use quorate_raft::node::status::Role;
 use tokio::time::{Instant, sleep};
 
-use super::error::{OperationError, Subject};
-use super::propose::propose;
+use super::operation::error::{OperationError, Subject};
+use super::operation::propose::propose;
 use crate::auth::permissions::LOCK_GROUP;
 use crate::auth::{Allowed, Resource, ResourceKind, ResourcePath, Write};
 

@@ -9,10 +9,10 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::error::{OperationError, Subject};
-use super::policy::violation::PolicyViolation;
-use super::propose::propose;
-use super::scan_cancellation::Cancellation;
+use super::operation::error::{OperationError, Subject};
+use super::operation::propose::propose;
+use super::operation::scan_cancellation::Cancellation;
+use super::safe_changes::policy::violation::PolicyViolation;
 use crate::auth::{Action, Area, Caller};
 
 /// A namespace as it appears in listings.

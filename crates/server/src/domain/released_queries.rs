@@ -3,14 +3,14 @@
 
 use serde_json::json;
 
-use super::peer_query::{Load, PeerQuery};
+use super::operation::peer_query::{Load, PeerQuery};
 use crate::audit::AuditRecord;
 use crate::auth::DenialSummary;
 use crate::codec::golden::assert_round_trip;
 use crate::domain::access::audit::NodeAuditCheck;
 use crate::domain::config::listener_clients::ListenerList;
 use crate::domain::config::listeners::ListenerCounts;
-use crate::domain::naming::subscribe::Subscriber;
+use crate::domain::discovery::subscribe::Subscriber;
 
 #[test]
 fn queries_keep_released_json() {

@@ -4,7 +4,7 @@
 use quorate_core::naming::Instance;
 use serde_json::json;
 
-use super::naming::records::{InstanceOverride, ServiceSettings};
+use super::discovery::records::{InstanceOverride, ServiceSettings};
 use crate::audit::chain::ChainHead;
 use crate::auth::records::{ApiToken, Issuer, Login, ModeRecord, RefreshToken, Role, Salts, User};
 use crate::codec::golden::assert_round_trip;

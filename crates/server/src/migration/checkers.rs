@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::nacos_client::{Instance, NacosCluster};
-use crate::domain::naming::checker::{Checker, CheckerSpec, parse_header, split_headers};
+use crate::domain::discovery::checker::{Checker, CheckerSpec, parse_header, split_headers};
 
 /// Returns a cluster as Quorate will store it.
 pub(super) fn adapted(cluster: &NacosCluster) -> NacosCluster {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::nacos_client::NamingSwitches;
-use crate::domain::naming::switches::Switches;
+use crate::domain::discovery::switches::Switches;
 use crate::terminal::output::plain_text;
 
 /// The copied switches that every report counts, each with its name in an update request.

@@ -160,8 +160,9 @@ mod tests {
     }
 
     #[test]
-    fn current_paths_name_source_files() {
-        for (_, new) in MODULES {
+    fn current_paths_name_source_files_or_released_targets() {
+        let released = include_str!("../../../../tests/tidy/released_log_targets.txt");
+        for (_, new) in MODULES.iter().filter(|(_, new)| !released.lines().any(|it| it == *new)) {
             let (name, module) = new.split_once("::").unwrap();
             let directory = name.split_once('_').map_or("server", |(_, suffix)| suffix);
             let file = format!("../{directory}/src/{}.rs", module.replace("::", "/"));

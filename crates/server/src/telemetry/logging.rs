@@ -102,6 +102,7 @@ fn modules(log: &str) -> &'static [&'static str] {
             "quorate_core::naming",
             "quorate_raft::ephemeral",
             concat!(env!("CARGO_CRATE_NAME"), "::domain::naming"),
+            concat!(env!("CARGO_CRATE_NAME"), "::domain::discovery"),
         ],
         _ if log.starts_with("config-") => &["quorate_core", env!("CARGO_CRATE_NAME")],
         "core" | "core-auth" | "core-cluster" | "core-distro" => &["quorate_raft"],

@@ -16,8 +16,8 @@ use super::hosts::HostResolver;
 use super::names::{NameResolver, Resolution, StaleIndex, address_name, is_served};
 use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read};
-use crate::domain::naming::services;
-use crate::domain::usage::{ReadProtocol, ReadSource};
+use crate::domain::applications::usage::{ReadProtocol, ReadSource};
+use crate::domain::discovery::services;
 
 /// TTL of positive and negative responses, in seconds.
 const TTL: u32 = 5;

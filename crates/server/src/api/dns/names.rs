@@ -26,8 +26,8 @@ use tokio::time::Instant;
 
 use crate::api::state::{App, ScanError};
 use crate::auth::{Action, Caller, Resource, ResourceKind, ResourcePath};
-use crate::domain::naming::services;
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::discovery::services;
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// Minimum age of the name index before a name that is not in it causes a rebuild. A new service
 /// resolves immediately with its exact spelling, and after this time in any letter case.

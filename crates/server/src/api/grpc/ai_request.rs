@@ -13,7 +13,7 @@ use crate::api::params::NAMESPACE;
 use crate::auth::{AiName, Allowed, Write};
 use crate::codec::lenient_json::JsonFields;
 use crate::domain::ai::error::AiError;
-use crate::domain::naming::instances::{self, StaleOverrides};
+use crate::domain::discovery::instances::{self, StaleOverrides};
 
 impl From<AiError> for GrpcError {
     fn from(error: AiError) -> Self {

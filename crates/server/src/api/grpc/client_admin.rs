@@ -16,8 +16,8 @@ use super::Server;
 use super::connection::Connection;
 use super::payload::{JsonObject, push};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
-use crate::domain::clients::local::ConnectedClient;
-use crate::domain::naming::timeline::pairing::ConfigConnection;
+use crate::domain::applications::clients::local::ConnectedClient;
+use crate::domain::discovery::timeline::pairing::ConfigConnection;
 
 /// Timeout for a client to respond to a metrics query.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);

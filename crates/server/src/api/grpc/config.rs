@@ -26,7 +26,7 @@ use crate::codec::form::encoded;
 use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::domain::config::masking::write_check::authorize_comparison;
 use crate::domain::config::{self, PublishRequest};
-use crate::domain::error::{OVER_CLUSTER_QUOTA, OperationError};
+use crate::domain::operation::error::{OVER_CLUSTER_QUOTA, OperationError};
 use crate::platform::blocking::{LARGE_BYTES, off_thread};
 
 const NOT_FOUND: u64 = 300;

@@ -24,8 +24,8 @@ use crate::codec::excerpt::excerpt;
 use crate::codec::glob;
 use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::domain::config::{self, search};
-use crate::domain::naming::services;
-use crate::domain::naming::state::Naming;
+use crate::domain::discovery::services;
+use crate::domain::discovery::state::Naming;
 
 /// Maximum number of watched patterns on this node, counted separately for configs and services.
 /// Nacos's setting is `nacos.config.fuzzy.watch.max.pattern.count`.

@@ -18,9 +18,9 @@ use super::handler_context::{HandlerOutput, RequestContext};
 use super::payload::{GrpcError, JsonObject};
 use crate::auth::{Allowed, Write};
 use crate::codec::lenient_json::{JsonError, JsonFields};
-use crate::domain::error::OperationError;
 use crate::domain::lock::owned::{self, LockKind, OwnedLock};
 use crate::domain::lock::{self, LockName, MAX_TTL, Owner};
+use crate::domain::operation::error::OperationError;
 
 /// The name of Nacos's original lock type, whose requests carry no owner ID.
 const PLAIN: &str = "NACOS_LOCK";

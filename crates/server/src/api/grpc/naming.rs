@@ -19,10 +19,10 @@ use super::read_source;
 use crate::api::params::{ParamError, naming as check};
 use crate::auth::{Allowed, Write};
 use crate::codec::lenient_json::{JsonError, JsonFields};
-use crate::domain::naming::instances::{self, StaleOverrides};
-use crate::domain::naming::service_info::ListFormat;
-use crate::domain::naming::subscribe::Subscriber;
-use crate::domain::naming::{NamingError, services};
+use crate::domain::discovery::instances::{self, StaleOverrides};
+use crate::domain::discovery::service_info::ListFormat;
+use crate::domain::discovery::subscribe::Subscriber;
+use crate::domain::discovery::{NamingError, services};
 
 /// Maximum number of services that one connection may register with, or subscribe to.
 const MAX_SERVICES: usize = 100_000;

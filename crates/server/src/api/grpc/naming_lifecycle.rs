@@ -12,8 +12,8 @@ use super::Server;
 use super::connection::{Connection, RevokedResource};
 use super::connection_services::ConnectionServices;
 use crate::auth::{Allowed, Caller, Read};
-use crate::domain::naming::instances;
-use crate::domain::naming::subscribe::ServiceListener;
+use crate::domain::discovery::instances;
+use crate::domain::discovery::subscribe::ServiceListener;
 
 /// Time for which a client's instances stay registered after the server has forced it to reconnect
 /// and authenticate.

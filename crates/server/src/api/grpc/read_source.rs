@@ -3,8 +3,8 @@
 use quorate_core::naming::ServiceKey;
 
 use super::handler_context::RequestContext;
-use crate::domain::naming::services;
-use crate::domain::usage::{ReadProtocol, ReadSource};
+use crate::domain::applications::usage::{ReadProtocol, ReadSource};
+use crate::domain::discovery::services;
 
 /// Returns the sender of a request.
 pub(super) fn identify(context: RequestContext<'_>) -> ReadSource<'_> {

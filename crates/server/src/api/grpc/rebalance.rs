@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::Server;
-use crate::domain::peer_query::{ConnectionShare, PeerQuery, query_all};
+use crate::domain::operation::peer_query::{ConnectionShare, PeerQuery, query_all};
 
 /// Interval between rounds, in which the clients of the previous round reconnect.
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);

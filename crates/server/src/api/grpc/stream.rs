@@ -21,7 +21,7 @@ use super::push_scheduler::PushTurn;
 use super::status::{GrpcCode, Status};
 use super::{Server, fuzzy_watch};
 use crate::codec::lenient_json::{JsonError, JsonFields};
-use crate::domain::naming::service_info::ListFormat;
+use crate::domain::discovery::service_info::ListFormat;
 
 /// The server side of a bidirectional stream.
 pub(super) struct PushStream {

@@ -13,7 +13,7 @@ use super::response::{EarlyResponse, error_page, failed};
 use crate::api::state::App;
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::form::Form;
-use crate::domain::error::OperationError;
+use crate::domain::operation::error::OperationError;
 use crate::platform::blocking;
 pub(crate) use crate::platform::blocking::LARGE_BYTES;
 use crate::platform::memory_budget::{Budget, BudgetPermit};

@@ -10,8 +10,8 @@ use quorate_raft::error::{ProposeError, ReadError};
 
 use crate::codec::form::encoded;
 use crate::domain::access::transaction::RecordError;
-use crate::domain::error::{ExceededCapacity, OperationError};
-use crate::domain::policy::violation::PolicyViolation;
+use crate::domain::operation::error::{ExceededCapacity, OperationError};
+use crate::domain::safe_changes::policy::violation::PolicyViolation;
 
 static CODE: HeaderName = HeaderName::from_static("quorate-error");
 static DETAILS: HeaderName = HeaderName::from_static("quorate-error-details");
@@ -281,7 +281,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::domain::error::Subject;
+    use crate::domain::operation::error::Subject;
 
     #[test]
     fn every_code_is_documented_and_known_to_console() {

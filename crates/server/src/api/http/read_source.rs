@@ -8,7 +8,7 @@ use super::client_address;
 use super::console_request::CONSOLE;
 use super::request_sender::Client;
 use crate::api::state::App;
-use crate::domain::usage::{ReadProtocol, ReadSource};
+use crate::domain::applications::usage::{ReadProtocol, ReadSource};
 
 /// Returns the sender of a read, or `None` for the console and Quorate's own commands. `address` is
 /// the client address in the request's parameters.

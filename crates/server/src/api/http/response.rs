@@ -23,7 +23,7 @@ use crate::auth::Denied;
 use crate::codec::date::iso8601;
 use crate::codec::excerpt::{limit_message, limit_messages};
 use crate::codec::form::{FormError, MAX_LIST_ITEMS, MAX_PAIRS};
-use crate::domain::error::OperationError;
+use crate::domain::operation::error::OperationError;
 use crate::platform::clock;
 use crate::platform::memory_budget::BudgetPermit;
 

@@ -12,8 +12,8 @@ use super::response::{HasPermit, Response, attach_permit, error_page, failed, re
 use crate::api::state::App;
 use crate::auth::{Allowed, Read};
 use crate::codec::json_size::{MeasuredJson, escaped_bytes};
-use crate::domain::error::OperationError;
-use crate::domain::naming::services;
+use crate::domain::discovery::services;
+use crate::domain::operation::error::OperationError;
 use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
 
 /// Reserves `bytes`, the size of the escaped content, in the response memory budget, waiting if

@@ -3,7 +3,7 @@
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use quorate_raft::node::Node;
 
-use crate::domain::cluster_health::Quorum;
+use crate::domain::cluster::health::Quorum;
 
 static STALE: HeaderName = HeaderName::from_static("quorate-stale");
 

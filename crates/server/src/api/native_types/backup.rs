@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::domain::backup::status::{FailedBackup, VerifiedBackup};
+use crate::domain::cluster::backup::status::{FailedBackup, VerifiedBackup};
 use crate::platform::backup_storage::StoredBackup;
 use crate::platform::backup_storage::location::StorageLocation;
 

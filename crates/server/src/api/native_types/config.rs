@@ -4,13 +4,13 @@ use quorate_core::key::GroupKey;
 use serde::{Deserialize, Serialize};
 
 use super::service::ServiceName;
-use crate::domain::clients::ItemSuggestion;
+use crate::domain::applications::clients::ItemSuggestion;
+use crate::domain::applications::usage::observation::Observation;
+use crate::domain::config::kind::ConfigKind;
 use crate::domain::config::listeners::DeliveryReport;
 use crate::domain::config::masking::rules::SecretPatterns;
 use crate::domain::config::masking::versions::VersionView;
 use crate::domain::config::omissions::Omission;
-use crate::domain::config_kind::ConfigKind;
-use crate::domain::usage::observation::Observation;
 
 /// The fields that identify a config.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use quorate_core::encryption::KeyId;
 use serde::{Deserialize, Serialize};
 
-use crate::domain::encryption::NodeEncryptionState;
+use crate::domain::cluster::encryption::NodeEncryptionState;
 
 /// The response of `GET /quorate/v1/encryption`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -4,9 +4,9 @@ use quorate_core::naming::ServiceKey;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::domain::naming::outages::Outage;
-use crate::domain::naming::search::ServiceStatus;
-use crate::domain::naming::unhealthy_cause::UnhealthyCause;
+use crate::domain::discovery::outages::Outage;
+use crate::domain::discovery::search::ServiceStatus;
+use crate::domain::discovery::unhealthy_cause::UnhealthyCause;
 
 /// The fields that identify a service.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

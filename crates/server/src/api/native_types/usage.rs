@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::config::ConfigName;
 use super::service::ServiceName;
-use crate::domain::naming::search::ServiceStatus;
-use crate::domain::usage::attribution::NamedReader;
-use crate::domain::usage::observation::Observation;
-use crate::domain::usage::readers::ConfigUse;
+use crate::domain::applications::usage::attribution::NamedReader;
+use crate::domain::applications::usage::observation::Observation;
+use crate::domain::applications::usage::readers::ConfigUse;
+use crate::domain::discovery::search::ServiceStatus;
 
 /// Maximum number of readers or callers in a response.
 pub(crate) const MAX_CLIENT_ROWS: usize = 20_000;

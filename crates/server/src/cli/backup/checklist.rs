@@ -5,7 +5,7 @@ use std::path::Path;
 use quorate_raft::admin::restore::Restored;
 use serde::Serialize;
 
-use crate::domain::after_restore::SuspendedWork;
+use crate::domain::cluster::after_restore::SuspendedWork;
 
 /// The data from which a new cluster was created.
 #[derive(Clone, Copy)]

@@ -11,7 +11,7 @@ use crate::api::native_types::backup::{BackupReport, BackupRequested, BackupRow}
 use crate::client::response::Received;
 use crate::client::{ApiClient, ConnectOptions};
 use crate::codec::date::iso8601;
-use crate::domain::backup::status::VerifiedBackup;
+use crate::domain::cluster::backup::status::VerifiedBackup;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output;
 

@@ -8,9 +8,9 @@ use crate::api::native_types::config::ConfigSummary;
 use crate::cli::command_context::CommandContext;
 use crate::client::resource_name::ResourceName;
 use crate::codec::form::encoded;
+use crate::domain::config::kind::registry_document::RegistryDocument;
 use crate::domain::config::omissions::Omission;
 use crate::domain::config::registry_gaps::{name_clash, server_name};
-use crate::domain::config_kind::registry_document::RegistryDocument;
 
 /// Compares planned writes with each other and with the server's version indexes. A content of
 /// `None` is a deletion.

@@ -30,7 +30,7 @@ use crate::domain::config::restore::MAX_BATCH_BYTES;
 use crate::domain::config::restore::past_state::{RestoreTarget, UnknownReason};
 use crate::domain::config::restore::plan::{RestoreOperation, RestoreScope};
 use crate::domain::config::restore::version::RestoredVersion;
-use crate::domain::rollout::record::PlannedOperation;
+use crate::domain::safe_changes::rollout::record::PlannedOperation;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pluralize, pretty_json, print, print_error};
 

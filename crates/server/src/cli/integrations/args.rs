@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use crate::domain::integrations::chat::WebhookFormat;
-use crate::domain::integrations::records::{NAME_RULE, is_valid_name};
+use crate::domain::safe_changes::integrations::chat::WebhookFormat;
+use crate::domain::safe_changes::integrations::records::{NAME_RULE, is_valid_name};
 
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum EndpointCommand {

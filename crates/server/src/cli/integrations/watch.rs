@@ -12,7 +12,7 @@ use super::args::{EventFilterFlags, WatchArgs};
 use crate::cli::data_args::parameter;
 use crate::client::ApiClient;
 use crate::client::response::{ErrorDetails, ResponseError, error_status};
-use crate::domain::events::event::{EventKey, FeedEvent};
+use crate::domain::safe_changes::events::event::{EventKey, FeedEvent};
 use crate::platform::http_client::HttpResponse;
 use crate::terminal::output::{escape_control_chars, print_error};
 

@@ -7,8 +7,8 @@ use super::view::McpDetailView;
 use crate::cli::command_context::CommandContext;
 use crate::cli::registry_masking::{DocumentMasking, note_masked};
 use crate::client::response::Received;
+use crate::domain::config::kind::registry_document::RegistryDocument;
 use crate::domain::config::masking::view::PLACEHOLDER;
-use crate::domain::config_kind::registry_document::RegistryDocument;
 
 /// The fields that the server list shows too.
 const SUMMARY_FIELDS: &str = "id name namespaceId version versionDetail allVersions protocol frontProtocol description \

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use crate::client::lenient_serde::{from_object, or_default};
 use crate::client::response::Received;
-use crate::domain::config_kind::registry_document::encode_version;
+use crate::domain::config::kind::registry_document::encode_version;
 use crate::terminal::output::{or_dash, plain_text, row, table, yes_or_no};
 
 /// Maximum number of characters of a description in a list.

@@ -13,8 +13,8 @@ use crate::client::change_request::{CHANGES_PATH, ConfigChange, publish};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, parse_response};
-use crate::domain::policy::fields::parse_json;
-use crate::domain::policy::parser::parse_freeze;
+use crate::domain::safe_changes::policy::fields::parse_json;
+use crate::domain::safe_changes::policy::parser::parse_freeze;
 use crate::platform::clock;
 use crate::terminal::output::{escape_control_chars, plain_text};
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::api::native_types::rollout::{RolloutChangeView, RolloutView};
 use crate::client::resource_name::ResourceName;
 use crate::codec::date::iso8601;
-use crate::domain::rollout::progress::RolloutState;
-use crate::domain::rollout::record::TimelineEntry;
-use crate::domain::strategy::step::{RolloutStep, StepSelector};
+use crate::domain::safe_changes::rollout::progress::RolloutState;
+use crate::domain::safe_changes::rollout::record::TimelineEntry;
+use crate::domain::safe_changes::strategy::step::{RolloutStep, StepSelector};
 use crate::settings::units::format_duration;
 use crate::terminal::output::{escape_control_chars, or_dash, plain_text, pluralize, row, table};
 

@@ -11,8 +11,8 @@ use super::format;
 use crate::api::native_types::rollout::RolloutView;
 use crate::cli::command_context::CommandContext;
 use crate::client::response::{Received, error_status};
-use crate::domain::rollout::progress::RolloutState;
-use crate::domain::rollout::record::TimelineEntry;
+use crate::domain::safe_changes::rollout::progress::RolloutState;
+use crate::domain::safe_changes::rollout::record::TimelineEntry;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pretty_json, print, print_error};
 

@@ -13,9 +13,9 @@ use crate::client::resource_name::ResourceName;
 use crate::client::response::Received;
 use crate::codec::date::iso8601_seconds;
 use crate::codec::shell;
-use crate::domain::naming::outages::Outage;
-use crate::domain::naming::timeline::event::{ServiceEvent, ServiceEventKind};
-use crate::domain::naming::timeline::query::{MAX_LISTED_EVENTS, ServiceEventList};
+use crate::domain::discovery::outages::Outage;
+use crate::domain::discovery::timeline::event::{ServiceEvent, ServiceEventKind};
+use crate::domain::discovery::timeline::query::{MAX_LISTED_EVENTS, ServiceEventList};
 use crate::terminal::output::{plain_text, pluralize, row, table, truncation_note};
 
 pub(super) async fn show(

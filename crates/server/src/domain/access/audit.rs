@@ -21,9 +21,9 @@ use crate::audit::{
     Actor, AuditEvent, AuditFilter, AuditLog, AuditRecord, Outcome, reader, replicated,
 };
 use crate::auth::Resource as _;
-use crate::domain::error::{OperationError, Subject};
-use crate::domain::peer_query::{PeerQuery, query_all_counting_failures};
-use crate::domain::propose::propose;
+use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::operation::peer_query::{PeerQuery, query_all_counting_failures};
+use crate::domain::operation::propose::propose;
 use crate::platform::clock;
 
 /// Maximum number of records in a response.

@@ -23,7 +23,7 @@ use crate::auth::records::{
 use crate::auth::tokens::random_id;
 use crate::auth::{ANONYMOUS_ROLE, DNS_ROLE, is_hash};
 use crate::codec::excerpt::excerpt;
-use crate::domain::kv::put;
+use crate::domain::operation::kv::put;
 use crate::platform::clock;
 
 /// Maximum total number of users and roles in one request.

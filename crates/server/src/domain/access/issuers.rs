@@ -10,7 +10,7 @@ use super::transaction::{AccessChangeError, AccessTransaction, delete_op, invali
 use crate::auth::oidc::{ProviderUrl, RESERVED_PARAMETERS};
 use crate::auth::records::{self, Issuer, Role, issuer_key, role_key};
 use crate::auth::role_mapping::{GROUPS, LDAP_ISSUER};
-use crate::domain::kv::put;
+use crate::domain::operation::kv::put;
 
 /// Maximum number of role mappings.
 const MAX_MAPPINGS: usize = 100;

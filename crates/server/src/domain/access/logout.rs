@@ -6,9 +6,9 @@ use tokio::time::Instant;
 use super::transaction::read_versioned;
 use super::users::with_ttl;
 use crate::auth::{ConsoleSession, Logouts};
-use crate::domain::error::{OperationError, Subject};
-use crate::domain::kv::put;
-use crate::domain::propose::update_kv;
+use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::operation::kv::put;
+use crate::domain::operation::propose::update_kv;
 use crate::platform::clock;
 
 /// Ends a session on all nodes by adding it to the user's replicated list of logouts. The list is

@@ -16,8 +16,8 @@ use super::transaction::AccessTransaction;
 use crate::audit::Actor;
 use crate::auth::Auth;
 use crate::auth::records::{self, AuthMode, LOGIN, LOGOUT, ModeRecord, mode_key, salts_key};
-use crate::domain::error::{OperationError, Subject};
-use crate::domain::propose::propose;
+use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::operation::propose::propose;
 
 /// Rotation interval of the signing key, which limits how long a leaked key is useful.
 const KEY_ROTATION_INTERVAL: Duration = Duration::from_hours(90 * 24);
@@ -102,7 +102,7 @@ mod tests {
     use super::super::users::with_ttl;
     use super::*;
     use crate::auth::records::{Salts, login_key, refresh_token_key, token_key};
-    use crate::domain::kv::put;
+    use crate::domain::operation::kv::put;
 
     const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 

@@ -14,7 +14,7 @@ use crate::auth::records::{
     AuthMode, ModeRecord, OldSalt, Permission, Role, Salts, mode_key, role_key, salts_key,
 };
 use crate::auth::tokens::random_string;
-use crate::domain::kv::put;
+use crate::domain::operation::kv::put;
 use crate::platform::clock;
 
 /// Maximum number of previous signing keys that stay valid. A previous key expires after two token

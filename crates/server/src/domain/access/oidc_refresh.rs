@@ -18,9 +18,9 @@ use crate::audit::Actor;
 use crate::auth::records::{self, Login, RefreshToken, login_key, refresh_token_key};
 use crate::auth::tokens::random_id;
 use crate::auth::{Auth, OidcLogin, RefreshFailures, RefreshOutcome};
-use crate::domain::error::{OperationError, Subject};
-use crate::domain::kv::put;
-use crate::domain::propose::{is_conflict, propose, update_kv};
+use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::operation::kv::put;
+use crate::domain::operation::propose::{is_conflict, propose, update_kv};
 
 /// Maximum number of concurrent revalidations.
 const MAX_CONCURRENT: usize = 8;

@@ -11,7 +11,7 @@ use crate::auth::ANONYMOUS_ROLE;
 use crate::auth::permissions::is_unmatchable_lock;
 use crate::auth::records::{self, Permission, Role, User, role_key, user_key};
 use crate::codec::excerpt::excerpt;
-use crate::domain::kv::put;
+use crate::domain::operation::kv::put;
 
 /// Maximum length of a permission's resource, in bytes.
 pub(super) const MAX_RESOURCE_BYTES: usize = 512;

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use crate::audit::{Actor, AuditEvent, AuditRecord, Outcome, replicated};
 use crate::auth::tokens::RandomError;
 use crate::auth::{Auth, AuthUnavailable, records};
-use crate::domain::error::{OperationError, Subject};
-use crate::domain::propose::{require_level, update_kv};
+use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::operation::propose::{require_level, update_kv};
 use crate::platform::clock;
 
 /// The reason an access control change failed.

@@ -15,7 +15,7 @@ use crate::auth::records::{
 };
 use crate::auth::tokens::{api_token, random_id, token_digest};
 use crate::auth::{ANONYMOUS_ROLE, Auth, DNS_ROLE, MAX_PASSWORD_BYTES};
-use crate::domain::kv::put;
+use crate::domain::operation::kv::put;
 use crate::platform::clock;
 
 /// The name of the first administrator, as in Nacos.

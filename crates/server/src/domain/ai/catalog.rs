@@ -25,7 +25,7 @@ use super::mcp::model::{LATEST, McpIndex};
 use super::mcp::query;
 use super::registry::AiRegistry;
 use crate::auth::{AiName, Allowed, Read};
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// Size at which a page ends, in bytes.
 const MAX_PAGE_BYTES: usize = 4 << 20;

@@ -17,10 +17,10 @@ use super::error::AiError;
 use crate::audit::Actor;
 use crate::auth::{Administer, AiName, Allowed, Caller, Write};
 use crate::domain::config::{atomic_changes, check_fields, stored_metadata};
-use crate::domain::error::Subject;
-use crate::domain::policy::emergency::Emergency;
-use crate::domain::policy::enforce::{PolicyOverride, propose_or_bypass};
-use crate::domain::rollout::create::{self, NewRollout, StrategyChoice};
+use crate::domain::operation::error::Subject;
+use crate::domain::safe_changes::policy::emergency::Emergency;
+use crate::domain::safe_changes::policy::enforce::{PolicyOverride, propose_or_bypass};
+use crate::domain::safe_changes::rollout::create::{self, NewRollout, StrategyChoice};
 
 /// The name that an operation writes, its author and its deadline.
 #[derive(Clone, Copy)]

@@ -5,10 +5,10 @@ use quorate_core::key::GroupKey;
 
 use crate::auth::{AiName, Denied};
 use crate::codec::date::iso8601;
-use crate::domain::error::OperationError;
-use crate::domain::naming::NamingError;
-use crate::domain::policy::violation::PolicyViolation;
-use crate::domain::rollout::error::RolloutError;
+use crate::domain::discovery::NamingError;
+use crate::domain::operation::error::OperationError;
+use crate::domain::safe_changes::policy::violation::PolicyViolation;
+use crate::domain::safe_changes::rollout::error::RolloutError;
 
 /// The kind of resource that a request did not find.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -190,7 +190,7 @@ mod tests {
     use quorate_raft::error::ProposeError;
 
     use super::*;
-    use crate::domain::error::Subject;
+    use crate::domain::operation::error::Subject;
 
     #[test]
     fn unknown_outcome_is_reported_as_unknown() {

@@ -13,8 +13,8 @@ use super::documents::{JsonMap, encode, parsed_bytes};
 use super::error::AiError;
 use super::name_index::McpNameIndex;
 use crate::auth::AiName;
-use crate::domain::error::OperationError;
-use crate::domain::propose::is_conflict;
+use crate::domain::operation::error::OperationError;
+use crate::domain::operation::propose::is_conflict;
 use crate::platform::memory_budget::{Budget, BudgetPermit};
 
 /// Number of write queues. Each name belongs to one.

@@ -20,9 +20,9 @@ use super::{
     await_types, capacity, check_author, content_check, history, resolve_type, stored_metadata,
 };
 use crate::auth::{Allowed, Write};
-use crate::domain::error::{OperationError, Subject};
-use crate::domain::policy::emergency::Emergency;
-use crate::domain::policy::enforce::{PolicyOverride, propose_or_bypass, rehearse};
+use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::safe_changes::policy::emergency::Emergency;
+use crate::domain::safe_changes::policy::enforce::{PolicyOverride, propose_or_bypass, rehearse};
 
 /// Maximum number of parts (publishes and deletions) in one atomic change. The state machine
 /// applies all of them in one step.

@@ -17,9 +17,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::auth::{Action, Caller};
-use crate::domain::error::{ExceededCapacity, OperationError, Subject};
-use crate::domain::kv;
-use crate::domain::propose::update_kv;
+use crate::domain::operation::error::{ExceededCapacity, OperationError, Subject};
+use crate::domain::operation::kv;
+use crate::domain::operation::propose::update_kv;
 
 /// Key prefix of the capacity records.
 const PREFIX: &str = "capacity\u{2}";

@@ -9,7 +9,7 @@ use quorate_raft::node::Node;
 
 use super::masking::{CIPHER_PREFIX, write_check};
 use super::{registry_check, validation};
-use crate::domain::error::OperationError;
+use crate::domain::operation::error::OperationError;
 use crate::platform::clock;
 
 /// Checks that content is neither a masked view nor an invalid registry document, and validates it

@@ -13,8 +13,8 @@ use regex::bytes::{Regex, RegexBuilder};
 use super::masking::{ContentVersion, NamespaceSecrets, RevealAuditor};
 use crate::auth::{Action, Caller};
 use crate::codec::line_column::{count_line_endings, is_line_ending};
-use crate::domain::query_snapshot::QuerySnapshot;
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// Maximum bytes scanned per call, which takes tens of milliseconds.
 const MAX_SCAN_BYTES: usize = 64 << 20;
@@ -208,7 +208,7 @@ mod tests {
     use quorate_core::time::{Revision, Timestamp};
 
     use super::*;
-    use crate::domain::scan_cancellation::CancelGuard;
+    use crate::domain::operation::scan_cancellation::CancelGuard;
 
     /// Formats each match as `line:column before[match]after`, with `+` if the line is truncated.
     fn shown(needle: &str, text: &str) -> Vec<String> {

@@ -10,9 +10,10 @@ use tokio::time::Instant;
 
 use super::validation::{self, ContentWarning};
 use super::{PublishRequest, listeners};
-use crate::domain::error::{OperationError, Subject};
-use crate::domain::policy::enforce;
-use crate::domain::{config, propose};
+use crate::domain::config;
+use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::operation::propose;
+use crate::domain::safe_changes::policy::enforce;
 
 /// The report of a dry run.
 #[derive(Debug, Serialize)]

@@ -14,14 +14,14 @@ use tokio::time::Instant;
 
 use super::{PublishRequest, check, stored_metadata};
 use crate::auth::{Allowed, Write};
-use crate::domain::error::{OperationError, Subject};
-use crate::domain::events::ring::{self, NewEvent};
-use crate::domain::policy::enforce::propose_config_write;
-use crate::domain::policy::fields::{InvalidPolicy, parse_json};
-use crate::domain::policy::parser::parse_freeze;
-use crate::domain::policy::stored::NamespacePolicy;
-use crate::domain::policy::violation::PolicyViolation;
-use crate::domain::propose::is_conflict;
+use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::operation::propose::is_conflict;
+use crate::domain::safe_changes::events::ring::{self, NewEvent};
+use crate::domain::safe_changes::policy::enforce::propose_config_write;
+use crate::domain::safe_changes::policy::fields::{InvalidPolicy, parse_json};
+use crate::domain::safe_changes::policy::parser::parse_freeze;
+use crate::domain::safe_changes::policy::stored::NamespacePolicy;
+use crate::domain::safe_changes::policy::violation::PolicyViolation;
 
 /// A valid freeze that is not over, in the JSON form of a policy.
 #[derive(Debug, Clone)]

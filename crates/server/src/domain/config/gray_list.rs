@@ -8,8 +8,8 @@ use quorate_core::model::gray::GrayRelease;
 use super::search::{TextMatcher, matches_name};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::ListSlice;
-use crate::domain::query_snapshot::QuerySnapshot;
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// Selects one page of the gray releases.
 #[derive(Debug)]

@@ -15,10 +15,10 @@ use super::masking::ContentDigest;
 use super::search::{TextMatcher, matches_name};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::Page;
-use crate::domain::config_kind::ConfigKind;
-use crate::domain::error::OperationError;
-use crate::domain::query_snapshot::QuerySnapshot;
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::config::kind::ConfigKind;
+use crate::domain::operation::error::OperationError;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// Returns one page of a configuration's history, newest first.
 pub(crate) fn list(

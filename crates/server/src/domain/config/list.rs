@@ -15,10 +15,10 @@ use quorate_core::time::{LogTime, Revision};
 use super::masking::ContentDigest;
 use super::search::{ConfigFilter, NamespaceScope, matches_name};
 use crate::auth::Caller;
-use crate::domain::config_kind::ConfigKind;
-use crate::domain::query_snapshot::QuerySnapshot;
-use crate::domain::scan_cancellation::Cancellation;
-use crate::domain::usage::readers::UnusedFilter;
+use crate::domain::applications::usage::readers::UnusedFilter;
+use crate::domain::config::kind::ConfigKind;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// The sort order. Ties are ordered by key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -239,7 +239,7 @@ mod tests {
 
     use super::super::search::TextMatcher;
     use super::*;
-    use crate::domain::scan_cancellation::CancelGuard;
+    use crate::domain::operation::scan_cancellation::CancelGuard;
 
     /// Returns a state with five configs, published in the listed order.
     fn state() -> State {

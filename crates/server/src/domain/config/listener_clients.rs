@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Duration, Instant};
 
 use crate::auth::{Allowed, Caller, Read};
-use crate::domain::peer_query::{PeerQuery, query_all_counting_failures};
+use crate::domain::operation::peer_query::{PeerQuery, query_all_counting_failures};
 
 /// Timeout for the other cluster nodes to list their listeners.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::PublishRequest;
 use crate::auth::{Allowed, Caller, Read};
-use crate::domain::peer_query::{PeerQuery, query_all, query_all_counting_failures};
+use crate::domain::operation::peer_query::{PeerQuery, query_all, query_all_counting_failures};
 
 /// Timeout for the other cluster nodes to list their listeners.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);

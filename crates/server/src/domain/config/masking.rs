@@ -35,7 +35,7 @@ use self::view::{HiddenReason, MaskedView, SecretComparison};
 use crate::audit::{Actor, AuditEvent, AuditLog, Outcome};
 use crate::auth::permissions::RULES_GROUP;
 use crate::auth::{Action, Allowed, Caller, Denied, Masked, Read, Resource, ResourceKind};
-use crate::domain::query_snapshot::QuerySnapshot;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// The data ID of the config that holds a namespace's masking rules.
 pub(crate) const SECRETS_DATA_ID: &str = "secrets.json";

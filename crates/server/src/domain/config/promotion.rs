@@ -34,8 +34,8 @@ use super::masking::write_check::is_client_encrypted;
 use super::masking::{ConfigMasking, NamespaceSecrets, RevealAuditor};
 use crate::auth::{Allowed, Read};
 use crate::codec::properties;
-use crate::domain::config_kind::ConfigKind;
-use crate::domain::query_snapshot::QuerySnapshot;
+use crate::domain::config::kind::ConfigKind;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// A promotion to plan. Masked read permission is not enough on either side, because the result
 /// has the secrets of both, and the list of changes would confirm a guessed one.

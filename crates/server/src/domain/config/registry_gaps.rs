@@ -15,7 +15,7 @@ use super::omissions::{Omission, OmissionReason};
 use crate::auth::MCP_ENDPOINTS_GROUP;
 use crate::codec::bounded_json;
 use crate::codec::excerpt::excerpt;
-use crate::domain::config_kind::registry_document::{
+use crate::domain::config::kind::registry_document::{
     MAX_NAME_CHARS, RegistryDocument, STORED_MEMORY,
 };
 

@@ -21,7 +21,7 @@ use self::past_state::{InvalidTarget, PastState, PastVersion, RestoreTarget};
 use self::plan::{RestorePlan, RestoreScope};
 use self::version::RestoredVersion;
 use crate::auth::{Allowed, Caller, Resource, ResourcePath, Write};
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// Maximum size of the versions in one batch. A larger version needs a batch of its own.
 pub(crate) const MAX_BATCH_BYTES: usize = 8 << 20;

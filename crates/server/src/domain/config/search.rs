@@ -12,7 +12,7 @@ use crate::auth::Caller;
 use crate::codec::glob::matches;
 use crate::codec::name_filter;
 use crate::domain::Page;
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// A filter on one string field.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -44,9 +44,9 @@ use self::schema_cost::{SchemaError, SchemaLimit, SchemaMemory};
 use super::search::TextMatcher;
 use crate::auth::permissions::RULES_GROUP;
 use crate::codec::bounded_json::{self, ParseLimit, REQUEST_MEMORY};
-use crate::domain::error::OperationError;
-use crate::domain::policy;
-use crate::domain::propose::DELIVERY_LEVEL;
+use crate::domain::operation::error::OperationError;
+use crate::domain::operation::propose::DELIVERY_LEVEL;
+use crate::domain::safe_changes::policy;
 use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
 
 /// The data ID of the config that holds a namespace's validation rules.

@@ -8,7 +8,7 @@ use super::LockName;
 use super::owned::{LockKind, Ownership};
 use crate::auth::Caller;
 use crate::codec::name_filter;
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// A lock that is held.
 #[derive(Debug)]

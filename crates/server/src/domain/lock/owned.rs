@@ -15,8 +15,8 @@ use tokio::time::Instant;
 
 use super::{LockName, Owner, put_with_ttl};
 use crate::auth::{Allowed, Write};
-use crate::domain::error::{OperationError, Subject};
-use crate::domain::propose::update_kv;
+use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::operation::propose::update_kv;
 
 /// The name and type of an owner-based lock on which the caller has write permission.
 #[derive(Clone, Copy)]

@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 
 use super::Connection;
-use crate::domain::client_identity::ClientIdentity;
-use crate::domain::clients::activity::ClientActivity;
-use crate::domain::clients::local::ConnectedClient;
-use crate::domain::naming::timeline::pairing::{
+use crate::domain::applications::client_identity::ClientIdentity;
+use crate::domain::applications::clients::activity::ClientActivity;
+use crate::domain::applications::clients::local::ConnectedClient;
+use crate::domain::discovery::timeline::pairing::{
     ConfigConnection, MAX_DATA_IDS, Registrant, RegistrantTimes,
 };
 use crate::platform::clock;

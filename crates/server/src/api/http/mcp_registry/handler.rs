@@ -24,7 +24,7 @@ use crate::codec::form::{Form, FormParams};
 use crate::domain::ai::catalog::{
     CatalogError, CatalogQuery, McpCatalog, McpCatalogCursor, McpCatalogPage,
 };
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::telemetry::metrics::Operation;
 
 /// The default page size of the official registry.

@@ -41,7 +41,7 @@ use crate::auth::{ActionMarker, Allowed};
 use crate::codec::boolean;
 use crate::codec::form::FormParams;
 use crate::domain::config::{await_consistency, read_note};
-use crate::domain::error::OperationError;
+use crate::domain::operation::error::OperationError;
 
 /// A config administration request with its buffered body.
 pub(crate) struct AdminRequest {

@@ -41,8 +41,8 @@ use crate::api::params::naming::{
 use crate::api::state::App;
 use crate::auth::{ActionMarker, Allowed};
 use crate::codec::form::FormParams;
-use crate::domain::naming::{NamingCode, NamingError};
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::discovery::{NamingCode, NamingError};
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// A service discovery request.
 pub(crate) struct NamingRequest {

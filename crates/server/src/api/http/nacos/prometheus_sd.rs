@@ -12,7 +12,7 @@ use crate::api::http::response_budget::reserve_instances;
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::codec::form::decode;
-use crate::domain::naming::services;
+use crate::domain::discovery::services;
 
 /// The namespace and the service name to list, across all groups. `None` matches any value.
 type TargetFilter<'a> = (Option<&'a str>, Option<&'a str>);

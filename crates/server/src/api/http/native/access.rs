@@ -31,7 +31,7 @@ use crate::codec::bounded_json;
 use crate::codec::date::iso8601;
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
 use crate::domain::access::{import, issuers, mode, roles, typo_warnings, users};
-use crate::domain::peer_query::{PeerQuery, query_all, query_all_counting_failures};
+use crate::domain::operation::peer_query::{PeerQuery, query_all, query_all_counting_failures};
 use crate::platform::clock;
 
 /// Maximum memory for parsing a change. An import of a Nacos database has all of its users.

@@ -37,7 +37,7 @@ use crate::domain::config::atomic_changes::{self, ChangeOptions, MAX_PARTS, Roll
 use crate::domain::config::listeners::{DeliveryReport, ListenerPercent, Wait};
 use crate::domain::config::masking::write_check::authorize_comparisons;
 use crate::domain::config::{check_author, check_fields, read_note, write_report};
-use crate::domain::error::OperationError;
+use crate::domain::operation::error::OperationError;
 
 /// The routes of this module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -40,8 +40,8 @@ use crate::api::state::App;
 use crate::auth::request_signing;
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::hex_and_address::hex;
-use crate::domain::cluster_health::PEER_TIMEOUT;
-use crate::domain::peer_query::{PeerQuery, query_all};
+use crate::domain::cluster::health::PEER_TIMEOUT;
+use crate::domain::operation::peer_query::{PeerQuery, query_all};
 
 /// The cluster administration routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

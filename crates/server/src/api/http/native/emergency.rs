@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::api::http::response::{EarlyResponse, PLAIN_JSON, json as json_response};
 use crate::audit::Actor;
 use crate::auth::Caller;
-use crate::domain::policy::emergency::Emergency;
+use crate::domain::safe_changes::policy::emergency::Emergency;
 
 /// Returns the bypass for `keys` if the request gives a reason for one.
 ///

@@ -18,10 +18,10 @@ use crate::api::http::request_sender::{Client, LOCAL_ONLY};
 use crate::api::http::response::{PLAIN_JSON, Response, json as json_response, set_revision};
 use crate::api::state::App;
 use crate::codec::bounded_json::parse_measured;
-use crate::domain::events::filter::FilterError;
-use crate::domain::integrations::endpoint::EndpointSummary;
-use crate::domain::integrations::error::IntegrationError;
-use crate::domain::integrations::webhook::SkipScope;
+use crate::domain::safe_changes::events::filter::FilterError;
+use crate::domain::safe_changes::integrations::endpoint::EndpointSummary;
+use crate::domain::safe_changes::integrations::error::IntegrationError;
+use crate::domain::safe_changes::integrations::webhook::SkipScope;
 use crate::platform::http_client::Url;
 
 /// Maximum size of a request body, which exceeds the sum of the limits of its fields.

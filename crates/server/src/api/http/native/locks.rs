@@ -18,8 +18,8 @@ use crate::api::http::response::{self, PLAIN_JSON, Response, json as answer_json
 use crate::api::state::App;
 use crate::auth::{Caller, Denied};
 use crate::codec::bounded_json::parse_measured;
-use crate::domain::error::OperationError;
 use crate::domain::lock::{self, LockName, MAX_TTL, Owner};
+use crate::domain::operation::error::OperationError;
 
 /// The lock routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

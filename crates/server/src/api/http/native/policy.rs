@@ -36,10 +36,10 @@ use crate::codec::form::{Form, FormError, FormParams};
 use crate::codec::time::rfc3339_ms;
 use crate::domain::config::freezes::{self, AddedFreeze, NewFreeze};
 use crate::domain::config::{await_consistency, read_note};
-use crate::domain::error::OperationError;
-use crate::domain::policy::fields::InvalidPolicy;
-use crate::domain::policy::stored::NamespacePolicy;
-use crate::domain::query_snapshot::QuerySnapshot;
+use crate::domain::operation::error::OperationError;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
+use crate::domain::safe_changes::policy::fields::InvalidPolicy;
+use crate::domain::safe_changes::policy::stored::NamespacePolicy;
 use crate::platform::work_queue::{SMALL_MEMORY, WORK_QUEUE, WorkClass};
 
 /// The routes of this module.

@@ -43,10 +43,10 @@ use crate::api::params;
 use crate::api::state::{App, ScanError};
 use crate::codec::form::{Form, FormError, FormParams};
 use crate::domain::config::await_consistency;
-use crate::domain::config_kind::ConfigKind;
-use crate::domain::error::OperationError;
-use crate::domain::query_snapshot::QuerySnapshot;
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::config::kind::ConfigKind;
+use crate::domain::operation::error::OperationError;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// The routes of this module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

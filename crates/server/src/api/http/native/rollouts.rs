@@ -28,12 +28,12 @@ use crate::auth::Caller;
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::masking::write_check::authorize_comparisons;
-use crate::domain::rollout::actions::{ActionContext, RolloutAction, take_action};
-use crate::domain::rollout::create::{self, Created};
-use crate::domain::rollout::error::RolloutError;
-use crate::domain::rollout::open::{self, OpenChange};
-use crate::domain::rollout::query;
-use crate::domain::rollout::storage::StoredRollout;
+use crate::domain::safe_changes::rollout::actions::{ActionContext, RolloutAction, take_action};
+use crate::domain::safe_changes::rollout::create::{self, Created};
+use crate::domain::safe_changes::rollout::error::RolloutError;
+use crate::domain::safe_changes::rollout::open::{self, OpenChange};
+use crate::domain::safe_changes::rollout::query;
+use crate::domain::safe_changes::rollout::storage::StoredRollout;
 
 /// The rollout routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -20,10 +20,10 @@ use crate::api::http::response_body::attach_stream;
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::codec::form::{Form, FormParams};
-use crate::domain::error::OperationError;
-use crate::domain::events::cursor::EventId;
-use crate::domain::events::filter::FeedFilter;
-use crate::domain::events::watch::{FeedWatch, WatchEnd, WatchItem, WatchStartError};
+use crate::domain::operation::error::OperationError;
+use crate::domain::safe_changes::events::cursor::EventId;
+use crate::domain::safe_changes::events::filter::FeedFilter;
+use crate::domain::safe_changes::events::watch::{FeedWatch, WatchEnd, WatchItem, WatchStartError};
 
 static EVENT_STREAM: HeaderValue = HeaderValue::from_static("text/event-stream");
 /// The header that stops nginx from buffering the stream.

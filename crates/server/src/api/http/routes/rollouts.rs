@@ -4,7 +4,7 @@ use super::handler_id::HandlerId::Rollouts;
 use super::route::{MASKED_LIST, MASKED_READ, RouteSpec, WRITE, table};
 use crate::api::http::native::rollouts::RolloutRoute::{Act, Create, List, OpenChanges, Show};
 use crate::auth::{Action, RequiredAccess};
-use crate::domain::rollout::actions::RolloutAction;
+use crate::domain::safe_changes::rollout::actions::RolloutAction;
 
 const REVIEW: RequiredAccess = RequiredAccess::Keys(Action::Review);
 

@@ -22,6 +22,7 @@ use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{DataEnvelope, NamespaceRow};
 use crate::codec::date::iso8601;
+use crate::domain::config::kind::ConfigKind;
 use crate::domain::config::masking::NamespaceSecrets;
 use crate::domain::config::omissions::{Omission, mark_withdrawn};
 use crate::domain::config::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
@@ -31,7 +32,6 @@ use crate::domain::config::restore::past_state::{
 };
 use crate::domain::config::restore::plan::{RestoreChange, RestoreScope, invalid_version};
 use crate::domain::config::restore::version::RestoredVersion;
-use crate::domain::config_kind::ConfigKind;
 use crate::terminal::output::print_error;
 
 /// The versions of a configuration that a restore replaces and writes. `None` means absent.

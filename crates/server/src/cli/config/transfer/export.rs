@@ -19,9 +19,9 @@ use crate::codec::archive::{self, ArchiveItem, Format};
 use crate::codec::date::zip_time;
 use crate::codec::form::encoded;
 use crate::codec::name_filter;
+use crate::domain::config::kind::{BulkOperation, ConfigKind};
 use crate::domain::config::omissions::Omission;
 use crate::domain::config::registry_gaps::ServiceEndpoints;
-use crate::domain::config_kind::{BulkOperation, ConfigKind};
 use crate::platform::clock;
 use crate::terminal::output::{pluralize, print_error};
 

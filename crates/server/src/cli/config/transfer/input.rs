@@ -13,8 +13,8 @@ use crate::cli::config::name_clashes;
 use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::ResourceName;
 use crate::codec::form::encoded;
+use crate::domain::config::kind::{BulkOperation, ConfigKind};
 use crate::domain::config::registry_check::{check_replacement, is_invalid};
-use crate::domain::config_kind::{BulkOperation, ConfigKind};
 use crate::terminal::output::print_error;
 
 /// One configuration in the input.

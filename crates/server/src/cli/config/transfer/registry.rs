@@ -7,10 +7,10 @@ use quorate_core::key::GroupKey;
 
 use crate::client::change_request::ConfigChange;
 use crate::client::resource_name::ResourceName;
+use crate::domain::config::kind::ConfigKind;
+use crate::domain::config::kind::registry_document::RegistryDocument;
 use crate::domain::config::omissions::{Omission, OmissionReason};
 use crate::domain::config::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
-use crate::domain::config_kind::ConfigKind;
-use crate::domain::config_kind::registry_document::RegistryDocument;
 
 /// Reports a stored document whose version the input removes from its index.
 pub(super) fn dropped_version(name: &ResourceName) -> Omission {

@@ -13,7 +13,7 @@ use crate::domain::Page;
 use crate::domain::ai::documents;
 use crate::domain::ai::error::{AiError, MissingPart};
 use crate::domain::ai::listing::{AiPageRequest, NameFilter};
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// A request for a card.
 #[derive(Debug, Clone, Copy)]

@@ -11,7 +11,7 @@ use crate::domain::ai::changes::{AiWrite, AiWritten, DocumentChanges};
 use crate::domain::ai::documents::{self, MAX_VERSIONS};
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::registry::AiRegistry;
-use crate::domain::propose::{DELIVERY_LEVEL, require_level};
+use crate::domain::operation::propose::{DELIVERY_LEVEL, require_level};
 
 /// The behavior of a release if the agent or version already exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

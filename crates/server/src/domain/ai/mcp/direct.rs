@@ -16,10 +16,10 @@ use crate::auth::AiName;
 use crate::domain::ai::documents::encode;
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::instances;
-pub(super) use crate::domain::config_kind::registry_document::MAX_ADDRESSES;
-use crate::domain::kv;
-use crate::domain::naming::records::{self, Checker, Cluster};
-use crate::domain::propose::DELIVERY_LEVEL;
+pub(super) use crate::domain::config::kind::registry_document::MAX_ADDRESSES;
+use crate::domain::discovery::records::{self, Checker, Cluster};
+use crate::domain::operation::kv;
+use crate::domain::operation::propose::DELIVERY_LEVEL;
 
 /// The service metadata key with which Nacos marks the services of `DIRECT` endpoints.
 const MARK: &str = "__nacos.ai.mcp.service__";

@@ -19,8 +19,8 @@ use super::layout::SERVER_GROUP;
 use super::remote::RemoteConfig;
 use crate::auth::MCP_ENDPOINTS_GROUP;
 use crate::domain::ai::documents::{self, JsonMap};
-use crate::domain::error::Subject;
-use crate::domain::propose::{is_conflict, propose};
+use crate::domain::operation::error::Subject;
+use crate::domain::operation::propose::{is_conflict, propose};
 
 const INTERVAL: Duration = Duration::from_millis(200);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);

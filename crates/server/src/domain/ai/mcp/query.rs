@@ -20,7 +20,7 @@ use crate::domain::ai::documents::{self, JsonMap, malformed, shortened};
 use crate::domain::ai::error::{AiError, MissingPart};
 use crate::domain::ai::name_index::NamespaceNames;
 use crate::domain::ai::registry::AiRegistry;
-use crate::domain::error::OperationError;
+use crate::domain::operation::error::OperationError;
 
 /// A stored server.
 pub(super) struct StoredServer {

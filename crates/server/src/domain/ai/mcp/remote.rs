@@ -13,7 +13,7 @@ use crate::auth::MCP_ENDPOINTS_GROUP;
 use crate::domain::ai::documents::{JsonMap, shortened};
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::instances;
-use crate::domain::naming::records;
+use crate::domain::discovery::records;
 
 /// The server field that holds this configuration.
 pub(super) const REMOTE_CONFIG: &str = "remoteServerConfig";

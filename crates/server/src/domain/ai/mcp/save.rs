@@ -21,7 +21,7 @@ use crate::domain::ai::documents::{
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::registry::AiRegistry;
 use crate::domain::ai::tool_diff::summarize_changes;
-use crate::domain::propose::{DELIVERY_LEVEL, require_level};
+use crate::domain::operation::propose::{DELIVERY_LEVEL, require_level};
 use crate::platform::blocking::LARGE_BYTES;
 
 /// The options of an update.

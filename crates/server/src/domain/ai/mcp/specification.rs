@@ -20,7 +20,7 @@ use crate::domain::ai::documents::{
 };
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::instances;
-use crate::domain::error::OperationError;
+use crate::domain::operation::error::OperationError;
 use crate::platform::work_queue::{WORK_QUEUE, WorkClass};
 
 /// Maximum size of a server without its tools and resources. Every query parses it.

@@ -10,7 +10,7 @@ use crate::domain::ai::changes::{AiWrite, AiWritten, DocumentChanges};
 use crate::domain::ai::documents::{self, JsonMap, encode, malformed, shortened};
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::registry::AiRegistry;
-use crate::domain::error::OperationError;
+use crate::domain::operation::error::OperationError;
 use crate::platform::work_queue::{WORK_QUEUE, WorkClass};
 
 /// A change to a version.

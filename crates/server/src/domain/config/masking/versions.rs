@@ -16,8 +16,8 @@ use super::{
 };
 use crate::auth::{Action, Allowed, Caller, Masked, Read};
 use crate::domain::config::history;
-use crate::domain::error::OperationError;
-use crate::domain::query_snapshot::QuerySnapshot;
+use crate::domain::operation::error::OperationError;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// The name of one version of a config.
 #[derive(Debug, Clone, PartialEq, Eq)]

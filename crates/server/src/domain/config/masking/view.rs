@@ -14,7 +14,7 @@ use super::embedded::CredentialUrl;
 use super::flat::{FlatContent, FlatValue};
 use super::rules::SecretRules;
 use super::source::{SourceTree, UnreadableContent};
-use crate::domain::config_kind::registry_document::RegistryDocument;
+use crate::domain::config::kind::registry_document::RegistryDocument;
 
 /// The text that stands for a secret.
 pub(crate) const PLACEHOLDER: &str = "<quorate:masked>";

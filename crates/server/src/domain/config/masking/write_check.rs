@@ -15,7 +15,7 @@ use super::{
 };
 use crate::auth::permissions::RULES_GROUP;
 use crate::auth::{Action, Caller, Denied, Read};
-use crate::domain::error::OperationError;
+use crate::domain::operation::error::OperationError;
 use crate::platform::work_queue::{LARGE_MEMORY, SMALL_MEMORY, WORK_QUEUE, WorkClass};
 
 /// Rejects invalid masking rules, and a masked view that would replace real content.

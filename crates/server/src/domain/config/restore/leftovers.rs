@@ -12,11 +12,11 @@ use quorate_raft::node::Node;
 use super::past_state::PastState;
 use super::plan::{RestoreOperation, RestorePlan, RestoreScope};
 use crate::auth::{Action, Caller};
+use crate::domain::config::kind::ConfigKind;
 use crate::domain::config::omissions::{self, Omission, STAYS_ACTIVE};
 use crate::domain::config::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
 use crate::domain::config::write_report::endpoint_gap;
-use crate::domain::config_kind::ConfigKind;
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// The effect of a restore on a gray release that was stopped after the target.
 pub(crate) const NOT_RESTARTED: &str = "was active at the target, and is not started again";

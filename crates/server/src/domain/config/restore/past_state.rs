@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::date::iso8601;
 use crate::domain::config::history;
-use crate::domain::query_snapshot::QuerySnapshot;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// The least amount by which `quorate backup restore` raises the revision by default.
 const MIN_CLUSTER_RESTORE_BUMP: u64 = 1_000_000_000;

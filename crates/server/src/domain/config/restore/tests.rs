@@ -15,7 +15,7 @@ use quorate_core::time::{LogTime, Timestamp};
 
 use super::plan::RestoreOperation;
 use super::*;
-use crate::domain::scan_cancellation::CancelGuard;
+use crate::domain::operation::scan_cancellation::CancelGuard;
 
 const KEYS: u8 = 4;
 /// The time between two revisions, which exceeds the tolerated clock skew.

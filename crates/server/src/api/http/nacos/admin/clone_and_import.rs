@@ -20,14 +20,14 @@ use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::excerpt::{excerpt, limit_message};
 use crate::codec::form::FormParams;
 use crate::domain::config::bulk::{self, BulkError, BulkOutcome, ConflictPolicy};
+use crate::domain::config::kind::{BulkOperation, ConfigKind};
 use crate::domain::config::omissions::Omission;
 use crate::domain::config::search::{self, SearchHit};
 use crate::domain::config::{
     PublishRequest, check_fields, clone_metadata, into_change_items, write_report,
 };
-use crate::domain::config_kind::{BulkOperation, ConfigKind};
 use crate::domain::namespace;
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::platform::memory_budget::BudgetPermit;
 
 /// The result code and message of a clone or import, in v1 and v3. The HTTP status is always 200.

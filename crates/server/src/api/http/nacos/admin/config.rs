@@ -36,7 +36,7 @@ use crate::domain::config::bulk::ConflictPolicy;
 use crate::domain::config::masking::write_check::authorize_comparison;
 use crate::domain::config::search::{self, ConfigFilter, NamespaceScope, TextMatcher};
 use crate::domain::config::{self, MetadataUpdate, PublishRequest, dry_run};
-use crate::domain::error::OperationError;
+use crate::domain::operation::error::OperationError;
 use crate::platform::memory_budget::BudgetPermit;
 
 pub(super) async fn detail(request: &AdminRequest) -> Result<Response, ApiError> {

@@ -13,7 +13,7 @@ use super::{AdminRequest, ConfigOperation};
 use crate::api::http::response::{Response, TEXT, respond};
 use crate::api::params;
 use crate::codec::excerpt::excerpt;
-use crate::domain::peer_query::{Load, PeerQuery, query_all};
+use crate::domain::operation::peer_query::{Load, PeerQuery, query_all};
 
 /// Timeout for a client metrics query: one second for the clients, plus the round trip between
 /// nodes.

@@ -17,7 +17,7 @@ use crate::codec::form::FormParams;
 use crate::domain::Page;
 use crate::domain::config::history;
 use crate::domain::config::search;
-use crate::domain::error::OperationError;
+use crate::domain::operation::error::OperationError;
 
 /// Maximum number of history entries per page.
 const MAX_PAGE_SIZE: usize = 500;

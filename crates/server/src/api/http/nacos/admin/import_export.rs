@@ -31,8 +31,8 @@ use crate::domain::config::search::{self, ConfigFilter, NamespaceScope, SearchHi
 use crate::domain::config::{
     PublishRequest, check_fields, from_archive_item, to_archive_item, write_report,
 };
-use crate::domain::error::OperationError;
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::operation::error::OperationError;
+use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::platform::clock;
 use crate::platform::memory_budget::BudgetPermit;
 use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
@@ -354,7 +354,7 @@ mod tests {
     use zip::DateTime;
 
     use super::*;
-    use crate::domain::scan_cancellation::CancelGuard;
+    use crate::domain::operation::scan_cancellation::CancelGuard;
 
     #[test]
     fn export_stops_when_client_disconnects() {

@@ -11,8 +11,8 @@ use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{Response, check_failed, malformed, set_reason_header};
 use crate::api::params::{NAMESPACE, NAMESPACE_NAME};
 use crate::codec::form::FormParams;
-use crate::domain::error::OperationError;
 use crate::domain::namespace::{self, ListedNamespace};
+use crate::domain::operation::error::OperationError;
 
 /// Maximum length of a namespace ID in characters, as in Nacos's namespace API.
 const MAX_ID_CHARS: usize = 128;

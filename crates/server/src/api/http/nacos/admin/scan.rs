@@ -6,7 +6,7 @@ use super::AdminRequest;
 use crate::api::http::nacos::envelope::ApiError;
 use crate::api::state::App;
 use crate::codec::form::FormParams;
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// Returns the namespace to which v3 restricts a lookup by ID. `None` means all namespaces.
 pub(super) fn namespace_scope(

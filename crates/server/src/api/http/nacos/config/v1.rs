@@ -34,7 +34,7 @@ use crate::auth::{Read, Write};
 use crate::codec::date::rfc1123;
 use crate::codec::form::{Form, FormParams, encoded};
 use crate::domain::config::{self, Consistency};
-use crate::domain::error::OperationError;
+use crate::domain::operation::error::OperationError;
 use crate::platform::clock;
 use crate::telemetry::client_log::{self, PersistLine, RequestLine};
 

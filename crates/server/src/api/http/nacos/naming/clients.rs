@@ -12,10 +12,10 @@ use super::super::envelope::{ApiError, ApiVersion};
 use super::{NamingRequest, responses};
 use crate::api::http::response::Response;
 use crate::auth::{Allowed, Read};
-use crate::domain::naming::publishers::{self, Publisher};
-use crate::domain::naming::subscribe::Subscriber;
-use crate::domain::peer_query::{PeerQuery, query_all};
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::discovery::publishers::{self, Publisher};
+use crate::domain::discovery::subscribe::Subscriber;
+use crate::domain::operation::peer_query::{PeerQuery, query_all};
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// Timeout for other nodes to report their connections.
 const PEER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);

@@ -16,11 +16,11 @@ use crate::api::http::response::{PLAIN_JSON, Response, TEXT, check_failed, respo
 use crate::api::http_failover::STALE;
 use crate::api::params::naming as check;
 use crate::auth::{Allowed, Write};
-use crate::domain::naming::instances::{self, BeatOutcome};
-use crate::domain::naming::metadata_edit::{self, MetadataEdit};
-use crate::domain::naming::records::InstanceOverride;
-use crate::domain::naming::timeline::pairing::Registrant;
-use crate::domain::naming::{InstanceLocation, NamingCode};
+use crate::domain::discovery::instances::{self, BeatOutcome};
+use crate::domain::discovery::metadata_edit::{self, MetadataEdit};
+use crate::domain::discovery::records::InstanceOverride;
+use crate::domain::discovery::timeline::pairing::Registrant;
+use crate::domain::discovery::{InstanceLocation, NamingCode};
 
 /// The service, the instance, and whether the instance is ephemeral.
 type InstanceTarget = (Allowed<Write, ServiceKey>, Instance, bool);

@@ -13,10 +13,10 @@ use super::super::envelope::{ApiError, ApiVersion, ResultCode};
 use super::{NamingRequest, bare};
 use crate::api::http::response::{Response, TEXT, respond};
 use crate::auth::{Action, Area, RequiredAccess};
-use crate::domain::naming::{
+use crate::domain::discovery::{
     InstanceLocation, NamingError, health_update, publishers, services, switches,
 };
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::platform::cpu_stats;
 use crate::telemetry::logging;
 

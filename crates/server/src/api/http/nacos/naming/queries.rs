@@ -16,11 +16,11 @@ use crate::api::http::{client_address, read_source};
 use crate::api::params::naming as check;
 use crate::auth::{Allowed, Read};
 use crate::codec::form::decode;
-use crate::domain::application::chosen_name;
-use crate::domain::naming::service_info::{Host, ListFormat, MetadataJson};
-use crate::domain::naming::udp_push::UdpClient;
-use crate::domain::naming::{InstanceLocation, instances, services};
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::applications::application::chosen_name;
+use crate::domain::discovery::service_info::{Host, ListFormat, MetadataJson};
+use crate::domain::discovery::udp_push::UdpClient;
+use crate::domain::discovery::{InstanceLocation, instances, services};
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-version");
 

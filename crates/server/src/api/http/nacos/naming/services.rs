@@ -18,11 +18,11 @@ use crate::auth::{Allowed, Read};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::form::decode;
 use crate::domain::Page;
-use crate::domain::naming::checker::CheckerSpec;
-use crate::domain::naming::records::{Checker, Cluster, Selector, ServiceSettings};
-use crate::domain::naming::services::ServiceOptions;
-use crate::domain::naming::{NamingCode, NamingError, services, subscribe};
-use crate::domain::scan_cancellation::Cancellation;
+use crate::domain::discovery::checker::CheckerSpec;
+use crate::domain::discovery::records::{Checker, Cluster, Selector, ServiceSettings};
+use crate::domain::discovery::services::ServiceOptions;
+use crate::domain::discovery::{NamingCode, NamingError, services, subscribe};
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// Timeout for other nodes to report their subscribers.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -12,8 +12,8 @@ use crate::api::native_types::cluster::{BackupInfo, BackupStaleness};
 use crate::api::state::App;
 use crate::codec::boolean;
 use crate::codec::form::{Form, FormParams};
-use crate::domain::backup::schedule::millis;
-use crate::domain::cluster_health;
+use crate::domain::cluster::backup::schedule::millis;
+use crate::domain::cluster::health;
 use crate::platform::clock;
 
 static BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
@@ -57,7 +57,7 @@ pub(super) async fn begin(app: &App, query: &str, path: &str) -> Response {
         let age = app.node.leader_contact_age();
         BackupStaleness {
             last_leader_contact_at: age.map(|age| clock::unix_ms().saturating_sub(millis(age))),
-            last_entry_at: cluster_health::last_entry_time(&app.node),
+            last_entry_at: health::last_entry_time(&app.node),
         }
     });
     let begun = if is_stale {

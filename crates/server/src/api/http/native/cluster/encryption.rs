@@ -12,8 +12,8 @@ use crate::api::native_types::encryption::{
 };
 use crate::api::state::App;
 use crate::codec::bounded_json::parse_measured;
-use crate::domain::backup::status::retained_key_ids;
-use crate::domain::encryption::{self, NodeEncryptionState, RotateKeyError};
+use crate::domain::cluster::backup::status::retained_key_ids;
+use crate::domain::cluster::encryption::{self, NodeEncryptionState, RotateKeyError};
 
 /// Handles `GET`.
 pub(super) async fn status(app: &App) -> Response {

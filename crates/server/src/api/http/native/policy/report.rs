@@ -8,16 +8,16 @@ use quorate_core::time::Revision;
 use serde::Serialize;
 
 use crate::auth::{Action, Caller};
-use crate::domain::policy::applicable::ApplicablePolicy;
-use crate::domain::policy::document::PolicyDocument;
-use crate::domain::policy::fields::InvalidPolicy;
-use crate::domain::policy::freeze::ActiveFreeze;
-use crate::domain::policy::parser::parse_new;
-use crate::domain::policy::stored::{NamespacePolicy, Protection};
-use crate::domain::policy::violation::DirectWrite;
-use crate::domain::policy::{freeze_end, unmatched_rules};
-use crate::domain::query_snapshot::QuerySnapshot;
-use crate::domain::strategy::Strategy;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
+use crate::domain::safe_changes::policy::applicable::ApplicablePolicy;
+use crate::domain::safe_changes::policy::document::PolicyDocument;
+use crate::domain::safe_changes::policy::fields::InvalidPolicy;
+use crate::domain::safe_changes::policy::freeze::ActiveFreeze;
+use crate::domain::safe_changes::policy::parser::parse_new;
+use crate::domain::safe_changes::policy::stored::{NamespacePolicy, Protection};
+use crate::domain::safe_changes::policy::violation::DirectWrite;
+use crate::domain::safe_changes::policy::{freeze_end, unmatched_rules};
+use crate::domain::safe_changes::strategy::Strategy;
 
 /// The response of `GET /quorate/v1/policy`.
 #[derive(Serialize)]

@@ -7,7 +7,7 @@ use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::ClosestMatch;
 use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read, Resource};
-use crate::domain::clients::{self, ClientFilter, ItemName, ItemSuggestion};
+use crate::domain::applications::clients::{self, ClientFilter, ItemName, ItemSuggestion};
 
 /// Default and maximum number of clients per response, without and with their items.
 const ROW_LIMITS: (usize, usize) = (100, 10_000);

@@ -12,12 +12,12 @@ use crate::api::native_types::config::{ConfigList, ConfigSummary, UnusedBasis, U
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::codec::time::duration_ms;
+use crate::domain::applications::usage::readers::UnusedFilter;
 use crate::domain::config::list::{
     self, CatalogCursor, CatalogFilter, CatalogRow, Sort, SortValue,
 };
 use crate::domain::config::search::{ConfigFilter, NamespaceScope, TextMatcher, config_id};
-use crate::domain::query_snapshot::QuerySnapshot;
-use crate::domain::usage::readers::UnusedFilter;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// Default and maximum number of rows per response.
 pub(super) const ROW_LIMITS: (usize, usize) = (100, 1000);

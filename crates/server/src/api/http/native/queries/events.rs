@@ -21,7 +21,7 @@ use crate::api::http::stale_header::mark_if_stale;
 use crate::api::native_types::config::{ConfigEvent, EventList};
 use crate::api::state::App;
 use crate::auth::Caller;
-use crate::domain::invalidation::{
+use crate::domain::cluster::invalidation::{
     InvalidationBatch, InvalidationCursor, POLL_INTERVAL, StaleList,
 };
 

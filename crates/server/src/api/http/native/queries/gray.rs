@@ -13,7 +13,7 @@ use crate::domain::ListSlice;
 use crate::domain::config::gray_list::{self, ActiveGray, GrayFilter};
 use crate::domain::config::masking::ContentDigest;
 use crate::domain::config::search::TextMatcher;
-use crate::domain::query_snapshot::QuerySnapshot;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// Default number of releases per response.
 const DEFAULT_LIMIT: usize = 50;

@@ -11,10 +11,10 @@ use crate::api::native_types::config::{HistoryList, HistoryOperation, HistoryRow
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::domain::config::history::{self, HistoryFilter, LoadedEntry};
+use crate::domain::config::kind::ConfigKind;
 use crate::domain::config::restore::past_state::{PastVersion, UnknownReason, version_at};
 use crate::domain::config::search::TextMatcher;
-use crate::domain::config_kind::ConfigKind;
-use crate::domain::query_snapshot::QuerySnapshot;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// The default and the maximum number of entries per response.
 const DEFAULT_AND_MAX_LIMIT: (usize, usize) = (50, 200);

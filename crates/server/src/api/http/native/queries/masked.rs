@@ -16,7 +16,7 @@ use crate::domain::config::masking::versions::{
     self, SelectedVersion, VersionError, VersionSelector,
 };
 use crate::domain::config::masking::{self, RevealAuditor, SECRETS_DATA_ID};
-use crate::domain::query_snapshot::QuerySnapshot;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 impl ViewParameters<'_> {
     /// Returns whether the request has `reveal=true`.

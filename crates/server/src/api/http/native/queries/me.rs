@@ -11,8 +11,8 @@ use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::access::{CallerInfo, NamespacePermissions};
 use crate::api::state::App;
 use crate::auth::{Action, Area, AuthState, Caller, Resource, ResourceKind, ResourcePath};
+use crate::domain::cluster::resource_counts::{self, Counts, NamespaceCounts};
 use crate::domain::namespace;
-use crate::domain::resource_counts::{self, Counts, NamespaceCounts};
 
 /// The actions that apply to every kind of resource.
 const GENERAL_ACTIONS: &[Action] = &[Action::Read, Action::Write, Action::Administer];

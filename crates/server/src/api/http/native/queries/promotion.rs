@@ -15,7 +15,7 @@ use crate::auth::Caller;
 use crate::codec::bounded_json::parse_measured;
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::promotion::KeyPromotion;
-use crate::domain::query_snapshot::QuerySnapshot;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 pub(super) async fn handle(
     app: &App,

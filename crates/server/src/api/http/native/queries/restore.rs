@@ -36,9 +36,9 @@ use crate::domain::config::restore::{self, RestoreBatchError, RestoreItem, Versi
 use crate::domain::config::{
     Consistency, await_consistency, check_author, check_fields, read_note,
 };
-use crate::domain::error::OperationError;
-use crate::domain::rollout::create::{self, NewRollout, StrategyChoice};
-use crate::domain::rollout::error::RolloutError;
+use crate::domain::operation::error::OperationError;
+use crate::domain::safe_changes::rollout::create::{self, NewRollout, StrategyChoice};
+use crate::domain::safe_changes::rollout::error::RolloutError;
 
 /// Waits until this node has every acknowledged write, so that a plan misses none.
 async fn catch_up(app: &App) -> Result<(), EarlyResponse> {

@@ -10,7 +10,7 @@ use crate::audit::Actor;
 use crate::auth::Caller;
 use crate::domain::config::content_search::{self, LineMatch, LineQuery, MatchedLine, Needle};
 use crate::domain::config::masking::RevealAuditor;
-use crate::domain::query_snapshot::QuerySnapshot;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// Default and maximum number of matches per response. `LINE_LIMITS` is the default and maximum
 /// number of matching lines per config.

@@ -22,14 +22,14 @@ use crate::auth::{Allowed, Caller, Read};
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::time;
 use crate::domain::ListSlice;
-use crate::domain::naming::NamingError;
-use crate::domain::naming::batch_update::{self, InstanceUpdate};
-use crate::domain::naming::search::{
+use crate::domain::discovery::NamingError;
+use crate::domain::discovery::batch_update::{self, InstanceUpdate};
+use crate::domain::discovery::search::{
     self, InstanceSearch, MetadataFilter, ServiceFilter, ServiceStatus, ServiceSummary,
 };
-use crate::domain::naming::subscribe::{self, Subscriber};
-use crate::domain::naming::timeline::query::{self as timeline, MAX_LISTED_EVENTS};
-use crate::domain::naming::unhealthy_cause;
+use crate::domain::discovery::subscribe::{self, Subscriber};
+use crate::domain::discovery::timeline::query::{self as timeline, MAX_LISTED_EVENTS};
+use crate::domain::discovery::unhealthy_cause;
 use crate::platform::clock;
 
 /// Timeout for other nodes to report their subscribers.

@@ -8,9 +8,9 @@ use crate::api::http::client_address;
 use crate::api::http::request_sender::Client;
 use crate::api::state::App;
 use crate::auth::AuthState;
-use crate::domain::cluster_health::{self, AlarmDetail, MemberLag};
-use crate::domain::problems::{self, ProblemQuery};
-use crate::domain::traffic_history::{self, TrafficPoint};
+use crate::domain::cluster::health::{self, AlarmDetail, MemberLag};
+use crate::domain::cluster::problems::{self, ProblemQuery};
+use crate::domain::cluster::traffic_history::{self, TrafficPoint};
 
 /// Returns whether the caller's permissions in cluster areas apply: see [`ProblemQuery::is_trusted`].
 fn is_trusted(client: &Client, parts: &Parts) -> bool {
@@ -21,7 +21,7 @@ fn is_trusted(client: &Client, parts: &Parts) -> bool {
 
 pub(super) fn handle(app: &App, client: &Client, parts: &Parts) -> Value {
     let detail = AlarmDetail::new(&client.caller, is_trusted(client, parts));
-    json!(cluster_health::health(&app.node, detail))
+    json!(health::health(&app.node, detail))
 }
 
 pub(super) async fn list_problems(app: &App, client: &Client, parts: &Parts) -> Value {
@@ -45,7 +45,7 @@ struct ReplicationReport {
 }
 
 pub(super) async fn replication(app: &App) -> Value {
-    let nodes = cluster_health::replication_lag(&app.node).await;
+    let nodes = health::replication_lag(&app.node).await;
     json!(ReplicationReport { nodes })
 }
 

@@ -18,10 +18,10 @@ use crate::api::params;
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::codec::bounded_json::parse_measured;
-use crate::domain::naming::records;
-use crate::domain::naming::search::{self, ServiceStatus};
-use crate::domain::usage::callers::{self, ServiceUse};
-use crate::domain::usage::readers;
+use crate::domain::applications::usage::callers::{self, ServiceUse};
+use crate::domain::applications::usage::readers;
+use crate::domain::discovery::records;
+use crate::domain::discovery::search::{self, ServiceStatus};
 
 /// Number of readers of each config in the response to a batch.
 const BATCH_READERS: usize = 3;

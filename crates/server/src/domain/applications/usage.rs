@@ -1,0 +1,108 @@
+//! Records which clients read each config and service. Every node keeps its own records, outside
+//! Raft, and queries merge them.
+//!
+//! - [`record`], [`table`]: the bounded records that the read paths update.
+//! - [`observation`]: the period that the records cover.
+//! - [`maintenance`]: the periodic update, and the file that survives a restart.
+//! - [`attribution`]: the services that a reader belongs to.
+//! - [`readers`], [`callers`]: the queries about configs and services.
+
+pub(crate) mod attribution;
+pub(crate) mod callers;
+pub(crate) mod maintenance;
+pub(crate) mod observation;
+pub(crate) mod readers;
+mod record;
+mod table;
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_core::key::GroupKey;
+use quorate_core::naming::ServiceKey;
+use quorate_core::store::ResolvedConfig;
+use quorate_raft::node::Node;
+use serde::de::DeserializeOwned;
+use tokio::time::Instant;
+
+use self::observation::Observation;
+pub(crate) use self::record::{ClientRead, ReadProtocol, ReadSource};
+use self::table::UsageTable;
+use crate::domain::operation::peer_query::{PeerQuery, UsageQuery, query_all_counting_failures};
+use crate::platform::clock;
+
+/// Timeout for the nodes to report their records.
+const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Returns the responses of all nodes, and the number of nodes without one.
+async fn query_nodes<T: DeserializeOwned>(node: &Node, query: UsageQuery) -> (Vec<T>, usize) {
+    let deadline = Instant::now() + PEER_TIMEOUT;
+    query_all_counting_failures(node, PeerQuery::Usage(query), Some(deadline)).await
+}
+
+/// The usage records of this node.
+#[derive(Debug, Default)]
+pub(crate) struct Usage {
+    pub(crate) configs: UsageTable<GroupKey>,
+    pub(crate) services: UsageTable<ServiceKey>,
+    observation: Mutex<Observation>,
+    /// Number of removed members that `observation` accounts for.
+    removed_members: AtomicUsize,
+}
+
+impl Usage {
+    /// Records a client's read of a config, which returned `found`.
+    pub(crate) fn record_read(
+        &self,
+        key: &GroupKey,
+        source: &ReadSource<'_>,
+        found: Option<&ResolvedConfig>,
+    ) {
+        let revision = found.map(|found| match found {
+            ResolvedConfig::Formal(entry) => entry.modify_revision().0,
+            ResolvedConfig::Gray(release, _) => release.modify_revision.0,
+        });
+        self.configs.record(key, source, revision, clock::unix_ms(), || found.is_some());
+    }
+
+    /// Records a client's request for the instances of a service.
+    pub(crate) fn record_query(
+        &self,
+        key: &ServiceKey,
+        source: &ReadSource<'_>,
+        exists: impl FnOnce() -> bool,
+    ) {
+        self.services.record(key, source, None, clock::unix_ms(), exists);
+    }
+
+    /// Records that a config has a listener, which may use a cached copy and never read.
+    pub(crate) fn record_listener(&self, node: &Node, key: &GroupKey) {
+        self.configs.mark_listened(key, || node.store().md5(key).is_some());
+    }
+
+    /// Counts every config that had a listener since the last call as used now. Blocking.
+    fn refresh_listeners(&self, node: &Node) {
+        let mut keys = Vec::new();
+        node.watch_index().all_listeners(&mut |key, _, _| {
+            if keys.last() != Some(key) {
+                keys.push(key.clone());
+            }
+        });
+        self.configs.settle_listeners(clock::unix_ms());
+        keys.iter().for_each(|key| self.record_listener(node, key));
+    }
+
+    /// Returns the period for which this node knows the last use of every config and service.
+    fn observation(&self, node: &Node) -> Observation {
+        let (now_ms, mut observation) = (clock::unix_ms(), self.observation.lock());
+        let removed = node.store().with_state(|state| state.header().cluster.retired.len());
+        // The records of a removed member are lost.
+        if self.removed_members.fetch_max(removed, Ordering::Relaxed) < removed {
+            observation.restart_at(now_ms);
+        }
+        observation
+            .restart_at(self.configs.evicted_ms(now_ms).max(self.services.evicted_ms(now_ms)));
+        observation.clone()
+    }
+}

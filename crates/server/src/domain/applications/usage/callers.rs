@@ -1,0 +1,155 @@
+//! Reports the callers and the dependencies of a service, across all nodes.
+//!
+//! Quorate sees lookups and not traffic: a caller is a client that requests a service's instances.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+
+use quorate_core::naming::ServiceKey;
+use quorate_raft::node::Node;
+use serde::{Deserialize, Serialize};
+
+use super::attribution::{NamedReader, Registrants};
+use super::observation::Observation;
+use super::record::{ClientRead, ReadProtocol};
+use super::{Usage, query_nodes};
+use crate::auth::{Allowed, Caller, Read};
+use crate::domain::applications::client_identity::ClientIdentity;
+use crate::domain::discovery::subscribe::{Subscriber, Subscriptions};
+use crate::domain::operation::peer_query::UsageQuery;
+use crate::platform::clock;
+
+/// Maximum number of callers that one node reports.
+const MAX_CALLERS: usize = 20_000;
+
+/// The callers and dependencies that one node has seen.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct NodeCallers {
+    observation: Observation,
+    callers: Vec<ServiceLookup>,
+    /// The time of the last lookup of each dependency.
+    dependencies: BTreeMap<ServiceKey, u64>,
+    is_cut: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct ServiceLookup {
+    read: ClientRead,
+    /// The [`Subscriber::port`], if the client subscribes now.
+    subscription: Option<u16>,
+}
+
+impl ServiceLookup {
+    fn subscription(subscriber: Subscriber, now_ms: u64) -> Self {
+        let Subscriber { client: id, ip, port, agent, app, clusters: _ } = subscriber;
+        let (protocol, connection) =
+            if port == 0 { (ReadProtocol::Grpc, id) } else { (ReadProtocol::Http, String::new()) };
+        let client = ClientIdentity::new(&ip, &app, "", &agent);
+        let read =
+            ClientRead { client, protocol, connection, last_ms: now_ms, ..Default::default() };
+        Self { read, subscription: Some(port) }
+    }
+}
+
+/// Returns the attributes that a subscription shares with the record of its request.
+fn subscriber_key(read: &ClientRead) -> (ReadProtocol, String) {
+    let ClientIdentity { address, application, .. } = &read.client;
+    match read.connection.as_str() {
+        "" => (read.protocol, format!("{address} {application}")),
+        connection => (read.protocol, connection.to_owned()),
+    }
+}
+
+/// Returns whether a client that looks up `target` is an instance of `service`.
+fn belongs_to(read: &ClientRead, service: &ServiceKey, target: &ServiceKey) -> bool {
+    read.services.contains(service)
+        || read.services.is_empty()
+            && read.client.application == service.name()
+            && target.namespace() == service.namespace()
+}
+
+/// Returns this node's current and past lookups of a service and by its instances. Blocking.
+pub(crate) fn local_callers(
+    node: &Node,
+    usage: &Usage,
+    subscriptions: &Subscriptions,
+    service: &ServiceKey,
+) -> NodeCallers {
+    let (now_ms, registrants) = (clock::unix_ms(), Registrants::collect(node));
+    let mut dependencies = BTreeMap::new();
+    let mut inspect = |target: &ServiceKey, read: &mut ClientRead| {
+        registrants.attribute(read, now_ms);
+        if target != service && belongs_to(read, service, target) {
+            let latest = dependencies.entry(target.clone()).or_insert(0);
+            *latest = read.last_ms.max(*latest);
+        }
+    };
+    usage.services.visit_mut(0, &mut inspect);
+    let mut subscribed = HashMap::new();
+    for target in subscriptions.services() {
+        for subscriber in subscriptions.subscribers_of(&target) {
+            let mut lookup = ServiceLookup::subscription(subscriber, now_ms);
+            inspect(&target, &mut lookup.read);
+            if target == *service {
+                subscribed.insert(subscriber_key(&lookup.read), lookup);
+            }
+        }
+    }
+    let (record, mut callers) = (usage.services.get(service), Vec::new());
+    for (_, read) in record.readers {
+        callers.push(match subscribed.remove(&subscriber_key(&read)) {
+            // Only the record has the user.
+            Some(mut lookup) => {
+                lookup.read.client = read.client;
+                lookup
+            }
+            None => ServiceLookup { read: *read, subscription: None },
+        });
+    }
+    callers.extend(subscribed.into_values());
+    callers.sort_by_key(|lookup| Reverse(lookup.read.last_ms));
+    let is_cut = record.is_cut || callers.len() > MAX_CALLERS;
+    callers.truncate(MAX_CALLERS);
+    NodeCallers { observation: usage.observation(node), callers, dependencies, is_cut }
+}
+
+/// The callers and dependencies of a service that one viewer may see.
+#[derive(Debug)]
+pub(crate) struct ServiceUse {
+    pub(crate) observation: Observation,
+    pub(crate) callers: Vec<NamedReader>,
+    /// The time of the last lookup of each dependency, in Unix milliseconds.
+    pub(crate) dependencies: BTreeMap<ServiceKey, u64>,
+    /// Whether a node has dropped callers at one of its limits.
+    pub(crate) is_cut: bool,
+}
+
+/// Returns the callers and dependencies of a service, whether or not it exists.
+pub(crate) async fn describe(
+    node: &Node,
+    viewer: &Caller,
+    service: &Allowed<Read, ServiceKey>,
+) -> ServiceUse {
+    let service: &ServiceKey = service;
+    let query = UsageQuery::Callers(service.clone());
+    let (nodes, silent): (Vec<NodeCallers>, _) = query_nodes(node, query).await;
+    let observation = Observation::common(nodes.iter().map(|node| &node.observation), silent);
+    let is_cut = nodes.iter().any(|node| node.is_cut);
+    let (mut callers, mut dependencies) = (Vec::new(), BTreeMap::new());
+    for response in nodes {
+        for ServiceLookup { mut read, subscription } in response.callers {
+            // A client at the service's own address is more likely another process on that host.
+            if read.connection.is_empty() && read.services.contains(service) {
+                read.services.clear();
+            }
+            let (is_subscribed, port) = (subscription.is_some(), subscription.unwrap_or_default());
+            callers.push(NamedReader { port, is_subscribed, ..NamedReader::new(&read, viewer) });
+        }
+        for (target, last_ms) in response.dependencies {
+            let latest = dependencies.entry(target).or_insert(0);
+            *latest = last_ms.max(*latest);
+        }
+    }
+    dependencies.retain(|target, _| viewer.can_list(target));
+    ServiceUse { observation, callers: NamedReader::merge(callers), dependencies, is_cut }
+}

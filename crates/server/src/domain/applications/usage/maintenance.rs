@@ -1,0 +1,185 @@
+//! Keeps the usage records current, and saves them in the data directory.
+
+use std::collections::{HashMap, HashSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use parking_lot::Mutex;
+use quorate_core::key::GroupKey;
+use quorate_core::naming::ServiceKey;
+use quorate_raft::node::Node;
+use quorate_raft::node::identity::write_durably;
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+
+use super::Usage;
+use super::attribution::{ATTRIBUTION_MS, Registrants};
+use super::observation::{Observation, ObservationGap};
+use super::record::UsageRecord;
+use crate::domain::discovery::state::Naming;
+use crate::platform::clock;
+
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::usage::maintenance";
+const FILE_NAME: &str = "usage.json";
+const MIN_INTERVAL: Duration = Duration::from_secs(10);
+const MAX_INTERVAL: Duration = Duration::from_mins(4);
+/// The interval as a multiple of the time that preparing a save takes, which limits the use of CPU
+/// and disk by large tables.
+const INTERVAL_FACTOR: u32 = 1000;
+/// Maximum time that a slow disk may delay shutdown.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum downtime that is not a gap. A node that was away for longer may have run a release
+/// without usage records, or may have been unable to write the file.
+const MAX_DOWNTIME_MS: u64 = 15 * 60_000;
+
+/// The content of the file. It has names and times, but no config content and no hashes of it.
+#[derive(Debug, Serialize, Deserialize)]
+struct SavedUsage {
+    saved_ms: u64,
+    /// Whether the node had stopped serving.
+    is_final: bool,
+    observation: Observation,
+    removed_members: usize,
+    configs: Vec<(String, UsageRecord)>,
+    services: Vec<(ServiceKey, UsageRecord)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SaveState {
+    Saved,
+    Failing,
+    Closed,
+}
+
+/// The file of a node's usage records.
+pub(crate) struct UsageFile {
+    path: PathBuf,
+    node: Node,
+    naming: Arc<Naming>,
+    usage: Arc<Usage>,
+    /// Locked during a save.
+    state: Mutex<SaveState>,
+}
+
+impl UsageFile {
+    /// Loads the saved records into `usage`. Without them, observation begins now.
+    pub(crate) fn open(
+        data_dir: &Path,
+        node: &Node,
+        naming: &Arc<Naming>,
+        usage: &Arc<Usage>,
+    ) -> Arc<Self> {
+        let path = data_dir.join(FILE_NAME);
+        if let Err(error) = load(&path, usage) {
+            usage.observation.lock().restart_at(clock::unix_ms());
+            if error.kind() != io::ErrorKind::NotFound {
+                tracing::warn!(
+                    target: LOG_TARGET, %error, path = %path.display(),
+                    "cannot load usage records; observation restarts"
+                );
+            }
+        }
+        let (node, naming, usage) = (node.clone(), Arc::clone(naming), Arc::clone(usage));
+        Arc::new(Self { path, node, naming, usage, state: Mutex::new(SaveState::Saved) })
+    }
+
+    /// Saves periodically. The first save is immediate, so that any later crash leaves a gap.
+    pub(crate) async fn run(self: Arc<Self>) {
+        loop {
+            let file = Arc::clone(&self);
+            let work =
+                spawn_blocking(move || file.save(SaveState::Saved)).await.unwrap_or_default();
+            tokio::time::sleep((work * INTERVAL_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL)).await;
+        }
+    }
+
+    /// Saves for the last time, after the node has stopped serving.
+    pub(crate) async fn close(self: Arc<Self>) {
+        let saved = spawn_blocking(move || self.save(SaveState::Closed));
+        if tokio::time::timeout(CLOSE_TIMEOUT, saved).await.is_err() {
+            tracing::warn!(target: LOG_TARGET, "saving usage records timed out");
+        }
+    }
+
+    /// Updates and saves the records. Returns the time that it took, without the wait for the disk.
+    fn save(&self, next: SaveState) -> Duration {
+        let (mut state, started) = (self.state.lock(), Instant::now());
+        if *state == SaveState::Closed {
+            return Duration::ZERO;
+        }
+        self.refresh();
+        let bytes = serde_json::to_vec(&self.content(next));
+        let work = started.elapsed();
+        match bytes.map_err(io::Error::from).and_then(|bytes| write_durably(&self.path, &bytes)) {
+            Ok(()) => *state = next,
+            Err(error) => {
+                // A partial file must not take the last free space from the Raft log.
+                drop(fs::remove_file(self.path.with_extension("tmp")));
+                if std::mem::replace(&mut *state, SaveState::Failing) != SaveState::Failing {
+                    tracing::warn!(
+                        target: LOG_TARGET, %error, path = %self.path.display(),
+                        "cannot save usage records"
+                    );
+                }
+            }
+        }
+        work
+    }
+
+    fn content(&self, next: SaveState) -> SavedUsage {
+        let (usage, saved_ms) = (&self.usage, clock::unix_ms());
+        let configs = usage.configs.select(|key, it| Some((key.as_str().to_owned(), it.clone())));
+        let services = usage.services.select(|key, it| Some((key.clone(), it.clone())));
+        let observation = usage.observation(&self.node);
+        let removed_members = usage.removed_members.load(Ordering::Relaxed);
+        let is_final = next == SaveState::Closed;
+        SavedUsage { saved_ms, is_final, observation, removed_members, configs, services }
+    }
+
+    /// Records what is lost when a client leaves: its listeners, subscriptions and services.
+    fn refresh(&self) {
+        let (usage, subscriptions, now_ms) =
+            (&self.usage, &self.naming.subscriptions, clock::unix_ms());
+        usage.refresh_listeners(&self.node);
+        let mut subscribed = HashMap::<_, HashSet<_>>::new();
+        for service in subscriptions.services() {
+            let clients = subscriptions.subscribers_of(&service).into_iter().map(|it| it.client);
+            subscribed.insert(service, clients.collect());
+        }
+        let (recent_ms, mut has_recent) = (now_ms.saturating_sub(ATTRIBUTION_MS), false);
+        usage.configs.visit(recent_ms, |_, _| has_recent = true);
+        usage.services.visit_mut(0, |service, read| {
+            if subscribed.get(service).is_some_and(|clients| clients.contains(&read.connection)) {
+                read.last_ms = now_ms;
+            }
+            has_recent |= read.last_ms >= recent_ms;
+        });
+        if has_recent {
+            let registrants = Registrants::collect(&self.node);
+            usage.configs.visit_mut(recent_ms, |_, read| registrants.attribute(read, now_ms));
+            usage.services.visit_mut(recent_ms, |_, read| registrants.attribute(read, now_ms));
+        }
+    }
+}
+
+fn load(path: &Path, usage: &Usage) -> io::Result<()> {
+    let SavedUsage { saved_ms, is_final, mut observation, removed_members, configs, services } =
+        serde_json::from_slice(&fs::read(path)?)?;
+    for (key, record) in configs {
+        usage.configs.restore(&GroupKey::from_record(&key).map_err(io::Error::other)?, record);
+    }
+    for (key, record) in services {
+        usage.services.restore(&key, record);
+    }
+    let now_ms = clock::unix_ms();
+    if !is_final || now_ms.saturating_sub(saved_ms) > MAX_DOWNTIME_MS {
+        observation.add_gap(ObservationGap { from: saved_ms.min(now_ms), to: now_ms });
+    }
+    *usage.observation.lock() = observation;
+    usage.removed_members.store(removed_members, Ordering::Relaxed);
+    Ok(())
+}

@@ -1,0 +1,161 @@
+//! Reports who reads a config, and which configs no client has used, across all nodes.
+
+use std::cell::LazyCell;
+use std::collections::HashMap;
+
+use quorate_core::key::{GroupKey, NamespaceId};
+use quorate_core::model::config::ConfigEntry;
+use quorate_raft::node::Node;
+use serde::{Deserialize, Serialize};
+
+use super::attribution::{ATTRIBUTION_MS, NamedReader, Registrants};
+use super::observation::Observation;
+use super::record::UsageRecord;
+use super::{Usage, query_nodes};
+use crate::auth::{Allowed, Caller, Read};
+use crate::domain::config::kind::ConfigKind;
+use crate::domain::operation::peer_query::UsageQuery;
+use crate::platform::clock;
+
+/// One node's listener count and record for each requested config.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct NodeReaders {
+    observation: Observation,
+    configs: Vec<(usize, UsageRecord)>,
+}
+
+/// Returns this node's records of configs, each with at most `limit` readers. Blocking.
+pub(crate) fn local_readers(
+    node: &Node,
+    usage: &Usage,
+    keys: &[GroupKey],
+    limit: usize,
+) -> NodeReaders {
+    usage.refresh_listeners(node);
+    let (now_ms, registrants) = (clock::unix_ms(), LazyCell::new(|| Registrants::collect(node)));
+    let describe = |key| {
+        let (mut listeners, mut record) = (0, usage.configs.get(key));
+        node.watch_index().listeners_of(key, &mut |_, _| listeners += 1);
+        record.keep_newest(limit);
+        if now_ms.saturating_sub(record.read_ms) <= ATTRIBUTION_MS {
+            record.readers.iter_mut().for_each(|(_, read)| registrants.attribute(read, now_ms));
+        }
+        (listeners, record)
+    };
+    NodeReaders {
+        configs: keys.iter().map(describe).collect(),
+        observation: usage.observation(node),
+    }
+}
+
+/// The use of one config. Times are Unix milliseconds.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ConfigUse {
+    /// Whether Quorate itself reads the config.
+    pub(crate) is_internal: bool,
+    /// Number of current listeners.
+    pub(crate) listeners: usize,
+    pub(crate) last_read: Option<u64>,
+    pub(crate) last_listened: Option<u64>,
+    /// The most recent readers, newest first.
+    pub(crate) readers: Vec<NamedReader>,
+    /// Whether there were more readers.
+    pub(crate) is_cut: bool,
+}
+
+/// Returns the use of each config, with at most `limit` readers.
+pub(crate) async fn describe(
+    node: &Node,
+    viewer: &Caller,
+    keys: &Allowed<Read, Vec<GroupKey>>,
+    limit: usize,
+) -> (Vec<ConfigUse>, Observation) {
+    let names = keys.iter().map(|key| key.as_str().to_owned()).collect();
+    let query = UsageQuery::Readers { keys: names, limit };
+    let (nodes, silent): (Vec<NodeReaders>, _) = query_nodes(node, query).await;
+    let merge = |(index, key): (usize, &GroupKey)| {
+        let (mut all, time) = (ConfigUse::default(), |ms: u64| (ms > 0).then_some(ms));
+        for (listeners, record) in nodes.iter().filter_map(|node| node.configs.get(index)) {
+            all.listeners += listeners;
+            all.last_read = all.last_read.max(time(record.read_ms));
+            all.last_listened = all.last_listened.max(time(record.listened_ms));
+            all.readers.extend(record.reads().map(|read| NamedReader::new(read, viewer)));
+            all.is_cut |= record.is_cut;
+        }
+        let kind = node.store().config(key).0.map(|entry| ConfigKind::of(key, &entry.content()));
+        all.is_internal = kind.is_some_and(ConfigKind::is_read_by_server);
+        all.readers = NamedReader::merge(all.readers);
+        all.is_cut |= all.readers.len() > limit;
+        all.readers.truncate(limit);
+        all
+    };
+    let observation = Observation::common(nodes.iter().map(|node| &node.observation), silent);
+    (keys.iter().enumerate().map(merge).collect(), observation)
+}
+
+/// The time at which each config was last used on one node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct NodeLastUses {
+    observation: Observation,
+    configs: Vec<(String, u64)>,
+}
+
+/// Returns this node's last uses, optionally in one namespace. Blocking.
+pub(crate) fn local_last_uses(node: &Node, usage: &Usage, namespace: Option<&str>) -> NodeLastUses {
+    usage.refresh_listeners(node);
+    let configs = usage.configs.select(|key, record| {
+        let is_selected = namespace.is_none_or(|namespace| namespace == key.namespace());
+        is_selected.then(|| (key.as_str().to_owned(), record.used_ms()))
+    });
+    NodeLastUses { configs, observation: usage.observation(node) }
+}
+
+/// Selects the configs without a recorded read or listener in a period that ends now.
+#[derive(Debug)]
+pub(crate) struct UnusedFilter {
+    since_ms: u64,
+    last_uses: HashMap<String, u64>,
+    pub(crate) observation: Observation,
+}
+
+impl UnusedFilter {
+    pub(crate) async fn collect(
+        node: &Node,
+        namespace: Option<&NamespaceId>,
+        period_ms: u64,
+    ) -> Self {
+        let since_ms = clock::unix_ms().saturating_sub(period_ms);
+        let query = UsageQuery::LastUses { namespace: namespace.map(|id| id.as_str().to_owned()) };
+        let (nodes, silent): (Vec<NodeLastUses>, _) = query_nodes(node, query).await;
+        let mut observation =
+            Observation::common(nodes.iter().map(|node| &node.observation), silent);
+        observation.gaps.retain(|gap| gap.to > since_ms);
+        let mut last_uses = HashMap::new();
+        for (key, used_ms) in nodes.into_iter().flat_map(|node| node.configs) {
+            let latest = last_uses.entry(key).or_insert(used_ms);
+            *latest = used_ms.max(*latest);
+        }
+        Self { since_ms, last_uses, observation }
+    }
+
+    /// Returns whether the records cover the whole period.
+    pub(crate) fn is_conclusive(&self) -> bool {
+        self.observation.covers(self.since_ms)
+    }
+
+    pub(crate) fn last_used(&self, key: &GroupKey) -> Option<u64> {
+        self.last_uses.get(key.as_str()).copied()
+    }
+
+    pub(crate) fn matches(&self, viewer: &Caller, key: &GroupKey, entry: &ConfigEntry) -> bool {
+        // A config that was written in the period may still await its first client. While the
+        // observation is shorter than the period, the whole list is marked as inconclusive instead.
+        let is_new =
+            entry.modified().0 >= self.since_ms && self.observation.observed_since <= self.since_ms;
+        !is_new
+            && self.last_used(key).is_none_or(|used_ms| used_ms < self.since_ms)
+            && !ConfigKind::of(key, &entry.content()).is_read_by_server()
+            && viewer.can_list(key)
+    }
+}

@@ -1,0 +1,161 @@
+//! The record of one config or service, and of each client that reads it.
+
+use std::hash::BuildHasher as _;
+use std::net::IpAddr;
+
+use quorate_core::naming::ServiceKey;
+use serde::{Deserialize, Serialize};
+
+use crate::codec::fast_hash::FastHash;
+use crate::domain::applications::client_identity::ClientIdentity;
+
+/// The protocol of a read.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum ReadProtocol {
+    #[default]
+    Http,
+    Grpc,
+    Dns,
+}
+
+impl ReadProtocol {
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Http => "http",
+            Self::Grpc => "grpc",
+            Self::Dns => "dns",
+        }
+    }
+}
+
+/// The sender of a read, borrowed from its request. An unknown attribute is empty.
+#[derive(Debug, Clone, Copy, Hash)]
+pub(crate) struct ReadSource<'a> {
+    pub(crate) protocol: ReadProtocol,
+    pub(crate) address: SourceAddress<'a>,
+    pub(crate) application: &'a str,
+    pub(crate) user: &'a str,
+    pub(crate) sdk: &'a str,
+    /// The gRPC connection of a service query, which links it to the client's own registrations.
+    pub(crate) connection: &'a str,
+}
+
+/// A client's address, in the form that needs no allocation.
+#[derive(Debug, Clone, Copy, Hash)]
+pub(crate) enum SourceAddress<'a> {
+    Reported(&'a str),
+    Socket(IpAddr),
+}
+
+impl<'a> ReadSource<'a> {
+    /// Returns a source with only an address: the reported one, or else that of the socket.
+    pub(crate) fn new(protocol: ReadProtocol, reported: Option<&'a str>, socket: IpAddr) -> Self {
+        let reported = reported.filter(|address| !address.is_empty());
+        let address = reported.map_or(SourceAddress::Socket(socket), SourceAddress::Reported);
+        Self { protocol, address, application: "", user: "", sdk: "", connection: "" }
+    }
+
+    pub(super) fn fingerprint(&self) -> u64 {
+        FastHash::UNSEEDED.hash_one(self)
+    }
+}
+
+/// The reads of one config or service by one client. Times are Unix milliseconds.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ClientRead {
+    pub(crate) client: ClientIdentity,
+    pub(crate) protocol: ReadProtocol,
+    /// See [`ReadSource::connection`].
+    pub(crate) connection: String,
+    /// The services that the client had registered around the time of its last read.
+    pub(crate) services: Vec<ServiceKey>,
+    /// The revision that wrote the version last read. `None` for a missing config and a service.
+    pub(crate) revision: Option<u64>,
+    /// Whether the client had read another version before.
+    pub(crate) is_update: bool,
+    /// The time of the first read of `revision`.
+    pub(crate) first_ms: u64,
+    pub(crate) last_ms: u64,
+}
+
+impl ClientRead {
+    pub(super) fn new(source: &ReadSource<'_>, revision: Option<u64>, now_ms: u64) -> Self {
+        let ReadSource { protocol, address, application, user, sdk, connection } = *source;
+        let identity = |address: &str| ClientIdentity::new(address, application, user, sdk);
+        let client = match address {
+            SourceAddress::Reported(address) => identity(address),
+            SourceAddress::Socket(ip) => identity(&ip.to_canonical().to_string()),
+        };
+        let (connection, first_ms, last_ms) = (connection.to_owned(), now_ms, now_ms);
+        Self { client, protocol, connection, revision, first_ms, last_ms, ..Self::default() }
+    }
+
+    pub(super) fn repeat(&mut self, revision: Option<u64>, now_ms: u64) {
+        if self.revision != revision {
+            (self.revision, self.first_ms, self.is_update) = (revision, now_ms, true);
+        }
+        self.last_ms = now_ms;
+    }
+
+    /// Estimates the memory use. The estimate never changes, so it leaves out `services`.
+    pub(super) fn bytes(&self) -> usize {
+        let ClientIdentity { address, application, user, sdk } = &self.client;
+        let texts = [address, application, user, sdk, &self.connection];
+        size_of::<Self>() + texts.iter().map(|text| text.len() + 8).sum::<usize>()
+    }
+}
+
+/// The use of one config or service. Times are Unix milliseconds, and 0 means never.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct UsageRecord {
+    /// The time of the last read, even if its client is not in `readers`.
+    pub(super) read_ms: u64,
+    pub(super) listened_ms: u64,
+    /// Whether there has been a listener after `listened_ms`.
+    pub(super) is_listened: bool,
+    /// Whether a limit has kept a client out of `readers`, or removed one.
+    pub(super) is_cut: bool,
+    /// The readers, sorted by their [`ReadSource::fingerprint`].
+    pub(super) readers: Vec<(u64, Box<ClientRead>)>,
+}
+
+impl UsageRecord {
+    /// Returns the time of the last use, or `u64::MAX` while there is a listener.
+    pub(super) fn used_ms(&self) -> u64 {
+        if self.is_listened { u64::MAX } else { self.read_ms.max(self.listened_ms) }
+    }
+
+    pub(super) fn reads(&self) -> impl Iterator<Item = &ClientRead> {
+        self.readers.iter().map(|(_, read)| &**read)
+    }
+
+    pub(super) fn reader_bytes(&self) -> usize {
+        self.reads().map(ClientRead::bytes).sum()
+    }
+
+    /// Returns the times of the readers' last reads, newest first.
+    pub(super) fn read_times(&self) -> Vec<u64> {
+        let mut times: Vec<_> = self.reads().map(|read| read.last_ms).collect();
+        times.sort_unstable_by(|one, other| other.cmp(one));
+        times
+    }
+
+    /// Removes all but the `count` most recent readers, and returns the bytes freed.
+    pub(super) fn keep_newest(&mut self, count: usize) -> usize {
+        if self.readers.len() <= count {
+            return 0;
+        }
+        self.readers
+            .select_nth_unstable_by(count, |one, other| other.1.last_ms.cmp(&one.1.last_ms));
+        let freed = self.readers.drain(count..).map(|(_, read)| read.bytes()).sum();
+        self.readers.sort_unstable_by_key(|(fingerprint, _)| *fingerprint);
+        self.readers.shrink_to_fit();
+        self.is_cut = true;
+        freed
+    }
+}

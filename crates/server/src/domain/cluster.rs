@@ -1,0 +1,16 @@
+//! The administration and monitoring of the cluster itself.
+//!
+//! - [`backup`], [`encryption`]: scheduled backups and encryption at rest.
+//! - [`after_restore`]: the work that a restored cluster suspends.
+//! - [`health`], [`problems`]: the quorum, and the problems on Overview and in `quorate doctor`.
+//! - [`invalidation`], [`resource_counts`], [`traffic_history`]: the console's reloads, totals and
+//!   the last hour's traffic.
+
+pub(crate) mod after_restore;
+pub(crate) mod backup;
+pub(crate) mod encryption;
+pub(crate) mod health;
+pub(crate) mod invalidation;
+pub(crate) mod problems;
+pub(crate) mod resource_counts;
+pub(crate) mod traffic_history;

@@ -1,0 +1,97 @@
+//! The list of problems that Overview and `quorate doctor` show. It is computed for each request
+//! without a leader, so it works during an outage, and a problem disappears when its cause does.
+//!
+//! [`report`] defines the result. The checks are in [`alarms`], [`applications`], [`rollouts`] and
+//! [`deliveries`].
+
+mod alarms;
+mod applications;
+mod deliveries;
+mod report;
+mod rollouts;
+
+use std::time::Duration;
+
+use quorate_raft::node::Node;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use self::report::{GapReason, ProblemCheck, ProblemReport};
+use super::health::{self, AlarmDetail, Quorum};
+use crate::auth::{Action, Area, Caller};
+use crate::domain::applications::clients;
+use crate::domain::discovery::outages;
+use crate::domain::discovery::state::Naming;
+use crate::domain::safe_changes::integrations::Integrations;
+use crate::platform::clock;
+
+/// Time after which a check is reported as incomplete. The checks run concurrently.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The inputs of [`list`].
+pub(crate) struct ProblemQuery<'a> {
+    pub(crate) node: &'a Node,
+    pub(crate) naming: &'a Naming,
+    pub(crate) integrations: &'a Integrations,
+    pub(crate) viewer: &'a Caller,
+    /// Whether the viewer's permissions in cluster areas apply. While access control is not
+    /// enforced, anyone has them, so the viewer must also be local or an administrator.
+    pub(crate) is_trusted: bool,
+    pub(crate) serves_data: bool,
+    pub(crate) has_scheduled_backups: bool,
+}
+
+/// Runs all checks.
+pub(crate) async fn list(query: &ProblemQuery<'_>) -> ProblemReport {
+    let ProblemQuery { node, viewer, is_trusted, .. } = *query;
+    let (alarms, mut report) = tokio::join!(health::alarms_of_all_nodes(node), check_data(query));
+    alarms::add(&mut report, &node.status(), &alarms, AlarmDetail::new(viewer, is_trusted));
+    report.is_filtered = viewer.is_enforced() && !viewer.is_admin();
+    report.sorted_and_limited()
+}
+
+/// Runs the checks that read this node's data.
+async fn check_data(query: &ProblemQuery<'_>) -> ProblemReport {
+    use ProblemCheck::{Backups, Clients, Rollouts, Services, Webhooks};
+
+    let ProblemQuery { node, viewer, .. } = *query;
+    let mut report = ProblemReport::default();
+    if !query.serves_data || Quorum::new(&node.status()).is_stale {
+        report.add_gap(GapReason::Stale, &[Services, Clients, Rollouts, Backups, Webhooks]);
+    }
+    if !query.serves_data {
+        return report;
+    }
+    let (state, owned_viewer) = (node.store().snapshot(), viewer.clone());
+    let check_rollouts = move || rollouts::check(&state, &owned_viewer, clock::unix_ms());
+    let (services, findings, rollouts) = tokio::join!(
+        timeout(CHECK_TIMEOUT, outages::down_services(query.naming, viewer)),
+        timeout(CHECK_TIMEOUT, clients::findings(node, viewer)),
+        timeout(CHECK_TIMEOUT, spawn_blocking(check_rollouts))
+    );
+    match services {
+        Ok(services) => applications::add_services(&mut report, &services),
+        Err(_) => report.add_gap(GapReason::TimedOut, &[Services]),
+    }
+    match rollouts {
+        Ok(Ok(problems)) => report.problems.extend(problems),
+        Ok(Err(_)) | Err(_) => report.add_gap(GapReason::TimedOut, &[Rollouts]),
+    }
+    match findings {
+        Ok(findings) => applications::add_clients(&mut report, findings),
+        Err(_) => report.add_gap(GapReason::TimedOut, &[Clients]),
+    }
+    let may_read = |area| query.is_trusted && viewer.can_in_area(area, Action::Read);
+    if !may_read(Area::Backup) {
+        report.add_gap(GapReason::NotPermitted, &[Backups]);
+    } else if query.has_scheduled_backups {
+        report.problems.extend(deliveries::failed_backup(node));
+    }
+    if may_read(Area::Integrations) {
+        let webhooks = query.integrations.webhooks().into_iter();
+        report.problems.extend(webhooks.filter_map(deliveries::failed_webhook));
+    } else {
+        report.add_gap(GapReason::NotPermitted, &[Webhooks]);
+    }
+    report
+}

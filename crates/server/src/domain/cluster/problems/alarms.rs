@@ -1,0 +1,111 @@
+//! Turns unreachable members and the alarms of all nodes into problems.
+
+use std::collections::BTreeMap;
+
+use quorate_raft::node::status::Status;
+use serde_json::json;
+
+use super::report::{
+    GapReason, Problem, ProblemCheck, ProblemReport, ProblemSeverity, ProblemSubject,
+};
+use crate::domain::cluster::health::{self, AlarmCode, AlarmDetail, NodeAlarms, RaisedAlarm};
+
+const CRITICAL: [AlarmCode; 7] = [
+    AlarmCode::QuorumLost,
+    AlarmCode::NoLeader,
+    AlarmCode::DiskFailing,
+    AlarmCode::StoreFailing,
+    AlarmCode::LogDamaged,
+    AlarmCode::DataDiverged,
+    AlarmCode::BootstrapBlocked,
+];
+
+/// Adds the alarms to a report that already has the results of the other checks.
+pub(super) fn add(
+    report: &mut ProblemReport,
+    status: &Status,
+    responses: &[NodeAlarms],
+    detail: AlarmDetail,
+) {
+    if let Some((code, nodes)) = health::unreachable_members(status) {
+        report.problems.push(problem(&unreachable(status, code), nodes, detail));
+    }
+    let mut raised_by = BTreeMap::<&RaisedAlarm, Vec<String>>::new();
+    for response in responses {
+        for alarm in response.alarms.iter().filter(|it| !is_covered(it.code, report)) {
+            raised_by.entry(alarm).or_default().push(response.address.clone());
+        }
+    }
+    let problems = raised_by.into_iter().map(|(alarm, nodes)| problem(alarm, nodes, detail));
+    report.problems.extend(problems);
+    // Without their details, the alarms of several nodes can look the same.
+    report.problems.dedup_by(|a, b| a.command.is_none() && a.summary == b.summary);
+
+    let missing = status.members.iter().filter(|it| responses.iter().all(|r| r.node != it.id));
+    let missing: Vec<String> = missing.map(|it| it.member.http.clone()).collect();
+    if !missing.is_empty() {
+        report.add_gap(GapReason::NoResponse, &[ProblemCheck::Alarms]);
+    }
+    if detail != AlarmDetail::Codes {
+        report.unresponsive_nodes = missing;
+    }
+}
+
+/// Returns whether another check reports the alarm's condition in more detail.
+fn is_covered(code: AlarmCode, report: &ProblemReport) -> bool {
+    code == AlarmCode::RolloutStalled
+        || report.problems.iter().any(|problem| {
+            matches!(
+                (code, &problem.subject),
+                (AlarmCode::BackupOverdue, ProblemSubject::Backup { .. })
+                    | (AlarmCode::WebhookFailing, ProblemSubject::Webhook { .. })
+            )
+        })
+}
+
+fn unreachable(status: &Status, code: AlarmCode) -> RaisedAlarm {
+    let (effect, last_resort) = if code == AlarmCode::QuorumLost {
+        ("Writes fail", "run `quorate cluster recover` on a surviving node")
+    } else {
+        ("Writes continue", "replace or remove the member")
+    };
+    let count = status.members.iter().filter(|member| !member.is_reachable).count();
+    let (local, total) = (&status.local_member.http, status.members.len());
+    RaisedAlarm {
+        code,
+        condition: format!("{local} cannot reach {count} of the {total} members. {effect}"),
+        remedy: format!(
+            "Start each missing node or repair the network. If its data is lost, {last_resort}"
+        ),
+    }
+}
+
+fn problem(alarm: &RaisedAlarm, mut nodes: Vec<String>, detail: AlarmDetail) -> Problem {
+    let code = json!(alarm.code).as_str().unwrap_or_default().to_owned();
+    let mut summary = format!("Cluster alarm: {}", code.replace('_', " "));
+    if detail == AlarmDetail::Codes {
+        nodes.clear();
+    } else {
+        nodes.sort();
+        summary.push_str(&format!(" ({})", nodes.join(", ")));
+    }
+    let (cause, next_step) = if detail == AlarmDetail::AddressesAndMessages {
+        (alarm.condition.as_str(), alarm.remedy.as_str())
+    } else {
+        (
+            "You do not have permission to see the details",
+            "Ask an administrator to run `quorate doctor`",
+        )
+    };
+    let is_critical = CRITICAL.contains(&alarm.code);
+    Problem {
+        code,
+        severity: if is_critical { ProblemSeverity::Critical } else { ProblemSeverity::Warning },
+        summary,
+        cause: format!("{cause}."),
+        next_step: format!("{next_step}."),
+        command: (detail != AlarmDetail::Codes).then(|| "quorate cluster status".to_owned()),
+        time: None,
+        subject: ProblemSubject::Cluster { nodes },
+    }
+}

@@ -1,0 +1,152 @@
+//! The response of `GET /quorate/v1/problems`.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use quorate_core::naming::ChangeCause;
+use serde::Serialize;
+
+use crate::domain::applications::clients::ClientCause;
+use crate::domain::safe_changes::integrations::webhook::DeliveryCause;
+use crate::domain::safe_changes::rollout::record::RolloutCause;
+
+/// The limit applies to each code, so that one kind of problem cannot hide the others.
+const MAX_PROBLEMS_PER_CODE: usize = 50;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum ProblemSeverity {
+    /// The cluster, a node or a service is unavailable.
+    Critical,
+    Warning,
+}
+
+/// A condition that an operator should act on. Its texts are in English.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Problem {
+    /// An identifier that does not change between releases.
+    pub(super) code: String,
+    pub(super) severity: ProblemSeverity,
+    pub(super) summary: String,
+    pub(super) cause: String,
+    pub(super) next_step: String,
+    /// A read-only command that shows the details, quoted for a POSIX shell.
+    pub(super) command: Option<String>,
+    /// The time of the failure in Unix milliseconds, if it is known.
+    pub(super) time: Option<u64>,
+    pub(super) subject: ProblemSubject,
+}
+
+/// The facts from which the console builds a problem's link and translated text.
+#[derive(Debug, Serialize)]
+#[serde(tag = "type", rename_all = "lowercase", rename_all_fields = "camelCase")]
+pub(super) enum ProblemSubject {
+    /// `nodes` are the members that are unreachable, or else those that raised the alarm.
+    Cluster {
+        nodes: Vec<String>,
+    },
+    Service {
+        namespace: String,
+        group: String,
+        name: String,
+        instances: usize,
+        subscribers: usize,
+        cause: Option<ChangeCause>,
+    },
+    Clients(Box<ClientCause>),
+    Rollout {
+        id: u64,
+        namespace: String,
+        data_id: String,
+        cause: Box<RolloutCause>,
+    },
+    Backup {
+        failures: u32,
+    },
+    Webhook {
+        cause: Option<DeliveryCause>,
+        name: String,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum ProblemCheck {
+    Alarms,
+    Services,
+    Clients,
+    Rollouts,
+    Backups,
+    Webhooks,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum GapReason {
+    NoResponse,
+    TimedOut,
+    Stale,
+    Truncated,
+    NotPermitted,
+}
+
+impl GapReason {
+    const fn message(self) -> &'static str {
+        match self {
+            Self::NoResponse => "a node did not respond, or runs an older release",
+            Self::TimedOut => "the check timed out",
+            Self::Stale => "this node is not ready or has no leader, so its data may be stale",
+            Self::Truncated => "there are too many findings to list",
+            Self::NotPermitted => "you do not have permission to read them",
+        }
+    }
+}
+
+/// Checks that may have missed problems for the same reason.
+#[derive(Debug, Serialize)]
+struct CheckGap {
+    checks: Vec<ProblemCheck>,
+    reason: GapReason,
+    message: &'static str,
+}
+
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ProblemReport {
+    pub(super) problems: Vec<Problem>,
+    /// The number of problems beyond the limit.
+    omitted: usize,
+    incomplete: Vec<CheckGap>,
+    /// The members that did not report their alarms, if the viewer may see addresses.
+    pub(super) unresponsive_nodes: Vec<String>,
+    /// Whether the viewer's permissions may hide problems.
+    pub(super) is_filtered: bool,
+}
+
+impl ProblemReport {
+    pub(super) fn add_gap(&mut self, reason: GapReason, checks: &[ProblemCheck]) {
+        match self.incomplete.iter_mut().find(|gap| gap.reason == reason) {
+            Some(gap) => gap.checks.extend(checks),
+            None => {
+                let (checks, message) = (checks.to_vec(), reason.message());
+                self.incomplete.push(CheckGap { checks, reason, message });
+            }
+        }
+    }
+
+    /// Sorts by severity, then newest first. Alarms lead, because they can cause the other problems.
+    pub(super) fn sorted_and_limited(mut self) -> Self {
+        self.problems.sort_by_key(|it| {
+            (it.severity, !matches!(it.subject, ProblemSubject::Cluster { .. }), Reverse(it.time))
+        });
+        let (total, mut counts) = (self.problems.len(), BTreeMap::<String, usize>::new());
+        self.problems.retain(|problem| {
+            let count = counts.entry(problem.code.clone()).or_default();
+            *count += 1;
+            *count <= MAX_PROBLEMS_PER_CODE
+        });
+        self.omitted = total - self.problems.len();
+        self
+    }
+}

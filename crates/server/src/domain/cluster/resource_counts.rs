@@ -1,0 +1,62 @@
+//! Counts the configs, services and instances that a caller may read, with a full scan.
+
+use std::collections::BTreeMap;
+
+use quorate_raft::node::Node;
+
+use crate::auth::Caller;
+use crate::domain::discovery::state::Naming;
+use crate::domain::discovery::{records, search};
+use crate::domain::namespace;
+use crate::domain::operation::scan_cancellation::Cancellation;
+
+/// The counts for one namespace.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct NamespaceCounts {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) configs: usize,
+    pub(crate) services: usize,
+}
+
+/// The counts across all namespaces.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Counts {
+    pub(crate) namespaces: Vec<NamespaceCounts>,
+    pub(crate) configs: usize,
+    pub(crate) services: usize,
+    pub(crate) instances: usize,
+    pub(crate) healthy_instances: usize,
+}
+
+/// Counts everything that the caller may read.
+pub(crate) fn count(
+    node: &Node,
+    naming: &Naming,
+    caller: &Caller,
+    cancellation: &Cancellation,
+) -> Counts {
+    let configs = namespace::config_counts(node, caller, cancellation);
+    let mut counts = Counts { configs: configs.values().sum(), ..Counts::default() };
+    let mut services_in: BTreeMap<String, usize> = BTreeMap::new();
+    for key in cancellation.until_canceled(search::listed(naming, caller, None, cancellation)) {
+        let instances = records::snapshot(node, &key).instances;
+        counts.services += 1;
+        counts.instances += instances.len();
+        counts.healthy_instances += instances.iter().filter(|it| it.healthy).count();
+        *services_in.entry(key.namespace().to_owned()).or_default() += 1;
+    }
+    let mut names: BTreeMap<String, String> = namespace::names(node, caller).into_iter().collect();
+    for id in services_in.keys() {
+        names.entry(id.clone()).or_insert_with(|| id.clone());
+    }
+    let count_in = |count_in: &BTreeMap<String, usize>, id: &str| {
+        count_in.get(id).copied().unwrap_or_default()
+    };
+    let row = |(id, name): (String, String)| {
+        let (configs, services) = (count_in(&configs, &id), count_in(&services_in, &id));
+        NamespaceCounts { id, name, configs, services }
+    };
+    counts.namespaces = names.into_iter().map(row).collect();
+    counts
+}

@@ -1,0 +1,142 @@
+//! Protocol-independent operations on services and instances. Ephemeral instances go to this node's
+//! registry and are visible at once. Everything else is replicated as KV entries.
+//!
+//! - [`instances`], [`services`], [`batch_update`], [`health_update`], [`switches`]: the operations.
+//! - [`search`], [`publishers`], [`service_info`], [`instance_list`]: queries and cached instance lists.
+//! - [`unhealthy_cause`]: the reason that an instance is unhealthy.
+//! - [`records`]: the replicated records. [`checker`]: the health checkers in them.
+//! - [`timeline`]: the changes of each service's instances, with their causes.
+//! - [`outages`], [`outage_record`], [`outage_monitor`], [`activity`]: the services that are down.
+//! - [`subscribe`]: the subscribers of each service. [`list_changes`]: whether they need a push.
+//! - [`state`]: the state of the background tasks, which are [`notify`], [`udp_push`],
+//!   [`health_check`] and [`metadata_gc`].
+
+pub(crate) mod activity;
+pub(crate) mod batch_update;
+pub(crate) mod checker;
+pub(crate) mod health_check;
+pub(crate) mod health_update;
+mod instance_list;
+pub(crate) mod instances;
+mod list_changes;
+pub(crate) mod metadata_edit;
+pub(crate) mod metadata_gc;
+pub(crate) mod notify;
+pub(crate) mod outage_monitor;
+mod outage_record;
+pub(crate) mod outages;
+pub(crate) mod publishers;
+pub(crate) mod records;
+pub(crate) mod search;
+pub(crate) mod service_info;
+pub(crate) mod services;
+pub(crate) mod state;
+pub(crate) mod subscribe;
+pub(crate) mod switches;
+pub(crate) mod timeline;
+pub(crate) mod udp_push;
+pub(crate) mod unhealthy_cause;
+
+use hyper::StatusCode;
+use quorate_core::command::{Command, Reply};
+use quorate_core::model::kv::KvOp;
+use quorate_core::naming::Instance;
+use quorate_core::naming::ServiceKey;
+use quorate_raft::node::Node;
+use tokio::time::Instant;
+
+use super::operation::error::{OperationError, Subject};
+use super::operation::propose::propose;
+
+/// The reason a naming operation failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NamingError {
+    /// The request was rejected, with Nacos's code and message.
+    #[error("{text}")]
+    Rejected {
+        /// The HTTP status.
+        status: StatusCode,
+        /// Nacos's error code.
+        code: NamingCode,
+        /// The message for the client.
+        text: String,
+    },
+    /// A replicated read or write failed.
+    #[error(transparent)]
+    Failed(#[from] OperationError),
+}
+
+/// The IP address, port and cluster name that identify an instance within its service.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct InstanceLocation<'a> {
+    pub(crate) ip: &'a str,
+    pub(crate) port: u16,
+    pub(crate) cluster: &'a str,
+}
+
+impl<'a> From<&'a Instance> for InstanceLocation<'a> {
+    fn from(instance: &'a Instance) -> Self {
+        Self { ip: &instance.ip, port: instance.port, cluster: instance.cluster() }
+    }
+}
+
+/// Nacos's error codes for naming.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NamingCode {
+    NotFound,
+    Weight,
+    Metadata,
+    NoInstance,
+    Instance,
+    Selector,
+    ServiceExists,
+    NoService,
+    ServiceInUse,
+    Server,
+}
+
+impl NamingCode {
+    /// Returns the numeric code and its message.
+    pub(crate) const fn code_and_message(self) -> (u32, &'static str) {
+        match self {
+            Self::NotFound => (20004, "resource not found"),
+            Self::Weight => (21001, "weight error"),
+            Self::Metadata => (21002, "instance metadata error"),
+            Self::NoInstance => (21003, "instance not found"),
+            Self::Instance => (21004, "instance error"),
+            Self::Selector => (21006, "selector error"),
+            Self::ServiceExists => (21007, "service already exist"),
+            Self::NoService => (21008, "service not exist"),
+            Self::ServiceInUse => (21009, "service delete failure"),
+            Self::Server => (30000, "server error"),
+        }
+    }
+}
+
+impl NamingError {
+    /// Creates an error with status 400.
+    pub(crate) fn new(code: NamingCode, text: impl Into<String>) -> Self {
+        Self::Rejected { status: StatusCode::BAD_REQUEST, code, text: text.into() }
+    }
+
+    /// Creates an error with status 404.
+    pub(crate) fn not_found(code: NamingCode, text: impl Into<String>) -> Self {
+        Self::Rejected { status: StatusCode::NOT_FOUND, code, text: text.into() }
+    }
+
+    /// Creates an error in the format of an exception that Nacos throws while it handles a request.
+    pub(crate) fn exception(text: &str) -> Self {
+        Self::new(NamingCode::Server, format!("errCode: 400, errMsg: {text} "))
+    }
+}
+
+/// Proposes KV writes as one transaction.
+async fn write_kv(
+    node: &Node,
+    service: &ServiceKey,
+    writes: Vec<KvOp>,
+    deadline: Instant,
+) -> Result<Reply, OperationError> {
+    let subject = Subject::Service(service.clone());
+    propose(node, subject, Command::KvTransaction(writes), deadline).await
+}

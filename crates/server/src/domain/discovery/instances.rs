@@ -1,0 +1,468 @@
+//! Instance registration, deregistration, heartbeats and overrides.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
+use quorate_core::naming::registry::liveness::HeartbeatResult;
+use quorate_core::naming::{
+    ChangeCause, ChangeEffect, ClientId, Instance, InstanceAddress, ServiceKey,
+};
+use quorate_core::time::Revision;
+use quorate_raft::node::Node;
+use tokio::time::Instant;
+
+use super::InstanceLocation;
+use super::records::{self, InstanceOverride, Service, Versioned, snapshot};
+use super::{NamingCode, NamingError, write_kv};
+use crate::auth::{Allowed, Write};
+use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::operation::kv;
+use crate::domain::operation::propose::update_kv;
+
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::naming::instances";
+
+/// Validates the weight, heartbeat settings and cluster name of an instance that is registered on
+/// its own, not in a batch.
+pub(crate) fn check(instance: &Instance) -> Result<(), NamingError> {
+    if !(0.0..=10_000.0).contains(&instance.weight) {
+        let text = "instance format invalid: The weights range from 0.0 to 10000.0";
+        return Err(NamingError::new(NamingCode::Weight, text));
+    }
+    let interval = instance.metadata.millis("preserved.heart.beat.interval").unwrap_or(5000);
+    let interval = Duration::from_millis(interval);
+    let metadata = &instance.metadata;
+    if metadata.heartbeat_timeout() < interval || metadata.delete_timeout() < interval {
+        let text = "Instance 'heart beat interval' must less than 'heart beat timeout' and 'ip \
+                    delete timeout'.";
+        return Err(NamingError::new(NamingCode::Instance, text));
+    }
+    let cluster = instance.cluster();
+    if !cluster.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
+        let text = format!(
+            "Instance 'clusterName' should be characters with only 0-9a-zA-Z-. (current: {cluster})"
+        );
+        return Err(NamingError::new(NamingCode::Instance, text));
+    }
+    Ok(())
+}
+
+/// Time for which an empty service without stored settings stays listed.
+const EMPTY_SERVICE_TTL_MS: u64 = 60_000;
+/// Timeout for best-effort Raft reads and writes, whose failure does not fail the request.
+const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Rejects mixing ephemeral and persistent instances in one service.
+fn check_kind(
+    node: &Node,
+    key: &ServiceKey,
+    is_ephemeral: bool,
+    verb: &str,
+) -> Result<(), NamingError> {
+    let has_others = if is_ephemeral {
+        node.store().with_state(|state| {
+            state.has_non_auth_kv_entries() && records::has_instances(state, key)
+        })
+    } else {
+        node.naming().is_published(key)
+    };
+    if has_others { Err(wrong_kind(key, is_ephemeral, verb)) } else { Ok(()) }
+}
+
+fn wrong_kind(key: &ServiceKey, is_ephemeral: bool, verb: &str) -> NamingError {
+    let (existing, requested) =
+        if is_ephemeral { ("persistent", "ephemeral") } else { ("ephemeral", "persistent") };
+    let service = key.grouped_name();
+    let text = format!(
+        "Current service {service} is {existing} service, can't {verb} {requested} instance."
+    );
+    NamingError::exception(&text)
+}
+
+/// Registers a client's ephemeral instances, replacing its previous ones in the service. Returns
+/// true if it had none on this node.
+pub(crate) fn register(
+    node: &Node,
+    key: &Allowed<Write, ServiceKey>,
+    client: &ClientId,
+    instances: Box<[Instance]>,
+) -> Result<bool, NamingError> {
+    let is_one = client.uses_heartbeats() || instances.len() == 1;
+    let verb = if is_one { "register" } else { "batch register" };
+    check_kind(node, key, true, verb)?;
+    Ok(node.naming().register(key, client, instances, Instant::now()))
+}
+
+/// Deregisters a client's instances. Does nothing if it has none. `cause` is `None` if the client
+/// has moved to another connection.
+pub(crate) fn deregister(
+    node: &Node,
+    key: &Allowed<Write, ServiceKey>,
+    client: &ClientId,
+    address: Option<&InstanceAddress>,
+    cause: Option<ChangeCause>,
+) {
+    node.naming().remove(key, client, address, cause, Instant::now());
+}
+
+/// Deregisters the instance at an address, even if it was just registered on another node. If no
+/// instance of the kind given by `is_ephemeral` exists, the other kind is tried. That is
+/// unambiguous, because a service has only one kind of instance.
+pub(crate) async fn deregister_at(
+    node: &Node,
+    key: &Allowed<Write, ServiceKey>,
+    address: &InstanceAddress,
+    is_ephemeral: bool,
+    cause: ChangeCause,
+    deadline: Instant,
+) -> Result<(), NamingError> {
+    if (!is_ephemeral || is_persistent(node, key, address))
+        && deregister_persistent(node, key, address, cause, deadline).await?
+    {
+        return Ok(());
+    }
+    node.wait_for_instance_sync(deadline).await;
+    let client = ClientId::for_address(&address.ip, address.port);
+    let is_known = || node.naming().owner_set(key, &client).is_some();
+    if !is_known() {
+        node.catch_up_with_instances().await;
+    }
+    let was_known = is_known();
+    let last = StaleOverrides::for_addresses(node, key, std::slice::from_ref(address));
+    deregister(node, key, &client, Some(address), Some(cause));
+    if is_ephemeral && !was_known {
+        // No HTTP client owns the instance, but a gRPC connection that is still open may. An
+        // instance that is part of a batch registration is kept, because a batch is registered as a
+        // unit.
+        for (client, existing) in node.naming().publishers(key) {
+            if matches!(&existing[..], [it] if it.instance_address() == *address) {
+                deregister(node, key, &client, Some(address), Some(cause));
+            }
+        }
+    }
+    last.remove(node, key, deadline).await;
+    if is_ephemeral && !was_known {
+        deregister_persistent_fallback(node, key, address, cause, deadline).await?;
+    }
+    Ok(())
+}
+
+fn is_persistent(node: &Node, key: &ServiceKey, address: &InstanceAddress) -> bool {
+    let kv_key = records::instance_key(key, &address.ip, address.port);
+    node.store()
+        .with_state(|state| state.has_non_auth_kv_entries() && state.kv_entry(&kv_key).is_some())
+}
+
+/// Deregisters the persistent instance at an address where no ephemeral one was found.
+pub(crate) async fn deregister_persistent_fallback(
+    node: &Node,
+    key: &Allowed<Write, ServiceKey>,
+    address: &InstanceAddress,
+    cause: ChangeCause,
+    deadline: Instant,
+) -> Result<(), NamingError> {
+    // A persistent instance may have just been registered through another node, so catch up before
+    // concluding that there is none. If that fails for lack of a quorum, still succeed: the request
+    // named an ephemeral instance, and none exists at this address.
+    let exists = is_persistent(node, key, address)
+        || node.read_barrier(deadline.min(Instant::now() + BEST_EFFORT_TIMEOUT)).await.is_ok()
+            && is_persistent(node, key, address);
+    if exists {
+        deregister_persistent(node, key, address, cause, deadline).await?;
+    }
+    Ok(())
+}
+
+/// The overrides of instances that are about to be deregistered. They are removed too, so that a
+/// new instance at the same address does not inherit, for example, a disabled state.
+pub(crate) struct StaleOverrides(Vec<(KvKey, Revision)>);
+
+impl StaleOverrides {
+    pub(crate) fn for_addresses(
+        node: &Node,
+        key: &ServiceKey,
+        addresses: &[InstanceAddress],
+    ) -> Self {
+        Self(node.store().with_state(|state| {
+            let cells = addresses
+                .iter()
+                .map(|it| records::override_key(key, &it.ip, it.port, &it.cluster))
+                .filter(|_| state.has_non_auth_kv_entries());
+            let with_revision = |kv_key| Some((state.kv_entry(&kv_key)?.modify_revision, kv_key));
+            cells.filter_map(with_revision).map(|(at, kv_key)| (kv_key, at)).collect()
+        }))
+    }
+
+    /// Returns the overrides of the instances that `client` will lose when it replaces its
+    /// registration with the instances in `next`.
+    pub(crate) fn dropped_by(
+        node: &Node,
+        key: &ServiceKey,
+        client: &ClientId,
+        next: &[Instance],
+    ) -> Self {
+        let prefix = format!("{}{SEPARATOR}", key.as_str());
+        let has_overrides = node.store().with_state(|state| {
+            state.has_non_auth_kv_entries()
+                && state.kv_entries_with_prefix(Table::Overlay, &prefix).next().is_some()
+        });
+        if !has_overrides {
+            return Self(Vec::new());
+        }
+        let next: BTreeSet<InstanceAddress> = next.iter().map(Instance::instance_address).collect();
+        let publishers = node.naming().publishers(key).into_iter();
+        let existing = publishers
+            .filter(|(existing, _)| existing == client)
+            .flat_map(|(_, existing)| existing);
+        let delete: Vec<InstanceAddress> = existing
+            .map(|it| it.instance_address())
+            .filter(|address| !next.contains(address))
+            .collect();
+        Self::for_addresses(node, key, &delete)
+    }
+
+    /// Removes the overrides, except where another client has an instance at the same address.
+    /// Without a quorum, the background cleanup removes them later.
+    pub(crate) async fn remove(
+        self,
+        node: &Node,
+        key: &Allowed<Write, ServiceKey>,
+        deadline: Instant,
+    ) {
+        let Self(mut overrides) = self;
+        if overrides.is_empty() {
+            return;
+        }
+        let orphaned: BTreeSet<_> = orphaned_overrides(node, key).into_iter().collect();
+        overrides.retain(|it| orphaned.contains(it));
+        let deadline = deadline.min(Instant::now() + BEST_EFFORT_TIMEOUT);
+        if !overrides.is_empty()
+            && let Err(error) = remove_overrides(node, key, overrides, deadline).await
+        {
+            tracing::debug!(
+                target: LOG_TARGET, service = %**key, %error,
+                "cannot remove stale instance overrides; will retry"
+            );
+        }
+    }
+}
+
+/// If the instance is not found, waits for registrations that other nodes may have just accepted.
+pub(crate) async fn catch_up(
+    node: &Node,
+    key: &Allowed<Write, ServiceKey>,
+    address: InstanceLocation<'_>,
+    deadline: Instant,
+) -> Result<(), OperationError> {
+    if find(node, key, address).is_err() {
+        node.catch_up_with_instances().await;
+        if find(node, key, address).is_err() {
+            node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+        }
+    }
+    Ok(())
+}
+
+/// Registers a persistent instance, which stays until it is deregistered.
+pub(crate) async fn register_persistent(
+    node: &Node,
+    key: &Allowed<Write, ServiceKey>,
+    instance: &Instance,
+    cause: ChangeCause,
+    deadline: Instant,
+) -> Result<(), NamingError> {
+    check_kind(node, key, false, "register")?;
+    let kv_key = records::instance_key(key, &instance.ip, instance.port);
+    let before = node.store().with_state(|state| records::instance(state, &kv_key));
+    let write = KvOp { precondition: Precondition::Any, ..kv::put(kv_key, instance, None) };
+    write_kv(node, key, vec![write], deadline).await?;
+    if let Some(effect) = ChangeEffect::between(before.as_ref().map(|it| &it.value), instance) {
+        node.naming().record_change(key, instance.instance_address(), effect, cause);
+    }
+    Ok(())
+}
+
+/// Deregisters a persistent instance and removes its override. Returns false if it does not exist.
+pub(crate) async fn deregister_persistent(
+    node: &Node,
+    key: &Allowed<Write, ServiceKey>,
+    address: &InstanceAddress,
+    cause: ChangeCause,
+    deadline: Instant,
+) -> Result<bool, NamingError> {
+    if !is_persistent(node, key, address) {
+        // The instance may have just been registered through another node, so catch up and look
+        // again.
+        node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+        if !is_persistent(node, key, address) {
+            return Ok(false);
+        }
+    }
+    let InstanceAddress { ip, port, cluster } = address;
+    // A persistent instance's key has only its IP address and port, but its override's key also has
+    // the cluster name. Take that name from the stored instance.
+    let is_it = |it: &&Instance| it.ip == *ip && it.port == *port;
+    let existing = snapshot(node, key).instances;
+    let cluster = existing.iter().find(is_it).map_or(&**cluster, Instance::cluster);
+    let cells =
+        [records::instance_key(key, ip, *port), records::override_key(key, ip, *port, cluster)];
+    let delete = |key| KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete };
+    write_kv(node, key, cells.map(delete).into(), deadline).await?;
+    let removed = InstanceAddress { cluster: cluster.into(), ..address.clone() };
+    node.naming().record_change(key, removed, ChangeEffect::Removed, cause);
+    retain_empty_service(node, key, deadline).await;
+    Ok(true)
+}
+
+/// Keeps a service listed after its last persistent instance is removed, for as long as an empty
+/// ephemeral service stays listed. Otherwise a script that deregisters the instances and then
+/// deletes the service would find no service to delete.
+async fn retain_empty_service(node: &Node, key: &ServiceKey, deadline: Instant) {
+    let Service { settings, instances, .. } = snapshot(node, key);
+    if settings.is_some() || !instances.is_empty() {
+        return;
+    }
+    let value = records::ServiceSettings::default();
+    let mut write = kv::put(records::service_key(key), &value, None);
+    if let Mutation::Put { ttl_ms: lifetime_ms, .. } = &mut write.mutation {
+        *lifetime_ms = Some(EMPTY_SERVICE_TTL_MS);
+    }
+    // Ignore a failure, which occurs if settings were stored in the meantime or there is no quorum.
+    let deadline = deadline.min(Instant::now() + BEST_EFFORT_TIMEOUT);
+    drop(write_kv(node, key, vec![write], deadline).await);
+}
+
+/// The result of a heartbeat.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct BeatOutcome {
+    /// Whether the instance is registered. If not, the client must register it.
+    pub(crate) is_known: bool,
+    /// Delay until the next heartbeat.
+    pub(crate) interval_ms: u64,
+}
+
+/// Handles a heartbeat. If the instance is unknown and the heartbeat describes it (`fallback`),
+/// registers it.
+pub(crate) fn beat(
+    node: &Node,
+    key: &Allowed<Write, ServiceKey>,
+    ip: &str,
+    port: u16,
+    fallback: Option<Instance>,
+    default_interval_ms: u64,
+) -> Result<BeatOutcome, NamingError> {
+    let client = ClientId::for_address(ip, port);
+    let mut result = node.naming().heartbeat(key, &client, Instant::now());
+    if result == HeartbeatResult::Unknown
+        && let Some(instance) = fallback
+    {
+        register(node, key, &client, Box::new([instance]))?;
+        result = node.naming().heartbeat(key, &client, Instant::now());
+    }
+    let HeartbeatResult::Accepted(interval) = result else {
+        return Ok(BeatOutcome { is_known: false, interval_ms: default_interval_ms });
+    };
+    Ok(BeatOutcome { is_known: true, interval_ms: interval.unwrap_or(default_interval_ms) })
+}
+
+/// Returns an instance together with its service.
+pub(crate) fn find<A>(
+    node: &Node,
+    key: &Allowed<A, ServiceKey>,
+    InstanceLocation { ip, port, cluster }: InstanceLocation<'_>,
+) -> Result<(Service, Instance), NamingError> {
+    let service = snapshot(node, key);
+    let is_it = |it: &&Instance| &*it.ip == ip && it.port == port && it.cluster() == cluster;
+    match service.instances.iter().find(is_it).cloned() {
+        Some(instance) => Ok((service, instance)),
+        None if service.instances.is_empty() => {
+            let service = key.grouped_name();
+            let text = format!("no ips found for cluster {cluster} in service {service}");
+            Err(NamingError::not_found(NamingCode::NotFound, text))
+        }
+        None => Err(NamingError::not_found(NamingCode::NotFound, "no matched ip found!")),
+    }
+}
+
+/// Updates the override of an instance, which need not exist. `initial` is the initial value if
+/// there is no override yet.
+pub(crate) async fn update_override(
+    node: &Node,
+    key: &Allowed<Write, ServiceKey>,
+    InstanceLocation { ip, port, cluster }: InstanceLocation<'_>,
+    initial: &InstanceOverride,
+    deadline: Instant,
+    change: impl Fn(InstanceOverride) -> InstanceOverride,
+) -> Result<(), NamingError> {
+    let kv_key = records::override_key(key, ip, port, cluster);
+    let subject = Subject::Service(ServiceKey::clone(key));
+    let changed = update_kv(node, subject, deadline, |state| {
+        let (before, at) = match records::instance_override(state, &kv_key) {
+            Some(Versioned { value, revision: at }) => (value, Some(at)),
+            None => (initial.clone(), None),
+        };
+        let after = change(before.clone());
+        Ok::<_, NamingError>((vec![kv::put(kv_key.clone(), &after, at)], before.effect_of(&after)))
+    });
+    if let (Some(effect), _) = changed.await? {
+        let address = InstanceAddress { ip: ip.into(), port, cluster: cluster.into() };
+        node.naming().record_change(key, address, effect, ChangeCause::Operator);
+    }
+    Ok(())
+}
+
+/// Replaces the override of an instance. The service must exist, but the instance need not.
+pub(crate) async fn update(
+    node: &Node,
+    key: &Allowed<Write, ServiceKey>,
+    instance: &Instance,
+    is_ephemeral: bool,
+    deadline: Instant,
+) -> Result<(), NamingError> {
+    if !snapshot(node, key).exists {
+        let (namespace, group, name) = (key.namespace(), key.group(), key.name());
+        let text = format!(
+            "service not found, namespace: {namespace}, service: Service{{namespace='{namespace}', \
+             group='{group}', name='{name}', ephemeral={is_ephemeral}, revision=0}}"
+        );
+        return Err(NamingError::new(NamingCode::Instance, text));
+    }
+    let Instance { enabled, weight, metadata, .. } = instance;
+    let address = InstanceLocation::from(instance);
+    let replacement =
+        |_| InstanceOverride { enabled: *enabled, weight: *weight, metadata: metadata.clone() };
+    let current = find(node, key, address).map(|(_, it)| InstanceOverride::neutral_for(&it));
+    update_override(node, key, address, &current.unwrap_or_default(), deadline, replacement).await
+}
+
+/// Returns the keys and modification revisions of a service's overrides that have no instance.
+pub(crate) fn orphaned_overrides(node: &Node, key: &ServiceKey) -> Vec<(KvKey, Revision)> {
+    let present: BTreeSet<KvKey> = snapshot(node, key)
+        .instances
+        .iter()
+        .map(|it| records::override_key(key, &it.ip, it.port, it.cluster()))
+        .collect();
+    let state = node.store().snapshot();
+    let prefix = format!("{}{SEPARATOR}", key.as_str());
+    let overrides = state.kv_entries_with_prefix(Table::Overlay, &prefix);
+    let orphaned = overrides.filter(|(kv_key, _)| !present.contains(*kv_key));
+    orphaned.map(|(key, kv_key)| (key.clone(), kv_key.modify_revision)).collect()
+}
+
+/// Removes overrides in one transaction. Removes none if any has been modified since the revision
+/// given for it.
+pub(crate) async fn remove_overrides(
+    node: &Node,
+    key: &ServiceKey,
+    overrides: Vec<(KvKey, Revision)>,
+    deadline: Instant,
+) -> Result<(), OperationError> {
+    let delete = |(key, at)| KvOp {
+        key,
+        precondition: Precondition::Written(at),
+        mutation: Mutation::Delete,
+    };
+    write_kv(node, key, overrides.into_iter().map(delete).collect(), deadline).await?;
+    Ok(())
+}

@@ -1,0 +1,269 @@
+//! Detects, announces and ends outages. Every node tracks them, so that a new leader continues
+//! where the last one stopped. An announcement changes the outage's record and appends its event in
+//! one conditional transaction, so it is made once.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::model::kv::{KvOp, Mutation, Precondition};
+use quorate_core::naming::ServiceKey;
+use quorate_core::naming::registry::journal::Suspicion;
+use quorate_core::time::Revision;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
+
+use super::activity::{self, ServiceActivity};
+use super::outage_record::{self, Outage};
+use super::outages::{self, is_serving};
+use super::state::Naming;
+use super::{records, services, write_kv};
+use crate::domain::cluster::invalidation::InvalidationSubject;
+use crate::domain::operation::error::OperationError;
+use crate::domain::operation::kv;
+use crate::domain::operation::propose::DELIVERY_LEVEL;
+use crate::domain::safe_changes::events::event::EventService;
+use crate::domain::safe_changes::events::ring;
+use crate::platform::clock;
+
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate::domain::naming::outage_monitor";
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Time for which a service must stay down or up before that is announced. It spans two heartbeats.
+const DEBOUNCE: Duration = Duration::from_secs(10);
+/// Maximum time between a change and the detection of the outage that it caused.
+const DETECTION_MS: u64 = 10_000;
+/// Maximum number of services that one check examines, and of its announcements.
+const MAX_SUSPECTS: usize = 300;
+const MAX_ANNOUNCEMENTS: usize = 10;
+/// The number of outages beyond which only services with callers are added, up to twice as many.
+const MAX_OUTAGES: usize = 2000;
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
+/// Time for which an abandoned outage is kept, because callers are briefly absent after a restart.
+const ABANDONED_GRACE: Duration = Duration::from_mins(3);
+
+struct OutageMonitor {
+    naming: Arc<Naming>,
+    /// The time since which each service has been down without a record (false), or serving despite
+    /// its record (true).
+    unannounced: BTreeMap<(ServiceKey, bool), Instant>,
+    abandoned: BTreeMap<ServiceKey, Instant>,
+    /// The number of outages beyond the limit since the last warning.
+    untracked: usize,
+}
+
+/// Runs until it is dropped.
+pub(crate) async fn run(naming: Arc<Naming>) {
+    let node = naming.node.clone();
+    let (unannounced, abandoned) = Default::default();
+    let mut monitor = OutageMonitor { naming, unannounced, abandoned, untracked: 0 };
+    let (mut was_leader, mut expired_at) = (None, Instant::now());
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        if !node.is_initial_sync_done() || !node.is_current() || node.staleness().is_some() {
+            // The instance lists may be wrong, so this time does not count toward the debounce.
+            monitor.unannounced.clear();
+        }
+        if !node.is_initial_sync_done() {
+            continue;
+        }
+        let is_leader = node.is_leader();
+        if was_leader.replace(is_leader) != Some(is_leader) {
+            monitor.suspect_all().await;
+        }
+        monitor.detect().await;
+        let due = monitor.debounce();
+        // An older release would show the event to viewers who may not read the service.
+        let may_announce = is_leader && node.feature_level() >= DELIVERY_LEVEL;
+        if may_announce
+            && !due.is_empty()
+            && let Err(error) = monitor.announce(due).await
+        {
+            tracing::debug!(
+                target: LOG_TARGET, %error, "cannot announce a service outage; will retry"
+            );
+        }
+        if expired_at.elapsed() >= EXPIRY_INTERVAL {
+            expired_at = Instant::now();
+            monitor.expire().await;
+        }
+    }
+}
+
+fn delete_record(service: &ServiceKey, revision: Revision) -> KvOp {
+    let (key, precondition) = (outage_record::key(service), Precondition::Written(revision));
+    KvOp { key, precondition, mutation: Mutation::Delete }
+}
+
+impl OutageMonitor {
+    /// Finds the services that are down in state that was loaded from a disk or a snapshot.
+    async fn suspect_all(&self) {
+        let node = self.naming.node.clone();
+        let scan = spawn_blocking(move || {
+            let all = services::all_unchecked(&node, None);
+            let down = all.iter().filter(|service| !is_serving(&node, service));
+            down.for_each(|service| node.naming().suspect(service, Suspicion::Changed));
+        });
+        drop(scan.await);
+    }
+
+    fn is_empty(&self, service: &ServiceKey) -> bool {
+        records::snapshot(&self.naming.node, service).instances.is_empty()
+    }
+
+    fn set_pending(&self, service: &ServiceKey, outage: Option<Outage>) {
+        match outage {
+            Some(outage) => self.naming.pending_outages.lock().insert(service.clone(), outage),
+            None => self.naming.pending_outages.lock().remove(service),
+        };
+        self.naming.invalidations.record(InvalidationSubject::Service(service.clone()));
+    }
+
+    /// Adds a pending outage for each suspect that is down.
+    async fn detect(&mut self) {
+        let node = &self.naming.node;
+        let mut suspects = node.naming().take_suspects(MAX_SUSPECTS);
+        suspects.retain(|(service, _)| !is_serving(node, service));
+        if suspects.is_empty() {
+            return;
+        }
+        let services = suspects.iter().map(|(service, _)| service.clone()).collect();
+        let (activities, _) = activity::gather(node, services).await;
+        let (mut tracked, now_ms) = (outages::tracked_services(&self.naming), clock::unix_ms());
+        for (service, suspicion) in suspects {
+            let Some(activity) = activities.get(&service) else {
+                node.naming().suspect(&service, suspicion);
+                continue;
+            };
+            let is_empty = self.is_empty(&service);
+            if is_empty && activity.is_deleted() {
+                // After a restart, its tombstones would list the service again.
+                node.naming().remove_service(&service);
+                self.set_pending(&service, None);
+                continue;
+            }
+            let is_witnessed = suspicion == Suspicion::LostInstance;
+            let is_down = !is_empty || is_witnessed || activity.has_recent_removal(now_ms);
+            if !is_down || tracked.contains(&service) {
+                continue;
+            }
+            if tracked.len() >= if activity.callers() > 0 { 2 * MAX_OUTAGES } else { MAX_OUTAGES } {
+                self.untracked += 1;
+                continue;
+            }
+            let earliest_ms = if is_witnessed { now_ms.saturating_sub(DETECTION_MS) } else { 0 };
+            self.set_pending(&service, Some(activity.outage(earliest_ms, now_ms)));
+            tracked.insert(service);
+        }
+    }
+
+    /// Compares the tracked services with their records, and returns those to announce now.
+    fn debounce(&mut self) -> Vec<ServiceKey> {
+        let (node, now) = (&self.naming.node, Instant::now());
+        let (before, state) = (std::mem::take(&mut self.unannounced), node.store().snapshot());
+        let (mut due, mut down) = (Vec::new(), 0);
+        for service in outages::tracked_services(&self.naming) {
+            let is_up = is_serving(node, &service);
+            let has_record = state.kv_entry(&outage_record::key(&service)).is_some();
+            let pending = self.naming.pending_outages.lock().get(&service).copied();
+            down += u64::from(!is_up);
+            if pending.is_some() && (is_up || has_record) {
+                self.set_pending(&service, None);
+            }
+            if is_up == has_record {
+                let change = (service.clone(), is_up);
+                let since = before.get(&change).copied().unwrap_or(now);
+                self.unannounced.insert(change, since);
+                if now >= since + DEBOUNCE {
+                    due.push((pending.map(|it| Reverse((it.subscribers, it.since_ms))), service));
+                }
+            }
+        }
+        self.naming.metrics.events.services_down.set(down);
+        // Recoveries come first, and then the outages with the most callers.
+        due.sort_unstable();
+        due.into_iter().take(MAX_ANNOUNCEMENTS).map(|(_, service)| service).collect()
+    }
+
+    async fn announce(&self, due: Vec<ServiceKey>) -> Result<(), OperationError> {
+        let (naming, node) = (&self.naming, &self.naming.node);
+        node.read_barrier(naming.deadline()).await.map_err(OperationError::Read)?;
+        node.catch_up_with_instances().await;
+        for (service, activity) in activity::gather(node, due).await.0 {
+            let Some((write, event)) = self.announcement(&service, &activity) else { continue };
+            let (is_down, subscribers) = (event.recovered_ms.is_none(), event.subscribers);
+            let writes = vec![write, ring::append_service(event)];
+            write_kv(node, &service, writes, naming.deadline()).await?;
+            if is_down {
+                tracing::warn!(target: LOG_TARGET, %service, subscribers, "service down");
+            } else {
+                tracing::info!(target: LOG_TARGET, %service, "service recovered");
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the write and the event for a debounced change, unless the service has changed again.
+    fn announcement(
+        &self,
+        service: &ServiceKey,
+        activity: &ServiceActivity,
+    ) -> Option<(KvOp, EventService)> {
+        let node = &self.naming.node;
+        let is_up = is_serving(node, service);
+        let since = self.unannounced.get(&(service.clone(), is_up))?;
+        if is_up {
+            let record = outage_record::get(&node.store().snapshot(), service)?;
+            let elapsed_ms = u64::try_from(since.elapsed().as_millis()).ok()?;
+            let recovered_ms = Some(clock::unix_ms().saturating_sub(elapsed_ms));
+            let event = EventService { recovered_ms, ..record.value.to_event(service) };
+            return Some((delete_record(service, record.revision), event));
+        }
+        if activity.is_deleted() && self.is_empty(service) {
+            self.set_pending(service, None);
+        }
+        let mut outage = self.naming.pending_outages.lock().get(service).copied()?;
+        outage.subscribers = outage.subscribers.max(activity.callers());
+        Some((kv::put(outage_record::key(service), &outage, None), outage.to_event(service)))
+    }
+
+    /// Ends the abandoned outages, without an event.
+    async fn expire(&mut self) {
+        let count = std::mem::take(&mut self.untracked);
+        if count > 0 {
+            tracing::warn!(
+                target: LOG_TARGET, count,
+                "too many services are down; further outages are not reported"
+            );
+        }
+        let (naming, node) = (&self.naming, &self.naming.node);
+        let empty = outages::tracked_services(naming).into_iter().filter(|it| self.is_empty(it));
+        let empty: Vec<_> = empty.collect();
+        let before = std::mem::take(&mut self.abandoned);
+        let mut writes = Vec::new();
+        for (service, activity) in activity::gather(node, empty).await.0 {
+            let is_over =
+                |it: Outage| activity.is_deleted() || activity.is_abandoned(&it, clock::unix_ms());
+            if !outages::find(naming, &service).is_some_and(is_over) {
+                continue;
+            }
+            let since = before.get(&service).copied().unwrap_or_else(Instant::now);
+            if since.elapsed() >= ABANDONED_GRACE {
+                self.set_pending(&service, None);
+                let record = outage_record::get(&node.store().snapshot(), &service);
+                writes.extend(record.map(|it| delete_record(&service, it.revision)));
+            }
+            self.abandoned.insert(service, since);
+        }
+        if node.is_leader()
+            && !writes.is_empty()
+            && let Some((subject, _)) = self.abandoned.first_key_value()
+            && let Err(error) = write_kv(node, subject, writes, naming.deadline()).await
+        {
+            tracing::debug!(
+                target: LOG_TARGET, %error, "cannot remove expired service outages; will retry"
+            );
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! Tracks, notifies and lists the subscribers of each service.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use quorate_core::naming::ServiceKey;
+use quorate_raft::node::Node;
+use tokio::time::Instant;
+
+use crate::auth::{Allowed, Read};
+use crate::domain::operation::peer_query::{PeerQuery, query_all_counting_failures};
+
+/// Maximum number of subscriptions on one node.
+const MAX_SUBSCRIPTIONS: usize = 4_000_000;
+
+/// A receiver of service changes. It must not block: it only notes that the service has changed,
+/// and sends the instance list later.
+pub(crate) trait ServiceListener: Send + Sync {
+    /// Called after a service has changed.
+    fn service_changed(&self, service: &ServiceKey);
+}
+
+/// A subscriber as it appears in listings.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Subscriber {
+    /// The client ID.
+    pub(crate) client: String,
+    pub(crate) ip: String,
+    /// The UDP push port, or 0 for other protocols.
+    pub(crate) port: u16,
+    pub(crate) agent: String,
+    pub(crate) app: String,
+    /// The clusters that the client subscribed to.
+    pub(crate) clusters: String,
+}
+
+struct SubscriberEntry {
+    subscriber: Subscriber,
+    listener: Arc<dyn ServiceListener>,
+}
+
+impl fmt::Debug for SubscriberEntry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.subscriber.fmt(f)
+    }
+}
+
+/// The subscribers of this node, by service and client.
+#[derive(Debug, Default)]
+pub(crate) struct Subscriptions(Mutex<SubscriptionIndex>);
+
+#[derive(Debug, Default)]
+struct SubscriptionIndex {
+    services: HashMap<ServiceKey, BTreeMap<String, SubscriberEntry>>,
+    /// Total number of subscriptions.
+    subscribers: usize,
+}
+
+impl Subscriptions {
+    /// Subscribes a client to all later changes. Returns false if the limit is reached.
+    pub(crate) fn subscribe(
+        &self,
+        service: &ServiceKey,
+        subscriber: Subscriber,
+        listener: Arc<dyn ServiceListener>,
+    ) -> bool {
+        let mut all = self.0.lock();
+        if all.subscribers >= MAX_SUBSCRIPTIONS {
+            return false;
+        }
+        let entries = all.services.entry(service.clone()).or_default();
+        let client = subscriber.client.clone();
+        let is_new = entries.insert(client, SubscriberEntry { subscriber, listener }).is_none();
+        all.subscribers += usize::from(is_new);
+        true
+    }
+
+    /// Unsubscribes a client.
+    pub(crate) fn unsubscribe(&self, service: &ServiceKey, client: &str) {
+        let mut all = self.0.lock();
+        let Some(entries) = all.services.get_mut(service) else { return };
+        let was_there = entries.remove(client).is_some();
+        if entries.is_empty() {
+            all.services.remove(service);
+        }
+        all.subscribers -= usize::from(was_there);
+    }
+
+    /// Returns the subscribers of a service.
+    pub(crate) fn subscribers_of(&self, service: &ServiceKey) -> Vec<Subscriber> {
+        let all = self.0.lock();
+        let entries = all.services.get(service).into_iter().flat_map(BTreeMap::values);
+        entries.map(|entry| entry.subscriber.clone()).collect()
+    }
+
+    /// Returns the services that have subscribers.
+    pub(crate) fn services(&self) -> Vec<ServiceKey> {
+        self.0.lock().services.keys().cloned().collect()
+    }
+
+    /// Returns the number of subscriptions.
+    pub(crate) fn count(&self) -> usize {
+        self.0.lock().subscribers
+    }
+
+    pub(super) fn has(&self, service: &ServiceKey) -> bool {
+        self.0.lock().services.contains_key(service)
+    }
+
+    pub(super) fn notify(&self, service: &ServiceKey) {
+        let listeners: Vec<_> = {
+            let all = self.0.lock();
+            let entries = all.services.get(service).into_iter().flat_map(BTreeMap::values);
+            entries.map(|entry| Arc::clone(&entry.listener)).collect()
+        };
+        listeners.iter().for_each(|listener| listener.service_changed(service));
+    }
+}
+
+/// Returns a service's subscribers on this node and, if `peer_deadline` is set, on all peers. Also
+/// returns the number of nodes that did not respond.
+pub(crate) async fn list_subscribers(
+    node: &Node,
+    key: &Allowed<Read, ServiceKey>,
+    peer_deadline: Option<Instant>,
+) -> (Vec<Subscriber>, usize) {
+    let query = PeerQuery::Subscribers(ServiceKey::clone(key));
+    let (responses, silent): (Vec<Vec<Subscriber>>, _) =
+        query_all_counting_failures(node, query, peer_deadline).await;
+    let mut all: Vec<Subscriber> = responses.into_iter().flatten().collect();
+    // One process may subscribe through several connections, so ignore the client ID when removing
+    // duplicates.
+    let identity = |it: &Subscriber| {
+        let Subscriber { client: _, ip, port, agent, app, clusters } = it.clone();
+        (ip, port, agent, app, clusters)
+    };
+    all.sort_by_cached_key(identity);
+    all.dedup_by_key(|it| identity(it));
+    (all, silent)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct NoopListener;
+
+    impl ServiceListener for NoopListener {
+        fn service_changed(&self, _: &ServiceKey) {}
+    }
+
+    fn subscriber(client: &str) -> Subscriber {
+        let (ip, agent, app, clusters) = Default::default();
+        Subscriber { client: client.to_owned(), ip, port: 0, agent, app, clusters }
+    }
+
+    /// A gRPC connection locks its outbox when it is notified. The lock order forbids that while
+    /// the subscriptions are locked, so `notify` must release its lock before it calls a listener.
+    #[test]
+    fn listeners_are_notified_outside_lock() {
+        struct LockProbe(Arc<Subscriptions>, Mutex<Vec<bool>>);
+        impl ServiceListener for LockProbe {
+            fn service_changed(&self, _: &ServiceKey) {
+                self.1.lock().push(self.0.0.is_locked());
+            }
+        }
+        let (all, service) =
+            (Arc::<Subscriptions>::default(), ServiceKey::new("public", "G", "s").unwrap());
+        let listener = Arc::new(LockProbe(Arc::clone(&all), Mutex::default()));
+        assert!(all.subscribe(&service, subscriber("x"), Arc::<LockProbe>::clone(&listener)));
+        all.notify(&service);
+        assert_eq!(*listener.1.lock(), [false]);
+    }
+
+    #[test]
+    fn subscriber_counts_once_per_service() {
+        let all = Subscriptions::default();
+        let services = ["a", "b"].map(|name| ServiceKey::new("public", "G", name).unwrap());
+        for (service, client) in [(0, "x"), (0, "x"), (0, "y"), (1, "x")] {
+            assert!(all.subscribe(&services[service], subscriber(client), Arc::new(NoopListener)));
+        }
+        assert_eq!(all.count(), 3);
+        for (client, left) in [("x", 2), ("x", 2), ("y", 1)] {
+            all.unsubscribe(&services[0], client);
+            assert_eq!(all.count(), left);
+        }
+        assert_eq!(all.services(), [services[1].clone()]);
+    }
+}

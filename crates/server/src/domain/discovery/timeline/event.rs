@@ -1,0 +1,97 @@
+//! An event of a service's timeline. Its JSON is the same on disk, between nodes and in the API.
+
+use quorate_core::naming::change::JournalEntry;
+use quorate_core::naming::{ChangeCause, ChangeEffect};
+use serde::{Deserialize, Serialize};
+
+use crate::domain::discovery::unhealthy_cause::UnhealthyCause;
+use crate::domain::safe_changes::events::event::EventKey;
+
+/// The type of an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ServiceEventKind {
+    /// A client received a config change shortly before its instance failed.
+    ConfigReceived,
+    Down,
+    Recovered,
+    Deleted,
+    /// Changes exceeded the rate limit and were not recorded.
+    Dropped,
+    #[serde(untagged)]
+    Instance(ChangeEffect),
+}
+
+/// One row of a timeline.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ServiceEvent {
+    pub(crate) time_ms: u64,
+    #[serde(rename = "type")]
+    pub(crate) kind: ServiceEventKind,
+    /// The address of the instance, or of the client that received a config.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ip: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) port: Option<u16>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster: Option<String>,
+    /// The ID of the client that registered an ephemeral instance.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) client: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cause: Option<ChangeCause>,
+    /// The reason that a health check failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) check: Option<UnhealthyCause>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) config: Option<EventKey>,
+    /// The revision of the received config, or `None` if the config was deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) revision: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) subscribers: Option<usize>,
+    /// The number of dropped changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) count: Option<u64>,
+    /// Whether another process at the address may have received the config instead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_ambiguous: bool,
+    /// Whether a paused or isolated node recorded the event, so that the client may only have moved.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unconfirmed: bool,
+}
+
+impl ServiceEvent {
+    pub(super) const fn new(kind: ServiceEventKind, time_ms: u64) -> Self {
+        Self {
+            time_ms,
+            kind,
+            ip: None,
+            port: None,
+            cluster: None,
+            client: None,
+            cause: None,
+            check: None,
+            config: None,
+            revision: None,
+            subscribers: None,
+            count: None,
+            is_ambiguous: false,
+            is_unconfirmed: false,
+        }
+    }
+}
+
+impl From<JournalEntry> for ServiceEvent {
+    fn from(JournalEntry { time_ms, address, client, effect, cause }: JournalEntry) -> Self {
+        Self {
+            ip: Some(address.ip.into()),
+            port: Some(address.port),
+            cluster: Some(address.cluster.into()),
+            client: client.map(|client| client.as_str().to_owned()),
+            cause: Some(cause),
+            ..Self::new(ServiceEventKind::Instance(effect), time_ms)
+        }
+    }
+}

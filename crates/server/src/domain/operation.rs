@@ -1,0 +1,14 @@
+//! The parts that operations of every subject are built from.
+//!
+//! - [`error`]: the error type.
+//! - [`propose`], [`kv`]: replicated writes, and conditional writes of KV records.
+//! - [`query_snapshot`], [`scan_cancellation`]: the state that one query reads, and the cancellation
+//!   of scans.
+//! - [`peer_query`]: queries to other nodes.
+
+pub(crate) mod error;
+pub(crate) mod kv;
+pub(crate) mod peer_query;
+pub(crate) mod propose;
+pub(crate) mod query_snapshot;
+pub(crate) mod scan_cancellation;

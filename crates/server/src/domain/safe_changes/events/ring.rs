@@ -1,0 +1,147 @@
+//! The ring of rollout, policy and service events: KV entries named after their revision. The leader
+//! removes the oldest, and records the highest removed revision as the ring's floor.
+
+use bytes::Bytes;
+use quorate_core::key::GroupKey;
+use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
+use quorate_core::naming::ServiceKey;
+use quorate_core::store::State;
+use quorate_core::time::Revision;
+use serde::{Deserialize, Serialize};
+
+use super::event::{EventService, SERVICE_DOWN, SERVICE_RECOVERED};
+use crate::domain::operation::kv::put;
+use crate::platform::clock;
+
+/// Maximum length of an event's reason, in characters.
+const MAX_REASON_CHARS: usize = 256;
+/// Maximum number of events that one transaction removes.
+const TRIM_BATCH: usize = 1000;
+
+/// The size to which the ring is trimmed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RingLimits {
+    pub(crate) events: usize,
+    pub(crate) bytes: usize,
+}
+
+/// The limits of a running cluster.
+pub(crate) const RING_LIMITS: RingLimits = RingLimits { events: 50_000, bytes: 64 << 20 };
+
+/// A rollout or policy event to append to the ring.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NewEvent {
+    /// The event type, such as `rollout.step`.
+    pub(crate) kind: String,
+    /// The user name, or empty if the server acted by itself.
+    pub(crate) actor: String,
+    pub(crate) namespace: String,
+    /// The rollout's ID. A rollout event without one belongs to the rollout that its own
+    /// transaction creates.
+    pub(crate) rollout: Option<u64>,
+    /// The affected configs. Reading the event requires permission on them.
+    pub(crate) keys: Vec<GroupKey>,
+    pub(crate) step: Option<u32>,
+    pub(crate) reason: Option<String>,
+}
+
+/// The stored form of an event.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct StoredEvent {
+    #[serde(rename = "type")]
+    pub(super) kind: String,
+    pub(super) time_ms: u64,
+    pub(super) actor: String,
+    pub(super) namespace: String,
+    pub(super) rollout: Option<u64>,
+    /// The keys in the form of [`GroupKey::as_str`].
+    pub(super) keys: Vec<String>,
+    pub(super) step: Option<u32>,
+    pub(super) reason: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) service: Option<EventService>,
+}
+
+/// Returns the operation that appends an event. It has no precondition, because apply names the
+/// entry after the revision of its transaction. A transaction can therefore have only one event.
+pub(crate) fn append(event: NewEvent) -> KvOp {
+    let NewEvent { kind, actor, namespace, rollout, keys, step, reason } = event;
+    append_stored(&StoredEvent {
+        kind,
+        time_ms: clock::unix_ms(),
+        actor,
+        namespace,
+        rollout,
+        keys: keys.iter().map(|key| key.as_str().to_owned()).collect(),
+        step,
+        reason: reason.map(|reason| reason.chars().take(MAX_REASON_CHARS).collect()),
+        service: None,
+    })
+}
+
+/// Like [`append`], for the beginning or the end of an outage.
+pub(crate) fn append_service(service: EventService) -> KvOp {
+    let is_down = service.recovered_ms.is_none();
+    append_stored(&StoredEvent {
+        kind: if is_down { SERVICE_DOWN } else { SERVICE_RECOVERED }.to_owned(),
+        time_ms: clock::unix_ms(),
+        namespace: service.namespace.clone(),
+        reason: service.cause.filter(|_| is_down).map(|cause| cause.to_string()),
+        service: Some(service),
+        ..StoredEvent::default()
+    })
+}
+
+/// Returns the events of one service, oldest first. Blocks, because it scans the ring.
+pub(crate) fn service_events(state: &State, service: &ServiceKey) -> Vec<EventService> {
+    // Searching for the name is much faster than parsing every event.
+    let name = serde_json::to_vec(service.name()).unwrap_or_default();
+    let finder = memchr::memmem::Finder::new(&name);
+    state
+        .kv_entries_with_prefix(Table::Event, "")
+        .filter(|(_, entry)| finder.find(&entry.value).is_some())
+        .filter_map(|(_, entry)| serde_json::from_slice::<StoredEvent>(&entry.value).ok()?.service)
+        .filter(|event| event.key().as_ref() == Some(service))
+        .collect()
+}
+
+fn append_stored(stored: &StoredEvent) -> KvOp {
+    // Serializing strings and numbers cannot fail.
+    let value = serde_json::to_vec(stored).map(Bytes::from).unwrap_or_default();
+    KvOp {
+        key: KvKey::new(Table::Event, ""),
+        precondition: Precondition::Any,
+        mutation: Mutation::Put { value, ttl_ms: None },
+    }
+}
+
+fn floor_key() -> KvKey {
+    KvKey::new(Table::Operations, "event-floor")
+}
+
+/// Returns the revision of the newest event that was removed from the ring.
+pub(super) fn floor(state: &State) -> Revision {
+    let entry = state.kv_entry(&floor_key());
+    Revision(entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default())
+}
+
+/// Returns the writes that remove one batch of the events over the limits, and raise the floor.
+pub(crate) fn trim_writes(state: &State, limits: RingLimits) -> Vec<KvOp> {
+    let entries = || state.kv_entries_with_prefix(Table::Event, "");
+    let mut events = entries().count();
+    let mut bytes: usize = entries().map(|(_, entry)| entry.value.len()).sum();
+    let (mut writes, mut newest) = (Vec::new(), None);
+    for (key, entry) in entries().take(TRIM_BATCH) {
+        if events <= limits.events && bytes <= limits.bytes {
+            break;
+        }
+        (events, bytes) = (events - 1, bytes - entry.value.len());
+        newest = Some(entry.create_revision);
+        let key = key.clone();
+        writes.push(KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete });
+    }
+    let written = state.kv_entry(&floor_key()).map(|entry| entry.modify_revision);
+    writes.extend(newest.map(|revision| put(floor_key(), &revision.0, written)));
+    writes
+}

@@ -1,0 +1,112 @@
+//! A valid policy: its rules, named strategies and freezes.
+
+use std::collections::BTreeMap;
+
+use quorate_core::key::GroupKey;
+use serde::Serialize;
+
+use super::freeze::Freeze;
+use crate::codec::glob::matches;
+use crate::domain::safe_changes::strategy::Strategy;
+
+/// The content of a namespace's `QUORATE/policy.json`.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(crate) struct PolicyDocument {
+    pub(crate) rules: Vec<PolicyRule>,
+    /// The policy's strategies, and the built-in one unless the policy redefines it.
+    pub(crate) strategies: BTreeMap<String, Strategy>,
+    pub(crate) freezes: Vec<Freeze>,
+}
+
+/// The protection of the configs that match two patterns.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct PolicyRule {
+    pub(crate) group: String,
+    pub(crate) data_id: String,
+    pub(crate) approvals: u32,
+    /// The name of the strategy with which updates must be rolled out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) strategy: Option<String>,
+    /// Whether the policy's freezes apply.
+    pub(crate) freeze: bool,
+}
+
+impl PolicyRule {
+    pub(super) fn matches(&self, key: &GroupKey) -> bool {
+        let [_, group, data_id] = key.parts();
+        matches(&self.group, group) && matches(&self.data_id, data_id)
+    }
+
+    /// Names the rule, which has this index in its policy.
+    pub(super) fn describe(&self, index: usize) -> String {
+        format!("rules[{index}] (group {:?}, dataId {:?})", self.group, self.data_id)
+    }
+
+    /// Returns whether this rule matches every config that `other` matches. Matching the other
+    /// pattern as text is sufficient, because only a `*` can match its `*`.
+    fn covers(&self, other: &Self) -> bool {
+        matches(&self.group, &other.group) && matches(&self.data_id, &other.data_id)
+    }
+}
+
+impl PolicyDocument {
+    /// Returns the first rule that matches a key, and its index.
+    pub(crate) fn rule_for(&self, key: &GroupKey) -> Option<(usize, &PolicyRule)> {
+        self.rules.iter().enumerate().find(|(_, rule)| rule.matches(key))
+    }
+
+    /// Returns the number of approvals that a change of the policy itself needs.
+    pub(crate) fn max_approvals(&self) -> u32 {
+        self.rules.iter().map(|rule| rule.approvals).max().unwrap_or_default()
+    }
+
+    /// Returns whether a freeze applies to any config.
+    pub(crate) fn has_freezable_rule(&self) -> bool {
+        self.rules.iter().any(|rule| rule.freeze)
+    }
+
+    /// Describes the configs to which freezes do not apply.
+    pub(crate) fn freeze_exemptions(&self) -> Vec<String> {
+        let mut exemptions = Vec::new();
+        for (index, rule) in self.rules.iter().enumerate() {
+            if !rule.freeze && !self.rules.iter().take(index).any(|earlier| earlier.covers(rule)) {
+                exemptions.push(rule.describe(index));
+            }
+        }
+        if !self.rules.iter().any(|rule| rule.group == "*" && rule.data_id == "*") {
+            exemptions.push("configs that match no rule".to_owned());
+        }
+        exemptions
+    }
+
+    /// Returns whether `next` differs only by added freezes and by dropped freezes that are over.
+    pub(crate) fn is_only_extended_by(&self, next: &Self, now_ms: u64) -> bool {
+        let is_kept = |it: &Freeze| it.window.is_over(now_ms) || next.freezes.contains(it);
+        self.rules == next.rules
+            && self.strategies == next.strategies
+            && self.freezes.iter().all(is_kept)
+    }
+
+    /// Describes the parts of the policy that are valid but have no effect.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if self.rules.is_empty() {
+            warnings.push("the policy has no rules, so it protects no config".to_owned());
+        }
+        for (index, rule) in self.rules.iter().enumerate() {
+            if let Some(earlier) = self.rules.iter().take(index).position(|it| it.covers(rule)) {
+                warnings.push(format!(
+                    "rules[{index}] never applies, because rules[{earlier}] matches the same \
+                     configs first"
+                ));
+            }
+        }
+        if !self.freezes.is_empty() && !self.has_freezable_rule() {
+            warnings.push(
+                "the freezes have no effect, because no rule has \"freeze\": true".to_owned(),
+            );
+        }
+        warnings
+    }
+}

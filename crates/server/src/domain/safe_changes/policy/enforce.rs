@@ -1,0 +1,422 @@
+//! The single path by which the server proposes direct config writes, as opposed to rollouts.
+//!
+//! This node checks a write against the policies that it has applied, and proposes it as a
+//! transaction that expects those policies. Apply rejects the write if a policy has been created,
+//! changed or deleted since. The node has then applied that change, so it decides again.
+
+use std::collections::BTreeMap;
+
+use quorate_core::command::{
+    Cause, ChangeItem, Command, ExpectedPolicy, GrayChange, Outcome, Reply, Transaction,
+};
+use quorate_core::key::GroupKey;
+use quorate_core::model::policy::is_policy_key;
+use quorate_core::store::State;
+use quorate_raft::node::Node;
+use tokio::time::Instant;
+
+use super::emergency::Emergency;
+use super::freeze_end;
+use super::parser::parse_stored;
+use super::stored::NamespacePolicy;
+use super::violation::{DirectWrite, PolicyViolation};
+use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::operation::propose::{
+    DELIVERY_LEVEL, check_level, check_quota, is_conflict, reply_to_result,
+};
+use crate::domain::safe_changes::events::ring::{self, NewEvent};
+use crate::domain::safe_changes::strategy::Strategy;
+
+/// Maximum number of attempts of a write whose policy keeps changing.
+const MAX_ATTEMPTS: usize = 8;
+
+/// The exceptions to a policy that a write has requested.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct PolicyOverride<'a> {
+    pub(crate) emergency: Option<&'a Emergency>,
+    /// Whether a change to a policy may end a freeze. An emergency does not imply this.
+    pub(crate) ends_freeze: bool,
+}
+
+/// The result of checking a write that the policies allow.
+struct PolicyDecision {
+    /// The policy revisions on which the decision depends.
+    policies: Vec<ExpectedPolicy>,
+    /// A namespace whose freeze the write ends.
+    unfrozen: Option<String>,
+}
+
+/// One config or gray release that a command writes.
+#[derive(Clone, Copy)]
+struct WrittenPart<'a> {
+    key: &'a GroupKey,
+    kind: PartKind<'a>,
+}
+
+#[derive(Clone, Copy)]
+enum PartKind<'a> {
+    /// A publish of this formal content.
+    Publish(&'a [u8], Cause),
+    Remove(Cause),
+    GrayPublish,
+    GrayRemove,
+}
+
+impl<'a> From<&'a ChangeItem> for WrittenPart<'a> {
+    fn from(item: &'a ChangeItem) -> Self {
+        let kind = match item {
+            ChangeItem::Publish(publish) => PartKind::Publish(&publish.content, publish.cause),
+            ChangeItem::Remove(remove) => PartKind::Remove(remove.cause),
+        };
+        Self { key: item.key(), kind }
+    }
+}
+
+impl<'a> From<&'a GrayChange> for WrittenPart<'a> {
+    fn from(change: &'a GrayChange) -> Self {
+        match change {
+            GrayChange::Publish(publish) => Self { key: &publish.key, kind: PartKind::GrayPublish },
+            GrayChange::SetRule { key, .. } => Self { key, kind: PartKind::GrayPublish },
+            GrayChange::Remove(remove) => Self { key: &remove.key, kind: PartKind::GrayRemove },
+        }
+    }
+}
+
+/// Returns the parts of a command in the order in which apply numbers them. Does not allocate.
+fn parts(command: &Command) -> impl Iterator<Item = WrittenPart<'_>> {
+    let (mut single, mut changes, mut grays) = (None, &[][..], &[][..]);
+    match command {
+        Command::Publish(it) => single = Some((&it.key, PartKind::Publish(&it.content, it.cause))),
+        Command::Remove(it) => single = Some((&it.key, PartKind::Remove(it.cause))),
+        Command::PublishGray(it) => single = Some((&it.key, PartKind::GrayPublish)),
+        Command::RemoveGray(it) => single = Some((&it.key, PartKind::GrayRemove)),
+        Command::Changes(items) => changes = items,
+        Command::Transaction(it) => (changes, grays) = (&it.changes, &it.grays),
+        Command::RaiseLevel { .. }
+        | Command::Bootstrap { .. }
+        | Command::RetireNodes { .. }
+        | Command::Checkpoint
+        | Command::SetNamespace(_)
+        | Command::RemoveNamespace(_)
+        | Command::TrimHistory(_)
+        | Command::KvTransaction(_) => {}
+    }
+    let single = single.map(|(key, kind)| WrittenPart { key, kind });
+    let batched = changes.iter().map(WrittenPart::from).chain(grays.iter().map(WrittenPart::from));
+    single.into_iter().chain(batched)
+}
+
+/// Returns a transaction with the same writes as a command.
+fn to_transaction(command: &Command) -> Transaction {
+    let mut transaction = Transaction::default();
+    match command.clone() {
+        Command::Publish(it) => transaction.changes.push(ChangeItem::Publish(it)),
+        Command::Remove(it) => transaction.changes.push(ChangeItem::Remove(it)),
+        Command::PublishGray(it) => transaction.grays.push(GrayChange::Publish(it)),
+        Command::RemoveGray(it) => transaction.grays.push(GrayChange::Remove(it)),
+        Command::Changes(items) => transaction.changes = items,
+        Command::Transaction(it) => transaction = *it,
+        // These write no config, so they never get here.
+        Command::RaiseLevel { .. }
+        | Command::Bootstrap { .. }
+        | Command::RetireNodes { .. }
+        | Command::Checkpoint
+        | Command::SetNamespace(_)
+        | Command::RemoveNamespace(_)
+        | Command::TrimHistory(_)
+        | Command::KvTransaction(_) => {}
+    }
+    transaction
+}
+
+impl WrittenPart<'_> {
+    /// Returns whether the part publishes a policy. That requires a transaction, so that a cluster
+    /// in which some member would not enforce the policy rejects it.
+    fn publishes_policy(self) -> bool {
+        matches!(self.kind, PartKind::Publish(..) | PartKind::GrayPublish)
+            && is_policy_key(self.key)
+    }
+
+    /// Returns whether the part ends a freeze, and rejects it unless that `is_intended`.
+    fn check_freeze_end(
+        self,
+        node: &Node,
+        now_ms: u64,
+        is_intended: bool,
+    ) -> Result<bool, PolicyViolation> {
+        let next = match self.kind {
+            _ if !is_policy_key(self.key) => return Ok(false),
+            PartKind::Publish(content, _) => Some(content),
+            PartKind::Remove(_) => None,
+            PartKind::GrayPublish | PartKind::GrayRemove => return Ok(false),
+        };
+        let state = node.store().snapshot();
+        freeze_end::check(&state, self.key.namespace(), next, now_ms, is_intended)
+    }
+
+    fn classify(self, node: &Node) -> DirectWrite {
+        let exists = || node.store().with_state(|state| state.config(self.key).is_some());
+        match self.kind {
+            PartKind::Publish(_, Cause::Restore) | PartKind::Remove(Cause::Restore) => {
+                DirectWrite::Restore
+            }
+            PartKind::Publish(..) if exists() => DirectWrite::Update,
+            PartKind::Publish(..) => DirectWrite::Create,
+            PartKind::Remove(_) => DirectWrite::Remove,
+            PartKind::GrayPublish => DirectWrite::StartGray,
+            PartKind::GrayRemove => DirectWrite::StopGray,
+        }
+    }
+
+    fn check(
+        self,
+        node: &Node,
+        policy: &NamespacePolicy,
+        now_ms: u64,
+    ) -> Result<(), PolicyViolation> {
+        match self.kind {
+            PartKind::GrayPublish if is_policy_key(self.key) => {
+                Err(PolicyViolation::GrayPolicy { namespace: self.key.namespace().to_owned() })
+            }
+            PartKind::Publish(content, _)
+                if is_policy_key(self.key) && policy.approvals_to_publish(content, now_ms) == 0 =>
+            {
+                Ok(())
+            }
+            PartKind::Publish(..)
+            | PartKind::Remove(_)
+            | PartKind::GrayPublish
+            | PartKind::GrayRemove => {
+                policy.check_direct_write(self.key, self.classify(node), now_ms)
+            }
+        }
+    }
+}
+
+/// Rejects a policy that an older node could not parse, because that node would block all writes.
+///
+/// # Errors
+/// [`OperationError::FeatureLevel`].
+pub(crate) fn check_policy_level(
+    node: &Node,
+    key: &GroupKey,
+    content: &[u8],
+) -> Result<(), OperationError> {
+    let (required, has) = (DELIVERY_LEVEL, node.feature_level());
+    let has_probe = || {
+        parse_stored(content)
+            .is_ok_and(|policy| policy.strategies.values().any(Strategy::has_probe))
+    };
+    if has < required && is_policy_key(key) && has_probe() {
+        return Err(OperationError::FeatureLevel { required, has });
+    }
+    Ok(())
+}
+
+/// Checks the parts against the policies that this node has applied.
+fn decide<'a>(
+    node: &Node,
+    parts: impl Iterator<Item = WrittenPart<'a>>,
+    PolicyOverride { emergency, ends_freeze }: PolicyOverride<'_>,
+) -> Result<PolicyDecision, OperationError> {
+    let (mut policies, mut unfrozen, now_ms) = (BTreeMap::new(), None, node.date().0);
+    for (position, part) in (1..).zip(parts) {
+        if let PartKind::Publish(content, _) = part.kind {
+            check_policy_level(node, part.key, content)?;
+        }
+        let namespace = part.key.namespace();
+        let policy =
+            policies.entry(namespace).or_insert_with(|| NamespacePolicy::current(node, namespace));
+        let blocked =
+            |violation| OperationError::Policy { part: position, violation: Box::new(violation) };
+        if !emergency.is_some_and(|emergency| emergency.covers(part.key)) {
+            part.check(node, policy, now_ms).map_err(blocked)?;
+        }
+        if part.check_freeze_end(node, now_ms, ends_freeze).map_err(blocked)? {
+            unfrozen = Some(namespace.to_owned());
+        }
+    }
+    let expected = |(namespace, policy): (&str, NamespacePolicy)| ExpectedPolicy {
+        namespace: namespace.to_owned(),
+        revision: policy.revision(),
+    };
+    Ok(PolicyDecision { policies: policies.into_iter().map(expected).collect(), unfrozen })
+}
+
+/// Like [`decide`], but catches up with the leader before it blocks a write, because the policy may
+/// have just been relaxed through another node.
+async fn decide_current<'a, P: Iterator<Item = WrittenPart<'a>>>(
+    node: &Node,
+    parts: impl Fn() -> P,
+    exceptions: PolicyOverride<'_>,
+    deadline: Instant,
+) -> Result<PolicyDecision, OperationError> {
+    if let Ok(decision) = decide(node, parts(), exceptions) {
+        return Ok(decision);
+    }
+    node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+    decide(node, parts(), exceptions)
+}
+
+/// Returns whether a policy is involved in a command.
+fn involves_policy(state: &State, command: &Command) -> bool {
+    parts(command)
+        .any(|part| part.publishes_policy() || state.policy(part.key.namespace()).is_some())
+}
+
+/// A write as a dry run evaluates it.
+pub(crate) struct GuardedCommand {
+    /// The command that would be proposed if the policies allow it.
+    pub(crate) command: Command,
+    /// Whether they do.
+    pub(crate) verdict: Result<(), OperationError>,
+}
+
+/// Checks a command against the policies without proposing it.
+pub(crate) async fn guard(node: &Node, command: Command, deadline: Instant) -> GuardedCommand {
+    if !node.store().with_state(|state| involves_policy(state, &command)) {
+        return GuardedCommand { command, verdict: Ok(()) };
+    }
+    let verdict = decide_current(node, || parts(&command), PolicyOverride::default(), deadline)
+        .await
+        .map(drop);
+    let expected = |part: WrittenPart<'_>| {
+        let namespace = part.key.namespace();
+        let revision = node.store().with_state(|state| state.policy_revision(namespace));
+        ExpectedPolicy { namespace: namespace.to_owned(), revision }
+    };
+    let policies = parts(&command).map(expected).collect();
+    let transaction = Transaction { policies, ..to_transaction(&command) };
+    GuardedCommand { command: Command::Transaction(Box::new(transaction)), verdict }
+}
+
+/// Checks changes against the policies without proposing them, so that a bulk change that needs
+/// several commands is rejected before the first.
+///
+/// # Errors
+/// [`OperationError::Policy`], or [`OperationError::Read`] if this node cannot catch up.
+pub(crate) async fn check_changes(
+    node: &Node,
+    items: &[ChangeItem],
+    deadline: Instant,
+) -> Result<(), OperationError> {
+    if node.store().with_state(State::has_policies) {
+        let parts = || items.iter().map(WrittenPart::from);
+        decide_current(node, parts, PolicyOverride::default(), deadline).await?;
+    }
+    Ok(())
+}
+
+/// Returns the error that [`propose_or_bypass`] would return for a transaction, without proposing it.
+/// A rollout's lock is reported only if nothing else blocks the write.
+///
+/// # Errors
+/// As [`propose_config_write`].
+pub(crate) async fn rehearse(
+    node: &Node,
+    subject: Subject,
+    command: &Command,
+    exceptions: PolicyOverride<'_>,
+    deadline: Instant,
+) -> Result<(), OperationError> {
+    let policies = decide_current(node, || parts(command), exceptions, deadline).await?.policies;
+    let command =
+        Command::Transaction(Box::new(Transaction { policies, ..to_transaction(command) }));
+    check_level(node, &command, deadline).await?;
+    check_quota(node, subject.clone(), &command)?;
+    reply_to_result(node.store().snapshot().dry_run(&command).0.reply, subject).map(drop)
+}
+
+/// Proposes a command that writes configs or gray releases, unless a policy blocks it.
+///
+/// # Errors
+/// [`OperationError::Policy`] means that nothing was written. Otherwise, the variant indicates
+/// whether the write may have been applied.
+pub(crate) async fn propose_config_write(
+    node: &Node,
+    subject: Subject,
+    command: Command,
+    deadline: Instant,
+) -> Result<Reply, OperationError> {
+    if !node.store().with_state(|state| involves_policy(state, &command)) {
+        check_level(node, &command, deadline).await?;
+        match node.propose_borrowed(&command, deadline).await {
+            Ok(Reply { outcome: Outcome::PolicyChanged, .. }) => {}
+            Ok(reply) => return reply_to_result(reply, subject),
+            Err(cause) => return Err(OperationError::Propose { subject, cause }),
+        }
+    }
+    // Boxed, so that this path does not enlarge the future of every plain write.
+    Box::pin(propose_transaction(node, subject, &command, PolicyOverride::default(), deadline))
+        .await
+}
+
+/// Like [`propose_config_write`], but with exceptions. An emergency bypasses the policies, and is
+/// recorded in the audit log and as an event.
+///
+/// # Errors
+/// As [`propose_config_write`].
+pub(crate) async fn propose_or_bypass(
+    node: &Node,
+    subject: Subject,
+    command: Command,
+    exceptions: PolicyOverride<'_>,
+    deadline: Instant,
+) -> Result<Reply, OperationError> {
+    if exceptions.emergency.is_none() && !exceptions.ends_freeze {
+        return propose_config_write(node, subject, command, deadline).await;
+    }
+    Box::pin(propose_transaction(node, subject, &command, exceptions, deadline)).await
+}
+
+fn unfrozen_event(namespace: String, changes: &[ChangeItem]) -> NewEvent {
+    let source = changes.first().map(|item| match item {
+        ChangeItem::Publish(publish) => &publish.source,
+        ChangeItem::Remove(remove) => &remove.source,
+    });
+    NewEvent {
+        kind: freeze_end::EVENT.to_owned(),
+        actor: source.map(|it| it.user.clone()).unwrap_or_default(),
+        namespace,
+        reason: source.map(|it| it.note.clone()).filter(|note| !note.is_empty()),
+        ..NewEvent::default()
+    }
+}
+
+async fn propose_transaction(
+    node: &Node,
+    subject: Subject,
+    command: &Command,
+    exceptions: PolicyOverride<'_>,
+    deadline: Instant,
+) -> Result<Reply, OperationError> {
+    let last_config_part = u64::try_from(parts(command).count()).unwrap_or(u64::MAX);
+    let (mut attempts, emergency) = (0, exceptions.emergency);
+    while attempts < MAX_ATTEMPTS {
+        let PolicyDecision { policies, unfrozen } =
+            decide_current(node, || parts(command), exceptions, deadline).await?;
+        let mut transaction = Transaction { policies, ..to_transaction(command) };
+        transaction.kv.extend(emergency.into_iter().flat_map(|it| it.record(node)));
+        // A revision has only one event, and an emergency must not lose its own.
+        if let Some(namespace) = unfrozen.filter(|_| emergency.is_none()) {
+            let event = unfrozen_event(namespace, &transaction.changes);
+            transaction.kv.push(ring::append(event));
+        }
+        let transaction = Command::Transaction(Box::new(transaction));
+        check_level(node, &transaction, deadline).await?;
+        let reply = node.propose(transaction, deadline).await;
+        let reply =
+            reply.map_err(|cause| OperationError::Propose { subject: subject.clone(), cause })?;
+        match reply_to_result(reply, subject.clone()) {
+            Err(OperationError::PolicyChanged) => attempts += 1,
+            // Another write has advanced the audit log. Only one of several concurrent emergencies
+            // succeeds in each round, so only the deadline limits these retries.
+            Err(failure)
+                if emergency.is_some()
+                    && is_conflict(&failure)
+                    && failure.part() > last_config_part => {}
+            result => return result,
+        }
+    }
+    Err(OperationError::PolicyChanged)
+}

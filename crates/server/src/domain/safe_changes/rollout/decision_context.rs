@@ -1,0 +1,62 @@
+//! Reads the conditions outside a rollout's record from the node: the clocks and the policy.
+
+use quorate_core::store::State;
+use quorate_raft::node::Node;
+
+use super::decision::{
+    DecisionContext, MAX_ACTIVE, MAX_CLUSTER_ACTIVE, StartConditions, StartDecision, decide_start,
+};
+use super::record::Rollout;
+use super::storage::RolloutPhase;
+use crate::domain::safe_changes::policy::stored::NamespacePolicy;
+use crate::domain::safe_changes::strategy::timing::RolloutTiming;
+
+/// Returns the current context of a rollout.
+pub(super) fn decision_context(node: &Node, state: &State, rollout: &Rollout) -> DecisionContext {
+    let date = node.date().0;
+    let policy = NamespacePolicy::load(state, &rollout.namespace);
+    // A policy that cannot be parsed blocks changes, like a freeze.
+    let is_frozen =
+        policy.revision().is_some() && !matches!(policy.freeze(&rollout.keys(), date), Ok(None));
+    DecisionContext {
+        date,
+        now: node.monotonic_time(),
+        cluster: node.cluster_id().unwrap_or_default(),
+        is_frozen,
+        timing: RolloutTiming::current(),
+    }
+}
+
+/// Returns the number of approvals that a pending rollout needs under the current policy.
+pub(crate) fn required_approvals(state: &State, rollout: &Rollout) -> u32 {
+    let policy = NamespacePolicy::load(state, &rollout.namespace);
+    let requirements = policy.requirements(&rollout.keys(), rollout.updated);
+    // If the policy fails, the rollout ends as conflicted instead of starting.
+    requirements.map_or(rollout.required_approvals, |it| it.approvals)
+}
+
+/// Decides whether a pending rollout starts now.
+pub(crate) fn start_decision(node: &Node, state: &State, rollout: &Rollout) -> StartDecision {
+    let conditions = StartConditions {
+        not_before: rollout.not_before,
+        not_after: rollout.not_after,
+        is_approved: rollout.approvals.len() >= required_approvals(state, rollout) as usize,
+        is_staged: rollout.strategy.is_staged(),
+        active: active_in(state, &rollout.namespace),
+    };
+    decide_start(&rollout.progress, &conditions, &decision_context(node, state, rollout))
+}
+
+/// Returns the value of [`StartConditions::active`].
+fn active_in(state: &State, namespace: &str) -> usize {
+    // This runs for every pending rollout, so avoid decoding. A record begins with its ID, which is
+    // a number, and its namespace.
+    let field = format!("\"namespace\":{},", serde_json::Value::from(namespace));
+    let (mut own, mut all) = (0, 0);
+    for (_, entry) in RolloutPhase::Active.entries(state) {
+        let after_id = entry.value.splitn(2, |byte| *byte == b',').nth(1);
+        own += usize::from(after_id.is_some_and(|rest| rest.starts_with(field.as_bytes())));
+        all += 1;
+    }
+    if own > 0 && all >= MAX_CLUSTER_ACTIVE { MAX_ACTIVE } else { own }
+}

@@ -1,0 +1,246 @@
+//! A seeded simulation of fleets under a rollout, on a virtual clock. It runs the real selection,
+//! gates and decisions, and replaces only the clients, the nodes' responses and the storage.
+//!
+//! `QUORATE_FLEET_SEED=N` prints the samples of one seed.
+
+mod pods;
+mod scenario;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use quorate_core::time::{MonotonicTime, Revision};
+
+use self::pods::SimulatedFleet;
+use self::scenario::{FleetChange, FleetRandom, FleetScenario, START};
+use super::decision::DecisionContext;
+use super::gates::baseline::StepBaseline;
+use super::gates::external::measure_status;
+use super::gates::report::GateCode;
+use super::gates::runner::EXTERNAL_INTERVALS;
+use super::progress::{RolloutState, Transition};
+use super::record::Rollout;
+use super::selection::{SelectionContext, select};
+use super::storage::StoredRollout;
+use super::update::{DecidedTransition, RolloutUpdate};
+use super::watch::{StepWatch, WatchAction};
+use crate::domain::safe_changes::strategy::Strategy;
+use crate::domain::safe_changes::strategy::gate_spec::GateSpec;
+use crate::domain::safe_changes::strategy::timing::RolloutTiming;
+
+const INTERVAL: u64 = 5;
+const TIMING: RolloutTiming = RolloutTiming { interval: Duration::from_secs(INTERVAL) };
+/// The promised seconds from a client's receipt of a fatal change to the rollback.
+const ROLLBACK_SECONDS: u64 = 45;
+
+/// One rollout of the strategy `standard`.
+struct FleetRun {
+    fleet: SimulatedFleet,
+    stored: StoredRollout,
+    baseline: StepBaseline,
+    watch: Option<StepWatch>,
+    /// The number of samples that the watch has taken.
+    samples: u32,
+    is_traced: bool,
+}
+
+/// The end of a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum FleetOutcome {
+    Completed,
+    /// It completed, and no gate could have seen the harm.
+    Unobservable,
+    Paused,
+    RolledBack,
+    /// Clients exited, and the rollback came too late or after the first step.
+    RolledBackLate,
+}
+
+impl FleetRun {
+    fn new(seed: u64, is_traced: bool) -> Self {
+        let mut random = FleetRandom(seed);
+        let scenario = FleetScenario::new(&mut random);
+        let mut strategy = Strategy::standard();
+        let gate = GateSpec::Http { endpoint: "metric".to_owned(), path: String::new() };
+        strategy.gates.extend(scenario.has_metric_gate.then_some(gate));
+        let rollout =
+            Rollout { id: seed, namespace: "prod".to_owned(), strategy, ..Rollout::default() };
+        Self {
+            fleet: SimulatedFleet::new(scenario, random, START - 61),
+            stored: StoredRollout { rollout, revision: Revision(1), phase_revision: Revision(1) },
+            baseline: StepBaseline::default(),
+            watch: None,
+            samples: 0,
+            is_traced,
+        }
+    }
+
+    fn commit(&mut self, decided: DecidedTransition) {
+        let update = RolloutUpdate::new(&self.stored, "", self.fleet.now * 1000);
+        let update = update.decided(decided).unwrap();
+        let (after, baseline) = (update.after, update.baseline);
+        self.stored.rollout = after;
+        if let Some(baseline) = baseline {
+            (self.baseline, self.watch) = (baseline, None);
+        }
+    }
+
+    fn select(&mut self, step: usize) -> Option<DecidedTransition> {
+        let (sample, rollout) = (&self.fleet.sample(), &self.stored.rollout);
+        let (earlier, interval) = (&self.baseline, TIMING.interval);
+        let context = SelectionContext { sample, earlier, can_name: true, interval };
+        DecidedTransition::select(rollout, step, select(rollout, step, context).unwrap())
+    }
+
+    /// Samples the gates and decides, as the controller does once per interval.
+    fn check(&mut self) -> Option<DecidedTransition> {
+        let (rollout, now) = (&self.stored.rollout, self.fleet.now);
+        if rollout.progress.state == RolloutState::Pending {
+            return self.select(1);
+        }
+        self.samples = if self.watch.is_some() { self.samples + 1 } else { 0 };
+        let watch =
+            self.watch.get_or_insert_with(|| StepWatch::new(rollout, self.baseline.clone()));
+        let mut report = watch.record(rollout, &rollout.rule(), self.fleet.sample(), TIMING, true);
+        for (_, gate) in &mut watch.monitor.external {
+            let is_flapping = self.fleet.scenario.change == FleetChange::FlappingMetric;
+            let is_bad =
+                is_flapping && (now + rollout.id) % 90 < 60 || self.fleet.random.percent(1);
+            if self.samples.is_multiple_of(EXTERNAL_INTERVALS) {
+                gate.record(measure_status(if is_bad { 500 } else { 200 }));
+            }
+        }
+        watch.monitor.add_external(&mut report);
+        if self.is_traced {
+            let messages: Vec<_> = report.gates.iter().map(|gate| &gate.message).collect();
+            println!("{now} step {} {messages:?} add {:?}", rollout.progress.step, report.refill);
+        }
+        let (date, now) = (now * 1000, MonotonicTime(now * 1000));
+        let context = DecisionContext { date, now, cluster: 0, is_frozen: false, timing: TIMING };
+        match watch.decide(rollout, Some(&report), &context) {
+            WatchAction::Wait => None,
+            WatchAction::Select(step) => self.select(step),
+            WatchAction::StartBake => {
+                Some(DecidedTransition::new(Transition::StartBake(now), None))
+            }
+            WatchAction::Commit(decided) => Some(*decided),
+        }
+    }
+
+    /// Runs until the rollout ends or pauses. For a harmful change, a person resumes the pause that
+    /// precedes a shared address, because the gates have had nothing to observe.
+    fn run(&mut self) -> FleetOutcome {
+        let (change, mut rule) = (self.fleet.scenario.change, self.stored.rollout.rule());
+        loop {
+            self.fleet.tick(&rule);
+            assert!(self.fleet.now < 4 * START, "rollout {} never ends", self.stored.rollout.id);
+            if self.fleet.has_lost_leader(3) {
+                self.watch = None;
+            } else if self.fleet.now >= START
+                && self.fleet.now.is_multiple_of(INTERVAL)
+                && let Some(decided) = self.check()
+            {
+                self.commit(decided);
+                rule = self.stored.rollout.rule();
+            }
+            let (fleet, rollout) = (&self.fleet, &self.stored.rollout);
+            let gate = rollout.cause.as_ref().and_then(|cause| cause.gate.as_ref());
+            let is_shared =
+                gate.is_some_and(|gate| gate.hold && gate.code == GateCode::EmptyCohort);
+            let is_late = matches!(change, FleetChange::Exit | FleetChange::ExitOfOneService)
+                && fleet.harmed_at.is_some_and(|at| {
+                    fleet.now > at + ROLLBACK_SECONDS || rollout.progress.step > 1
+                });
+            let is_hidden = change == FleetChange::StartupFailure
+                && fleet.visible_at.is_none_or(|at| at + INTERVAL > fleet.now);
+            let state = rollout.progress.state;
+            if state == RolloutState::Paused && is_shared && change != FleetChange::Harmless {
+                self.commit(DecidedTransition::new(Transition::Resume { cluster: 0 }, None));
+            } else if state == RolloutState::Paused {
+                return FleetOutcome::Paused;
+            } else if state == RolloutState::RolledBack {
+                return if is_late {
+                    FleetOutcome::RolledBackLate
+                } else {
+                    FleetOutcome::RolledBack
+                };
+            } else if state == RolloutState::Completed {
+                return if is_hidden {
+                    FleetOutcome::Unobservable
+                } else {
+                    FleetOutcome::Completed
+                };
+            }
+        }
+    }
+}
+
+/// The seeds with each change and outcome.
+type FleetResults = BTreeMap<(FleetChange, FleetOutcome), Vec<u64>>;
+
+fn simulate(seeds: Range<u64>) -> FleetResults {
+    let traced = std::env::var("QUORATE_FLEET_SEED").ok().map(|seed| seed.parse().unwrap());
+    let mut results = FleetResults::new();
+    for seed in traced.map_or(seeds, |seed| seed..seed + 1) {
+        let mut run = FleetRun::new(seed, traced.is_some());
+        let outcome = run.run();
+        if run.is_traced {
+            let (fleet, cause) = (&run.fleet, &run.stored.rollout.cause);
+            println!("{:?}\n{} exits; {cause:?}", fleet.scenario, fleet.exits);
+        }
+        results.entry((run.fleet.scenario.change, outcome)).or_default().push(seed);
+    }
+    for ((change, outcome), seeds) in &results {
+        println!("{change:?} {outcome:?}: {} {:?}", seeds.len(), &seeds[..seeds.len().min(16)]);
+    }
+    results
+}
+
+/// Checks the goals that no seed may miss.
+fn assert_harm_is_stopped(results: &FleetResults) {
+    for ((change, outcome), seeds) in results {
+        let is_allowed = match change {
+            FleetChange::Harmless => true,
+            FleetChange::Exit | FleetChange::ExitOfOneService => {
+                *outcome == FleetOutcome::RolledBack
+            }
+            FleetChange::CrashLoop | FleetChange::StartupFailure | FleetChange::FlappingMetric => {
+                *outcome != FleetOutcome::Completed
+            }
+        };
+        assert!(is_allowed, "{change:?} ended as {outcome:?} with the seeds {seeds:?}");
+    }
+}
+
+/// Returns the number of harmless changes with an outcome, or with any.
+fn harmless(results: &FleetResults, outcome: Option<FleetOutcome>) -> usize {
+    let matching = results.iter().filter(|((change, found), _)| {
+        *change == FleetChange::Harmless && outcome.is_none_or(|it| it == *found)
+    });
+    matching.map(|(_, seeds)| seeds.len()).sum()
+}
+
+#[test]
+fn gates_stop_harmful_changes_in_a_few_fleets() {
+    let results = simulate(0..20);
+    assert_harm_is_stopped(&results);
+    assert_eq!(harmless(&results, Some(FleetOutcome::RolledBack)), 0);
+    assert!(harmless(&results, Some(FleetOutcome::Completed)) > 0);
+}
+
+/// Gaps between long polls at shared addresses once kept restarting the timeout.
+#[test]
+fn unreplaced_loss_at_shared_addresses_pauses() {
+    assert_eq!(FleetRun::new(1940, false).run(), FleetOutcome::Paused);
+}
+
+#[test]
+#[ignore = "simulation: 1,000 fleets"]
+fn gates_meet_their_goals_in_1000_fleets() {
+    let results = simulate(0..1000);
+    assert_harm_is_stopped(&results);
+    let all = harmless(&results, None);
+    assert!(100 * harmless(&results, Some(FleetOutcome::RolledBack)) < all);
+    assert!(100 * harmless(&results, Some(FleetOutcome::Paused)) < 5 * all);
+}

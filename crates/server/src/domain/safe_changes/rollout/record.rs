@@ -1,0 +1,229 @@
+//! The replicated record of a rollout.
+
+use std::collections::BTreeSet;
+
+use quorate_core::command::ExpectedRevision;
+use quorate_core::key::{GroupKey, NamespaceId};
+use quorate_core::model::gray::RolloutRule;
+use quorate_core::time::Revision;
+use serde::{Deserialize, Serialize};
+
+use super::gates::report::GateResult;
+use super::progress::RolloutProgress;
+use crate::auth::reviewer::Person;
+use crate::auth::{Action, AiName, Caller};
+use crate::domain::safe_changes::strategy::Strategy;
+use crate::domain::safe_changes::strategy::step::cohort_rule;
+
+/// A change that waits for approvals or a scheduled time, or is released in steps. Its changes and
+/// strategy never change, so an approval refers to exactly what ships.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Rollout {
+    pub(crate) id: u64,
+    pub(crate) namespace: String,
+    /// The author's name, as in the history.
+    pub(crate) author: String,
+    /// The author's account, if the author had one.
+    pub(crate) person: Option<Person>,
+    pub(crate) reason: String,
+    pub(crate) request_id: Option<String>,
+    /// A digest of the changes, to recognize a repeated request. It is never shown.
+    pub(crate) digest: String,
+    /// All times in a record are Unix milliseconds.
+    pub(crate) created: u64,
+    pub(crate) updated: u64,
+    pub(crate) not_before: Option<u64>,
+    pub(crate) not_after: u64,
+    pub(crate) changes: Vec<PlannedChange>,
+    /// The MCP server or agent, if the AI registry created the rollout.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) registry_name: Option<String>,
+    pub(crate) strategy_name: Option<String>,
+    pub(crate) strategy: Strategy,
+    /// The number of approvals that the policy required at the creation or the start.
+    pub(crate) required_approvals: u32,
+    pub(crate) approvals: Vec<Approval>,
+    pub(crate) progress: RolloutProgress,
+    pub(crate) step_started: Option<u64>,
+    /// The expected end of the bake time, for display.
+    pub(crate) bake_ends: Option<u64>,
+    pub(crate) ended: Option<u64>,
+    /// The reason the rollout is paused or has ended.
+    pub(crate) cause: Option<RolloutCause>,
+    pub(crate) reverted: Option<UserAndTime>,
+    /// The revision at which a staged rollout created its new configs. Set at completion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) creation_revision: Option<u64>,
+    /// Whether the change to the policy ends a freeze.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) ends_freeze: bool,
+    /// The addresses that `count` and `percent` steps have selected by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) selected: Vec<String>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) waivers: BTreeSet<RolloutWaiver>,
+    /// Whether an earlier selection had any client.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) had_clients: bool,
+    /// The number of keys that the updates add to their configs. Set at the start.
+    #[serde(default)]
+    pub(crate) added_keys: usize,
+    pub(crate) timeline: Vec<TimelineEntry>,
+}
+
+/// A check that a person has overruled when approving or resuming the rollout.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum RolloutWaiver {
+    /// The rollout starts although its external gates have not passed.
+    FirstCheck,
+    /// The first step may reach all clients of an application, because they share an address.
+    SharedAddress,
+    /// The rollout completes if it still has no listeners.
+    NoListeners,
+}
+
+/// One change of a rollout, without its content.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct PlannedChange {
+    pub(crate) group: String,
+    pub(crate) data_id: String,
+    pub(crate) operation: PlannedOperation,
+    /// The content type.
+    pub(crate) r#type: String,
+    /// The config's revision when the rollout was created, or `None` if it did not exist.
+    pub(crate) base_revision: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum PlannedOperation {
+    Create,
+    Update,
+    Remove,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Approval {
+    pub(crate) person: Person,
+    pub(crate) time: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UserAndTime {
+    pub(crate) user: String,
+    pub(crate) time: u64,
+}
+
+/// The machine-readable reason a rollout is paused or has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum CauseCode {
+    User,
+    ManualStep,
+    Freeze,
+    GateUnknown,
+    Restored,
+    GateFailed,
+    Aborted,
+    Rejected,
+    Expired,
+    KeyChanged,
+    KeyInRollout,
+    /// The content no longer passes validation or quotas.
+    Invalid,
+    PolicyChanged,
+    Promoted,
+}
+
+/// The reason a rollout is paused or has ended.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct RolloutCause {
+    pub(crate) code: CauseCode,
+    pub(crate) message: String,
+    /// The gate that failed or could not decide.
+    pub(crate) gate: Option<GateResult>,
+    /// The clients that received keys which the rollback removed.
+    #[serde(default, rename = "restartAddresses", skip_serializing_if = "Vec::is_empty")]
+    pub(crate) restart_addresses: Vec<String>,
+}
+
+impl RolloutCause {
+    pub(crate) fn new(code: CauseCode, message: impl Into<String>) -> Self {
+        Self { code, message: message.into(), gate: None, restart_addresses: Vec::new() }
+    }
+}
+
+/// One event in the life of a rollout.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TimelineEntry {
+    pub(crate) time: u64,
+    /// The new state, or `approved`, `step`, `reselected`, `measurement`, `resumed` or `reverted`.
+    pub(crate) event: String,
+    /// Empty for an action of the controller.
+    pub(crate) user: String,
+    pub(crate) step: Option<usize>,
+    pub(crate) message: String,
+}
+
+impl Rollout {
+    /// Returns the keys of the changes, in their order.
+    pub(crate) fn keys(&self) -> Vec<GroupKey> {
+        self.base_revisions().into_iter().map(|base| base.key).collect()
+    }
+
+    /// Returns each key with the revision on which its change is based.
+    pub(crate) fn base_revisions(&self) -> Vec<ExpectedRevision> {
+        let base = |change: &PlannedChange| {
+            // The parts come from a valid key, so this never fails.
+            let key = GroupKey::parse(&self.namespace, &change.group, &change.data_id).ok()?;
+            Some(ExpectedRevision { key, revision: change.base_revision.map(Revision) })
+        };
+        self.changes.iter().filter_map(base).collect()
+    }
+
+    /// Returns the keys of the configs that exist and stay. Only their changes can be staged.
+    pub(crate) fn updated_keys(&self) -> Vec<GroupKey> {
+        self.keys_with(PlannedOperation::Update)
+    }
+
+    /// Returns the keys to which a policy's strategy applies. Queries of the AI registry ignore gray
+    /// releases, so steps would test nothing.
+    pub(crate) fn stageable_keys(&self) -> Vec<GroupKey> {
+        if self.registry_name.is_some() { Vec::new() } else { self.updated_keys() }
+    }
+
+    /// Returns whether an `ai/` permission stands in for the permission on the rollout's configs.
+    pub(crate) fn is_granted_by_name(&self, caller: &Caller, action: Action) -> bool {
+        let Some(name) = &self.registry_name else { return false };
+        NamespaceId::parse(&self.namespace).is_ok_and(|namespace| {
+            let name = AiName::new(namespace, name);
+            caller.can(&name, Action::Read) && caller.can(&name, action)
+        })
+    }
+
+    /// Returns whether a list response may include the rollout for the caller.
+    pub(crate) fn is_listed_for(&self, caller: &Caller) -> bool {
+        self.is_granted_by_name(caller, Action::Read)
+            || self.keys().iter().all(|key| caller.can_list_masked(key))
+    }
+
+    /// Returns the keys of the changes that make one kind of operation.
+    pub(crate) fn keys_with(&self, operation: PlannedOperation) -> Vec<GroupKey> {
+        let changes = self.keys().into_iter().zip(&self.changes);
+        changes.filter(|(_, change)| change.operation == operation).map(|(key, _)| key).collect()
+    }
+
+    /// Returns the rule that selects the current cohort.
+    pub(crate) fn rule(&self) -> RolloutRule {
+        let RolloutProgress { step, cohort, .. } = self.progress;
+        cohort_rule(self.id, &self.strategy.steps, step, cohort.threshold, &self.selected)
+    }
+
+    /// Returns the current step, starting at 1, or `None` if the rollout has entered none.
+    pub(crate) fn step(&self) -> Option<usize> {
+        Some(self.progress.step).filter(|step| *step > 0)
+    }
+}

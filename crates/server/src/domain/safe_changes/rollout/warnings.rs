@@ -1,0 +1,84 @@
+//! The warnings that the author of a new rollout receives.
+
+use futures_util::future::join_all;
+use quorate_core::key::GroupKey;
+use quorate_raft::node::Node;
+
+use super::progress::RolloutState;
+use super::record::Rollout;
+use crate::auth::{Action, Caller, Read};
+use crate::codec::date::iso8601;
+use crate::domain::config::listener_clients;
+use crate::domain::safe_changes::policy::stored::NamespacePolicy;
+use crate::domain::safe_changes::strategy::gate_spec::GateSpec;
+use crate::domain::safe_changes::strategy::step::OnUnknown;
+use crate::domain::safe_changes::strategy::timing::RolloutTiming;
+use crate::settings::units::format_duration;
+
+/// Returns the reasons a pending rollout may not behave as its author expects.
+pub(super) async fn collect(node: &Node, caller: &Caller, rollout: &Rollout) -> Vec<String> {
+    if rollout.progress.state != RolloutState::Pending {
+        return Vec::new();
+    }
+    let listeners = missing_listeners(node, caller, rollout).await;
+    let warnings = listeners.into_iter().chain(delayed_by_freeze(node, rollout));
+    warnings.chain(rollout.strategy.gates.iter().filter_map(mistyped_placeholder)).collect()
+}
+
+/// Warns about a query that would match no series, which `or vector(0)` turns into a pass.
+fn mistyped_placeholder(gate: &GateSpec) -> Option<String> {
+    let GateSpec::Prometheus { query, .. } = gate else { return None };
+    let query: String = query.split_whitespace().collect();
+    let typos = ["$cohort", "$control", "=\"${cohort}", "=\"${control}"];
+    let typo = typos.into_iter().find(|typo| query.contains(typo))?;
+    Some(format!("a gate's query has {typo}, which matches no client; write =~\"${{cohort}}:.*\""))
+}
+
+async fn missing_listeners(node: &Node, caller: &Caller, rollout: &Rollout) -> Option<String> {
+    if !rollout.strategy.is_staged() {
+        return None;
+    }
+    let keys = rollout.updated_keys();
+    let names = join_all(keys.iter().map(|key| name_if_unheard(node, caller, key))).await;
+    let names: Vec<_> = names.into_iter().flatten().collect();
+    if names.is_empty() {
+        return None;
+    }
+    let mut text =
+        format!("no client listens to {}, so the steps cannot test the change", names.join(", "));
+    if names.len() == keys.len() {
+        let timeout = format_duration(RolloutTiming::current().unknown_timeout());
+        let outcome = match rollout.strategy.on_unknown {
+            OnUnknown::Rollback => "is rolled back",
+            OnUnknown::Pause if rollout.required_approvals > 0 => "completes by itself",
+            OnUnknown::Pause => "pauses, and resuming it publishes the change",
+        };
+        text +=
+            &format!(". If no client appears within {timeout} of running, the rollout {outcome}");
+        if rollout.required_approvals > 0 {
+            text += ". A reviewer can avoid the wait with `quorate rollout approve --skip-steps`";
+        }
+    }
+    Some(text)
+}
+
+/// Returns a config's name if every node reports that it has no listeners, and the caller may know.
+async fn name_if_unheard(node: &Node, caller: &Caller, key: &GroupKey) -> Option<String> {
+    // Check first, because a failed authorization would be recorded as a denial.
+    if !caller.can(key, Action::Read) || !caller.can_list(key) {
+        return None;
+    }
+    let allowed = caller.authorize::<Read, _>(key.clone()).ok()?;
+    let (listeners, unreachable) = listener_clients::list_all(node, &allowed, 0).await;
+    (listeners.total == 0 && unreachable == 0).then(|| key.parts().join("/"))
+}
+
+fn delayed_by_freeze(node: &Node, rollout: &Rollout) -> Option<String> {
+    let start = rollout.not_before?.max(rollout.created);
+    let policy = NamespacePolicy::current(node, &rollout.namespace);
+    let until = policy.freeze(&rollout.keys(), start).ok()??.until_ms;
+    Some(format!(
+        "the scheduled time is in a freeze, so the rollout waits until {}",
+        iso8601(until)
+    ))
+}

@@ -6,6 +6,7 @@
 //! - [`excerpt`], [`json_size`]: size limits for error messages and responses.
 //! - [`glob`], [`line_column`]: wildcard patterns and positions in text.
 //! - [`archive`], [`properties`]: Nacos's ZIP archives and Java properties files.
+//! - [`sql`], [`json_export`]: dumps of Nacos's database, and exports of Apollo, Consul and etcd.
 //! - [`shell`]: quoting for suggested commands.
 //! - [`config_keys`]: the keys that a change adds to a config.
 
@@ -22,12 +23,14 @@ pub(crate) mod glob;
 #[cfg(test)]
 pub(crate) mod golden;
 pub(crate) mod hex_and_address;
+pub(crate) mod json_export;
 pub(crate) mod json_size;
 pub(crate) mod lenient_json;
 pub(crate) mod line_column;
 pub(crate) mod name_filter;
 pub(crate) mod properties;
 pub(crate) mod shell;
+pub(crate) mod sql;
 pub(crate) mod text_encoding;
 pub(crate) mod time;
 pub(crate) mod yaml_cost;

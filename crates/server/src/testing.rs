@@ -5,16 +5,16 @@
 pub mod fuzz {
     pub use crate::api::grpc::http2::fuzz as http2;
     pub use crate::api::http::nacos::config::listening_configs::fuzz_listening_configs as listening_configs;
-    pub use crate::cli::config::import_formats::json::fuzz as json_export;
     pub use crate::codec::archive::fuzz as archive;
     pub use crate::codec::form::fuzz_form as form;
+    pub use crate::codec::json_export::fuzz as json_export;
     pub use crate::codec::lenient_json::fuzz as lenient_json;
     pub use crate::codec::properties::fuzz as properties;
+    pub use crate::codec::sql::fuzz as sql_dump;
     pub use crate::domain::config::masking::view::fuzz as masked_view;
     pub use crate::domain::config::promotion::comparison::fuzz as promotion;
     pub use crate::domain::config::validation::fuzz as pitfalls;
     pub use crate::domain::discovery::health_check::mysql::fuzz as mysql_check;
-    pub use crate::migration::sql_dump::sql::fuzz as sql_dump;
 
     /// Compares the HPACK decoder with an independent one on the header blocks of one connection.
     #[cfg(any(test, fuzzing))]

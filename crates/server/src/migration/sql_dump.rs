@@ -5,16 +5,16 @@
 mod batch;
 mod file;
 mod merge;
-pub(crate) mod sql;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use merge::Merged;
-use sql::schema::{Dump, NacosTable, SqlRow, TableData};
 
 use super::nacos_client::ColumnValues;
+use crate::codec::sql;
+use crate::codec::sql::schema::{Dump, NacosTable, SqlRow, TableData};
 use crate::terminal::output::print_error;
 
 const NO_TABLES: &str = "no Nacos tables found. Expected SQL with tables such as config_info, or \

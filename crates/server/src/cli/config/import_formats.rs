@@ -1,7 +1,6 @@
 //! Reads a file that another system exported: a Nacos ZIP archive, the keys and values of Apollo,
 //! Consul or etcd, or a Java properties file.
 
-pub(crate) mod json;
 #[cfg(test)]
 mod tests;
 
@@ -13,13 +12,13 @@ use std::path::Path;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use encoding_rs::{Encoding, UTF_8};
 
-use self::json::{ExportSource, JsonEntry, JsonExportError};
 use super::directory::is_project_file;
 use super::transfer::input::{InputConfig, TransferInput};
 use crate::api::params::is_longer;
 use crate::client::config_metadata::{FileMetadata, content_type_for};
 use crate::client::resource_name::{DEFAULT_GROUP, ResourceName};
 use crate::codec::archive::{self, Unrecognized};
+use crate::codec::json_export::{self, ExportSource, JsonEntry, JsonExportError};
 use crate::codec::{base64, properties};
 
 /// Maximum size of an export file, in bytes.
@@ -145,15 +144,18 @@ impl ExportFile<'_> {
         text: &str,
         store: Option<ExportSource>,
     ) -> Result<(&'static str, Vec<ExportedPair>)> {
-        let (mut store, mut entries) = json::parse(text, store).map_err(|error| match error {
-            JsonExportError::Malformed(_) | JsonExportError::UnknownObject if store.is_none() => {
-                anyhow!("{error}. {}", self.publish_hint())
-            }
-            JsonExportError::Malformed(_)
-            | JsonExportError::UnknownObject
-            | JsonExportError::Ambiguous
-            | JsonExportError::Truncated => error.into(),
-        })?;
+        let (mut store, mut entries) =
+            json_export::parse(text, store).map_err(|error| match error {
+                JsonExportError::Malformed(_) | JsonExportError::UnknownObject
+                    if store.is_none() =>
+                {
+                    anyhow!("{error}. {}", self.publish_hint())
+                }
+                JsonExportError::Malformed(_)
+                | JsonExportError::UnknownObject
+                | JsonExportError::Ambiguous
+                | JsonExportError::Truncated => error.into(),
+            })?;
         if self.format.is_none() && store == ExportSource::Apollo && looks_encoded(&entries) {
             // A hand-written Consul file without `flags` is detected as Apollo. Read it as Consul
             // if every key is a path, which Apollo's keys are not.

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, bail, ensure};
 
-use super::sql::schema::{NacosTable, SqlRow, TABLES};
+use crate::codec::sql::schema::{NacosTable, SqlRow, TABLES};
 
 /// Returns the Nacos table whose columns the first line lists.
 pub(super) fn identify(bytes: &[u8]) -> Option<&'static NacosTable> {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{bail, ensure};
 
-use super::sql::schema::{Dump, IMPORTED_COLUMNS, NacosTable, SqlRow};
+use crate::codec::sql::schema::{Dump, IMPORTED_COLUMNS, NacosTable, SqlRow};
 
 /// The rows of all files so far.
 #[derive(Default)]

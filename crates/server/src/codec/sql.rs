@@ -14,7 +14,7 @@ mod expression;
 mod lexer;
 mod literal;
 mod modification;
-pub(super) mod schema;
+pub(crate) mod schema;
 mod session;
 mod statement;
 mod table;
@@ -25,14 +25,14 @@ mod value;
 use std::collections::BTreeSet;
 
 use dialect::SqlDialect;
-pub(super) use error::SqlError;
+pub(crate) use error::SqlError;
 use schema::{Dump, SqlRow};
 
 /// Executes a script and returns the final rows of its Nacos tables.
 ///
 /// # Errors
 /// The script is malformed, or its effect on a Nacos table cannot be determined.
-pub(super) fn read(script: &[u8]) -> Result<Dump, SqlError> {
+pub(crate) fn read(script: &[u8]) -> Result<Dump, SqlError> {
     let mut dump = match dialect::detect(script) {
         Some(dialect) => session::execute(script, dialect)?,
         None => read_in_both_dialects(script)?,

@@ -84,7 +84,7 @@ pub(crate) use self::passwords::{AuthUnavailable, MAX_PASSWORD_BYTES, is_hash};
 pub(crate) use self::permissions::{Action, Area, ResourceKind, ResourcePath};
 use self::request_signing::NonceCache;
 pub(crate) use self::session::Session;
-pub(crate) use self::settings::AuthSettings;
+pub(crate) use self::settings::{AuthSettings, OPERATOR_KEY};
 use crate::audit::AuditLog;
 
 /// Nacos's error text for an unknown user or a wrong password.

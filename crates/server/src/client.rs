@@ -38,7 +38,7 @@ use self::endpoints::{ServerEndpoint, ServerEndpoints};
 use self::failover::NodeTimeouts;
 use self::options::server_trust;
 use self::url_prefix::{DEFAULT_CONTEXT, MountError};
-use crate::daemon::prepare_data_dir::OPERATOR_KEY;
+use crate::auth::OPERATOR_KEY;
 use crate::platform::http_client::{
     HttpClient, HttpClientOptions, HttpError, HttpRequest, ProxySettings, Url,
 };

@@ -19,3 +19,57 @@ pub(crate) mod prepare_data_dir;
 mod sd_notify;
 mod shutdown_signals;
 pub(crate) mod startup;
+
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+use self::startup::ExitReason;
+use crate::settings::Settings;
+use crate::settings::schema::default_value;
+use crate::telemetry::logging;
+
+/// The released log target, which operators' filters name.
+const LOG_TARGET: &str = "quorate";
+
+/// Runs a node in this process until it receives a shutdown signal.
+///
+/// # Errors
+/// Startup failed, or the node had a fatal error.
+pub(crate) fn serve(settings: Settings) -> anyhow::Result<()> {
+    logging::install(&settings.log, default_value("log"), settings.log_format)?;
+    let result = tokio::runtime::Builder::new_multi_thread()
+        .thread_name("edge")
+        .enable_all()
+        .build()
+        .map_err(anyhow::Error::from)
+        .and_then(|runtime| {
+            let result = runtime.block_on(startup::run(settings));
+            // `run` has awaited every task that matters, so leftover tasks must not delay the exit.
+            runtime.shutdown_background();
+            result
+        });
+    match result {
+        Ok(ExitReason::Signal) => Ok(()),
+        Ok(ExitReason::Restart) => {
+            anyhow::bail!("cannot restart the node: {}; start it manually", reexec())
+        }
+        Err(error) => {
+            tracing::error!(
+                target: LOG_TARGET, error = format!("{error:#}"), "exiting after a fatal error"
+            );
+            Err(error)
+        }
+    }
+}
+
+/// Re-executes the binary with the same process ID, arguments and environment. Returns only on failure.
+fn reexec() -> io::Error {
+    let mut arguments = std::env::args_os();
+    let name = arguments.next().unwrap_or_else(|| OsString::from("quorate"));
+    match crate::platform::os::own_executable() {
+        Ok(program) => Command::new(program).arg0(name).args(arguments).exec(),
+        Err(error) => error,
+    }
+}

@@ -36,15 +36,11 @@ mod terminal;
 #[doc(hidden)]
 pub mod testing;
 
-use std::ffi::OsString;
 use std::io::{self, Write};
-use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
 use crate::cli::Invocation;
-use crate::daemon::startup::ExitReason;
 use crate::settings::Settings;
-use crate::settings::schema::default_value;
 
 /// Parses the command line, then runs a node or a CLI command.
 pub fn run() -> ExitCode {
@@ -60,63 +56,25 @@ pub fn run() -> ExitCode {
         Invocation::Migrate(task) => task.run(),
         Invocation::Files(task) => task.run(),
         Invocation::Encryption(task) => task.run(),
-        Invocation::InitSecrets(args) => match args.run() {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => exit_with_error(&format!("{error:#}")),
-        },
+        Invocation::InitSecrets(args) => exit_with(args.run()),
         Invocation::Complete(shell) => {
             // Ignore write errors, because a closed pipe, as with `| head`, is not a failure.
             drop(io::stdout().lock().write_all(&cli::completion(shell)));
             ExitCode::SUCCESS
         }
         Invocation::Serve(raw_settings) => match Settings::from_raw(raw_settings) {
-            Ok(settings) => serve(settings),
+            Ok(settings) => exit_with(daemon::serve(settings)),
             Err(errors) => exit_with_error(&format!("invalid settings:\n{errors}")),
         },
     }
 }
 
-fn serve(settings: Settings) -> ExitCode {
-    if let Err(error) =
-        telemetry::logging::install(&settings.log, default_value("log"), settings.log_format)
-    {
-        return exit_with_error(&format!("{error:#}"));
-    }
-    let result = tokio::runtime::Builder::new_multi_thread()
-        .thread_name("edge")
-        .enable_all()
-        .build()
-        .map_err(anyhow::Error::from)
-        .and_then(|runtime| {
-            let result = runtime.block_on(daemon::startup::run(settings));
-            // `run` has awaited every task that matters, so leftover tasks must not delay the exit.
-            runtime.shutdown_background();
-            result
-        });
-    match result {
-        Ok(ExitReason::Signal) => ExitCode::SUCCESS,
-        Ok(ExitReason::Restart) => {
-            exit_with_error(&format!("cannot restart the node: {}; start it manually", reexec()))
-        }
-        Err(error) => {
-            tracing::error!(error = format!("{error:#}"), "exiting after a fatal error");
-            exit_with_error(&format!("{error:#}"))
-        }
-    }
-}
-
-/// Re-executes the binary with the same process ID, arguments and environment. Returns only on failure.
-fn reexec() -> io::Error {
-    let mut arguments = std::env::args_os();
-    let name = arguments.next().unwrap_or_else(|| OsString::from("quorate"));
-    match crate::platform::os::own_executable() {
-        Ok(program) => Command::new(program).arg0(name).args(arguments).exec(),
-        Err(error) => error,
-    }
+fn exit_with(result: anyhow::Result<()>) -> ExitCode {
+    result.map_or_else(|error| exit_with_error(&format!("{error:#}")), |()| ExitCode::SUCCESS)
 }
 
 fn exit_with_error(text: &str) -> ExitCode {
     // Ignore a write error. The exit code reports the failure even if standard error is closed.
-    drop(writeln!(std::io::stderr().lock(), "quorate: {text}"));
+    drop(writeln!(io::stderr().lock(), "quorate: {text}"));
     ExitCode::FAILURE
 }

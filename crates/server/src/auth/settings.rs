@@ -9,6 +9,9 @@ use super::ldap::LdapSettings;
 use super::nacos_token_key::NacosTokenKey;
 use super::oidc::ca_and_secret_files::IssuerFiles;
 
+/// Name of the file in the data directory that holds the operator key.
+pub(crate) const OPERATOR_KEY: &str = "operator.key";
+
 /// Node-local auth settings. They are not replicated.
 pub(crate) struct AuthSettings {
     /// Whether the node accepts clients on a non-loopback address.

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
 
+use crate::auth::OPERATOR_KEY;
 use crate::auth::tokens::random_string;
 use crate::settings::Settings;
 
@@ -17,8 +18,6 @@ use crate::settings::Settings;
 /// root-owned `lost+found` of a new disk.
 const WRITABLE_ENTRIES: [&str; 4] = ["LOCK", "raft", "snapshot", "sled"];
 
-/// Name of the file that holds the operator key.
-pub(crate) const OPERATOR_KEY: &str = "operator.key";
 /// Number of characters in a generated secret, enough for more than 256 bits of entropy.
 const SECRET_CHARS: usize = 43;
 

@@ -310,12 +310,10 @@ impl Node {
             // its connections.
             .http2_keepalive_interval(Some(PEER_KEEP_ALIVE))
             .http2_keepalive_timeout(Some(PEER_KEEP_ALIVE))
-            .add_service(service)
-            .serve_with_incoming(incoming(
-                listener,
-                limiter,
-                self.inner.peer_service.authenticator(),
-            ));
+            .serve_with_incoming(
+                service,
+                incoming(listener, limiter, self.inner.peer_service.authenticator()),
+            );
         self.inner.context.tasks.spawn(runtime, async move {
             tokio::select! {
                 ended = serve => if let Err(error) = ended {

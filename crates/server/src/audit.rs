@@ -5,7 +5,7 @@
 //!
 //! [`writer`] appends to the node's files, and [`reader`] reads them.
 
-pub(crate) mod chain;
+pub mod chain;
 pub(crate) mod paging;
 pub(crate) mod reader;
 pub(crate) mod replicated;
@@ -30,13 +30,13 @@ const MAX_FIELD_CHARS: usize = 300;
 /// The user and client that caused an audit event.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Actor {
+pub struct Actor {
     /// Empty for an unauthenticated caller.
-    pub(crate) user: String,
+    pub user: String,
     /// ID of the password or API token that was used.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) credential: String,
-    pub(crate) address: String,
+    pub address: String,
     /// The client's self-reported name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) client: String,
@@ -45,7 +45,7 @@ pub(crate) struct Actor {
 /// The result of an audited action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Outcome {
+pub enum Outcome {
     #[default]
     Done,
     Refused,
@@ -59,12 +59,12 @@ pub(crate) enum Outcome {
 /// An attempted action. It never contains config content, a password, a token or a query string.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct AuditEvent {
+pub struct AuditEvent {
     #[serde(flatten)]
-    pub(crate) actor: Actor,
-    pub(crate) action: String,
-    pub(crate) resource: String,
-    pub(crate) outcome: Outcome,
+    pub actor: Actor,
+    pub action: String,
+    pub resource: String,
+    pub outcome: Outcome,
 }
 
 impl AuditEvent {
@@ -85,19 +85,19 @@ impl AuditEvent {
 /// A stored event.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct AuditRecord {
+pub struct AuditRecord {
     /// Unix time in milliseconds.
-    pub(crate) time_ms: u64,
+    pub time_ms: u64,
     /// ID of the node that handled the request.
     pub(crate) node: String,
     #[serde(flatten)]
-    pub(crate) event: AuditEvent,
+    pub event: AuditEvent,
     /// Number of identical events within a minute that the record represents.
-    pub(crate) count: u64,
+    pub count: u64,
     /// The name of the gray release, if a config change applied only to that release. It is taken
     /// from the config history and is never stored in the audit log.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) gray_name: Option<String>,
+    pub gray_name: Option<String>,
 }
 
 /// The criteria of an audit log query.

@@ -39,17 +39,17 @@ mod mode;
 mod nacos_token_key;
 pub(crate) mod oidc;
 mod passwords;
-pub(crate) mod permissions;
+pub mod permissions;
 mod reauthorize;
-pub(crate) mod records;
-pub(crate) mod request_signing;
+pub mod records;
+pub mod request_signing;
 pub(crate) mod reviewer;
 pub(crate) mod role_mapping;
 mod session;
 mod session_lookup;
 mod session_store;
 mod settings;
-pub(crate) mod tokens;
+pub mod tokens;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -80,17 +80,19 @@ pub(crate) use self::oidc::ca_and_secret_files::{ClientSecrets, IssuerFiles};
 pub(crate) use self::oidc::code_flow::{AuthorizationResponse, OidcLogin, OidcLoginError};
 pub(crate) use self::oidc::refresh::{RefreshFailures, RefreshOutcome};
 use self::passwords::Passwords;
-pub(crate) use self::passwords::{AuthUnavailable, MAX_PASSWORD_BYTES, is_hash};
+pub use self::passwords::is_hash;
+pub(crate) use self::passwords::{AuthUnavailable, MAX_PASSWORD_BYTES};
 pub(crate) use self::permissions::{Action, Area, ResourceKind, ResourcePath};
 use self::request_signing::NonceCache;
 pub(crate) use self::session::Session;
-pub(crate) use self::settings::{AuthSettings, OPERATOR_KEY};
+pub(crate) use self::settings::AuthSettings;
+pub use self::settings::OPERATOR_KEY;
 use crate::audit::AuditLog;
 
 /// Nacos's error text for an unknown user or a wrong password.
 const USER_NOT_FOUND: &str = "User not found! Please check user exist or password is right!";
 /// The placeholder token that is issued while authentication is off.
-pub(crate) const PLACEHOLDER_TOKEN: &str = "AUTH_DISABLED";
+pub const PLACEHOLDER_TOKEN: &str = "AUTH_DISABLED";
 /// The role whose permissions apply to requests without credentials.
 pub(crate) const ANONYMOUS_ROLE: &str = "anonymous";
 /// The role whose permissions apply to DNS queries.

@@ -10,27 +10,27 @@
 //! - [`shell`]: quoting for suggested commands.
 //! - [`config_keys`]: the keys that a change adds to a config.
 
-pub(crate) mod archive;
-pub(crate) mod base64;
+pub mod archive;
+pub mod base64;
 pub(crate) mod boolean;
 pub(crate) mod bounded_json;
 pub(crate) mod config_keys;
-pub(crate) mod date;
+pub mod date;
 pub(crate) mod excerpt;
 pub(crate) mod fast_hash;
-pub(crate) mod form;
+pub mod form;
 pub(crate) mod glob;
 #[cfg(test)]
 pub(crate) mod golden;
-pub(crate) mod hex_and_address;
-pub(crate) mod json_export;
+pub mod hex_and_address;
+pub mod json_export;
 pub(crate) mod json_size;
 pub(crate) mod lenient_json;
 pub(crate) mod line_column;
-pub(crate) mod name_filter;
-pub(crate) mod properties;
-pub(crate) mod shell;
-pub(crate) mod sql;
-pub(crate) mod text_encoding;
-pub(crate) mod time;
+pub mod name_filter;
+pub mod properties;
+pub mod shell;
+pub mod sql;
+pub mod text_encoding;
+pub mod time;
 pub(crate) mod yaml_cost;

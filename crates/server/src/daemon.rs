@@ -15,10 +15,10 @@ mod bind;
 mod file_reload;
 mod nacos_container;
 mod peer_query_handler;
-pub(crate) mod prepare_data_dir;
+pub mod prepare_data_dir;
 mod sd_notify;
 mod shutdown_signals;
-pub(crate) mod startup;
+pub mod startup;
 
 use std::ffi::OsString;
 use std::io;
@@ -37,7 +37,7 @@ const LOG_TARGET: &str = "quorate";
 ///
 /// # Errors
 /// Startup failed, or the node had a fatal error.
-pub(crate) fn serve(settings: Settings) -> anyhow::Result<()> {
+pub fn serve(settings: Settings) -> anyhow::Result<()> {
     logging::install(&settings.log, default_value("log"), settings.log_format)?;
     let result = tokio::runtime::Builder::new_multi_thread()
         .thread_name("edge")

@@ -10,12 +10,12 @@
 //! - [`cluster`]: backups, encryption at rest, health and current problems.
 //! - [`operation`]: the errors, replicated writes and peer queries that all of them use.
 
-pub(crate) mod access;
-pub(crate) mod ai;
-pub(crate) mod applications;
-pub(crate) mod cluster;
-pub(crate) mod config;
-pub(crate) mod discovery;
+pub mod access;
+pub mod ai;
+pub mod applications;
+pub mod cluster;
+pub mod config;
+pub mod discovery;
 pub(crate) mod lock;
 pub(crate) mod namespace;
 pub(crate) mod operation;
@@ -23,7 +23,7 @@ pub(crate) mod operation;
 mod released_queries;
 #[cfg(test)]
 mod released_records;
-pub(crate) mod safe_changes;
+pub mod safe_changes;
 
 /// A range of items from a list response, selected by offset.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -12,17 +12,17 @@
 //! - [`os`]: the calls that differ between Linux and macOS.
 
 pub(crate) mod address_filter;
-pub(crate) mod backup_storage;
+pub mod backup_storage;
 pub(crate) mod blocking;
-pub(crate) mod clock;
+pub mod clock;
 pub(crate) mod cpu_stats;
 pub(crate) mod cpu_timer;
 pub(crate) mod fd_limit;
-pub(crate) mod http_client;
-pub(crate) mod key_file;
+pub mod http_client;
+pub mod key_file;
 pub(crate) mod memory_budget;
 pub(crate) mod memory_limit;
-pub(crate) mod os;
+pub mod os;
 pub(crate) mod recent_map;
-pub(crate) mod tls;
+pub mod tls;
 pub(crate) mod work_queue;

@@ -21,10 +21,10 @@ mod log;
 mod oidc;
 mod proxies;
 mod reader;
-pub(crate) mod schema;
+pub mod schema;
 mod secret;
 mod source_names;
-pub(crate) mod units;
+pub mod units;
 mod value_parsers;
 
 use std::path::PathBuf;
@@ -42,13 +42,13 @@ pub(crate) use self::proxies::ProxyHeader;
 use self::proxies::networks;
 use self::reader::SettingsReader;
 use self::schema::RawSettings;
-pub(crate) use self::secret::ClusterSecret;
+pub use self::secret::ClusterSecret;
 pub(crate) use self::source_names::SettingNames;
 use self::value_parsers::{
     JoinOnly, auth_mode, context_path, data_directory, join_only, optional_address, password_file,
     peer_list,
 };
-pub(crate) use self::value_parsers::{duration, probe_timeout};
+pub use self::value_parsers::{duration, probe_timeout};
 use crate::audit::AuditRetention;
 use crate::auth::records::AuthMode;
 use crate::auth::{IssuerFiles, LdapSettings, NacosTokenKey};
@@ -59,8 +59,8 @@ use crate::telemetry::logging::LogFormat;
 
 /// Validated settings of this node. A port can be 0 until its listener is bound.
 #[derive(Debug)]
-pub(crate) struct Settings {
-    pub(crate) data_dir: PathBuf,
+pub struct Settings {
+    pub data_dir: PathBuf,
     pub(crate) http_listen: Endpoint,
     /// Path prefix of the Nacos routes, without a trailing slash.
     pub(crate) context_path: String,
@@ -83,13 +83,13 @@ pub(crate) struct Settings {
     pub(crate) dns_listen: Option<Endpoint>,
     /// Address at which the other nodes reach this node. Port 0 stands for the bound peer port
     /// ([`Endpoint::or_bound`]), and is rejected if [`Settings::peers`] is set.
-    pub(crate) advertise: Endpoint,
+    pub advertise: Endpoint,
     /// HTTP address reported to clients. Port 0 stands for the bound port.
     pub(crate) advertise_http: Endpoint,
     /// gRPC address reported to clients. Port 0 stands for the bound port.
     pub(crate) advertise_grpc: Endpoint,
     /// Initial members, including this node. Empty for a single-node cluster.
-    pub(crate) peers: Vec<Endpoint>,
+    pub peers: Vec<Endpoint>,
     /// Never bootstrap a new cluster.
     pub(crate) join_only: bool,
     /// Stay ready while the node has state but no leader.
@@ -105,7 +105,7 @@ pub(crate) struct Settings {
     /// The data quota. `None` derives it from the memory limit.
     pub(crate) data_quota_bytes: Option<u64>,
     /// Keys for encryption at rest.
-    pub(crate) key_file: Option<KeyFile>,
+    pub key_file: Option<KeyFile>,
     /// Scheduled backups. `None` disables them.
     pub(crate) backup: Option<BackupSettings>,
     pub(crate) ai: AiSettings,
@@ -206,14 +206,14 @@ pub(crate) struct RaftSettings {
 /// All validation errors of the settings, one line each.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.join("\n"))]
-pub(crate) struct SettingsErrors(pub(crate) Vec<String>);
+pub struct SettingsErrors(pub(crate) Vec<String>);
 
 impl Settings {
     /// Validates `raw`.
     ///
     /// # Errors
     /// Returns the errors of all settings and sources together.
-    pub(crate) fn from_raw(raw: RawSettings) -> Result<Self, SettingsErrors> {
+    pub fn from_raw(raw: RawSettings) -> Result<Self, SettingsErrors> {
         let mut reader = SettingsReader::new(raw);
         let settings = Self::read(&mut reader);
         if reader.errors.is_empty() { Ok(settings) } else { Err(SettingsErrors(reader.errors)) }

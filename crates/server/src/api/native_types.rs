@@ -5,15 +5,15 @@
 //!
 //! A page of a list is generic over its row, so that the CLI can also keep each row's original JSON.
 
-pub(crate) mod access;
-pub(crate) mod backup;
-pub(crate) mod cluster;
-pub(crate) mod config;
-pub(crate) mod encryption;
-pub(crate) mod mcp;
-pub(crate) mod policy;
-pub(crate) mod promotion;
-pub(crate) mod restore;
-pub(crate) mod rollout;
-pub(crate) mod service;
-pub(crate) mod usage;
+pub mod access;
+pub mod backup;
+pub mod cluster;
+pub mod config;
+pub mod encryption;
+pub mod mcp;
+pub mod policy;
+pub mod promotion;
+pub mod restore;
+pub mod rollout;
+pub mod service;
+pub mod usage;

@@ -3,7 +3,7 @@
 //! Like Nacos, Quorate checks in two stages: the generic parameter check ([`ParamRule`]), and then the
 //! validation of each operation. Each protocol wraps the error text in its own response format.
 
-pub(crate) mod naming;
+pub mod naming;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -13,7 +13,7 @@ use quorate_core::model::gray::TAG_PREFIX;
 
 /// The reason a parameter is invalid, with the text that Nacos uses.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ParamError {
+pub enum ParamError {
     #[error("Param '{name}' is illegal, the param length should not exceed {limit}.")]
     TooLong { name: &'static str, limit: usize },
     #[error("Param '{name}' is illegal, illegal characters should not appear in the param.")]
@@ -55,7 +55,7 @@ const MAX_TAG_UNITS: usize = 16;
 
 /// The validation rule of one parameter: its name in error texts, its maximum length in UTF-16
 /// units, and its valid characters.
-pub(crate) struct ParamRule {
+pub struct ParamRule {
     name: &'static str,
     limit: usize,
     /// The valid characters besides ASCII letters and digits.
@@ -64,7 +64,7 @@ pub(crate) struct ParamRule {
     allowed: &'static str,
 }
 
-pub(crate) const NAMESPACE: ParamRule = ParamRule {
+pub const NAMESPACE: ParamRule = ParamRule {
     name: "namespaceId/tenant",
     limit: 64,
     allows: |c| matches!(c, '_' | '-'),
@@ -107,7 +107,7 @@ pub(crate) fn allowed(message: &str) -> Option<&'static str> {
 }
 
 /// Appends the valid characters to an "illegal characters" error text. Other texts are unchanged.
-pub(crate) fn with_valid_characters(message: String) -> String {
+pub fn with_valid_characters(message: String) -> String {
     match allowed(&message) {
         Some(PLAIN) if ASCII_NAMES_ONLY.load(Ordering::Relaxed) => format!(
             "{message} Valid characters: {PLAIN} (non-ASCII letters require the setting \
@@ -133,7 +133,7 @@ fn is_plain(c: char) -> bool {
 
 impl ParamRule {
     /// Checks a value's length and characters. Blank values pass.
-    pub(crate) fn check(&self, value: &str) -> Result<(), ParamError> {
+    pub fn check(&self, value: &str) -> Result<(), ParamError> {
         if value.trim().is_empty() {
             return Ok(());
         }
@@ -155,7 +155,7 @@ impl ParamRule {
 
 /// Returns whether the text is longer than `limit` UTF-16 units, which is how Java counts. A string
 /// has at most one unit per byte, so short strings need no scan.
-pub(crate) fn is_longer(text: &str, limit: usize) -> bool {
+pub fn is_longer(text: &str, limit: usize) -> bool {
     text.len() > limit && text.encode_utf16().nth(limit).is_some()
 }
 
@@ -206,7 +206,7 @@ pub(crate) fn gray_name(name: &str) -> Result<(), ParamError> {
 }
 
 /// Validates the tag of a gray release.
-pub(crate) fn tag(tag: &str) -> Result<(), ParamError> {
+pub fn tag(tag: &str) -> Result<(), ParamError> {
     if !tag.trim().chars().all(is_key_character) {
         return Err(ParamError::InvalidTag(tag.to_owned()));
     }

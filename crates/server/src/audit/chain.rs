@@ -79,10 +79,10 @@ pub(crate) fn verify_line(
 
 /// The result of verifying a chain.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) struct ChainCheck {
-    pub(crate) records: u64,
+pub struct ChainCheck {
+    pub records: u64,
     /// The first error and its location.
-    pub(crate) fault: Option<String>,
+    pub fault: Option<String>,
 }
 
 #[cfg(test)]

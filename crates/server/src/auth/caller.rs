@@ -94,7 +94,7 @@ impl RequiredAccess {
 
 /// An authentication or authorization failure, displayed with Nacos's error text.
 #[derive(Debug, Clone)]
-pub(crate) struct Denied(&'static str, Option<Box<DenialReason>>);
+pub struct Denied(&'static str, Option<Box<DenialReason>>);
 
 impl Denied {
     /// The caller is authenticated but lacks the permission.

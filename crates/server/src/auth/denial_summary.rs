@@ -30,19 +30,19 @@ const FROM_AUDIT_LOG: &str = "recorded in the audit log before this node started
 /// Denials with the same caller, resource and action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct DenialSummary {
+pub struct DenialSummary {
     /// Empty for an unauthenticated caller.
-    pub(crate) user: String,
-    pub(crate) address: String,
+    pub user: String,
+    pub address: String,
     /// The client's self-reported name.
-    pub(crate) client: String,
+    pub client: String,
     /// The denied resource. A key is written as in a permission, such as `dev:G:config/app`.
-    pub(crate) resource: String,
-    pub(crate) action: String,
-    pub(crate) reason: String,
-    pub(crate) count: u64,
+    pub resource: String,
+    pub action: String,
+    pub reason: String,
+    pub count: u64,
     /// Time of the last denial, in Unix milliseconds.
-    pub(crate) last_ms: u64,
+    pub last_ms: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -26,7 +26,7 @@ const PUBLISHED_KEYS: &[&str] = &[
 /// The reason a Nacos token key is rejected. Each message continues a sentence that starts with the
 /// name of the key file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum TokenKeyError {
+pub enum TokenKeyError {
     #[error("contains whitespace; the file must contain only the key")]
     Whitespace,
     #[error("contains a key of {0} bytes; at least {MIN_KEY_BYTES} are required")]

@@ -54,7 +54,7 @@ impl fmt::Display for AuthUnavailable {
 }
 
 /// Returns whether a string is a bcrypt hash with an accepted cost.
-pub(crate) fn is_hash(text: &str) -> bool {
+pub fn is_hash(text: &str) -> bool {
     let rest = ["$2a$", "$2b$", "$2y$"].iter().find_map(|version| text.strip_prefix(version));
     let parts = rest.and_then(|rest| rest.split_once('$'));
     parts.is_some_and(|(cost, rest)| {

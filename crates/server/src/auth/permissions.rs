@@ -101,10 +101,10 @@ impl ResourceKind {
 
 /// The group of the configs that hold a namespace's validation rules and policy. Writing to it
 /// requires [`Action::Administer`].
-pub(crate) const RULES_GROUP: &str = "QUORATE";
+pub const RULES_GROUP: &str = "QUORATE";
 /// Data ID of the state of `quorate migrate follow`, in [`RULES_GROUP`] of the public namespace.
 /// That state names configs of every namespace, so even reading it requires [`Action::Administer`].
-pub(crate) const MIGRATION_DATA_ID: &str = "migration.json";
+pub const MIGRATION_DATA_ID: &str = "migration.json";
 /// The group of every lock. Locks are always in the public namespace.
 pub(crate) const LOCK_GROUP: &str = "*";
 /// The group of every MCP server and agent, as in Nacos.

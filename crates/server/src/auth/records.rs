@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// The cluster's auth mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum AuthMode {
+pub enum AuthMode {
     /// All requests are allowed, but administrative requests must come from the node's own host.
     Off,
     /// Like `Off`, but requests that would be denied are recorded.
@@ -23,7 +23,7 @@ pub(crate) enum AuthMode {
 
 impl AuthMode {
     /// Returns the name used in settings, commands and audit records.
-    pub(crate) const fn as_str(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Off => "off",
             Self::Observe => "observe",
@@ -91,9 +91,9 @@ pub(crate) const ACTIONS: &str = "rwavm";
 
 /// A grant of actions on a resource pattern.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Permission {
-    pub(crate) resource: String,
-    pub(crate) action: String,
+pub struct Permission {
+    pub resource: String,
+    pub action: String,
 }
 
 impl Permission {

@@ -20,11 +20,11 @@ const MAX_NONCES: usize = 100_000;
 
 /// The parts of a request that the signature covers.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct SignedRequest<'a> {
-    pub(crate) method: &'a str,
+pub struct SignedRequest<'a> {
+    pub method: &'a str,
     /// The path, including the query.
-    pub(crate) path: &'a str,
-    pub(crate) body: &'a [u8],
+    pub path: &'a str,
+    pub body: &'a [u8],
 }
 
 fn signing_input(request: &SignedRequest<'_>, time_ms: u64, nonce: &str) -> Vec<u8> {
@@ -38,7 +38,7 @@ fn signing_input(request: &SignedRequest<'_>, time_ms: u64, nonce: &str) -> Vec<
 ///
 /// # Errors
 /// The system random number generator failed.
-pub(crate) fn sign(secret: &[u8], request: &SignedRequest<'_>) -> Result<String, RandomError> {
+pub fn sign(secret: &[u8], request: &SignedRequest<'_>) -> Result<String, RandomError> {
     let (time_ms, nonce) = (clock::unix_ms(), random_id()?);
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
     let tag = hmac::sign(&key, &signing_input(request, time_ms, &nonce));

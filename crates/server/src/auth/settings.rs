@@ -10,7 +10,7 @@ use super::nacos_token_key::NacosTokenKey;
 use super::oidc::ca_and_secret_files::IssuerFiles;
 
 /// Name of the file in the data directory that holds the operator key.
-pub(crate) const OPERATOR_KEY: &str = "operator.key";
+pub const OPERATOR_KEY: &str = "operator.key";
 
 /// Node-local auth settings. They are not replicated.
 pub(crate) struct AuthSettings {

@@ -97,13 +97,13 @@ const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmn
 /// A failure of the system random number generator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the system random number generator failed")]
-pub(crate) struct RandomError;
+pub struct RandomError;
 
 /// Returns random letters and digits, each with nearly six bits of entropy.
 ///
 /// # Errors
 /// The system random number generator failed.
-pub(crate) fn random_string(length: usize) -> Result<String, RandomError> {
+pub fn random_string(length: usize) -> Result<String, RandomError> {
     let mut text = String::with_capacity(length);
     while text.len() < length {
         let mut bytes = [0; 64];
@@ -121,7 +121,7 @@ pub(crate) fn random_string(length: usize) -> Result<String, RandomError> {
 ///
 /// # Errors
 /// As [`random_string`].
-pub(crate) fn random_id() -> Result<String, RandomError> {
+pub fn random_id() -> Result<String, RandomError> {
     let mut bytes = [0; ID_DIGITS / 2];
     rand::fill(&mut bytes).map_err(|_| RandomError)?;
     Ok(hex(&bytes))

@@ -43,7 +43,7 @@ const MAX_ENTRY_BYTES: usize = 30 * 1024 * 1024;
 
 /// The metadata format of an archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Format {
+pub enum Format {
     /// The Nacos 1.x format, `.meta.yml`. If it cannot represent an application name, the writer
     /// falls back to `.metadata.yml`.
     Old,
@@ -57,21 +57,21 @@ pub(crate) enum Format {
 
 /// A configuration in an archive. The reader checks only that the content is UTF-8.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct ArchiveItem {
-    pub(crate) group: String,
-    pub(crate) data_id: String,
-    pub(crate) content: Bytes,
+pub struct ArchiveItem {
+    pub group: String,
+    pub data_id: String,
+    pub content: Bytes,
     /// The declared content type, or the one that the extension implies.
-    pub(crate) kind: String,
-    pub(crate) app: Option<String>,
-    pub(crate) tags: Option<String>,
-    pub(crate) description: String,
-    pub(crate) encrypted_data_key: String,
+    pub kind: String,
+    pub app: Option<String>,
+    pub tags: Option<String>,
+    pub description: String,
+    pub encrypted_data_key: String,
 }
 
 /// An entry that is not imported.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Unrecognized {
+pub enum Unrecognized {
     /// A file that the metadata does not list.
     NotInMetadata(String),
     /// A file that the metadata lists but the archive lacks.
@@ -95,18 +95,18 @@ impl fmt::Display for Unrecognized {
 
 /// The contents of an archive.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Archive {
-    pub(crate) items: Vec<ArchiveItem>,
-    pub(crate) unrecognized: Vec<Unrecognized>,
+pub struct Archive {
+    pub items: Vec<ArchiveItem>,
+    pub unrecognized: Vec<Unrecognized>,
     /// The top-level directory that contains all entries, if there is one.
-    pub(crate) root: Option<String>,
+    pub root: Option<String>,
     /// Whether the content types come from the metadata rather than from extensions.
-    pub(crate) declares_types: bool,
+    pub declares_types: bool,
 }
 
 impl Archive {
     /// Explains why reading `bytes` produced no configurations.
-    pub(crate) fn explain_empty(&self, bytes: &[u8]) -> String {
+    pub fn explain_empty(&self, bytes: &[u8]) -> String {
         match self.unrecognized.first() {
             Some(entry) => format!("the archive contains no configurations ({entry})"),
             None if ZipArchive::new(Cursor::new(bytes)).is_ok() => {
@@ -120,7 +120,7 @@ impl Archive {
 
 /// Why an archive cannot be read or written.
 #[derive(Debug, Error)]
-pub(crate) enum ArchiveError {
+pub enum ArchiveError {
     #[error("the archive's metadata is malformed: {0}")]
     Metadata(String),
     #[error("cannot read the archive: {0}")]
@@ -141,7 +141,7 @@ impl ArchiveError {
 }
 
 /// Returns whether the bytes start like a ZIP archive.
-pub(crate) fn has_signature(bytes: &[u8]) -> bool {
+pub fn has_signature(bytes: &[u8]) -> bool {
     bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"PK\x05\x06")
 }
 
@@ -150,10 +150,7 @@ pub(crate) fn has_signature(bytes: &[u8]) -> bool {
 ///
 /// # Errors
 /// Returns [`ArchiveError`] if the archive is malformed or too large.
-pub(crate) fn read(
-    bytes: &[u8],
-    reserve: &mut dyn FnMut(usize) -> bool,
-) -> Result<Archive, ArchiveError> {
+pub fn read(bytes: &[u8], reserve: &mut dyn FnMut(usize) -> bool) -> Result<Archive, ArchiveError> {
     entries::check_count(bytes)?;
     let Ok(mut zip) = ZipArchive::new(Cursor::new(bytes)) else { return Ok(Archive::default()) };
     let Entries { mut files, system_files, root, mut tags } = entries::read(&mut zip, reserve)?;
@@ -318,7 +315,7 @@ fn read_new(files: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, Archive
 ///
 /// # Errors
 /// Returns [`ArchiveError::Twice`] if two items have the same name, or [`ArchiveError::Write`].
-pub(crate) fn write(
+pub fn write(
     items: impl IntoIterator<Item = ArchiveItem>,
     format: Format,
     modified: DateTime,

@@ -8,7 +8,7 @@ const LENIENT: GeneralPurpose =
 
 /// Decodes Base64 with any amount of padding, ignoring leftover bits. Returns `None` for a character
 /// outside the alphabet.
-pub(crate) fn decode(text: &str) -> Option<Vec<u8>> {
+pub fn decode(text: &str) -> Option<Vec<u8>> {
     let text = text.trim().trim_end_matches('=');
     if text.len() % 4 != 1 {
         return LENIENT.decode(text).ok();
@@ -21,7 +21,7 @@ pub(crate) fn decode(text: &str) -> Option<Vec<u8>> {
 }
 
 /// Encodes bytes as padded Base64.
-pub(crate) fn encode(bytes: &[u8]) -> String {
+pub fn encode(bytes: &[u8]) -> String {
     STANDARD.encode(bytes)
 }
 

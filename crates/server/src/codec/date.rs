@@ -46,12 +46,12 @@ pub(crate) fn rfc1123(unix_ms: u64) -> [u8; 29] {
 }
 
 /// Formats a time as in Nacos's JSON: `2023-11-14T22:13:20.123+00:00`.
-pub(crate) fn iso8601(unix_ms: u64) -> String {
+pub fn iso8601(unix_ms: u64) -> String {
     utc(unix_ms).to_rfc3339_opts(SecondsFormat::Millis, false)
 }
 
 /// Formats a time as in the release dates of the AI registry: `2023-11-14T22:13:20Z`.
-pub(crate) fn iso8601_seconds(unix_ms: u64) -> String {
+pub fn iso8601_seconds(unix_ms: u64) -> String {
     utc(unix_ms).to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn compact(unix_ms: u64) -> String {
 }
 
 /// Converts a time to a ZIP timestamp. An out-of-range time becomes the earliest valid one.
-pub(crate) fn zip_time(unix_ms: u64) -> zip::DateTime {
+pub fn zip_time(unix_ms: u64) -> zip::DateTime {
     let time = utc(unix_ms);
     zip::DateTime::from_date_and_time(
         u16::try_from(time.year()).unwrap_or_default(),

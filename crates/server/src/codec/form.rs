@@ -21,7 +21,7 @@ pub(crate) fn is_long_list(text: &str) -> bool {
 
 /// The reason parameters cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FormError {
+pub enum FormError {
     /// A name or value is not percent-encoded UTF-8.
     Encoding,
     /// A multipart form has missing or invalid boundaries.
@@ -34,7 +34,7 @@ pub(crate) enum FormError {
 
 /// A request body that holds parameters.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Form<'a> {
+pub enum Form<'a> {
     /// No body, or a body of another content type.
     None,
     /// An `application/x-www-form-urlencoded` body.
@@ -82,7 +82,7 @@ impl<'a> Pair<'a> {
 
 /// The parameters of a request. Query parameters precede form parameters.
 #[derive(Debug)]
-pub(crate) struct FormParams<'a> {
+pub struct FormParams<'a> {
     pairs: Vec<Pair<'a>>,
     /// The raw content of the first file in a multipart form.
     file: Option<&'a [u8]>,
@@ -94,7 +94,7 @@ impl<'a> FormParams<'a> {
     /// # Errors
     /// A name is not percent-encoded UTF-8, the multipart form is malformed, or there are too many
     /// parameters.
-    pub(crate) fn parse(query: &'a str, form: Form<'a>) -> Result<Self, FormError> {
+    pub fn parse(query: &'a str, form: Form<'a>) -> Result<Self, FormError> {
         let mut parsed = Self { pairs: Vec::with_capacity(8), file: None };
         parsed.query(query)?;
         match form {
@@ -109,7 +109,7 @@ impl<'a> FormParams<'a> {
     ///
     /// # Errors
     /// [`FormError::Encoding`] when that value is not percent-encoded UTF-8.
-    pub(crate) fn first(&self, name: &str) -> Result<Option<Cow<'a, str>>, FormError> {
+    pub fn first(&self, name: &str) -> Result<Option<Cow<'a, str>>, FormError> {
         self.all(name).next().transpose()
     }
 
@@ -267,7 +267,7 @@ fn text(bytes: &[u8]) -> Result<Cow<'_, str>, FormError> {
 ///
 /// # Errors
 /// [`FormError::Encoding`] for an incomplete escape or invalid UTF-8.
-pub(crate) fn decode(raw: &[u8]) -> Result<Cow<'_, str>, FormError> {
+pub fn decode(raw: &[u8]) -> Result<Cow<'_, str>, FormError> {
     if memchr2(b'%', b'+', raw).is_none() {
         return text(raw);
     }
@@ -299,7 +299,7 @@ const fn hex(digit: &u8) -> Option<u8> {
 
 /// URL-encodes a string as Nacos does: letters, digits and `.*_-` are kept, a space becomes `+`,
 /// and every other byte becomes `%XX`.
-pub(crate) fn encoded(text: &str) -> String {
+pub fn encoded(text: &str) -> String {
     let mut into = String::new();
     encode(text, &mut into);
     into

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 /// Encodes bytes as lowercase hexadecimal.
-pub(crate) fn hex(bytes: &[u8]) -> String {
+pub fn hex(bytes: &[u8]) -> String {
     data_encoding::HEXLOWER.encode(bytes)
 }
 

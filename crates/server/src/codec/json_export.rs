@@ -6,7 +6,7 @@ use thiserror::Error;
 
 /// The system that wrote an export.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ExportSource {
+pub enum ExportSource {
     /// An array of items with plain keys and values.
     Apollo,
     /// An array of entries with plain keys and Base64 values.
@@ -17,13 +17,13 @@ pub(crate) enum ExportSource {
 
 /// One entry, as the export encodes it. The aliases are the field names of Consul's HTTP API.
 #[derive(Debug, Deserialize)]
-pub(crate) struct JsonEntry {
+pub struct JsonEntry {
     #[serde(alias = "Key")]
-    pub(crate) key: String,
+    pub key: String,
     #[serde(alias = "Value")]
-    pub(crate) value: Option<String>,
+    pub value: Option<String>,
     /// Apollo's description of the item.
-    pub(crate) comment: Option<String>,
+    pub comment: Option<String>,
     /// Used only to detect the format: Consul writes this field for every entry, and Apollo never
     /// does.
     #[serde(alias = "Flags")]
@@ -42,7 +42,7 @@ struct EtcdResponse {
 
 /// Why a file is not a usable JSON export.
 #[derive(Debug, Error)]
-pub(crate) enum JsonExportError {
+pub enum JsonExportError {
     #[error("not a valid Apollo, Consul or etcd export: {0}")]
     Malformed(#[from] serde_json::Error),
     #[error("not an Apollo, Consul or etcd export: expected an array, or an object with \"kvs\"")]
@@ -60,7 +60,7 @@ pub(crate) enum JsonExportError {
 ///
 /// # Errors
 /// Returns [`JsonExportError`] if the text is not a complete export of a known kind.
-pub(crate) fn parse(
+pub fn parse(
     text: &str,
     store: Option<ExportSource>,
 ) -> Result<(ExportSource, Vec<JsonEntry>), JsonExportError> {

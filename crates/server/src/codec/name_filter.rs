@@ -4,7 +4,7 @@ use super::glob;
 
 /// Returns whether a name matches a lowercase filter. A filter with `*` is a glob for the whole
 /// name. Any other filter is a substring, so an empty one matches every name.
-pub(crate) fn matches(filter: &str, name: &str) -> bool {
+pub fn matches(filter: &str, name: &str) -> bool {
     if filter.is_empty() {
         return true;
     }

@@ -9,14 +9,14 @@ const WHITESPACE: [char; 3] = [' ', '\t', '\u{c}'];
 #[derive(Debug, PartialEq, Eq)]
 pub struct Property {
     /// The line on which the key starts, counted from 1.
-    pub(crate) line: usize,
+    pub line: usize,
     pub key: String,
     pub value: String,
     /// The value with its escape sequences, and with continuation lines joined.
     pub(crate) written_value: String,
     /// Whether the source is a single `key=value` line without a backslash, which means the same in
     /// other line-based formats.
-    pub(crate) is_plain: bool,
+    pub is_plain: bool,
     /// Whether `=` or `:` follows the key, rather than only whitespace or nothing.
     pub(crate) has_separator: bool,
 }

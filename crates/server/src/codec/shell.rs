@@ -1,7 +1,7 @@
 //! Quoting for the commands that messages suggest.
 
 /// Quotes a word for a POSIX shell if necessary.
-pub(crate) fn quote(word: &str) -> String {
+pub fn quote(word: &str) -> String {
     if !word.is_empty() && word.chars().all(|it| it.is_alphanumeric() || "-_.@/:,".contains(it)) {
         return word.to_owned();
     }

@@ -14,7 +14,7 @@ mod expression;
 mod lexer;
 mod literal;
 mod modification;
-pub(crate) mod schema;
+pub mod schema;
 mod session;
 mod statement;
 mod table;
@@ -32,7 +32,7 @@ use schema::{Dump, SqlRow};
 ///
 /// # Errors
 /// The script is malformed, or its effect on a Nacos table cannot be determined.
-pub(crate) fn read(script: &[u8]) -> Result<Dump, SqlError> {
+pub fn read(script: &[u8]) -> Result<Dump, SqlError> {
     let mut dump = match dialect::detect(script) {
         Some(dialect) => session::execute(script, dialect)?,
         None => read_in_both_dialects(script)?,

@@ -12,7 +12,7 @@ pub(crate) struct InvalidEncoding {
 
 /// The reason a text file cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum TextFileError {
+pub enum TextFileError {
     #[error("{}: {cause}", .path.display())]
     Io { path: PathBuf, cause: io::Error },
     #[error(
@@ -36,7 +36,7 @@ pub(crate) fn read_secret_file(path: &Path) -> Result<String, TextFileError> {
 
 /// Returns a warning if a secret has whitespace that an editor does not show. The whitespace is
 /// kept, because removing it would change existing secrets.
-pub(crate) fn stray_whitespace(secret: &str) -> Option<&'static str> {
+pub fn stray_whitespace(secret: &str) -> Option<&'static str> {
     let is_blank = |it: char| it.is_whitespace() || matches!(it, '\u{200b}' | '\u{feff}');
     if secret.trim_matches(is_blank) != secret {
         Some("starts or ends with whitespace, which is kept as part of it")
@@ -58,7 +58,7 @@ pub(crate) fn log_stray_whitespace(setting: &str, secret: &str) {
 ///
 /// # Errors
 /// The encoding is not supported.
-pub(crate) fn text(path: &Path, bytes: Vec<u8>) -> Result<String, TextFileError> {
+pub fn text(path: &Path, bytes: Vec<u8>) -> Result<String, TextFileError> {
     decode_text(bytes)
         .map_err(|InvalidEncoding { line }| TextFileError::Encoding { path: path.into(), line })
 }

@@ -7,7 +7,7 @@ use chrono::{DateTime, FixedOffset, SecondsFormat};
 
 /// The reason a time cannot be understood.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum InvalidTime {
+pub enum InvalidTime {
     #[error("the time has no time zone: add Z for UTC or an offset, as in \"{0} +08:00\"")]
     NoTimeZone(String),
     #[error(
@@ -18,24 +18,24 @@ pub(crate) enum InvalidTime {
 
 /// A time from 1970 on, with the UTC offset in which it was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ZonedTime(DateTime<FixedOffset>);
+pub struct ZonedTime(DateTime<FixedOffset>);
 
 impl ZonedTime {
     fn new(time: DateTime<FixedOffset>) -> Option<Self> {
         (time.timestamp_millis() >= 0).then_some(Self(time))
     }
 
-    pub(crate) fn unix_ms(self) -> u64 {
+    pub fn unix_ms(self) -> u64 {
         self.0.timestamp_millis().unsigned_abs()
     }
 
-    pub(crate) fn to_rfc3339(self) -> String {
+    pub fn to_rfc3339(self) -> String {
         self.0.to_rfc3339_opts(SecondsFormat::AutoSi, true)
     }
 }
 
 /// Parses a date and time with a time zone, or an age such as `90m ago`.
-pub(crate) fn parse(text: &str, now_ms: u64) -> Result<ZonedTime, InvalidTime> {
+pub fn parse(text: &str, now_ms: u64) -> Result<ZonedTime, InvalidTime> {
     let text = text.trim();
     let time = match text.strip_suffix("ago") {
         Some(age) => relative(age, now_ms),
@@ -48,12 +48,12 @@ pub(crate) fn parse(text: &str, now_ms: u64) -> Result<ZonedTime, InvalidTime> {
 }
 
 /// Like [`parse`], for the start of a period, where an age needs no `ago`.
-pub(crate) fn parse_since(text: &str, now_ms: u64) -> Result<ZonedTime, InvalidTime> {
+pub fn parse_since(text: &str, now_ms: u64) -> Result<ZonedTime, InvalidTime> {
     relative(text, now_ms).map_or_else(|| parse(text, now_ms), Ok)
 }
 
 /// Parses an RFC 3339 time into Unix milliseconds.
-pub(crate) fn rfc3339_ms(text: &str) -> Option<u64> {
+pub fn rfc3339_ms(text: &str) -> Option<u64> {
     rfc3339(text).map(ZonedTime::unix_ms)
 }
 
@@ -81,7 +81,7 @@ fn relative(age: &str, now_ms: u64) -> Option<ZonedTime> {
 }
 
 /// Parses a duration such as `90m`, `1h30m` or `2 hours` into milliseconds.
-pub(crate) fn duration_ms(text: &str) -> Option<u64> {
+pub fn duration_ms(text: &str) -> Option<u64> {
     let (mut rest, mut total) = (text.trim(), None::<u64>);
     while !rest.is_empty() {
         let (number, after) = rest.split_at_checked(rest.find(|it: char| !it.is_ascii_digit())?)?;

@@ -1,7 +1,7 @@
 //! Creates the data directory and checks that it is writable, so that an ownership problem is
 //! reported with the affected path. `quorate_raft` manages the contents.
 
-pub(crate) mod permissions;
+pub mod permissions;
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};

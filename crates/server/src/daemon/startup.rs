@@ -231,7 +231,7 @@ fn started() -> AuditEvent {
 ///
 /// # Errors
 /// The credentials are unusable.
-pub(crate) fn peer_probe(settings: &Settings) -> anyhow::Result<PeerProbe> {
+pub fn peer_probe(settings: &Settings) -> anyhow::Result<PeerProbe> {
     let member = Member { peer: settings.advertise.to_string(), ..Member::default() };
     Ok(PeerProbe::new(&node_settings(settings, member, String::new(), 0)?)?)
 }

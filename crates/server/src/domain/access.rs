@@ -7,13 +7,13 @@
 //! - [`logout`]: ends a console session on all nodes.
 //! - [`oidc_refresh`], [`maintenance`]: background tasks.
 
-pub(crate) mod audit;
-pub(crate) mod import;
+pub mod audit;
+pub mod import;
 pub(crate) mod issuers;
 pub(crate) mod logout;
 pub(crate) mod maintenance;
-pub(crate) mod mode;
-pub(crate) mod name_rules;
+pub mod mode;
+pub mod name_rules;
 pub(crate) mod oidc_refresh;
 pub(crate) mod roles;
 pub(crate) mod transaction;

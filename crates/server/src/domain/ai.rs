@@ -9,14 +9,14 @@
 //! - [`catalog`]: the servers in the format of the official MCP Registry API.
 //! - [`error`]: the error type, with Nacos's codes.
 
-pub(crate) mod agent;
-pub(crate) mod catalog;
+pub mod agent;
+pub mod catalog;
 pub(crate) mod changes;
 pub(crate) mod documents;
 pub(crate) mod error;
 pub(crate) mod instances;
 pub(crate) mod listing;
-pub(crate) mod mcp;
+pub mod mcp;
 mod name_index;
 pub(crate) mod registry;
-pub(crate) mod tool_diff;
+pub mod tool_diff;

@@ -5,6 +5,6 @@
 //! - [`usage`]: the readers of configs and the callers of services.
 
 pub(crate) mod application;
-pub(crate) mod client_identity;
-pub(crate) mod clients;
-pub(crate) mod usage;
+pub mod client_identity;
+pub mod clients;
+pub mod usage;

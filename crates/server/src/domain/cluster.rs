@@ -6,8 +6,8 @@
 //! - [`invalidation`], [`resource_counts`], [`traffic_history`]: the console's reloads, totals and
 //!   the last hour's traffic.
 
-pub(crate) mod after_restore;
-pub(crate) mod backup;
+pub mod after_restore;
+pub mod backup;
 pub(crate) mod encryption;
 pub(crate) mod health;
 pub(crate) mod invalidation;

@@ -1,6 +1,6 @@
 //! Publishes, reads and deletes single configs.
 
-pub(crate) mod atomic_changes;
+pub mod atomic_changes;
 pub(crate) mod bulk;
 pub(crate) mod capacity;
 mod content_check;
@@ -9,20 +9,20 @@ pub(crate) mod dry_run;
 pub(crate) mod freezes;
 pub(crate) mod gray_list;
 pub(crate) mod history;
-pub(crate) mod kind;
+pub mod kind;
 pub(crate) mod list;
 pub(crate) mod listener_clients;
 pub(crate) mod listeners;
 pub(crate) mod long_poll;
-pub(crate) mod masking;
-pub(crate) mod omissions;
+pub mod masking;
+pub mod omissions;
 pub(crate) mod poll_switches;
-pub(crate) mod promotion;
+pub mod promotion;
 pub(crate) mod read_tracker;
-pub(crate) mod registry_check;
-pub(crate) mod registry_gaps;
+pub mod registry_check;
+pub mod registry_gaps;
 pub(crate) mod request;
-pub(crate) mod restore;
+pub mod restore;
 pub(crate) mod search;
 pub(crate) mod validation;
 pub(crate) mod write_report;

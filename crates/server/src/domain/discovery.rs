@@ -13,7 +13,7 @@
 
 pub(crate) mod activity;
 pub(crate) mod batch_update;
-pub(crate) mod checker;
+pub mod checker;
 pub(crate) mod health_check;
 pub(crate) mod health_update;
 mod instance_list;
@@ -24,16 +24,16 @@ pub(crate) mod metadata_gc;
 pub(crate) mod notify;
 pub(crate) mod outage_monitor;
 mod outage_record;
-pub(crate) mod outages;
+pub mod outages;
 pub(crate) mod publishers;
 pub(crate) mod records;
-pub(crate) mod search;
+pub mod search;
 pub(crate) mod service_info;
 pub(crate) mod services;
 pub(crate) mod state;
 pub(crate) mod subscribe;
-pub(crate) mod switches;
-pub(crate) mod timeline;
+pub mod switches;
+pub mod timeline;
 pub(crate) mod udp_push;
 pub(crate) mod unhealthy_cause;
 

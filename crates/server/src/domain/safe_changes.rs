@@ -5,8 +5,8 @@
 //! - [`rollout`]: approved, scheduled and staged changes.
 //! - [`events`], [`integrations`]: the events of watches and webhooks, and outbound requests.
 
-pub(crate) mod events;
-pub(crate) mod integrations;
-pub(crate) mod policy;
-pub(crate) mod rollout;
-pub(crate) mod strategy;
+pub mod events;
+pub mod integrations;
+pub mod policy;
+pub mod rollout;
+pub mod strategy;

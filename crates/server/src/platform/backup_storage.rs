@@ -11,11 +11,11 @@
 mod credentials;
 mod directory;
 pub(crate) mod error;
-pub(crate) mod location;
-pub(crate) mod name;
+pub mod location;
+pub mod name;
 mod retry;
 mod s3;
-pub(crate) mod s3_options;
+pub mod s3_options;
 pub(crate) mod transfer;
 mod web_identity;
 
@@ -32,18 +32,18 @@ use self::s3_options::S3Options;
 use self::transfer::{StorageListing, UploadSource};
 
 /// Default time without progress after which an operation fails.
-pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A backup in the storage.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct StoredBackup {
+pub struct StoredBackup {
     pub(crate) name: BackupName,
     pub(crate) size_bytes: u64,
 }
 
 impl StorageListing {
     /// Returns the files that have the name of a scheduled backup, newest first.
-    pub(crate) fn backups(&self) -> Vec<StoredBackup> {
+    pub fn backups(&self) -> Vec<StoredBackup> {
         let parsed = self.files.iter().filter_map(|file| {
             Some(StoredBackup { name: BackupName::parse(&file.name)?, size_bytes: file.size_bytes })
         });
@@ -54,7 +54,7 @@ impl StorageListing {
 }
 
 /// An open backup storage.
-pub(crate) struct BackupStorage {
+pub struct BackupStorage {
     location: StorageLocation,
     kind: StorageKind,
 }
@@ -69,7 +69,7 @@ impl BackupStorage {
     ///
     /// # Errors
     /// An S3 option is missing, or a file that it names is invalid.
-    pub(crate) async fn open(
+    pub async fn open(
         location: &StorageLocation,
         options: &S3Options,
         stall_timeout: Duration,
@@ -91,7 +91,7 @@ impl BackupStorage {
     ///
     /// # Errors
     /// The location does not exist or cannot be read.
-    pub(crate) async fn list(&self, key: &str) -> Result<StorageListing, BackupStorageError> {
+    pub async fn list(&self, key: &str) -> Result<StorageListing, BackupStorageError> {
         let listed = match &self.kind {
             StorageKind::Directory(directory) => directory.list(key).await,
             StorageKind::S3(s3) => with_retries(|| s3.list(key)).await,
@@ -138,7 +138,7 @@ impl BackupStorage {
 ///
 /// # Errors
 /// The object cannot be read, or `target` cannot be written.
-pub(crate) async fn download_object(
+pub async fn download_object(
     bucket: &str,
     key: &str,
     options: &S3Options,

@@ -22,10 +22,11 @@ use reqwest::{Client, ClientBuilder, Proxy, redirect, retry};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ClientConfig, RootCertStore};
 
-pub(crate) use reqwest::Url;
+pub use reqwest::Url;
 
-pub(crate) use self::error::HttpError;
-pub(crate) use self::proxy::{ProxySettings, is_loopback};
+pub use self::error::HttpError;
+pub use self::proxy::ProxySettings;
+pub(crate) use self::proxy::is_loopback;
 
 /// The `User-Agent` of every request. Web application firewalls commonly block requests that have
 /// none.
@@ -36,34 +37,34 @@ const USER_AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connection settings of an [`HttpClient`].
-pub(crate) struct HttpClientOptions {
+pub struct HttpClientOptions {
     /// TLS configuration. `None` if the client requests only `http://` URLs.
-    pub(crate) tls: Option<ClientConfig>,
-    pub(crate) proxies: ProxySettings,
+    pub tls: Option<ClientConfig>,
+    pub proxies: ProxySettings,
     /// Timeout for name resolution, the TCP connection, the proxy tunnel and the TLS handshake.
-    pub(crate) connect_timeout: Duration,
+    pub connect_timeout: Duration,
 }
 
 /// An outgoing request.
-pub(crate) struct HttpRequest<'a> {
-    pub(crate) method: Method,
-    pub(crate) url: Url,
-    pub(crate) headers: Vec<(&'a str, &'a str)>,
-    pub(crate) body: Bytes,
+pub struct HttpRequest<'a> {
+    pub method: Method,
+    pub url: Url,
+    pub headers: Vec<(&'a str, &'a str)>,
+    pub body: Bytes,
     /// Timeout from connecting until the end of the response body.
-    pub(crate) timeout: Duration,
+    pub timeout: Duration,
 }
 
 /// A response whose body has not been read yet.
 #[derive(Debug)]
-pub(crate) struct HttpResponse {
+pub struct HttpResponse {
     inner: reqwest::Response,
     timeout: Duration,
 }
 
 /// An HTTP/1.1 client. Clones share one connection pool.
 #[derive(Clone)]
-pub(crate) struct HttpClient {
+pub struct HttpClient {
     inner: Client,
     proxies: Arc<ProxySettings>,
 }
@@ -73,7 +74,7 @@ impl HttpClient {
     ///
     /// # Errors
     /// [`HttpError::Setup`] if TLS cannot be configured.
-    pub(crate) fn new(options: HttpClientOptions) -> Result<Self, HttpError> {
+    pub fn new(options: HttpClientOptions) -> Result<Self, HttpError> {
         Self::with_builder(Client::builder(), options)
     }
 
@@ -114,7 +115,7 @@ impl HttpClient {
     ///
     /// # Errors
     /// Any [`HttpError`]. [`HttpError::is_unsent`] tells whether the request can safely be repeated.
-    pub(crate) async fn send(&self, request: HttpRequest<'_>) -> Result<HttpResponse, HttpError> {
+    pub async fn send(&self, request: HttpRequest<'_>) -> Result<HttpResponse, HttpError> {
         let HttpRequest { method, url, headers, body, timeout } = request;
         let proxy = self.proxies.select(&url)?;
         let mut request = self.inner.request(method, url).timeout(timeout).body(body);
@@ -129,11 +130,11 @@ impl HttpClient {
 }
 
 impl HttpResponse {
-    pub(crate) fn status(&self) -> StatusCode {
+    pub fn status(&self) -> StatusCode {
         self.inner.status()
     }
 
-    pub(crate) fn headers(&self) -> &HeaderMap {
+    pub fn headers(&self) -> &HeaderMap {
         self.inner.headers()
     }
 
@@ -141,7 +142,7 @@ impl HttpResponse {
     ///
     /// # Errors
     /// The body exceeds `max_bytes`, the request times out, or the connection fails.
-    pub(crate) async fn body(mut self, max_bytes: usize) -> Result<Bytes, HttpError> {
+    pub async fn body(mut self, max_bytes: usize) -> Result<Bytes, HttpError> {
         let mut body = BytesMut::new();
         loop {
             let chunk = self.inner.chunk().await;

@@ -18,13 +18,13 @@ use crate::codec::text_encoding::decode_text;
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of keys. Every handshake reports all their IDs.
-pub(crate) const MAX_KEYS: usize = 100;
+pub const MAX_KEYS: usize = 100;
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// An unusable key file.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {problem}", path.display())]
-pub(crate) struct KeyFileError {
+pub struct KeyFileError {
     path: PathBuf,
     problem: KeyFileProblem,
 }
@@ -62,7 +62,7 @@ enum KeyLineProblem {
 }
 
 /// Returns the key file line for a key.
-pub(crate) fn format_key(id: &KeyId, secret: &[u8; 32]) -> String {
+pub fn format_key(id: &KeyId, secret: &[u8; 32]) -> String {
     format!("{id} {}\n", STANDARD.encode(secret))
 }
 
@@ -110,7 +110,7 @@ fn parse(bytes: Vec<u8>) -> Result<Vec<EncryptionKey>, KeyFileProblem> {
 ///
 /// # Errors
 /// The file is unreadable, malformed or has no key.
-pub(crate) fn read_keys(path: &Path) -> Result<Vec<EncryptionKey>, KeyFileError> {
+pub fn read_keys(path: &Path) -> Result<Vec<EncryptionKey>, KeyFileError> {
     let read = || {
         // Check the file type first, because opening a named pipe would block.
         let metadata = std::fs::metadata(path).map_err(KeyFileProblem::Io)?;
@@ -124,9 +124,9 @@ pub(crate) fn read_keys(path: &Path) -> Result<Vec<EncryptionKey>, KeyFileError>
 
 /// A key file and the keys last read from it.
 #[derive(Debug, Clone)]
-pub(crate) struct KeyFile {
+pub struct KeyFile {
     path: PathBuf,
-    pub(crate) keyring: Arc<Keyring>,
+    pub keyring: Arc<Keyring>,
 }
 
 impl KeyFile {
@@ -134,7 +134,7 @@ impl KeyFile {
     ///
     /// # Errors
     /// Fails like [`read_keys`].
-    pub(crate) fn load(path: &Path) -> Result<Self, KeyFileError> {
+    pub fn load(path: &Path) -> Result<Self, KeyFileError> {
         Ok(Self { path: path.to_owned(), keyring: Keyring::new(read_keys(path)?, Host::default()) })
     }
 

@@ -9,9 +9,9 @@ mod linux;
 mod macos;
 
 #[cfg(target_os = "linux")]
-pub(crate) use linux::*;
+pub use linux::*;
 #[cfg(target_os = "macos")]
-pub(crate) use macos::*;
+pub use macos::*;
 
 #[cfg(not(any(target_os = "linux", target_os = "macos")))]
 compile_error!("Quorate supports only Linux and macOS");

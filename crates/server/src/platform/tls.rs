@@ -2,7 +2,7 @@
 //! hosts unless the `tls` setting requires TLS.
 
 pub(crate) mod expiry;
-pub(crate) mod files;
+pub mod files;
 mod handshake_queue;
 mod key_type;
 pub(crate) mod peers;

@@ -37,7 +37,7 @@ pub(crate) enum WorkClass {
 
 /// The reason a job has no result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum WorkError {
+pub enum WorkError {
     #[error("too many documents are waiting to be parsed")]
     Overloaded,
     /// The job panicked, or the node is shutting down.

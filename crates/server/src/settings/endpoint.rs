@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 /// An invalid endpoint, as it was written, and its problem.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?}{problem}")]
-pub(crate) struct EndpointError {
+pub struct EndpointError {
     text: String,
     problem: EndpointProblem,
 }
@@ -55,7 +55,7 @@ impl EndpointProblem {
 /// A host and a port. The host is normalized (lower case, shortest address form), so that different
 /// spellings compare equal.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Endpoint {
+pub struct Endpoint {
     host: String,
     port: u16,
 }

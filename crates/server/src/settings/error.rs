@@ -8,7 +8,7 @@ use crate::codec::text_encoding::TextFileError;
 
 /// A malformed or out-of-range value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ValueError {
+pub enum ValueError {
     #[error("{text:?}: expected {expected}")]
     Unexpected { text: String, expected: &'static str },
     #[error("{text:?}: expected a size from {min} to {max}, such as 512KiB or 64MiB")]
@@ -36,7 +36,7 @@ impl ValueError {
 
 /// A problem with the file or directory that a setting names.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SettingPathError {
+pub enum SettingPathError {
     #[error("the path is empty")]
     EmptyPath,
     #[error("{path}: {cause}")]

@@ -10,7 +10,7 @@ mod spelling;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-pub(crate) use self::catalog::{SETTINGS, Setting};
+pub use self::catalog::{SETTINGS, Setting};
 use self::spelling::is_similar;
 use super::file::{self, FileSettings, UnparsedKeys};
 
@@ -28,12 +28,12 @@ const RENAMED: &[(&str, &str, &str)] = &[
 
 impl Setting {
     /// Returns the first sentence of the description, without its period.
-    pub(crate) fn summary(&self) -> &'static str {
+    pub fn summary(&self) -> &'static str {
         self.help.split(". ").next().unwrap_or_default().trim_end_matches('.')
     }
 
     /// Returns the description in lines of at most `width` characters. A longer word is not split.
-    pub(crate) fn help_lines(&self, width: usize) -> Vec<String> {
+    pub fn help_lines(&self, width: usize) -> Vec<String> {
         let mut lines: Vec<String> = Vec::new();
         for word in self.help.split(' ') {
             match lines.last_mut() {
@@ -50,7 +50,7 @@ impl Setting {
     }
 
     /// Returns the setting's flag in earlier releases, if it was renamed.
-    pub(crate) fn former_flag(&self) -> Option<&'static str> {
+    pub fn former_flag(&self) -> Option<&'static str> {
         RENAMED.iter().find(|(.., key)| *key == self.key).map(|(_, flag, _)| *flag)
     }
 
@@ -137,7 +137,7 @@ fn setting_with_common_prefix(name: &str) -> Option<&'static Setting> {
 }
 
 /// Returns the default value of a setting as text.
-pub(crate) fn default_value(key: &str) -> &'static str {
+pub fn default_value(key: &str) -> &'static str {
     SETTINGS.iter().find(|setting| setting.key == key).map_or("", |setting| setting.default)
 }
 
@@ -159,7 +159,7 @@ struct RawValue {
 
 /// Raw values by key. Flags override environment variables, which override the file.
 #[derive(Debug, Default)]
-pub(crate) struct RawSettings {
+pub struct RawSettings {
     values: BTreeMap<&'static str, RawValue>,
     errors: Vec<String>,
     /// Keys that may be set in unparsed parts of the file.
@@ -170,7 +170,7 @@ impl RawSettings {
     /// Collects values from the three sources. An empty environment variable counts as unset.
     /// Unknown `QUORATE_` variables are not errors, because Kubernetes injects such variables for a
     /// Service named `quorate`.
-    pub(crate) fn collect(
+    pub fn collect(
         flags: impl Fn(&Setting) -> Option<String>,
         environment: impl Fn(&str) -> Option<String>,
         file: Option<&Path>,
@@ -284,7 +284,7 @@ fn toml_to_string(value: toml::Value) -> Option<String> {
 }
 
 /// Returns the path of the settings file: `--config`, or else `QUORATE_CONFIG`.
-pub(crate) fn file_path(
+pub fn file_path(
     flag: Option<String>,
     environment: impl Fn(&str) -> Option<String>,
 ) -> Option<PathBuf> {

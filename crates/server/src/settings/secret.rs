@@ -9,11 +9,11 @@ use crate::codec::text_encoding::decode_text;
 
 /// The secret that all nodes share. `Debug` redacts it.
 #[derive(Clone)]
-pub(crate) struct ClusterSecret(Vec<u8>);
+pub struct ClusterSecret(Vec<u8>);
 
 impl ClusterSecret {
     /// Returns the secret in hexadecimal, as sent in request headers.
-    pub(crate) fn header_text(&self) -> String {
+    pub fn header_text(&self) -> String {
         hex(&self.0)
     }
 
@@ -40,7 +40,7 @@ impl ClusterSecret {
     ///
     /// # Errors
     /// The file is unreadable or the secret is too short.
-    pub(crate) fn read(path: &str) -> Result<Self, SettingPathError> {
+    pub fn read(path: &str) -> Result<Self, SettingPathError> {
         const MIN_BYTES: usize = 16;
         // Check the file type first, because opening a named pipe would block.
         let metadata =

@@ -34,10 +34,7 @@ pub(crate) fn size_bytes(text: &str, allowed: &RangeInclusive<u64>) -> Result<u6
 ///
 /// # Errors
 /// The value is malformed or outside `allowed`.
-pub(crate) fn duration(
-    text: &str,
-    allowed: &RangeInclusive<Duration>,
-) -> Result<Duration, ValueError> {
+pub fn duration(text: &str, allowed: &RangeInclusive<Duration>) -> Result<Duration, ValueError> {
     let invalid = || {
         let (min, max) = (format_duration(*allowed.start()), format_duration(*allowed.end()));
         ValueError::Duration { text: text.to_owned(), min, max }
@@ -95,7 +92,7 @@ fn format_size(bytes: u64) -> String {
 }
 
 /// Formats a duration in the largest unit that divides it, such as `5m`.
-pub(crate) fn format_duration(duration: Duration) -> String {
+pub fn format_duration(duration: Duration) -> String {
     let milliseconds = duration.as_millis();
     for (factor, unit) in [(3_600_000, "h"), (60_000, "m"), (1000, "s")] {
         if milliseconds >= factor && milliseconds.is_multiple_of(factor) {

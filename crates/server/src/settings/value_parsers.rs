@@ -12,7 +12,7 @@ use crate::auth::records::AuthMode;
 ///
 /// # Errors
 /// The value is malformed or out of range.
-pub(crate) fn probe_timeout(text: &str) -> Result<Duration, ValueError> {
+pub fn probe_timeout(text: &str) -> Result<Duration, ValueError> {
     units::duration(text, &(Duration::from_millis(1)..=Duration::from_hours(1)))
 }
 
@@ -20,7 +20,7 @@ pub(crate) fn probe_timeout(text: &str) -> Result<Duration, ValueError> {
 ///
 /// # Errors
 /// The value is malformed or out of range.
-pub(crate) fn duration(text: &str) -> Result<Duration, ValueError> {
+pub fn duration(text: &str) -> Result<Duration, ValueError> {
     units::duration(text, &(Duration::from_secs(1)..=Duration::from_hours(366 * 24)))
 }
 

@@ -12,7 +12,7 @@ use crate::domain::access::import::AccessImport;
 /// The body of `POST /quorate/v1/access`.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub(crate) enum AccessChange {
+pub enum AccessChange {
     Mode {
         mode: AuthMode,
         /// Switch to enforce mode even if some current clients would then be denied.
@@ -93,82 +93,81 @@ pub(crate) enum AccessChange {
 /// The result of an [`AccessChange`] other than an import.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct AccessChangeResult {
+pub struct AccessChangeResult {
     /// False if the change was a removal and its item did not exist. The oldest releases omit this
     /// field.
-    pub(crate) done: Option<bool>,
+    pub done: Option<bool>,
     /// The API token that the change generated.
-    pub(crate) secret: Option<String>,
+    pub secret: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// The response of `GET /quorate/v1/access`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct AccessList<U = UserSummary, R = RoleSummary, T = TokenSummary, I = IssuerSummary>
-{
-    pub(crate) mode: Option<AuthMode>,
+pub struct AccessList<U = UserSummary, R = RoleSummary, T = TokenSummary, I = IssuerSummary> {
+    pub mode: Option<AuthMode>,
     /// A description of the effective auth mode on the responding node, such as "access control is
     /// enforced".
-    pub(crate) here: String,
-    pub(crate) users: Vec<U>,
-    pub(crate) roles: Vec<R>,
-    pub(crate) tokens: Vec<T>,
-    pub(crate) issuers: Vec<I>,
+    pub here: String,
+    pub users: Vec<U>,
+    pub roles: Vec<R>,
+    pub tokens: Vec<T>,
+    pub issuers: Vec<I>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct UserSummary {
-    pub(crate) name: String,
-    pub(crate) is_admin: bool,
-    pub(crate) is_disabled: bool,
-    pub(crate) roles: BTreeSet<String>,
-    pub(crate) has_password: bool,
+pub struct UserSummary {
+    pub name: String,
+    pub is_admin: bool,
+    pub is_disabled: bool,
+    pub roles: BTreeSet<String>,
+    pub has_password: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct RoleSummary {
-    pub(crate) name: String,
-    pub(crate) permissions: Vec<PermissionSummary>,
+pub struct RoleSummary {
+    pub name: String,
+    pub permissions: Vec<PermissionSummary>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct PermissionSummary {
-    pub(crate) resource: String,
-    pub(crate) action: String,
+pub struct PermissionSummary {
+    pub resource: String,
+    pub action: String,
     /// Whether `resource` is a valid pattern. If not, the permission grants nothing.
-    pub(crate) is_understood: bool,
+    pub is_understood: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct TokenSummary {
-    pub(crate) id: String,
+pub struct TokenSummary {
+    pub id: String,
     /// The name of the user that the token belongs to.
-    pub(crate) name: String,
+    pub name: String,
     /// The roles that the token is limited to. `None` grants all of the user's permissions.
-    pub(crate) roles: Option<BTreeSet<String>>,
-    pub(crate) is_password: bool,
+    pub roles: Option<BTreeSet<String>>,
+    pub is_password: bool,
     /// The expiry time, in Unix seconds.
-    pub(crate) until: Option<u64>,
+    pub until: Option<u64>,
     /// The last use, in Unix seconds. Omitted unless requested, and null if the token is unused.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) used: Option<Option<u64>>,
+    pub used: Option<Option<u64>>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct IssuerSummary {
-    pub(crate) name: String,
-    pub(crate) url: String,
-    pub(crate) audience: String,
-    pub(crate) claims: BTreeMap<String, String>,
-    pub(crate) roles: BTreeSet<String>,
-    pub(crate) is_for_login: bool,
+pub struct IssuerSummary {
+    pub name: String,
+    pub url: String,
+    pub audience: String,
+    pub claims: BTreeMap<String, String>,
+    pub roles: BTreeSet<String>,
+    pub is_for_login: bool,
     pub(crate) scopes: BTreeSet<String>,
     pub(crate) auth_params: BTreeMap<String, String>,
 }
@@ -176,24 +175,24 @@ pub(crate) struct IssuerSummary {
 /// The response of `GET /quorate/v1/access/refusals`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct DenialList {
-    pub(crate) refusals: Vec<DenialSummary>,
+pub struct DenialList {
+    pub refusals: Vec<DenialSummary>,
     /// Number of nodes that did not respond.
-    pub(crate) silent_nodes: usize,
+    pub silent_nodes: usize,
 }
 
 /// The response of `GET /quorate/v1/me`. Actions are strings of permission letters, such as `rw`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct CallerInfo {
+pub struct CallerInfo {
     /// The caller's user name. Empty for an anonymous caller, and while access control is off.
-    pub(crate) user: String,
-    pub(crate) is_admin: bool,
-    pub(crate) mode: String,
+    pub user: String,
+    pub is_admin: bool,
+    pub mode: String,
     /// The permitted actions on each `cluster/AREA` resource, by area name.
-    pub(crate) areas: Map<String, Value>,
+    pub areas: Map<String, Value>,
     /// The actions permitted on at least one resource of each visible namespace.
-    pub(crate) namespaces: Map<String, Value>,
+    pub namespaces: Map<String, Value>,
     /// The permitted actions on the config, service, MCP server or agent that the request names.
     pub(crate) key: Option<String>,
     /// The permissions in each visible namespace, by resource type.

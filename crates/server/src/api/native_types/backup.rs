@@ -9,42 +9,42 @@ use crate::platform::backup_storage::location::StorageLocation;
 /// The response of `GET /quorate/v1/backups`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct BackupReport {
+pub struct BackupReport {
     /// Whether the responding node has `backup_url` set.
     pub(crate) enabled: bool,
-    pub(crate) destination: Option<String>,
-    pub(crate) interval_ms: Option<u64>,
-    pub(crate) keep: Option<usize>,
-    pub(crate) keep_daily: Option<usize>,
-    pub(crate) next_run_at: Option<u64>,
+    pub destination: Option<String>,
+    pub interval_ms: Option<u64>,
+    pub keep: Option<usize>,
+    pub keep_daily: Option<usize>,
+    pub next_run_at: Option<u64>,
     pub(crate) is_requested: bool,
     pub(crate) is_overdue: bool,
     /// The revision at which the last finished attempt started.
-    pub(crate) attempt_revision: u64,
-    pub(crate) last_success: Option<VerifiedBackup>,
-    pub(crate) last_failure: Option<FailedBackup>,
-    pub(crate) consecutive_failures: u32,
-    pub(crate) retention_warning: Option<String>,
+    pub attempt_revision: u64,
+    pub last_success: Option<VerifiedBackup>,
+    pub last_failure: Option<FailedBackup>,
+    pub consecutive_failures: u32,
+    pub retention_warning: Option<String>,
     /// The cluster's backups at the destination, newest first.
-    pub(crate) backups: Option<Vec<BackupRow>>,
-    pub(crate) list_error: Option<String>,
+    pub backups: Option<Vec<BackupRow>>,
+    pub list_error: Option<String>,
 }
 
 /// A backup at the destination.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct BackupRow {
+pub struct BackupRow {
     pub(crate) name: String,
-    pub(crate) url: String,
-    pub(crate) time: u64,
-    pub(crate) revision: u64,
-    pub(crate) size_bytes: u64,
-    pub(crate) key_id: Option<String>,
+    pub url: String,
+    pub time: u64,
+    pub revision: u64,
+    pub size_bytes: u64,
+    pub key_id: Option<String>,
 }
 
 impl BackupRow {
     /// Describes a backup that is directly in `directory`.
-    pub(crate) fn new(directory: &StorageLocation, backup: StoredBackup) -> Self {
+    pub fn new(directory: &StorageLocation, backup: StoredBackup) -> Self {
         let name = backup.name.to_string();
         Self {
             url: directory.url(&name),
@@ -60,6 +60,6 @@ impl BackupRow {
 /// The response of `POST /quorate/v1/backups`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct BackupRequested {
-    pub(crate) request_revision: u64,
+pub struct BackupRequested {
+    pub request_revision: u64,
 }

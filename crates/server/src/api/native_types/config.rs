@@ -15,14 +15,14 @@ use crate::domain::config::omissions::Omission;
 /// The fields that identify a config.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct ConfigName {
-    pub(crate) namespace: String,
-    pub(crate) group: String,
-    pub(crate) data_id: String,
+pub struct ConfigName {
+    pub namespace: String,
+    pub group: String,
+    pub data_id: String,
 }
 
 impl ConfigName {
-    pub(crate) fn parts(&self) -> [&str; 3] {
+    pub fn parts(&self) -> [&str; 3] {
         [&self.namespace, &self.group, &self.data_id]
     }
 }
@@ -40,69 +40,69 @@ impl From<&GroupKey> for ConfigName {
 /// The response of `GET /quorate/v1/configs`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct ConfigList<R = ConfigSummary> {
+pub struct ConfigList<R = ConfigSummary> {
     pub(crate) total: Option<usize>,
-    pub(crate) configs: Vec<R>,
-    pub(crate) next: Option<String>,
+    pub configs: Vec<R>,
+    pub next: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) unused: Option<UnusedBasis>,
+    pub unused: Option<UnusedBasis>,
 }
 
 /// The observation behind a list with the `unused` parameter.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct UnusedBasis {
+pub struct UnusedBasis {
     /// Whether the observation covers the whole requested period.
-    pub(crate) is_conclusive: bool,
+    pub is_conclusive: bool,
     #[serde(flatten)]
-    pub(crate) observation: Observation,
+    pub observation: Observation,
 }
 
 /// The reason that a config is listed as unused. It repeats a part of [`UnusedBasis`], because
 /// `config list --json` prints only the rows.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct UnusedEvidence {
+pub struct UnusedEvidence {
     /// The time of the last read or listener, in Unix milliseconds.
-    pub(crate) last_used: Option<u64>,
+    pub last_used: Option<u64>,
     pub(crate) observed_since: u64,
     pub(crate) is_conclusive: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct ConfigSummary {
+pub struct ConfigSummary {
     #[serde(flatten)]
-    pub(crate) name: ConfigName,
+    pub name: ConfigName,
     /// The name of a [`ConfigKind`]. Older servers omit it.
     pub(crate) kind: String,
-    pub(crate) r#type: String,
+    pub r#type: String,
     /// `None`, like `bytes`, if the caller may see only the masked view.
-    pub(crate) md5: Option<String>,
-    pub(crate) bytes: Option<usize>,
-    pub(crate) revision: u64,
+    pub md5: Option<String>,
+    pub bytes: Option<usize>,
+    pub revision: u64,
     /// The config's numeric ID in the Nacos API, as a decimal string.
     pub(crate) number: String,
     /// The time of the last change, in Unix milliseconds.
-    pub(crate) time: u64,
-    pub(crate) user: String,
+    pub time: u64,
+    pub user: String,
     pub(crate) address: String,
-    pub(crate) app: String,
-    pub(crate) tags: String,
-    pub(crate) description: String,
-    pub(crate) has_gray: bool,
+    pub app: String,
+    pub tags: String,
+    pub description: String,
+    pub has_gray: bool,
     pub(crate) may_write: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) unused: Option<UnusedEvidence>,
+    pub unused: Option<UnusedEvidence>,
 }
 
 impl ConfigSummary {
-    pub(crate) fn kind(&self) -> ConfigKind {
+    pub fn kind(&self) -> ConfigKind {
         ConfigKind::parse(&self.kind).unwrap_or_else(|| ConfigKind::by_name(self.name.parts()))
     }
 
     /// Returns whether the caller may read the content, and not only its masked view.
-    pub(crate) const fn is_readable(&self) -> bool {
+    pub const fn is_readable(&self) -> bool {
         self.md5.is_some()
     }
 }
@@ -110,21 +110,21 @@ impl ConfigSummary {
 /// The response of `GET /quorate/v1/history`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct HistoryList<R = HistoryRow> {
-    pub(crate) records: Vec<R>,
-    pub(crate) next: Option<String>,
+pub struct HistoryList<R = HistoryRow> {
+    pub records: Vec<R>,
+    pub next: Option<String>,
     /// The number of changes in the requested revision. Servers before 0.3.0 omit it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) revision_changes: Option<u64>,
+    pub revision_changes: Option<u64>,
     /// The result of the `at` parameter. Older servers ignore that parameter.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) version_at: Option<VersionAt>,
+    pub version_at: Option<VersionAt>,
 }
 
 /// The location of the version that a config had at a revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "status", rename_all = "lowercase", rename_all_fields = "camelCase")]
-pub(crate) enum VersionAt {
+pub enum VersionAt {
     /// The config has not been written since.
     Current,
     Stored {
@@ -141,36 +141,36 @@ pub(crate) enum VersionAt {
 /// A history entry. The fields that cannot be read from a corrupt record are null.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct HistoryRow {
+pub struct HistoryRow {
     #[serde(flatten)]
-    pub(crate) name: ConfigName,
+    pub name: ConfigName,
     /// The name of a [`ConfigKind`]. Older servers omit it.
     pub(crate) kind: String,
     /// The MCP server or agent that the config belongs to, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) registry_name: Option<String>,
-    pub(crate) id: u64,
-    pub(crate) operation: HistoryOperation,
+    pub id: u64,
+    pub operation: HistoryOperation,
     /// The name of the gray release that was changed. `None` for a change to the config itself.
-    pub(crate) gray_name: Option<String>,
+    pub gray_name: Option<String>,
     /// The MD5 of the stored version.
-    pub(crate) md5: Option<String>,
+    pub md5: Option<String>,
     pub(crate) r#type: Option<String>,
     pub(crate) bytes: Option<usize>,
-    pub(crate) revision: u64,
+    pub revision: u64,
     /// The time of the change, in Unix milliseconds.
-    pub(crate) time: u64,
-    pub(crate) user: Option<String>,
-    pub(crate) address: Option<String>,
+    pub time: u64,
+    pub user: Option<String>,
+    pub address: Option<String>,
     pub(crate) cause: Option<String>,
     pub(crate) rollback_of: Option<u64>,
     /// The author's note on the change, or empty if there is none. Older servers omit this field.
-    pub(crate) note: Option<String>,
+    pub note: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum HistoryOperation {
+pub enum HistoryOperation {
     Create,
     #[default]
     Update,
@@ -180,26 +180,26 @@ pub(crate) enum HistoryOperation {
 /// The response of `GET /quorate/v1/search`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct MatchList<R = SearchMatch> {
-    pub(crate) matches: Vec<R>,
+pub struct MatchList<R = SearchMatch> {
+    pub matches: Vec<R>,
     /// The number of configs in this page whose content is hidden entirely, and was not searched.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) unsearched: Option<usize>,
-    pub(crate) next: Option<String>,
+    pub unsearched: Option<usize>,
+    pub next: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct SearchMatch {
+pub struct SearchMatch {
     #[serde(flatten)]
-    pub(crate) name: ConfigName,
+    pub name: ConfigName,
     pub(crate) r#type: String,
     /// The number of the matching line in the content. `None` if the match is in the data ID.
-    pub(crate) line: Option<usize>,
+    pub line: Option<usize>,
     pub(crate) column: usize,
-    pub(crate) before: String,
-    pub(crate) r#match: String,
-    pub(crate) after: String,
+    pub before: String,
+    pub r#match: String,
+    pub after: String,
     /// Whether the line was truncated.
     pub(crate) is_cut: bool,
     /// Whether the masked view was searched. `line` and `column` then refer to that view.
@@ -210,83 +210,83 @@ pub(crate) struct SearchMatch {
 /// The response of `GET /quorate/v1/configs/view`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct ConfigView {
+pub struct ConfigView {
     #[serde(flatten)]
     pub(crate) name: ConfigName,
     #[serde(flatten)]
-    pub(crate) version: VersionView,
+    pub version: VersionView,
     pub(crate) may_write: bool,
 }
 
 /// The response of `GET /quorate/v1/configs/masking`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct MaskingInfo {
+pub struct MaskingInfo {
     /// `None` if the namespace has no masking rules.
-    pub(crate) rules: Option<SecretPatterns>,
+    pub rules: Option<SecretPatterns>,
 }
 
 /// The response of `GET /quorate/v1/configs/clients`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct ConfigClients {
-    pub(crate) total: usize,
+pub struct ConfigClients {
+    pub total: usize,
     /// Number of clients that have the current content.
-    pub(crate) current: usize,
+    pub current: usize,
     /// Number of nodes that did not respond.
-    pub(crate) silent_nodes: usize,
+    pub silent_nodes: usize,
     /// Whether `clients` was truncated at the limit.
     pub(crate) is_cut: bool,
-    pub(crate) clients: Vec<ConfigClient>,
+    pub clients: Vec<ConfigClient>,
     /// Whether the config does not exist, not even as a gray release.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_missing: bool,
+    pub is_missing: bool,
     /// The closest match, if a missing config has listeners.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) suggestion: Option<ItemSuggestion>,
+    pub suggestion: Option<ItemSuggestion>,
 }
 
 /// The response of `GET /quorate/v1/suggestion`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ClosestMatch {
-    pub(crate) suggestion: Option<ItemSuggestion>,
+pub struct ClosestMatch {
+    pub suggestion: Option<ItemSuggestion>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct ConfigClient {
-    pub(crate) address: String,
-    pub(crate) app: String,
+pub struct ConfigClient {
+    pub address: String,
+    pub app: String,
     pub(crate) tag: String,
-    pub(crate) protocol: String,
-    pub(crate) node: String,
+    pub protocol: String,
+    pub node: String,
     pub(crate) md5: Option<String>,
-    pub(crate) is_current: bool,
+    pub is_current: bool,
 }
 
 /// The response of `GET /quorate/v1/gray`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct GrayPage<R = GrayRow> {
+pub struct GrayPage<R = GrayRow> {
     pub(crate) total: usize,
-    pub(crate) releases: Vec<R>,
-    pub(crate) next: Option<String>,
+    pub releases: Vec<R>,
+    pub next: Option<String>,
 }
 
 /// An active gray release. It has one of `addresses`, `tag` and `labels`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct GrayRow {
+pub struct GrayRow {
     #[serde(flatten)]
-    pub(crate) config: ConfigName,
+    pub config: ConfigName,
     /// The gray release's name: `beta`, `tag_<tag>` or `labels_<expression>`.
-    pub(crate) name: String,
-    pub(crate) addresses: Option<Vec<String>>,
-    pub(crate) tag: Option<String>,
+    pub name: String,
+    pub addresses: Option<Vec<String>>,
+    pub tag: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) labels: Option<String>,
+    pub labels: Option<String>,
     /// `None`, like `bytes`, if the caller may see only the masked view.
-    pub(crate) md5: Option<String>,
+    pub md5: Option<String>,
     pub(crate) bytes: Option<usize>,
     pub(crate) revision: u64,
     /// The time of the last change, in Unix milliseconds.
@@ -299,25 +299,25 @@ pub(crate) struct GrayRow {
 /// The response of `GET /quorate/v1/gray/release`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct GrayWithContent {
+pub struct GrayWithContent {
     #[serde(flatten)]
     pub(crate) release: GrayRow,
-    pub(crate) content: String,
-    pub(crate) encrypted_data_key: String,
+    pub content: String,
+    pub encrypted_data_key: String,
 }
 
 /// The body of `PUT /quorate/v1/gray/release`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct LabelReleaseRequest {
+pub struct LabelReleaseRequest {
     /// A label expression.
-    pub(crate) labels: String,
-    pub(crate) content: String,
+    pub labels: String,
+    pub content: String,
     #[serde(default)]
-    pub(crate) encrypted_data_key: String,
-    pub(crate) note: Option<String>,
+    pub encrypted_data_key: String,
+    pub note: Option<String>,
     /// The author. An authenticated caller's name takes precedence.
-    pub(crate) user: Option<String>,
+    pub user: Option<String>,
 }
 
 /// The response of `PUT` and `DELETE /quorate/v1/gray/release`.
@@ -330,52 +330,52 @@ pub(crate) struct GrayChangeResult {
 
 /// The response of `POST /quorate/v1/configs/check`.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct SyntaxCheck<Warning = SyntaxProblem> {
+pub struct SyntaxCheck<Warning = SyntaxProblem> {
     /// The first syntax error, or `None` if the content is well-formed.
-    pub(crate) mistake: Option<SyntaxProblem>,
+    pub mistake: Option<SyntaxProblem>,
     /// The likely mistakes in well-formed content.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) warnings: Vec<Warning>,
+    pub warnings: Vec<Warning>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct SyntaxProblem {
-    pub(crate) line: usize,
-    pub(crate) column: usize,
-    pub(crate) text: String,
+pub struct SyntaxProblem {
+    pub line: usize,
+    pub column: usize,
+    pub text: String,
 }
 
 /// The response of `POST /quorate/v1/changes` and of a rollback.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct ChangesResult {
+pub struct ChangesResult {
     /// The revision at which the changes were applied. `None` only in the CLI's output, if there
     /// was nothing to change.
-    pub(crate) revision: Option<u64>,
+    pub revision: Option<u64>,
     pub(crate) changes: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) listeners: Option<DeliveryReport>,
+    pub listeners: Option<DeliveryReport>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) omissions: Vec<Omission>,
+    pub omissions: Vec<Omission>,
 }
 
 /// The response of `GET /quorate/v1/events`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct EventList {
-    pub(crate) next: String,
-    pub(crate) configs: Vec<ConfigEvent>,
-    pub(crate) services: Vec<ServiceName>,
+pub struct EventList {
+    pub next: String,
+    pub configs: Vec<ConfigEvent>,
+    pub services: Vec<ServiceName>,
     /// The names of the resource lists that the client must reload completely, because the server
     /// cannot report their changes individually.
-    pub(crate) again: Vec<String>,
+    pub again: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct ConfigEvent {
+pub struct ConfigEvent {
     #[serde(flatten)]
-    pub(crate) name: ConfigName,
+    pub name: ConfigName,
     pub(crate) revision: u64,
 }

@@ -5,27 +5,27 @@ use serde::{Deserialize, Serialize};
 /// The body of `POST /quorate/v1/mcp/update`.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct McpUpdateRequest {
+pub struct McpUpdateRequest {
     #[serde(default)]
-    pub(crate) namespace: String,
-    pub(crate) name: String,
+    pub namespace: String,
+    pub name: String,
     /// The version to change, by default the latest.
-    pub(crate) version: Option<String>,
-    pub(crate) action: McpUpdateAction,
+    pub version: Option<String>,
+    pub action: McpUpdateAction,
     /// The tool to enable or disable, instead of the whole version.
-    pub(crate) tool: Option<String>,
-    pub(crate) note: Option<String>,
+    pub tool: Option<String>,
+    pub note: Option<String>,
     /// Whether to submit the change as a rollout.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) request_approval: bool,
+    pub request_approval: bool,
     /// The reason for bypassing the policy.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) emergency: Option<String>,
+    pub emergency: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum McpUpdateAction {
+pub enum McpUpdateAction {
     SetLatest,
     Enable,
     Disable,
@@ -34,11 +34,11 @@ pub(crate) enum McpUpdateAction {
 /// The version that an update changed.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct McpUpdateResult {
+pub struct McpUpdateResult {
     pub(crate) namespace: String,
     pub(crate) name: String,
-    pub(crate) version: String,
+    pub version: String,
     /// The rollout that will make the change, if approval was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) rollout: Option<u64>,
+    pub rollout: Option<u64>,
 }

@@ -12,96 +12,96 @@ use crate::domain::config::restore::version::RestoredVersion;
 /// The body of `POST /quorate/v1/restore/plan`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct RestorePlanRequest {
-    pub(crate) namespace: Option<String>,
-    pub(crate) all: bool,
-    pub(crate) group: Option<String>,
-    pub(crate) revision: Option<u64>,
+pub struct RestorePlanRequest {
+    pub namespace: Option<String>,
+    pub all: bool,
+    pub group: Option<String>,
+    pub revision: Option<u64>,
     /// Unix time in milliseconds.
-    pub(crate) time: Option<u64>,
-    pub(crate) prune: bool,
+    pub time: Option<u64>,
+    pub prune: bool,
 }
 
 /// The response of `POST /quorate/v1/restore/plan`.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct RestorePlanReport {
-    pub(crate) revision: u64,
+pub struct RestorePlanReport {
+    pub revision: u64,
     /// The time of the last retained change at or before `revision`, in Unix milliseconds.
-    pub(crate) time: Option<u64>,
-    pub(crate) current_revision: u64,
+    pub time: Option<u64>,
+    pub current_revision: u64,
     /// False if configs that were deleted after `revision` may be missing from all lists.
-    pub(crate) is_complete: bool,
-    pub(crate) complete_from: u64,
-    pub(crate) omits_unreadable: bool,
-    pub(crate) changes: Vec<RestoreRow>,
-    pub(crate) unknown: Vec<UnknownRow>,
-    pub(crate) created_later: Vec<ConfigName>,
-    pub(crate) unchanged: usize,
+    pub is_complete: bool,
+    pub complete_from: u64,
+    pub omits_unreadable: bool,
+    pub changes: Vec<RestoreRow>,
+    pub unknown: Vec<UnknownRow>,
+    pub created_later: Vec<ConfigName>,
+    pub unchanged: usize,
     /// The data that will still differ from the target. Older servers omit this and the next field.
     #[serde(default)]
-    pub(crate) omissions: Vec<Omission>,
-    pub(crate) cluster_id: Option<HexId>,
+    pub omissions: Vec<Omission>,
+    pub cluster_id: Option<HexId>,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct RestoreRow {
+pub struct RestoreRow {
     #[serde(flatten)]
-    pub(crate) name: ConfigName,
+    pub name: ConfigName,
     #[serde(flatten)]
-    pub(crate) change: RestoreChange,
+    pub change: RestoreChange,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct UnknownRow {
+pub struct UnknownRow {
     #[serde(flatten)]
-    pub(crate) name: ConfigName,
-    pub(crate) reason: UnknownReason,
+    pub name: ConfigName,
+    pub reason: UnknownReason,
 }
 
 /// The body of `POST /quorate/v1/restore`.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct RestoreRequest {
-    pub(crate) revision: u64,
-    pub(crate) changes: Vec<RestorePart>,
-    pub(crate) user: Option<String>,
-    pub(crate) note: Option<String>,
-    pub(crate) emergency: Option<String>,
+pub struct RestoreRequest {
+    pub revision: u64,
+    pub changes: Vec<RestorePart>,
+    pub user: Option<String>,
+    pub note: Option<String>,
+    pub emergency: Option<String>,
     #[serde(default)]
-    pub(crate) request_approval: bool,
+    pub request_approval: bool,
     /// As in a request for a rollout. Omitted if false, because older servers reject it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) attach: bool,
+    pub attach: bool,
     /// Whether only to check that the batch would be accepted. Omitted if false, like `attach`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) dry_run: bool,
+    pub dry_run: bool,
 }
 
 /// One config to restore. Without `version` and `absent`, its version comes from the history.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct RestorePart {
+pub struct RestorePart {
     #[serde(default)]
-    pub(crate) namespace: String,
-    pub(crate) group: String,
-    pub(crate) data_id: String,
+    pub namespace: String,
+    pub group: String,
+    pub data_id: String,
     /// 0 if the config must not exist.
-    pub(crate) expected_revision: u64,
-    pub(crate) version: Option<Box<RestoredVersion>>,
+    pub expected_revision: u64,
+    pub version: Option<Box<RestoredVersion>>,
     #[serde(default)]
-    pub(crate) absent: bool,
+    pub absent: bool,
 }
 
 /// The response of `POST /quorate/v1/restore`.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct RestoreResult {
-    pub(crate) revision: u64,
+pub struct RestoreResult {
+    pub revision: u64,
     pub(crate) changes: usize,
     /// The rollout that holds the changes until they are approved.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) rollout: Option<u64>,
+    pub rollout: Option<u64>,
     /// The warnings about that rollout.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }

@@ -10,48 +10,48 @@ use crate::domain::applications::usage::readers::ConfigUse;
 use crate::domain::discovery::search::ServiceStatus;
 
 /// Maximum number of readers or callers in a response.
-pub(crate) const MAX_CLIENT_ROWS: usize = 20_000;
+pub const MAX_CLIENT_ROWS: usize = 20_000;
 /// Maximum number of configs in a [`ReadersRequest`].
-pub(crate) const MAX_READERS_CONFIGS: usize = 1000;
+pub const MAX_READERS_CONFIGS: usize = 1000;
 
 /// The body of `POST /quorate/v1/configs/readers`.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ReadersRequest {
-    pub(crate) configs: Vec<ConfigName>,
+pub struct ReadersRequest {
+    pub configs: Vec<ConfigName>,
 }
 
 /// The response of `/quorate/v1/configs/readers`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ReadersReport {
-    pub(crate) configs: Vec<ConfigUseRow>,
+pub struct ReadersReport {
+    pub configs: Vec<ConfigUseRow>,
     #[serde(flatten)]
-    pub(crate) observation: Observation,
+    pub observation: Observation,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ConfigUseRow {
+pub struct ConfigUseRow {
     #[serde(flatten)]
-    pub(crate) name: ConfigName,
+    pub name: ConfigName,
     #[serde(flatten)]
-    pub(crate) usage: ConfigUse,
+    pub usage: ConfigUse,
 }
 
 /// The response of `GET /quorate/v1/services/callers`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct CallersReport {
-    pub(crate) exists: bool,
+pub struct CallersReport {
+    pub exists: bool,
     /// Number of recorded callers, which can exceed the length of `callers`.
-    pub(crate) total: usize,
-    pub(crate) callers: Vec<NamedReader>,
+    pub total: usize,
+    pub callers: Vec<NamedReader>,
     /// All recorded callers by application, most recent first.
     pub(crate) applications: Vec<CallingApplication>,
-    pub(crate) dependencies: Vec<DependencyRow>,
-    pub(crate) is_cut: bool,
+    pub dependencies: Vec<DependencyRow>,
+    pub is_cut: bool,
     #[serde(flatten)]
-    pub(crate) observation: Observation,
+    pub observation: Observation,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -64,10 +64,10 @@ pub(crate) struct CallingApplication {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct DependencyRow {
+pub struct DependencyRow {
     #[serde(flatten)]
-    pub(crate) name: ServiceName,
+    pub name: ServiceName,
     /// `None` if the service does not exist.
-    pub(crate) status: Option<ServiceStatus>,
-    pub(crate) last_seen: u64,
+    pub status: Option<ServiceStatus>,
+    pub last_seen: u64,
 }

@@ -27,13 +27,13 @@ const CLUSTERS: ParamRule =
     ParamRule { name: "clusters", limit: 4096, allows: |_| true, allowed: "all" };
 /// Default limit for instance metadata over HTTP, in UTF-16 units of all keys and values. Nacos has
 /// the same limit.
-pub(crate) const METADATA_OVER_HTTP: usize = 1024;
+pub const METADATA_OVER_HTTP: usize = 1024;
 /// Default limit for instance metadata over gRPC, in UTF-16 units. It is higher than over HTTP
 /// because Dubbo providers register several thousand characters.
-pub(crate) const METADATA_OVER_GRPC: usize = 16 * 1024;
+pub const METADATA_OVER_GRPC: usize = 16 * 1024;
 /// The header with which `quorate migrate` selects the gRPC limit over HTTP. It needs no permission,
 /// because every caller can also register over gRPC.
-pub(crate) const MIGRATION_HEADER: &str = "quorate-migration";
+pub const MIGRATION_HEADER: &str = "quorate-migration";
 /// The length of the metadata that `quorate migrate follow` adds to a mirrored instance.
 pub(crate) const MIRROR_METADATA: usize = 84;
 

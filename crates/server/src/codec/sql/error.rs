@@ -2,7 +2,7 @@
 
 /// The reason why one statement cannot be applied.
 #[derive(Debug, Clone, thiserror::Error)]
-pub(crate) enum Cause {
+pub enum Cause {
     /// A syntax error in the current SQL dialect.
     #[error("{0}")]
     Syntax(String),
@@ -19,7 +19,7 @@ impl Cause {
 
 /// The reason why a script cannot be imported.
 #[derive(Debug, Clone, thiserror::Error)]
-pub(crate) enum SqlError {
+pub enum SqlError {
     #[error("line {line}: unterminated {what}. Check that the file is complete")]
     Unterminated { line: usize, what: &'static str },
     #[error(

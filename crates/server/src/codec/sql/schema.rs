@@ -6,18 +6,18 @@ use quorate_core::content::Md5;
 
 /// A table of Nacos's `mysql-schema.sql`.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct NacosTable {
-    pub(crate) name: &'static str,
+pub struct NacosTable {
+    pub name: &'static str,
     /// Columns by which the table is recognized. They distinguish it from the tables before it in
     /// [`TABLES`].
-    pub(crate) signature: &'static [&'static str],
+    pub signature: &'static [&'static str],
     /// Columns that identify a row. Empty if the table has no such key.
-    pub(crate) key: &'static [&'static str],
+    pub key: &'static [&'static str],
     /// The auto-increment primary key. The access control tables have none.
     pub(crate) serial: Option<&'static str>,
 }
 
-pub(crate) static TABLES: [NacosTable; 10] = [
+pub static TABLES: [NacosTable; 10] = [
     NacosTable {
         name: "his_config_info",
         signature: &["op_type", "data_id"],
@@ -81,7 +81,7 @@ pub(crate) static TABLES: [NacosTable; 10] = [
 ];
 
 /// Columns whose values are imported and must therefore be known exactly.
-pub(crate) const IMPORTED_COLUMNS: [&str; 25] = [
+pub const IMPORTED_COLUMNS: [&str; 25] = [
     "action",
     "app_name",
     "beta_ips",
@@ -138,43 +138,43 @@ impl NacosTable {
 
 /// The Nacos data of one file.
 #[derive(Debug, Default)]
-pub(crate) struct Dump {
-    pub(crate) tables: BTreeMap<&'static NacosTable, TableData>,
-    pub(crate) warnings: Vec<String>,
+pub struct Dump {
+    pub tables: BTreeMap<&'static NacosTable, TableData>,
+    pub warnings: Vec<String>,
 }
 
 /// The final state of one table.
 #[derive(Debug, Default)]
-pub(crate) struct TableData {
-    pub(crate) rows: Vec<SqlRow>,
+pub struct TableData {
+    pub rows: Vec<SqlRow>,
     /// The line of the first statement that changes or deletes rows of a table that this file did
     /// not create. In a database, it would also affect rows loaded from other files.
-    pub(crate) modified_at: Option<usize>,
+    pub modified_at: Option<usize>,
 }
 
 /// A row and the line that last wrote it.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct SqlRow {
-    pub(crate) line: usize,
+pub struct SqlRow {
+    pub line: usize,
     /// Values by lowercase column name. NULL values are absent.
-    pub(crate) values: BTreeMap<String, String>,
+    pub values: BTreeMap<String, String>,
 }
 
 impl SqlRow {
     /// Returns the value of a column, or an empty string for NULL.
-    pub(crate) fn get(&self, column: &str) -> &str {
+    pub fn get(&self, column: &str) -> &str {
         self.values.get(column).map_or("", String::as_str)
     }
 
     /// Returns whether the row's `md5` column is the MD5 of the `content` argument.
-    pub(crate) fn is_digest_of(&self, content: &str) -> bool {
+    pub fn is_digest_of(&self, content: &str) -> bool {
         Md5::compute(content.as_bytes())
             .to_hex()
             .eq_ignore_ascii_case(self.get("md5").trim().as_bytes())
     }
 
     /// Compares the `md5` column with the content. Returns `None` if the row has no MD5.
-    pub(crate) fn md5_matches(&self) -> Option<bool> {
+    pub fn md5_matches(&self) -> Option<bool> {
         (!self.get("md5").is_empty()).then(|| self.is_digest_of(self.get("content")))
     }
 }

@@ -19,13 +19,13 @@ const STICKY: u32 = 0o1000;
 
 /// Makes this process create directories with mode 0700 and files with mode 0600. It sets the umask
 /// because sled has no option for the mode of its files.
-pub(crate) fn restrict_new_files() {
+pub fn restrict_new_files() {
     umask(Mode::RWXG | Mode::RWXO);
 }
 
 /// Sets mode 0700 on an empty directory that this user owns, such as a new Docker volume. A directory
 /// with the setgid or sticky bit is shared on purpose and keeps its mode.
-pub(crate) fn restrict_if_empty(dir: &Path) {
+pub fn restrict_if_empty(dir: &Path) {
     let is_unshared =
         |metadata: Metadata| is_own(&metadata) && metadata.mode() & (SETGID | STICKY) == 0;
     if fs::metadata(dir).is_ok_and(is_unshared)

@@ -43,12 +43,12 @@ const CHECKPOINT_MINUTES: u32 = 10;
 /// The matching audit records, oldest first.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct AuditPage {
-    pub(crate) records: Vec<AuditRecord>,
+pub struct AuditPage {
+    pub records: Vec<AuditRecord>,
     /// Whether the page is incomplete: older records were omitted, or some could not be read.
-    pub(crate) is_cut: bool,
+    pub is_cut: bool,
     /// Number of nodes that did not respond.
-    pub(crate) silent_nodes: usize,
+    pub silent_nodes: usize,
     /// The cursor of the next, older page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) next: Option<String>,
@@ -191,10 +191,10 @@ fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
 
 /// The verification result for one node's files.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct NodeAuditCheck {
-    pub(crate) node: String,
+pub struct NodeAuditCheck {
+    pub node: String,
     #[serde(flatten)]
-    pub(crate) checked: ChainCheck,
+    pub checked: ChainCheck,
 }
 
 /// Verifies this node's audit files.
@@ -207,13 +207,13 @@ pub(crate) fn check_local(node: &Node, audit: &AuditLog) -> io::Result<NodeAudit
 /// The verification result for the whole cluster.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct ClusterAuditCheck {
-    pub(crate) is_whole: bool,
+pub struct ClusterAuditCheck {
+    pub is_whole: bool,
     /// The result for the replicated log.
-    pub(crate) changes: ChainCheck,
+    pub changes: ChainCheck,
     /// The result for each node's files.
-    pub(crate) nodes: Vec<NodeAuditCheck>,
-    pub(crate) silent_nodes: usize,
+    pub nodes: Vec<NodeAuditCheck>,
+    pub silent_nodes: usize,
 }
 
 /// Verifies the replicated log and the files of all nodes.

@@ -32,54 +32,54 @@ const MAX_ENTRIES: usize = 1000;
 /// The users and roles to import.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct AccessImport {
+pub struct AccessImport {
     #[serde(default)]
-    pub(crate) users: Vec<NewUser>,
+    pub users: Vec<NewUser>,
     #[serde(default)]
-    pub(crate) roles: Vec<NewRole>,
+    pub roles: Vec<NewRole>,
     /// Whether to overwrite existing entries that differ.
     #[serde(default)]
-    pub(crate) replace: bool,
+    pub replace: bool,
     /// Whether to report the result without writing.
     #[serde(default)]
-    pub(crate) dry_run: bool,
+    pub dry_run: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct NewUser {
-    pub(crate) name: String,
+pub struct NewUser {
+    pub name: String,
     /// The bcrypt password hash. Without one, the user is created disabled.
-    pub(crate) hash: Option<String>,
+    pub hash: Option<String>,
     #[serde(default)]
-    pub(crate) roles: BTreeSet<String>,
+    pub roles: BTreeSet<String>,
     #[serde(default)]
-    pub(crate) is_admin: bool,
+    pub is_admin: bool,
     #[serde(default)]
-    pub(crate) is_disabled: bool,
+    pub is_disabled: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct NewRole {
-    pub(crate) name: String,
+pub struct NewRole {
+    pub name: String,
     #[serde(default)]
-    pub(crate) permissions: BTreeSet<Permission>,
+    pub permissions: BTreeSet<Permission>,
 }
 
 /// The result of an import. Each string is a line of text about one user, role or permission.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct ImportReport {
+pub struct ImportReport {
     /// The users and roles that were created.
-    pub(crate) taken: Vec<String>,
+    pub taken: Vec<String>,
     /// The users and roles that exist with other values. They were overwritten if `replace` was
     /// set.
-    pub(crate) changed: Vec<String>,
+    pub changed: Vec<String>,
     /// Created users that cannot log in until an administrator enables them.
-    pub(crate) disabled: Vec<String>,
+    pub disabled: Vec<String>,
     /// The users, roles and permissions that are invalid or unsupported.
-    pub(crate) not_understood: Vec<String>,
+    pub not_understood: Vec<String>,
 }
 
 /// Imports users and roles in one atomic write.

@@ -73,7 +73,7 @@ pub(crate) async fn rotate_keys(
 ///
 /// # Errors
 /// The system random number generator failed.
-pub(crate) fn rotation_for_restore(state: &State) -> io::Result<Option<Command>> {
+pub fn rotation_for_restore(state: &State) -> io::Result<Option<Command>> {
     let fresh = random_string(16).map_err(io::Error::other)?;
     let has_logins = state.header().cluster.feature_level >= AUTH_LEVEL;
     Ok(has_logins.then(|| Command::KvTransaction(vec![rotation(state, &fresh, MAX_TOKEN_TTL)])))

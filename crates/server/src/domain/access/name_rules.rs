@@ -3,11 +3,11 @@
 use super::transaction::{AccessChangeError, invalid};
 
 /// Nacos's role name for administrators.
-pub(crate) const ADMIN_ROLE: &str = "ROLE_ADMIN";
+pub const ADMIN_ROLE: &str = "ROLE_ADMIN";
 /// Maximum length of a user or role name, in characters.
 const MAX_NAME_CHARS: usize = 64;
 
-pub(crate) fn check_name(field: &str, name: &str) -> Result<(), AccessChangeError> {
+pub fn check_name(field: &str, name: &str) -> Result<(), AccessChangeError> {
     if name.trim().is_empty() {
         return invalid(format!("{field} is blank"));
     }

@@ -16,7 +16,7 @@ use crate::platform::clock;
 
 /// The reason an access control change failed.
 #[derive(Debug)]
-pub(crate) enum AccessChangeError {
+pub enum AccessChangeError {
     /// The change is invalid. The message is Nacos's error text, if Nacos has one for this case.
     Invalid(String),
     Record(RecordError),
@@ -32,7 +32,7 @@ impl From<OperationError> for AccessChangeError {
 
 /// The error for creating a record that already exists, or changing one that does not.
 #[derive(Debug)]
-pub(crate) struct RecordError {
+pub struct RecordError {
     pub(crate) exists: bool,
     /// The kind of record: `user`, `role_binding` or `issuer`.
     pub(crate) kind: &'static str,

@@ -4,12 +4,12 @@
 //! - [`card`], [`card_schema`], [`index`]: the documents. [`layout`], [`storage`]: their keys and ownership.
 //! - [`endpoint`]: endpoints as instances of the naming registry.
 
-pub(crate) mod card;
+pub mod card;
 mod card_schema;
 mod card_security;
 pub(crate) mod delete;
 pub(crate) mod endpoint;
-pub(crate) mod index;
+pub mod index;
 pub(crate) mod layout;
 pub(crate) mod query;
 pub(crate) mod release;

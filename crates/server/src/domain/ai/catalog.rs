@@ -19,7 +19,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use self::entry::CatalogEntry;
-pub(crate) use self::entry::invalid_parts;
+pub use self::entry::invalid_parts;
 use super::error::AiError;
 use super::mcp::model::{LATEST, McpIndex};
 use super::mcp::query;

@@ -12,7 +12,7 @@ use crate::domain::safe_changes::rollout::error::RolloutError;
 
 /// The kind of resource that a request did not find.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum MissingPart {
+pub enum MissingPart {
     McpServer,
     McpVersion,
     /// The service in which an MCP server's endpoints are registered.
@@ -48,7 +48,7 @@ impl MissingPart {
 /// The reason an operation of the AI registry failed. Only [`Self::Failed`] can mean that a write
 /// may have been applied.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AiError {
+pub enum AiError {
     /// A required parameter or field is absent.
     #[error("{0}")]
     Missing(String),

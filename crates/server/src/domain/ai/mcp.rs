@@ -15,6 +15,6 @@ pub(crate) mod model;
 pub(crate) mod query;
 mod remote;
 pub(crate) mod save;
-pub(crate) mod server_json;
+pub mod server_json;
 pub(crate) mod specification;
 pub(crate) mod update;

@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-pub(crate) use self::change::ChangeImpact;
+pub use self::change::ChangeImpact;
 use self::change::{ToolChange, ToolChangeKind, ToolPart};
 use self::document::WorkBudget;
 use self::schema::compare_schemas;

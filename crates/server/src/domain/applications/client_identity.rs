@@ -8,14 +8,14 @@ use crate::auth::MAX_CLIENT_CHARS;
 /// The attributes that tell clients apart. An unknown attribute is empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ClientIdentity {
+pub struct ClientIdentity {
     /// The IP address that gray rules match. A gRPC client reports it itself.
-    pub(crate) address: String,
+    pub address: String,
     /// The application name that the client sent.
-    pub(crate) application: String,
-    pub(crate) user: String,
+    pub application: String,
+    pub user: String,
     /// The SDK and its version as the client sent them, such as `Nacos-Java-Client:v2.4.3`.
-    pub(crate) sdk: String,
+    pub sdk: String,
 }
 
 impl ClientIdentity {
@@ -58,7 +58,7 @@ const fn without_direction(character: char) -> char {
 /// The origin of a client's displayed name.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum NameSource {
+pub enum NameSource {
     Reported,
     Service,
     User,

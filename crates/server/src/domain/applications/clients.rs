@@ -31,11 +31,12 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 pub(crate) use self::filter::ClientFilter;
-pub(crate) use self::finding::ClientFinding;
+pub use self::finding::ClientFinding;
 use self::grouping::ClientGroup;
-pub(crate) use self::item::{ItemName, ItemStatus, ItemSuggestion};
+pub use self::item::ItemStatus;
+pub(crate) use self::item::{ItemName, ItemSuggestion};
 use self::report::NodeClients;
-pub(crate) use self::row::{ClientItem, ClientRow};
+pub use self::row::{ClientItem, ClientRow};
 pub(crate) use self::suggest::closest_match;
 use crate::auth::{Action, Area, Caller};
 use crate::domain::ListSlice;
@@ -51,16 +52,16 @@ static QUERIES: Semaphore = Semaphore::const_new(4);
 /// A page of clients, those with problems first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct ClientPage {
-    pub(crate) total: usize,
+pub struct ClientPage {
+    pub total: usize,
     /// Number of the `total` clients that have a problem.
-    pub(crate) with_problems: usize,
-    pub(crate) clients: Vec<ClientRow>,
-    pub(crate) next: Option<String>,
+    pub with_problems: usize,
+    pub clients: Vec<ClientRow>,
+    pub next: Option<String>,
     /// Number of nodes that did not respond.
-    pub(crate) silent_nodes: usize,
+    pub silent_nodes: usize,
     /// Whether a limit left out clients or suggestions.
-    pub(crate) is_cut: bool,
+    pub is_cut: bool,
 }
 
 /// The problems of all clients, the most widespread first.

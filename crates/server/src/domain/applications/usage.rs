@@ -7,10 +7,10 @@
 //! - [`attribution`]: the services that a reader belongs to.
 //! - [`readers`], [`callers`]: the queries about configs and services.
 
-pub(crate) mod attribution;
+pub mod attribution;
 pub(crate) mod callers;
 pub(crate) mod maintenance;
-pub(crate) mod observation;
+pub mod observation;
 pub(crate) mod readers;
 mod record;
 mod table;

@@ -13,14 +13,14 @@ use crate::domain::safe_changes::rollout::storage::RolloutPhase;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The webhooks and open rollouts that another cluster created.
-pub(crate) struct SuspendedWork {
-    pub(crate) webhooks: Vec<String>,
-    pub(crate) rollouts: Vec<u64>,
+pub struct SuspendedWork {
+    pub webhooks: Vec<String>,
+    pub rollouts: Vec<u64>,
 }
 
 impl SuspendedWork {
     /// Returns the work in `state` that the cluster with this ID does not perform.
-    pub(crate) fn find(state: &State, cluster: u64) -> Self {
+    pub fn find(state: &State, cluster: u64) -> Self {
         let open = [RolloutPhase::Pending, RolloutPhase::Active].map(|phase| phase.rollouts(state));
         let waiting =
             open.into_iter().flatten().filter(|it| it.rollout.progress.cluster != cluster);

@@ -12,4 +12,4 @@ pub(crate) mod metrics;
 mod retention;
 pub(crate) mod runner;
 pub(crate) mod schedule;
-pub(crate) mod status;
+pub mod status;

@@ -21,7 +21,7 @@ const KEY_CHECK_TIME: Duration = Duration::from_secs(3);
 /// A member's progress in converting its files to the active key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum NodeEncryptionState {
+pub enum NodeEncryptionState {
     /// The cluster has no active key.
     Off,
     /// All files use the active key.

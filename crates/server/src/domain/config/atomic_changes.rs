@@ -26,7 +26,7 @@ use crate::domain::safe_changes::policy::enforce::{PolicyOverride, propose_or_by
 
 /// Maximum number of parts (publishes and deletions) in one atomic change. The state machine
 /// applies all of them in one step.
-pub(crate) const MAX_PARTS: usize = 1000;
+pub const MAX_PARTS: usize = 1000;
 
 /// The optional conditions of an atomic change.
 #[derive(Debug, Default)]

@@ -4,7 +4,7 @@
 //! so a new kind does not compile until each operation has a rule for it.
 //! docs/reference/data-kinds.md describes the rules.
 
-pub(crate) mod registry_document;
+pub mod registry_document;
 
 use quorate_core::key::{GroupKey, PUBLIC_NAMESPACE};
 
@@ -13,7 +13,7 @@ use crate::auth::permissions::{MIGRATION_DATA_ID, RULES_GROUP};
 
 /// The kind of data that a config holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ConfigKind {
+pub enum ConfigKind {
     /// An application's configuration.
     Ordinary,
     /// A config in [`RULES_GROUP`], such as a namespace's policy, validation or masking rules.
@@ -28,7 +28,7 @@ pub(crate) enum ConfigKind {
 
 /// An operation that selects many configs at once, and may have to leave some kinds out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum BulkOperation {
+pub enum BulkOperation {
     /// Export, import, clone and apply.
     Copy,
     /// The deletion of configs that have no file, by `apply --prune`.
@@ -56,7 +56,7 @@ impl ConfigKind {
 
     /// Classifies a config whose content is not available. Every config in the groups of agents
     /// counts as [`Self::Agent`].
-    pub(crate) fn by_name(parts @ [_, group, data_id]: [&str; 3]) -> Self {
+    pub fn by_name(parts @ [_, group, data_id]: [&str; 3]) -> Self {
         use RegistryDocument as Document;
         match Document::named(group, data_id) {
             Some(
@@ -90,7 +90,7 @@ impl ConfigKind {
     }
 
     /// Returns the term for one config of this kind.
-    pub(crate) const fn noun(self) -> &'static str {
+    pub const fn noun(self) -> &'static str {
         match self {
             Self::Ordinary => "configuration",
             Self::Rules => "QUORATE rule document",
@@ -100,7 +100,7 @@ impl ConfigKind {
         }
     }
 
-    pub(crate) const fn is_registry(self) -> bool {
+    pub const fn is_registry(self) -> bool {
         match self {
             Self::McpServer | Self::Agent => true,
             Self::Ordinary | Self::Rules | Self::MigrationState => false,
@@ -117,7 +117,7 @@ impl ConfigKind {
 
     /// Returns the reason an operation leaves this kind out, or `None` if it includes the kind. The
     /// operation must report the reason.
-    pub(crate) const fn exclusion(self, operation: BulkOperation) -> Option<&'static str> {
+    pub const fn exclusion(self, operation: BulkOperation) -> Option<&'static str> {
         use BulkOperation::{Copy, Migrate, Prune, Restore, RestoreGroup};
         match (self, operation) {
             (Self::Ordinary, Copy | Prune | Restore | RestoreGroup | Migrate)

@@ -279,11 +279,11 @@ pub(crate) struct AwaitedListeners {
 /// Delivery progress of a change, counting only listeners that existed before the change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct DeliveryReport {
+pub struct DeliveryReport {
     /// Number of listeners before the change, on all nodes that responded.
-    pub(crate) total: usize,
+    pub total: usize,
     /// Number of those listeners that are known to be up to date.
-    pub(crate) reached: usize,
+    pub reached: usize,
     /// Number of nodes that did not respond, before or after the change.
     #[serde(skip_serializing_if = "is_zero")]
     pub(crate) silent_nodes: usize,

@@ -11,12 +11,12 @@ pub(crate) mod detection;
 pub(crate) mod embedded;
 pub(super) mod flat;
 mod names;
-pub(crate) mod rules;
+pub mod rules;
 pub(super) mod source;
 #[cfg(test)]
 mod tests;
 pub(crate) mod versions;
-pub(crate) mod view;
+pub mod view;
 pub(crate) mod write_check;
 
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ use crate::domain::operation::query_snapshot::QuerySnapshot;
 /// The data ID of the config that holds a namespace's masking rules.
 pub(crate) const SECRETS_DATA_ID: &str = "secrets.json";
 /// The prefix by which Nacos's encryption plugins recognize a data ID.
-pub(crate) const CIPHER_PREFIX: &str = "cipher-";
+pub const CIPHER_PREFIX: &str = "cipher-";
 /// The action of the audit record of a reveal.
 const REVEAL_ACTION: &str = "config reveal";
 /// Maximum number of cached rule sets. At the limit the cache is cleared.
@@ -48,9 +48,9 @@ const MAX_CACHED_RULES: usize = 64;
 
 /// The content of one version of a config.
 #[derive(Debug, Clone)]
-pub(crate) struct ContentVersion {
-    pub(crate) content: Bytes,
-    pub(crate) content_type: ContentType,
+pub struct ContentVersion {
+    pub content: Bytes,
+    pub content_type: ContentType,
 }
 
 impl ContentVersion {
@@ -79,7 +79,7 @@ impl ContentDigest {
 
 /// The masking rules of a namespace.
 #[derive(Debug, Clone)]
-pub(crate) enum NamespaceSecrets {
+pub enum NamespaceSecrets {
     None,
     Rules(Arc<SecretRules>),
     /// The rules were published through a node that did not check them. Everything is hidden.
@@ -87,17 +87,17 @@ pub(crate) enum NamespaceSecrets {
 }
 
 impl NamespaceSecrets {
-    pub(crate) fn load(state: &State, namespace: &str) -> Self {
+    pub fn load(state: &State, namespace: &str) -> Self {
         let key = GroupKey::parse(namespace, RULES_GROUP, SECRETS_DATA_ID);
         key.ok().and_then(|key| state.config(&key)).map_or(Self::None, Self::compile)
     }
 
-    pub(crate) fn parse(content: &[u8]) -> Self {
+    pub fn parse(content: &[u8]) -> Self {
         SecretRules::parse(content).map_or(Self::Invalid, |rules| Self::Rules(Arc::new(rules)))
     }
 
     /// Returns rules that also hide what the `incoming` rules of a change will hide.
-    pub(crate) fn and(&self, incoming: &Self) -> Self {
+    pub fn and(&self, incoming: &Self) -> Self {
         match (self, incoming) {
             (_, Self::None) => self.clone(),
             (Self::Invalid, _) | (_, Self::Invalid) => Self::Invalid,
@@ -123,7 +123,7 @@ impl NamespaceSecrets {
     }
 
     /// Returns how a config is masked for a caller with read permission, or `None` if it is not.
-    pub(crate) fn masking(&self, group: &str, data_id: &str) -> Option<ConfigMasking> {
+    pub fn masking(&self, group: &str, data_id: &str) -> Option<ConfigMasking> {
         let hidden = |reason| Some(ConfigMasking::Hidden(reason));
         match self {
             _ if data_id.starts_with(CIPHER_PREFIX) => hidden(HiddenReason::Cipher),
@@ -143,13 +143,13 @@ impl NamespaceSecrets {
 
 /// The way in which one config is masked.
 #[derive(Debug, Clone)]
-pub(crate) enum ConfigMasking {
+pub enum ConfigMasking {
     Hidden(HiddenReason),
     Values(Arc<SecretRules>),
 }
 
 impl ConfigMasking {
-    pub(crate) fn built_in() -> Self {
+    pub fn built_in() -> Self {
         Self::Values(Arc::default())
     }
 
@@ -174,7 +174,7 @@ impl ConfigMasking {
 }
 
 /// Returns whether a config holds its namespace's masking rules.
-pub(crate) fn is_rules_key([_, group, data_id]: [&str; 3]) -> bool {
+pub fn is_rules_key([_, group, data_id]: [&str; 3]) -> bool {
     group == RULES_GROUP && data_id == SECRETS_DATA_ID
 }
 
@@ -234,11 +234,11 @@ impl RevealAuditor<'_> {
 /// The two texts of a diff. `None` stands for a version that does not exist.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct ContentDiff {
-    pub(crate) before: Option<String>,
-    pub(crate) after: Option<String>,
+pub struct ContentDiff {
+    pub before: Option<String>,
+    pub after: Option<String>,
     /// Whether the texts are masked views.
-    pub(crate) is_masked: bool,
+    pub is_masked: bool,
     /// Whether the versions differ. Their views can still be equal, because views omit comments.
     pub(crate) is_changed: bool,
     pub(crate) may_reveal: bool,
@@ -248,10 +248,10 @@ pub(crate) struct ContentDiff {
 }
 
 /// One side of a diff.
-pub(crate) struct DiffOperand<'a> {
-    pub(crate) data_id: &'a str,
-    pub(crate) masking: Option<ConfigMasking>,
-    pub(crate) version: Option<&'a ContentVersion>,
+pub struct DiffOperand<'a> {
+    pub data_id: &'a str,
+    pub masking: Option<ConfigMasking>,
+    pub version: Option<&'a ContentVersion>,
 }
 
 impl ContentDiff {
@@ -268,7 +268,7 @@ impl ContentDiff {
 
     /// Compares two versions. The rules of each side apply to both, because the other
     /// side probably has the same secrets. Runs the parser on the calling thread.
-    pub(crate) fn new(
+    pub fn new(
         before: &DiffOperand<'_>,
         after: &DiffOperand<'_>,
         comparison: SecretComparison,
@@ -308,7 +308,7 @@ impl ContentDiff {
     }
 
     /// Returns what the reader of the diff must know that its lines do not show.
-    pub(crate) fn remark(&self) -> Option<String> {
+    pub fn remark(&self) -> Option<String> {
         if !self.is_masked || !self.is_changed {
             return None;
         }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The reason for an [`Omission`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum OmissionReason {
+pub enum OmissionReason {
     /// The operation skipped the config.
     Skipped,
     GrayRelease,
@@ -32,43 +32,43 @@ pub(crate) enum OmissionReason {
 /// One item that an operation left out.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Omission {
-    pub(crate) reason: OmissionReason,
-    pub(crate) namespace: String,
+pub struct Omission {
+    pub reason: OmissionReason,
+    pub namespace: String,
     /// Empty, like `data_id`, for a whole namespace.
-    pub(crate) group: String,
-    pub(crate) data_id: String,
+    pub group: String,
+    pub data_id: String,
     /// The description for the user, which includes the name.
-    pub(crate) message: String,
+    pub message: String,
 }
 
 impl Omission {
-    pub(crate) fn new(reason: OmissionReason, name: [&str; 3], text: impl Display) -> Self {
+    pub fn new(reason: OmissionReason, name: [&str; 3], text: impl Display) -> Self {
         let message = format!("{}: {text}", name.join("/"));
         let [namespace, group, data_id] = name.map(str::to_owned);
         Self { reason, namespace, group, data_id, message }
     }
 
-    pub(crate) fn name(&self) -> [&str; 3] {
+    pub fn name(&self) -> [&str; 3] {
         [&self.namespace, &self.group, &self.data_id]
     }
 
     /// Reports a config that was not `verb`, such as "exported".
-    pub(crate) fn skipped(name: [&str; 3], verb: &str, reason: impl Display) -> Self {
+    pub fn skipped(name: [&str; 3], verb: &str, reason: impl Display) -> Self {
         Self::new(OmissionReason::Skipped, name, format_args!("not {verb}: {reason}"))
     }
 
-    pub(crate) fn gray(name: [&str; 3], release: &str, effect: &str) -> Self {
+    pub fn gray(name: [&str; 3], release: &str, effect: &str) -> Self {
         let text = format!("gray release {release:?} {effect}");
         Self::new(OmissionReason::GrayRelease, name, text)
     }
 
-    pub(crate) fn rollout(name: [&str; 3], id: u64, effect: &str) -> Self {
+    pub fn rollout(name: [&str; 3], id: u64, effect: &str) -> Self {
         let text = format!("the change in rollout {id} {effect}");
         Self::new(OmissionReason::Rollout, name, text)
     }
 
-    pub(crate) fn namespace(id: &str) -> Self {
+    pub fn namespace(id: &str) -> Self {
         let message = format!(
             "namespace {id} was deleted or never created, so it is not in the namespace list; run \
              `quorate namespace create {id}`"
@@ -78,10 +78,10 @@ impl Omission {
 }
 
 /// The effect of a write on the gray releases of its config.
-pub(crate) const STAYS_ACTIVE: &str = "stays active, so its clients keep receiving its content";
+pub const STAYS_ACTIVE: &str = "stays active, so its clients keep receiving its content";
 
 /// Corrects the reported gray releases of the configs that an operation is going to delete.
-pub(crate) fn mark_withdrawn(omissions: &mut [Omission], is_deleted: impl Fn([&str; 3]) -> bool) {
+pub fn mark_withdrawn(omissions: &mut [Omission], is_deleted: impl Fn([&str; 3]) -> bool) {
     for omission in omissions
         .iter_mut()
         .filter(|it| it.reason == OmissionReason::GrayRelease && is_deleted(it.name()))

@@ -13,7 +13,7 @@ mod keys;
 mod merge;
 mod outline;
 mod overrides;
-pub(crate) mod plan;
+pub mod plan;
 mod render;
 #[cfg(test)]
 mod tests;

@@ -120,7 +120,7 @@ fn is_address_list(value: &Value) -> bool {
 
 /// The reason a registry document is invalid. It never quotes the content.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum InvalidDocument {
+pub enum InvalidDocument {
     #[error("cannot parse the JSON: {0}")]
     Syntax(#[from] serde_json::Error),
     #[error("`${path}` must be {expected}")]
@@ -200,7 +200,7 @@ const fn is_checked_on_creation(document: RegistryDocument) -> bool {
 }
 
 /// Returns whether a config has the name of a registry document, but not a valid content. Blocking.
-pub(crate) fn is_invalid([_, group, data_id]: [&str; 3], content: &[u8]) -> bool {
+pub fn is_invalid([_, group, data_id]: [&str; 3], content: &[u8]) -> bool {
     RegistryDocument::named(group, data_id)
         .is_some_and(|it| validate(it, data_id, content).is_err())
 }
@@ -210,7 +210,7 @@ pub(crate) fn is_invalid([_, group, data_id]: [&str; 3], content: &[u8]) -> bool
 ///
 /// # Errors
 /// [`InvalidDocument`].
-pub(crate) fn check_replacement(
+pub fn check_replacement(
     [_, group, data_id]: [&str; 3],
     stored: Option<&[u8]>,
     content: &[u8],

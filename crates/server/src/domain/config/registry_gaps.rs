@@ -63,7 +63,7 @@ fn service_reference(
 }
 
 /// Reports a server document that was copied from another namespace.
-pub(crate) fn foreign_reference(key: &GroupKey, content: &[u8]) -> Option<Omission> {
+pub fn foreign_reference(key: &GroupKey, content: &[u8]) -> Option<Omission> {
     let (server, service) = service_reference(key.group(), key.data_id(), content)?;
     let other = service.namespace_id.filter(|id| !id.is_empty() && id != key.namespace())?;
     let text = format!(
@@ -78,14 +78,14 @@ pub(crate) fn foreign_reference(key: &GroupKey, content: &[u8]) -> Option<Omissi
 
 /// The endpoints of an MCP server version whose document has no address. They are instances of a
 /// service, which no operation on configs carries.
-pub(crate) struct ServiceEndpoints {
+pub struct ServiceEndpoints {
     server: String,
     pub(crate) service: ServiceKey,
 }
 
 impl ServiceEndpoints {
     /// Returns `None` unless the config is such a server document.
-    pub(crate) fn of([namespace, group, data_id]: [&str; 3], content: &[u8]) -> Option<Self> {
+    pub fn of([namespace, group, data_id]: [&str; 3], content: &[u8]) -> Option<Self> {
         let (server, service) =
             service_reference(group, data_id, content).filter(|(_, it)| it.addresses.is_empty())?;
         let service = ServiceKey::new(namespace, &service.group_name?, &service.service_name?);
@@ -98,14 +98,14 @@ impl ServiceEndpoints {
     }
 
     /// Returns whether the version has a fixed address that was added after a revision.
-    pub(crate) fn has_address_after(&self, state: &State, revision: Revision) -> bool {
+    pub fn has_address_after(&self, state: &State, revision: Revision) -> bool {
         let prefix = format!("{}{SEPARATOR}", self.service.as_str());
         let mut instances = state.kv_entries_with_prefix(Table::Instance, &prefix);
         self.is_own() && instances.any(|(_, entry)| entry.create_revision > revision)
     }
 
     /// Reports the endpoints. `effect` completes "the instances of service S, which".
-    pub(crate) fn omission(&self, name: [&str; 3], effect: &str) -> Omission {
+    pub fn omission(&self, name: [&str; 3], effect: &str) -> Omission {
         let advice = if self.is_own() {
             "; unless the server registers itself, publish it again with `quorate mcp publish --url`"
         } else {
@@ -123,7 +123,7 @@ impl ServiceEndpoints {
 }
 
 /// A config as an operation leaves it.
-pub(crate) enum ResultingConfig {
+pub enum ResultingConfig {
     Content(Bytes),
     Absent,
     /// The content is not available to the caller, so nothing is reported about the config.
@@ -151,7 +151,7 @@ fn sibling(key: &GroupKey, document: RegistryDocument, data_id: &str) -> Option<
 }
 
 /// Checks the servers and agents to which the written configs belong. Blocking.
-pub(crate) fn find<'a>(
+pub fn find<'a>(
     written: impl Iterator<Item = &'a GroupKey>,
     read: &dyn Fn(&GroupKey) -> ResultingConfig,
 ) -> Vec<Omission> {
@@ -193,14 +193,14 @@ pub(crate) fn find<'a>(
 }
 
 /// Returns the name in the version index of an MCP server, or `None` for any other config.
-pub(crate) fn server_name([_, group, data_id]: [&str; 3], content: &[u8]) -> Option<String> {
+pub fn server_name([_, group, data_id]: [&str; 3], content: &[u8]) -> Option<String> {
     RegistryDocument::named(group, data_id).filter(|it| *it == RegistryDocument::McpIndex)?;
     let index: ServerOutline = bounded_json::parse(content, STORED_MEMORY).ok()?;
     index.name.filter(|name| name.chars().nth(MAX_NAME_CHARS).is_none())
 }
 
 /// Reports an index whose server has the same name as that of the index with the data ID `other`.
-pub(crate) fn name_clash(index: [&str; 3], name: &str, other: &str) -> Omission {
+pub fn name_clash(index: [&str; 3], name: &str, other: &str) -> Omission {
     let other = other.strip_suffix(RegistryDocument::McpIndex.suffix()).unwrap_or(other);
     let text = format!(
         "the MCP server with ID {other} has the same name, {name:?}, and clients get only the one \

@@ -3,12 +3,12 @@
 //! [`past_state`] reconstructs those versions, and [`plan`] compares them with the current ones. A
 //! client then applies the plan in one or more batches, each of which is atomic.
 
-pub(crate) mod leftovers;
-pub(crate) mod past_state;
-pub(crate) mod plan;
+pub mod leftovers;
+pub mod past_state;
+pub mod plan;
 #[cfg(test)]
 mod tests;
-pub(crate) mod version;
+pub mod version;
 
 use quorate_core::command::{Cause, ChangeItem, ExpectedRevision, Remove, WriteSource};
 use quorate_core::key::GroupKey;
@@ -24,7 +24,7 @@ use crate::auth::{Allowed, Caller, Resource, ResourcePath, Write};
 use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// Maximum size of the versions in one batch. A larger version needs a batch of its own.
-pub(crate) const MAX_BATCH_BYTES: usize = 8 << 20;
+pub const MAX_BATCH_BYTES: usize = 8 << 20;
 
 /// Plans a restore from this node's state. Blocking.
 ///

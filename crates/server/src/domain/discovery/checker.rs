@@ -19,7 +19,7 @@ const MYSQL_FIELDS: &[&str] = &["user", "pwd", "cmd"];
 /// The kind of health check for the persistent instances in one cluster of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(tag = "type")]
-pub(crate) enum Checker {
+pub enum Checker {
     /// Healthy if a TCP connection succeeds.
     #[default]
     #[serde(rename = "TCP")]
@@ -89,8 +89,8 @@ impl Checker {
 /// A field of a checker that could not take effect.
 #[derive(Debug, thiserror::Error)]
 #[error("{:?} {reason}", excerpt(.field))]
-pub(crate) struct InvalidChecker {
-    pub(crate) field: String,
+pub struct InvalidChecker {
+    pub field: String,
     reason: String,
 }
 
@@ -101,16 +101,16 @@ fn invalid(field: &str, reason: &str) -> InvalidChecker {
 /// The `healthChecker` object of requests and responses.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct CheckerSpec {
+pub struct CheckerSpec {
     #[serde(flatten)]
-    pub(crate) checker: Checker,
+    pub checker: Checker,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) timeout_ms: Option<u64>,
+    pub timeout_ms: Option<u64>,
 }
 
 impl CheckerSpec {
     /// Validates a checker. A null or empty field counts as absent.
-    pub(crate) fn parse(mut fields: Map<String, Value>) -> Result<Self, InvalidChecker> {
+    pub fn parse(mut fields: Map<String, Value>) -> Result<Self, InvalidChecker> {
         let kind = fields.get("type").and_then(Value::as_str).unwrap_or_default().to_uppercase();
         let supported = match kind.as_str() {
             "HTTP" => HTTP_FIELDS,
@@ -180,12 +180,12 @@ pub(super) fn request_target(path: &str) -> Option<PathAndQuery> {
 }
 
 /// Splits the `headers` of an HTTP checker.
-pub(crate) fn split_headers(headers: &str) -> impl Iterator<Item = &str> {
+pub fn split_headers(headers: &str) -> impl Iterator<Item = &str> {
     headers.split('|').filter(|header| !header.trim().is_empty())
 }
 
 /// Parses `name:value`. Returns `None` also for a header that announces a body.
-pub(crate) fn parse_header(header: &str) -> Option<(HeaderName, HeaderValue)> {
+pub fn parse_header(header: &str) -> Option<(HeaderName, HeaderValue)> {
     let (name, value) = header.split_once(':')?;
     let (name, value): (HeaderName, _) = (name.trim().parse().ok()?, value.trim().parse().ok()?);
     (name != CONTENT_LENGTH && name != TRANSFER_ENCODING).then_some((name, value))

@@ -13,10 +13,10 @@ const PREFIX: &str = "outage\u{2}";
 /// A period in which a service has no serving instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Outage {
-    pub(crate) since_ms: u64,
+pub struct Outage {
+    pub since_ms: u64,
     /// The cause of the last change, unless the node that recorded it did not respond.
-    pub(crate) cause: Option<ChangeCause>,
+    pub cause: Option<ChangeCause>,
     /// The number of subscribers and polling callers when the outage began.
     pub(crate) subscribers: usize,
 }

@@ -7,7 +7,7 @@ use quorate_core::model::kv::{SEPARATOR, Table};
 use quorate_core::naming::{ChangeCause, Instance, ServiceKey};
 use quorate_raft::node::Node;
 
-pub(crate) use super::outage_record::Outage;
+pub use super::outage_record::Outage;
 use super::state::Naming;
 use super::{activity, outage_record, records};
 use crate::auth::Caller;

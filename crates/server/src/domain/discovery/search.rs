@@ -55,7 +55,7 @@ impl MetadataFilter {
 /// The health of a service as its clients see it. Sorting by it puts failing services first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum ServiceStatus {
+pub enum ServiceStatus {
     /// No healthy instance receives traffic.
     Down,
     /// Some instance is unhealthy, is disabled or has the weight 0.

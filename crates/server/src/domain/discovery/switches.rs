@@ -30,7 +30,7 @@ pub(crate) struct CheckIntervals {
 /// still stored and returned.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct Switches {
+pub struct Switches {
     pub(crate) masters: Option<Vec<String>>,
     pub(crate) ad_weight_map: Value,
     /// Time for which a client may cache an instance list, in milliseconds.

@@ -6,11 +6,11 @@
 //! - [`pairing`]: the config connections of that client.
 //! - [`query`]: the merged timeline of one service, without the refuted [`unconfirmed`] events.
 
-pub(crate) mod event;
+pub mod event;
 mod file;
 mod history;
 pub(crate) mod pairing;
-pub(crate) mod query;
+pub mod query;
 pub(crate) mod receipts;
 mod unconfirmed;
 

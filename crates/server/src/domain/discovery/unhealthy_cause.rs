@@ -45,7 +45,7 @@ enum UnhealthyReason {
 /// The reason that an instance is unhealthy, with its details.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct UnhealthyCause {
+pub struct UnhealthyCause {
     reason: UnhealthyReason,
     http_status: Option<u16>,
     /// The Unix time in milliseconds of the last failed check or of the last heartbeat.

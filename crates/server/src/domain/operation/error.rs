@@ -15,7 +15,7 @@ use crate::platform::work_queue::WorkError;
 
 /// The target of a write.
 #[derive(Debug, Clone)]
-pub(crate) enum Subject {
+pub enum Subject {
     /// A config or one of its gray releases.
     Config(GroupKey),
     Namespace(NamespaceId),
@@ -75,7 +75,7 @@ pub(crate) const OVER_CLUSTER_QUOTA: u32 = 5031;
 
 /// The capacity limit that a write exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ExceededCapacity {
+pub enum ExceededCapacity {
     /// Number of configs in a group.
     GroupQuota,
     /// Number of configs in a namespace.
@@ -97,7 +97,7 @@ impl ExceededCapacity {
 
 /// The reason an operation failed, independent of the protocol.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum OperationError {
+pub enum OperationError {
     /// A compare-and-set precondition failed.
     #[error("the stored MD5 does not match the expected MD5")]
     CasMismatch {

@@ -9,7 +9,7 @@
 
 pub(crate) mod authors;
 pub(crate) mod cursor;
-pub(crate) mod event;
+pub mod event;
 pub(crate) mod filter;
 pub(crate) mod reader;
 pub(crate) mod ring;

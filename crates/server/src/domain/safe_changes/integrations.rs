@@ -9,22 +9,22 @@
 //! - [`supervisor`]: the background task that runs deliveries and maintenance.
 //! - [`records`], [`secrets`], [`error`]: KV access, encryption and errors.
 
-pub(crate) mod chat;
+pub mod chat;
 mod chat_message;
 mod chat_response;
-pub(crate) mod delivery;
-pub(crate) mod endpoint;
+pub mod delivery;
+pub mod endpoint;
 pub(crate) mod error;
 mod headers;
 pub(crate) mod instance_probe;
 mod masked_url;
 pub(crate) mod outbound;
 mod pacing;
-pub(crate) mod records;
+pub mod records;
 mod secrets;
 mod signature;
 pub(crate) mod supervisor;
-pub(crate) mod webhook;
+pub mod webhook;
 
 use ipnet::IpNet;
 use quorate_raft::node::Node;

@@ -12,7 +12,7 @@
 //! - [`controller`], [`starter`], [`driver`], [`decision_context`]: the leader's background task.
 //! - [`status`]: gate results, metrics and the alarm.
 
-pub(crate) mod actions;
+pub mod actions;
 mod admission;
 pub(crate) mod controller;
 pub(crate) mod create;
@@ -25,9 +25,9 @@ pub(crate) mod error;
 mod fleet;
 pub(crate) mod gates;
 pub(crate) mod open;
-pub(crate) mod progress;
-pub(crate) mod query;
-pub(crate) mod record;
+pub mod progress;
+pub mod query;
+pub mod record;
 mod selection;
 mod starter;
 pub(crate) mod status;

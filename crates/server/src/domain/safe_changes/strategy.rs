@@ -3,7 +3,7 @@
 //! [`step`] and [`gate_spec`] are its parts, and [`timing`] sets the shortest bake time.
 
 pub(crate) mod gate_spec;
-pub(crate) mod step;
+pub mod step;
 pub(crate) mod timing;
 
 use std::net::IpAddr;
@@ -31,8 +31,8 @@ const SELECTORS: [&str; 4] = ["count", "percent", "addresses", "labels"];
 /// once. The serde form is the stored one; [`Strategy::parse`] reads the form that users write.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Strategy {
-    pub(crate) steps: Vec<RolloutStep>,
+pub struct Strategy {
+    pub steps: Vec<RolloutStep>,
     pub(crate) gates: Vec<GateSpec>,
     pub(crate) on_unknown: OnUnknown,
 }

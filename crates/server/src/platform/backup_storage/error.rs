@@ -10,7 +10,7 @@ use crate::platform::http_client::HttpError;
 /// A failed operation on the backup storage.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action} {url}: {cause}{}", upload_hint(.action, .cause))]
-pub(crate) struct BackupStorageError {
+pub struct BackupStorageError {
     pub(super) action: &'static str,
     /// The `file://` or `s3://` URL of the file or directory.
     pub(super) url: String,

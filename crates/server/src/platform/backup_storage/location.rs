@@ -6,7 +6,7 @@ use crate::platform::http_client::Url;
 
 /// A place in a file system or in an S3 bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum StorageLocation {
+pub enum StorageLocation {
     /// An absolute path.
     Directory(PathBuf),
     /// A key or key prefix, without leading or trailing slashes. It may be empty.
@@ -15,7 +15,7 @@ pub(crate) enum StorageLocation {
 
 /// An invalid location. The messages do not quote it, because it may contain credentials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum LocationError {
+pub enum LocationError {
     #[error("expected file:///DIRECTORY or s3://BUCKET/PREFIX")]
     Scheme,
     #[error("a file URL needs an absolute path and three slashes, as in file:///mnt/backups")]
@@ -35,7 +35,7 @@ impl StorageLocation {
     ///
     /// # Errors
     /// The text has none of these forms.
-    pub(crate) fn parse(text: &str) -> Result<Self, LocationError> {
+    pub fn parse(text: &str) -> Result<Self, LocationError> {
         let text = text.trim();
         if text.starts_with('/') {
             return Ok(Self::Directory(PathBuf::from(text).components().collect()));
@@ -69,7 +69,7 @@ impl StorageLocation {
     }
 
     /// Returns the location of `key` below this one.
-    pub(crate) fn join(&self, key: &str) -> Self {
+    pub fn join(&self, key: &str) -> Self {
         match self {
             Self::Directory(path) => Self::Directory(path.join(key).components().collect()),
             Self::S3 { bucket, prefix } => {
@@ -79,7 +79,7 @@ impl StorageLocation {
     }
 
     /// Returns the URL of `key` below this location, or of the location itself if `key` is empty.
-    pub(crate) fn url(&self, key: &str) -> String {
+    pub fn url(&self, key: &str) -> String {
         match self.join(key) {
             Self::Directory(path) => Url::from_file_path(&path)
                 .map_or_else(|()| path.display().to_string(), String::from),

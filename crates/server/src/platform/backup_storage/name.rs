@@ -15,7 +15,7 @@ pub(crate) fn cluster_directory(cluster_id: u64) -> String {
 }
 
 /// Returns whether `name` has the form of [`cluster_directory`].
-pub(crate) fn is_cluster_directory(name: &str) -> bool {
+pub fn is_cluster_directory(name: &str) -> bool {
     u64::from_str_radix(name, 16).is_ok_and(|id| cluster_directory(id) == name)
 }
 

@@ -9,34 +9,34 @@ const DEFAULT_REGION: &str = "us-east-1";
 
 /// The connection options for an S3 service. None are discovered implicitly.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct S3Options {
-    pub(crate) endpoint: Option<Url>,
-    pub(crate) region: Option<String>,
+pub struct S3Options {
+    pub endpoint: Option<Url>,
+    pub region: Option<String>,
     /// Whether the bucket is in the path rather than in the host name. `None` leaves the choice
     /// to the endpoint.
-    pub(crate) is_path_style: Option<bool>,
-    pub(crate) ca_file: Option<PathBuf>,
-    pub(crate) credentials_file: Option<PathBuf>,
+    pub is_path_style: Option<bool>,
+    pub ca_file: Option<PathBuf>,
+    pub credentials_file: Option<PathBuf>,
     /// The section of the credentials file to use.
-    pub(crate) profile: Option<String>,
+    pub profile: Option<String>,
     /// The source of credentials if there is no credentials file.
-    pub(crate) web_identity: Option<WebIdentity>,
+    pub web_identity: Option<WebIdentity>,
     /// The value of `x-amz-server-side-encryption` in uploads.
-    pub(crate) server_side_encryption: Option<&'static str>,
-    pub(crate) kms_key_id: Option<String>,
+    pub server_side_encryption: Option<&'static str>,
+    pub kms_key_id: Option<String>,
 }
 
 /// A role that is assumed with an OIDC token, such as that of a Kubernetes service account.
 #[derive(Debug, Clone)]
-pub(crate) struct WebIdentity {
-    pub(crate) token_file: PathBuf,
-    pub(crate) role_arn: String,
-    pub(crate) sts_endpoint: Url,
+pub struct WebIdentity {
+    pub token_file: PathBuf,
+    pub role_arn: String,
+    pub sts_endpoint: Url,
 }
 
 /// An invalid S3 option. The messages do not quote the value, because it may contain credentials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum S3OptionError {
+pub enum S3OptionError {
     #[error(
         "expected https://HOST[:PORT] or http://HOST[:PORT] without credentials or a query, such \
          as https://s3.eu-west-1.amazonaws.com"
@@ -98,7 +98,7 @@ fn is_region(label: &str) -> bool {
 ///
 /// # Errors
 /// The text is not a plain HTTP or HTTPS URL.
-pub(crate) fn parse_endpoint(text: &str) -> Result<Url, S3OptionError> {
+pub fn parse_endpoint(text: &str) -> Result<Url, S3OptionError> {
     let is_plain = |url: &Url| {
         matches!(url.scheme(), "http" | "https")
             && url.username().is_empty()
@@ -113,7 +113,7 @@ pub(crate) fn parse_endpoint(text: &str) -> Result<Url, S3OptionError> {
 ///
 /// # Errors
 /// The name is empty or has other characters.
-pub(crate) fn parse_name(text: &str) -> Result<String, S3OptionError> {
+pub fn parse_name(text: &str) -> Result<String, S3OptionError> {
     let text = text.trim();
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-+@".contains(&byte);
     let is_valid = !text.is_empty() && text.bytes().all(is_plain);
@@ -124,7 +124,7 @@ pub(crate) fn parse_name(text: &str) -> Result<String, S3OptionError> {
 ///
 /// # Errors
 /// The text does not start with a letter or digit, or cannot be sent in a header.
-pub(crate) fn parse_identifier(text: &str) -> Result<String, S3OptionError> {
+pub fn parse_identifier(text: &str) -> Result<String, S3OptionError> {
     let text = text.trim();
     let is_valid = text.starts_with(|first: char| first.is_ascii_alphanumeric())
         && text.bytes().all(|byte| byte.is_ascii_graphic());

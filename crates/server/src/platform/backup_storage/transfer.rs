@@ -45,9 +45,9 @@ pub(crate) struct ListedFile {
 
 /// The direct children of a directory in the storage, in no particular order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct StorageListing {
+pub struct StorageListing {
     pub(crate) files: Vec<ListedFile>,
-    pub(crate) directories: Vec<String>,
+    pub directories: Vec<String>,
 }
 
 impl StorageListing {

@@ -10,7 +10,7 @@ use crate::platform::tls::explain_handshake_error;
 
 /// The reason an HTTP request failed. Messages contain neither the URL nor any credentials.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum HttpError {
+pub enum HttpError {
     /// The client or the request could not be built.
     #[error("cannot create the request: {0}")]
     Setup(String),
@@ -39,7 +39,7 @@ pub(crate) enum HttpError {
 
 impl HttpError {
     /// Returns true if the server cannot have received the request. Otherwise the outcome is unknown.
-    pub(crate) const fn is_unsent(&self) -> bool {
+    pub const fn is_unsent(&self) -> bool {
         !matches!(self, Self::Timeout(_) | Self::Interrupted(_) | Self::TooLarge(_))
     }
 

@@ -14,7 +14,7 @@ use super::error::HttpError;
 
 /// The proxies to use. The default value connects directly to every host.
 #[derive(Default)]
-pub(crate) struct ProxySettings {
+pub struct ProxySettings {
     https: Option<Result<Url, HttpError>>,
     exclusions: Vec<ProxyExclusion>,
 }
@@ -35,7 +35,7 @@ enum ExcludedHosts {
 
 impl ProxySettings {
     /// Reads the proxy variables of this process.
-    pub(crate) fn from_env() -> Self {
+    pub fn from_env() -> Self {
         Self::from_variables(|name| Some(std::env::var_os(name)?.to_string_lossy().into_owned()))
     }
 

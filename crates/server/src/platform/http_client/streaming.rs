@@ -39,7 +39,7 @@ impl HttpResponse {
     ///
     /// # Errors
     /// The request times out, or the connection fails.
-    pub(crate) async fn next_chunk(&mut self) -> Result<Option<Bytes>, HttpError> {
+    pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, HttpError> {
         self.inner.chunk().await.map_err(|error| HttpError::classify(&error, None, self.timeout))
     }
 }

@@ -72,7 +72,7 @@ fn cgroup_limit(root: &Path, line: &str) -> Option<u64> {
 }
 
 /// Creates a file in memory. Returns it with a path that is valid while it is open.
-pub(crate) fn memory_file() -> Option<(PathBuf, File)> {
+pub fn memory_file() -> Option<(PathBuf, File)> {
     let file = File::from(memfd_create("quorate", MemfdFlags::CLOEXEC).ok()?);
     let path = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
     path.exists().then_some((path, file))

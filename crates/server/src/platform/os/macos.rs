@@ -43,6 +43,6 @@ pub(crate) fn memory_limit() -> Option<u64> {
 }
 
 /// Returns `None`, because macOS has no files in memory.
-pub(crate) fn memory_file() -> Option<(PathBuf, File)> {
+pub fn memory_file() -> Option<(PathBuf, File)> {
     None
 }

@@ -18,14 +18,14 @@ use super::verifier::{ClientVerifier, ServerVerifier};
 
 /// A problem with a TLS file, and the setting that names the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct TlsFileError {
+pub struct TlsFileError {
     pub(crate) setting: &'static str,
-    pub(crate) reason: String,
+    pub reason: String,
 }
 
 /// The reason a TLS client configuration cannot be built.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ClientTlsError {
+pub enum ClientTlsError {
     #[error(transparent)]
     Verifier(#[from] VerifierBuilderError),
     #[error(transparent)]
@@ -125,7 +125,7 @@ fn ca_certificates(
 ///
 /// # Errors
 /// The file is unreadable or contains no usable certificate.
-pub(crate) fn authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
+pub fn authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
     ca_certificates(ISSUER_CA, &read(ISSUER_CA, path)?)
 }
 
@@ -136,7 +136,7 @@ pub(crate) fn authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, T
 ///
 /// # Errors
 /// The TLS library rejects the configuration.
-pub(crate) fn client_config(
+pub fn client_config(
     authorities: &[CertificateDer<'static>],
 ) -> Result<ClientConfig, ClientTlsError> {
     let verifier = ServerVerifier::new(authorities)?;
@@ -150,7 +150,7 @@ pub(crate) fn client_config(
 ///
 /// # Errors
 /// A file is unreadable or invalid.
-pub(crate) fn with_client_certificate(
+pub fn with_client_certificate(
     client: &ClientConfig,
     certificate: PathBuf,
     key: Option<PathBuf>,

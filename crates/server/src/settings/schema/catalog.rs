@@ -3,7 +3,7 @@
 
 /// Heading under which a setting is documented.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Section {
+pub enum Section {
     Storage,
     Backup,
     Network,
@@ -20,7 +20,7 @@ pub(crate) enum Section {
 }
 
 impl Section {
-    pub(crate) const fn heading(self) -> &'static str {
+    pub const fn heading(self) -> &'static str {
         match self {
             Self::Storage => "Storage",
             Self::Backup => "Scheduled backups",
@@ -41,21 +41,21 @@ impl Section {
 
 /// Definition of one setting.
 #[derive(Debug)]
-pub(crate) struct Setting {
-    pub(crate) section: Section,
+pub struct Setting {
+    pub section: Section,
     /// Key in the settings file.
-    pub(crate) key: &'static str,
+    pub key: &'static str,
     /// Flag, without the leading `--`.
-    pub(crate) flag: &'static str,
-    pub(crate) env: &'static str,
+    pub flag: &'static str,
+    pub env: &'static str,
     /// Placeholder for the value in `--help`. Empty for a boolean flag.
-    pub(crate) value: &'static str,
+    pub value: &'static str,
     /// Default value, or a description of how it is derived.
-    pub(crate) default: &'static str,
+    pub default: &'static str,
     /// Description. The first sentence must stand alone, because `-h` shows nothing else.
-    pub(crate) help: &'static str,
+    pub help: &'static str,
     /// Closest Nacos property, or an empty string.
-    pub(crate) nacos: &'static str,
+    pub nacos: &'static str,
 }
 
 macro_rules! settings {
@@ -64,7 +64,7 @@ macro_rules! settings {
         $help:literal $(nacos $nacos:literal)?;
     )*})*) => {
         /// All settings, in documentation order.
-        pub(crate) const SETTINGS: &[Setting] = &[$($(Setting {
+        pub const SETTINGS: &[Setting] = &[$($(Setting {
             section: Section::$section, key: $key, flag: $flag, env: $env, value: $value,
             default: $default, help: $help, nacos: concat!($($nacos)?),
         },)*)*];

@@ -97,7 +97,7 @@ impl AgentInterface {
 /// An agent card, with every field that its author sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct AgentCard(JsonMap);
+pub struct AgentCard(JsonMap);
 
 impl AgentCard {
     /// Parses and validates a card that a client sent.
@@ -105,7 +105,7 @@ impl AgentCard {
     /// # Errors
     /// The card is too large, is not a JSON object, lacks a required field, or has a field of the
     /// wrong type.
-    pub(crate) fn parse(json: &[u8]) -> Result<Self, AiError> {
+    pub fn parse(json: &[u8]) -> Result<Self, AiError> {
         if json.len() > MAX_CARD_BYTES {
             return Err(AiError::TooLarge(format!(
                 "`agentCard` has {} bytes; the limit is {MAX_CARD_BYTES}",
@@ -267,7 +267,7 @@ impl AgentCard {
     }
 
     /// Returns the address for clients of A2A 0.3.
-    pub(crate) fn url(&self) -> &str {
+    pub fn url(&self) -> &str {
         self.text("url")
     }
 

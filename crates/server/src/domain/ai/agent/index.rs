@@ -13,14 +13,14 @@ const SUMMARY_FIELDS: [&str; 6] =
 /// One version in an index.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct AgentVersion {
-    pub(crate) version: String,
+pub struct AgentVersion {
+    pub version: String,
     #[serde(default)]
-    pub(crate) created_at: Option<String>,
+    pub created_at: Option<String>,
     #[serde(default)]
-    pub(crate) updated_at: Option<String>,
+    pub updated_at: Option<String>,
     #[serde(default, rename = "latest")]
-    pub(crate) is_latest: bool,
+    pub is_latest: bool,
     #[serde(flatten)]
     other: JsonMap,
 }

@@ -87,7 +87,7 @@ impl CatalogEntry {
 }
 
 /// Returns the paths of the parts of a server that no entry would include.
-pub(crate) fn invalid_parts(server: &JsonMap) -> Vec<String> {
+pub fn invalid_parts(server: &JsonMap) -> Vec<String> {
     let mut reader = CatalogFieldReader { server, omitted: Vec::new() };
     reader.one("websiteUrl", |url: String| is_web_url(&url).then_some(url));
     reader.one("repository", CatalogRepository::checked);

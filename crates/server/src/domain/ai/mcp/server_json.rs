@@ -15,11 +15,11 @@ const STREAMABLE: &str = "mcp-streamable";
 
 /// The result of [`complete`].
 #[derive(Debug, Default)]
-pub(crate) struct DerivedEndpoint {
+pub struct DerivedEndpoint {
     /// The endpoint specification, if the file determines one.
-    pub(crate) specification: Option<Value>,
+    pub specification: Option<Value>,
     /// The assumptions, and the parts of the file that some clients do not receive.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// An entry of `remotes`.
@@ -40,7 +40,7 @@ fn declared_protocol(server: &JsonMap) -> Option<&str> {
 }
 
 /// Returns whether a server has the official format rather than Nacos's.
-pub(crate) fn is_official(server: &JsonMap) -> bool {
+pub fn is_official(server: &JsonMap) -> bool {
     let has = |field: &str| server.get(field).is_some_and(|value| !value.is_null());
     let has_prefix = server.get("name").and_then(Value::as_str).is_some_and(|it| it.contains('/'));
     declared_protocol(server).is_none()
@@ -49,7 +49,7 @@ pub(crate) fn is_official(server: &JsonMap) -> bool {
 }
 
 /// Returns the version of a file in the format before September 2025.
-pub(crate) fn early_version(server: &JsonMap) -> Option<&str> {
+pub fn early_version(server: &JsonMap) -> Option<&str> {
     server.get("version_detail")?.get("version")?.as_str()
 }
 
@@ -63,7 +63,7 @@ fn protocol(transport: &Value) -> Option<&'static str> {
 }
 
 /// Parses a URL that can be an endpoint: it has no variable and no user name.
-pub(crate) fn fixed_url(text: &str) -> Option<Url> {
+pub fn fixed_url(text: &str) -> Option<Url> {
     Url::parse(text).ok().filter(|url| {
         matches!(url.scheme(), "http" | "https")
             && !text.contains('{')
@@ -96,7 +96,7 @@ fn remotes(server: &JsonMap) -> Result<Vec<DeclaredRemote>, AiError> {
 ///
 /// # Errors
 /// `remoteServerConfig` is not an object.
-pub(crate) fn fixed_endpoint(url: &Url, server: &mut JsonMap) -> Result<Value, AiError> {
+pub fn fixed_endpoint(url: &Url, server: &mut JsonMap) -> Result<Value, AiError> {
     let config = server.entry(REMOTE_CONFIG).or_insert(Value::Null);
     if config.is_null() {
         *config = json!({});
@@ -124,7 +124,7 @@ fn set_protocol(server: &mut JsonMap, protocol: &str) {
 
 /// Sets the missing protocol of a server whose endpoint the caller specifies. Returns a warning if
 /// the file does not determine it.
-pub(crate) fn complete_protocol(server: &mut JsonMap) -> Option<String> {
+pub fn complete_protocol(server: &mut JsonMap) -> Option<String> {
     if declared_protocol(server).is_some() {
         return None;
     }
@@ -149,7 +149,7 @@ pub(crate) fn complete_protocol(server: &mut JsonMap) -> Option<String> {
 ///
 /// # Errors
 /// [`AiError::Invalid`], with the field.
-pub(crate) fn complete(
+pub fn complete(
     server: &mut JsonMap,
     name: &str,
     version: &str,

@@ -14,7 +14,7 @@ const CONTEXT_CHARS: usize = 200;
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum ChangeImpact {
+pub enum ChangeImpact {
     #[default]
     Compatible,
     /// The change could not be classified, and needs a review.

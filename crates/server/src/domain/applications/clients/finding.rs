@@ -9,7 +9,7 @@ use crate::codec::shell::quote;
 /// A problem of a client. Clients with the same cause have equal findings.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub(crate) enum ClientFinding {
+pub enum ClientFinding {
     /// `user` is empty if no user has the name that was sent.
     LoginFailed {
         user: String,
@@ -57,7 +57,7 @@ impl ClientFinding {
     }
 
     /// Returns a sentence that states the problem.
-    pub(crate) fn cause(&self) -> String {
+    pub fn cause(&self) -> String {
         match self {
             Self::LoginFailed { user } if user.is_empty() => "Login failed: unknown user.".into(),
             Self::LoginFailed { user } => format!("Login failed for user {user}."),
@@ -89,7 +89,7 @@ impl ClientFinding {
         }
     }
 
-    pub(crate) fn next_step(&self) -> String {
+    pub fn next_step(&self) -> String {
         match self {
             Self::LoginFailed { .. } => "Check the application's user name and password.".into(),
             Self::NeverConnected { .. } => {

@@ -9,7 +9,7 @@ use crate::auth::{Resource, ResourceKind, ResourcePath};
 /// The kind of an item. Locks and entries of the AI registry appear only in denials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum ClientItemKind {
+pub enum ClientItemKind {
     Config,
     Service,
     Lock,
@@ -17,11 +17,11 @@ pub(crate) enum ClientItemKind {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct ItemName {
-    pub(crate) kind: ClientItemKind,
+pub struct ItemName {
+    pub kind: ClientItemKind,
     pub(crate) namespace: String,
     pub(crate) group: String,
-    pub(crate) name: String,
+    pub name: String,
 }
 
 impl ItemName {
@@ -58,7 +58,7 @@ impl fmt::Display for ItemName {
 /// The way in which a client uses an item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum ItemRelation {
+pub enum ItemRelation {
     Listens,
     Subscribes,
     Registers,
@@ -70,7 +70,7 @@ pub(crate) enum ItemRelation {
 /// The state of a client's use of an item, worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum ItemStatus {
+pub enum ItemStatus {
     Denied,
     Missing,
     Down,
@@ -98,14 +98,14 @@ pub(crate) enum NameDifference {
 
 /// The existing item that a client probably meant.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct ItemSuggestion {
+pub struct ItemSuggestion {
     pub(crate) difference: NameDifference,
-    pub(crate) item: ItemName,
+    pub item: ItemName,
 }
 
 impl ItemSuggestion {
     /// Describes the suggestion for a request of `name`.
-    pub(crate) fn hint(&self, name: &str) -> String {
+    pub fn hint(&self, name: &str) -> String {
         let ItemName { namespace, group, .. } = &self.item;
         match self.difference {
             NameDifference::NamespaceId => {

@@ -79,18 +79,18 @@ impl Registrants {
 /// A reader of a config or a caller of a service, as one viewer may see it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct NamedReader {
+pub struct NamedReader {
     /// The client, with the inferred application name if it sent none.
     #[serde(flatten)]
-    pub(crate) client: ClientIdentity,
-    pub(crate) protocol: ReadProtocol,
+    pub client: ClientIdentity,
+    pub protocol: ReadProtocol,
     /// The port of a subscriber to UDP pushes, or 0.
     pub(crate) port: u16,
-    pub(crate) name_source: NameSource,
+    pub name_source: NameSource,
     /// Whether the client subscribes to the service now.
-    pub(crate) is_subscribed: bool,
+    pub is_subscribed: bool,
     /// Unix time in milliseconds.
-    pub(crate) last_seen: u64,
+    pub last_seen: u64,
 }
 
 impl NamedReader {

@@ -10,19 +10,19 @@ const MAX_GAPS: usize = 8;
 /// The period that one node or the cluster has observed, in Unix milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct Observation {
-    pub(crate) observed_since: u64,
+pub struct Observation {
+    pub observed_since: u64,
     /// The periods in which a node may have served reads without saving them, oldest first.
-    pub(crate) gaps: Vec<ObservationGap>,
+    pub gaps: Vec<ObservationGap>,
     /// Number of nodes that did not respond, or that run a release without usage records.
-    pub(crate) silent_nodes: usize,
+    pub silent_nodes: usize,
 }
 
 /// A period without records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct ObservationGap {
-    pub(crate) from: u64,
-    pub(crate) to: u64,
+pub struct ObservationGap {
+    pub from: u64,
+    pub to: u64,
 }
 
 impl Observation {

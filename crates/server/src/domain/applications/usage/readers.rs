@@ -51,17 +51,17 @@ pub(crate) fn local_readers(
 /// The use of one config. Times are Unix milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct ConfigUse {
+pub struct ConfigUse {
     /// Whether Quorate itself reads the config.
-    pub(crate) is_internal: bool,
+    pub is_internal: bool,
     /// Number of current listeners.
-    pub(crate) listeners: usize,
-    pub(crate) last_read: Option<u64>,
-    pub(crate) last_listened: Option<u64>,
+    pub listeners: usize,
+    pub last_read: Option<u64>,
+    pub last_listened: Option<u64>,
     /// The most recent readers, newest first.
-    pub(crate) readers: Vec<NamedReader>,
+    pub readers: Vec<NamedReader>,
     /// Whether there were more readers.
-    pub(crate) is_cut: bool,
+    pub is_cut: bool,
 }
 
 /// Returns the use of each config, with at most `limit` readers.

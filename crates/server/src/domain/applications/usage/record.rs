@@ -14,7 +14,7 @@ use crate::domain::applications::client_identity::ClientIdentity;
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum ReadProtocol {
+pub enum ReadProtocol {
     #[default]
     Http,
     Grpc,
@@ -22,7 +22,7 @@ pub(crate) enum ReadProtocol {
 }
 
 impl ReadProtocol {
-    pub(crate) const fn as_str(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Http => "http",
             Self::Grpc => "grpc",

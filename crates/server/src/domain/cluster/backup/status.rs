@@ -22,27 +22,27 @@ const REQUEST: &str = "backup-request";
 /// A backup that was stored and verified. Times are Unix times in milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct VerifiedBackup {
+pub struct VerifiedBackup {
     pub(crate) name: String,
-    pub(crate) url: String,
+    pub url: String,
     /// The time in the backup's name.
-    pub(crate) time: u64,
-    pub(crate) revision: u64,
-    pub(crate) size_bytes: u64,
+    pub time: u64,
+    pub revision: u64,
+    pub size_bytes: u64,
     pub(crate) key_id: Option<String>,
-    pub(crate) state_hash: String,
+    pub state_hash: String,
     pub(crate) duration_ms: u64,
 }
 
 /// A failed attempt to take a backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct FailedBackup {
+pub struct FailedBackup {
     /// The Unix time in milliseconds at which the attempt ended.
-    pub(crate) time: u64,
+    pub time: u64,
     /// The HTTP address of the node that made the attempt.
-    pub(crate) node: String,
-    pub(crate) message: String,
+    pub node: String,
+    pub message: String,
 }
 
 /// The start of an attempt to take a backup.

@@ -21,7 +21,7 @@ const ESCAPED_PREFIX: &str = "____:";
 
 /// The role of a config in the AI registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RegistryDocument {
+pub enum RegistryDocument {
     /// The list of an MCP server's versions.
     McpIndex,
     McpServer,
@@ -61,7 +61,7 @@ impl RegistryDocument {
         Self::AgentCard,
     ];
 
-    pub(crate) const fn group(self) -> &'static str {
+    pub const fn group(self) -> &'static str {
         match self {
             Self::McpIndex => "mcp-server-versions",
             Self::McpServer => "mcp-server",
@@ -73,7 +73,7 @@ impl RegistryDocument {
     }
 
     /// Returns the end of the document's data ID.
-    pub(crate) const fn suffix(self) -> &'static str {
+    pub const fn suffix(self) -> &'static str {
         match self {
             Self::McpIndex => "-mcp-versions.json",
             Self::McpServer => "-mcp-server.json",
@@ -84,7 +84,7 @@ impl RegistryDocument {
     }
 
     /// Returns the document that the registry would store under this name.
-    pub(crate) fn named(group: &str, data_id: &str) -> Option<Self> {
+    pub fn named(group: &str, data_id: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|it| it.group() == group && data_id.ends_with(it.suffix()))
     }
 
@@ -106,7 +106,7 @@ impl RegistryDocument {
     }
 
     /// Returns the index that lists this document. For an index, that is the document itself.
-    pub(crate) const fn index(self) -> Self {
+    pub const fn index(self) -> Self {
         match self {
             Self::McpIndex | Self::McpServer | Self::McpTools | Self::McpResources => {
                 Self::McpIndex
@@ -117,7 +117,7 @@ impl RegistryDocument {
 
     /// Returns the documents that the versions in an index can have, with their data IDs. The
     /// result is empty unless this is a valid index.
-    pub(crate) fn listed(self, data_id: &str, content: &[u8]) -> Vec<(Self, String)> {
+    pub fn listed(self, data_id: &str, content: &[u8]) -> Vec<(Self, String)> {
         let id = data_id.strip_suffix(self.suffix()).filter(|_| self == self.index());
         let Some(id) = id.filter(|_| self.describes(data_id, content)) else { return Vec::new() };
         let index = bounded_json::parse::<IndexOutline>(content, STORED_MEMORY);
@@ -139,7 +139,7 @@ pub(crate) fn is_endpoint_host(address: &str) -> bool {
 }
 
 /// Encodes a version for a data ID, which cannot have the `+` of a semantic version.
-pub(crate) fn encode_version(version: &str) -> String {
+pub fn encode_version(version: &str) -> String {
     version.replace('+', "_043")
 }
 
@@ -147,7 +147,7 @@ pub(crate) fn encode_version(version: &str) -> String {
 ///
 /// Nacos leaves a name that already has the prefix unchanged, which makes it an alias of another
 /// agent. Here it is escaped like any other, so that different names never share a key.
-pub(crate) fn encode_name(name: &str) -> String {
+pub fn encode_name(name: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphabetic() || matches!(byte, b'-' | b'.' | b':');
     if name.bytes().all(is_plain) {
         return name.to_owned();

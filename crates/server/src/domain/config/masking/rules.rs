@@ -16,7 +16,7 @@ const MAX_PATTERN_CHARS: usize = 256;
 /// The content of `secrets.json`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct SecretPatterns {
+pub struct SecretPatterns {
     /// Globs for property paths. Letter case is ignored.
     pub(crate) keys: Vec<String>,
     /// Globs for `GROUP/DATA-ID`. A match hides the whole content.
@@ -28,7 +28,7 @@ pub(crate) struct SecretPatterns {
 
 /// The reason `secrets.json` is invalid.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum InvalidSecretRules {
+pub enum InvalidSecretRules {
     #[error(transparent)]
     Json(#[from] serde_json::Error),
     #[error("expected a JSON object with the fields keys, configs and exceptKeys")]
@@ -45,7 +45,7 @@ pub(crate) enum InvalidSecretRules {
 
 /// The built-in rules and compiled [`SecretPatterns`]. The default has only the built-in rules.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct SecretRules {
+pub struct SecretRules {
     patterns: SecretPatterns,
     /// Each matches a path in which one of `keys` matches a run of whole segments.
     keys: Vec<Regex>,
@@ -79,7 +79,7 @@ impl SecretRules {
         Self::compile(patterns)
     }
 
-    pub(crate) fn compile(patterns: SecretPatterns) -> Result<Self, InvalidSecretRules> {
+    pub fn compile(patterns: SecretPatterns) -> Result<Self, InvalidSecretRules> {
         let keys = compile_globs("keys", &patterns.keys, r"(?:$|[.\[])")?;
         let exceptions = compile_globs("exceptKeys", &patterns.except_keys, r"(?:\[[0-9]+\])*$")?;
         Ok(Self { keys: keys.into_iter().collect(), exceptions, patterns })

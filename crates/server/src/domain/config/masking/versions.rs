@@ -59,13 +59,13 @@ pub(crate) enum VersionError {
 /// One version of a config, as a caller may see it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct VersionView {
+pub struct VersionView {
     pub(crate) r#type: String,
     /// The masked view if `is_masked` is set, or else the stored content.
-    pub(crate) content: String,
+    pub content: String,
     pub(crate) is_masked: bool,
-    pub(crate) hidden: Option<HiddenReason>,
-    pub(crate) may_reveal: bool,
+    pub hidden: Option<HiddenReason>,
+    pub may_reveal: bool,
     /// `None` without read permission.
     pub(crate) md5: Option<String>,
     pub(crate) has_encrypted_data_key: bool,

@@ -17,7 +17,7 @@ use super::source::{SourceTree, UnreadableContent};
 use crate::domain::config::kind::registry_document::RegistryDocument;
 
 /// The text that stands for a secret.
-pub(crate) const PLACEHOLDER: &str = "<quorate:masked>";
+pub const PLACEHOLDER: &str = "<quorate:masked>";
 
 /// The documents that can have headers. The data ID identifies them, so a copy in another group is
 /// masked too.
@@ -27,7 +27,7 @@ const MCP_DOCUMENTS: [RegistryDocument; 3] =
 /// The reason a view hides all of the content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum HiddenReason {
+pub enum HiddenReason {
     /// The data ID starts with `cipher-`.
     Cipher,
     /// A `configs` pattern matches.
@@ -40,7 +40,7 @@ pub(crate) enum HiddenReason {
 }
 
 impl HiddenReason {
-    pub(crate) const fn explanation(self) -> &'static str {
+    pub const fn explanation(self) -> &'static str {
         match self {
             Self::Cipher => "its data ID starts with cipher-",
             Self::Rule => "a rule in QUORATE/secrets.json matches it",
@@ -55,7 +55,7 @@ impl HiddenReason {
 
 /// Whether a diff may show that a secret changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SecretComparison {
+pub enum SecretComparison {
     Allowed,
     /// The caller controls one side, and could use the result to test guesses.
     Denied,
@@ -285,7 +285,7 @@ fn entries(
 
 /// Masks the secret values of an MCP document, and keeps its structure. Masks every string if there
 /// are no rules to select by, or if the document is too large.
-pub(crate) fn mask_mcp_document(rules: Option<&SecretRules>, document: &mut Value) {
+pub fn mask_mcp_document(rules: Option<&SecretRules>, document: &mut Value) {
     fn replace(value: &mut Value, entries: &mut impl Iterator<Item = ViewEntry>) {
         if let Some(fields) = value.as_object_mut().filter(|it| !it.is_empty()) {
             fields.values_mut().for_each(|it| replace(it, entries));

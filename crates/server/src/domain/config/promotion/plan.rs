@@ -15,17 +15,17 @@ pub(super) const MAX_KEY_PATTERNS: usize = 100;
 /// or a parent key, selects secrets and removals only if the flags allow them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct KeySelection {
+pub struct KeySelection {
     /// Names and patterns. `None` selects the added keys.
-    pub(crate) keys: Option<Vec<String>>,
-    pub(crate) exclude: Vec<String>,
-    pub(crate) include_secrets: bool,
-    pub(crate) prune: bool,
+    pub keys: Option<Vec<String>>,
+    pub exclude: Vec<String>,
+    pub include_secrets: bool,
+    pub prune: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum KeyChangeKind {
+pub enum KeyChangeKind {
     Added,
     Changed,
     Removed,
@@ -34,7 +34,7 @@ pub(crate) enum KeyChangeKind {
 /// An effect of a change that its values do not show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum KeyRisk {
+pub enum KeyRisk {
     /// The added key may take precedence over a value in another profile or spelling.
     Overrides,
     /// The target's masked view would show this secret.
@@ -44,15 +44,15 @@ pub(crate) enum KeyRisk {
 /// One difference between the source and the target.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct KeyChange {
-    pub(crate) key: String,
-    pub(crate) kind: KeyChangeKind,
+pub struct KeyChange {
+    pub key: String,
+    pub kind: KeyChangeKind,
     /// The values for display: masked, and shortened if they are long.
-    pub(crate) source: Option<String>,
-    pub(crate) target: Option<String>,
-    pub(crate) is_secret: bool,
-    pub(crate) is_selected: bool,
-    pub(crate) risks: Vec<KeyRisk>,
+    pub source: Option<String>,
+    pub target: Option<String>,
+    pub is_secret: bool,
+    pub is_selected: bool,
+    pub risks: Vec<KeyRisk>,
 }
 
 /// Content that has no keys. The parser's message is omitted, because it can quote a secret.
@@ -61,7 +61,7 @@ pub(crate) struct KeyChange {
     "not a well-formed {format} mapping of keys to values{}",
     .line.map(|it| format!(": syntax error at line {it}")).unwrap_or_default()
 )]
-pub(crate) struct MalformedMapping {
+pub struct MalformedMapping {
     format: String,
     line: Option<usize>,
 }
@@ -77,7 +77,7 @@ impl MalformedMapping {
 /// The reason a promotion has no result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(tag = "code", content = "subject", rename_all = "camelCase")]
-pub(crate) enum PromotionObstacle {
+pub enum PromotionObstacle {
     #[error(
         "only yaml, properties, json or toml content has keys, and both sides need the same type"
     )]
@@ -111,14 +111,14 @@ pub(crate) enum PromotionObstacle {
 /// The changes between two configs, and the result of promoting the selected ones.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct PromotionPlan {
-    pub(crate) changes: Vec<KeyChange>,
-    pub(crate) obstacle: Option<PromotionObstacle>,
+pub struct PromotionPlan {
+    pub changes: Vec<KeyChange>,
+    pub obstacle: Option<PromotionObstacle>,
     /// The target before and after.
-    pub(crate) diff: Option<ContentDiff>,
+    pub diff: Option<ContentDiff>,
     /// The content to publish, with its secrets. `None` if nothing is selected.
-    pub(crate) content: Option<String>,
-    pub(crate) source_md5: String,
+    pub content: Option<String>,
+    pub source_md5: String,
     /// `None` if the target does not exist.
-    pub(crate) target_md5: Option<String>,
+    pub target_md5: Option<String>,
 }

@@ -19,10 +19,10 @@ use crate::domain::config::write_report::endpoint_gap;
 use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// The effect of a restore on a gray release that was stopped after the target.
-pub(crate) const NOT_RESTARTED: &str = "was active at the target, and is not started again";
+pub const NOT_RESTARTED: &str = "was active at the target, and is not started again";
 
 /// Returns the gray releases that were active at a revision, as far as the history shows.
-pub(crate) fn grays_at(state: &State, revision: Revision) -> BTreeSet<(&GroupKey, &str)> {
+pub fn grays_at(state: &State, revision: Revision) -> BTreeSet<(&GroupKey, &str)> {
     let mut was_active = BTreeMap::new();
     for entry in state.history_after(revision) {
         if let Some(name) = entry.gray_name.as_deref() {

@@ -26,14 +26,14 @@ const MAX_BOOTSTRAP_REVISION: Revision = Revision(100);
 
 /// The moment to restore to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RestoreTarget {
+pub enum RestoreTarget {
     Revision(Revision),
     Time(LogTime),
 }
 
 /// The reason a target does not name one state.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum InvalidTarget {
+pub enum InvalidTarget {
     #[error("revision {target} does not exist: the latest revision is {latest}")]
     FutureRevision { target: Revision, latest: Revision },
     #[error("cannot restore to {}: the cluster's time is only {}", iso8601(.target.0), iso8601(.now.0))]
@@ -60,7 +60,7 @@ pub(crate) enum InvalidTarget {
 /// The reason a config's version at the target is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum UnknownReason {
+pub enum UnknownReason {
     /// Entries that the config may have had after the target were trimmed.
     Trimmed,
     /// The entry is corrupt on this node's disk.
@@ -69,7 +69,7 @@ pub(crate) enum UnknownReason {
 
 /// A config at the target.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum PastVersion {
+pub enum PastVersion {
     /// The config has not been written since.
     Current(ConfigEntry),
     /// The version that a history entry stores.
@@ -83,7 +83,7 @@ pub(crate) enum PastVersion {
 
 impl PastVersion {
     /// Returns the content, if the config is known to have existed.
-    pub(crate) fn content(&self) -> Option<Bytes> {
+    pub fn content(&self) -> Option<Bytes> {
         match self {
             Self::Current(entry) | Self::Stored { entry, .. } => Some(entry.content()),
             Self::Absent | Self::Unknown(_) => None,
@@ -93,7 +93,7 @@ impl PastVersion {
 
 /// The configs of a state as they were at an earlier revision.
 #[derive(Debug)]
-pub(crate) struct PastState<'a> {
+pub struct PastState<'a> {
     state: &'a State,
     revision: Revision,
     /// The revision after which no entry is missing from the history.
@@ -105,7 +105,7 @@ impl<'a> PastState<'a> {
     ///
     /// # Errors
     /// [`InvalidTarget`].
-    pub(crate) fn new(
+    pub fn new(
         state: &'a State,
         target: RestoreTarget,
         now: LogTime,
@@ -118,16 +118,16 @@ impl<'a> PastState<'a> {
     }
 
     /// Returns the state from which the past is reconstructed.
-    pub(crate) const fn current(&self) -> &'a State {
+    pub const fn current(&self) -> &'a State {
         self.state
     }
 
-    pub(crate) const fn revision(&self) -> Revision {
+    pub const fn revision(&self) -> Revision {
         self.revision
     }
 
     /// Returns the time of the last change at or before the target, unless it may have been trimmed.
-    pub(crate) fn last_change(&self) -> Option<LogTime> {
+    pub fn last_change(&self) -> Option<LogTime> {
         let last = self.state.all_history().rfind(|entry| entry.revision <= self.revision);
         let next = self.state.history_after(self.revision).next();
         last.filter(|last| {
@@ -138,16 +138,16 @@ impl<'a> PastState<'a> {
 
     /// Returns the first revision for which [`Self::keys`] misses nothing. A config that was deleted
     /// before it has left no trace.
-    pub(crate) fn complete_from(&self) -> Revision {
+    pub fn complete_from(&self) -> Revision {
         self.state.history_floor().revision.min(self.gapless_after)
     }
 
-    pub(crate) fn is_complete(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.revision >= self.complete_from()
     }
 
     /// Returns the keys that exist now or have a history entry after the target.
-    pub(crate) fn keys(&self, within: Option<&NamespaceId>) -> BTreeSet<&'a GroupKey> {
+    pub fn keys(&self, within: Option<&NamespaceId>) -> BTreeSet<&'a GroupKey> {
         let current = self.state.configs_between(KeyBounds::default(), within).map(|(key, _)| key);
         let changed = self.state.history_after(self.revision).map(|entry| &entry.key);
         let is_within = |key: &&GroupKey| within.is_none_or(|id| id.as_str() == key.namespace());
@@ -155,7 +155,7 @@ impl<'a> PastState<'a> {
     }
 
     /// Returns a config's version at the target. Blocks if it must be read from disk.
-    pub(crate) fn version(&self, key: &GroupKey) -> PastVersion {
+    pub fn version(&self, key: &GroupKey) -> PastVersion {
         let current = self.state.config(key);
         if let Some(current) = current.filter(|it| it.modify_revision() <= self.revision) {
             return PastVersion::Current(current.clone());

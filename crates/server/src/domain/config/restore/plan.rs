@@ -16,24 +16,24 @@ use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// The configs that a restore covers.
 #[derive(Debug, Clone)]
-pub(crate) struct RestoreScope {
+pub struct RestoreScope {
     /// `None` for all namespaces.
-    pub(crate) namespace: Option<NamespaceId>,
+    pub namespace: Option<NamespaceId>,
     /// `None` for all groups.
-    pub(crate) group: Option<String>,
+    pub group: Option<String>,
     /// Whether to delete the configs that did not exist at the target.
-    pub(crate) prunes: bool,
+    pub prunes: bool,
 }
 
 impl RestoreScope {
     /// Returns whether a config is in the selected namespace and group.
-    pub(crate) fn selects(&self, [namespace, group, _]: [&str; 3]) -> bool {
+    pub fn selects(&self, [namespace, group, _]: [&str; 3]) -> bool {
         self.namespace.as_ref().is_none_or(|selected| selected.as_str() == namespace)
             && self.group.as_ref().is_none_or(|selected| selected == group)
     }
 
     /// Returns the report for a selected config whose kind is not restored.
-    pub(crate) fn exclusion(&self, name: [&str; 3]) -> Option<Omission> {
+    pub fn exclusion(&self, name: [&str; 3]) -> Option<Omission> {
         let operation =
             if self.group.is_some() { BulkOperation::RestoreGroup } else { BulkOperation::Restore };
         let reason = ConfigKind::by_name(name).exclusion(operation)?;
@@ -43,7 +43,7 @@ impl RestoreScope {
 
 /// Returns the report for an earlier version that is an invalid registry document. Writing it would
 /// fail the whole restore.
-pub(crate) fn invalid_version(
+pub fn invalid_version(
     key: &GroupKey,
     current: Option<&RestoredVersion>,
     past: Option<&RestoredVersion>,
@@ -57,7 +57,7 @@ pub(crate) fn invalid_version(
 /// The kind of write that restores a config.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum RestoreOperation {
+pub enum RestoreOperation {
     Create,
     Update,
     Remove,
@@ -66,21 +66,21 @@ pub(crate) enum RestoreOperation {
 /// One write of a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct RestoreChange {
-    pub(crate) operation: RestoreOperation,
+pub struct RestoreChange {
+    pub operation: RestoreOperation,
     /// The config's current revision, or 0 if it does not exist.
-    pub(crate) expected_revision: u64,
+    pub expected_revision: u64,
     /// The history entry that stores the version to write.
-    pub(crate) history_id: Option<u64>,
+    pub history_id: Option<u64>,
     /// The size of that version, by which clients form batches.
-    pub(crate) bytes: usize,
+    pub bytes: usize,
     /// The fields that an update changes.
-    pub(crate) fields: Vec<String>,
+    pub fields: Vec<String>,
 }
 
 impl RestoreChange {
     /// Returns the write that turns `current`, which has `revision`, into `past`, if they differ.
-    pub(crate) fn between(
+    pub fn between(
         current: Option<&RestoredVersion>,
         revision: u64,
         past: Option<&RestoredVersion>,

@@ -10,16 +10,16 @@ use serde::{Deserialize, Serialize};
 /// A version of a config, without its author and revisions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct RestoredVersion {
-    pub(crate) content: String,
-    pub(crate) r#type: String,
-    pub(crate) app: String,
-    pub(crate) tags: String,
-    pub(crate) description: String,
-    pub(crate) r#use: String,
-    pub(crate) effect: String,
-    pub(crate) schema: String,
-    pub(crate) encrypted_data_key: String,
+pub struct RestoredVersion {
+    pub content: String,
+    pub r#type: String,
+    pub app: String,
+    pub tags: String,
+    pub description: String,
+    pub r#use: String,
+    pub effect: String,
+    pub schema: String,
+    pub encrypted_data_key: String,
 }
 
 impl From<&ConfigEntry> for RestoredVersion {

@@ -10,7 +10,7 @@ use crate::domain::safe_changes::events::event::EventKey;
 /// The type of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum ServiceEventKind {
+pub enum ServiceEventKind {
     /// A client received a config change shortly before its instance failed.
     ConfigReceived,
     Down,
@@ -25,38 +25,38 @@ pub(crate) enum ServiceEventKind {
 /// One row of a timeline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct ServiceEvent {
-    pub(crate) time_ms: u64,
+pub struct ServiceEvent {
+    pub time_ms: u64,
     #[serde(rename = "type")]
-    pub(crate) kind: ServiceEventKind,
+    pub kind: ServiceEventKind,
     /// The address of the instance, or of the client that received a config.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) ip: Option<String>,
+    pub ip: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) port: Option<u16>,
+    pub port: Option<u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cluster: Option<String>,
     /// The ID of the client that registered an ephemeral instance.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) cause: Option<ChangeCause>,
+    pub cause: Option<ChangeCause>,
     /// The reason that a health check failed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) check: Option<UnhealthyCause>,
+    pub check: Option<UnhealthyCause>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) config: Option<EventKey>,
+    pub config: Option<EventKey>,
     /// The revision of the received config, or `None` if the config was deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) revision: Option<u64>,
+    pub revision: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) subscribers: Option<usize>,
+    pub subscribers: Option<usize>,
     /// The number of dropped changes.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) count: Option<u64>,
+    pub count: Option<u64>,
     /// Whether another process at the address may have received the config instead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_ambiguous: bool,
+    pub is_ambiguous: bool,
     /// Whether a paused or isolated node recorded the event, so that the client may only have moved.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unconfirmed: bool,

@@ -18,11 +18,11 @@ const MIN_EVENTS_PER_SERVICE: usize = 30;
 /// The latest Unix times in milliseconds at which events may be missing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct TimelineGaps {
+pub struct TimelineGaps {
     /// The newest event that the size limit removed.
-    pub(crate) trimmed_ms: Option<u64>,
+    pub trimmed_ms: Option<u64>,
     /// The last loss of events of unknown services, to the rate limit or a corrupt file.
-    pub(crate) dropped_ms: Option<u64>,
+    pub dropped_ms: Option<u64>,
 }
 
 impl TimelineGaps {

@@ -20,20 +20,20 @@ use crate::domain::safe_changes::events::event::{EventKey, EventService};
 use crate::domain::safe_changes::events::ring;
 
 /// Maximum number of events in a response.
-pub(crate) const MAX_LISTED_EVENTS: usize = 10_000;
+pub const MAX_LISTED_EVENTS: usize = 10_000;
 /// The time within which the records that several nodes make of one event are merged.
 const DUPLICATE_WINDOW_MS: u64 = 5 * 60_000;
 
 /// The newest events of a service.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct ServiceEventList {
+pub struct ServiceEventList {
     /// The number of events in the requested period.
-    pub(crate) total: usize,
-    pub(crate) events: Vec<ServiceEvent>,
-    pub(crate) silent_nodes: usize,
+    pub total: usize,
+    pub events: Vec<ServiceEvent>,
+    pub silent_nodes: usize,
     #[serde(flatten)]
-    pub(crate) gaps: TimelineGaps,
+    pub gaps: TimelineGaps,
 }
 
 /// Returns up to `limit` events since a time, newest first, or `None` if no node knows the service.

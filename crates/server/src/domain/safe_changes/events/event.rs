@@ -18,39 +18,39 @@ pub(crate) const SERVICE_RECOVERED: &str = "service.recovered";
 /// The event of one revision.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct FeedEvent {
-    pub(crate) id: String,
+pub struct FeedEvent {
+    pub id: String,
     #[serde(rename = "type")]
-    pub(crate) kind: String,
+    pub kind: String,
     pub(crate) revision: u64,
     /// The time in RFC 3339 format.
-    pub(crate) time: String,
+    pub time: String,
     /// The user who caused the event, or `None` if there is none or it is unknown.
-    pub(crate) actor: Option<String>,
+    pub actor: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) namespace: Option<String>,
+    pub namespace: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) rollout: Option<u64>,
+    pub rollout: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) step: Option<u32>,
+    pub step: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) reason: Option<String>,
+    pub reason: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) service: Option<EventService>,
+    pub service: Option<EventService>,
     /// The configs that a rollout or policy event is about, whether or not they changed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) configs: Vec<EventKey>,
+    pub configs: Vec<EventKey>,
     /// Whether a `gap` event reports an expired cursor, after which any change may be missing.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) expired: bool,
     /// The writes of this revision.
-    pub(crate) changes: Vec<EventChange>,
+    pub changes: Vec<EventChange>,
 }
 
 /// The service and the outage of a `service.down` or `service.recovered` event.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct EventService {
+pub struct EventService {
     pub(crate) namespace: String,
     pub(crate) group: String,
     pub(crate) name: String,
@@ -66,7 +66,7 @@ impl EventService {
     }
 
     /// Returns `NAMESPACE/GROUP/NAME`.
-    pub(crate) fn full_name(&self) -> String {
+    pub fn full_name(&self) -> String {
         format!("{}/{}/{}", self.namespace, self.group, self.name)
     }
 }
@@ -74,10 +74,10 @@ impl EventService {
 /// The key of a config in an event.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct EventKey {
-    pub(crate) namespace: String,
-    pub(crate) group: String,
-    pub(crate) data_id: String,
+pub struct EventKey {
+    pub namespace: String,
+    pub group: String,
+    pub data_id: String,
 }
 
 impl From<&GroupKey> for EventKey {
@@ -90,14 +90,14 @@ impl From<&GroupKey> for EventKey {
 /// One write of a config or of a gray release.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct EventChange {
+pub struct EventChange {
     #[serde(flatten)]
-    pub(crate) key: EventKey,
+    pub key: EventKey,
     /// `create`, `update` or `delete`.
-    pub(crate) operation: String,
+    pub operation: String,
     /// The name of the gray release that was written instead of the formal content.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) gray: Option<String>,
+    pub gray: Option<String>,
 }
 
 impl From<&HistoryEntry> for EventChange {

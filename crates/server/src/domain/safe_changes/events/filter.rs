@@ -53,12 +53,12 @@ pub(crate) enum FilterError {
 /// Patterns for the type and the keys of events. `*` matches any characters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct FeedFilter {
+pub struct FeedFilter {
     /// An empty list matches every type.
-    pub(crate) types: Vec<String>,
-    pub(crate) namespace: String,
-    pub(crate) group: String,
-    pub(crate) data_id: String,
+    pub types: Vec<String>,
+    pub namespace: String,
+    pub group: String,
+    pub data_id: String,
 }
 
 impl Default for FeedFilter {

@@ -110,9 +110,9 @@ impl DeliveryError {
 /// The result of `POST /quorate/v1/webhooks/{name}/test`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct TestDelivery {
-    pub(crate) is_delivered: bool,
-    pub(crate) error: Option<String>,
+pub struct TestDelivery {
+    pub is_delivered: bool,
+    pub error: Option<String>,
     pub(crate) cause: Option<DeliveryCause>,
 }
 

@@ -55,35 +55,35 @@ fn header_context(context: &str, header: &str) -> String {
 /// The body of `PUT /quorate/v1/endpoints/{name}`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct EndpointRequest {
+pub struct EndpointRequest {
     /// A complete URL, or the endpoint's masked URL to keep the stored one.
-    pub(crate) url: String,
-    pub(crate) namespaces: String,
-    pub(crate) authorization: Option<String>,
+    pub url: String,
+    pub namespaces: String,
+    pub authorization: Option<String>,
     /// Whether to keep the stored `Authorization` header instead of replacing or removing it.
     #[serde(default)]
-    pub(crate) keep_authorization: bool,
+    pub keep_authorization: bool,
     /// The extra headers. Unused fields are omitted, because older servers reject them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) headers: BTreeMap<String, String>,
+    pub headers: BTreeMap<String, String>,
     /// Whether to keep the stored extra headers instead of replacing or removing them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) keep_headers: bool,
+    pub keep_headers: bool,
 }
 
 /// An endpoint without its secrets.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct EndpointSummary {
-    pub(crate) name: String,
+pub struct EndpointSummary {
+    pub name: String,
     /// The URL with its tokens masked.
-    pub(crate) url: String,
-    pub(crate) namespaces: String,
-    pub(crate) has_authorization: bool,
+    pub url: String,
+    pub namespaces: String,
+    pub has_authorization: bool,
     /// The lowercase names of the extra headers.
-    pub(crate) header_names: Vec<String>,
+    pub header_names: Vec<String>,
     /// Whether a header was encrypted with a cluster secret that this node does not have.
-    pub(crate) is_secret_unreadable: bool,
+    pub is_secret_unreadable: bool,
 }
 
 /// Returns the endpoint with this name if a namespace may use it.

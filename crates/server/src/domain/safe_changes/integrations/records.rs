@@ -17,11 +17,11 @@ use crate::domain::operation::propose::update_kv;
 
 const MAX_NAME_BYTES: usize = 64;
 /// The explanation of [`is_valid_name`] in errors.
-pub(crate) const NAME_RULE: &str = "expected 1 to 64 letters, digits, dots, underscores or hyphens, \
+pub const NAME_RULE: &str = "expected 1 to 64 letters, digits, dots, underscores or hyphens, \
                                     starting with a letter or digit";
 
 /// Returns whether a text can be the name of an endpoint or webhook.
-pub(crate) fn is_valid_name(name: &str) -> bool {
+pub fn is_valid_name(name: &str) -> bool {
     name.len() <= MAX_NAME_BYTES
         && name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.chars().all(|it| it.is_ascii_alphanumeric() || matches!(it, '.' | '_' | '-'))

@@ -103,7 +103,7 @@ impl IntegrationRecord for Webhook {
 /// The state of a webhook.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum WebhookState {
+pub enum WebhookState {
     #[default]
     Active,
     /// The last delivery failed, and is being retried.
@@ -156,43 +156,43 @@ impl Webhook {
 /// The body of `PUT /quorate/v1/webhooks/{name}`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct WebhookRequest {
-    pub(crate) endpoint: String,
+pub struct WebhookRequest {
+    pub endpoint: String,
     #[serde(default)]
-    pub(crate) types: Vec<String>,
-    pub(crate) namespace: Option<String>,
-    pub(crate) group: Option<String>,
-    pub(crate) data_id: Option<String>,
+    pub types: Vec<String>,
+    pub namespace: Option<String>,
+    pub group: Option<String>,
+    pub data_id: Option<String>,
     /// Without it, an existing webhook keeps its format. Older servers reject the field.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) format: Option<WebhookFormat>,
+    pub format: Option<WebhookFormat>,
     /// The signing secret. Without it, a webhook keeps its secret unless its format changes, and a
     /// new one in the standard format gets a generated secret.
-    pub(crate) secret: Option<String>,
+    pub secret: Option<String>,
 }
 
 /// The definition and status of a webhook.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct WebhookSummary {
-    pub(crate) name: String,
-    pub(crate) endpoint: String,
-    pub(crate) format: WebhookFormat,
+pub struct WebhookSummary {
+    pub name: String,
+    pub endpoint: String,
+    pub format: WebhookFormat,
     #[serde(flatten)]
-    pub(crate) filter: FeedFilter,
-    pub(crate) state: WebhookState,
+    pub filter: FeedFilter,
+    pub state: WebhookState,
     /// The ID of the event after which delivery continues.
-    pub(crate) cursor: String,
+    pub cursor: String,
     /// The age of the oldest undelivered event, or 0 if there is none.
-    pub(crate) lag_seconds: u64,
+    pub lag_seconds: u64,
     pub(crate) last_delivery_time: Option<u64>,
-    pub(crate) last_error: Option<String>,
+    pub last_error: Option<String>,
     pub(crate) last_error_cause: Option<DeliveryCause>,
     pub(crate) failing_since: Option<u64>,
-    pub(crate) is_secret_unreadable: bool,
+    pub is_secret_unreadable: bool,
     /// The signing secret, only in the response to the request that generated it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) secret: Option<String>,
+    pub secret: Option<String>,
 }
 
 /// The events that a skip passes over.

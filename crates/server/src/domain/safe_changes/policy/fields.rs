@@ -13,7 +13,7 @@ use crate::codec::excerpt::excerpt;
 /// The reason a policy is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}{}{reason}", if field.is_empty() { "" } else { ": " })]
-pub(crate) struct InvalidPolicy {
+pub struct InvalidPolicy {
     /// The path of the field, such as `rules[0].approvals`. Empty for the whole document.
     pub(crate) field: String,
     pub(crate) reason: String,
@@ -39,7 +39,7 @@ impl InvalidPolicy {
 ///
 /// # Errors
 /// [`InvalidPolicy`] with the position of the error.
-pub(crate) fn parse_json(content: &[u8]) -> Result<Value, InvalidPolicy> {
+pub fn parse_json(content: &[u8]) -> Result<Value, InvalidPolicy> {
     let content = content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(content);
     let parsed = serde_json::from_slice(content)
         .and_then(|NoRepeatedFields| bounded_json::parse(content, REQUEST_MEMORY));

@@ -14,14 +14,14 @@ const MAX_MERGED_WINDOWS: usize = 200;
 
 /// A freeze in a policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Freeze {
-    pub(crate) window: FreezeWindow,
+pub struct Freeze {
+    pub window: FreezeWindow,
     pub(crate) reason: String,
 }
 
 /// The time that a freeze covers. It includes the start and excludes the end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FreezeWindow {
+pub enum FreezeWindow {
     /// One period, in Unix milliseconds.
     Dated { from_ms: u64, until_ms: u64 },
     /// A period in every week. It starts `start_ms` after Monday 00:00 UTC.
@@ -30,7 +30,7 @@ pub(crate) enum FreezeWindow {
 
 /// A freeze that is in effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ActiveFreeze {
+pub struct ActiveFreeze {
     pub(crate) reason: String,
     /// The first time that no freeze covers, in Unix milliseconds.
     pub(crate) until_ms: u64,
@@ -70,12 +70,12 @@ impl FreezeWindow {
     }
 
     /// Returns whether the window is in effect at `now_ms`.
-    pub(crate) fn covers(self, now_ms: u64) -> bool {
+    pub fn covers(self, now_ms: u64) -> bool {
         self.end_after(now_ms).is_some()
     }
 
     /// Returns whether the window will never be in effect again.
-    pub(crate) const fn is_over(self, now_ms: u64) -> bool {
+    pub const fn is_over(self, now_ms: u64) -> bool {
         matches!(self, Self::Dated { until_ms, .. } if until_ms <= now_ms)
     }
 }

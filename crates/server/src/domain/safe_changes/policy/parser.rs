@@ -145,7 +145,7 @@ pub(super) fn is_valid_reason(text: &str) -> bool {
 ///
 /// # Errors
 /// As [`parse_new`].
-pub(crate) fn parse_freeze(value: &Value, path: &str) -> Result<Freeze, InvalidPolicy> {
+pub fn parse_freeze(value: &Value, path: &str) -> Result<Freeze, InvalidPolicy> {
     let freeze =
         PolicyObject::new(value, path, &["from", "until", "weekly", "utcOffset", "reason"])?;
     let window =

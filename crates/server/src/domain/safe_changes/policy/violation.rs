@@ -10,7 +10,7 @@ use crate::codec::date::iso8601;
 
 /// The reason a namespace's policy blocks a change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum PolicyViolation {
+pub enum PolicyViolation {
     #[error(
         "config {} is frozen until {}{}; try again then, or have an administrator make the change \
          with --emergency REASON",
@@ -69,7 +69,7 @@ pub(crate) enum PolicyViolation {
 
 /// The kind of write that a policy checks. It determines the next step in the error message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum DirectWrite {
+pub enum DirectWrite {
     Create,
     Update,
     Remove,

@@ -36,7 +36,7 @@ const MAX_APPROVALS: usize = 100;
 /// An action on an existing rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum RolloutAction {
+pub enum RolloutAction {
     Approve,
     Reject,
     Pause,
@@ -60,7 +60,7 @@ impl RolloutAction {
         Self::Promote,
     ];
 
-    pub(crate) const fn as_str(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Approve => "approve",
             Self::Reject => "reject",

@@ -107,10 +107,10 @@ pub(crate) struct ChangeVersions {
 
 /// A metadata field that a change sets to another value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MetadataChange {
-    pub(crate) field: String,
-    pub(crate) before: String,
-    pub(crate) after: String,
+pub struct MetadataChange {
+    pub field: String,
+    pub before: String,
+    pub after: String,
 }
 
 impl ChangeVersions {

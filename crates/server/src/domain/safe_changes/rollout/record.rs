@@ -87,10 +87,10 @@ pub(crate) enum RolloutWaiver {
 /// One change of a rollout, without its content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct PlannedChange {
-    pub(crate) group: String,
-    pub(crate) data_id: String,
-    pub(crate) operation: PlannedOperation,
+pub struct PlannedChange {
+    pub group: String,
+    pub data_id: String,
+    pub operation: PlannedOperation,
     /// The content type.
     pub(crate) r#type: String,
     /// The config's revision when the rollout was created, or `None` if it did not exist.
@@ -99,7 +99,7 @@ pub(crate) struct PlannedChange {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum PlannedOperation {
+pub enum PlannedOperation {
     Create,
     Update,
     Remove,
@@ -112,9 +112,9 @@ pub(crate) struct Approval {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UserAndTime {
-    pub(crate) user: String,
-    pub(crate) time: u64,
+pub struct UserAndTime {
+    pub user: String,
+    pub time: u64,
 }
 
 /// The machine-readable reason a rollout is paused or has ended.
@@ -140,11 +140,11 @@ pub(crate) enum CauseCode {
 
 /// The reason a rollout is paused or has ended.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct RolloutCause {
+pub struct RolloutCause {
     pub(crate) code: CauseCode,
-    pub(crate) message: String,
+    pub message: String,
     /// The gate that failed or could not decide.
-    pub(crate) gate: Option<GateResult>,
+    pub gate: Option<GateResult>,
     /// The clients that received keys which the rollback removed.
     #[serde(default, rename = "restartAddresses", skip_serializing_if = "Vec::is_empty")]
     pub(crate) restart_addresses: Vec<String>,
@@ -158,14 +158,14 @@ impl RolloutCause {
 
 /// One event in the life of a rollout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TimelineEntry {
-    pub(crate) time: u64,
+pub struct TimelineEntry {
+    pub time: u64,
     /// The new state, or `approved`, `step`, `reselected`, `measurement`, `resumed` or `reverted`.
-    pub(crate) event: String,
+    pub event: String,
     /// Empty for an action of the controller.
-    pub(crate) user: String,
-    pub(crate) step: Option<usize>,
-    pub(crate) message: String,
+    pub user: String,
+    pub step: Option<usize>,
+    pub message: String,
 }
 
 impl Rollout {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The verdict of a gate, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum GateStatus {
+pub enum GateStatus {
     /// The rollout may advance.
     Pass,
     /// The rollout must wait.
@@ -19,7 +19,7 @@ pub(crate) enum GateStatus {
 /// The type of a gate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum GateKind {
+pub enum GateKind {
     Delivery,
     Clients,
     Prometheus,
@@ -87,20 +87,20 @@ impl GateCode {
 /// The latest result of one gate.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct GateResult {
+pub struct GateResult {
     #[serde(rename = "type")]
-    pub(crate) kind: GateKind,
+    pub kind: GateKind,
     /// The name of the endpoint that an external gate calls.
     pub(crate) endpoint: Option<String>,
     #[serde(rename = "verdict")]
-    pub(crate) status: GateStatus,
+    pub status: GateStatus,
     pub(crate) code: GateCode,
     /// The measurement behind the status, in full sentences.
-    pub(crate) message: String,
+    pub message: String,
     /// The value of a Prometheus query that is out of range, or else its highest value.
     pub(crate) value: Option<f64>,
     /// The first lost addresses of the cohort.
-    pub(crate) lost_addresses: Vec<String>,
+    pub lost_addresses: Vec<String>,
     /// The application that the result is about, if it is about one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) application: Option<String>,
@@ -139,12 +139,12 @@ impl GateResult {
 
 /// The number of client addresses that listen to a rollout's configs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ClientsByVersion {
-    pub(crate) total: usize,
+pub struct ClientsByVersion {
+    pub total: usize,
     /// The addresses that the rollout selects.
     pub(crate) cohort: usize,
     /// The addresses of the cohort that have the new content.
-    pub(crate) updated: usize,
+    pub updated: usize,
     /// All other addresses.
     pub(crate) previous: usize,
 }

@@ -1,9 +1,12 @@
 //! Parses the imports of a Rust file, for the checks of import cycles and layers. Paths are
 //! relative to the crate root.
 
+/// The folder of the server's binary, below `src`. Its modules and the library's have distinct names.
+pub(super) const BINARY: &str = "bin/quorate/";
+
 /// Converts `a/b.rs` to `a::b`.
 pub(super) fn module_of(path: &str) -> Vec<String> {
-    path.trim_end_matches(".rs").split('/').map(str::to_owned).collect()
+    path.trim_start_matches(BINARY).trim_end_matches(".rs").split('/').map(str::to_owned).collect()
 }
 
 /// Returns every `crate::`, `super::` and `self::` path in a file, with use trees expanded. Unit

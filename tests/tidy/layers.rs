@@ -1,6 +1,6 @@
 //! Checks the server's layering: a file may import only from its own layer or a lower one.
 
-use super::imports::{imported_paths, module_of};
+use super::imports::{BINARY, imported_paths, module_of};
 use super::{assert_none, files, root};
 
 const SERVER: &str = "crates/server/src/";
@@ -77,7 +77,8 @@ fn layer(path: &[String]) -> Option<usize> {
 #[test]
 fn layers_list_existing_modules() {
     let exists = |module: &str| {
-        root().join(SERVER).join(module.replace("::", "/")).with_extension("rs").exists()
+        let file = format!("{}.rs", module.replace("::", "/"));
+        ["", BINARY].iter().any(|folder| root().join(SERVER).join(folder).join(&file).exists())
     };
     let modules = LAYERS.iter().flat_map(|(_, modules)| modules.iter());
     let missing: Vec<_> = modules.filter(|it| !exists(it)).map(|it| (*it).to_owned()).collect();

@@ -1,0 +1,120 @@
+//! `quorate backup ls` and `quorate backup now`: scheduled backups.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use quorate::api::native_types::backup::{BackupReport, BackupRequested, BackupRow};
+use quorate::codec::date::iso8601;
+use quorate::domain::cluster::backup::status::VerifiedBackup;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::source::{self, StorageArgs};
+use crate::client::response::Received;
+use crate::client::{ApiClient, ConnectOptions};
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output;
+
+const ROUTE: &str = "/quorate/v1/backups";
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A command about scheduled backups.
+#[derive(Debug, Clone)]
+pub(crate) enum ScheduledAction {
+    /// Shows the status and the backups that a node reports.
+    Report(ConnectOptions),
+    /// Lists the backups at a destination, without a node.
+    List { url: String, storage: StorageArgs },
+    /// Requests a backup and waits for it.
+    Run { connect_options: ConnectOptions, timeout: Duration },
+}
+
+impl ScheduledAction {
+    pub(super) async fn run(&self, is_json: bool) -> Result<CommandOutput> {
+        match self {
+            Self::Report(connect_options) => {
+                let report: Received<BackupReport> =
+                    ApiClient::open(connect_options)?.get_json(ROUTE).await?;
+                let text = if is_json { output::pretty_json(&report) } else { describe(&report) };
+                Ok(CommandOutput { text, is_success: report.list_error.is_none() })
+            }
+            Self::List { url, storage } => {
+                let clusters = source::list(url, storage).await?;
+                let rows: Vec<_> = clusters.into_iter().flat_map(|it| it.backups).collect();
+                let json = json!({"backups": rows});
+                Ok(if is_json { output::pretty_json(&json) } else { table(&rows) }.into())
+            }
+            Self::Run { connect_options, timeout } => {
+                let backup = run_now(&ApiClient::open(connect_options)?, *timeout).await?;
+                let VerifiedBackup { url, revision, size_bytes, state_hash, .. } = &backup;
+                let text = output::escape_control_chars(&format!(
+                    "{url}: revision {revision}, {size_bytes} bytes, state hash {state_hash}\n"
+                ));
+                Ok(if is_json { output::pretty_json(&backup) } else { text }.into())
+            }
+        }
+    }
+}
+
+async fn run_now(server: &ApiClient, timeout: Duration) -> Result<VerifiedBackup> {
+    let BackupRequested { request_revision } = server.post_json(ROUTE, &json!({})).await?;
+    let deadline = Instant::now() + timeout;
+    while Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
+        let report: BackupReport = server
+            .get_json(&format!("{ROUTE}?list=false"))
+            .await
+            .context("the backup was requested, but its result is unknown")?;
+        if let Some(backup) = report.last_success.filter(|it| it.revision >= request_revision) {
+            return Ok(backup);
+        }
+        let has_ended = report.attempt_revision >= request_revision;
+        if let Some(failure) = report.last_failure.filter(|_| has_ended) {
+            bail!("the backup failed on {}: {}", failure.node, failure.message);
+        }
+    }
+    bail!(
+        "the backup did not finish within {timeout:?} and is still pending: check that the leader \
+         has backup_url set, and see `quorate backup ls`"
+    )
+}
+
+fn describe(report: &BackupReport) -> String {
+    let Some(destination) = &report.destination else {
+        return "Scheduled backups are off: this node has no backup_url.\n".to_owned();
+    };
+    let interval = Duration::from_millis(report.interval_ms.unwrap_or_default());
+    let (keep, daily) = (report.keep.unwrap_or_default(), report.keep_daily.unwrap_or_default());
+    let last = report.last_success.as_ref().map_or_else(
+        || "none".to_owned(),
+        |it| {
+            format!("{}, revision {}, state hash {}", iso8601(it.time), it.revision, it.state_hash)
+        },
+    );
+    let mut rows = vec![
+        output::row(["Destination", destination]),
+        output::row(["Schedule", &format!("every {interval:?}, keeping {keep} and {daily} daily")]),
+        output::row(["Last backup", &last]),
+        output::row(["Next backup", &iso8601(report.next_run_at.unwrap_or_default())]),
+    ];
+    if let Some(failure) = &report.last_failure {
+        let (time, count) = (iso8601(failure.time), report.consecutive_failures);
+        let text = format!("{time} on {} ({count} in a row): {}", failure.node, failure.message);
+        rows.push(output::row(["Last failure", &text]));
+    }
+    for (label, text) in [("Retention", &report.retention_warning), ("Error", &report.list_error)] {
+        rows.extend(text.as_deref().map(|text| output::row([label, text])));
+    }
+    let backups = report.backups.as_deref().map(|backups| format!("\n{}", table(backups)));
+    output::table(&rows) + &backups.unwrap_or_default()
+}
+
+fn table(backups: &[BackupRow]) -> String {
+    let header = output::row(["TIME", "REVISION", "BYTES", "KEY", "URL"]);
+    let rows = backups.iter().map(|it| {
+        let key = it.key_id.clone().unwrap_or_else(|| "-".to_owned());
+        let (revision, size) = (it.revision.to_string(), it.size_bytes.to_string());
+        output::row([iso8601(it.time), revision, size, key, it.url.clone()])
+    });
+    output::table(&std::iter::once(header).chain(rows).collect::<Vec<_>>())
+}

@@ -1,0 +1,470 @@
+//! `quorate config`: reads, lists, deletes and watches configurations.
+
+pub(super) mod args;
+pub(super) mod content_args;
+pub(super) mod diff;
+mod directory;
+pub(super) mod edit;
+pub(super) mod gray;
+mod history;
+pub(crate) mod import_formats;
+pub(super) mod masked_diff;
+mod name_clashes;
+mod promote;
+pub(super) mod publishing;
+pub(super) mod restore;
+pub(super) mod rollback;
+pub(crate) mod transfer;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use anyhow::{Result, anyhow, bail};
+use quorate::api::native_types::config::{
+    ChangesResult, ConfigClients, ConfigSummary, MatchList, SearchMatch, SyntaxCheck, SyntaxProblem,
+};
+use quorate::codec::date::iso8601;
+use quorate::codec::form::encoded;
+use serde_json::{Value, json};
+
+use self::promote::args::{CopyConfigArgs, NamespacePair, PromoteKeysArgs};
+use self::publishing::PublishTask;
+use super::clients::config_not_found;
+use super::command_context::CommandContext;
+use super::data_args::parameter;
+use super::open_rollouts::OpenRollouts;
+use super::paging::RowList;
+use super::rollout::args::RolloutFlags;
+use super::{omissions, seen_namespaces, usage};
+use crate::client::change_request::{
+    CHANGES_PATH, ChangeBatch, ConfigChange, ConfigPublish, DryRunOutcome,
+};
+use crate::client::current_config::CurrentConfig;
+use crate::client::lenient_serde::from_object;
+use crate::client::resource_name::ResourceName;
+use crate::client::response::{
+    DataEnvelope, Received, check_response, error_status, parse_response,
+};
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output::{
+    plain_text, pluralize, pretty_json, print_error, row, table, truncation_note, yes_or_no,
+};
+
+/// If the connection fails while content larger than this is uploaded, the CLI suspects the
+/// server's request size limit. Such content may not fit in the socket buffers, so the server can
+/// close the connection during the upload.
+const LARGE_CONTENT_BYTES: usize = 64 << 10;
+
+const NOTES_UNSUPPORTED: &str =
+    "the server does not support change notes: upgrade it, or omit --note";
+
+/// A file that holds the content of a configuration.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ContentSource {
+    /// `-` is standard input.
+    pub(crate) file: PathBuf,
+    /// A WHATWG encoding label. A byte order mark in the file takes precedence.
+    pub(crate) encoding: Option<String>,
+}
+
+/// A `config` subcommand. Names have the form `[[NAMESPACE/]GROUP/]DATA-ID`.
+#[derive(Debug, Clone)]
+pub(crate) enum ConfigTask {
+    List { query: String, unused: Option<String>, limit: usize },
+    Get { name: String, revision: Option<u64> },
+    View { name: String, id: Option<u64> },
+    Publish(Box<PublishTask>),
+    Promote(Box<PromoteKeysArgs>),
+    Copy(Box<CopyConfigArgs>),
+    Delete { names: Vec<String>, rollout: RolloutFlags },
+    Edit { name: String, is_confirmed: bool },
+    Diff { name: String, target: DiffTarget, namespaces: NamespacePair },
+    History { name: Option<String>, group: Option<String>, only_deleted: bool, limit: usize },
+    Search { text: String, group: Option<String>, limit: usize },
+    Listeners { name: String },
+    Readers { name: String, limit: usize },
+    Watch { name: String },
+}
+
+/// The version that `config diff` compares a configuration against.
+#[derive(Debug, Clone)]
+pub(crate) enum DiffTarget {
+    Config(String),
+    File(ContentSource),
+    /// The content at a revision.
+    Revision(u64),
+    /// The content before the last change.
+    Last,
+}
+
+impl CommandContext {
+    async fn fetch_details(&self, name: &ResourceName) -> Result<Option<Received<CurrentConfig>>> {
+        self.fetch_with(name, "").await
+    }
+
+    async fn fetch_with(
+        &self,
+        name: &ResourceName,
+        query: &str,
+    ) -> Result<Option<Received<CurrentConfig>>> {
+        let path = format!("/v3/console/cs/config?{query}{}", name.v3_query("dataId"));
+        let details = self.server.get_json::<DataEnvelope<Option<_>>>(&path).await?.data;
+        if details.is_none() {
+            seen_namespaces::note(&name.namespace);
+        }
+        Ok(details)
+    }
+
+    pub(super) async fn fetch_current(&self, name: &ResourceName) -> Result<CurrentConfig> {
+        Ok(self.fetch_details(name).await?.map(Received::into_inner).unwrap_or_default())
+    }
+
+    /// Reads a configuration with every acknowledged write. A command that skips a write because of
+    /// the result needs this: no compare-and-set would detect that the node was stale.
+    pub(super) async fn fetch_latest(&self, name: &ResourceName) -> Result<CurrentConfig> {
+        let details = self.fetch_with(name, "consistency=linearizable&").await?;
+        Ok(details.map(Received::into_inner).unwrap_or_default())
+    }
+
+    /// Reads a configuration that the command is about to change. If the user may neither read nor
+    /// write it, the error names the write permission, because that is what the user attempted.
+    pub(super) async fn fetch_for_write(&self, name: &ResourceName) -> Result<CurrentConfig> {
+        let error = match self.fetch_latest(name).await {
+            Err(error)
+                if error_status(&error) == Some(403)
+                    && error.to_string().starts_with("permission denied") =>
+            {
+                error
+            }
+            result => return result,
+        };
+        let form = format!("{}&content=probe", name.v3_query("dataId"));
+        let dry_run = self.server.post_form("/v3/console/cs/config?dry-run=true", form).await?;
+        if dry_run.status == 403 {
+            check_response(&dry_run)?;
+        }
+        bail!("{error}. This command reads the configuration before it changes it")
+    }
+
+    pub(super) async fn fetch_existing(
+        &self,
+        name: &ResourceName,
+    ) -> Result<Received<CurrentConfig>> {
+        let Some(config) = self.fetch_details(name).await? else {
+            bail!(config_not_found(self, name).await)
+        };
+        Ok(config)
+    }
+
+    /// Commits `changes` atomically. With `wait_for_listeners`, also waits for listeners to receive them.
+    pub(super) async fn commit_changes(
+        &self,
+        changes: &[ConfigChange],
+        wait_for_listeners: bool,
+    ) -> Result<Received<ChangesResult>> {
+        let wait_for_listeners = wait_for_listeners.then_some("all");
+        let (note, emergency) = (self.note.as_deref(), self.emergency.as_deref());
+        let request = ChangeBatch { changes, wait_for_listeners, note, emergency };
+        let result = self.server.post_json(CHANGES_PATH, &request).await.map_err(explain_note)?;
+        for publish in changes.iter().filter_map(ConfigChange::as_publish) {
+            seen_namespaces::note(&publish.name.namespace);
+        }
+        self.warn_about_policies(changes).await;
+        Ok(result)
+    }
+
+    /// Returns the reason why the server would reject a publish, if any.
+    pub(super) async fn rejection_reason(&self, publish: &ConfigPublish) -> Result<Option<String>> {
+        let Some(outcome) = self.dry_run(publish).await? else { return Ok(None) };
+        Ok(outcome
+            .rejection()
+            .filter(|_| !outcome.is_blocked_by_policy || self.emergency.is_none()))
+    }
+
+    /// Returns the server's prediction for a publish, or `None` if the user may not ask for it.
+    pub(super) async fn dry_run(&self, publish: &ConfigPublish) -> Result<Option<DryRunOutcome>> {
+        let form = format!(
+            "{}&content={}&type={}",
+            ResourceName::from(&publish.name).v3_query("dataId"),
+            encoded(&publish.content),
+            encoded(publish.content_type())
+        );
+        let response = self.server.post_form("/v3/console/cs/config?dry-run=true", form).await?;
+        if response.status == 403 {
+            // The dry run needs write permission. Ignore a denial, so that a read-only user can
+            // still preview the diff.
+            return Ok(None);
+        }
+        let dry_run: DataEnvelope<Option<Value>> = parse_response(&response)?;
+        Ok(Some(from_object(&dry_run.data.unwrap_or_default())))
+    }
+
+    /// Returns the first syntax error in `content`, or its likely mistakes.
+    async fn check_syntax(&self, content_type: &str, content: &str) -> Result<SyntaxCheck> {
+        let request = json!({"type": content_type, "content": content});
+        // This is the first request that carries the content. A server that rejects it as too large can
+        // close the connection before the client reads the 413.
+        let too_large = format!(
+            "content of {} bytes exceeds the server's request limit (form_body_max_bytes)",
+            content.len()
+        );
+        match self.server.post("/quorate/v1/configs/check", &request).await {
+            Ok(response) if response.status == 413 => bail!(too_large),
+            Ok(response) => Ok(parse_response(&response)?),
+            Err(_) if content.len() > LARGE_CONTENT_BYTES && self.is_reachable().await => {
+                bail!("the server closed the connection, probably because {too_large}");
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Prints the syntax error or the likely mistakes in `content`, and returns whether it has any.
+    /// They are only warnings, because the namespace's validation rules decide what is rejected.
+    async fn warn_about_content(
+        &self,
+        name: &ResourceName,
+        content_type: &str,
+        content: &str,
+    ) -> Result<bool> {
+        let SyntaxCheck { mistake, warnings } = self.check_syntax(content_type, content).await?;
+        let prefix =
+            mistake.as_ref().map_or(String::new(), |_| format!("invalid {content_type} in "));
+        for SyntaxProblem { line, column, text } in mistake.iter().chain(&warnings) {
+            print_error(&format!("warning: {prefix}{name}: line {line}, column {column}: {text}"));
+        }
+        Ok(mistake.is_some() || !warnings.is_empty())
+    }
+
+    async fn is_reachable(&self) -> bool {
+        self.server.get("/v3/console/health/liveness").await.is_ok()
+    }
+
+    /// Returns the clients that listen to a configuration.
+    pub(super) async fn listeners(&self, name: &ResourceName) -> Result<Received<ConfigClients>> {
+        self.server.get_json(&format!("/quorate/v1/configs/clients?{}", name.query("dataId"))).await
+    }
+}
+
+/// Replaces an older server's "unknown field" error for `--note` or `--emergency` with advice.
+/// Returns other errors unchanged.
+fn explain_note(error: anyhow::Error) -> anyhow::Error {
+    if error_status(&error) == Some(400) && error.to_string().starts_with("unknown field `note`") {
+        return anyhow!(NOTES_UNSUPPORTED);
+    }
+    if error_status(&error) == Some(400)
+        && error.to_string().starts_with("unknown field `emergency`")
+    {
+        return anyhow!("the server does not support policies: omit --emergency");
+    }
+    error
+}
+
+impl ConfigTask {
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+        let text = match self {
+            Self::List { query, unused, limit } => {
+                list(ctx, &query, unused.as_deref(), limit).await?
+            }
+            Self::Get { name, revision: Some(revision) } => {
+                let content = history::content_at(ctx, &ctx.name(&name)?, revision).await?;
+                ctx.format_result(&json!({"revision": revision, "content": content}), content)
+            }
+            Self::Get { name, revision: None } => {
+                let current = ctx.fetch_existing(&ctx.name(&name)?).await?;
+                ctx.format_result(&current, current.content().unwrap_or_default().to_owned())
+            }
+            Self::View { name, id } => masked_diff::view(ctx, &ctx.name(&name)?, id).await?,
+            Self::Publish(task) => return task.perform(ctx).await,
+            Self::Delete { names, rollout } => return delete(ctx, &names, &rollout).await,
+            Self::Edit { name, is_confirmed } => {
+                publishing::edit_and_publish(ctx, &ctx.name(&name)?, is_confirmed).await?
+            }
+            Self::Promote(args) => return promote::promote(ctx, &args).await,
+            Self::Copy(args) => return promote::copy(ctx, &args).await,
+            Self::Diff { name, namespaces, .. } if namespaces.to.is_some() => {
+                let [from, to] = namespaces.resolve(ctx, &name, None)?;
+                return history::diff(ctx, &from, DiffTarget::Config(to.to_string())).await;
+            }
+            Self::Diff { name, target, .. } => {
+                return history::diff(ctx, &ctx.name(&name)?, target).await;
+            }
+            Self::History { name, group, only_deleted, limit } => {
+                let filter = match (name, group) {
+                    (Some(name), _) => format!("{}&", ctx.name(&name)?.query("dataId")),
+                    (None, Some(group)) => {
+                        format!("{}group={}&", ctx.namespace_query(), encoded(&group))
+                    }
+                    (None, None) => ctx.namespace_query(),
+                };
+                let deleted = if only_deleted { "removed=true&" } else { "" };
+                history::history(ctx, &format!("{filter}{deleted}"), limit).await?
+            }
+            Self::Search { text, group, limit } => {
+                search(ctx, &text, group.as_deref(), limit).await?
+            }
+            Self::Listeners { name } => listeners(ctx, &ctx.name(&name)?).await?,
+            Self::Readers { name, limit } => usage::readers(ctx, &ctx.name(&name)?, limit).await?,
+            Self::Watch { name } => return watch(ctx, &ctx.name(&name)?).await,
+        };
+        Ok(text.into())
+    }
+}
+
+async fn list(
+    ctx: &CommandContext,
+    query: &str,
+    unused: Option<&str>,
+    limit: usize,
+) -> Result<String> {
+    let path = format!("/quorate/v1/configs?{}{query}", ctx.namespace_query());
+    if let Some(period) = unused {
+        return usage::unused(ctx, &path, period, limit).await;
+    }
+    let RowList { rows, is_truncated } = ctx.rows::<ConfigSummary>(&path, limit).await?;
+    Ok(ctx.format_rows(&rows, |rows| {
+        let mut lines = vec![row(["NAME", "TYPE", "BYTES", "CHANGED", "BY"])];
+        lines.extend(rows.iter().map(|it| {
+            row([
+                &ResourceName::from(&it.name).to_string(),
+                &it.r#type,
+                &it.bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string()),
+                &iso8601(it.time),
+                &it.user,
+            ])
+        }));
+        format!("{}{}", table(&lines), truncation_note(is_truncated))
+    }))
+}
+
+async fn delete(
+    ctx: &CommandContext,
+    names: &[String],
+    rollout: &RolloutFlags,
+) -> Result<CommandOutput> {
+    let names = names.iter().map(|name| ctx.name(name)).collect::<Result<Vec<_>, _>>()?;
+    let mut changes = Vec::with_capacity(names.len());
+    for name in &names {
+        let current = ctx.fetch_existing(name).await?;
+        changes.push(ConfigChange::remove(name, current.reported_md5.clone()));
+    }
+    usage::note_use(ctx, &names).await;
+    if rollout.abort_rollouts {
+        let open = OpenRollouts::load(ctx).await?.within(|name, _| names.contains(name));
+        rollout.settle(ctx, open, &changes, false).await?;
+    }
+    if rollout.is_requested() {
+        return rollout.submit(ctx, &changes, "").await;
+    }
+    let response = ctx.commit_changes(&changes, rollout.wait).await?;
+    omissions::warn(&response.omissions);
+    let revision = plain_text(&response.revision);
+    // `config revert` changes only the selected namespace, which a profile may set.
+    for namespace in names.iter().map(|name| &name.namespace).collect::<BTreeSet<_>>() {
+        print_error(&format!(
+            "to undo, run: quorate config revert --revision {revision} -n {namespace}"
+        ));
+    }
+    let names: Vec<_> = names.iter().map(ResourceName::to_string).collect();
+    let text = format!("deleted {} at revision {revision}\n", names.join(", "));
+    Ok(ctx.format_result(&response, text).into())
+}
+
+async fn search(
+    ctx: &CommandContext,
+    needle: &str,
+    group: Option<&str>,
+    limit: usize,
+) -> Result<String> {
+    let reveal = if ctx.is_revealed { "reveal=true&" } else { "" };
+    let (namespace, needle) = (ctx.namespace_query(), encoded(needle));
+    let filter = parameter("group", group.map(str::to_owned));
+    let path = format!("/quorate/v1/search?{namespace}{filter}text={needle}&lines=100&{reveal}");
+    let mut unsearched = 0;
+    let count = |page: &MatchList<_>| unsearched += page.unsearched.unwrap_or_default();
+    // Older servers ignore the group.
+    let RowList { rows, is_truncated } =
+        ctx.inspected_rows::<SearchMatch>(&path, limit, group, count).await?;
+    if unsearched > 0 {
+        let advice = if ctx.is_revealed { "--reveal" } else { "pass --reveal, which" };
+        print_error(&format!(
+            "warning: {} not searched, because masking hides the whole content; {advice} requires \
+             read permission",
+            pluralize(unsearched, "configuration")
+        ));
+    }
+    let is_selected = |name: &ResourceName| ctx.is_in_scope(name, group);
+    omissions::warn(&ctx.staged_omissions("is not searched", is_selected).await?);
+    Ok(ctx.format_rows(&rows, |rows| {
+        let line = |it: &Received<SearchMatch>| {
+            let line = it.line.map(|line| format!("{line}:")).unwrap_or_default();
+            let found = format!("{}{}{}", it.before, it.r#match, it.after);
+            row([format!("{}:{line}", ResourceName::from(&it.name)), found])
+        };
+        format!(
+            "{}{}",
+            table(&rows.iter().map(line).collect::<Vec<_>>()),
+            truncation_note(is_truncated)
+        )
+    }))
+}
+
+async fn listeners(ctx: &CommandContext, name: &ResourceName) -> Result<String> {
+    let response = ctx.listeners(name).await?;
+    if response.total == 0 || response.is_missing {
+        seen_namespaces::note(&name.namespace);
+    }
+    if ctx.is_json {
+        return Ok(pretty_json(&response));
+    }
+    let mut lines = vec![row(["ADDRESS", "APPLICATION", "PROTOCOL", "NODE", "CURRENT"])];
+    for it in &response.clients {
+        let current = if response.is_missing { "-" } else { yes_or_no(it.is_current) };
+        lines.push(row([&*it.address, &it.app, &it.protocol, &it.node, current]));
+    }
+    let unresponsive_note = match response.silent_nodes {
+        0 => String::new(),
+        count => {
+            format!("{} did not respond; the list may be incomplete\n", pluralize(count, "node"))
+        }
+    };
+    let (current, total) = (response.current, response.total);
+    let summary = if response.is_missing {
+        let hint = response.suggestion.as_ref().map(|it| format!("; {}", it.hint(&name.name)));
+        let listeners = pluralize(total, "listener");
+        format!("configuration {name} does not exist ({listeners}){}", hint.unwrap_or_default())
+    } else {
+        format!("{current} of {total} clients have the current content")
+    };
+    Ok(format!("{}{summary}\n{unresponsive_note}", table(&lines)))
+}
+
+/// Prints each change until the process is interrupted.
+async fn watch(ctx: &CommandContext, name: &ResourceName) -> Result<CommandOutput> {
+    let mut previous: Option<CurrentConfig> = None;
+    ctx.watch(
+        |event| event.configs.iter().any(|it| ResourceName::from(&it.name) == *name),
+        "configs",
+        async || {
+            let details = ctx.fetch_details(name).await?;
+            let current = details.as_deref().cloned().unwrap_or_default();
+            let Some(before) = previous.replace(current.clone()) else {
+                return Ok(String::new());
+            };
+            let [old, new] = [&before, &current].map(|it| it.content().unwrap_or_default());
+            let [old_time, new_time] = [&before, &current].map(|it| match it.content {
+                Some(_) => iso8601(it.modify_time),
+                None => "(absent)".to_owned(),
+            });
+            Ok(match (old == new, ctx.is_json) {
+                (true, _) => String::new(),
+                (false, true) => format!("{}\n", json!(details)),
+                (false, false) if details.is_none() => format!("{name} was deleted\n"),
+                (false, false) => {
+                    let (old, new) = (before.side(name, &old_time), current.side(name, &new_time));
+                    ctx.local_diff(old, new).await?
+                }
+            })
+        },
+    )
+    .await
+}

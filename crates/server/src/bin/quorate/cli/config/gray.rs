@@ -1,0 +1,440 @@
+//! `quorate config gray`: starts, lists, promotes and stops gray releases.
+//!
+//! A configuration has at most one gray release by IP address (the beta release), one per tag and
+//! one per label expression. Beta and tag releases are changed through the Nacos routes.
+//!
+//! Older servers cannot list or return tag releases. For them, the tags are taken from the history,
+//! which is enough to list and stop a release.
+
+pub(in crate::cli) mod args;
+mod labels;
+mod list;
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, ensure};
+use hyper::Method;
+use quorate::api::native_types::config::{
+    ChangesResult, GrayWithContent, HistoryOperation, LabelReleaseRequest,
+};
+use quorate::codec::form::encoded;
+use quorate_core::content::Md5;
+use quorate_core::model::gray::{BETA, LABELS_PREFIX, TAG_PREFIX};
+use quorate_core::model::label_expression::LabelExpression;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{ContentSource, NOTES_UNSUPPORTED, history};
+use crate::cli::command_context::CommandContext;
+use crate::cli::seen_namespaces;
+use crate::client::change_request::{is_up_to_date, publish};
+use crate::client::config_metadata::{FileMetadata, content_type_for};
+use crate::client::resource_name::{ResourceName, check_content};
+use crate::client::response::{DataEnvelope, Received, check_response, parse_response};
+use crate::client::{FORM, OutgoingRequest};
+use crate::terminal::output::print_error;
+use crate::terminal::text_file;
+
+const CONFIG: &str = "/v3/console/cs/config";
+const GRAY_LIST: &str = "/quorate/v1/gray";
+
+/// A `gray` subcommand.
+#[derive(Debug, Clone)]
+pub(crate) enum GrayTask {
+    Start { name: String, source: ContentSource, rule: GrayTarget },
+    List { name: Option<String>, group: Option<String>, limit: usize },
+    Get { name: String, selector: ReleaseSelector },
+    Promote { name: String, selector: ReleaseSelector, is_dry_run: bool },
+    Stop { name: String, selector: ReleaseSelector },
+}
+
+/// Identifies one of a configuration's gray releases.
+#[derive(Debug, Clone)]
+pub(crate) enum ReleaseSelector {
+    Beta,
+    Tag(String),
+    Labels(LabelExpression),
+}
+
+/// The clients that receive a gray release.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum GrayTarget {
+    Ips(Vec<String>),
+    Tag(String),
+    Labels(LabelExpression),
+}
+
+impl GrayTarget {
+    fn release_name(&self) -> String {
+        match self {
+            Self::Ips(_) => BETA.to_owned(),
+            Self::Tag(tag) => format!("{TAG_PREFIX}{tag}"),
+            Self::Labels(labels) => format!("{LABELS_PREFIX}{labels}"),
+        }
+    }
+
+    fn clients(&self) -> String {
+        match self {
+            Self::Ips(ips) => ips.join(","),
+            Self::Tag(tag) => format!("tag {tag}"),
+            Self::Labels(labels) => format!("labels {labels}"),
+        }
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Release {
+    rule: GrayTarget,
+    /// `None` for a tag release on an older server.
+    content: Option<String>,
+    /// The data key of encrypted content, or "".
+    encrypted_data_key: String,
+}
+
+impl Release {
+    fn new(rule: GrayTarget, found: GrayWithContent) -> Self {
+        Self { rule, content: Some(found.content), encrypted_data_key: found.encrypted_data_key }
+    }
+
+    const fn from_history(tag: String) -> Self {
+        Self { rule: GrayTarget::Tag(tag), content: None, encrypted_data_key: String::new() }
+    }
+}
+
+/// A row of `gray list`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ReleaseRow {
+    namespace: String,
+    group: String,
+    data_id: String,
+    release: String,
+    #[serde(flatten)]
+    rule: GrayTarget,
+    md5: Option<String>,
+}
+
+impl ReleaseRow {
+    fn new(name: &ResourceName, release: &Release) -> Self {
+        Self {
+            namespace: name.namespace.clone(),
+            group: name.group.clone(),
+            data_id: name.name.clone(),
+            release: release.rule.release_name(),
+            rule: release.rule.clone(),
+            md5: release.content.as_ref().map(|it| Md5::compute(it.as_bytes()).to_string()),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct BetaRelease {
+    content: String,
+    encrypted_data_key: Option<String>,
+    /// A [`RuleExpression`] as a JSON string.
+    gray_rule: String,
+}
+
+#[derive(Deserialize)]
+struct RuleExpression {
+    expr: String,
+}
+
+impl GrayTask {
+    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        let releases = Releases { ctx };
+        let parse = |name: &str| ctx.name(name);
+        match self {
+            Self::Start { name, source, rule } => start(ctx, &parse(&name)?, &source, rule).await,
+            Self::List { name, group, limit } => {
+                let name = name.as_deref().map(parse).transpose()?;
+                releases.list(name, group.as_deref(), limit).await
+            }
+            Self::Get { name, selector } => {
+                let name = parse(&name)?;
+                let release = releases.existing(&name, &selector).await?;
+                let content = readable_content(&name, &release)?;
+                let result = json!({"release": release.rule.release_name(), "content": content});
+                Ok(ctx.format_result(&result, content.to_owned()))
+            }
+            Self::Promote { name, selector, is_dry_run } => {
+                releases.promote(&parse(&name)?, &selector, is_dry_run).await
+            }
+            Self::Stop { name, selector } => {
+                let name = parse(&name)?;
+                let release = releases.existing(&name, &selector).await?;
+                stop(ctx, &name, &release.rule).await?;
+                let stopped = ReleaseRow::new(&name, &release);
+                let message = format!("stopped gray release {} of {name}\n", stopped.release);
+                Ok(ctx.format_result(&json!(stopped), message))
+            }
+        }
+    }
+}
+
+async fn start(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    source: &ContentSource,
+    rule: GrayTarget,
+) -> Result<String> {
+    ensure!(
+        ctx.emergency.is_none(),
+        "a gray release cannot bypass the policy: use `quorate config publish --emergency`"
+    );
+    let content = text_file::read_content(&source.file, source.encoding.as_deref())?;
+    check_content(name, &content)?;
+    let live = ctx.fetch_current(name).await?;
+    let content = text_file::match_line_endings(&content, live.content());
+    let content_type = live.content_type.as_deref().unwrap_or_else(|| content_type_for(&name.name));
+    ctx.warn_about_content(name, content_type, &content).await?;
+    let data_key = live.encrypted_data_key.as_deref().unwrap_or_default();
+    send_release(ctx, name, &rule, GrayDraft { content: &content, content_type, data_key }).await?;
+    let clients = rule.clients();
+    seen_namespaces::note(&name.namespace);
+    if live.content().is_none() {
+        print_error(&format!(
+            "warning: {name} has no regular version, so other clients will not find it"
+        ));
+    }
+    let release = Release { rule, content: Some(content), encrypted_data_key: data_key.to_owned() };
+    let started = ReleaseRow::new(name, &release);
+    let message = format!("started gray release {} of {name} for {clients}\n", started.release);
+    Ok(ctx.format_result(&json!(started), message))
+}
+
+/// The content of a gray release that is about to be published.
+#[derive(Clone, Copy)]
+struct GrayDraft<'a> {
+    content: &'a str,
+    content_type: &'a str,
+    data_key: &'a str,
+}
+
+async fn send_release(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    rule: &GrayTarget,
+    GrayDraft { content, content_type, data_key }: GrayDraft<'_>,
+) -> Result<()> {
+    let mut form = format!(
+        "{}&type={}&encryptedDataKey={}&content={}",
+        name.v3_query("dataId"),
+        encoded(content_type),
+        encoded(data_key),
+        encoded(content)
+    );
+    form.push_str(&note_parameter(ctx).await?);
+    let clients = rule.clients();
+    let mut headers = Vec::new();
+    match rule {
+        GrayTarget::Ips(_) => headers.push(("betaips", clients.as_str())),
+        GrayTarget::Tag(tag) => form.push_str(&format!("&tag={}", encoded(tag))),
+        GrayTarget::Labels(labels) => {
+            let release = LabelReleaseRequest {
+                labels: labels.to_string(),
+                content: content.to_owned(),
+                encrypted_data_key: data_key.to_owned(),
+                note: ctx.note.clone(),
+                user: None,
+            };
+            return labels::start(ctx, name, &release).await;
+        }
+    }
+    let body = form.into();
+    let request = OutgoingRequest {
+        method: Method::POST,
+        path: CONFIG,
+        content_type: FORM,
+        body,
+        headers: &headers,
+    };
+    Ok(check_response(&ctx.server.send(&request).await?)?)
+}
+
+async fn stop(ctx: &CommandContext, name: &ResourceName, rule: &GrayTarget) -> Result<()> {
+    let (query, release) = (name.v3_query("dataId"), rule.release_name());
+    // Only Quorate's own route has the emergency bypass.
+    if let Some(reason) = &ctx.emergency {
+        let [release, note, reason] =
+            [release.as_str(), ctx.note.as_deref().unwrap_or_default(), reason].map(encoded);
+        let path = format!(
+            "{GRAY_LIST}/release?{}&name={release}&note={note}&emergency={reason}",
+            name.query("dataId")
+        );
+        return Ok(check_response(&ctx.server.delete(&path).await?)?);
+    }
+    let query = query + &note_parameter(ctx).await?;
+    let path = match rule {
+        GrayTarget::Ips(_) => format!("{CONFIG}/beta?{query}"),
+        GrayTarget::Tag(_) => format!("{CONFIG}?{query}&tag={}", encoded(&release)),
+        GrayTarget::Labels(labels) => return labels::stop(ctx, name, labels).await,
+    };
+    let response: DataEnvelope<Option<Value>> = parse_response(&ctx.server.delete(&path).await?)?;
+    // Check the body too, because the beta route reports a failed write with status 200.
+    ensure!(
+        response.data == Some(Value::Bool(true)),
+        "the server did not confirm that gray release {release} of {name} stopped: check with \
+         `quorate config gray list`"
+    );
+    Ok(())
+}
+
+/// Returns whether the server lacks Quorate's own routes for gray releases.
+async fn is_older_server(ctx: &CommandContext) -> Result<bool> {
+    Ok(ctx.server.get(&format!("{GRAY_LIST}?limit=1")).await?.status == 404)
+}
+
+/// Returns `--note` as a parameter of a Nacos route. Fails for an older server, which would
+/// silently ignore the note.
+async fn note_parameter(ctx: &CommandContext) -> Result<String> {
+    let Some(note) = &ctx.note else { return Ok(String::new()) };
+    ensure!(!is_older_server(ctx).await?, NOTES_UNSUPPORTED);
+    Ok(format!("&note={}", encoded(note)))
+}
+
+fn readable_content<'a>(name: &ResourceName, release: &'a Release) -> Result<&'a str> {
+    release.content.as_deref().with_context(|| {
+        format!(
+            "cannot read gray release {} of {name}: the server is too old to return a tag \
+             release. Upgrade it",
+            release.rule.release_name()
+        )
+    })
+}
+
+/// Reads the gray releases of configurations.
+struct Releases<'a> {
+    ctx: &'a CommandContext,
+}
+
+impl Releases<'_> {
+    async fn beta(&self, name: &ResourceName) -> Result<Option<Release>> {
+        let path = format!("{CONFIG}/beta?{}", name.v3_query("dataId"));
+        let Some(beta) =
+            self.ctx.server.get_json::<DataEnvelope<Option<BetaRelease>>>(&path).await?.data
+        else {
+            return Ok(None);
+        };
+        let rule: RuleExpression = serde_json::from_str(&beta.gray_rule)
+            .with_context(|| format!("cannot read the rule of the beta release of {name}"))?;
+        Ok(Some(Release {
+            rule: GrayTarget::Ips(rule.expr.split(',').map(str::to_owned).collect()),
+            content: Some(beta.content),
+            encrypted_data_key: beta.encrypted_data_key.unwrap_or_default(),
+        }))
+    }
+
+    async fn tagged(&self, name: &ResourceName, tag: &str) -> Result<Option<Release>> {
+        let rule = GrayTarget::Tag(tag.to_owned());
+        let (query, release) = (name.query("dataId"), encoded(&rule.release_name()));
+        let response =
+            self.ctx.server.get(&format!("{GRAY_LIST}/release?{query}&name={release}")).await?;
+        if response.status != 404 {
+            return Ok(Some(Release::new(rule, parse_response(&response)?)));
+        }
+        let exists = is_older_server(self.ctx).await? && self.tags(name).await?.contains(tag);
+        Ok(exists.then(|| Release::from_history(tag.to_owned())))
+    }
+
+    /// Returns the tags whose latest history entry is not a removal.
+    async fn tags(&self, name: &ResourceName) -> Result<BTreeSet<String>> {
+        let mut tags = BTreeSet::new();
+        for entry in history::all_entries(self.ctx, name).await?.iter().rev() {
+            let tag = entry.gray_name.as_deref().and_then(|it| it.strip_prefix(TAG_PREFIX));
+            match (tag, entry.operation) {
+                (Some(tag), HistoryOperation::Remove) => tags.remove(tag),
+                (Some(tag), HistoryOperation::Create | HistoryOperation::Update) => {
+                    tags.insert(tag.to_owned())
+                }
+                (None, _) => continue,
+            };
+        }
+        Ok(tags)
+    }
+
+    async fn find(
+        &self,
+        name: &ResourceName,
+        selector: &ReleaseSelector,
+    ) -> Result<Option<Release>> {
+        match selector {
+            ReleaseSelector::Beta => self.beta(name).await,
+            ReleaseSelector::Tag(tag) => self.tagged(name, tag).await,
+            ReleaseSelector::Labels(labels) => {
+                let found = labels::find(self.ctx, name, labels).await?;
+                Ok(found.map(|found| Release::new(GrayTarget::Labels(labels.clone()), found)))
+            }
+        }
+    }
+
+    async fn existing(&self, name: &ResourceName, selector: &ReleaseSelector) -> Result<Release> {
+        self.find(name, selector).await?.with_context(|| {
+            seen_namespaces::note(&name.namespace);
+            match selector {
+                ReleaseSelector::Labels(labels) => {
+                    name.not_found(&format!("gray release for labels \"{labels}\" of"))
+                }
+                ReleaseSelector::Tag(tag) => {
+                    name.not_found(&format!("gray release for tag {tag:?} of"))
+                }
+                ReleaseSelector::Beta => {
+                    name.not_found("beta release of")
+                        + ". For a tag release, pass --tag; for a label release, --labels"
+                }
+            }
+        })
+    }
+
+    /// Publishes a gray release's content to all clients and then stops the gray release. In the
+    /// reverse order, its clients would briefly see the old content.
+    async fn promote(
+        &self,
+        name: &ResourceName,
+        selector: &ReleaseSelector,
+        is_dry_run: bool,
+    ) -> Result<String> {
+        let ctx = self.ctx;
+        // This read comes first, so that the node has caught up before it returns the release.
+        let live = ctx.fetch_latest(name).await?;
+        let release = self.existing(name, selector).await?;
+        let (content, release_name) =
+            (readable_content(name, &release)?, release.rule.release_name());
+        if is_dry_run {
+            let title = name.to_string();
+            let before = live.side(name, &title);
+            let diff = ctx.local_diff(before, before.with(&release_name, Some(content))).await?;
+            let message = format!("{diff}dry run: gray release {release_name} would be promoted\n");
+            return Ok(ctx.format_result(&json!({"difference": diff}), message));
+        }
+        let metadata = FileMetadata {
+            encrypted_data_key: Some(release.encrypted_data_key.clone()),
+            ..FileMetadata::default()
+        };
+        let result = if is_up_to_date(content, &metadata, &live) {
+            Received::from(ChangesResult::default())
+        } else {
+            ctx.commit_changes(&[publish(name, content, &metadata, &live).into()], false).await?
+        };
+        let stopped = async {
+            let now = self.find(name, selector).await?;
+            ensure!(now.is_none_or(|now| now == release), "it changed during the promotion");
+            stop(ctx, name, &release.rule).await
+        };
+        stopped.await.with_context(|| {
+            format!(
+                "published {name} to all clients, but could not stop gray release {release_name}"
+            )
+        })?;
+        let at = match result.revision {
+            None => "; the regular version already had its content".to_owned(),
+            Some(revision) => format!(" at revision {revision}"),
+        };
+        Ok(ctx.format_result(
+            &result,
+            format!("promoted gray release {release_name} of {name}{at}\n"),
+        ))
+    }
+}

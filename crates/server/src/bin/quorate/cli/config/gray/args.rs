@@ -1,0 +1,156 @@
+//! Arguments of `quorate config gray`.
+
+use std::net::{AddrParseError, IpAddr};
+
+use clap::{ArgGroup, Args, Subcommand};
+use quorate::api::params;
+use quorate_core::model::label_expression::LabelExpression;
+
+use super::{GrayTarget, GrayTask, ReleaseSelector};
+use crate::cli::config::content_args::{ConfigNameArg, OptionalConfigNameArg, SourceArgs};
+use crate::cli::data_args::{GroupFlag, LimitFlag, NoteFlag};
+
+/// The arguments of `gray`, which inherits the global flags of `config`.
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct GrayArgs {
+    /// Ignored; earlier releases needed it for tag releases
+    #[arg(long = "context-path", value_name = "PATH", global = true, hide = true)]
+    _context_path: Option<String>,
+    #[command(subcommand)]
+    command: GrayCommand,
+}
+
+#[derive(Debug, Clone, Subcommand)]
+enum GrayCommand {
+    /// Publish content to selected clients only, or replace that release
+    #[command(visible_aliases = ["create", "add"], alias = "publish")]
+    #[command(group = ArgGroup::new("clients").args(["ips", "tag", "labels"]).required(true))]
+    Start {
+        #[command(flatten)]
+        config: ConfigNameArg,
+        #[command(flatten)]
+        source: SourceArgs,
+        /// Release to the clients at these IP addresses
+        #[arg(long, alias = "ip", value_name = "IP,...", value_delimiter = ',', value_parser = parse_ip)]
+        ips: Vec<String>,
+        /// Release to the clients that send this tag
+        #[arg(long, value_parser = parse_tag)]
+        tag: Option<String>,
+        /// Release to the gRPC clients whose connection labels match, as in 'zone=a,b&&canary=yes'
+        #[arg(long, value_name = "EXPRESSION")]
+        labels: Option<LabelExpression>,
+        #[command(flatten)]
+        note: NoteFlag,
+    },
+    /// List gray releases
+    #[command(
+        visible_alias = "ls",
+        after_help = "A server of an earlier release has no list of gray releases. With such a \
+            server, tag releases are not listed after their history expires, and without NAME, only \
+            configurations that also have a regular version are listed."
+    )]
+    List {
+        #[command(flatten)]
+        config: OptionalConfigNameArg,
+        #[command(flatten)]
+        limit: LimitFlag,
+    },
+    /// Print the content of a gray release
+    #[command(visible_alias = "show")]
+    Get(ReleaseArgs),
+    /// Publish a gray release to all clients, then stop it
+    Promote {
+        #[command(flatten)]
+        release: ReleaseArgs,
+        /// Show the diff without promoting
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        note: NoteFlag,
+    },
+    /// Stop a gray release and return its clients to the regular version
+    #[command(visible_aliases = ["delete", "rm", "remove"])]
+    Stop {
+        #[command(flatten)]
+        release: ReleaseArgs,
+        #[command(flatten)]
+        note: NoteFlag,
+    },
+}
+
+/// The arguments that select one gray release.
+#[derive(Debug, Clone, Args)]
+struct ReleaseArgs {
+    #[command(flatten)]
+    config: ConfigNameArg,
+    /// Select the release for this tag [default: the release by IP address]
+    #[arg(long, value_parser = parse_tag)]
+    tag: Option<String>,
+    /// Select the release for this label expression
+    #[arg(long, value_name = "EXPRESSION", conflicts_with = "tag")]
+    labels: Option<LabelExpression>,
+}
+
+impl ReleaseArgs {
+    fn selector(&self) -> ReleaseSelector {
+        let labels = self.labels.clone().map(ReleaseSelector::Labels);
+        self.tag.clone().map(ReleaseSelector::Tag).or(labels).unwrap_or(ReleaseSelector::Beta)
+    }
+}
+
+/// Validates an IP address but keeps its spelling, because the server compares addresses as text.
+fn parse_ip(text: &str) -> Result<String, AddrParseError> {
+    text.trim().parse::<IpAddr>().map(|_| text.trim().to_owned())
+}
+
+/// Validates a tag. The server ignores a blank tag and would change the regular version instead.
+fn parse_tag(text: &str) -> Result<String, &'static str> {
+    let tag = text.trim();
+    if tag.is_empty() || params::tag(tag).is_err() {
+        return Err("a tag has 1 to 16 letters, digits or the characters _ - . :");
+    }
+    Ok(tag.to_owned())
+}
+
+impl GrayArgs {
+    /// Returns the `--note` flag, if the command changes a release.
+    pub(in crate::cli::config) const fn note(&self) -> Option<&NoteFlag> {
+        match &self.command {
+            GrayCommand::Start { note, .. }
+            | GrayCommand::Promote { note, .. }
+            | GrayCommand::Stop { note, .. } => Some(note),
+            GrayCommand::List { .. } | GrayCommand::Get(_) => None,
+        }
+    }
+
+    pub(in crate::cli) fn task(self, group: &GroupFlag) -> GrayTask {
+        match self.command {
+            GrayCommand::Start { config, source, ips, tag, labels, .. } => GrayTask::Start {
+                name: config.qualified(group),
+                source: source.into(),
+                rule: tag
+                    .map(GrayTarget::Tag)
+                    .or(labels.map(GrayTarget::Labels))
+                    .unwrap_or(GrayTarget::Ips(ips)),
+            },
+            GrayCommand::List { config, limit } => GrayTask::List {
+                name: config.qualified(group),
+                group: group.selected(),
+                limit: limit.rows,
+            },
+            GrayCommand::Get(release) => GrayTask::Get {
+                selector: release.selector(),
+                name: release.config.qualified(group),
+            },
+            GrayCommand::Promote { release, dry_run, .. } => GrayTask::Promote {
+                selector: release.selector(),
+                name: release.config.qualified(group),
+                is_dry_run: dry_run,
+            },
+            GrayCommand::Stop { release, .. } => GrayTask::Stop {
+                selector: release.selector(),
+                name: release.config.qualified(group),
+            },
+        }
+    }
+}

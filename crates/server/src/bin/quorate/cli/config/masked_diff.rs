@@ -1,0 +1,207 @@
+//! Diffs and views of configurations with their secrets masked, unless the user passes `--reveal`.
+//!
+//! The CLI masks content that it already has, such as a local file, with the server's rules and code.
+//! That keeps secrets out of terminals and CI logs. For users who may not read the content, the server
+//! masks it.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result};
+use quorate::api::native_types::config::{ConfigView, MaskingInfo};
+use quorate::codec::form::encoded;
+use quorate::domain::config::masking::rules::SecretRules;
+use quorate::domain::config::masking::view::SecretComparison;
+use quorate::domain::config::masking::{
+    ConfigMasking, ContentDiff, ContentVersion, DiffOperand, NamespaceSecrets,
+};
+use quorate_core::content::ContentType;
+
+use super::diff::{DiffSide, unified_diff};
+use crate::cli::command_context::CommandContext;
+use crate::client::current_config::CurrentConfig;
+use crate::client::resource_name::ResourceName;
+use crate::client::response::{Received, error_status};
+use crate::terminal::output::print_error;
+
+/// One side of a diff, whose content the CLI has.
+#[derive(Clone, Copy)]
+pub(super) struct LocalSide<'a> {
+    pub(super) name: &'a ResourceName,
+    pub(super) label: &'a str,
+    /// `None` if the configuration does not exist.
+    pub(super) content: Option<&'a str>,
+    pub(super) content_type: Option<&'a str>,
+}
+
+impl CurrentConfig {
+    /// Returns this version as one side of a diff.
+    pub(super) fn side<'a>(&'a self, name: &'a ResourceName, label: &'a str) -> LocalSide<'a> {
+        LocalSide {
+            name,
+            label,
+            content: self.content(),
+            content_type: self.content_type.as_deref(),
+        }
+    }
+}
+
+impl<'a> LocalSide<'a> {
+    /// Returns another version of the same configuration.
+    pub(super) const fn with(self, label: &'a str, content: Option<&'a str>) -> Self {
+        Self { label, content, ..self }
+    }
+
+    fn version(self) -> Option<ContentVersion> {
+        let content_type = ContentType::parse_or_text(self.content_type.unwrap_or_default());
+        self.content.map(|text| ContentVersion { content: text.to_owned().into(), content_type })
+    }
+}
+
+/// One side of a diff that the server builds.
+#[derive(Clone, Copy)]
+pub(super) struct StoredSide<'a> {
+    pub(super) name: &'a ResourceName,
+    pub(super) label: &'a str,
+    /// `current`, `absent` or `history:ID`.
+    pub(super) version: &'a str,
+}
+
+impl CommandContext {
+    pub(in crate::cli) async fn masking(
+        &self,
+        name: &ResourceName,
+    ) -> Result<Option<ConfigMasking>> {
+        Ok(self.namespace_secrets(&name.namespace).await?.masking(&name.group, &name.name))
+    }
+
+    async fn namespace_secrets(&self, namespace: &str) -> Result<NamespaceSecrets> {
+        let cached = self.secrets.lock().get(namespace).cloned();
+        let secrets = match cached {
+            Some(secrets) => secrets,
+            None => self.fetch_secrets(namespace).await?,
+        };
+        self.secrets.lock().insert(namespace.to_owned(), secrets.clone());
+        Ok(secrets)
+    }
+
+    /// Makes later diffs also apply the rules that come with the content, in files or in a backup.
+    pub(super) async fn add_secrets(
+        &self,
+        namespace: &str,
+        incoming: &NamespaceSecrets,
+    ) -> Result<()> {
+        if !matches!(incoming, NamespaceSecrets::None) {
+            let secrets = match self.namespace_secrets(namespace).await {
+                // The user can get no diff in that namespace.
+                Err(error) if error_status(&error) == Some(403) => return Ok(()),
+                current => current?.and(incoming),
+            };
+            self.secrets.lock().insert(namespace.to_owned(), secrets);
+        }
+        Ok(())
+    }
+
+    async fn fetch_secrets(&self, namespace: &str) -> Result<NamespaceSecrets> {
+        let path = format!("/quorate/v1/configs/masking?namespace={}", encoded(namespace));
+        let patterns = match self.server.get_json::<MaskingInfo>(&path).await {
+            // Servers without masking lack the route.
+            Err(error) if error_status(&error) == Some(404) => None,
+            info => info?.rules,
+        };
+        let rules = patterns.map(SecretRules::compile).transpose();
+        let rules =
+            rules.with_context(|| format!("cannot use the masking rules of {namespace}"))?;
+        Ok(rules.map_or(NamespaceSecrets::None, |rules| NamespaceSecrets::Rules(Arc::new(rules))))
+    }
+
+    /// Has the server audit that a configuration's content is about to be shown, if it is masked.
+    pub(in crate::cli) async fn audit_reveal(&self, name: &ResourceName) -> Result<()> {
+        if self.masking(name).await?.is_none() {
+            return Ok(());
+        }
+        let query = format!("{}&from=absent&to=absent&reveal=true", name.query("dataId"));
+        match self
+            .server
+            .get_json::<ContentDiff>(&format!("/quorate/v1/configs/diff?{query}"))
+            .await
+        {
+            Err(error) if error_status(&error) != Some(404) => Err(error),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Returns the unified diff of two contents, or "" if they are equal.
+    pub(super) async fn local_diff(
+        &self,
+        before: LocalSide<'_>,
+        after: LocalSide<'_>,
+    ) -> Result<String> {
+        if before.content == after.content {
+            return Ok(String::new());
+        }
+        let (mut old_masking, mut new_masking) = (None, None);
+        if self.is_revealed {
+            self.audit_reveal(before.name).await?;
+            if after.name != before.name {
+                self.audit_reveal(after.name).await?;
+            }
+        } else {
+            old_masking = self.masking(before.name).await?;
+            new_masking = self.masking(after.name).await?;
+        }
+        let (old, new) = (before.version(), after.version());
+        let diff = ContentDiff::new(
+            &DiffOperand {
+                data_id: &before.name.name,
+                masking: old_masking,
+                version: old.as_ref(),
+            },
+            &DiffOperand { data_id: &after.name.name, masking: new_masking, version: new.as_ref() },
+            SecretComparison::Allowed,
+        );
+        Ok(render(&diff, before.label, after.label))
+    }
+
+    /// Returns the unified diff of two stored versions, or "" if they are equal.
+    pub(super) async fn stored_diff(
+        &self,
+        before: StoredSide<'_>,
+        after: StoredSide<'_>,
+    ) -> Result<String> {
+        let [namespace, group, data_id] =
+            [&after.name.namespace, &after.name.group, &after.name.name].map(|it| encoded(it));
+        let path = format!(
+            "/quorate/v1/configs/diff?{}&toNamespace={namespace}&toGroup={group}&toDataId={data_id}\
+             &from={}&to={}&reveal={}",
+            before.name.query("dataId"),
+            before.version,
+            after.version,
+            self.is_revealed
+        );
+        Ok(render(&self.server.get_json(&path).await?, before.label, after.label))
+    }
+}
+
+/// Returns the unified diff, and a remark about any change that it cannot show.
+pub(in crate::cli) fn render(diff: &ContentDiff, before: &str, after: &str) -> String {
+    let [old, new] = [&diff.before, &diff.after].map(|text| text.as_deref().unwrap_or_default());
+    let text = unified_diff(DiffSide::new(before, old), DiffSide::new(after, new));
+    text + &diff.remark().map(|remark| remark + "\n").unwrap_or_default()
+}
+
+/// Runs `config view`.
+pub(super) async fn view(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    id: Option<u64>,
+) -> Result<String> {
+    let version = id.map_or_else(|| "current".to_owned(), |id| format!("history:{id}"));
+    let query = format!("{}&version={version}&reveal={}", name.query("dataId"), ctx.is_revealed);
+    let view: Received<ConfigView> =
+        ctx.server.get_json(&format!("/quorate/v1/configs/view?{query}")).await?;
+    if let Some(reason) = view.version.hidden {
+        let advice = if view.version.may_reveal { "; pass --reveal to show it" } else { "" };
+        print_error(&format!("note: {name} is hidden because {}{advice}", reason.explanation()));
+    }
+    Ok(ctx.format_result(&view, view.version.content.clone()))
+}

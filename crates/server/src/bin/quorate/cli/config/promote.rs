@@ -1,0 +1,217 @@
+//! `quorate config promote`, which publishes selected keys of one configuration in another, and
+//! `config copy`, which publishes all of it.
+
+pub(in crate::cli) mod args;
+mod report;
+
+use std::io::{IsTerminal as _, Write as _};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use quorate::api::native_types::promotion::PromotionRequest;
+use quorate::domain::config::masking::CIPHER_PREFIX;
+use quorate::domain::config::masking::view::PLACEHOLDER;
+use quorate::domain::config::promotion::plan::{
+    KeyChangeKind, KeyRisk, KeySelection, PromotionObstacle, PromotionPlan,
+};
+use serde_json::{Map, Value, json};
+
+use self::args::{CopyConfigArgs, PromoteKeysArgs, SourceTargetArgs};
+use super::edit::prompt_choice;
+use super::masked_diff::render;
+use super::publishing;
+use crate::cli::clients::config_not_found;
+use crate::cli::command_context::CommandContext;
+use crate::cli::namespace_check;
+use crate::cli::open_rollouts::OpenRollouts;
+use crate::client::change_request::{ConfigChange, ConfigPublish, is_up_to_date, publish};
+use crate::client::config_metadata::FileMetadata;
+use crate::client::current_config::CurrentConfig;
+use crate::client::resource_name::{ResourceName, check_content};
+use crate::client::response::error_status;
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output::{pretty_json, print, print_error};
+
+/// A source and a target, with the server's plan for the versions that were read.
+struct ComparedConfigs {
+    from: ResourceName,
+    to: ResourceName,
+    source: CurrentConfig,
+    target: CurrentConfig,
+    plan: PromotionPlan,
+}
+
+impl SourceTargetArgs {
+    async fn compare(
+        &self,
+        ctx: &CommandContext,
+        selection: KeySelection,
+    ) -> Result<ComparedConfigs> {
+        let [from, to] = self.namespaces.resolve(ctx, &self.name, self.target.as_deref())?;
+        let source = ctx.fetch_latest(&from).await?;
+        if source.content().is_none() {
+            bail!(config_not_found(ctx, &from).await);
+        }
+        let target = ctx.fetch_for_write(&to).await?;
+        namespace_check::warn(ctx).await;
+        let request = PromotionRequest {
+            source: (&from).into(),
+            target: (&to).into(),
+            selection,
+            with_content: true,
+        };
+        let path = format!(
+            "/quorate/v1/configs/promotion?consistency=linearizable&reveal={}",
+            ctx.is_revealed
+        );
+        let response: Result<PromotionPlan> = ctx.server.post_json(&path, &request).await;
+        let plan = match response {
+            Err(error) if error_status(&error) == Some(404) => {
+                bail!("the server does not support promotion, or {from} was just deleted");
+            }
+            response => response?,
+        };
+        ensure!(
+            source.md5().as_ref() == Some(&plan.source_md5) && target.md5() == plan.target_md5,
+            "{from} or {to} changed during the comparison: run the command again"
+        );
+        Ok(ComparedConfigs { from, to, source, target, plan })
+    }
+
+    /// Publishes the change, if there is one. `summary` starts the text output.
+    async fn submit(
+        &self,
+        ctx: &CommandContext,
+        to: &ResourceName,
+        change: Option<ConfigPublish>,
+        mut summary: String,
+        diff: &str,
+    ) -> Result<CommandOutput> {
+        if let Some(change) = &change {
+            check_content(to, &change.content)?;
+            ctx.warn_about_content(to, change.content_type(), &change.content).await?;
+            if !self.dry_run && !self.yes && std::io::stdin().is_terminal() {
+                write!(std::io::stderr(), "{}{diff}", std::mem::take(&mut summary))?;
+                let reply = prompt_choice(&format!("Publish {to}? [y/N]"), "ny")?;
+                ensure!(reply == 'y', "canceled; nothing was changed");
+            }
+        }
+        if !ctx.is_json {
+            print(&summary);
+        }
+        // If there is a write, the server checks it against the open rollouts.
+        if change.is_none() || self.rollout.abort_rollouts {
+            let open = OpenRollouts::for_config(ctx, to).await?;
+            let changes = Vec::from_iter(change.clone().map(ConfigChange::from));
+            self.rollout.settle(ctx, open, &changes, self.dry_run).await.map_err(explain_policy)?;
+        }
+        match change {
+            None => Ok(publishing::unchanged(ctx, to).into()),
+            Some(change) if self.dry_run => {
+                let mut output = publishing::preview(ctx, &change, &self.rollout, diff).await?;
+                if !output.is_success {
+                    output.text = correct_advice(&output.text).unwrap_or(output.text);
+                }
+                Ok(output)
+            }
+            Some(change) => {
+                publishing::submit(ctx, change, &self.rollout).await.map_err(explain_policy)
+            }
+        }
+    }
+}
+
+/// Corrects the server's advice to use `config publish`, which would replace the whole target.
+fn correct_advice(message: &str) -> Option<String> {
+    let (before, after) = message.rsplit_once("with `quorate config publish ")?;
+    Some(format!("{before}repeat this command with `{after}"))
+}
+
+fn explain_policy(error: anyhow::Error) -> anyhow::Error {
+    correct_advice(&error.to_string()).map_or(error, anyhow::Error::msg)
+}
+
+pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Result<CommandOutput> {
+    let ComparedConfigs { from, to, source, target, plan } =
+        args.common.compare(ctx, args.selection()).await?;
+    if let Some(obstacle) = &plan.obstacle {
+        bail!("cannot promote {from} to {to} by key: {obstacle}. {}", report::advice(obstacle));
+    }
+    for change in &plan.changes {
+        // An override is also the reason that a key is left out.
+        let risks =
+            change.risks.iter().filter(|it| change.is_selected || **it == KeyRisk::Overrides);
+        risks.for_each(|risk| print_error(&report::warning(&change.key, *risk)));
+    }
+    let mut summary = report::changes(&plan.changes);
+    let mut metadata = FileMetadata::default();
+    if target.content().is_none() {
+        summary.insert_str(0, &format!("{to} does not exist yet; comments are not copied\n"));
+        metadata = source.metadata();
+    }
+    let change = plan.content.as_deref().map(|content| publish(&to, content, &metadata, &target));
+    let diff =
+        plan.diff.as_ref().map(|it| render(it, &to.to_string(), "promoted")).unwrap_or_default();
+    let mut output = args.common.submit(ctx, &to, change, summary, &diff).await?;
+    if ctx.is_json {
+        let mut result: Map<String, Value> =
+            serde_json::from_str(&output.text).context("cannot format the result")?;
+        result.insert("keys".to_owned(), json!(plan.changes));
+        output.text = pretty_json(&result);
+    }
+    Ok(output)
+}
+
+pub(super) async fn copy(ctx: &CommandContext, args: &CopyConfigArgs) -> Result<CommandOutput> {
+    let no_keys = KeySelection { keys: Some(Vec::new()), ..KeySelection::default() };
+    let ComparedConfigs { from, to, source, target, plan } =
+        args.common.compare(ctx, no_keys).await?;
+    if let Some(obstacle @ PromotionObstacle::Managed) = &plan.obstacle {
+        bail!("cannot copy {from}: {obstacle}. {}", report::advice(obstacle));
+    }
+    ensure!(
+        !source.has_data_key() || from.name == to.name || to.name.starts_with(CIPHER_PREFIX),
+        "cannot copy {from} to {to}: clients decrypt only data IDs that start with {CIPHER_PREFIX}"
+    );
+    let (content, mut metadata) = (source.content().unwrap_or_default(), source.metadata());
+    ensure!(
+        !content.contains(PLACEHOLDER),
+        "cannot copy {from}: it has {PLACEHOLDER} instead of a real value"
+    );
+    // An unset field, such as the data key, would keep the target's value.
+    for field in metadata.fields_mut() {
+        field.get_or_insert_default();
+    }
+    if is_up_to_date(content, &metadata, &target) {
+        return args.common.submit(ctx, &to, None, String::new(), "").await;
+    }
+    if target.content().is_some() && !args.overwrite {
+        let message = format!(
+            "{to} exists and differs: use `quorate config promote` to keep its own values, or pass \
+             --overwrite to replace it"
+        );
+        ensure!(args.common.dry_run, message);
+        print_error(&format!("warning: {message}"));
+    }
+    warn_about_secrets(&plan);
+    let (old, new) = (to.to_string(), from.to_string());
+    let diff = ctx.local_diff(target.side(&to, &old), source.side(&from, &new)).await?;
+    let change = publish(&to, content, &metadata, &target);
+    args.common.submit(ctx, &to, Some(change), String::new(), &diff).await
+}
+
+fn warn_about_secrets(plan: &PromotionPlan) {
+    if plan.obstacle.is_some() {
+        print_error("warning: the content cannot be compared by key; any secrets in it are copied");
+    }
+    for change in plan.changes.iter().filter(|it| it.is_secret) {
+        let effect = match change.kind {
+            KeyChangeKind::Added => "includes the source's",
+            KeyChangeKind::Changed => "replaces the target's",
+            KeyChangeKind::Removed => "removes the target's",
+        };
+        print_error(&format!("warning: the copy {effect} secret {:?}", change.key));
+        if change.risks.contains(&KeyRisk::Unmasked) {
+            print_error(&report::warning(&change.key, KeyRisk::Unmasked));
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Arguments of `quorate config promote` and `config copy`.
+
+use anyhow::{Result, ensure};
+use clap::{ArgGroup, Args};
+use quorate::domain::config::promotion::plan::KeySelection;
+
+use crate::cli::command_context::CommandContext;
+use crate::cli::data_args::{GroupFlag, NoteFlag};
+use crate::cli::rollout::args::RolloutFlags;
+use crate::cli::seen_namespaces;
+use crate::client::resource_name::ResourceName;
+
+/// The namespaces of a source and a target.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct NamespacePair {
+    /// ID of the source namespace [default: the namespace of NAME]
+    #[arg(long, value_name = "NAMESPACE", requires = "to")]
+    from: Option<String>,
+    /// ID of the target namespace
+    #[arg(long, value_name = "NAMESPACE")]
+    pub(in crate::cli) to: Option<String>,
+}
+
+impl NamespacePair {
+    /// Returns the source and the target, which by default has the source's group and data ID.
+    pub(in crate::cli) fn resolve(
+        &self,
+        ctx: &CommandContext,
+        name: &str,
+        other: Option<&str>,
+    ) -> Result<[ResourceName; 2]> {
+        let parse = |text: &str, namespace: Option<&str>| -> Result<ResourceName> {
+            let Some(namespace) = namespace else { return ctx.name(text) };
+            seen_namespaces::note(namespace);
+            let name = ResourceName::parse(text, namespace)?;
+            ensure!(name.namespace == namespace, "{name} is not in namespace {namespace:?}");
+            Ok(name)
+        };
+        let source = parse(name, self.from.as_deref())?;
+        let same = format!("{}/{}", source.group, source.name);
+        let target = parse(other.unwrap_or(&same), self.to.as_deref())?;
+        ensure!(source != target, "the source and the target are both {source}");
+        Ok([source, target])
+    }
+}
+
+/// The arguments that `promote` and `copy` share.
+#[derive(Debug, Clone, Args)]
+#[command(group = ArgGroup::new("destination").args(["to", "target"]).multiple(true).required(true))]
+pub(in crate::cli) struct SourceTargetArgs {
+    /// Source configuration, as [[NAMESPACE/]GROUP/]DATA-ID
+    pub(super) name: String,
+    /// Target configuration [default: NAME in the namespace of --to]
+    pub(super) target: Option<String>,
+    #[command(flatten)]
+    pub(super) namespaces: NamespacePair,
+    #[command(flatten)]
+    pub(super) rollout: RolloutFlags,
+    /// Show the changes without publishing
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    pub(super) yes: bool,
+    #[command(flatten)]
+    pub(in crate::cli) note: NoteFlag,
+}
+
+impl SourceTargetArgs {
+    /// Applies `--group` to both names.
+    pub(in crate::cli) fn qualify(&mut self, group: &GroupFlag) {
+        self.name = group.qualify(&self.name);
+        self.target = self.target.as_deref().map(|it| group.qualify(it));
+    }
+}
+
+#[derive(Debug, Clone, Args)]
+#[command(after_help = "By default, promotes only the added keys that are not secret. Asks for \
+    confirmation if standard input is a terminal. To promote a gray release, use `config gray promote`.")]
+pub(crate) struct PromoteKeysArgs {
+    #[command(flatten)]
+    pub(in crate::cli) common: SourceTargetArgs,
+    /// Promote only this key, even if it is secret or removed; repeatable. A parent key or a pattern
+    /// with * selects the added and changed keys that it covers
+    #[arg(long = "key", value_name = "KEY", aliases = ["keys", "only"])]
+    keys: Vec<String>,
+    /// Promote all added and changed keys, except secrets
+    #[arg(long)]
+    all: bool,
+    /// Leave out this key, parent key or pattern; repeatable
+    #[arg(long, value_name = "KEY")]
+    exclude: Vec<String>,
+    /// Select secrets like other keys
+    #[arg(long)]
+    include_secrets: bool,
+    /// Also remove the keys that only the target has
+    #[arg(long)]
+    prune: bool,
+}
+
+impl PromoteKeysArgs {
+    pub(super) fn selection(&self) -> KeySelection {
+        let keys: Vec<_> =
+            self.keys.iter().cloned().chain(self.all.then(|| "*".to_owned())).collect();
+        KeySelection {
+            keys: (!keys.is_empty()).then_some(keys),
+            exclude: self.exclude.clone(),
+            include_secrets: self.include_secrets,
+            prune: self.prune,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct CopyConfigArgs {
+    #[command(flatten)]
+    pub(in crate::cli) common: SourceTargetArgs,
+    /// Replace an existing target, including its secrets
+    #[arg(long, alias = "force")]
+    pub(super) overwrite: bool,
+}

@@ -1,0 +1,102 @@
+//! Chooses and reads the backups of `config restore --from`.
+
+use anyhow::{Context as _, Result};
+use quorate::api::native_types::backup::BackupRow;
+use quorate::api::native_types::cluster::HexId;
+use quorate::domain::config::restore::past_state::RestoreTarget;
+use quorate_core::store::{State, snapshot};
+
+use super::args::ConfigRestoreArgs;
+use crate::cli::backup::source::{self, BackupChoice, FetchedBackup, NoBackupChosen};
+use crate::terminal::output::print_error;
+
+/// The contents of a backup.
+pub(super) struct LoadedBackup {
+    pub(super) name: String,
+    pub(super) state: State,
+    /// Whether the backup is known to come from the server's cluster.
+    pub(super) is_own: bool,
+}
+
+/// The backups that `--from` offers for the target.
+pub(super) enum BackupCandidates {
+    File(Box<LoadedBackup>),
+    /// The URLs of the scheduled backups on both sides of the target. At least one exists.
+    Scheduled {
+        earlier: Option<String>,
+        later: Option<String>,
+    },
+}
+
+/// Reads backups for a restore into one cluster.
+pub(super) struct BackupReader<'a> {
+    pub(super) args: &'a ConfigRestoreArgs,
+    /// The server's cluster. Older servers do not report it.
+    pub(super) cluster: Option<HexId>,
+}
+
+impl BackupReader<'_> {
+    pub(super) async fn find(&self, from: &str) -> Result<BackupCandidates> {
+        let target = match source::fetch(from, BackupChoice::Named, &self.args.storage).await {
+            // This command has neither --latest nor --before.
+            Err(error) if error.is::<NoBackupChosen>() => self.args.to.with_context(|| {
+                format!(
+                    "{from} is not a backup file: to choose one of the scheduled backups in it, add --to"
+                )
+            })?,
+            fetched => return Ok(BackupCandidates::File(Box::new(self.read(&fetched?)?))),
+        };
+        let is_later = |backup: &&BackupRow| match target {
+            RestoreTarget::Time(time) => backup.time > time.0,
+            RestoreTarget::Revision(revision) => backup.revision >= revision.0,
+        };
+        let newest_first = self.scheduled(from).await?;
+        Ok(BackupCandidates::Scheduled {
+            earlier: newest_first.iter().find(|it| !is_later(it)).map(|it| it.url.clone()),
+            later: newest_first.iter().rfind(is_later).map(|it| it.url.clone()),
+        })
+    }
+
+    /// Lists the backups of the only cluster at a destination, or else of the server's cluster.
+    async fn scheduled(&self, from: &str) -> Result<Vec<BackupRow>> {
+        let mut clusters = source::list(from, &self.args.storage).await?;
+        if let Some(own) = self.cluster.map(|id| id.to_string())
+            && clusters.len() > 1
+            && clusters.iter().any(|it| it.cluster_id.as_ref() == Some(&own))
+        {
+            print_error(&format!(
+                "using the backups of the server's cluster, {own}; select another with --cluster-id"
+            ));
+            clusters.retain(|it| it.cluster_id.as_ref() == Some(&own));
+        }
+        Ok(source::only_cluster(from, &clusters)?.to_vec())
+    }
+
+    pub(super) async fn load(&self, url: &str) -> Result<LoadedBackup> {
+        self.read(&source::fetch(url, BackupChoice::Named, &self.args.storage).await?)
+    }
+
+    fn read(&self, backup: &FetchedBackup) -> Result<LoadedBackup> {
+        let (state, info) = snapshot::read_with_keys(backup.path(), &self.args.key_file.load()?)
+            .map_err(quorate_raft::admin::restore::RestoreError::from)?;
+        let (name, origin) = (backup.name().to_owned(), HexId(info.header.cluster_id));
+        print_error(&format!("reading {name}, which ends at revision {}", state.header().revision));
+        let pruning = if self.args.prune {
+            "; --prune deletes every configuration that it lacks"
+        } else {
+            ""
+        };
+        match self.cluster {
+            Some(own) if own == origin => {}
+            Some(own) => print_error(&format!(
+                "warning: the backup is from another cluster: {origin}, but the server is in cluster \
+                 {own}{pruning}"
+            )),
+            None => print_error(&format!(
+                "warning: the server is too old to confirm that it is in the backup's cluster, \
+                 {origin}{pruning}"
+            )),
+        }
+        Ok(LoadedBackup { name, state, is_own: self.cluster == Some(origin) })
+    }
+}

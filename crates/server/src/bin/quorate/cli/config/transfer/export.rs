@@ -1,0 +1,216 @@
+//! `quorate config export`: writes configurations to a directory or a ZIP archive.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use quorate::api::native_types::config::ConfigSummary;
+use quorate::codec::archive::{self, ArchiveItem, Format};
+use quorate::codec::date::zip_time;
+use quorate::codec::form::encoded;
+use quorate::codec::name_filter;
+use quorate::domain::config::kind::{BulkOperation, ConfigKind};
+use quorate::domain::config::omissions::Omission;
+use quorate::domain::config::registry_gaps::ServiceEndpoints;
+use quorate::platform::clock;
+use serde::Serialize;
+
+use super::super::directory::can_be_file;
+use super::super::import_formats::{MAX_FILE_BYTES, has_extension, read_archive};
+use crate::cli::command_context::CommandContext;
+use crate::cli::omissions;
+use crate::client::config_metadata::{FileMetadata, MetadataFile, content_type_for};
+use crate::client::resource_name::ResourceName;
+use crate::terminal::output::{pluralize, print_error};
+
+/// The arguments of `quorate config export`.
+#[derive(Debug, Clone)]
+pub(crate) struct ExportTask {
+    /// The destination: a ZIP archive if it ends in `.zip`, and otherwise a directory.
+    pub(crate) path: PathBuf,
+    /// Selects configurations whose data ID or group contains this text.
+    pub(crate) text: Option<String>,
+    /// Selects one group.
+    pub(crate) group: Option<String>,
+}
+
+/// The `--json` output.
+#[derive(Serialize)]
+struct ExportReport {
+    configurations: usize,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    omissions: Vec<Omission>,
+}
+
+impl ExportTask {
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        let mut omitted =
+            ctx.staged_omissions("is not exported", |name| self.selects(ctx, name)).await?;
+        let names = self.select(ctx, &mut omitted).await?;
+        let count = if has_extension(&self.path, "zip") {
+            write_archive(ctx, &self.path, &names, &mut omitted).await
+        } else {
+            write_tree(ctx, &self.path, &names, &mut omitted).await
+        };
+        omissions::warn(&omitted);
+        let path = self.path.display();
+        let count = count.with_context(|| format!("cannot export to {path}"))?;
+        let summary = format!("exported {} to {path}\n", pluralize(count, "configuration"));
+        Ok(ctx.format_result(&ExportReport { configurations: count, omissions: omitted }, summary))
+    }
+
+    fn selects(&self, ctx: &CommandContext, name: &ResourceName) -> bool {
+        let filter = self.text.as_deref().unwrap_or_default().trim().to_lowercase();
+        ctx.is_in_scope(name, self.group.as_deref())
+            && [&name.group, &name.name].iter().any(|part| name_filter::matches(&filter, part))
+    }
+
+    async fn select(
+        &self,
+        ctx: &CommandContext,
+        omitted: &mut Vec<Omission>,
+    ) -> Result<Vec<ResourceName>> {
+        let filter = self.text.as_ref().map(|text| format!("name={}&", encoded(text)));
+        let path =
+            format!("/quorate/v1/configs?{}{}", ctx.namespace_query(), filter.unwrap_or_default());
+        let mut names = Vec::new();
+        let listed = ctx.all_rows::<ConfigSummary>(&path).await?;
+        let hidden = listed.iter().filter(|row| !row.is_readable()).count();
+        if hidden > 0 {
+            let hidden = pluralize(hidden, "configuration");
+            print_error(&format!("warning: skipping {hidden} that you may see only masked"));
+        }
+        for row in listed.into_iter().filter(ConfigSummary::is_readable) {
+            if self.group.as_ref().is_none_or(|group| *group == row.name.group) {
+                match row.kind().exclusion(BulkOperation::Copy) {
+                    Some(reason) => {
+                        omitted.push(Omission::skipped(row.name.parts(), "exported", reason))
+                    }
+                    None => names.push(ResourceName::from(&row.name)),
+                }
+            }
+        }
+        if self.group.is_some() || self.text.is_some() {
+            omitted.extend(self.unselected_rules(ctx, &names).await?);
+        }
+        Ok(names)
+    }
+
+    /// Reports the rules that govern the exported configurations, but that the filters leave out.
+    async fn unselected_rules(
+        &self,
+        ctx: &CommandContext,
+        names: &[ResourceName],
+    ) -> Result<Vec<Omission>> {
+        let namespaces: BTreeSet<&str> = names.iter().map(|name| name.namespace.as_str()).collect();
+        let mut rows = ctx.all_rows::<ConfigSummary>("/quorate/v1/configs?kind=rules&").await?;
+        rows.retain(|row| {
+            row.kind() == ConfigKind::Rules
+                && namespaces.contains(row.name.namespace.as_str())
+                && !self.selects(ctx, &ResourceName::from(&row.name))
+        });
+        let reason =
+            "the filter excludes it, so a copy lacks these masking, validation or policy rules";
+        Ok(rows.iter().map(|row| Omission::skipped(row.name.parts(), "exported", reason)).collect())
+    }
+}
+
+/// Returns the content and metadata of a configuration, or `None` if it was deleted after listing.
+async fn fetch(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    omitted: &mut Vec<Omission>,
+) -> Result<Option<(String, FileMetadata)>> {
+    let live = ctx.fetch_current(name).await?;
+    let endpoints = live.content().and_then(|it| ServiceEndpoints::of(name.parts(), it.as_bytes()));
+    omitted.extend(endpoints.map(|it| it.omission(name.parts(), "are not exported")));
+    Ok(live.content().map(|content| (content.to_owned(), live.explicit_metadata(name))))
+}
+
+async fn write_tree(
+    ctx: &CommandContext,
+    root: &Path,
+    names: &[ResourceName],
+    omitted: &mut Vec<Omission>,
+) -> Result<usize> {
+    let mut metadata_file = MetadataFile::read(root)?;
+    // Track the written files by inode, because two names can refer to one file, for example on a
+    // case-insensitive file system.
+    let mut written = BTreeMap::new();
+    let file_id = |path: &Path| fs::metadata(path).map(|file| (file.dev(), file.ino()));
+    for name in names {
+        if !can_be_file(name) {
+            print_error(&format!(
+                "skipped {name}: import ignores files with such names; export to a .zip file instead"
+            ));
+            continue;
+        }
+        let Some((content, metadata)) = fetch(ctx, name, omitted).await? else { continue };
+        let directory = root.join(&name.namespace).join(&name.group);
+        let path = directory.join(&name.name);
+        if let Some(other) = file_id(&path).ok().and_then(|id| written.get(&id)) {
+            bail!(
+                "{other} and {name} map to the same file, through a link or because the file \
+                 system ignores case; export to a .zip file instead"
+            );
+        }
+        let id = fs::create_dir_all(&directory)
+            .and_then(|()| fs::write(&path, content))
+            .and_then(|()| file_id(&path));
+        written.insert(id.with_context(|| format!("cannot write {}", path.display()))?, name);
+        metadata_file.set(name, metadata);
+    }
+    metadata_file.write(root)?;
+    Ok(written.len())
+}
+
+async fn write_archive(
+    ctx: &CommandContext,
+    path: &Path,
+    names: &[ResourceName],
+    omitted: &mut Vec<Omission>,
+) -> Result<usize> {
+    let namespaces: BTreeSet<_> = names.iter().map(|name| name.namespace.as_str()).collect();
+    ensure!(
+        namespaces.len() <= 1,
+        "a ZIP archive holds one namespace; select one of {} with --namespace",
+        Vec::from_iter(namespaces).join(", ")
+    );
+    let mut items = Vec::new();
+    for name in names {
+        let Some((content, metadata)) = fetch(ctx, name, omitted).await? else { continue };
+        if metadata.r#use.is_some() || metadata.effect.is_some() || metadata.schema.is_some() {
+            print_error(&format!(
+                "{name}: a ZIP archive cannot store the use, effect and schema fields; export to a \
+                 directory to keep them"
+            ));
+        }
+        items.push(ArchiveItem {
+            group: name.group.clone(),
+            data_id: name.name.clone(),
+            content: content.into(),
+            kind: metadata.content_type.unwrap_or_else(|| content_type_for(&name.name).to_owned()),
+            app: metadata.app,
+            tags: metadata.tags,
+            description: metadata.description.unwrap_or_default(),
+            encrypted_data_key: metadata.encrypted_data_key.unwrap_or_default(),
+        });
+    }
+    let count = items.len();
+    ensure!(count > 0, "no configuration matches; check the namespace and the filters");
+    let bytes = archive::write(items, Format::New { with_tags: true }, zip_time(clock::unix_ms()))?;
+    check_importable(&bytes, count)
+        .context("the archive could not be imported again, so export to a directory instead")?;
+    fs::write(path, bytes)?;
+    Ok(count)
+}
+
+fn check_importable(archive: &[u8], count: usize) -> Result<()> {
+    let size = archive.len() as u64;
+    ensure!(size <= MAX_FILE_BYTES, "it has {size} bytes, but the limit is {MAX_FILE_BYTES} bytes");
+    let input = read_archive(archive, "")?;
+    ensure!(input.configs.len() == count, "import would ignore {}", input.ignored.join(", "));
+    Ok(())
+}

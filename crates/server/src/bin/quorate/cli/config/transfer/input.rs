@@ -1,0 +1,189 @@
+//! The configurations that `apply` or `config import` has read, and their validation.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use quorate::api::params::is_longer;
+use quorate::codec::form::encoded;
+use quorate::domain::config::kind::{BulkOperation, ConfigKind};
+use quorate::domain::config::registry_check::{check_replacement, is_invalid};
+use quorate_core::content::MAX_CONTENT_UNITS;
+use quorate_core::key::{DataId, Group, InvalidKey, NamespaceId};
+
+use super::registry::listed_documents;
+use crate::cli::command_context::CommandContext;
+use crate::cli::config::name_clashes;
+use crate::client::config_metadata::FileMetadata;
+use crate::client::resource_name::ResourceName;
+use crate::terminal::output::print_error;
+
+/// One configuration in the input.
+#[derive(Debug)]
+pub(in crate::cli) struct InputConfig {
+    pub(in crate::cli) content: String,
+    pub(in crate::cli) metadata: FileMetadata,
+    /// The file or key that it came from, for messages.
+    pub(in crate::cli) source: String,
+}
+
+/// The kind of an input, which determines what `--prune` may delete.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(in crate::cli) enum Layout {
+    /// A directory of `NAMESPACE/GROUP/DATA-ID` files.
+    #[default]
+    Tree,
+    /// A directory with the files of one group.
+    Flat,
+    /// The content of one configuration.
+    File,
+    /// An archive or a key-value export. Its contents are exact, so line endings are not converted.
+    Export,
+}
+
+/// Everything in an input. Each file or key ends up in `configs`, `ignored`, `empty` or `invalid`.
+#[derive(Debug, Default)]
+pub(in crate::cli) struct TransferInput {
+    pub(in crate::cli) layout: Layout,
+    pub(in crate::cli) configs: BTreeMap<ResourceName, InputConfig>,
+    /// The namespaces that the input covers, including those with an empty directory.
+    pub(in crate::cli) namespaces: BTreeSet<String>,
+    /// Relative paths of files that are not configurations.
+    pub(in crate::cli) ignored: Vec<String>,
+    /// The names of the export's keys that have no value. Other systems allow that, but a
+    /// configuration must have content.
+    pub(in crate::cli) empty: Vec<ResourceName>,
+    /// Entries that cannot be published, each as `source: reason`.
+    pub(in crate::cli) invalid: Vec<String>,
+    /// Messages for standard error.
+    pub(in crate::cli) notes: Vec<String>,
+}
+
+impl TransferInput {
+    /// Returns an empty input to hold the entries of an export file that is imported into
+    /// `namespace`.
+    pub(in crate::cli) fn exported(namespace: &str) -> Self {
+        Self {
+            layout: Layout::Export,
+            namespaces: [namespace.to_owned()].into(),
+            ..Self::default()
+        }
+    }
+
+    /// Moves the configurations that cannot be published to `empty` or `invalid`, and drops the
+    /// migration state with a warning.
+    ///
+    /// # Errors
+    /// Fails if a name needs validation by the server and the server is unreachable.
+    pub(in crate::cli) async fn validate(&mut self, ctx: &CommandContext) -> Result<()> {
+        for (name, config) in std::mem::take(&mut self.configs) {
+            if let Some(reason) = ConfigKind::by_name(name.parts()).exclusion(BulkOperation::Copy) {
+                print_error(&format!("warning: skipped {name}: {reason}"));
+                continue;
+            }
+            let is_blank = config.content.trim().is_empty();
+            if is_blank && self.layout == Layout::Export {
+                self.empty.push(name);
+                continue;
+            }
+            let problem = if is_blank {
+                Some("the file is empty, but a configuration must have content".to_owned())
+            } else if is_longer(&config.content, MAX_CONTENT_UNITS) {
+                Some(too_large(config.content.len() as u64))
+            } else if let Some(problem) = name_problem(ctx, &name).await? {
+                Some(problem)
+            } else {
+                document_problem(ctx, &name, &config.content).await?
+            };
+            match problem {
+                Some(problem) => self.invalid.push(format!("{}: {problem}", config.source)),
+                None => drop(self.configs.insert(name, config)),
+            }
+        }
+        self.reject_name_clashes(ctx).await
+    }
+
+    /// Treats an MCP server as invalid if it could displace one with the same name and another ID.
+    async fn reject_name_clashes(&mut self, ctx: &CommandContext) -> Result<()> {
+        let clashes = {
+            let writes = self.configs.iter().map(|(name, it)| (name, Some(it.content.as_str())));
+            let writes: BTreeMap<_, _> = writes.collect();
+            name_clashes::find(ctx, &writes).await?
+        };
+        for clash in clashes {
+            let index = ResourceName::new(&clash.namespace, &clash.group, &clash.data_id);
+            let content = self.configs.remove(&index).map(|it| it.content).unwrap_or_default();
+            for name in listed_documents(&index, &content) {
+                self.configs.remove(&name);
+            }
+            self.invalid.push(clash.message);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the reason why the server would reject an AI registry document, if there is one.
+async fn document_problem(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    content: &str,
+) -> Result<Option<String>> {
+    if !is_invalid(name.parts(), content.as_bytes()) {
+        return Ok(None);
+    }
+    let live = ctx.fetch_latest(name).await?;
+    let checked =
+        check_replacement(name.parts(), live.content().map(str::as_bytes), content.as_bytes());
+    Ok(checked.err().map(|reason| format!("invalid AI registry document: {reason}")))
+}
+
+/// Describes a content of `bytes` bytes that exceeds the server's limit.
+pub(in crate::cli) fn too_large(bytes: u64) -> String {
+    format!(
+        "the content has {bytes} bytes, but a configuration is limited to {MAX_CONTENT_UNITS} \
+         characters (10 MiB of ASCII text)"
+    )
+}
+
+/// Returns the reason why the server would reject a name, if there is one.
+async fn name_problem(ctx: &CommandContext, name: &ResourceName) -> Result<Option<String>> {
+    let ResourceName { namespace, group, name: data_id } = name;
+    let parts = [
+        ("namespace", namespace, NamespaceId::parse(namespace).err()),
+        ("group", group, Group::parse(group).err()),
+        ("data ID", data_id, DataId::parse(data_id).err()),
+    ];
+    for (part, text, error) in parts {
+        let reason = match error {
+            None => continue,
+            Some(InvalidKey::Blank(_)) => "it must not be empty".to_owned(),
+            Some(InvalidKey::Character(_)) => "use only letters, digits and _ - . :".to_owned(),
+            Some(InvalidKey::TooLong { limit, .. }) => format!("use at most {limit} characters"),
+        };
+        return Ok(Some(format!("invalid {part} {text:?}: {reason}")));
+    }
+    if passes_strict_check(name) {
+        return Ok(None);
+    }
+    // Which names are valid depends on the server's settings, so query the server with a read, which
+    // checks the name in the same way as a write.
+    let [namespace, group, data_id] = [namespace, group, data_id].map(|part| encoded(part));
+    let path =
+        format!("/v3/console/cs/config?namespaceId={namespace}&groupName={group}&dataId={data_id}");
+    let response = ctx.server.get(&path).await?;
+    Ok((response.status == 400).then(|| {
+        format!(
+            "the server rejects the name {name}: use only ASCII letters, digits and _ - . : \
+             (in a namespace ID, at most 64 characters and no . or :)"
+        )
+    }))
+}
+
+/// Returns whether a well-formed name also passes the parameter check that Nacos applies by default.
+fn passes_strict_check(ResourceName { namespace, group, name }: &ResourceName) -> bool {
+    const MAX_NAMESPACE_CHARS: usize = 64;
+    namespace.len() <= MAX_NAMESPACE_CHARS
+        && !namespace.contains(['.', ':'])
+        && [namespace, group, name]
+            .iter()
+            .all(|part| part.is_ascii() && !matches!(part.as_str(), "." | ".."))
+}

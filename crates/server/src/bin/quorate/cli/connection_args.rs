@@ -1,0 +1,180 @@
+//! The connection flags shared by all commands that contact a server.
+
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use quorate::codec::shell;
+
+use super::profile::{self, Profile};
+use crate::client::ConnectOptions;
+use crate::client::endpoints::node_addresses;
+
+/// The heading of the connection flags in `--help`.
+pub(super) const HEADING: &str = "Connection options";
+
+/// Timeout for testing whether the node of the default data directory is still running.
+const LOCAL_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const DEFAULT_SERVER: &str = "http://127.0.0.1:8848";
+const DEFAULT_DATA_DIR: &str = "./quorate-data";
+
+/// Looks up an environment variable.
+pub(super) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// The connection flags.
+#[derive(Debug, Clone, Args)]
+pub(super) struct ConnectionArgs {
+    #[arg(long, short, alias = "endpoints", value_name = "URL", global = true, help_heading = HEADING)]
+    #[arg(
+        value_parser = NonEmptyStringValueParser::new(),
+        help = "URL of any node, with an optional path prefix; separate several with commas [env: \
+                QUORATE_SERVER] [default: the node in --data-dir, or http://127.0.0.1:8848]"
+    )]
+    pub(super) server: Option<String>,
+    /// Log in as this user; prompts for the password
+    #[arg(long, short, value_name = "USER", global = true, help_heading = HEADING)]
+    #[arg(conflicts_with = "token_file")]
+    username: Option<String>,
+    /// File that contains an API token; you can instead put the token in QUORATE_TOKEN
+    /// [env: QUORATE_TOKEN_FILE]
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
+    token_file: Option<String>,
+    /// File that contains the cluster secret, which authorizes cluster and backup commands
+    /// [env: QUORATE_CLUSTER_SECRET_FILE]
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
+    cluster_secret_file: Option<String>,
+    /// Data directory of a node on this host; read access to it grants all permissions
+    /// [env: QUORATE_DATA_DIR] [default: ./quorate-data]
+    #[arg(long = "data-dir", value_name = "DIR", global = true, help_heading = HEADING)]
+    pub(super) node_data_dir: Option<String>,
+    /// Additional CA certificates (PEM) used to verify the server [env: QUORATE_CA_FILE]
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
+    ca_file: Option<String>,
+    /// Client certificate (PEM) for mTLS [env: QUORATE_CERTIFICATE_FILE]
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
+    certificate_file: Option<String>,
+    /// Private key (PEM) of the client certificate [env: QUORATE_KEY_FILE]
+    /// [default: the certificate file]
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
+    key_file: Option<String>,
+    /// Profile in ~/.config/quorate/profiles.toml that supplies defaults for these options
+    /// [env: QUORATE_PROFILE] [default: default]
+    #[arg(long, value_name = "NAME", global = true, help_heading = HEADING)]
+    pub(super) profile: Option<String>,
+}
+
+impl ConnectionArgs {
+    /// Returns true if `--server` or `--profile` was given.
+    pub(super) const fn names_server(&self) -> bool {
+        self.server.is_some() || self.profile.is_some()
+    }
+
+    /// Returns the flags that were given, each after a space, for the end of a suggested command.
+    pub(super) fn to_shell_words(&self) -> String {
+        let flags = [
+            ("server", &self.server),
+            ("username", &self.username),
+            ("token-file", &self.token_file),
+            ("cluster-secret-file", &self.cluster_secret_file),
+            ("data-dir", &self.node_data_dir),
+            ("ca-file", &self.ca_file),
+            ("certificate-file", &self.certificate_file),
+            ("key-file", &self.key_file),
+            ("profile", &self.profile),
+        ];
+        flags
+            .into_iter()
+            .filter_map(|(name, value)| {
+                Some(format!(" --{name} {}", shell::quote(value.as_ref()?)))
+            })
+            .collect()
+    }
+}
+
+/// The common flags of a command, with the environment and the profile that supply their defaults.
+pub(super) struct ClientFlags<'a> {
+    pub(super) connection: ConnectionArgs,
+    pub(super) is_json: bool,
+    environment: Environment<'a>,
+    profile: Profile,
+}
+
+impl<'a> ClientFlags<'a> {
+    pub(super) fn new(
+        connection: ConnectionArgs,
+        is_json: bool,
+        environment: Environment<'a>,
+    ) -> Self {
+        Self { connection, is_json, environment, profile: Profile::new() }
+    }
+
+    /// Loads the selected profile. The profile's credentials are dropped if a server other than the
+    /// profile's is selected, or if the cluster secret is passed as a flag.
+    pub(super) fn with_profile(self) -> Result<Self> {
+        let mut profile =
+            profile::load_selected(self.connection.profile.as_deref(), self.environment)?;
+        let server = self.connection.server.clone().or_else(|| self.variable("QUORATE_SERVER"));
+        let is_other_server = server.is_some_and(|server| profile.get("server") != Some(&server));
+        if is_other_server || self.connection.cluster_secret_file.is_some() {
+            profile::drop_credentials(&mut profile);
+        }
+        Ok(Self { profile, ..self })
+    }
+
+    /// Returns the non-empty value of an environment variable, or else the profile's value for it.
+    pub(super) fn variable(&self, name: &str) -> Option<String> {
+        profile::variable(&self.profile, self.environment, name).filter(|text| !text.is_empty())
+    }
+
+    /// Returns the connection options. The default server is the node in the data directory.
+    /// `server` stays empty if `--data-dir` does not exist, so that a typo never selects another node.
+    pub(super) fn connect_options(&self) -> ConnectOptions {
+        let mut options = self.explicit_connect_options();
+        let is_named = self.connection.node_data_dir.is_some();
+        if options.server.is_empty() && (!is_named || options.data_dir.exists()) {
+            // The default data directory may belong to a node that stopped long ago, so use its
+            // address only if it accepts a connection.
+            let is_usable = |address: &SocketAddr| {
+                is_named || TcpStream::connect_timeout(address, LOCAL_CONNECT_TIMEOUT).is_ok()
+            };
+            let node = local_node(&options.data_dir).filter(is_usable);
+            options.server =
+                node.map_or_else(|| DEFAULT_SERVER.to_owned(), |it| format!("http://{it}"));
+        }
+        options
+    }
+
+    /// Returns the connection options, and leaves `server` empty if nothing sets it.
+    pub(super) fn explicit_connect_options(&self) -> ConnectOptions {
+        let flags = self.connection.clone();
+        let either = |flag: Option<String>, name| flag.or_else(|| self.variable(name));
+        let token = self.variable("QUORATE_TOKEN");
+        // A profile's token file must not override a token in the environment.
+        let token_file = self.variable("QUORATE_TOKEN_FILE").filter(|_| token.is_none());
+        let secret_file = either(flags.cluster_secret_file, "QUORATE_CLUSTER_SECRET_FILE");
+        let allows_saved_login = flags.node_data_dir.is_none() && secret_file.is_none();
+        let data_dir = either(flags.node_data_dir, "QUORATE_DATA_DIR");
+        ConnectOptions {
+            server: either(flags.server, "QUORATE_SERVER").unwrap_or_default(),
+            ca_file: either(flags.ca_file, "QUORATE_CA_FILE").map(Into::into),
+            certificate_file: either(flags.certificate_file, "QUORATE_CERTIFICATE_FILE")
+                .map(Into::into),
+            key_file: either(flags.key_file, "QUORATE_KEY_FILE").map(Into::into),
+            secret_file,
+            token_file: flags.token_file.or(token_file),
+            token,
+            username: flags.username,
+            data_dir: data_dir.as_deref().unwrap_or(DEFAULT_DATA_DIR).into(),
+            logins_file: profile::directory(self.environment).map(|path| path.join("logins.json")),
+            allows_saved_login,
+        }
+    }
+}
+
+/// Returns the HTTP address of the node that last used `data_dir`.
+pub(super) fn local_node(data_dir: &Path) -> Option<SocketAddr> {
+    node_addresses(data_dir).ok()?.first().copied()
+}

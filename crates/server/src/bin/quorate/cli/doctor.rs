@@ -1,0 +1,127 @@
+//! Runs `quorate doctor`.
+
+use std::process::ExitCode;
+
+use anyhow::{Result, bail};
+use quorate::codec::date;
+use serde::Deserialize;
+
+use super::connection_args::ClientFlags;
+use crate::client::response::{Received, error_status};
+use crate::client::{ApiClient, ConnectOptions};
+use crate::terminal::exit_code::{CommandOutput, run_command};
+use crate::terminal::output::{escape_control_chars, pluralize, pretty_json};
+
+/// The printed fields of `GET /quorate/v1/problems`. Codes are strings, so that the command also
+/// prints the problems of a newer server.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct DoctorReport {
+    problems: Vec<DoctorProblem>,
+    omitted: usize,
+    incomplete: Vec<DoctorGap>,
+    unresponsive_nodes: Vec<String>,
+    is_filtered: bool,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct DoctorProblem {
+    code: String,
+    severity: String,
+    summary: String,
+    cause: String,
+    next_step: String,
+    command: Option<String>,
+    time: Option<u64>,
+}
+
+#[derive(Debug, Deserialize)]
+struct DoctorGap {
+    checks: Vec<String>,
+    reason: String,
+    message: String,
+}
+
+impl DoctorReport {
+    /// Returns whether every check that the user may run has completed.
+    fn is_complete(&self) -> bool {
+        self.incomplete.iter().all(|gap| gap.reason == "not_permitted")
+    }
+
+    fn conclusion(&self) -> String {
+        let found = match self.problems.len() + self.omitted {
+            0 if !self.is_complete() => return "The result is incomplete.".to_owned(),
+            0 => "No problems".to_owned(),
+            count => pluralize(count, "problem"),
+        };
+        let is_limited =
+            self.is_filtered || self.incomplete.iter().any(|gap| gap.reason == "not_permitted");
+        let scope = if is_limited { " in the resources that you can read" } else { "" };
+        match self.omitted {
+            0 => format!("{found} found{scope}."),
+            omitted => format!("{found} found{scope}; {omitted} not shown."),
+        }
+    }
+}
+
+/// A `quorate doctor` command.
+#[derive(Debug)]
+pub(crate) struct DoctorCommand {
+    connect_options: ConnectOptions,
+    /// The connection flags of this command, which the suggested commands repeat.
+    connection_flags: String,
+    is_json: bool,
+}
+
+impl DoctorCommand {
+    pub(super) fn new((): (), flags: &ClientFlags<'_>) -> Self {
+        Self {
+            connect_options: flags.connect_options(),
+            connection_flags: flags.connection.to_shell_words(),
+            is_json: flags.is_json,
+        }
+    }
+
+    /// Runs the command, prints the result and returns the exit code.
+    pub(crate) fn run(&self) -> ExitCode {
+        run_command(self.perform())
+    }
+
+    async fn perform(&self) -> Result<CommandOutput> {
+        let server = ApiClient::open(&self.connect_options)?;
+        let report: Received<DoctorReport> = match server.get_json("/quorate/v1/problems").await {
+            Err(error) if error_status(&error) == Some(404) => {
+                bail!(
+                    "the server does not list problems: upgrade it, or run `quorate cluster status`"
+                )
+            }
+            response => response?,
+        };
+        let text = if self.is_json { pretty_json(&report) } else { self.format(&report) };
+        Ok(CommandOutput { text, is_success: report.problems.is_empty() && report.is_complete() })
+    }
+
+    fn format(&self, report: &DoctorReport) -> String {
+        let (mut lines, flags) = (Vec::new(), &self.connection_flags);
+        for problem in &report.problems {
+            let DoctorProblem { code, severity, summary, cause, next_step, command, time } =
+                problem;
+            lines.push(format!("{:8}  {summary} [{code}]", severity.to_uppercase()));
+            lines.extend(time.map(|time| format!("  time    {}", date::iso8601_seconds(time))));
+            lines.push(format!("  cause   {cause}"));
+            lines.push(format!("  next    {next_step}"));
+            lines.extend(command.iter().map(|command| format!("  see     {command}{flags}")));
+            lines.push(String::new());
+        }
+        for DoctorGap { checks, message, .. } in &report.incomplete {
+            lines.push(format!("Not fully checked ({}): {message}.", checks.join(", ")));
+        }
+        if !report.unresponsive_nodes.is_empty() {
+            lines.push(format!("No response from {}.", report.unresponsive_nodes.join(", ")));
+        }
+        lines.push(report.conclusion());
+        // Clients choose their own names, which must not be able to forge a line.
+        lines.iter().map(|line| escape_control_chars(line).replace('\n', "\\n") + "\n").collect()
+    }
+}

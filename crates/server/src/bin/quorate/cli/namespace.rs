@@ -1,0 +1,151 @@
+//! `quorate namespace`: lists, creates, renames, freezes and deletes namespaces.
+
+pub(super) mod args;
+mod freeze;
+mod unfreeze;
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, bail};
+use quorate::api::native_types::config::{ConfigList, ConfigSummary};
+use quorate::codec::form::encoded;
+use quorate::domain::config::kind::ConfigKind;
+use serde_json::Value;
+
+use self::args::NamespaceTask;
+use super::command_context::CommandContext;
+use super::{namespace_check, omissions};
+use crate::client::resource_name::DEFAULT_NAMESPACE;
+use crate::client::response::{DataEnvelope, NamespaceRow, Received, parse_response};
+use crate::terminal::output::{plain_text, pluralize, print_error, row, table};
+
+const PATH: &str = "/v3/console/core/namespace";
+
+impl NamespaceTask {
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        match self {
+            Self::List => Ok(ctx.format_rows(&all(ctx).await?, format_table)),
+            Self::Get { id } => {
+                let namespace = existing(ctx, &id).await?;
+                Ok(ctx.format_result(&namespace, format_table(std::slice::from_ref(&namespace))))
+            }
+            Self::Create { id, name, description } => {
+                let name = encoded(name.as_deref().unwrap_or(&id));
+                let form = format!(
+                    "customNamespaceId={}&namespaceName={name}&namespaceDesc={}",
+                    encoded(&id),
+                    encoded(&description.unwrap_or_default())
+                );
+                let result: Value = parse_response(&ctx.server.post_form(PATH, form).await?)?;
+                Ok(ctx.format_result(&result, format!("created namespace {id}\n")))
+            }
+            Self::Rename { id, name } => {
+                let namespace = existing(ctx, &id).await?;
+                let description = namespace.description.as_deref().unwrap_or_default();
+                let form = format!(
+                    "namespaceId={}&namespaceName={}&namespaceDesc={}",
+                    encoded(&id),
+                    encoded(&name),
+                    encoded(description)
+                );
+                let result: Value = parse_response(&ctx.server.put_form(PATH, form).await?)?;
+                Ok(ctx.format_result(
+                    &result,
+                    format!("changed the display name of namespace {id} to {name:?}\n"),
+                ))
+            }
+            Self::Freeze(args) => {
+                // Check that the namespace exists, because a freeze of a misspelled one would
+                // succeed and protect nothing.
+                ensure_exists(ctx, &args.id).await?;
+                args.perform(ctx).await
+            }
+            Self::Unfreeze(args) => args.perform(ctx).await,
+            Self::Delete { id, .. } if id.is_empty() || id == DEFAULT_NAMESPACE => {
+                bail!("the public namespace cannot be deleted")
+            }
+            Self::Delete { id, force } => {
+                // Check that the namespace exists, because the server also reports success for one
+                // that does not.
+                existing(ctx, &id).await?;
+                let path = format!("{PATH}?namespaceId={}&force={force}", encoded(&id));
+                let response = ctx.server.delete(&path).await?;
+                if matches!(response.status, 200 | 409)
+                    && let Err(error) = report_contents(ctx, &id).await
+                {
+                    print_error(&format!(
+                        "warning: cannot list the data in namespace {id}: {error:#}"
+                    ));
+                }
+                // Any other conflict, such as a policy, has its own message.
+                if response.status == 409 && response.error_code.as_deref() != Some("conflict") {
+                    bail!(
+                        "cannot delete namespace {id:?}: it still has configurations. Delete them first, or pass --force to keep them"
+                    );
+                }
+                Ok(ctx.format_result(
+                    &parse_response::<Value>(&response)?,
+                    format!("deleted namespace {id}\n"),
+                ))
+            }
+        }
+    }
+}
+
+/// Lists the data in a namespace, none of which is deleted with it.
+async fn report_contents(ctx: &CommandContext, id: &str) -> Result<()> {
+    let (mut counts, mut after) = (BTreeMap::<ConfigKind, usize>::new(), Some(String::new()));
+    // `all_rows` would warn that the deleted namespace does not exist.
+    while let Some(cursor) = after {
+        let path = format!(
+            "/quorate/v1/configs?namespace={}&limit=1000&after={}",
+            encoded(id),
+            encoded(&cursor)
+        );
+        let page: ConfigList = ctx.server.get_json(&path).await?;
+        page.configs.iter().for_each(|row| *counts.entry(row.kind()).or_default() += 1);
+        after = page.next;
+    }
+    let counts: Vec<_> =
+        counts.iter().map(|(kind, count)| pluralize(*count, kind.noun())).collect();
+    if !counts.is_empty() {
+        print_error(&format!(
+            "warning: not deleted, and still served in namespace {id}: {}",
+            counts.join(", ")
+        ));
+    }
+    omissions::warn(&ctx.staged_omissions("is not deleted", |name| name.namespace == id).await?);
+    Ok(())
+}
+
+async fn all(ctx: &CommandContext) -> Result<Vec<Received<NamespaceRow>>> {
+    let response: DataEnvelope<Option<_>> = ctx.server.get_json(&format!("{PATH}/list")).await?;
+    Ok(response.data.unwrap_or_default())
+}
+
+/// Returns the namespace with this ID, or an error that suggests the ID for a display name.
+async fn existing(ctx: &CommandContext, id: &str) -> Result<Received<NamespaceRow>> {
+    if let Some(found) = all(ctx).await?.into_iter().find(|it| it.id == id.trim()) {
+        return Ok(found);
+    }
+    let advice = namespace_check::suggestion(ctx, id).await;
+    let advice = advice.as_deref().unwrap_or("Check the ID with `quorate namespace list`.");
+    bail!("namespace {id:?} not found. {advice}")
+}
+
+/// Fails unless a namespace was created or contains configurations.
+async fn ensure_exists(ctx: &CommandContext, id: &str) -> Result<()> {
+    let path = format!("/quorate/v1/configs?namespace={}&", encoded(id));
+    if ctx.rows::<ConfigSummary>(&path, 1).await.is_ok_and(|list| !list.rows.is_empty()) {
+        return Ok(());
+    }
+    existing(ctx, id).await.map(drop)
+}
+
+fn format_table(rows: &[Received<NamespaceRow>]) -> String {
+    let mut lines = vec![row(["ID", "NAME", "CONFIGURATIONS", "DESCRIPTION"])];
+    lines.extend(rows.iter().map(|it| {
+        row([&it.id, &it.display_name, &plain_text(&it.config_count), &plain_text(&it.description)])
+    }));
+    table(&lines)
+}

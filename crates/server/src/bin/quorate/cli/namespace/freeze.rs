@@ -1,0 +1,75 @@
+//! `quorate namespace freeze`: adds a freeze to a namespace's policy.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use clap::{ArgGroup, Args};
+use quorate::api::native_types::policy::{FreezeRequest, FreezeResult, StoredFreeze};
+use quorate::settings::duration;
+
+use crate::cli::command_context::CommandContext;
+use crate::cli::time_arg;
+use crate::client::response::Received;
+use crate::terminal::output::escape_control_chars;
+
+#[derive(Debug, Clone, Args)]
+#[command(
+    after_help = "The freeze is stored in the configuration QUORATE/policy.json and applies to the \
+        rules that have \"freeze\": true. A namespace without a policy gets one that freezes all of \
+        its configurations. To end a freeze early, use `quorate namespace unfreeze`.",
+    group = ArgGroup::new("end").args(["until", "duration", "weekly"]).required(true)
+)]
+pub(crate) struct FreezeArgs {
+    /// Namespace ID
+    pub(super) id: String,
+    /// Start of the freeze, such as "2027-02-05 00:00 +08:00" [default: now]
+    #[arg(long, value_name = "TIME", conflicts_with = "weekly")]
+    from: Option<String>,
+    /// End of the freeze, such as "2027-02-13 00:00 +08:00"
+    #[arg(long, value_name = "TIME")]
+    until: Option<String>,
+    /// Length of the freeze, such as 2h or 3d
+    #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
+    duration: Option<Duration>,
+    /// Period to freeze in every week, such as "Fri 18:00-Mon 08:00"
+    #[arg(long, value_name = "PERIOD", requires = "utc_offset")]
+    weekly: Option<String>,
+    /// Offset of the --weekly times from UTC, such as +08:00
+    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["until", "duration"])]
+    utc_offset: Option<String>,
+    /// Reason for the freeze, shown to users whose changes it blocks
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+}
+
+impl FreezeArgs {
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        let Self { id, from, until, duration, weekly, utc_offset, reason } = self;
+        let from = from.as_deref().map(time_arg::rfc3339).transpose().context("invalid --from")?;
+        let until =
+            until.as_deref().map(time_arg::rfc3339).transpose().context("invalid --until")?;
+        let duration_ms = duration.map(|it| it.as_millis().try_into()).transpose()?;
+        let namespace = id.clone();
+        let request =
+            FreezeRequest { namespace, from, until, duration_ms, weekly, utc_offset, reason };
+        let result: Received<FreezeResult> =
+            ctx.server.post_json("/quorate/v1/freezes", &request).await?;
+        let StoredFreeze { from, until, weekly, utc_offset, .. } = &result.freeze;
+        let parts =
+            [(" from ", from), (" until ", until), (" every ", weekly), (" UTC", utc_offset)];
+        let period: String =
+            parts.iter().filter_map(|(word, it)| Some(format!("{word}{}", it.as_ref()?))).collect();
+        let mut message = format!("froze namespace {id}{period} at revision {}\n", result.revision);
+        if result.created_policy {
+            message.push_str(&format!(
+                "created {id}/QUORATE/policy.json; the freeze also blocks configurations that \
+                 applications publish, such as Dubbo metadata\n"
+            ));
+        }
+        for exemption in &result.exemptions {
+            message.push_str(&escape_control_chars(&format!("not frozen: {exemption}\n")));
+        }
+        Ok(ctx.format_result(&result, message))
+    }
+}

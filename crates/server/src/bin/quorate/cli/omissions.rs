@@ -1,0 +1,87 @@
+//! Tells the user what a command left out.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use quorate::api::native_types::config::{GrayPage, GrayRow};
+use quorate::codec::form::encoded;
+use quorate::domain::config::omissions::Omission;
+
+use super::command_context::CommandContext;
+use super::open_rollouts::OpenRollouts;
+use crate::client::resource_name::ResourceName;
+use crate::client::response::parse_response;
+use crate::terminal::output::print_error;
+
+/// Maximum number of warnings for one reason and group.
+const MAX_SIMILAR: usize = 20;
+
+/// Prints omissions as warnings.
+pub(super) fn warn(omissions: &[Omission]) {
+    let mut similar = BTreeMap::<_, Vec<_>>::new();
+    for omission in omissions {
+        similar.entry((omission.reason, &omission.group)).or_default().push(&omission.message);
+    }
+    for messages in similar.values() {
+        for message in messages.iter().take(MAX_SIMILAR) {
+            print_error(&format!("warning: {message}"));
+        }
+        if messages.len() > MAX_SIMILAR {
+            print_error(&format!("warning: and {} more like these", messages.len() - MAX_SIMILAR));
+        }
+    }
+}
+
+impl CommandContext {
+    /// Returns the active gray releases in all namespaces that the user may list.
+    pub(super) async fn active_grays(&self) -> Result<Vec<GrayRow>> {
+        let (mut rows, mut after) = (Vec::new(), String::new());
+        loop {
+            let response = self.server.get(&format!("/quorate/v1/gray?limit=200{after}")).await?;
+            // Older servers do not have the route.
+            if response.status == 404 {
+                return Ok(rows);
+            }
+            let page: GrayPage = parse_response(&response)?;
+            rows.extend(page.releases);
+            let Some(next) = page.next else { return Ok(rows) };
+            after = format!("&after={}", encoded(&next));
+        }
+    }
+
+    /// Returns the gray releases of the selected configurations, with a command's effect on them.
+    pub(super) async fn gray_omissions(
+        &self,
+        effect: &str,
+        is_selected: impl Fn(&ResourceName) -> bool,
+    ) -> Result<Vec<Omission>> {
+        let omission = |row: &GrayRow| {
+            let name = ResourceName::from(&row.config);
+            is_selected(&name).then(|| Omission::gray(name.parts(), &row.name, effect))
+        };
+        Ok(self.active_grays().await?.iter().filter_map(omission).collect())
+    }
+
+    /// Like [`Self::gray_omissions`], but also returns the changes of open rollouts.
+    pub(super) async fn staged_omissions(
+        &self,
+        effect: &str,
+        is_selected: impl Fn(&ResourceName) -> bool,
+    ) -> Result<Vec<Omission>> {
+        let mut all = self.gray_omissions(effect, &is_selected).await?;
+        match OpenRollouts::load_local(self).await {
+            Ok(open) => all.extend(open.within(|name, _| is_selected(name)).omissions(effect)),
+            // An older server needs a quorum for this list, but not for the command itself.
+            Err(error) => {
+                print_error(&format!("warning: cannot list the open rollouts: {error:#}"))
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns whether a configuration is in the selected namespace, and in `group`.
+    pub(super) fn is_in_scope(&self, name: &ResourceName, group: Option<&str>) -> bool {
+        self.namespace.as_ref().is_none_or(|id| *id == name.namespace)
+            && group.is_none_or(|group| group == name.group)
+    }
+}

@@ -1,0 +1,163 @@
+//! Reads the paginated lists of the native API.
+
+use anyhow::Result;
+use quorate::api::native_types::config::{
+    ConfigList, ConfigSummary, GrayPage, GrayRow, HistoryList, HistoryRow, MatchList, SearchMatch,
+};
+use quorate::api::native_types::service::{InstanceList, InstanceRow, ServiceList, ServiceRow};
+use quorate::codec::form::encoded;
+use serde::de::DeserializeOwned;
+
+use super::command_context::CommandContext;
+use super::seen_namespaces;
+use crate::client::response::Received;
+use crate::terminal::output::{print_error, truncation_note};
+
+/// The largest page size that every list route accepts.
+pub(super) const PAGE_SIZE: usize = 200;
+
+/// A row of a paginated list.
+pub(super) trait ListRow: Sized {
+    type Page: DeserializeOwned;
+
+    /// Returns the rows of a page, and the cursor of the next page.
+    fn split(page: Self::Page) -> (Vec<Received<Self>>, Option<String>);
+
+    /// Returns the group of the configuration or service, if the row has one.
+    fn group(&self) -> Option<&str>;
+}
+
+impl ListRow for ConfigSummary {
+    type Page = ConfigList<Received<Self>>;
+
+    fn split(page: Self::Page) -> (Vec<Received<Self>>, Option<String>) {
+        (page.configs, page.next)
+    }
+
+    fn group(&self) -> Option<&str> {
+        Some(&self.name.group)
+    }
+}
+
+impl ListRow for HistoryRow {
+    type Page = HistoryList<Received<Self>>;
+
+    fn split(page: Self::Page) -> (Vec<Received<Self>>, Option<String>) {
+        (page.records, page.next)
+    }
+
+    fn group(&self) -> Option<&str> {
+        Some(&self.name.group)
+    }
+}
+
+impl ListRow for SearchMatch {
+    type Page = MatchList<Received<Self>>;
+
+    fn split(page: Self::Page) -> (Vec<Received<Self>>, Option<String>) {
+        (page.matches, page.next)
+    }
+
+    fn group(&self) -> Option<&str> {
+        Some(&self.name.group)
+    }
+}
+
+impl ListRow for GrayRow {
+    type Page = GrayPage<Received<Self>>;
+
+    fn split(page: Self::Page) -> (Vec<Received<Self>>, Option<String>) {
+        (page.releases, page.next)
+    }
+
+    fn group(&self) -> Option<&str> {
+        Some(&self.config.group)
+    }
+}
+
+impl ListRow for ServiceRow {
+    type Page = ServiceList<Received<Self>>;
+
+    fn split(page: Self::Page) -> (Vec<Received<Self>>, Option<String>) {
+        (page.services, page.next)
+    }
+
+    fn group(&self) -> Option<&str> {
+        Some(&self.name.group)
+    }
+}
+
+impl ListRow for InstanceRow {
+    type Page = InstanceList<Received<Self>>;
+
+    fn split(page: Self::Page) -> (Vec<Received<Self>>, Option<String>) {
+        (page.instances, page.next)
+    }
+
+    fn group(&self) -> Option<&str> {
+        None
+    }
+}
+
+/// The first rows of a list.
+pub(super) struct RowList<T> {
+    pub(super) rows: Vec<Received<T>>,
+    /// Whether the list has more rows.
+    pub(super) is_truncated: bool,
+}
+
+impl CommandContext {
+    /// Returns up to `limit` rows of a paginated list. `path` must end in `?` or `&`.
+    pub(super) async fn rows<T: ListRow>(&self, path: &str, limit: usize) -> Result<RowList<T>> {
+        self.rows_in_group(path, limit, None).await
+    }
+
+    /// Returns all rows of a paginated list, without their original JSON.
+    pub(super) async fn all_rows<T: ListRow>(&self, path: &str) -> Result<Vec<T>> {
+        let list = self.rows::<T>(path, usize::MAX).await?;
+        Ok(list.rows.into_iter().map(Received::into_inner).collect())
+    }
+
+    /// Like [`Self::rows`], but filters the rows by group in the CLI, for routes that have no group
+    /// filter.
+    pub(super) async fn rows_in_group<T: ListRow>(
+        &self,
+        path: &str,
+        limit: usize,
+        group: Option<&str>,
+    ) -> Result<RowList<T>> {
+        self.inspected_rows::<T>(path, limit, group, |_| {}).await
+    }
+
+    /// Like [`Self::rows_in_group`], but also passes each page to `inspect`.
+    pub(super) async fn inspected_rows<T: ListRow>(
+        &self,
+        path: &str,
+        limit: usize,
+        group: Option<&str>,
+        mut inspect: impl FnMut(&T::Page),
+    ) -> Result<RowList<T>> {
+        let (mut rows, mut after) = (Vec::new(), String::new());
+        loop {
+            let size =
+                if group.is_some() { PAGE_SIZE } else { (limit - rows.len()).min(PAGE_SIZE) };
+            let page: T::Page = self.server.get_json(&format!("{path}limit={size}{after}")).await?;
+            inspect(&page);
+            let (page, next) = T::split(page);
+            rows.extend(page.into_iter().filter(|row| group.is_none() || row.group() == group));
+            if let Some(next) = next.as_ref().filter(|_| rows.len() < limit) {
+                after = format!("&after={}", encoded(next));
+                continue;
+            }
+            let is_truncated = next.is_some() || rows.len() > limit;
+            if is_truncated && self.is_json {
+                print_error(truncation_note(true).trim_end());
+            }
+            if rows.is_empty() {
+                seen_namespaces::note_query(path);
+            }
+            rows.truncate(limit);
+            return Ok(RowList { rows, is_truncated });
+        }
+    }
+}

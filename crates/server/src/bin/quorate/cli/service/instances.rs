@@ -1,0 +1,111 @@
+//! Reads and prints the instances of services.
+
+use anyhow::{Result, bail};
+use quorate::api::native_types::service::{InstanceRow, ServiceRow};
+use quorate::codec::form::encoded;
+use quorate::codec::shell;
+use serde_json::json;
+
+use super::PATH;
+use super::events::outage_note;
+use crate::cli::clients::service_not_found;
+use crate::cli::command_context::CommandContext;
+use crate::cli::paging::RowList;
+use crate::cli::seen_namespaces;
+use crate::client::resource_name::ResourceName;
+use crate::client::response::{Received, error_status};
+use crate::terminal::output::{
+    escape_control_chars, or_dash, plain_text, pluralize, row, table, truncation_note, yes_or_no,
+};
+
+const COLUMNS: [&str; 7] =
+    ["ADDRESS", "CLUSTER", "HEALTHY", "ENABLED", "WEIGHT", "METADATA", "REASON"];
+
+/// Returns the instances of a service whose address starts with `prefix`.
+pub(super) async fn all(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    prefix: &str,
+) -> Result<Vec<Received<InstanceRow>>> {
+    let path = format!("{PATH}/instances?{}&address={}&", name.query("service"), encoded(prefix));
+    match ctx.rows(&path, usize::MAX).await {
+        Err(error) if error_status(&error) == Some(404) => {
+            seen_namespaces::note(&name.namespace);
+            bail!(service_not_found(ctx, name).await)
+        }
+        result => Ok(result?.rows),
+    }
+}
+
+pub(super) fn address(InstanceRow { ip, port, .. }: &InstanceRow) -> String {
+    if ip.contains(':') && !ip.starts_with('[') {
+        format!("[{ip}]:{port}")
+    } else {
+        format!("{ip}:{port}")
+    }
+}
+
+/// Lists the instances of one service.
+pub(super) async fn show(ctx: &CommandContext, name: &ResourceName) -> Result<String> {
+    let rows = all(ctx, name, "").await?;
+    let outage = outage_note(ctx, name).await?;
+    Ok(ctx.format_rows(&rows, |rows| {
+        let mut lines = vec![row(COLUMNS)];
+        lines.extend(rows.iter().map(|it| cells(it)));
+        let note = match rows.iter().filter(|it| it.is_protected).count() {
+            0 => String::new(),
+            count => format!(
+                "the protection threshold is reached, so clients receive {} as healthy. To turn \
+                 protection off, run `quorate service update {} --protect-threshold -1`\n",
+                pluralize(count, "unhealthy instance"),
+                shell::quote(&name.to_string())
+            ),
+        };
+        table(&lines) + &escape_control_chars(&(note + &outage))
+    }))
+}
+
+/// Lists up to `limit` instances of all services.
+pub(super) async fn list(
+    ctx: &CommandContext,
+    group: Option<&str>,
+    limit: usize,
+) -> Result<String> {
+    let path = format!("{PATH}?{}", ctx.namespace_query());
+    let services: RowList<ServiceRow> = ctx.rows_in_group(&path, usize::MAX, group).await?;
+    let (mut rows, mut lines) = (Vec::new(), vec![[row(["SERVICE"]), row(COLUMNS)].concat()]);
+    let mut is_truncated = false;
+    'services: for service in services.rows.iter().filter(|it| it.instances > 0) {
+        let name = ResourceName::from(&service.name);
+        for instance in all(ctx, &name, "").await? {
+            is_truncated = rows.len() == limit;
+            if is_truncated {
+                break 'services;
+            }
+            lines.push([vec![name.to_string()], cells(&instance)].concat());
+            rows.push(instance.with_fields(json!({"service": service.name})));
+        }
+    }
+    Ok(ctx.format_result(&rows, table(&lines) + truncation_note(is_truncated)))
+}
+
+fn cells(instance: &InstanceRow) -> Vec<String> {
+    let metadata = instance.metadata.iter();
+    let metadata: Vec<_> =
+        metadata.map(|(key, value)| format!("{key}={}", plain_text(value))).collect();
+    let reason = match &instance.unhealthy {
+        Some(cause) if instance.is_protected => format!("{cause} (still served)"),
+        Some(cause) => cause.to_string(),
+        None if instance.is_checked == Some(false) => "not checked".to_owned(),
+        None => String::new(),
+    };
+    row([
+        &*address(instance),
+        &instance.cluster,
+        yes_or_no(instance.is_healthy),
+        yes_or_no(instance.is_enabled),
+        &plain_text(&instance.weight),
+        or_dash(&metadata.join(" ")),
+        or_dash(&reason),
+    ])
+}

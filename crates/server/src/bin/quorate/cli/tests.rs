@@ -1,0 +1,210 @@
+//! Tests of parsing the command line.
+
+use std::time::Duration;
+
+use clap::error::ErrorKind;
+use quorate::settings::Settings;
+use quorate::settings::schema::default_value;
+
+use super::*;
+
+fn parse(words: &[&str], environment: &[(&str, &str)]) -> Result<Invocation, clap::Error> {
+    let words = std::iter::once("quorate").chain(words.iter().copied()).map(OsString::from);
+    read(words, |name| {
+        let found = environment.iter().find(|(key, _)| *key == name);
+        found.map(|(_, value)| (*value).to_owned())
+    })
+}
+
+fn serve(words: &[&str], environment: &[(&str, &str)]) -> Settings {
+    let invocation = parse(&[&["serve"], words].concat(), environment).expect("known flags");
+    let Invocation::Serve(settings) = invocation else { panic!("{invocation:?}") };
+    Settings::from_raw(settings).expect("valid settings")
+}
+
+#[test]
+fn flag_wins_over_environment_over_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("quorate.toml");
+    std::fs::write(&file, "data_dir = \"f\"\nheartbeat = \"31ms\"\nlog = \"warn\"\n").unwrap();
+    let file = file.to_str().unwrap();
+    let environment =
+        [("QUORATE_CONFIG", file), ("QUORATE_DATA_DIR", "e"), ("QUORATE_LOG", "error")];
+    let config = serve(&["--data-dir", "c"], &environment);
+    assert_eq!(config.data_dir.to_str(), Some("c"));
+    assert_eq!(config.log, "error");
+    assert_eq!(config.raft.heartbeat, Duration::from_millis(31));
+    // --config wins over QUORATE_CONFIG; an empty variable counts as unset.
+    let environment = [("QUORATE_CONFIG", "/nowhere"), ("QUORATE_LOG", "")];
+    assert_eq!(serve(&["--config", file], &environment).log, "warn");
+    assert_eq!(
+        serve(&[], &[("QUORATE_CONFIG", ""), ("QUORATE_PEER", "?")]).log,
+        default_value("log")
+    );
+}
+
+/// The Docker image's default command must listen on all interfaces, so that published ports
+/// reach the node. An explicit setting still overrides that.
+#[test]
+fn image_default_command_listens_on_all_interfaces() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/Dockerfile");
+    let text = std::fs::read_to_string(path).unwrap();
+    let command = text.lines().find_map(|line| line.strip_prefix("CMD ")).unwrap();
+    let words: Vec<&str> = serde_json::from_str(command).unwrap();
+    let (first, rest) = words.split_first().unwrap();
+    assert_eq!(*first, "serve");
+    let listens = |environment: &[(&str, &str)]| {
+        let config = serve(rest, environment);
+        [config.http_listen, config.grpc_listen, config.peer_listen].map(|it| it.to_string())
+    };
+    assert_eq!(listens(&[]), ["0.0.0.0:8848", "0.0.0.0:9848", "127.0.0.1:7848"]);
+    assert_eq!(
+        listens(&[("QUORATE_HTTP_LISTEN", "127.0.0.1:9000")]),
+        ["127.0.0.1:9000", "127.0.0.1:10000", "127.0.0.1:8000"]
+    );
+}
+
+#[test]
+fn boolean_flag_needs_no_value() {
+    let peers = ["--peers", "127.0.0.1:7848,b:7848"];
+    for (words, expected) in [
+        (vec!["--join-only"], true),
+        (vec!["--join-only=true"], true),
+        (vec!["--join-only=false"], false),
+        (vec![], false),
+    ] {
+        let words = [&words[..], &peers].concat();
+        assert_eq!(serve(&words, &[]).join_only, expected, "{words:?}");
+    }
+    assert!(serve(&peers, &[("QUORATE_JOIN_ONLY", "1")]).join_only);
+}
+
+#[test]
+fn health_prefers_own_node_to_server_variable() {
+    let health = |words: &[&str], environment: &[(&str, &str)]| {
+        let invocation = parse(&[&["health"], words].concat(), environment).unwrap();
+        let Invocation::Health(check) = invocation else { panic!("{invocation:?}") };
+        check
+    };
+    let check = health(&["--http", "127.0.0.1:1", "--timeout", "300ms"], &[]);
+    assert_eq!(check.server.as_deref(), Some("127.0.0.1:1"));
+    assert_eq!(check.timeout, Duration::from_millis(300));
+    assert_eq!(health(&[], &[]).connect_options.data_dir.to_str(), Some("./quorate-data"));
+    let both = [("QUORATE_DATA_DIR", "e"), ("QUORATE_SERVER", "s")];
+    assert_eq!(health(&[], &both).connect_options.data_dir.to_str(), Some("e"));
+    assert_eq!(health(&["--data-dir", "d"], &both).connect_options.data_dir.to_str(), Some("d"));
+    assert_eq!(health(&[], &both).server, None);
+    assert_eq!(health(&[], &both[1..]).server.as_deref(), Some("s"));
+    assert_eq!(health(&["--server", "f"], &both).server.as_deref(), Some("f"));
+}
+
+#[test]
+fn output_flag_sets_json_in_any_position() {
+    for (line, expected) in [
+        ("-o json config ls", true),
+        ("config -o json ls", true),
+        ("config ls --output=json", true),
+        ("config ls --json -o json", true),
+        ("config --json ls", true),
+        ("config ls -o table", false),
+        ("config ls", false),
+    ] {
+        let words: Vec<_> = line.split(' ').chain(["--server", "127.0.0.1:1"]).collect();
+        let Invocation::Data(task) = parse(&words, &[]).unwrap() else { panic!("{line}") };
+        assert_eq!(task.is_json, expected, "{line}");
+    }
+}
+
+#[test]
+fn invalid_arguments_are_rejected() {
+    for (words, expected) in [
+        (vec![], ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand),
+        (vec!["--help"], ErrorKind::DisplayHelp),
+        (vec!["--version"], ErrorKind::DisplayVersion),
+        (vec!["server"], ErrorKind::InvalidSubcommand),
+        (vec!["serve", "--port", "1"], ErrorKind::UnknownArgument),
+        (vec!["serve", "--peers"], ErrorKind::InvalidValue),
+        (vec!["status", "--json", "-o", "table"], ErrorKind::ArgumentConflict),
+        (vec!["status", "-o", "yaml"], ErrorKind::InvalidValue),
+        (vec!["status", "--server", ""], ErrorKind::InvalidValue),
+        (vec!["backup", "show"], ErrorKind::ValueValidation),
+        (vec!["backup", "--stale", "now"], ErrorKind::ArgumentConflict),
+        (vec!["backup", "verify"], ErrorKind::MissingRequiredArgument),
+        (vec!["backup", "restore"], ErrorKind::MissingRequiredArgument),
+        (vec!["role", "add", "r", "dev:*:*"], ErrorKind::MissingRequiredArgument),
+        (vec!["health", "--timeout", "soon"], ErrorKind::ValueValidation),
+    ] {
+        let error = parse(&words, &[]).expect_err("should be refused");
+        assert_eq!(error.kind(), expected, "{words:?}: {error}");
+    }
+}
+
+#[test]
+fn command_definitions_are_consistent() {
+    command().debug_assert();
+}
+
+#[test]
+fn help_lists_every_command_once_under_a_heading() {
+    let mut root = command();
+    root.build();
+    let hidden = root.get_subcommands().filter(|it| it.is_hide_set()).map(Command::get_name);
+    assert_eq!(hidden.collect::<Vec<_>>(), ["restore"]);
+    for words in [&["--help"][..], &["-h"], &["help"], &[]] {
+        let help = parse(words, &[]).unwrap_err().to_string();
+        assert!(
+            help.contains("\nAccess control:\n  auth ") && !help.contains("Commands:"),
+            "{help}"
+        );
+        for name in root.get_subcommands().filter(|it| !it.is_hide_set()).map(Command::get_name) {
+            let count = help.matches(&format!("\n  {name} ")).count();
+            assert_eq!(count, 1, "list `{name}` once in help_groups.rs:\n{help}");
+        }
+    }
+}
+
+#[test]
+fn released_spellings_parse_like_current_ones() {
+    let parsed = |line: &str| {
+        let words: Vec<_> = line.split(' ').collect();
+        format!("{:?}", parse(&words, &[("QUORATE_SERVER", "127.0.0.1:1")]).expect(line))
+    };
+    for (released, current) in [
+        ("auth refusals", "auth denials"),
+        ("auth enforce --anyway", "auth enforce --force"),
+        ("cluster join a:1 --give-up-data", "cluster join a:1 --discard-data"),
+        ("restore f --data-dir d", "backup restore f --data-dir d"),
+        ("snapshot restore --from f --data-dir d", "backup --data-dir d restore f"),
+        (
+            "restore f --data-dir d --encryption-key-file k --json",
+            "backup --encryption-key-file k --json restore f --data-dir d",
+        ),
+        ("serve --ldap-ask-every 1m", "serve --ldap-revalidate-interval 1m"),
+        ("serve --issuer-ask-every 1m", "serve --issuer-revalidate-interval 1m"),
+    ] {
+        assert_eq!(parsed(released), parsed(current));
+    }
+    let words = ["backup", "restore", "f", "--data-dir", "d", "--server", "127.0.0.1:1"];
+    assert_eq!(parse(&words, &[]).unwrap_err().kind(), ErrorKind::UnknownArgument);
+}
+
+#[test]
+fn time_flags_accept_the_same_forms() {
+    for line in [
+        "config restore --to",
+        "config publish a --at",
+        "apply -f d --at",
+        "backup verify d --before",
+        "backup restore d --data-dir d --before",
+    ] {
+        let parsed = |time| {
+            let words: Vec<_> = line.split(' ').chain([time]).collect();
+            parse(&words, &[("QUORATE_SERVER", "127.0.0.1:1")]).map(|it| format!("{it:?}"))
+        };
+        for time in ["2026-03-01T06:30:00Z", "2026-03-01 14:30 +08:00"] {
+            assert!(parsed(time).unwrap().contains("1772346600000"), "{line} {time}");
+        }
+        let error = parsed("2026-03-01 14:30").unwrap_err();
+        assert!(error.to_string().contains("no time zone"), "{line}: {error}");
+    }
+}

@@ -1,0 +1,107 @@
+//! Sends a request to the first node that responds.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use hyper::Method;
+use quorate::platform::http_client::HttpError;
+
+use super::endpoints::ServerEndpoints;
+use super::url_prefix::MountError;
+use super::{ApiClient, ApiResponse, OutgoingRequest};
+
+/// The timeouts for one node.
+pub(super) struct NodeTimeouts {
+    pub(super) connect: Duration,
+    pub(super) request: Duration,
+}
+
+impl NodeTimeouts {
+    /// Timeouts with a single node. The request timeout exceeds the node's own deadline for a write,
+    /// so that the node's error response arrives.
+    const SINGLE_NODE: Self =
+        Self { connect: Duration::from_secs(30), request: Duration::from_secs(60) };
+    /// Timeouts when there are other nodes to fail over to.
+    const FAILOVER: Self =
+        Self { connect: Duration::from_secs(5), request: Duration::from_secs(10) };
+
+    pub(super) const fn of(endpoints: &ServerEndpoints) -> Self {
+        if endpoints.nodes.len() > 1 { Self::FAILOVER } else { Self::SINGLE_NODE }
+    }
+}
+
+impl ApiClient {
+    /// Sends a request to the preferred node. If that fails, tries the other nodes in turn, unless the
+    /// request is a write that may have been applied.
+    pub(super) async fn send_with_failover(
+        &self,
+        outgoing: &OutgoingRequest<'_>,
+    ) -> Result<ApiResponse> {
+        let nodes = &self.endpoints.nodes;
+        let is_read = outgoing.method == Method::GET;
+        let first = self.preferred.load(Ordering::Relaxed);
+        let (mut errors, mut unavailable) = (Vec::new(), None);
+        for (index, node) in nodes.iter().enumerate().cycle().skip(first).take(nodes.len()) {
+            let address = &node.address;
+            let base = match self.base_url(node, outgoing.path).await {
+                Ok(base) => base,
+                Err(error) => {
+                    let advice =
+                        if let MountError::Http(it) = &error { self.advice(it) } else { "".into() };
+                    errors.push(format!("{address}: {error}{advice}"));
+                    continue;
+                }
+            };
+            let mut result = self.exchange(&base, outgoing).await;
+            // Retry an interrupted read once, because the server may have closed an idle connection
+            // just as it was reused.
+            if is_read && matches!(result, Err(HttpError::Interrupted(_))) {
+                result = self.exchange(&base, outgoing).await;
+            }
+            let may_be_applied = match result {
+                Ok(response) if !(502..=504).contains(&response.status) => {
+                    self.preferred.store(index, Ordering::Relaxed);
+                    return Ok(response);
+                }
+                Ok(response) => {
+                    unavailable = Some(response);
+                    !is_read
+                }
+                Err(error) => {
+                    errors.push(format!("{address}: {error}{}", self.advice(&error)));
+                    !is_read && !error.is_unsent()
+                }
+            };
+            self.preferred.store((index + 1) % nodes.len(), Ordering::Relaxed);
+            if may_be_applied {
+                errors.push("the outcome is unknown: the request may have been applied".to_owned());
+                break;
+            }
+        }
+        unavailable.ok_or_else(|| anyhow!(errors.join("; ")))
+    }
+
+    /// Returns a hint to append to the message of `error`.
+    fn advice(&self, error: &HttpError) -> String {
+        let hint = match error {
+            HttpError::Connect(_) | HttpError::Timeout(_) => {
+                return format!(" (check the address, or set another with {})", self.flag);
+            }
+            HttpError::NotTls => "use http:// if the server does not have TLS enabled",
+            // In TLS 1.3, the server rejects a client certificate only after the client has
+            // finished its handshake. The rejection can thus look like an interrupted request.
+            HttpError::Interrupted(_) if self.endpoints.is_tls() => {
+                "check that this is the HTTP port; if the server requires a client certificate, set \
+                 --certificate-file"
+            }
+            HttpError::Interrupted(_) => "check that this is the HTTP port",
+            HttpError::Setup(_)
+            | HttpError::InvalidProxy(_)
+            | HttpError::Proxy { .. }
+            | HttpError::Handshake(_)
+            | HttpError::TooLarge(_) => return String::new(),
+        };
+        format!(" ({hint})")
+    }
+}

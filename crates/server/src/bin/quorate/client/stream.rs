@@ -1,0 +1,57 @@
+//! Opens a response that the server keeps sending, such as a watch.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use bytes::Bytes;
+use hyper::{Method, StatusCode};
+use quorate::platform::http_client::{HttpError, HttpRequest, HttpResponse};
+use tokio::time::timeout;
+
+use super::endpoints::ServerEndpoint;
+use super::failover::NodeTimeouts;
+use super::{ApiClient, JSON, OutgoingRequest, parse_url};
+
+/// Timeout for a whole stream. The server ends a stream after a day.
+const STREAM_TIMEOUT: Duration = Duration::from_hours(25);
+
+impl ApiClient {
+    /// Sends a GET request to a Quorate route, and returns the response without reading its body.
+    /// Each call tries one node, and the next call tries the next, because a stream is opened again
+    /// only after it has failed or ended.
+    pub(crate) async fn open_stream(&self, path: &str) -> Result<HttpResponse> {
+        let index = self.preferred.load(Ordering::Relaxed);
+        let node = self.endpoints.nodes.get(index).context("no server address")?;
+        let opened = async {
+            self.first_login.get_or_try_init(|| self.log_in()).await?;
+            let response = self.send_unbuffered(node, path).await?;
+            let is_denied = response.status() == StatusCode::FORBIDDEN;
+            if is_denied && (self.reload_operator_key() || self.log_in().await?) {
+                return self.send_unbuffered(node, path).await;
+            }
+            Ok(response)
+        };
+        let opened: Result<HttpResponse> = opened.await;
+        self.preferred.store((index + 1) % self.node_count(), Ordering::Relaxed);
+        opened.with_context(|| node.address.clone())
+    }
+
+    /// Returns the number of nodes that `--server` lists.
+    pub(crate) fn node_count(&self) -> usize {
+        self.endpoints.nodes.len()
+    }
+
+    async fn send_unbuffered(&self, node: &ServerEndpoint, path: &str) -> Result<HttpResponse> {
+        let url = parse_url(&format!("{}{path}", self.base_url(node, path).await?))?;
+        let (method, body) = (Method::GET, Bytes::new());
+        let outgoing = OutgoingRequest { method, path, content_type: JSON, body, headers: &[] };
+        let authorization = self.authorization(path, &outgoing)?;
+        let headers = authorization.iter().map(|value| ("authorization", value.as_str())).collect();
+        let OutgoingRequest { method, body, .. } = outgoing;
+        let request = HttpRequest { method, url, headers, body, timeout: STREAM_TIMEOUT };
+        let limit = NodeTimeouts::of(&self.endpoints).request;
+        let sent = timeout(limit, self.client.send(request)).await;
+        Ok(sent.unwrap_or(Err(HttpError::Timeout(limit)))?)
+    }
+}

@@ -12,6 +12,7 @@ use flate2::write::GzEncoder;
 fn main() -> Result<(), Box<dyn Error>> {
     // cargo-fuzz sets this.
     println!("cargo::rustc-check-cfg=cfg(fuzzing)");
+    println!("cargo::rustc-env=OPT_LEVEL={}", env::var("OPT_LEVEL")?);
     println!("cargo::rerun-if-changed=../../proto");
     let files = protox::compile(["nacos.proto"], ["../../proto"])?;
     // A request has few headers, so a `BTreeMap` is cheaper than hashing their names.

@@ -336,6 +336,9 @@ async fn bootstrap_logs_addresses_and_no_warnings() {
         {
             assert!(line.contains(part), "no {part} in {line}");
         }
+        let console = format!("url=http://{}/console/", node.client().address());
+        assert!(log.contains(&console), "no {console} in {log}");
+        assert_eq!(log.contains("this build is unoptimized"), env!("OPT_LEVEL") == "0", "{log}");
     }
 }
 

@@ -174,6 +174,13 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         data_dir = %data_dir.display(),
         node = format!("{:016x}", node.id()), held_polls = max_polls,
         version = env!("CARGO_PKG_VERSION"), "server listening");
+    let scheme = if settings.tls.is_some() { "https" } else { "http" };
+    tracing::info!(url = %format_args!("{scheme}://{}/console/", ports.http_address), "console available");
+    if env!("OPT_LEVEL") == "0" {
+        tracing::info!(
+            "this build is unoptimized and slow; for production, use `cargo build --release --locked`"
+        );
+    }
     let mut end = tokio::select! {
         () = signals.recv() => Ok(ExitReason::Signal),
         () = node.restart_requested() => Ok(ExitReason::Restart),

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -18,46 +20,33 @@ use crate::domain::safe_changes::rollout::controller;
 
 /// Starts the maintenance and notification tasks, which run until `stop` is canceled.
 pub(super) fn spawn(app: &App, tasks: &TaskTracker, stop: &CancellationToken) {
+    // Tokio's task code is compiled once for each type of future, so give them all one type.
+    let spawn = |task: BoxFuture<'static, ()>| {
+        tasks.spawn(stop.clone().run_until_cancelled_owned(task));
+    };
+    let (node, naming) = (|| app.node.clone(), || Arc::clone(&app.naming));
+    let (integrations, metrics) = (|| Arc::clone(&app.integrations), || Arc::clone(&app.metrics));
     let connections = app.connection_limiter().client_limit();
-    let health_checks = health_check::run(Arc::clone(&app.naming), connections, tasks.clone());
-    tasks.spawn(stop.clone().run_until_cancelled_owned(health_checks));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(metadata_gc::run(Arc::clone(&app.naming))));
-    tasks.spawn(
-        stop.clone()
-            .run_until_cancelled_owned(naming_state::run_maintenance(Arc::clone(&app.naming))),
-    );
-    tasks.spawn(
-        stop.clone().run_until_cancelled_owned(notify::run_notifications(Arc::clone(&app.naming))),
-    );
-    tasks.spawn(stop.clone().run_until_cancelled_owned(invalidation::run_polling(Arc::clone(
-        &app.naming.invalidations,
-    ))));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(udp_push::run(Arc::clone(&app.naming))));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&app.timeline).run()));
-    let outages = outage_monitor::run(Arc::clone(&app.naming));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(outages));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(lock::run_sweeper(app.node.clone())));
-    let http_failover = Arc::clone(&app.http_failover).run(app.node.clone());
-    tasks.spawn(stop.clone().run_until_cancelled_owned(http_failover));
-    let backups = backup::runner::run(app.node.clone(), app.backup.clone());
-    tasks.spawn(stop.clone().run_until_cancelled_owned(backups));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(after_restore::run_alarm(app.node.clone())));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(audit::run_checkpoints(
-        app.node.clone(),
-        Arc::clone(&app.audit),
-    )));
-    let (integrations, rollouts) = (Arc::clone(&app.integrations), Arc::clone(&app.rollouts));
-    let controller = controller::run(app.node.clone(), integrations, rollouts);
-    tasks.spawn(stop.clone().run_until_cancelled_owned(controller));
+    spawn(health_check::run(naming(), connections, tasks.clone()).boxed());
+    spawn(metadata_gc::run(naming()).boxed());
+    spawn(naming_state::run_maintenance(naming()).boxed());
+    spawn(notify::run_notifications(naming()).boxed());
+    spawn(invalidation::run_polling(Arc::clone(&app.naming.invalidations)).boxed());
+    spawn(udp_push::run(naming()).boxed());
+    spawn(Arc::clone(&app.timeline).run().boxed());
+    spawn(outage_monitor::run(naming()).boxed());
+    spawn(lock::run_sweeper(node()).boxed());
+    spawn(Arc::clone(&app.http_failover).run(node()).boxed());
+    spawn(backup::runner::run(node(), app.backup.clone()).boxed());
+    spawn(after_restore::run_alarm(node()).boxed());
+    spawn(audit::run_checkpoints(node(), Arc::clone(&app.audit)).boxed());
+    spawn(controller::run(node(), integrations(), Arc::clone(&app.rollouts)).boxed());
     if app.ai_settings.is_enabled {
-        tasks.spawn(stop.clone().run_until_cancelled_owned(direct_sync::run(app.node.clone())));
+        spawn(direct_sync::run(node()).boxed());
     }
-    let webhooks = supervisor::run(Arc::clone(&app.integrations), Arc::clone(&app.metrics));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(webhooks));
-    let (metrics, series) = (Arc::clone(&app.metrics), Arc::clone(&app.traffic));
-    let sampling = traffic_history::run_sampling(app.node.clone(), metrics, series);
-    tasks.spawn(stop.clone().run_until_cancelled_owned(sampling));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(run_auth_tasks(app.clone())));
+    spawn(supervisor::run(integrations(), metrics()).boxed());
+    spawn(traffic_history::run_sampling(node(), metrics(), Arc::clone(&app.traffic)).boxed());
+    spawn(run_auth_tasks(app.clone()).boxed());
 }
 
 /// Runs the background tasks for authentication: key fetches, revalidation and maintenance.

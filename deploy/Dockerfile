@@ -1,12 +1,17 @@
 # Build from the root of the repository: docker build --file deploy/Dockerfile --tag quorate:local .
 
-# Any image with Rust, a C compiler, make and Bash.
-ARG BUILDER_IMAGE=rust:1.95-bookworm
+# Compose 1.29 passes an unset argument as an empty string, so the defaults are given at each use.
 
-FROM ${BUILDER_IMAGE} AS build
+# Any image with Rust, a C compiler, make and Bash.
+ARG BUILDER_IMAGE
+
+FROM ${BUILDER_IMAGE:-rust:1.95-bookworm} AS build
+# The Cargo profile: dev (unoptimized, for a trial), release, or dist (with LTO).
+ARG QUORATE_PROFILE
 WORKDIR /src
 COPY . .
-RUN QUORATE_STAGE_ONLY=1 deploy/build-image.sh && mv deploy/stage/* / && rm -rf target
+RUN QUORATE_PROFILE=${QUORATE_PROFILE:-release} CARGO_INCREMENTAL=0 QUORATE_STAGE_ONLY=1 deploy/build-image.sh && \
+    mv deploy/stage/* / && rm -rf target
 
 # On a host, deploy/build-image.sh builds only this stage, with image/ and data/ as the context.
 FROM scratch

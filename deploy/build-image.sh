@@ -5,6 +5,7 @@
 #   deploy/build-image.sh
 #
 # QUORATE_IMAGE    image name (default quorate:local)
+# QUORATE_PROFILE  Cargo profile: dev, release or dist (default dist)
 # QUORATE_BINARY   existing binary to use instead of building one
 # QUORATE_STAGE    directory for the build context (default deploy/stage)
 # QUORATE_STAGE_ONLY   only prepare the build context, without calling Docker
@@ -15,20 +16,15 @@ stage=${QUORATE_STAGE:-deploy/stage}
 
 log() { printf 'build-image: %s\n' "$*" >&2; }
 
-# Copies the loader and the shared libraries of a dynamic binary into the image, and the two NSS
-# libraries that older glibc versions load at run time to resolve names.
-stage_libraries() {
-  local path resolver
-  ldd "$1" 2>/dev/null | grep -o '/[^ ]*' | sort -u | while read -r path; do
-    install -D -m 755 "$(readlink -f "$path")" "$stage/image$path"
-  done
-  for resolver in libnss_files.so.2 libnss_dns.so.2; do
-    path=$(dirname "$(ldd "$1" | grep -o '/[^ ]*libc\.so\.6')")/$resolver
-    [ ! -e "$path" ] || install -D -m 755 "$(readlink -f "$path")" "$stage/image$path"
-  done
-}
-
-binary=${QUORATE_BINARY:-$(deploy/build-binary.sh)}
+binary=${QUORATE_BINARY:-}
+if [ -z "$binary" ]; then
+  profile=${QUORATE_PROFILE:-dist}
+  [[ $profile =~ ^(dev|release|dist)$ ]] ||
+    { log "QUORATE_PROFILE is \"$profile\", but must be dev, release or dist"; exit 2; }
+  # The image gets this host's glibc, so it does not need the portable binary of build-binary.sh.
+  cargo build --profile "$profile" --locked -p quorate-server --bin quorate
+  binary=${CARGO_TARGET_DIR:-target}/${profile/dev/debug}/quorate
+fi
 
 rm -rf "$stage"
 # The container's user must be able to read the image, whatever the caller's umask.
@@ -39,12 +35,14 @@ objcopy --strip-all "$binary" "$stage/image/quorate"
 chmod 755 "$stage/image/quorate"
 # Resolve names with /etc/hosts and then DNS. The container engine mounts hosts and resolv.conf.
 echo 'hosts: files dns' >"$stage/image/etc/nsswitch.conf"
-if ldd "$binary" >/dev/null 2>&1 && ! ldd "$binary" | grep -q 'statically linked'; then
-  stage_libraries "$binary"
-  log "dynamic, with $(find "$stage/image" -name '*.so*' | wc -l) libraries"
-else
-  log 'static'
-fi
+# Copy the loader and the shared libraries. Before 2.34, glibc also loads two libraries to resolve names.
+for path in $(ldd "$binary" | grep -o '/[^ ]*'); do
+  install -D "$path" "$stage/image$path"
+  [[ $path == */libc.so.6 ]] || continue
+  for resolver in "${path%/*}"/libnss_{files,dns}.so.2; do
+    [ ! -e "$resolver" ] || install -D "$resolver" "$stage/image$resolver"
+  done
+done
 
 [ -z "${QUORATE_STAGE_ONLY:-}" ] || exit 0
 

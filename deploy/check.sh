@@ -12,6 +12,7 @@
 # temporary engine in a separate network namespace.
 #
 # QUORATE_BINARY   existing binary to use instead of compiling in Docker
+# QUORATE_PROFILE  Cargo profile to compile with (default release)
 # BUILDER_IMAGE    image to compile in (default: one from deploy/assemble-builder.sh)
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
@@ -174,6 +175,9 @@ git ls-files -z --cached --others --exclude-standard | tar -c --null --files-fro
   cd "$scratch/checkout/deploy" || fail 'cannot copy the checkout'
 # The nodes must start even if their user cannot enter this directory.
 chmod 700 .
+trial=$(cd .. && env -u QUORATE_IMAGE -u QUORATE_PROFILE "${compose[@]}" -f deploy/compose.yaml --env-file deploy/dev.env config)
+[[ $trial == *'QUORATE_PROFILE: dev'* && $trial != *quorate:local* ]] ||
+  fail 'dev.env does not select the dev profile and a separate image'
 if [ -n "${QUORATE_BINARY:-}" ]; then
   step 'QUORATE_BINARY is set, so the build stage of the Dockerfile is not tested'
   ./build-image.sh && rm cluster-secret first-password || fail 'the image cannot be built'

@@ -1,4 +1,5 @@
 # A three-node cluster on one host: docker compose -f deploy/compose.yaml up
+# For a trial, add `--env-file deploy/dev.env` before `up`, which builds an unoptimized image.
 #
 # Each node has its own volume, and the nodes can be stopped and started in any order. Clients connect
 # to 127.0.0.1 on ports 8848, 8858 and 8868 (gRPC: 9848, 9858 and 9868). The peer port is not published.
@@ -41,7 +42,7 @@ services:
     build:
       context: ..
       dockerfile: deploy/Dockerfile
-      args: [BUILDER_IMAGE]
+      args: [BUILDER_IMAGE, QUORATE_PROFILE]
     command: [init-secrets, /deploy, --copy-to, /data]
     user: "0:0"
     cap_add: [CHOWN, DAC_OVERRIDE]

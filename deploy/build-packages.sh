@@ -5,7 +5,7 @@
 #   deploy/build-packages.sh [DIRECTORY]
 #
 # DIRECTORY        output directory (default target/packages)
-# QUORATE_BINARY   existing binary to use instead of building one
+# QUORATE_BINARY   existing binary to use instead of building one (deploy/build-binary.sh, with zig)
 set -euo pipefail
 cd "$(dirname "$0")/.."
 out=${1:-${CARGO_TARGET_DIR:-target}/packages}
@@ -40,16 +40,13 @@ sed 's|^#data_dir = .*|data_dir = "/var/lib/quorate"|' deploy/quorate.toml >"$de
 install -D -m 644 LICENSE "$deb/usr/share/doc/quorate/copyright"
 install -m 755 deploy/packages/{postinst,prerm,postrm} "$deb/DEBIAN/"
 echo /etc/quorate/quorate.toml >"$deb/DEBIAN/conffiles"
-# A static binary does not depend on libc.
-needs=passwd
-! ldd "$binary" 2>/dev/null | grep -q 'libc\.so' ||
-  needs="passwd, libc6 (>= $(objdump -T "$binary" | grep -o 'GLIBC_[0-9.]*' | sort -uV | tail -n 1 | cut -d _ -f 2))"
+glibc=$(objdump -p "$binary" | sed -n 's/.* GLIBC_\([0-9.]*\)$/\1/p' | sort -V | tail -n 1)
 cat >"$deb/DEBIAN/control" <<CONTROL
 Package: quorate
 Version: $version
 Architecture: $architecture
 Maintainer: Quorate <quorate@localhost>
-Depends: $needs
+Depends: passwd${glibc:+, libc6 (>= $glibc)}
 Installed-Size: $(du -sk --exclude=DEBIAN "$deb" | cut -f 1)
 Section: admin
 Priority: optional

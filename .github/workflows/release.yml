@@ -20,6 +20,11 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - name: Install zig
+        run: |
+          python3 -m venv "$RUNNER_TEMP/zig"
+          "$RUNNER_TEMP/zig/bin/pip" install ziglang==0.13.0
+          echo "$RUNNER_TEMP"/zig/lib/python3*/site-packages/ziglang >>"$GITHUB_PATH"
       - name: Build the binary
         run: |
           rustup toolchain install 1.95 --profile minimal
@@ -27,8 +32,8 @@ jobs:
           echo "QUORATE_BINARY=$binary" >>"$GITHUB_ENV"
       - name: Check that the tag matches the version
         run: test "$("$QUORATE_BINARY" --version)" = "quorate ${GITHUB_REF_NAME#v}"
-      - name: Build the packages
-        run: deploy/build-packages.sh dist
+      - name: Check and build the packages
+        run: deploy/packages/check.sh && deploy/build-packages.sh dist
       - name: Build the image
         run: |
           version=${GITHUB_REF_NAME#v}
@@ -52,10 +57,10 @@ jobs:
       - name: Build and check the binary
         run: |
           rustup toolchain install 1.95 --profile minimal
-          cargo +1.95 build --release --locked
-          .ci/smoke target/release/quorate
+          cargo +1.95 build --profile dist --locked
+          .ci/smoke target/dist/quorate
           mkdir dist
-          tar -czf "dist/quorate-${GITHUB_REF_NAME#v}-macos-aarch64.tar.gz" LICENSE -C target/release quorate
+          tar -czf "dist/quorate-${GITHUB_REF_NAME#v}-macos-aarch64.tar.gz" LICENSE -C target/dist quorate
       - uses: actions/upload-artifact@v4
         with:
           name: macos

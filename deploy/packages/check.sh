@@ -4,6 +4,7 @@
 #   deploy/packages/check.sh
 #
 # QUORATE_BINARY   existing binary to use instead of building one (deploy/build-packages.sh)
+# GLIBC_SYSROOT    directory with glibc 2.28 in lib64, to run the binary with
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 work=$(mktemp -d)
@@ -20,6 +21,18 @@ tar -C "$work/tar" --strip-components 1 -xzf "$(ls "$work"/out/*64.tar.gz)"
 "$work/tar/quorate" --version || fail 'the binary of the tarball does not run'
 names=$(readelf -p .gnu_debuglink "$work/tar/quorate")
 [[ $names == *quorate.debug* ]] || fail 'the binary has no debug link'
+glibc=$(objdump -p "$work/tar/quorate" | sed -n 's/.* GLIBC_//p' | sort -V | tail -n 1)
+printf '%s\n' "$glibc" 2.28 | sort -CV ||
+  fail "the binary needs glibc $glibc, but must run with 2.28; build it with deploy/build-binary.sh"
+# If any symbol pulls in zig's runtime library, its slow memcpy replaces that of glibc.
+grep -q ' U memcpy@' <(nm -D "$work/tar/quorate") || fail 'the binary does not use the memcpy of glibc'
+if [ -n "${GLIBC_SYSROOT:-}" ]; then
+  printf '#!/usr/bin/env bash\nLD_BIND_NOW=1 exec %q --library-path %q %q "$@"\n' \
+    "$GLIBC_SYSROOT/lib64/ld-2.28.so" "$GLIBC_SYSROOT/lib64" "$work/tar/quorate" >"$work/with-glibc"
+  chmod +x "$work/with-glibc"
+  .ci/smoke "$work/with-glibc" || fail 'the binary does not work with glibc 2.28'
+  echo 'packages: the binary works with glibc 2.28'
+fi
 if ! command -v dpkg-deb >/dev/null; then
   echo 'packages: the tarball passed; the .deb was skipped because dpkg-deb is not installed'
   exit

@@ -51,7 +51,9 @@ need() {
       python) python3 -c 'import ensurepip, pip' 2>/dev/null || exclusively apt apt_install python3-venv python3-pip ;;
       rustfmt) cargo fmt --version >/dev/null 2>&1 || rustup component add rustfmt ;;
       script) debian_tool script bsdutils ;;
+      time) debian_tool /usr/bin/time time ;;
       weed) conda_tool weed seaweedfs ;;
+      zig) conda_tool zig zig=0.13 ;;
       *) debian_tool "$tool" ;;
     esac || { echo "cannot install $tool" >&2; return 1; }
   done

@@ -43,7 +43,8 @@ jobs:
     # The scripts install Debian packages, and the tests create network and mount namespaces.
     container:
       image: rust:1.95-bookworm
-      options: --privileged --init
+      # .ci/limit-memory cannot create a cgroup in the container, so the container has the limit.
+      options: --privileged --init ${{ startsWith(matrix.part, 'small-') && '--memory 4g --memory-swap 4g' || '' }}
     steps:
       - uses: actions/checkout@v4
         with:

@@ -17,7 +17,7 @@ const ENUMERATED: [&str; 8] =
     ["action", "cause", "code", "mode", "operation", "outcome", "role", "type"];
 
 pub(super) fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/released").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/released/cd4ba39").join(name)
 }
 
 /// Strictness of the comparison with the recording. Additional fields and array elements always pass.

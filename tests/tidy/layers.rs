@@ -41,8 +41,8 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("domain problems", &["domain::cluster::problems"]),
-    ("domain format tests", &["domain::released_queries", "domain::released_records"]),
     ("api basics", &["api"]),
+    ("domain format tests", &["domain::released_queries", "domain::released_records"]),
     ("api state", &["api::state"]),
     ("api protocols", &["api::dns", "api::grpc", "api::http"]),
     (

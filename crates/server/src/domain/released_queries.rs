@@ -1,64 +1,148 @@
 //! Tests that queries between nodes and their responses keep the JSON format of the released
 //! version, because old and new nodes exchange them during a rolling upgrade.
+//!
+//! A new query needs an arm in [`assert_response`], and lines in
+//! `tests/fixtures/records/peer_queries.txt`.
 
-use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
-use super::operation::peer_query::{Load, PeerQuery};
+use quorate_core::naming::ServiceKey;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+
+use crate::api::native_types::cluster::ClusterStatus;
 use crate::audit::AuditRecord;
 use crate::auth::DenialSummary;
 use crate::codec::golden::assert_round_trip;
 use crate::domain::access::audit::NodeAuditCheck;
-use crate::domain::config::listener_clients::ListenerList;
-use crate::domain::config::listeners::ListenerCounts;
+use crate::domain::applications::clients::local;
+use crate::domain::applications::usage::callers::NodeCallers;
+use crate::domain::applications::usage::readers::{NodeLastUses, NodeReaders};
+use crate::domain::cluster::health::{NodeAlarms, NodeProgress};
+use crate::domain::config::listener_clients::{ListenerList, NodeListeners};
+use crate::domain::config::listeners::{ClientHashes, ListenerCounts};
+use crate::domain::discovery::activity::ServiceActivity;
 use crate::domain::discovery::subscribe::Subscriber;
+use crate::domain::discovery::timeline::ServiceTimeline;
+use crate::domain::discovery::timeline::receipts::HostReceipts;
+use crate::domain::discovery::unhealthy_cause::UnhealthyCause;
+use crate::domain::operation::peer_query::{
+    ConnectionShare, Load, PeerQuery, TimelineQuery, UsageQuery,
+};
+use crate::domain::safe_changes::rollout::gates::sample::{InstanceCounts, NodeSample};
+use crate::domain::safe_changes::rollout::status::LiveGates;
+
+/// A released query with examples of its response.
+struct ReleasedExchange {
+    query: Value,
+    responses: Vec<Value>,
+}
+
+fn exchanges() -> Vec<ReleasedExchange> {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures");
+    let text = std::fs::read_to_string(fixtures.join("records/peer_queries.txt")).unwrap();
+    let mut exchanges = Vec::new();
+    for line in text.lines().filter(|line| !line.starts_with('#')) {
+        let (direction, json) = line.split_once(' ').unwrap();
+        let value = serde_json::from_str(json).unwrap();
+        match direction {
+            ">" => exchanges.push(ReleasedExchange { query: value, responses: Vec::new() }),
+            "<" => exchanges.last_mut().unwrap().responses.push(value),
+            _ => panic!("neither a query nor a response: {line}"),
+        }
+    }
+    exchanges
+}
+
+/// Asserts that the response type of `query` reads and writes `json`.
+fn assert_response(query: &PeerQuery, json: &Value) {
+    let check: fn(&Value) = match query {
+        PeerQuery::ListenersOfKey(_) | PeerQuery::ListenersOfIp(_) => {
+            assert_round_trip::<ClientHashes>
+        }
+        PeerQuery::CountListeners(_) | PeerQuery::CountListenersAt { .. } => {
+            assert_round_trip::<Vec<ListenerCounts>>
+        }
+        PeerQuery::AffectedListeners { .. } => assert_round_trip::<ListenerCounts>,
+        PeerQuery::ClientsOfKey { .. } => assert_round_trip::<ListenerList>,
+        PeerQuery::ClientsAtAddress { .. } => assert_round_trip::<NodeListeners>,
+        PeerQuery::Clients { .. } => {
+            check_for_result(|(sources, clients)| local::report(sources, clients, None))
+        }
+        // These have no type. Clients choose their metrics, and `tests/cluster/released` compares
+        // a real connection with the fixture.
+        PeerQuery::ClientMetrics { .. } | PeerQuery::Connections => {
+            assert_round_trip::<Map<String, Value>>
+        }
+        PeerQuery::RolloutListeners { .. } => assert_round_trip::<NodeSample>,
+        PeerQuery::InstancesByConnection => assert_round_trip::<InstanceCounts>,
+        PeerQuery::Subscribers(_) => assert_round_trip::<Vec<Subscriber>>,
+        PeerQuery::Usage(UsageQuery::Callers(_)) => assert_round_trip::<NodeCallers>,
+        PeerQuery::Usage(UsageQuery::Readers { .. }) => assert_round_trip::<NodeReaders>,
+        PeerQuery::Usage(UsageQuery::LastUses { .. }) => assert_round_trip::<NodeLastUses>,
+        PeerQuery::UnhealthyCauses { .. } => assert_round_trip::<Vec<Option<UnhealthyCause>>>,
+        PeerQuery::Progress => assert_round_trip::<NodeProgress>,
+        PeerQuery::LeaderStatus => assert_round_trip::<Option<ClusterStatus>>,
+        PeerQuery::Alarms => assert_round_trip::<NodeAlarms>,
+        PeerQuery::RolloutGates(_) => assert_round_trip::<Option<LiveGates>>,
+        PeerQuery::Timeline(TimelineQuery::ServiceEvents(service)) => {
+            check_for_result(|timeline: &ServiceTimeline| timeline.local_events(service))
+        }
+        PeerQuery::Timeline(TimelineQuery::ServiceActivity(_)) => {
+            assert_round_trip::<BTreeMap<ServiceKey, ServiceActivity>>
+        }
+        PeerQuery::Timeline(TimelineQuery::ConfigReceipts(_)) => {
+            assert_round_trip::<BTreeMap<String, HostReceipts>>
+        }
+        PeerQuery::RemoveService(_) | PeerQuery::ReloadTo { .. } => assert_round_trip::<()>,
+        PeerQuery::Refusals => assert_round_trip::<Vec<DenialSummary>>,
+        PeerQuery::Uses => assert_round_trip::<BTreeMap<String, u64>>,
+        PeerQuery::Audit(_) => assert_round_trip::<(Vec<AuditRecord>, bool)>,
+        PeerQuery::CheckAudit => assert_round_trip::<NodeAuditCheck>,
+        PeerQuery::ConnectionShare => assert_round_trip::<Option<ConnectionShare>>,
+        PeerQuery::Load => assert_round_trip::<Load>,
+        PeerQuery::Reset { .. } => assert_round_trip::<bool>,
+    };
+    check(json);
+}
+
+/// Returns the check for a function's result type, for types that are private to their module.
+fn check_for_result<A, T: Serialize + DeserializeOwned>(_: impl FnOnce(A) -> T) -> fn(&Value) {
+    assert_round_trip::<T>
+}
+
+/// Asserts that `queries` has each variant of the enum `T`.
+fn assert_all_variants<'a, T: DeserializeOwned>(queries: impl Iterator<Item = &'a Value>) {
+    let variant = |query: &'a Value| match query.as_object() {
+        Some(fields) => fields.keys().next().unwrap().as_str(),
+        None => query.as_str().unwrap(),
+    };
+    let pinned: BTreeSet<&str> = queries.map(variant).collect();
+    // Serde lists the variants in its error: unknown variant `?`, expected one of `A`, `B`.
+    let error = serde_json::from_value::<T>("?".into()).err().unwrap().to_string();
+    let variants: BTreeSet<&str> = error.split('`').skip(3).step_by(2).collect();
+    assert_eq!(pinned, variants, "peer_queries.txt must have every query");
+}
 
 #[test]
-fn queries_keep_released_json() {
-    let service = "dev\u{2}G\u{2}db";
-    for query in [
-        json!({"ListenersOfKey": "k"}),
-        json!({"ListenersOfIp": "127.0.0.1"}),
-        json!({"CountListeners": ["k"]}),
-        json!({"CountListenersAt": {"keys": ["k"], "revision": 7}}),
-        json!({"AffectedListeners": {"key": "k", "md5": "m", "rule": ["tag", "canary"]}}),
-        json!({"ClientsOfKey": {"key": "k", "most": 7}}),
-        json!({"ClientMetrics": {"ip": "127.0.0.1", "key": "k"}}),
-        json!({"Subscribers": service}),
-        json!({"RemoveService": service}),
-        json!("Refusals"),
-        json!("Uses"),
-        json!({"Audit": {"since_ms": 7, "user": "alice", "is_refused": true}}),
-        json!("CheckAudit"),
-        json!("Connections"),
-        json!("Load"),
-        json!({"Reset": {"id": "c", "redirect": "127.0.0.1:1"}}),
-        json!({"ReloadTo": {"node": 1, "count": 7, "redirect": "127.0.0.1:1"}}),
-    ] {
+fn queries_and_responses_keep_released_json() {
+    for ReleasedExchange { query, responses } in exchanges() {
+        println!("{query}");
         assert_round_trip::<PeerQuery>(&query);
+        assert!(!responses.is_empty(), "{query} has no response");
+        let query = serde_json::from_value(query).unwrap();
+        for response in &responses {
+            assert_response(&query, response);
+        }
     }
 }
 
 #[test]
-fn responses_keep_released_json() {
-    assert_round_trip::<Load>(
-        &json!({"node": 1, "address": "a", "connections": 7, "load": "0.5", "cpu": 0.5}),
-    );
-    assert_round_trip::<ListenerCounts>(&json!({"a": {"current": 1, "all": 2, "has_read": true}}));
-    assert_round_trip::<ListenerList>(&json!({"total": 2, "current": 1, "clients": [["c", {
-        "address": "a", "app": "shop", "tag": "t", "polls": true, "md5": "m", "isCurrent": true,
-    }]]}));
-    assert_round_trip::<Subscriber>(&json!({
-        "client": "c", "ip": "127.0.0.1", "port": 1, "agent": "a", "app": "shop", "clusters": "A",
-    }));
-    assert_round_trip::<DenialSummary>(&json!({
-        "user": "alice", "address": "a", "client": "c", "resource": "dev:G", "action": "r",
-        "reason": "denied", "count": 2, "lastMs": 7,
-    }));
-    assert_round_trip::<NodeAuditCheck>(&json!({"node": "1", "records": 7, "fault": "gap"}));
-    for outcome in ["done", "refused", "observed", "failed", "unfinished"] {
-        assert_round_trip::<AuditRecord>(&json!({
-            "timeMs": 7, "node": "1", "user": "alice", "credential": "id", "address": "a",
-            "client": "c", "action": "login", "resource": "alice", "outcome": outcome, "count": 2,
-        }));
-    }
+fn every_query_is_pinned() {
+    let queries: Vec<Value> = exchanges().into_iter().map(|it| it.query).collect();
+    assert_all_variants::<PeerQuery>(queries.iter());
+    assert_all_variants::<UsageQuery>(queries.iter().filter_map(|it| it.get("Usage")));
+    assert_all_variants::<TimelineQuery>(queries.iter().filter_map(|it| it.get("Timeline")));
 }

@@ -6,16 +6,18 @@ use std::process::Command;
 use quorate_core::command::NOTE_LEVEL;
 use quorate_raft::membership::FEATURE_LEVEL;
 use serde_json::Value;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
 
 use super::cluster_secret::secret_file;
 use crate::auth::fixture::{PASSWORD, admin_ok, log_in};
 use crate::harness::{
     Client, Cluster, GrpcClient, Key, Options, READY_TIMEOUT, Writers, cluster_command,
-    cluster_status, quorate, wait_until,
+    cluster_status, quorate, wait_until, within,
 };
 
 /// The feature levels that have fixtures.
-const LEVELS: [u32; 8] = [1, 2, 3, 4, 5, 6, 7, 9];
+const LEVELS: [u32; 9] = [1, 2, 3, 4, 5, 6, 7, 9, 10];
 
 /// Returns the path of an earlier release's binary.
 pub(crate) fn old_binary() -> String {
@@ -87,6 +89,52 @@ async fn assert_fixture_data(client: &Client, level: u32) {
     if level >= 9 {
         assert_level_9_data(client).await;
     }
+    if level >= 10 {
+        assert_level_10_data(client).await;
+    }
+}
+
+/// Asserts that a probe gate, a cohort, strict validation, a health check timeout and an outage are
+/// present.
+async fn assert_level_10_data(client: &Client) {
+    let probed = &json(client, "/quorate/v1/rollouts?namespace=probed").await["rollouts"][0];
+    assert_eq!(probed["strategy"]["gates"][0]["path"], "/old", "{probed}");
+    assert_eq!(probed["changes"][1]["operation"], "create", "{probed}");
+    for (ip, content) in [([127, 0, 0, 1], "after"), ([127, 0, 0, 2], "before")] {
+        let key = Key { data_id: "staged".to_owned(), group: "old".to_owned() };
+        assert_eq!(client.with_source_ip(ip.into()).read(&key).await.as_deref(), Some(content));
+    }
+
+    let publish = "/nacos/v1/cs/configs?tenant=strict&group=old&dataId=a&type=json&content=%7B";
+    let rejected = client.call("POST", publish).await.unwrap();
+    assert_eq!(rejected.header("Quorate-Error"), Some("invalid_content"), "{rejected:?}");
+
+    // A service shows only the clusters that have an instance. A node never checks its own port.
+    let (service, node) = ("groupName=old&serviceName=timed", client.address());
+    let (ip, port) = (node.ip(), node.port());
+    let register = format!("/nacos/v1/ns/instance?{service}&ip={ip}&port={port}&ephemeral=false");
+    assert_eq!(client.call("POST", &register).await.unwrap().text(), "ok");
+    let timed = json(client, &format!("/nacos/v1/ns/service?{service}")).await;
+    assert_eq!(timed["clusters"][0]["healthChecker"]["timeoutMs"], 1234, "{timed}");
+    assert_eq!(client.call("DELETE", &register).await.unwrap().text(), "ok");
+
+    // The outage record expires an hour after the recording, but its event remains.
+    let mut watch = TcpStream::connect(node).await.unwrap();
+    let request = "GET /quorate/v1/watch?after=100&types=service.down HTTP/1.0\r\n\r\n";
+    watch.write_all(request.as_bytes()).await.unwrap();
+    let mut lines = BufReader::new(watch).lines();
+    within("the event of the outage", READY_TIMEOUT, async {
+        while !lines.next_line().await.unwrap().expect("an event").contains(r#""name":"lost""#) {}
+    })
+    .await;
+}
+
+/// Asserts that a chat webhook and the headers of its endpoint are present.
+async fn assert_level_10_integrations(cluster: &Cluster) {
+    for (command, part) in [("webhook", r#""slack""#), ("endpoint", r#""x-team""#)] {
+        let output = admin_ok(cluster, &[command, "list", "--json"]).await;
+        assert!(output.contains(part), "{command}: {output}");
+    }
 }
 
 /// Asserts that a note, a policy and a rollout are present.
@@ -135,6 +183,16 @@ async fn assert_level_4_data(client: &Client) {
     assert_eq!(switches["defaultPushCacheMillis"], 20_000, "{switches}");
 }
 
+/// Asserts that the data of `level` that only administrators may read is present.
+async fn assert_admin_data(cluster: &Cluster, level: u32) {
+    if level >= 7 {
+        assert_level_7_data(cluster).await;
+    }
+    if level >= 10 {
+        assert_level_10_integrations(cluster).await;
+    }
+}
+
 /// Asserts that users, roles, a token and the auth mode are present.
 async fn assert_level_7_data(cluster: &Cluster) {
     assert!(log_in(cluster.client(0), "old-reader", PASSWORD).await.is_some());
@@ -173,9 +231,7 @@ async fn data_directories_from_earlier_releases_load() {
             cluster.start_all();
             cluster.wait_ready().await;
             assert_fixture_data(cluster.client(0), level).await;
-            if level >= 7 {
-                assert_level_7_data(&cluster).await;
-            }
+            assert_admin_data(&cluster, level).await;
             if number == 0 && level < 7 {
                 // Clients without credentials keep working until an operator changes the
                 // mode.
@@ -204,10 +260,14 @@ async fn encrypted_data_of_earlier_release_loads() {
     std::fs::write(&keys, std::fs::read(fixture("keys")).unwrap()).unwrap();
     let (flag, keys) = ("--encryption-key-file", keys.path().to_str().unwrap());
     let options = Options::small_log().with(flag, keys).with("--history-keep", "87600h");
-    for name in ["level-9-log.tar.gz", "level-9-snapshot.tar.gz", "level-9.backup"] {
+    // Encryption at rest exists from level 9.
+    let levels = LEVELS.into_iter().filter(|level| *level >= 9);
+    let ends = ["-log.tar.gz", "-snapshot.tar.gz", ".backup"];
+    for (level, end) in levels.flat_map(|level| ends.map(|end| (level, end))) {
+        let name = format!("level-{level}{end}");
         println!("{name}");
         let mut cluster = Cluster::prepare_standalone(&options).await;
-        let (source, data) = (fixture(name), cluster.nodes()[0].data_dir());
+        let (source, data) = (fixture(&name), cluster.nodes()[0].data_dir());
         let (from, dir) = (source.to_str().unwrap(), data.to_str().unwrap());
         if name.ends_with(".backup") {
             quorate(&["restore", "--from", from, "--data-dir", dir, flag, keys])
@@ -221,8 +281,8 @@ async fn encrypted_data_of_earlier_release_loads() {
         for _ in 0..2 {
             cluster.start_all();
             cluster.wait_ready().await;
-            assert_fixture_data(cluster.client(0), 9).await;
-            assert_level_7_data(&cluster).await;
+            assert_fixture_data(cluster.client(0), level).await;
+            assert_admin_data(&cluster, level).await;
             assert_eq!(cluster.client(0).metric("quorate_encryption_enabled").await.unwrap(), 1.0);
             cluster.client(0).publish(&Key::new("new"), "written since").await.acknowledged();
             cluster.node(0).kill();
@@ -252,9 +312,7 @@ async fn backups_of_earlier_releases_are_restored() {
         cluster.start_all();
         cluster.wait_ready().await;
         assert_fixture_data(cluster.client(0), level).await;
-        if level >= 7 {
-            assert_level_7_data(&cluster).await;
-        }
+        assert_admin_data(&cluster, level).await;
     }
 }
 

@@ -1,36 +1,38 @@
-//! Tests that the output of the last release stays compatible: `--json` fields, exit codes, audit
-//! records and metrics.
+//! Tests that the output of earlier releases stays compatible: `--json` fields, exit codes, events,
+//! audit records and metrics.
 
-use std::collections::BTreeSet;
+use serde_json::Value;
 
-use super::transcript::{Match, Replay, fixture};
-use crate::harness::{Cluster, Options};
+use super::replay::Replay;
+use super::transcript::{Match, difference, fixture, releases, releases_with};
+use crate::harness::{Cluster, GrpcClient, Options};
 
 #[tokio::test]
 async fn json_output_and_audit_records_keep_released_fields() {
-    let options = Options::default();
-    let (cluster, source) =
-        tokio::join!(Cluster::start_standalone(&options), Cluster::start_standalone(&options));
-    cluster.wait_for_feature_level().await;
-    source.wait_for_feature_level().await;
-    let directory = tempfile::tempdir().unwrap();
-    let mut replay = Replay::new(&cluster);
-    replay.set("source", format!("http://{}", source.client(0).address()));
-    replay.set("input", fixture("input").to_str().unwrap());
-    replay.set("output", directory.path().join("output").to_str().unwrap());
-    replay.assert_matches("commands.txt", Match::Types).await;
+    for release in releases() {
+        Replay::new(&release).assert_matches("commands.txt", Match::Types).await;
+    }
 }
 
 #[tokio::test]
-async fn metrics_keep_released_names_types_and_labels() {
+async fn operations_and_metrics_keep_released_names_and_types() {
+    for release in releases_with("operations.txt") {
+        Replay::new(&release).assert_matches("operations.txt", Match::Types).await;
+    }
+}
+
+/// The response to the peer query `Connections` has no type that a unit test could check. This
+/// route returns it unchanged.
+#[tokio::test]
+async fn connection_description_keeps_released_fields() {
+    let queries = std::fs::read_to_string(fixture("records/peer_queries.txt")).unwrap();
+    let (_, rest) = queries.split_once("> \"Connections\"\n< ").unwrap();
+    let released: Value = serde_json::from_str(rest.lines().next().unwrap()).unwrap();
+
     let cluster = Cluster::start_standalone(&Options::default()).await;
-    let response = cluster.client(0).get_path("/metrics").await.unwrap();
-    let lines = response.text().lines();
-    let current: BTreeSet<&str> = lines
-        .map(|line| if line.starts_with('#') { line } else { line.rsplit_once(' ').unwrap().0 })
-        .collect();
-    let released = std::fs::read_to_string(fixture("metrics.txt")).unwrap();
-    assert!(released.contains("# TYPE quorate_requests counter"), "{released}");
-    let missing: Vec<_> = released.lines().filter(|line| !current.contains(line)).collect();
-    assert!(missing.is_empty(), "released metrics are missing: {missing:#?}");
+    let _connection = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
+    let response = cluster.client(0).get_path("/nacos/v2/core/loader/current").await.unwrap();
+    let connections: Value = serde_json::from_str(response.text()).unwrap();
+    let actual = connections.as_object().unwrap().values().next().expect("a connection");
+    assert_eq!(difference(&released["c"], actual, Match::Types), None, "{actual}");
 }

@@ -1,9 +1,11 @@
-//! Tests that this build reads a data directory and a backup from the last release, with users,
+//! Tests that this build reads a data directory and a backup from each recorded release, with users,
 //! tokens, services, configs and audit records.
 
+use std::path::Path;
 use std::process::Command;
 
-use super::transcript::{Match, Replay, fixture, steps};
+use super::replay::Replay;
+use super::transcript::{Match, releases, steps};
 use crate::harness::{Cluster, Options, quorate};
 
 /// Prepares a node that does not delete the fixture's history as it ages.
@@ -11,33 +13,38 @@ async fn prepare() -> Cluster {
     Cluster::prepare_standalone(&Options::default().with("--history-keep", "87600h")).await
 }
 
-async fn assert_released_data(mut cluster: Cluster) {
+async fn assert_released_data(release: &Path, mut cluster: Cluster) {
     cluster.start_all();
     cluster.wait_ready().await;
-    let mut replay = Replay::new(&cluster);
-    for step in steps("commands.txt") {
-        replay.capture_token(&step.output);
+    let mut replay = Replay::new(release);
+    replay.add_node("server", cluster);
+    for result in steps(&release.join("commands.txt")).into_iter().filter_map(|step| step.result) {
+        replay.capture_token(&result.output);
     }
     replay.assert_matches("stored.txt", Match::Values).await;
 }
 
 #[tokio::test]
 async fn data_directory_keeps_released_values() {
-    let cluster = prepare().await;
-    let data = cluster.nodes()[0].data_dir();
-    std::fs::create_dir_all(&data).unwrap();
-    let mut unpack = Command::new("tar");
-    unpack.args(["--strip-components=1", "-xzf"]).arg(fixture("data.tar.gz")).arg("-C").arg(&data);
-    assert!(unpack.status().unwrap().success(), "{unpack:?}");
-    quorate(&["check", data.to_str().unwrap()]).await.expect_success();
-    assert_released_data(cluster).await;
+    for release in releases() {
+        let cluster = prepare().await;
+        let data = cluster.nodes()[0].data_dir();
+        std::fs::create_dir_all(&data).unwrap();
+        let mut unpack = Command::new("tar");
+        unpack.args(["--strip-components=1", "-xzf"]).arg(release.join("data.tar.gz"));
+        assert!(unpack.arg("-C").arg(&data).status().unwrap().success(), "{unpack:?}");
+        quorate(&["check", data.to_str().unwrap()]).await.expect_success();
+        assert_released_data(&release, cluster).await;
+    }
 }
 
 #[tokio::test]
 async fn restored_backup_keeps_released_values() {
-    let cluster = prepare().await;
-    let (backup, data) = (fixture("data.backup"), cluster.nodes()[0].data_dir());
-    let (backup, data) = (backup.to_str().unwrap(), data.to_str().unwrap());
-    quorate(&["restore", "--from", backup, "--data-dir", data]).await.expect_success();
-    assert_released_data(cluster).await;
+    for release in releases() {
+        let cluster = prepare().await;
+        let (backup, data) = (release.join("data.backup"), cluster.nodes()[0].data_dir());
+        let (backup, data) = (backup.to_str().unwrap(), data.to_str().unwrap());
+        quorate(&["restore", "--from", backup, "--data-dir", data]).await.expect_success();
+        assert_released_data(&release, cluster).await;
+    }
 }

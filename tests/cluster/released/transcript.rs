@@ -1,23 +1,49 @@
-//! Replays the transcripts that `tests/fixtures/released/record.py` recorded with a release.
-//!
-//! A step is a `$` line with a CLI command or an HTTP request, followed by a line with the exit code
-//! or HTTP status and the output as JSON.
+//! Reads the transcripts that `tests/fixtures/released/record.py` recorded with each release, and
+//! compares output with them. `tests/cluster/README.md` describes the format.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use crate::auth::fixture::admin_command;
-use crate::harness::{Client, Cluster};
-
 /// Fields with a fixed set of values that scripts match on. Their values are always compared, not
 /// only their types.
-const ENUMERATED: [&str; 8] =
-    ["action", "cause", "code", "mode", "operation", "outcome", "role", "type"];
+const ENUMERATED: [&str; 15] = [
+    "action",
+    "cause",
+    "code",
+    "format",
+    "kind",
+    "mode",
+    "operation",
+    "outcome",
+    "protocol",
+    "relation",
+    "role",
+    "state",
+    "status",
+    "type",
+    "verdict",
+];
 
 pub(super) fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/released/cd4ba39").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures").join(name)
+}
+
+/// Returns the folder of each recorded release.
+pub(super) fn releases() -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(fixture("released")).unwrap();
+    let mut folders: Vec<_> =
+        entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()).collect();
+    folders.sort();
+    assert!(folders.len() >= 2, "recordings are missing: {folders:?}");
+    folders
+}
+
+/// Returns the folders that contain `file`. Only the recording of cd4ba39 may lack a file.
+pub(super) fn releases_with(file: &str) -> Vec<PathBuf> {
+    let mut folders = releases();
+    folders.retain(|folder| !folder.ends_with("cd4ba39") || folder.join(file).exists());
+    folders
 }
 
 /// Strictness of the comparison with the recording. Additional fields and array elements always pass.
@@ -27,90 +53,39 @@ pub(super) enum Match {
     Values,
 }
 
-pub(super) struct Step {
-    command: String,
-    status: i32,
+/// The exit code or HTTP status of a step, and its output.
+#[derive(Debug)]
+pub(super) struct StepResult {
+    pub(super) status: i32,
     pub(super) output: Value,
 }
 
-pub(super) fn steps(name: &str) -> Vec<Step> {
-    let text = std::fs::read_to_string(fixture(name)).unwrap();
-    let lines: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
-    assert!(!lines.is_empty(), "{name} has no steps");
-    let step = |pair: &[&str]| {
-        let (status, output) = pair[1].split_once(' ').unwrap();
-        Step {
-            command: pair[0].strip_prefix("$ ").unwrap().to_owned(),
-            status: status.parse().unwrap(),
-            output: serde_json::from_str(output).unwrap(),
-        }
-    };
-    lines.chunks(2).map(step).collect()
+pub(super) struct Step {
+    pub(super) command: String,
+    /// The release's result. Steps such as `START` have none.
+    pub(super) result: Option<StepResult>,
 }
 
-/// Runs steps on a node, replacing each `{name}` in them with the variable's value.
-pub(super) struct Replay<'a> {
-    cluster: &'a Cluster,
-    variables: BTreeMap<&'static str, String>,
-}
-
-impl<'a> Replay<'a> {
-    pub(super) fn new(cluster: &'a Cluster) -> Self {
-        let server = format!("http://{}", cluster.client(0).address());
-        Self { cluster, variables: BTreeMap::from([("server", server)]) }
-    }
-
-    pub(super) fn set(&mut self, name: &'static str, value: impl Into<String>) {
-        self.variables.insert(name, value.into());
-    }
-
-    /// Sets `token` and `token_id` if `output` contains a new API token.
-    pub(super) fn capture_token(&mut self, output: &Value) {
-        if let Some(token) = output["secret"].as_str() {
-            self.set("token", token);
-            self.set("token_id", token.split('_').nth(1).unwrap());
-        }
-    }
-
-    pub(super) async fn assert_matches(&mut self, name: &str, level: Match) {
-        for step in steps(name) {
-            let (status, output) = self.run(&step.command).await;
-            assert_eq!(status, step.status, "{name}: {}: {output}", step.command);
-            if let Some(difference) = difference(&step.output, &output, level) {
-                panic!("{name}: {}: {difference}\noutput: {output}", step.command);
+pub(super) fn steps(transcript: &Path) -> Vec<Step> {
+    let text = std::fs::read_to_string(transcript).unwrap();
+    let mut steps = Vec::new();
+    for line in text.lines().filter(|line| !line.starts_with('#')) {
+        match line.split_once(' ').unwrap() {
+            ("$", command) => steps.push(Step { command: command.to_owned(), result: None }),
+            (status, output) => {
+                let (status, output) =
+                    (status.parse().unwrap(), serde_json::from_str(output).unwrap());
+                steps.last_mut().unwrap().result = Some(StepResult { status, output });
             }
-            self.capture_token(&output);
         }
     }
-
-    async fn run(&self, command: &str) -> (i32, Value) {
-        let expand = |word: &str| {
-            self.variables.iter().fold(word.to_owned(), |word, (name, value)| {
-                word.replace(&format!("{{{name}}}"), value)
-            })
-        };
-        let words: Vec<String> = command.split(' ').map(expand).collect();
-        let (status, text) = if words[0].starts_with(char::is_uppercase) {
-            let url = words[1].strip_prefix("http://").unwrap();
-            let (address, path) = url.split_at(url.find('/').unwrap());
-            let client = Client::new(address.parse().unwrap());
-            let response = client.call_with(&words[0], path, &[("User-Agent", "test")]).await;
-            let response = response.unwrap();
-            (i32::from(response.status), response.text().to_owned())
-        } else {
-            let mut args: Vec<&str> = words.iter().map(String::as_str).collect();
-            args.insert(1, "--json");
-            let output = admin_command(self.cluster, &args).await;
-            assert!(!output.stdout.is_empty(), "{command}: {output:?}");
-            (output.code.unwrap(), output.stdout)
-        };
-        (status, serde_json::from_str(&text).unwrap_or(Value::String(text)))
-    }
+    assert!(!steps.is_empty(), "{} has no steps", transcript.display());
+    steps
 }
 
 /// Describes the first field or value in the recorded output `released` that is missing or
 /// different in `actual`.
-fn difference(released: &Value, actual: &Value, level: Match) -> Option<String> {
+pub(super) fn difference(released: &Value, actual: &Value, level: Match) -> Option<String> {
     match (released, actual) {
         (Value::Object(fields), Value::Object(found)) => fields.iter().find_map(|(name, value)| {
             let Some(found) = found.get(name) else { return Some(format!(".{name} is missing")) };
@@ -120,7 +95,8 @@ fn difference(released: &Value, actual: &Value, level: Match) -> Option<String> 
                 return None;
             }
             let is_mode = name == "resource" && released["action"] == "auth mode";
-            let is_enumerated = is_mode || ENUMERATED.contains(&name.as_str());
+            let is_enumerated =
+                is_mode || ENUMERATED.contains(&name.as_str()) && !value.is_object();
             let level = if is_enumerated { Match::Values } else { level };
             difference(value, found, level).map(|rest| format!(".{name}{rest}"))
         }),

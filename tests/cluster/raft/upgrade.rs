@@ -316,7 +316,7 @@ async fn backups_of_earlier_releases_are_restored() {
     }
 }
 
-pub(super) async fn feature_level(cluster: &Cluster, at: usize) -> u64 {
+pub(crate) async fn feature_level(cluster: &Cluster, at: usize) -> u64 {
     cluster_status(cluster.client(at)).await["featureLevel"].as_u64().expect("a number")
 }
 

@@ -9,7 +9,7 @@ use super::fixture::{
     wait_for, wait_for_state, with_interval,
 };
 use crate::harness::{Cluster, Options, assert_holds};
-use crate::raft::upgrade::old_binary;
+use crate::raft::upgrade::{feature_level, old_binary};
 use crate::storage::backup::{backup, restore};
 
 #[tokio::test]
@@ -94,7 +94,7 @@ async fn running_rollout_completes_across_an_upgrade() {
         wait_for(&client, id, |it| it["state"] == "paused" && it["step"] == at + 1).await;
         let cohort = updated(&client, &key, 6).await;
         assert_eq!(cohort.len(), at + 1);
-        if at == 1 {
+        if at == 1 && feature_level(&cluster, 0).await < 10 {
             let gates = json!([{"type": "probe", "path": "/health"}]);
             let probed = json!({"strategy": {"steps": [step(100)], "gates": gates}});
             let other = config(&client, "other").await;

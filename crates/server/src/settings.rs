@@ -61,7 +61,7 @@ use crate::telemetry::logging::LogFormat;
 #[derive(Debug)]
 pub struct Settings {
     pub data_dir: PathBuf,
-    pub(crate) http_listen: Endpoint,
+    pub http_listen: Endpoint,
     /// Path prefix of the Nacos routes, without a trailing slash.
     pub(crate) context_path: String,
     pub(crate) http_idle_timeout: Duration,
@@ -75,8 +75,8 @@ pub struct Settings {
     pub(crate) outbound_networks: Vec<IpNet>,
     /// TLS for the HTTP and gRPC ports.
     pub(crate) tls: Option<Arc<Tls>>,
-    pub(crate) grpc_listen: Endpoint,
-    pub(crate) peer_listen: Endpoint,
+    pub grpc_listen: Endpoint,
+    pub peer_listen: Endpoint,
     /// True if `peer_listen` defaulted to loopback because no other node is expected.
     pub(crate) is_standalone: bool,
     /// Listen address of the DNS server. `None` disables DNS.
@@ -91,7 +91,7 @@ pub struct Settings {
     /// Initial members, including this node. Empty for a single-node cluster.
     pub peers: Vec<Endpoint>,
     /// Never bootstrap a new cluster.
-    pub(crate) join_only: bool,
+    pub join_only: bool,
     /// Stay ready while the node has state but no leader.
     pub(crate) ready_without_leader: bool,
     /// Replace a voter that lost its disk with the empty node at the same address.
@@ -135,10 +135,10 @@ pub struct Settings {
     /// Second secret that is accepted during a rotation.
     pub(crate) other_cluster_secret: Option<ClusterSecret>,
     /// Log filter, already validated.
-    pub(crate) log: String,
+    pub log: String,
     pub(crate) log_format: LogFormat,
     pub(crate) limits: LimitSettings,
-    pub(crate) raft: RaftSettings,
+    pub raft: RaftSettings,
     /// The flag, variable or file key that set each setting, for error messages.
     pub(crate) names: SettingNames,
 }
@@ -186,9 +186,9 @@ pub(crate) struct LimitSettings {
 
 /// Raft timeouts and log sizes.
 #[derive(Debug, Clone)]
-pub(crate) struct RaftSettings {
+pub struct RaftSettings {
     /// Interval between the leader's heartbeats.
-    pub(crate) heartbeat: Duration,
+    pub heartbeat: Duration,
     /// Minimum election timeout; greater than `heartbeat`.
     pub(crate) election_min: Duration,
     /// Maximum election timeout; greater than `election_min`.

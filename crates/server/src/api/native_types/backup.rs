@@ -34,7 +34,7 @@ pub struct BackupReport {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct BackupRow {
-    pub(crate) name: String,
+    pub name: String,
     pub url: String,
     pub time: u64,
     pub revision: u64,

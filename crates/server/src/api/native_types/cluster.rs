@@ -91,11 +91,11 @@ pub struct Snapshot {
 pub struct ClusterStatus {
     pub cluster_id: Option<HexId>,
     pub node_id: HexId,
-    pub(crate) role: String,
+    pub role: String,
     pub term: u64,
     pub leader: Option<HexId>,
     pub leader_http: Option<String>,
-    pub(crate) is_ready: bool,
+    pub is_ready: bool,
     pub feature_level: u32,
     /// The feature level that all members support, if it is higher than the cluster's.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -104,10 +104,10 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub feature_level_held_by: Vec<String>,
     pub last_index: Option<u64>,
-    pub(crate) commit_index: Option<u64>,
+    pub commit_index: Option<u64>,
     pub applied_index: Option<u64>,
     pub snapshot_index: Option<u64>,
-    pub(crate) purged_index: Option<u64>,
+    pub purged_index: Option<u64>,
     pub revision: u64,
     pub configs: usize,
     pub members: Vec<MemberBody>,
@@ -124,7 +124,7 @@ pub struct MemberBody {
     pub id: HexId,
     pub peer: String,
     pub http: String,
-    pub(crate) grpc: String,
+    pub grpc: String,
     pub role: String,
     pub is_voter: bool,
     pub is_reachable: bool,
@@ -133,7 +133,7 @@ pub struct MemberBody {
     pub matching_index: Option<u64>,
     pub waits: Option<String>,
     pub release: Option<String>,
-    pub(crate) feature_level: Option<u32>,
+    pub feature_level: Option<u32>,
 }
 
 /// The response of `POST /quorate/v1/cluster/check`.

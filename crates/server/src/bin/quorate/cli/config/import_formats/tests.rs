@@ -150,6 +150,6 @@ proptest! {
         json in r#"(\[|\{"kvs":\[)(\{"key":"[a/]{0,3}"(,"flags":0)?\},?){0,3}\]\}?"#,
     ) {
         properties::fuzz(text.as_bytes());
-        json::fuzz(json.as_bytes());
+        json_export::fuzz(json.as_bytes());
     }
 }

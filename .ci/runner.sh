@@ -6,7 +6,7 @@ cd -P "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 # The unprivileged test run must be able to read what Cargo writes.
 umask 022
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-export CARGO_TARGET_DIR CARGO_TERM_COLOR=never CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+export CARGO_TARGET_DIR CARGO_TERM_COLOR=never
 tools=$CARGO_TARGET_DIR/ci-tools
 export PATH=$tools/bin:$PATH:/usr/sbin:/sbin
 

@@ -28,13 +28,18 @@ step_lint() {
     cargo clippy --workspace --all-targets --locked -- -D warnings
 }
 
-# Checks the source without its tests, and so without the features that only tests enable.
-# Dependencies that those features do not affect are reused from `lint`.
+# The README's first command, which also type-checks the source without its tests.
 step type-check 20m
-step_type_check() { cargo check --workspace --locked; }
+step_type_check() { cargo build --locked; }
 
+# The tests must reuse that binary, which they cannot if they enable more features of a dependency.
 step build 40m
-step_build() { cargo test --workspace --locked --no-run; }
+step_build() {
+  step_type_check || return
+  cargo test --workspace --locked --no-run --message-format json-render-diagnostics >"$tools/build.json" || return
+  grep -q '"kind":\["bin"\].*"test":false},.*"fresh":true' "$tools/build.json" ||
+    { echo 'error: cargo test compiled the product again; enable the features of its tests in the product too'; return 1; }
+}
 
 # The README's test command.
 step tests 40m

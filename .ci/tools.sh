@@ -59,9 +59,8 @@ need() {
   done
 }
 
-# Sets QUORATE_BINARY to the debug binary, unless it is set. Building the smallest test target yields
-# the same binary as `cargo test`, whereas `cargo build` would select other features and compile again.
+# Sets QUORATE_BINARY to the debug binary, unless it is set.
 need_binary() {
-  [ -n "${QUORATE_BINARY:-}" ] || cargo test --locked --workspace --no-run --test tidy || return
+  [ -n "${QUORATE_BINARY:-}" ] || cargo build --locked || return
   export QUORATE_BINARY=${QUORATE_BINARY:-$CARGO_TARGET_DIR/debug/quorate}
 }

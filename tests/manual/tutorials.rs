@@ -1,7 +1,7 @@
 //! Runs the shell commands of the README, the getting-started pages and the examples as written.
 //!
 //! The commands use the default ports, so each page runs in its own network namespace, which has
-//! only a loopback interface. The binary under test stands in for the release build.
+//! only a loopback interface. The binary under test stands in for the one that the page builds.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -10,7 +10,7 @@ use std::process::Command;
 
 use crate::markdown::{Page, all_pages, repository_root};
 
-/// Commands that build or install the product. The `tests`, `image` and `compose-build` steps of CI
+/// Commands that build or install the product. The `tests`, `image` and `compose-trial` steps of CI
 /// cover them.
 const BUILD_COMMANDS: [&str; 7] = [
     "cargo test --workspace",
@@ -18,7 +18,7 @@ const BUILD_COMMANDS: [&str; 7] = [
     "sudo install target/release/quorate /usr/local/bin/",
     "deploy/build-packages.sh",
     "docker build --file deploy/Dockerfile --tag quorate:local .",
-    "docker compose -f deploy/compose.yaml up -d",
+    "docker compose -f deploy/compose.yaml --env-file deploy/dev.env up -d",
     "cat deploy/first-password",
 ];
 
@@ -47,7 +47,7 @@ start_watch() {
 fn script(lines: Vec<String>) -> String {
     let mut script = PRELUDE.to_owned();
     for line in lines {
-        let line = line.replace("cargo run --release --", "quorate");
+        let line = line.replace("cargo run --", "quorate");
         if BUILD_COMMANDS.contains(&line.as_str()) {
             let is_script = line.starts_with("deploy/");
             assert!(!is_script || repository_root().join(&line).exists(), "{line} is missing");
@@ -75,7 +75,7 @@ fn run(page: &str, check: &str) -> String {
 /// Like [`run`], for a selection of the page's commands.
 fn run_lines(lines: Vec<String>, check: &str) -> String {
     let directory = tempfile::tempdir().unwrap();
-    let binaries = directory.path().join("target/release");
+    let binaries = directory.path().join("target/debug");
     fs::create_dir_all(&binaries).unwrap();
     symlink(env!("CARGO_BIN_EXE_quorate"), binaries.join("quorate")).unwrap();
     symlink(repository_root().join("examples"), directory.path().join("examples")).unwrap();

@@ -2,7 +2,7 @@
 //!
 //! - [`form`], [`lenient_json`], [`boolean`]: request parameters.
 //! - [`base64`], [`date`], [`time`], [`text_encoding`]: Base64, date formats, time parsing and text files.
-//! - [`bounded_json`], [`yaml_cost`]: memory limits for parsing.
+//! - [`bounded_json`], [`yaml_cost`], [`toml_depth`]: memory and nesting limits for parsing.
 //! - [`excerpt`], [`json_size`]: size limits for error messages and responses.
 //! - [`glob`], [`line_column`]: wildcard patterns and positions in text.
 //! - [`archive`], [`properties`]: Nacos's ZIP archives and Java properties files.
@@ -33,4 +33,5 @@ pub mod shell;
 pub mod sql;
 pub mod text_encoding;
 pub mod time;
+pub(crate) mod toml_depth;
 pub(crate) mod yaml_cost;

@@ -8,7 +8,9 @@ use std::path::Path;
 use toml::de::DeTable;
 use toml::{Table, Value};
 
+use crate::codec::line_column::line_and_column;
 use crate::codec::text_encoding::text;
+use crate::codec::toml_depth::{self, MAX_DEPTH};
 
 /// Result of parsing a settings file.
 #[derive(Debug, Default)]
@@ -55,6 +57,11 @@ pub(super) fn read(path: &Path) -> FileSettings {
 
 /// Reports every invalid line, and parses the remaining lines.
 fn parse(text: &str, shown: &str) -> FileSettings {
+    if let Some(at) = toml_depth::excess_at(text) {
+        let (line, _) = line_and_column(text, at);
+        let error = format!("{shown}, line {line}: nesting exceeds {MAX_DEPTH} levels");
+        return FileSettings { errors: vec![error], ..FileSettings::default() };
+    }
     let (_, syntax_errors) = DeTable::parse_recoverable(text);
     let mut invalid_lines = BTreeMap::new();
     let mut errors = Vec::new();
@@ -223,6 +230,16 @@ mod tests {
         assert_suggestion("join_only = True", "use: join_only = true");
         assert_suggestion("log =", "log =: string values must be quoted, expected literal string");
         assert_suggestion("log", "log: key with no value, expected `=`");
+    }
+
+    #[test]
+    fn read_rejects_nesting_that_could_overflow_the_stack() {
+        let nested = |count| {
+            let open = format!("{{{}a=", "a.".repeat(78)).repeat(count);
+            read_bytes(format!("\na={open}1{}", "}".repeat(count)).as_bytes()).errors
+        };
+        assert_eq!(nested(3), [""; 0]);
+        assert_eq!(nested(50), ["FILE, line 2: nesting exceeds 256 levels"]);
     }
 
     #[test]

@@ -5,18 +5,16 @@ use quorate_core::content::ContentType;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 use serde_saphyr::options::NonFiniteFloatPolicy;
-use toml_parser::Source;
-use toml_parser::lexer::TokenKind;
 use xml::Encoding;
 use xml::common::{Position, TextPosition};
 use xml::reader::{EventReader, ParserConfig, XmlEvent};
 
 use super::{redaction, toml_cost};
-use crate::codec::bounded_json;
 use crate::codec::line_column::{byte_offset, line_and_column};
 use crate::codec::yaml_cost::{self, YamlOutput};
+use crate::codec::{bounded_json, toml_depth};
 
-/// Maximum nesting depth of XML elements and TOML tables.
+/// Maximum nesting depth of XML elements.
 const MAX_DEPTH: usize = 256;
 
 /// Maximum length of an XML namespace name. The parser copies it for every element and attribute.
@@ -201,9 +199,9 @@ fn yaml<T: DeserializeOwned>(
 }
 
 fn toml(text: &str, memory: usize) -> Result<toml::Table, ContentError> {
-    if let Some(at) = deep_toml(text) {
+    if let Some(at) = toml_depth::excess_at(text) {
         return Err(ContentError::new(
-            format!("TOML nesting exceeds {MAX_DEPTH} levels"),
+            format!("TOML nesting exceeds {} levels", toml_depth::MAX_DEPTH),
             text,
             at,
         ));
@@ -220,7 +218,7 @@ fn toml(text: &str, memory: usize) -> Result<toml::Table, ContentError> {
 
 /// Returns whether TOML can be parsed within `memory` and the limit on nesting.
 pub(crate) fn is_toml_within_limits(text: &str, memory: usize) -> bool {
-    deep_toml(text).is_none() && toml_cost::check(text, memory).is_ok()
+    toml_depth::excess_at(text).is_none() && toml_cost::check(text, memory).is_ok()
 }
 
 /// Converts a TOML value, and frees it along the way so that the two trees never coexist.
@@ -232,44 +230,6 @@ fn toml_to_json(value: toml::Value) -> serde_json::Result<Value> {
     } else {
         serde_json::to_value(value)
     }
-}
-
-/// Returns the byte offset at which TOML nesting first exceeds `MAX_DEPTH`. Deeper nesting risks a
-/// stack overflow, because the parser limits brackets and dotted keys separately, but not their
-/// combination.
-fn deep_toml(text: &str) -> Option<usize> {
-    // `open` holds, for each open bracket, the depth that it adds: one level, plus one for each dot
-    // in its key. `parts` counts the dots in the current key.
-    let (mut open, mut parts) = (Vec::new(), 0);
-    let mut depth = 0;
-    for token in Source::new(text).lex() {
-        match token.kind() {
-            TokenKind::Dot => parts += 1,
-            TokenKind::LeftCurlyBracket | TokenKind::LeftSquareBracket => {
-                open.push(parts + 1);
-                depth += parts + 1;
-                parts = 0;
-            }
-            TokenKind::RightCurlyBracket | TokenKind::RightSquareBracket => {
-                depth -= open.pop().unwrap_or_default();
-                parts = 0;
-            }
-            TokenKind::Comma | TokenKind::Newline => parts = 0,
-            TokenKind::Equals
-            | TokenKind::Whitespace
-            | TokenKind::Comment
-            | TokenKind::LiteralString
-            | TokenKind::BasicString
-            | TokenKind::MlLiteralString
-            | TokenKind::MlBasicString
-            | TokenKind::Atom
-            | TokenKind::Eof => {}
-        }
-        if depth + parts > MAX_DEPTH {
-            return Some(token.span().start());
-        }
-    }
-    None
 }
 
 /// Checks XML syntax. Rejects input that is expensive to parse: entity declarations, too many

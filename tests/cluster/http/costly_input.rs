@@ -123,6 +123,26 @@ impl CappedNode {
     }
 }
 
+/// Stack frames are largest in an unoptimized build, which the README starts.
+#[tokio::test]
+async fn nesting_limits_prevent_stack_overflows() {
+    let node = CappedNode::start().await;
+    for (kind, nested, deepest) in shapes::NESTED {
+        // Masking accepts YAML and JSON up to a depth of 254.
+        for depth in [64, 65, 254, 256, 257, 10_000] {
+            let content = nested(depth);
+            let (status, result) = node.send(&node.as_admin(CHECK), &draft(kind, &content)).await;
+            assert_eq!(status, 200, "{kind} {depth}: {result:.500}");
+            let is_valid = result.contains(r#""mistake":null"#);
+            assert_eq!(is_valid, depth <= deepest, "{kind} {depth}: {result:.500}");
+            node.publish("G", &format!("deep.{kind}"), "text", &content).await;
+            let view = format!("/quorate/v1/configs/view?group=G&dataId=deep.{kind}");
+            let (status, view) = node.send(&node.as_admin(&view), "").await;
+            assert!(status == 200 && !view.contains("hunter2"), "{kind} {depth}: {view:.500}");
+        }
+    }
+}
+
 #[tokio::test]
 #[ignore = "faults: parses large documents"]
 async fn costly_drafts_of_user_without_role_are_refused() {

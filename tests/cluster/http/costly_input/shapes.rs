@@ -16,6 +16,27 @@ pub(super) fn nested_arrays(count: usize) -> String {
     format!("[{}0]", format!("{}0{},", "[".repeat(20), "]".repeat(20)).repeat(count))
 }
 
+/// A content type, a function that nests a secret to a depth, and the greatest valid depth.
+type Nested = (&'static str, fn(usize) -> String, usize);
+
+pub(super) const NESTED: [Nested; 5] = [
+    ("yaml", |depth| nest("{a: ", "{password: hunter2}", "}", depth - 1), 64),
+    ("yaml", |depth| nest("- ", "password: hunter2", "", depth - 1), 64),
+    ("json", |depth| nest(r#"{"a":"#, r#"{"password":"hunter2"}"#, "}", depth - 1), usize::MAX),
+    ("xml", |depth| nest("<a>", "<password>hunter2</password>", "</a>", depth - 1), 256),
+    ("toml", nested_toml, 256),
+];
+
+fn nest(open: &str, leaf: &str, close: &str, count: usize) -> String {
+    format!("{}{leaf}{}", open.repeat(count), close.repeat(count))
+}
+
+/// Returns TOML that combines inline tables and dotted keys, which the parser limits separately.
+fn nested_toml(depth: usize) -> String {
+    let leaf = format!("{}password='hunter2'", "a.".repeat(depth % 8));
+    nest("a.a.a.a.a.a.a.a={", &leaf, "}", depth / 8)
+}
+
 /// Returns 3 KB of YAML whose aliases expand to 500,000 values.
 pub(super) fn yaml_aliases() -> String {
     format!("a: &a [{}]\nb: [{}]\n", "0,".repeat(1000), "*a,".repeat(500))

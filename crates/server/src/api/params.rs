@@ -133,6 +133,9 @@ fn is_plain(c: char) -> bool {
 
 impl ParamRule {
     /// Checks a value's length and characters. Blank values pass.
+    ///
+    /// # Errors
+    /// The value breaks the rule.
     pub fn check(&self, value: &str) -> Result<(), ParamError> {
         if value.trim().is_empty() {
             return Ok(());
@@ -206,6 +209,9 @@ pub(crate) fn gray_name(name: &str) -> Result<(), ParamError> {
 }
 
 /// Validates the tag of a gray release.
+///
+/// # Errors
+/// The tag is invalid.
 pub fn tag(tag: &str) -> Result<(), ParamError> {
     if !tag.trim().chars().all(is_key_character) {
         return Err(ParamError::InvalidTag(tag.to_owned()));

@@ -35,6 +35,9 @@ impl ZonedTime {
 }
 
 /// Parses a date and time with a time zone, or an age such as `90m ago`.
+///
+/// # Errors
+/// The text is not a time in a supported form.
 pub fn parse(text: &str, now_ms: u64) -> Result<ZonedTime, InvalidTime> {
     let text = text.trim();
     let time = match text.strip_suffix("ago") {
@@ -48,6 +51,9 @@ pub fn parse(text: &str, now_ms: u64) -> Result<ZonedTime, InvalidTime> {
 }
 
 /// Like [`parse`], for the start of a period, where an age needs no `ago`.
+///
+/// # Errors
+/// The text is not a time in a supported form.
 pub fn parse_since(text: &str, now_ms: u64) -> Result<ZonedTime, InvalidTime> {
     relative(text, now_ms).map_or_else(|| parse(text, now_ms), Ok)
 }

@@ -174,13 +174,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         data_dir = %data_dir.display(),
         node = format!("{:016x}", node.id()), held_polls = max_polls,
         version = env!("CARGO_PKG_VERSION"), "server listening");
-    let scheme = if settings.tls.is_some() { "https" } else { "http" };
-    tracing::info!(url = %format_args!("{scheme}://{}/console/", ports.http_address), "console available");
-    if env!("OPT_LEVEL") == "0" {
-        tracing::info!(
-            "this build is unoptimized and slow; for production, use `cargo build --release --locked`"
-        );
-    }
+    log_next_steps(&settings, &ports);
     let mut end = tokio::select! {
         () = signals.recv() => Ok(ExitReason::Signal),
         () = node.restart_requested() => Ok(ExitReason::Restart),
@@ -226,6 +220,18 @@ async fn stop_all(
     tasks.wait().await;
     tokio::join!(app.audit.flush(), usage.close());
     node.stop().await;
+}
+
+/// Logs where the console is, and how to replace an unoptimized build.
+fn log_next_steps(settings: &Settings, ports: &Ports) {
+    let scheme = if settings.tls.is_some() { "https" } else { "http" };
+    let url = format!("{scheme}://{}/console/", ports.http_address);
+    tracing::info!(%url, "console available");
+    if env!("OPT_LEVEL") == "0" {
+        tracing::info!(
+            "this build is unoptimized and slow; for production, use `cargo build --release --locked`"
+        );
+    }
 }
 
 /// Returns the audit event for the node's start.

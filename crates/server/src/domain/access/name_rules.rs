@@ -7,6 +7,10 @@ pub const ADMIN_ROLE: &str = "ROLE_ADMIN";
 /// Maximum length of a user or role name, in characters.
 const MAX_NAME_CHARS: usize = 64;
 
+/// Validates the name of a user or role.
+///
+/// # Errors
+/// The name is blank, too long, or has a character that is not allowed.
 pub fn check_name(field: &str, name: &str) -> Result<(), AccessChangeError> {
     if name.trim().is_empty() {
         return invalid(format!("{field} is blank"));

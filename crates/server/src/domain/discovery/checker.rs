@@ -110,6 +110,9 @@ pub struct CheckerSpec {
 
 impl CheckerSpec {
     /// Validates a checker. A null or empty field counts as absent.
+    ///
+    /// # Errors
+    /// A field is unknown or invalid.
     pub fn parse(mut fields: Map<String, Value>) -> Result<Self, InvalidChecker> {
         let kind = fields.get("type").and_then(Value::as_str).unwrap_or_default().to_uppercase();
         let supported = match kind.as_str() {

@@ -79,6 +79,10 @@ impl SecretRules {
         Self::compile(patterns)
     }
 
+    /// Compiles the key patterns.
+    ///
+    /// # Errors
+    /// A pattern is invalid.
     pub fn compile(patterns: SecretPatterns) -> Result<Self, InvalidSecretRules> {
         let keys = compile_globs("keys", &patterns.keys, r"(?:$|[.\[])")?;
         let exceptions = compile_globs("exceptKeys", &patterns.except_keys, r"(?:\[[0-9]+\])*$")?;

@@ -48,6 +48,9 @@ step_tests() { need ip && step_build && .ci/unprivileged cargo test --workspace;
 step faults 40m
 step_faults() { tests/run-tier faults; }
 
+step seeds 40m
+step_seeds() { tests/run-tier seeds; }
+
 step system 40m root
 step_system() { need ip curl dig git openssl python script weed && tests/run-tier system; }
 

@@ -63,7 +63,7 @@ fn invariants_hold_for_default_seeds() {
 }
 
 #[test]
-#[ignore = "faults: runs 20 more seeds"]
+#[ignore = "seeds: runs 20 more seeds"]
 fn invariants_hold_for_standard_seeds() {
     check(STANDARD_SEEDS, false);
 }
@@ -75,7 +75,7 @@ fn invariants_hold_for_extended_seeds() {
 }
 
 #[test]
-#[ignore = "faults: runs several seeds"]
+#[ignore = "seeds: runs several seeds"]
 fn invariants_hold_with_encryption_and_key_rotation() {
     check(plan::encrypted(1..5), false);
     let seed = plan::encrypted(3..4).start;
@@ -166,7 +166,7 @@ fn run_all(seeds: std::ops::Range<u64>) -> Vec<Report> {
 }
 
 #[test]
-#[ignore = "faults: runs several seeds"]
+#[ignore = "seeds: runs several seeds"]
 fn registry_converges_under_instance_churn() {
     run::record_panics();
     for seed in 1..3 {
@@ -176,7 +176,7 @@ fn registry_converges_under_instance_churn() {
 }
 
 #[test]
-#[ignore = "faults: runs several seeds"]
+#[ignore = "seeds: runs several seeds"]
 fn rollouts_stay_consistent_under_partitions_and_clock_jumps() {
     check(plan::FIRST_ROLLOUT_SEED..plan::FIRST_ROLLOUT_SEED + 4, false);
 }
@@ -188,7 +188,7 @@ fn rollouts_stay_consistent_for_extended_seeds() {
 }
 
 #[test]
-#[ignore = "faults: runs several seeds"]
+#[ignore = "seeds: runs several seeds"]
 fn simulation_is_deterministic_for_same_seed() {
     for seed in [3, 7, 11, 19] {
         let (one, other) = (run::run(seed), run::run(seed));

@@ -5,61 +5,61 @@ use crate::check;
 use crate::plan::{Fault, dedicated_seeds};
 
 #[test]
-#[ignore = "faults: runs three seeds"]
+#[ignore = "seeds: runs three seeds"]
 fn restart_syncs_directory_after_kill_during_rename() {
     check(dedicated_seeds(Fault::HalfNamed), false);
 }
 
 #[test]
-#[ignore = "faults: runs three seeds"]
+#[ignore = "seeds: runs three seeds"]
 fn leader_transfers_leadership_when_disk_is_full() {
     check(dedicated_seeds(Fault::FullLeader), false);
 }
 
 #[test]
-#[ignore = "faults: runs three seeds"]
+#[ignore = "seeds: runs three seeds"]
 fn log_truncation_survives_power_loss_after_snapshot_install() {
     check(dedicated_seeds(Fault::Overruled), false);
 }
 
 #[test]
-#[ignore = "faults: runs three seeds"]
+#[ignore = "seeds: runs three seeds"]
 fn node_replacement_keeps_writes_after_disk_loss() {
     check(dedicated_seeds(Fault::LostDisk), false);
 }
 
 #[test]
-#[ignore = "faults: runs three seeds"]
+#[ignore = "seeds: runs three seeds"]
 fn lock_lasts_its_ttl_when_paused_node_returns_after_outage() {
     check(dedicated_seeds(Fault::PausedOutage), false);
 }
 
 #[test]
-#[ignore = "faults: runs three seeds"]
+#[ignore = "seeds: runs three seeds"]
 fn connected_majority_elects_leader_in_partial_partition() {
     check(dedicated_seeds(Fault::PartialPartition), false);
 }
 
 #[test]
-#[ignore = "faults: runs three seeds"]
+#[ignore = "seeds: runs three seeds"]
 fn acknowledged_writes_survive_log_damage_and_faults_during_repair() {
     check(dedicated_seeds(Fault::LostEntries), false);
 }
 
 #[test]
-#[ignore = "faults: runs three seeds"]
+#[ignore = "seeds: runs three seeds"]
 fn instances_stay_listed_while_one_link_is_broken() {
     check(dedicated_seeds(Fault::BrokenLink), false);
 }
 
 #[test]
-#[ignore = "faults: runs three seeds"]
+#[ignore = "seeds: runs three seeds"]
 fn clients_leave_node_that_receives_no_updates() {
     check(dedicated_seeds(Fault::StaleNode), false);
 }
 
 #[test]
-#[ignore = "faults: runs three seeds"]
+#[ignore = "seeds: runs three seeds"]
 fn instances_stay_listed_while_no_node_has_quorum() {
     check(dedicated_seeds(Fault::NoQuorum), false);
 }

@@ -199,6 +199,7 @@ async fn wiped_node_does_not_bootstrap_second_cluster() {
             (state.revision >= revision).then_some(())
         })
         .await;
+        cluster.nodes()[wiped].wait_ready().await;
         assert_eq!(cluster.client(wiped).read(&key).await.as_deref(), Some("after"));
     }
 }

@@ -10,7 +10,7 @@ FROM ${BUILDER_IMAGE:-rust:1.95-bookworm} AS build
 ARG QUORATE_PROFILE
 WORKDIR /src
 COPY . .
-RUN QUORATE_PROFILE=${QUORATE_PROFILE:-release} CARGO_INCREMENTAL=0 QUORATE_STAGE_ONLY=1 deploy/build-image.sh && \
+RUN QUORATE_PROFILE=${QUORATE_PROFILE:-release} QUORATE_STAGE_ONLY=1 deploy/build-image.sh && \
     mv deploy/stage/* / && rm -rf target
 
 # On a host, deploy/build-image.sh builds only this stage, with image/ and data/ as the context.

@@ -7,7 +7,7 @@
 //! - [`background_tasks`]: starts the maintenance and notification tasks.
 //! - [`peer_query_handler`]: responds to queries from other nodes.
 //! - [`sd_notify`]: reports readiness to systemd.
-//! - [`shutdown_signals`]: waits for SIGTERM and SIGINT.
+//! - [`shutdown_signals`]: waits for SIGTERM and SIGINT, and ignores SIGHUP.
 
 mod auth_bootstrap;
 mod background_tasks;
@@ -23,22 +23,30 @@ pub mod startup;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt;
-use std::process::Command;
+use std::process::{Command, ExitCode};
 
 use self::startup::ExitReason;
 use crate::settings::Settings;
 use crate::settings::schema::default_value;
-use crate::telemetry::logging;
+use crate::telemetry::logging::{self, ProcessOutput};
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate";
 
-/// Runs a node in this process until it receives a shutdown signal.
+/// Runs a node in this process until it receives a shutdown signal. Prints the error if startup
+/// fails or the node has a fatal error.
 ///
 /// # Errors
-/// Startup failed, or the node had a fatal error.
-pub fn serve(settings: Settings) -> anyhow::Result<()> {
-    logging::install(&settings.log, default_value("log"), settings.log_format)?;
+/// The threads that write the output cannot be started.
+pub fn serve(settings: Settings) -> io::Result<ExitCode> {
+    let output = ProcessOutput::start()?;
+    let Err(error) = run(settings, &output) else { return Ok(ExitCode::SUCCESS) };
+    output.print_error(&format!("quorate: {error:#}"));
+    Ok(ExitCode::FAILURE)
+}
+
+fn run(settings: Settings, output: &ProcessOutput) -> anyhow::Result<()> {
+    logging::install(output, &settings.log, default_value("log"), settings.log_format)?;
     let result = tokio::runtime::Builder::new_multi_thread()
         .thread_name("edge")
         .enable_all()
@@ -53,6 +61,7 @@ pub fn serve(settings: Settings) -> anyhow::Result<()> {
     match result {
         Ok(ExitReason::Signal) => Ok(()),
         Ok(ExitReason::Restart) => {
+            output.flush();
             anyhow::bail!("cannot restart the node: {}; start it manually", reexec())
         }
         Err(error) => {

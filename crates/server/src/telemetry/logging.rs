@@ -1,12 +1,17 @@
 //! Log output, format and filtering, including log level changes at runtime.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::io;
+use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
+use super::output_queue::OutputQueue;
 use super::{client_log, legacy_targets};
 
 /// Targets that are disabled unless the filter names them. The client log and the persistence trace
@@ -21,6 +26,14 @@ const OFF_UNLESS_NAMED: [&str; 5] = [
     "openraft::raft::raft_inner",
     "openraft::raft::api::management",
 ];
+
+/// Timeout for writing the last lines of each output before the process ends.
+const EXIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for writing the message of a panic, which may abort the process.
+const PANIC_FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The number of lines that could not be written.
+pub(super) static DROPPED_LINES: LazyLock<Counter> = LazyLock::new(Counter::default);
 
 /// The filter state, set by [`install`].
 static LEVELS: OnceLock<Levels> = OnceLock::new();
@@ -55,16 +68,69 @@ pub(crate) fn is_mistyped_level(filter: &str) -> bool {
     })
 }
 
-/// Installs the global subscriber, which writes to stdout with the filter `log`. If `log` has a
-/// mistyped level, `default_log` applies as well.
+/// The standard output and standard error of a node. Each has its own queue, because one may stall
+/// without the other. Dropping this value waits for the queued lines.
+pub(crate) struct ProcessOutput {
+    stdout: Arc<OutputQueue>,
+    stderr: Arc<OutputQueue>,
+}
+
+impl ProcessOutput {
+    /// Starts the queues, and sends panic messages through them.
+    pub(crate) fn start() -> io::Result<Self> {
+        let stdout = OutputQueue::start(io::stdout(), DROPPED_LINES.clone())?;
+        let stderr = OutputQueue::start(io::stderr(), DROPPED_LINES.clone())?;
+        let queues = (Arc::clone(&stdout), Arc::clone(&stderr));
+        std::panic::set_hook(Box::new(move |panic| {
+            let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
+            let mut text = format!("thread '{}' {panic}\n", thread.name().unwrap_or("unnamed"));
+            if backtrace.status() == BacktraceStatus::Captured {
+                text.push_str(&backtrace.to_string());
+            }
+            queues.0.flush(PANIC_FLUSH_TIMEOUT);
+            queues.1.push(text.into_bytes());
+            queues.1.flush(PANIC_FLUSH_TIMEOUT);
+        }));
+        Ok(Self { stdout, stderr })
+    }
+
+    /// Writes a line to standard error, after the lines that were logged before.
+    pub(crate) fn print_error(&self, text: &str) {
+        self.flush();
+        self.stderr.push(format!("{text}\n").into_bytes());
+    }
+
+    /// Waits until the queued lines are written, unless their output has stalled.
+    pub(crate) fn flush(&self) {
+        self.stdout.flush(EXIT_FLUSH_TIMEOUT);
+        self.stderr.flush(EXIT_FLUSH_TIMEOUT);
+    }
+}
+
+impl Drop for ProcessOutput {
+    fn drop(&mut self) {
+        self.flush();
+    }
+}
+
+/// Installs the global subscriber, which writes to standard output with the filter `log`. If `log`
+/// has a mistyped level, `default_log` applies as well.
 ///
 /// # Errors
 /// A subscriber is already installed, or the filter is invalid.
-pub(crate) fn install(log: &str, default_log: &str, format: LogFormat) -> anyhow::Result<()> {
+pub(crate) fn install(
+    output: &ProcessOutput,
+    log: &str,
+    default_log: &str,
+    format: LogFormat,
+) -> anyhow::Result<()> {
     let is_mistyped = is_mistyped_level(log);
     let settings = if is_mistyped { format!("{default_log},{log}") } else { log.to_owned() };
     let filter = EnvFilter::try_new(filter(&settings, &BTreeMap::new()))?;
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false);
+    let builder = tracing_subscriber::fmt()
+        .with_writer(Arc::clone(&output.stdout))
+        .with_env_filter(filter)
+        .with_ansi(false);
     let (installed, reload): (_, Reload) = match format {
         LogFormat::Text => {
             let builder = builder.with_filter_reloading();

@@ -15,6 +15,7 @@ use prometheus_client::registry::Registry;
 use quorate_core::naming::registry::ServiceCounts;
 
 use super::event_metrics::EventMetrics;
+use super::logging::DROPPED_LINES;
 
 pub(crate) type UintGauge = Gauge<u64, AtomicU64>;
 
@@ -290,6 +291,11 @@ impl Metrics {
             "Audit events dropped because the audit log could not be written or its queue was \
              full",
             self.audit_dropped.clone(),
+        );
+        registry.register(
+            "log_lines_dropped",
+            "Log lines dropped because the output stalled or failed",
+            DROPPED_LINES.clone(),
         );
         registry.register("http_panics", "Requests that ended in a panic", self.panics.clone());
     }

@@ -56,6 +56,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "aws-lc-rs",
             "bytes",
             "crc32c",
+            "dns-lookup",
             "futures-util",
             "getrandom",
             "hyper-util",

@@ -7,6 +7,7 @@
 //! - [`encryption`]: encryption at rest and key rotation.
 //! - [`membership`]: bootstrap, handshakes, membership changes and leadership.
 //! - [`peer`]: connections and calls between nodes.
+//! - [`resolver`]: resolves every host name that a node connects to.
 //! - [`ephemeral`]: replication of ephemeral instances, without Raft.
 //! - `integrity`: the repair of a damaged log, and the detection of diverged replicas.
 //! - [`admin`]: backup, restore and consistency checks.
@@ -34,6 +35,7 @@ pub mod membership;
 pub mod node;
 pub mod peer;
 mod read;
+pub mod resolver;
 pub mod snapshot;
 pub mod types;
 mod write;

@@ -150,6 +150,15 @@ impl Node {
         }
     }
 
+    /// Returns a sentence, with a leading period, that names the last connection error of each
+    /// unreachable member. It is empty if there is none.
+    #[must_use]
+    pub fn describe_connection_errors(&self) -> String {
+        let NodeContext { peers, peer_statuses, .. } = &self.inner.context;
+        let others = peers.others().into_iter().map(|it| peers.address_of(it.id, &it.member.peer));
+        peer_statuses.describe_errors(&others.collect::<Vec<_>>())
+    }
+
     /// Returns this node's active alarms.
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {

@@ -81,6 +81,9 @@ pub(crate) const CLUSTER_KEY: &str = "quorate-cluster";
 
 /// The status message for a caller with a different secret or none.
 pub(crate) const WRONG_SECRET: &str = "wrong cluster secret";
+/// The gRPC error message for a call that reached another node than its recipient. The caller
+/// matches on this text, so it must not change.
+pub(crate) const WRONG_RECIPIENT: &str = "the request is addressed to a different node ID";
 /// The gRPC error message for a caller that has not completed a handshake. Peers of all releases
 /// match on this text, so it must not change.
 pub(crate) const HANDSHAKE_REQUIRED: &str = "say hello first";

@@ -132,7 +132,10 @@ impl MemberMonitor {
                 }
                 addresses.push(address);
             }
-            no_leader_alarm(&addresses, &reused, members.iter().filter(|it| it.is_voter).count())
+            let voters = members.iter().filter(|it| it.is_voter).count();
+            let mut alarm = no_leader_alarm(&addresses, &reused, voters);
+            alarm.condition += &self.peer_statuses.describe_errors(&addresses);
+            alarm
         });
         self.alarms.set(AlarmKind::Leader, alarm, NO_LEADER_ALARM_DELAY);
         let is_member_alarm = |kind: &AlarmKind| {
@@ -154,10 +157,11 @@ impl MemberMonitor {
             |it| matches!(it, AlarmKind::MemberUnreachable(id) if !unreachable.contains_key(id)),
         );
         for (id, address) in unreachable {
-            let remedy =
-                "start that node; if it lost its disk, start it with an empty data directory";
+            let remedy = "start that node, or repair the network; if it lost its disk, start it \
+                          with an empty data directory";
+            let error = self.peer_statuses.describe_errors(std::slice::from_ref(&address));
             let alarm = Alarm::new(
-                format!("member {address} is unreachable and receives no updates"),
+                format!("member {address} is unreachable and receives no updates{error}"),
                 remedy,
             );
             self.alarms.set(AlarmKind::MemberUnreachable(id), Some(alarm), UNREACHABLE_ALARM_DELAY);

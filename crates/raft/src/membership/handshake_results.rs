@@ -9,6 +9,7 @@ use prometheus_client::metrics::counter::Counter;
 use quorate_core::time::Revision;
 use tokio::time::Instant;
 
+use super::handshake::state::root_cause;
 use crate::peer::{generated, wrong_port};
 use crate::types::NodeId;
 
@@ -54,6 +55,8 @@ pub(crate) struct PeerStatus {
     pub(crate) applied: Revision,
     /// Whether the last hello RPC got a response.
     pub(crate) is_reachable: bool,
+    /// The error of the last hello RPC.
+    pub(crate) error: Option<String>,
     /// Whether the last hello RPC failed because of a cluster secret mismatch.
     pub(crate) has_secret_mismatch: bool,
     /// Whether the last hello RPC reached an HTTP or client gRPC port instead of a peer port.
@@ -92,6 +95,7 @@ impl PeerStatuses {
         let mut addresses = self.addresses.lock();
         let peer_status = addresses.entry(address.to_owned()).or_default();
         peer_status.is_reachable = reply.is_ok();
+        peer_status.error = reply.as_ref().err().map(root_cause);
         peer_status.has_secret_mismatch =
             reply.as_ref().is_err_and(|status| status.code() == tonic::Code::Unauthenticated);
         peer_status.is_wrong_port = reply.as_ref().is_err_and(wrong_port::is_cause_of);
@@ -109,6 +113,17 @@ impl PeerStatuses {
     /// Returns the status of an address.
     pub(crate) fn get(&self, address: &str) -> PeerStatus {
         self.addresses.lock().get(address).cloned().unwrap_or_default()
+    }
+
+    /// Returns a sentence, with a leading period, that names the last error of each address. It is
+    /// empty if none has an error.
+    pub(crate) fn describe_errors(&self, addresses: &[String]) -> String {
+        let describe = |address: &String| Some(format!("{address}: {}", self.get(address).error?));
+        let errors: Vec<_> = addresses.iter().filter_map(describe).collect();
+        if errors.is_empty() {
+            return String::new();
+        }
+        format!(". Last connection error ({})", errors.join("; "))
     }
 
     /// Returns the addresses whose last hello RPC failed.

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::ephemeral::sync::InstanceSync;
 use crate::peer::pool::{ClusterMember, PeerPool};
+use crate::resolver::PEERS;
 use crate::types::NodeId;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -58,6 +58,6 @@ impl StoppedPeers {
 }
 
 async fn is_refused(address: &str) -> bool {
-    let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
-    matches!(connected, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
+    let connected = PEERS.connect(address, CONNECT_TIMEOUT).await;
+    connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }

@@ -11,7 +11,7 @@ use super::pool::PeerPool;
 use super::tls::PeerSecurity;
 use super::{
     ADDRESS_KEY, CLUSTER_KEY, FROM_KEY, HANDSHAKE_REQUIRED, INCARNATION_KEY, SECRET_KEY, TO_KEY,
-    WRONG_SECRET,
+    WRONG_RECIPIENT, WRONG_SECRET,
 };
 use crate::membership::handshake::state::{Handshakes, LocalNode};
 use crate::membership::handshake_results::{PeerStatuses, UnauthenticatedPeer};
@@ -98,9 +98,7 @@ impl PeerAuthenticator {
     pub(super) fn check_recipient(&self, caller: Caller<'_>) -> Result<NodeId, Status> {
         let from = self.check_secret(caller)?;
         if hex(caller.metadata, TO_KEY) != Some(self.id) {
-            return Err(Status::failed_precondition(
-                "the request is addressed to a different node ID",
-            ));
+            return Err(Status::failed_precondition(WRONG_RECIPIENT));
         }
         Ok(from)
     }

@@ -8,7 +8,7 @@ use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Endpoint;
 
-use super::connector::PeerTransport;
+use super::connector::{Dialer, PeerChannel, PeerTransport};
 use super::generated::peer_client::PeerClient;
 use super::tls::PeerSecurity;
 use super::{
@@ -108,11 +108,12 @@ pub(crate) fn client(
     let route = match credentials.host.simulation() {
         Some(network) => PeerTransport::Simulated(Arc::clone(network), Arc::from(address)),
         None => {
+            // Time out before the endpoint does, whose error would not tell which step failed.
+            let timeout = credentials.timing.connect_timeout() * 9 / 10;
+            let security = credentials.security.clone();
+            let dialer = Dialer { address: address.into(), security, timeout };
             let endpoint = endpoint(address, credentials.timing)?;
-            PeerTransport::Connection(match &credentials.security {
-                Some(security) => endpoint.connect_with_connector_lazy(security.dialer(address)),
-                None => endpoint.connect_lazy(),
-            })
+            PeerTransport::Connection(PeerChannel::new(endpoint, dialer))
         }
     };
     let peer_client =
@@ -125,7 +126,6 @@ pub(crate) fn client(
 fn endpoint(address: &str, timing: Timing) -> Result<Endpoint, tonic::transport::Error> {
     Ok(Endpoint::from_shared(format!("http://{address}"))?
         .connect_timeout(timing.connect_timeout())
-        .tcp_nodelay(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)

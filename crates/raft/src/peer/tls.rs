@@ -4,11 +4,9 @@
 
 use std::io;
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
-use hyper_util::rt::TokioIo;
 use quorate_core::model::kv::AUTH_LEVEL;
 use quorate_core::store::Store;
 use rustls::client::AlwaysResolvesClientRawPublicKeys;
@@ -29,11 +27,10 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
 use tokio_util::either::Either;
-use tonic::codegen::http::Uri;
-use tonic::codegen::{BoxFuture, Service};
 
 use super::certificates::{self, Certificates};
 use super::wrong_port;
+use crate::resolver::PEERS;
 
 /// Timeout of a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -239,19 +236,20 @@ impl PeerSecurity {
         self.predates_tls && level < AUTH_LEVEL && !is_strict
     }
 
-    /// Returns a connector for `HOST:PORT`.
-    pub(crate) fn dialer(&self, address: &str) -> Dialer {
-        Dialer { security: self.clone(), address: address.into() }
-    }
-
-    /// Connects to `HOST:PORT`.
+    /// Connects to `HOST:PORT`. `limit` is the timeout of each TCP connection.
     ///
     /// # Errors
     /// [`PeerConnectError`] if the connection or the handshake fails.
-    pub(crate) async fn connect(&self, address: &str) -> Result<Stream, PeerConnectError> {
-        match self.handshake(address).await {
+    pub(crate) async fn connect(
+        &self,
+        address: &str,
+        limit: Duration,
+    ) -> Result<Stream, PeerConnectError> {
+        match self.handshake(address, limit).await {
             Ok(stream) => Ok(Stream::Right(Box::new(stream))),
-            Err(_) if self.allows_plaintext() => Ok(Stream::Left(dial(address).await?)),
+            Err(_) if self.allows_plaintext() => {
+                Ok(Stream::Left(PEERS.connect(address, limit).await?))
+            }
             Err(error) if wrong_port::failed_handshake(&error) => Err(PeerConnectError::WrongPort),
             Err(error) if is_tls_error(&error) => Err(PeerConnectError::SecretMismatch),
             Err(error) => Err(error.into()),
@@ -262,10 +260,11 @@ impl PeerSecurity {
     /// the peer rejects that key. The fallback is not remembered for later connections, because a
     /// handshake that seems successful does not prove that the peer accepts the certificate: it may
     /// reject it afterward.
-    async fn handshake(&self, address: &str) -> io::Result<TlsStream<TcpStream>> {
-        let by_secret = || handshake(&self.connector, address);
+    async fn handshake(&self, address: &str, limit: Duration) -> io::Result<TlsStream<TcpStream>> {
+        let by_secret = || handshake(&self.connector, address, limit);
         let Some(certificates) = &self.certificates else { return by_secret().await };
-        let by_certificate = || async { handshake(&certificates.connector(), address).await };
+        let by_certificate =
+            || async { handshake(&certificates.connector(), address, limit).await };
         if certificates.is_required() {
             return by_certificate().await;
         }
@@ -320,43 +319,19 @@ impl PeerSecurity {
 }
 
 /// Connects to an address and performs the TLS handshake.
-async fn handshake(connector: &TlsConnector, address: &str) -> io::Result<TlsStream<TcpStream>> {
-    let stream = dial(address).await?;
+async fn handshake(
+    connector: &TlsConnector,
+    address: &str,
+    limit: Duration,
+) -> io::Result<TlsStream<TcpStream>> {
+    let stream = PEERS.connect(address, limit).await?;
     let name = certificates::peer_server_name().map_err(io::Error::other)?;
     Ok(timeout(HANDSHAKE_TIMEOUT, connector.connect(name, stream)).await??.into())
-}
-
-async fn dial(address: &str) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
 }
 
 /// Returns whether the error comes from the TLS protocol rather than from the connection.
 fn is_tls_error(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<Error>())
-}
-
-/// A gRPC connector for one address.
-#[derive(Debug, Clone)]
-pub(crate) struct Dialer {
-    security: PeerSecurity,
-    address: Arc<str>,
-}
-
-impl Service<Uri> for Dialer {
-    type Response = TokioIo<Stream>;
-    type Error = PeerConnectError;
-    type Future = BoxFuture<Self::Response, PeerConnectError>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), PeerConnectError>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _: Uri) -> Self::Future {
-        let Self { security, address } = self.clone();
-        Box::pin(async move { security.connect(&address).await.map(TokioIo::new) })
-    }
 }
 
 #[cfg(test)]

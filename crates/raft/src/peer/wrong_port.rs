@@ -4,11 +4,13 @@
 //! then fails the handshake in the same way as a peer that requires a node certificate.
 
 use std::io;
+use std::time::Duration;
 
 use rustls::{AlertDescription, Error};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tonic::{Code, Status};
+
+use crate::resolver::PEERS;
 
 /// The message of the gRPC error that marks a call to a wrong port. It is created locally, and
 /// never sent to another node.
@@ -41,17 +43,17 @@ pub(super) fn failed_handshake(error: &io::Error) -> bool {
     )
 }
 
-/// Returns whether an HTTP/1 server listens at `address`. The caller sets the timeout.
+/// Returns whether an HTTP/1 server listens at `address`.
 ///
 /// An HTTP port closes a plaintext HTTP/2 connection without a response, and so does a peer that
 /// requires the cluster secret. Only an HTTP/1 request distinguishes them.
-pub(crate) async fn serves_http(address: &str) -> bool {
+pub(crate) async fn serves_http(address: &str, timeout: Duration) -> bool {
     let probe = async {
-        let mut stream = TcpStream::connect(address).await?;
+        let mut stream = PEERS.connect(address, timeout).await?;
         stream.write_all(b"HEAD / HTTP/1.0\r\n\r\n").await?;
         let mut prefix = [0; 5];
         stream.read_exact(&mut prefix).await?;
         io::Result::Ok(&prefix == b"HTTP/")
     };
-    probe.await.unwrap_or(false)
+    matches!(tokio::time::timeout(timeout, probe).await, Ok(Ok(true)))
 }

@@ -23,7 +23,6 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use self::hosts::HostResolver;
 use self::names::{NameResolver, StaleIndex};
 use super::state::App;
 
@@ -43,7 +42,6 @@ const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 struct DnsServer {
     app: App,
     names: NameResolver,
-    hosts: HostResolver,
 }
 
 impl DnsServer {
@@ -54,17 +52,8 @@ impl DnsServer {
         from: IpAddr,
     ) -> Option<Vec<u8>> {
         let caller = self.app.auth.dns_caller(from);
-        let respond = || {
-            answer::build_response(
-                &self.app,
-                &caller,
-                &self.names,
-                &self.hosts,
-                query,
-                transport,
-                from,
-            )
-        };
+        let respond =
+            || answer::build_response(&self.app, &caller, &self.names, query, transport, from);
         let mut response = respond().await?;
         for _ in 0..MAX_REBUILDS {
             if let Err(StaleIndex) = response {
@@ -92,8 +81,7 @@ pub(crate) async fn serve(
     tasks: TaskTracker,
     stop: CancellationToken,
 ) {
-    let hosts = HostResolver::new(tasks.clone(), stop.clone());
-    let server = Arc::new(DnsServer { app, names: NameResolver::new(), hosts });
+    let server = Arc::new(DnsServer { app, names: NameResolver::new() });
     let DnsSockets { udp, tcp } = sockets;
     let serve_udp = serve_udp(&udp, &server);
     let serve_tcp = serve_tcp(&tcp, &server, &tasks, &stop);

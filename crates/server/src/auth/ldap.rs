@@ -10,9 +10,10 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ldap3::{LdapConnAsync, LdapConnSettings, LdapError};
+use ldap3::{LdapConnAsync, LdapConnSettings, LdapError, StdStream};
 use parking_lot::Mutex;
 use quorate_core::store::State;
+use quorate_raft::resolver::SERVERS;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
@@ -27,6 +28,7 @@ use super::passwords::{LoginAttempt, PasswordTag};
 use super::role_mapping::{GROUPS, LDAP_ISSUER};
 use super::{Auth, AuthUnavailable, records};
 use crate::codec::glob::matches;
+use crate::platform::http_client::Url;
 use crate::platform::tls::explain_handshake_error;
 
 /// Time limit for all LDAP requests about one user. Nacos clients give up on a login after three seconds.
@@ -52,6 +54,14 @@ struct LdapUser {
 
 /// The user of a successful LDAP login, or `None` if the login was rejected.
 type LoginResult = Option<Arc<LdapUser>>;
+
+/// Connects to the server of an LDAP URL. The LDAP library would not use the node's resolver.
+async fn connect(url: &str) -> std::io::Result<std::net::TcpStream> {
+    let url = Url::parse(url).map_err(std::io::Error::other)?;
+    let port = url.port().unwrap_or(if url.scheme() == "ldaps" { 636 } else { 389 });
+    let address = format!("{}:{port}", url.host_str().unwrap_or_default());
+    SERVERS.connect(&address, TIMEOUT).await?.into_std()
+}
 
 /// The LDAP client and its caches.
 pub(super) struct LdapClient {
@@ -105,7 +115,8 @@ impl LdapClient {
         work: impl AsyncFnOnce(Searcher<'_>) -> Result<T, LdapRequestError>,
     ) -> Result<T, LdapRequestError> {
         let LdapSettings { url, is_loopback: is_here, tls, bind, .. } = &self.settings;
-        let settings = LdapConnSettings::new().set_conn_timeout(TIMEOUT);
+        let stream = StdStream::Tcp(connect(url).await.map_err(LdapError::from)?);
+        let settings = LdapConnSettings::new().set_conn_timeout(TIMEOUT).set_std_stream(stream);
         let settings = settings.set_starttls(!is_here).set_config(Arc::clone(tls));
         let (connection, mut ldap) = LdapConnAsync::with_settings(settings, url).await?;
         let working = async {

@@ -126,6 +126,10 @@ fn bind_error(names: &SettingNames, key: &str, endpoint: &Endpoint, error: &io::
 }
 
 /// Resolves an endpoint, and binds the first of its addresses that can be bound.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a node resolves its own name once, before it serves"
+)]
 async fn listen(endpoint: &Endpoint) -> io::Result<TcpListener> {
     let addresses = tokio::net::lookup_host(endpoint.to_string()).await?;
     let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);

@@ -1,12 +1,13 @@
 //! Restricts the addresses that health checks, webhooks and gates connect to. Users choose these
 //! addresses, so unrestricted connections would allow server-side request forgery.
 
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
 
 use ipnet::IpNet;
-use quorate_core::naming::instance::strip_brackets;
+use quorate_raft::resolver::{Lookup, PEERS};
 use quorate_raft::types::Member;
-use tokio::net::lookup_host;
 
 /// The addresses that one kind of outbound connection may use.
 #[derive(Debug, Clone, Default)]
@@ -40,19 +41,26 @@ fn is_local_address(ip: IpAddr) -> bool {
 }
 
 /// Returns whether a cluster member advertises this address.
-async fn is_member_address(target: SocketAddr, members: &[Member]) -> bool {
-    let addresses = members.iter().flat_map(|it| [&it.http, &it.grpc, &it.peer]);
-    for address in addresses {
-        let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+///
+/// # Errors
+/// The addresses of a member with the same port are not known within `timeout`.
+async fn is_member_address(
+    target: SocketAddr,
+    members: &[Member],
+    timeout: Duration,
+) -> io::Result<bool> {
+    for address in members.iter().flat_map(|it| [&it.http, &it.grpc, &it.peer]) {
         // Resolve a name only if the port matches, which is rare.
-        if port == Some(target.port())
-            && let Ok(mut found) = lookup_host(address).await
-            && found.any(|it| it.ip().to_canonical() == target.ip().to_canonical())
-        {
-            return true;
+        let Some(host) = address.strip_suffix(&format!(":{}", target.port())) else { continue };
+        let found = match PEERS.look_up(host).addresses(0, timeout).await {
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => return Err(error),
+            found => found.unwrap_or_default(),
+        };
+        if found.iter().any(|it| it.ip().to_canonical() == target.ip().to_canonical()) {
+            return Ok(true);
         }
     }
-    false
+    Ok(false)
 }
 
 impl AddressFilter {
@@ -71,19 +79,20 @@ impl AddressFilter {
         !is_auth_enforced || !(is_special || is_blocked_loopback)
     }
 
-    /// Resolves a host to its allowed addresses. With access control enforced, the
-    /// cluster's own ports are excluded, because nodes trust requests from each other.
+    /// Returns the allowed addresses of a host. With access control enforced, the cluster's own
+    /// ports are excluded, because nodes trust requests from each other.
     ///
     /// # Errors
-    /// The host name cannot be resolved.
+    /// The host name cannot be resolved within `timeout`.
     pub(crate) async fn allowed_addresses(
         &self,
-        host: &str,
+        host: Lookup<'_>,
         port: u16,
+        timeout: Duration,
         is_auth_enforced: bool,
         members: impl FnOnce() -> Vec<Member>,
-    ) -> std::io::Result<Vec<SocketAddr>> {
-        let all = lookup_host((strip_brackets(host), port)).await?;
+    ) -> io::Result<Vec<SocketAddr>> {
+        let all = host.addresses(port, timeout).await?.into_iter();
         let all = all.filter(|target| self.allows(target.ip(), is_auth_enforced));
         let mut targets: Vec<SocketAddr> = all.collect();
         if is_auth_enforced {
@@ -92,7 +101,7 @@ impl AddressFilter {
             for target in targets {
                 let is_own =
                     self.own_ports.contains(&target.port()) && is_local_address(target.ip());
-                if !is_own && !is_member_address(target, &members).await {
+                if !is_own && !is_member_address(target, &members, timeout).await? {
                     external.push(target);
                 }
             }
@@ -104,7 +113,11 @@ impl AddressFilter {
 
 #[cfg(test)]
 mod tests {
+    use quorate_raft::resolver::INSTANCES;
+
     use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(30);
 
     #[tokio::test]
     async fn filter_blocks_local_and_metadata_addresses() {
@@ -130,8 +143,10 @@ mod tests {
             (filter("10.1.0.0/16", true), "10.2.0.1", false, false),
             (filter("127.0.0.0/8", false), "127.0.0.1", true, true),
         ] {
-            let found =
-                chosen.allowed_addresses(host, 80, is_auth_enforced, Vec::new).await.unwrap();
+            let found = chosen
+                .allowed_addresses(INSTANCES.look_up(host), 80, TIMEOUT, is_auth_enforced, Vec::new)
+                .await
+                .unwrap();
             assert_eq!(!found.is_empty(), expected, "{chosen:?} {host}");
         }
     }
@@ -161,8 +176,12 @@ mod tests {
             ("2001:db8::1", 18848, false),
             ("127.0.0.1", 18848, false),
         ] {
-            let found =
-                async |counts| filter.allowed_addresses(host, port, counts, members).await.unwrap();
+            let found = async |counts| {
+                filter
+                    .allowed_addresses(INSTANCES.look_up(host), port, TIMEOUT, counts, members)
+                    .await
+                    .unwrap()
+            };
             assert_eq!(!found(true).await.is_empty(), expected, "{host} {port}");
             assert!(
                 !found(false).await.is_empty(),

@@ -18,6 +18,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use hyper::header::HeaderMap;
 use hyper::{Method, StatusCode};
+use quorate_raft::resolver::SERVERS;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::{Client, ClientBuilder, Proxy, redirect, retry};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ClientConfig, RootCertStore};
@@ -69,13 +71,29 @@ pub struct HttpClient {
     proxies: Arc<ProxySettings>,
 }
 
+/// The adapter through which `reqwest` uses the node's resolver.
+struct ServerResolver {
+    timeout: Duration,
+}
+
+impl Resolve for ServerResolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        let timeout = self.timeout;
+        Box::pin(async move {
+            let addresses = SERVERS.look_up(name.as_str()).addresses(0, timeout).await?;
+            Ok(Box::new(addresses.into_iter()) as Addrs)
+        })
+    }
+}
+
 impl HttpClient {
     /// Creates a client.
     ///
     /// # Errors
     /// [`HttpError::Setup`] if TLS cannot be configured.
     pub fn new(options: HttpClientOptions) -> Result<Self, HttpError> {
-        Self::with_builder(Client::builder(), options)
+        let resolver = Arc::new(ServerResolver { timeout: options.connect_timeout });
+        Self::with_builder(Client::builder().dns_resolver(resolver), options)
     }
 
     fn with_builder(builder: ClientBuilder, options: HttpClientOptions) -> Result<Self, HttpError> {

@@ -19,6 +19,7 @@ const MODULES: &[(&str, &str)] = &[
     ("quorate::access::issuers::groups", "quorate::auth::oidc::group_claim_diagnosis"),
     ("quorate::access::issuers::refresh", "quorate::auth::oidc::refresh"),
     ("quorate::access::passwords", "quorate::auth::passwords"),
+    ("quorate::api::dns::hosts", "quorate_raft::resolver"),
     ("quorate::ask", "quorate::domain::peer_query"),
     ("quorate::data_dir::permissions", "quorate::daemon::prepare_data_dir::permissions"),
     ("quorate::dns", "quorate::api::dns"),

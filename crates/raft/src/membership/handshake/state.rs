@@ -99,10 +99,15 @@ impl LocalNode {
         // Every release implements the hello RPC on its peer port, so `Unimplemented` means that
         // this is some other gRPC port.
         let is_wrong_port = status.code() == tonic::Code::Unimplemented
-            || (may_be_http
-                && timeout_at(deadline, wrong_port::serves_http(address)).await.unwrap_or(false));
+            || (may_be_http && wrong_port::serves_http(address, deadline - Instant::now()).await);
         if is_wrong_port { wrong_port::status() } else { status }
     }
+}
+
+/// Returns the innermost cause of a failed call, such as a refused connection or a failed lookup.
+pub(crate) fn root_cause(status: &tonic::Status) -> String {
+    let causes = std::iter::successors(std::error::Error::source(status), |it| it.source());
+    causes.last().map_or_else(|| status.message().to_owned(), ToString::to_string)
 }
 
 /// Explains to an operator why the hello RPC to `address` failed. The text includes `remedy` only
@@ -117,7 +122,7 @@ pub(crate) fn explain_failed_hello(address: &str, status: &tonic::Status, remedy
              nodes. If they already match, check the node certificates and {use_peer_port}"
         )
     } else {
-        format!("cannot reach a node at {address} ({}): {remedy}", status.message())
+        format!("cannot reach a node at {address} ({}): {remedy}", root_cause(status))
     }
 }
 

@@ -27,7 +27,7 @@ async fn connect_pair(
         let (stream, _) = listener.accept().await.unwrap();
         server.accept(stream).await
     };
-    tokio::join!(client.connect(&address), accepted)
+    tokio::join!(client.connect(&address, HANDSHAKE_TIMEOUT), accepted)
 }
 
 #[tokio::test]
@@ -64,7 +64,7 @@ async fn secret_mismatch_is_distinguished_from_network_error() {
     let (one, other) = connect_pair(&security("one"), &security("another")).await;
     assert!(matches!(one, Err(PeerConnectError::SecretMismatch)), "{one:?}");
     assert!(other.is_err());
-    let unreachable = security("one").connect("127.0.0.1:1").await;
+    let unreachable = security("one").connect("127.0.0.1:1", HANDSHAKE_TIMEOUT).await;
     assert!(matches!(unreachable, Err(PeerConnectError::Io(_))), "{unreachable:?}");
 }
 
@@ -120,7 +120,7 @@ async fn reaches(client: &PeerSecurity, server: &PeerSecurity) -> bool {
             }
         }
     });
-    match select(pin!(client.connect(&address)), accepted).await {
+    match select(pin!(client.connect(&address, HANDSHAKE_TIMEOUT)), accepted).await {
         Either::Left((Err(_), _)) => false,
         Either::Left((Ok(_stream), accepted)) => {
             accepted.await;

@@ -12,7 +12,7 @@ use hickory_proto::serialize::binary::{BinDecodable, BinDecoder, BinEncodable, B
 use quorate_core::naming::filter::InstanceFilter;
 use quorate_core::naming::{Instance, ServiceKey};
 
-use super::hosts::HostResolver;
+use super::hosts;
 use super::names::{NameResolver, Resolution, StaleIndex, address_name, is_served};
 use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read};
@@ -40,7 +40,6 @@ pub(super) async fn build_response(
     app: &App,
     caller: &Caller,
     names: &NameResolver,
-    hosts: &HostResolver,
     request: &[u8],
     transport: Transport,
     from: IpAddr,
@@ -65,8 +64,7 @@ pub(super) async fn build_response(
                 _ if request.version() > 0 => ResponseCode::BADVERS,
                 _ if header.op_code != OpCode::Query => ResponseCode::NotImp,
                 [query] => {
-                    match resolve_into(app, caller, names, hosts, query, from, &mut response).await
-                    {
+                    match resolve_into(app, caller, names, query, from, &mut response).await {
                         Ok(code) => code,
                         Err(old) => return Some(Err(old)),
                     }
@@ -91,7 +89,6 @@ async fn resolve_into(
     app: &App,
     caller: &Caller,
     names: &NameResolver,
-    hosts: &HostResolver,
     query: &Query,
     from: IpAddr,
     response: &mut Message,
@@ -135,9 +132,7 @@ async fn resolve_into(
         Resolution::Service(service) => {
             let source = ReadSource::new(ReadProtocol::Dns, None, from);
             app.usage.record_query(&service, &source, || true);
-            exists =
-                add_instance_records(app, hosts, &Allowed::unchecked(service), query, response)
-                    .await;
+            exists = add_instance_records(app, &Allowed::unchecked(service), query, response).await;
         }
         Resolution::Zone
         | Resolution::EmptyNonTerminal
@@ -155,7 +150,6 @@ async fn resolve_into(
 /// exists.
 async fn add_instance_records(
     app: &App,
-    hosts: &HostResolver,
     service: &Allowed<Read, ServiceKey>,
     query: &Query,
     response: &mut Message,
@@ -171,7 +165,7 @@ async fn add_instance_records(
         query.query_type,
         RecordType::A | RecordType::AAAA | RecordType::CNAME | RecordType::ANY
     ) {
-        add_address_records(&usable, hosts, query, response).await;
+        add_address_records(&usable, query, response).await;
     }
     service.exists
 }
@@ -184,12 +178,7 @@ fn rotate<T>(records: &mut [T], response: &Message) {
 
 /// Adds the addresses of the instances. If no address of either family is known, adds a CNAME
 /// record for one host name instead, which the client's resolver may be able to follow.
-async fn add_address_records(
-    instances: &[&Instance],
-    hosts: &HostResolver,
-    query: &Query,
-    response: &mut Message,
-) {
+async fn add_address_records(instances: &[&Instance], query: &Query, response: &mut Message) {
     let (mut ips, mut aliases, mut lookups) = (BTreeSet::new(), Vec::new(), Vec::new());
     for instance in instances {
         if let Some(ip) = instance.address() {
@@ -201,7 +190,7 @@ async fn add_address_records(
         }
     }
     if !lookups.is_empty() {
-        ips.extend(hosts.resolve(lookups).await);
+        ips.extend(hosts::resolve(&lookups).await);
     }
     let record = |ttl, data| Record::from_rdata(query.name.clone(), ttl, data);
     if ips.is_empty() {

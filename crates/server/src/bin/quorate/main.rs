@@ -45,8 +45,9 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Invocation::Serve(raw_settings) => match Settings::from_raw(raw_settings) {
-            Ok(settings) => daemon::serve(settings)
-                .unwrap_or_else(|error| exit_with_error(&format!("cannot start a thread: {error}"))),
+            Ok(settings) => daemon::serve(settings).unwrap_or_else(|error| {
+                exit_with_error(&format!("cannot start a thread: {error}"))
+            }),
             Err(errors) => exit_with_error(&format!("invalid settings:\n{errors}")),
         },
     }

@@ -45,7 +45,7 @@ pub(crate) struct ProblemQuery<'a> {
 pub(crate) async fn list(query: &ProblemQuery<'_>) -> ProblemReport {
     let ProblemQuery { node, viewer, is_trusted, .. } = *query;
     let (alarms, mut report) = tokio::join!(health::alarms_of_all_nodes(node), check_data(query));
-    alarms::add(&mut report, &node.status(), &alarms, AlarmDetail::new(viewer, is_trusted));
+    alarms::add(&mut report, node, &alarms, AlarmDetail::new(viewer, is_trusted));
     report.is_filtered = viewer.is_enforced() && !viewer.is_admin();
     report.sorted_and_limited()
 }

@@ -15,6 +15,7 @@ use hyper::header::{HOST, HeaderValue, USER_AGENT};
 use hyper_util::rt::TokioIo;
 use quorate_core::naming::instance::authority;
 use quorate_core::naming::{ChangeCause, Instance, ServiceKey};
+use quorate_raft::resolver::INSTANCES;
 use rustix::io::Errno;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -103,15 +104,10 @@ async fn check(
     let mode = records::read::<ModeRecord>(&state, &records::mode_key()).and_then(|it| it.mode);
     let is_auth_enforced = mode == Some(AuthMode::Enforce);
     let members = || naming.node.members().into_iter().map(|(_, member)| member).collect();
-    let addresses = naming.settings.health_check_filter.allowed_addresses(
-        &instance.ip,
-        port,
-        is_auth_enforced,
-        members,
-    );
     let step_timeout = cluster.timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis);
+    let (filter, host) = (&naming.settings.health_check_filter, INSTANCES.look_up(&instance.ip));
     let target =
-        match timeout(step_timeout, addresses).await.map_err(std::io::Error::from).flatten() {
+        match filter.allowed_addresses(host, port, step_timeout, is_auth_enforced, members).await {
             Ok(addresses) if addresses.is_empty() => Err(CheckFailure::NotAllowed),
             Ok(addresses) => Ok(CheckTarget { host: &instance.ip, port, addresses, step_timeout }),
             Err(error) if is_local_resource_error(&error) => Err(CheckFailure::LocalResources),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_raft::node::Node;
 use quorate_raft::node::status::Status;
 use serde_json::json;
 
@@ -23,12 +24,15 @@ const CRITICAL: [AlarmCode; 7] = [
 /// Adds the alarms to a report that already has the results of the other checks.
 pub(super) fn add(
     report: &mut ProblemReport,
-    status: &Status,
+    node: &Node,
     responses: &[NodeAlarms],
     detail: AlarmDetail,
 ) {
+    let status = &node.status();
     if let Some((code, nodes)) = health::unreachable_members(status) {
-        report.problems.push(problem(&unreachable(status, code), nodes, detail));
+        let mut alarm = unreachable(status, code);
+        alarm.condition += &node.describe_connection_errors();
+        report.problems.push(problem(&alarm, nodes, detail));
     }
     let mut raised_by = BTreeMap::<&RaisedAlarm, Vec<String>>::new();
     for response in responses {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
-use tokio::time::timeout;
+use quorate_raft::resolver::INSTANCES;
 
 use super::Integrations;
 use super::outbound::is_valid_path;
@@ -41,8 +41,9 @@ impl Integrations {
         path: &str,
     ) -> Result<StatusCode, InstanceProbeError> {
         let members = || self.node.members().into_iter().map(|(_, member)| member).collect();
-        let found = timeout(TIMEOUT, self.allowlist.allowed_addresses(host, port, true, members));
-        let found = found.await.ok().and_then(Result::ok).ok_or(InstanceProbeError::Resolve)?;
+        let host = INSTANCES.look_up(host);
+        let found = self.allowlist.allowed_addresses(host, port, TIMEOUT, true, members).await;
+        let found = found.map_err(|_| InstanceProbeError::Resolve)?;
         let address = *found.first().ok_or(InstanceProbeError::AddressDenied)?;
         // A client can report any text as its host, so only the checked address is in the URL.
         let url =

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use hyper::header::RETRY_AFTER;
 use hyper::{Method, StatusCode};
 use parking_lot::Mutex;
+use quorate_raft::resolver::SERVERS;
 use quorate_raft::types::Member;
 use rustls::ClientConfig;
 use tokio::sync::OnceCell;
-use tokio::time::timeout;
 
 use super::Integrations;
 use super::endpoint::{self, OutboundEndpoint};
@@ -139,8 +139,8 @@ async fn allowed_addresses(
     let unresolved = || OutboundError::Resolve(name.to_owned());
     let (host, port) = url.host_str().zip(url.port_or_known_default()).ok_or_else(unresolved)?;
     // Unlike health checks, apply the strict rules in every auth mode.
-    let found = timeout(TIMEOUT, allowlist.allowed_addresses(host, port, true, members)).await;
-    let mut addresses = found.ok().and_then(Result::ok).ok_or_else(unresolved)?;
+    let found = allowlist.allowed_addresses(SERVERS.look_up(host), port, TIMEOUT, true, members);
+    let mut addresses = found.await.map_err(|_| unresolved())?;
     if addresses.is_empty() {
         return Err(OutboundError::AddressDenied(name.to_owned()));
     }

@@ -7,7 +7,7 @@ use super::fixture::{
     release_body, server, start_cluster, start_standalone, tools, version_key,
 };
 use crate::harness::{Client, Cluster, GrpcClient, Key, Options, READY_TIMEOUT, within};
-use crate::raft::snapshot_catch_up::{BUFFERED_BYTES, write_until_purged};
+use crate::raft::snapshot_catch_up::{write_until_purged, write_until_snapshot_is_sent};
 
 async fn read_json(connection: &mut GrpcClient, key: &Key) -> Value {
     let content = connection.query(key).await.unwrap();
@@ -160,14 +160,13 @@ async fn name_index_follows_installed_snapshot() {
     cluster.nodes()[follower].signal("STOP");
     let client = cluster.client(leader);
     let applied = async || client.state().await.unwrap().applied_index.unwrap();
-    write_until_purged(client, applied().await, BUFFERED_BYTES).await;
+    write_until_snapshot_is_sent(&cluster.nodes()[leader], applied().await).await;
     data(&McpAdmin::new(&cluster, leader).call("DELETE", "?mcpName=old").await);
     // The server closes a connection that is idle and does not respond to its checks.
     let mut connection = McpConnection::open(&cluster, leader).await;
     connection.release(&release_body("new", "1", "stdio", false)).await;
-    write_until_purged(client, applied().await, 0).await;
+    write_until_purged(client, applied().await).await;
     cluster.nodes()[follower].signal("CONT");
     cluster.wait_converged().await;
-    assert!(cluster.nodes()[leader].log().contains("sending a snapshot"));
     assert_eq!(column(&reader.get("/list?pageNo=1").await["pageItems"], "name"), json!(["new"]));
 }

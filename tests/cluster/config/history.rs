@@ -24,7 +24,7 @@ async fn catch_up_follower_from_snapshot(cluster: &mut Cluster) -> usize {
     let lagging = cluster.followers().await[0];
     let last_applied = cluster.client(lagging).state().await.unwrap().applied_index.unwrap();
     cluster.node(lagging).kill();
-    write_until_purged(cluster.client((lagging + 1) % 3), last_applied, 0).await;
+    write_until_purged(cluster.client((lagging + 1) % 3), last_applied).await;
     cluster.node(lagging).start();
     cluster.wait_ready().await;
     cluster.wait_converged().await;

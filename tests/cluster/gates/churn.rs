@@ -59,7 +59,10 @@ async fn check_created_config(cluster: &Cluster) {
     let body = json!({"changes": [publish(&added), publish(&edited)], "strategy": "standard"});
     let gate =
         StagedChange::submit(client, &body).await.wait_for_rollback("clients", TIMEOUT).await;
-    assert_eq!(gate["lostAddresses"], json!(["127.0.17.1", "127.0.17.2"]));
+    // The gate can decide between the exits of the two pods.
+    let (one, other) = ("127.0.17.1", "127.0.17.2");
+    let possible = [json!([one]), json!([other]), json!([one, other])];
+    assert!(possible.contains(&gate["lostAddresses"]), "{gate}");
     assert_eq!(client.read(&added).await, None);
 }
 

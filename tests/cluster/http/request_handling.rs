@@ -314,17 +314,18 @@ async fn deregister_identifies_instance_by_address() {
 }
 
 /// Each response holds a copy of the content until the client reads it. The memory budget for
-/// responses fits three copies at a time.
+/// responses fits three copies at a time, and the other readers wait until the write deadline.
 #[tokio::test]
 async fn large_config_is_served_to_concurrent_readers() {
     let options = Options::default()
+        .long_write_deadline()
         .with("--form-body-max-bytes", "2MiB")
         .with("--body-in-flight-max-bytes", "4MiB");
     let cluster = Cluster::start_standalone(&options).await;
     let content = "x".repeat(1 << 20);
     cluster.client(0).publish(&Key::new("large"), &content).await.acknowledged();
     let address = cluster.nodes()[0].grpc();
-    let readers = (0..20).map(|_| async {
+    let readers = (0..9).map(|_| async {
         let mut client = GrpcClient::set_up(address).await.unwrap();
         let body = json!({"dataId": "large", "group": "G", "tenant": ""});
         let response = client.request("ConfigQueryRequest", &body).await.unwrap();

@@ -12,35 +12,35 @@ use super::node_identity::members;
 use super::upgrade::old_binary;
 use crate::config::long_poll::{hold_polls, poll_response};
 use crate::harness::{
-    Client, Cluster, Key, ListenEntry, Options, QUORATE, READY_TIMEOUT, RaftState, TestRng,
+    Client, Cluster, Key, ListenEntry, Node, Options, QUORATE, READY_TIMEOUT, RaftState, TestRng,
     wait_until,
 };
 use crate::storage::corruption::files_under;
 
-/// More than the socket buffers and HTTP/2 windows of a paused process can hold.
-pub(crate) const BUFFERED_BYTES: usize = 24 * 1024 * 1024;
+/// Publishes until the leader sends a snapshot to a paused follower. Entries that it sent before wait
+/// in socket buffers, but later changes can reach the follower only in a snapshot.
+pub(crate) async fn write_until_snapshot_is_sent(leader: &Node, follower_index: u64) {
+    write_until_purged(leader.client(), follower_index).await;
+    let is_sending = async || leader.log().contains("sending a snapshot").then_some(());
+    wait_until("a snapshot transfer", READY_TIMEOUT, is_sending).await;
+}
 
-/// Publishes at least `bytes` bytes, and continues until the node has taken a snapshot and purged
-/// its log beyond `index`. Also waits for a snapshot that is still being built.
-pub(crate) async fn write_until_purged(client: &Client, index: u64, bytes: usize) -> RaftState {
+/// Publishes until the node has taken a snapshot and purged its log beyond `index`. Also waits for
+/// a snapshot that is still being built.
+pub(crate) async fn write_until_purged(client: &Client, index: u64) -> RaftState {
     let purged = async || {
         let state = client.state().await.unwrap();
         let purged = state.snapshot_index > Some(index) && state.purged_index > Some(index);
         purged.then_some(state)
     };
-    // Use a few large writes that compress poorly.
-    let filler = match bytes {
-        0 => "f".repeat(16 * 1024),
-        many => random_text(&mut TestRng::new("filler"), many / 64),
-    };
-    let mut written = 0;
-    while written < bytes + 16 * 1024 * 1024 {
+    let (filler, mut written) = ("f".repeat(16 * 1024), 0);
+    while written < 16 * 1024 * 1024 {
         for number in 0..16 {
             let key = Key::new(format!("filler-{number}"));
             client.publish(&key, &format!("{written} {filler}")).await.acknowledged();
             written += filler.len();
         }
-        if let Some(state) = purged().await.filter(|_| written >= bytes) {
+        if let Some(state) = purged().await {
             return state;
         }
     }
@@ -62,7 +62,7 @@ async fn killed_node_catches_up_from_snapshot() {
     let last_applied = applied_index(cluster.client(lagging)).await;
     cluster.node(lagging).kill();
     cluster.client(leader).remove(&removed).await.acknowledged();
-    let leader_state = write_until_purged(cluster.client(leader), last_applied, 0).await;
+    let leader_state = write_until_purged(cluster.client(leader), last_applied).await;
 
     cluster.node(lagging).start();
     cluster.wait_ready().await;
@@ -108,16 +108,14 @@ async fn long_polls_report_changes_after_snapshot_install() {
     .await;
 
     cluster.nodes()[paused].signal("STOP");
-    // Entries sent during the pause wait in socket buffers and arrive as log entries. Once the
-    // buffers are full, later changes can only arrive in a snapshot.
-    write_until_purged(cluster.client(leader), last_applied, BUFFERED_BYTES).await;
+    write_until_snapshot_is_sent(&cluster.nodes()[leader], last_applied).await;
     cluster.client(leader).publish(&changed, "2").await.acknowledged();
     cluster.client(leader).remove(&removed).await.acknowledged();
     cluster.client(leader).publish(&created, "1").await.acknowledged();
     cluster.client(leader).publish(&same, "2").await.acknowledged();
     cluster.client(leader).publish(&same, "1").await.acknowledged();
     let index = applied_index(cluster.client(leader)).await;
-    let leader_state = write_until_purged(cluster.client(leader), index, 0).await;
+    let leader_state = write_until_purged(cluster.client(leader), index).await;
     cluster.nodes()[paused].signal("CONT");
 
     wait_until("the snapshot on the lagging node", READY_TIMEOUT, async || {
@@ -144,7 +142,7 @@ async fn log_size_stays_bounded() {
     let leader = cluster.leader().await;
     let mut purged = 0;
     for _ in 0..4 {
-        let state = write_until_purged(cluster.client(leader), purged, 0).await;
+        let state = write_until_purged(cluster.client(leader), purged).await;
         purged = state.purged_index.expect("purged");
     }
     cluster.wait_converged().await;
@@ -240,7 +238,7 @@ async fn snapshot_transfer_resumes_after_disconnect() {
             .acknowledged();
     }
     let index = applied_index(cluster.client(leader)).await;
-    let leader_state = write_until_purged(cluster.client(leader), index, 0).await;
+    let leader_state = write_until_purged(cluster.client(leader), index).await;
 
     // The snapshot is about 18 MiB.
     is_repaired.store(false, Ordering::Relaxed);
@@ -288,7 +286,7 @@ async fn snapshot_transfer_works_with_earlier_release() {
         let last_applied = applied_index(cluster.client(2)).await;
         cluster.node(2).kill();
         let leader = cluster.leader().await;
-        let leader_state = write_until_purged(cluster.client(leader), last_applied, 0).await;
+        let leader_state = write_until_purged(cluster.client(leader), last_applied).await;
         cluster.node(2).start();
         wait_until("the snapshot on the lagging node", READY_TIMEOUT, async || {
             let state = cluster.client(2).state().await.ok()?;

@@ -72,7 +72,7 @@ async fn crash_during_snapshot_install(point: &str) {
         let key = Key::new(format!("large-{number}"));
         cluster.client(leader).publish(&key, &noise(number)).await.acknowledged();
     }
-    write_until_purged(cluster.client(leader), last_applied, 0).await;
+    write_until_purged(cluster.client(leader), last_applied).await;
     cluster.node(lagging).crash_at(Some(point));
     cluster.node(lagging).start();
     recover_from_crash(&mut cluster, lagging).await;

@@ -3,9 +3,10 @@
 //! transaction as the change ([`replicated`]). Both logs are hash chains ([`chain`]), and each node
 //! replicates a checkpoint of its chain.
 //!
-//! [`writer`] appends to the node's files, and [`reader`] reads them.
+//! [`writer`] appends to the node's [`files`], and [`reader`] reads them.
 
 pub mod chain;
+mod files;
 pub(crate) mod paging;
 pub(crate) mod reader;
 pub(crate) mod replicated;

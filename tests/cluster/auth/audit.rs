@@ -107,3 +107,27 @@ async fn audit_verify_detects_modified_or_deleted_line() {
         );
     }
 }
+
+#[tokio::test]
+async fn audit_continues_and_verify_reports_gap_after_file_cleanup() {
+    let mut auth_cluster = AuthCluster::start(1).await;
+    let directory = auth_cluster.cluster.nodes()[0].data_dir().join("audit");
+    let first = directory.join("0000000000000001.jsonl");
+    admin_ok(&auth_cluster.cluster, &["audit", "verify"]).await;
+    let content = fs::read_to_string(&first).unwrap();
+    // The config history records publishes, and the files do not.
+    assert!(content.contains(r#""login""#) && !content.contains(r#""publish""#), "{content}");
+    fs::remove_file(&first).unwrap();
+
+    assert_eq!(log_in(auth_cluster.cluster.client(0), "one", "wrong").await, None);
+    auth_cluster.cluster.node(0).stop().await;
+    auth_cluster.cluster.start_all();
+    auth_cluster.cluster.wait_ready().await;
+    let row = ["", "login", "one", "refused"].map(str::to_owned);
+    assert_eq!(audit_records(&auth_cluster, &["--refused"]).await, [row]);
+    let report = admin_command(&auth_cluster.cluster, &["audit", "verify"]).await.expect_failure();
+    let gap = format!("records 1 to {} are missing", content.lines().count());
+    assert!(report.contains(&gap), "{report}");
+    fs::remove_file(&first).unwrap();
+    admin_ok(&auth_cluster.cluster, &["audit", "verify"]).await;
+}

@@ -94,11 +94,14 @@ pub(crate) fn newest(
 pub(crate) fn check(directory: &Path, checkpoint: Option<&ChainHead>) -> io::Result<ChainCheck> {
     let (mut before, mut records): (Option<ChainHead>, u64) = (None, 0);
     let broken = |records, error| Ok(ChainCheck { records, fault: Some(error) });
-    let files = list_if_exists(directory)?;
-    let newest = files.last().map_or(0, |(number, _)| *number);
-    for (begins, path) in files {
+    // The number with which the next file must begin.
+    let mut next = None;
+    for (begins, path) in list_if_exists(directory)? {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let records_before = records;
+        if let Some(first) = next.filter(|next| *next < begins) {
+            let gap = format!("records {first} to {} are missing before {name}", begins - 1);
+            return broken(records, gap);
+        }
         for (at, line) in (1..).zip(lines(&path)?) {
             let link = match chain::verify_line(before.as_ref(), &line?) {
                 Ok((_, link)) => link,
@@ -114,11 +117,8 @@ pub(crate) fn check(directory: &Path, checkpoint: Option<&ChainHead>) -> io::Res
             }
             (before, records) = (Some(link), records + 1);
         }
-        // A file without records is a fault, with two exceptions: rotation may just have deleted
-        // the oldest file, and the newest file may just have been created.
-        if records == records_before && begins != newest && path.exists() {
-            return broken(records, format!("{name}: all records are missing"));
-        }
+        // An empty first file has lost its records, unless rotation has just deleted it.
+        next = before.as_ref().map(|link| link.number + 1).or(path.exists().then_some(begins));
     }
     let last = before.map_or(0, |link| link.number);
     if let Some(missing) = checkpoint.filter(|it| it.number > last) {

@@ -1,11 +1,18 @@
-//! Failpoints that abort the process, so that tests can check crash recovery. They are used by the
-//! cluster's crash and backup tests and by the history compaction tests. Release builds compile
-//! them out.
+//! Failpoints that abort the process or panic in a task, so that tests can check the recovery.
+//! Release builds compile them out.
 
-/// Aborts the process if `QUORATE_CRASH_AT` names this failpoint. `name` aborts on the first hit,
-/// `name:3` on the third.
-#[cfg(debug_assertions)]
+/// Aborts the process if [`is_due`] returns true.
 pub fn point(name: &str) {
+    if is_due(name) {
+        std::process::abort();
+    }
+}
+
+/// Returns whether `QUORATE_CRASH_AT` names this hit of a failpoint. `name` selects the first hit,
+/// `name:3` the third.
+#[cfg(debug_assertions)]
+#[must_use]
+pub fn is_due(name: &str) -> bool {
     use std::sync::OnceLock;
     use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -15,16 +22,12 @@ pub fn point(name: &str) {
         let (name, count) = text.split_once(':').unwrap_or((&text, "1"));
         Some((name.to_owned(), AtomicU64::new(count.parse().ok()?)))
     });
-    if let Some((wanted, left)) = wanted
-        && wanted == name
-        && left.fetch_sub(1, Ordering::SeqCst) == 1
-    {
-        tracing::error!(name, "aborting at the configured crash point");
-        std::process::abort();
-    }
+    wanted.as_ref().is_some_and(|(it, left)| it == name && left.fetch_sub(1, Ordering::SeqCst) == 1)
 }
 
-/// Does nothing in a release build.
+/// Returns false in a release build.
 #[cfg(not(debug_assertions))]
-#[inline(always)]
-pub const fn point(_name: &str) {}
+#[must_use]
+pub const fn is_due(_name: &str) -> bool {
+    false
+}

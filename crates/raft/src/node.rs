@@ -7,6 +7,7 @@
 //!   to them.
 //! - `tasks`, `identity_store`, `readiness`, `notifications`: components that belong to no other
 //!   module.
+//! - [`supervisor`]: starts and watches the background tasks, also those of the server.
 //! - `catch_up`, `staleness`, `stopped_peers`, `serving`: when the node starts to serve, and when
 //!   clients must leave.
 //! - `state_machine`, `clock`: the apply path and the cluster time.
@@ -38,6 +39,7 @@ pub mod startup;
 pub(crate) mod state_machine;
 pub mod status;
 mod stopped_peers;
+pub mod supervisor;
 pub(crate) mod tasks;
 pub(crate) mod timing;
 pub(crate) mod version;
@@ -55,12 +57,13 @@ use quorate_core::store::Store;
 use quorate_core::subscribe::Subscribers;
 use quorate_core::time::MonotonicTime;
 use quorate_core::watch::{NotifyQueue, WatchIndex};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use self::alarms::{Alarm, AlarmKind};
 use self::assembly::NodeState;
 use self::base_parts::NodeContext;
 use self::status::{MemberStatus, Role, Status};
+use self::supervisor::Supervisor;
 use self::version::{FEATURE_LEVEL, RELEASE};
 use crate::ephemeral::sync::WorkAssignment;
 use crate::error::PeerQueryError;
@@ -74,8 +77,8 @@ pub use crate::peer::MAX_COMMAND_BYTES;
 
 /// Time for which the client connection limit must be exhausted before it raises an alarm.
 const CONNECTION_ALARM_DELAY: Duration = Duration::from_secs(5);
-/// Timeout for Raft's graceful shutdown.
-const RAFT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for the graceful shutdown of Raft and the tasks.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A handle to this node. Clones are cheap and refer to the same node.
 #[derive(Debug, Clone)]
@@ -186,10 +189,16 @@ impl Node {
         self.inner.context.alarms.set(AlarmKind::Connections, alarm, CONNECTION_ALARM_DELAY);
     }
 
-    /// Resolves with the reason when this node fails permanently: its log or store failed, or the
-    /// cluster rejected its identity or contradicts its committed entries.
+    /// Creates a group of tasks on the current runtime, which the caller stops before this node.
+    #[must_use]
+    pub fn task_group(&self) -> Supervisor {
+        self.inner.context.tasks.supervisor.new_group()
+    }
+
+    /// Resolves with the reason when this node fails permanently: its log, its store or an essential
+    /// task failed, or the cluster rejected its identity or contradicts its committed entries.
     pub async fn failed(&self) -> String {
-        let NodeContext { raft, handshakes, fence, .. } = &self.inner.context;
+        let NodeContext { raft, handshakes, fence, tasks, .. } = &self.inner.context;
         // Watch openraft's vote only to learn when Raft stops, which closes the channel. It rarely
         // changes, whereas the metrics would wake this task on every write.
         let mut vote = raft.watch_vote_progress();
@@ -201,6 +210,7 @@ impl Node {
             tokio::select! {
                 biased;
                 reason = fence.contradicted() => return reason,
+                name = tasks.supervisor.failed() => return format!("task {name:?} panicked"),
                 changed = vote.changed() => if changed.is_err() {
                     let ended = raft.metrics().borrow_watched().running_state.clone();
                     return ended.err().map_or("Raft stopped".to_owned(), |reason| reason.to_string());
@@ -404,15 +414,18 @@ impl Node {
         let context = &self.inner.context;
         self.polls().close();
         context.replica.notify_queue.close();
-        context.tasks.stop();
+        context.tasks.supervisor.stop();
         context.replica.snapshots.stop();
         let log = context.log.clone();
-        let ended = tokio::time::timeout(RAFT_SHUTDOWN_TIMEOUT, context.raft.shutdown()).await;
+        let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
+        let ended = timeout_at(deadline, context.raft.shutdown()).await;
         if !matches!(ended, Ok(Ok(()))) {
             // Raft may be waiting for a full disk. Closing the log ends that wait.
             tracing::warn!("Raft did not shut down cleanly; closing the log");
         }
-        context.tasks.wait().await;
+        if timeout_at(deadline, context.tasks.supervisor.wait()).await.is_err() {
+            tracing::warn!("background tasks did not stop in time; closing the store");
+        }
         context.replica.disk.close().await;
         // Ignore an error: it means that the shutdown panicked, and nothing more can be done.
         drop(context.tasks.host().run_blocking(move || log.shutdown()).await);

@@ -218,6 +218,7 @@ fn timed_out(error: Elapsed) -> RpcError {
 }
 
 fn malformed(error: MalformedMessage) -> RpcError {
+    tracing::warn!(%error, "cannot parse a peer's response");
     RPCError::Network(NetworkError::from_string(error))
 }
 

@@ -1,6 +1,6 @@
 //! The process of `quorate serve`.
 //!
-//! - [`startup`]: builds the node and its servers, and shuts them down.
+//! - [`startup`]: builds the node and its servers. [`shutdown`] stops them.
 //! - [`prepare_data_dir`], [`bind`]: prepare the data directory and the listening sockets.
 //! - [`auth_bootstrap`]: creates the first administrator of a new cluster.
 //! - [`nacos_container`]: warns about the variables and the volume of a Nacos container.
@@ -12,11 +12,11 @@
 mod auth_bootstrap;
 mod background_tasks;
 mod bind;
-mod file_reload;
 mod nacos_container;
 mod peer_query_handler;
 pub mod prepare_data_dir;
 mod sd_notify;
+mod shutdown;
 mod shutdown_signals;
 pub mod startup;
 

@@ -45,6 +45,7 @@ const MAX_WAIT_FOR_TURN: Duration = Duration::from_mins(15);
 const ALARM_DELAY: Duration = Duration::from_secs(10);
 
 /// The components that the rewriter drives.
+#[derive(Clone)]
 pub(crate) struct RewriterParts {
     pub(crate) rotator: Arc<KeyRotator>,
     pub(crate) snapshotter: Arc<Snapshotter>,
@@ -94,11 +95,6 @@ impl Rewriter {
     }
 
     pub(crate) async fn run(mut self) {
-        let tasks = Arc::clone(&self.tasks);
-        tasks.run_until_stopped(self.check_periodically()).await;
-    }
-
-    async fn check_periodically(&mut self) {
         loop {
             self.pause().await;
             self.check().await;

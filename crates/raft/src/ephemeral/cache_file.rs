@@ -37,10 +37,7 @@ impl InstanceSync {
             if now != saved_change && self.save().await {
                 saved_change = now;
             }
-            let pause = sleep(MIN_SAVE_INTERVAL.max(started.elapsed() * IDLE_FACTOR));
-            if self.tasks.run_until_stopped(pause).await.is_none() {
-                return;
-            }
+            sleep(MIN_SAVE_INTERVAL.max(started.elapsed() * IDLE_FACTOR)).await;
         }
     }
 

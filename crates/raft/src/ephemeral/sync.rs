@@ -19,7 +19,7 @@ use quorate_core::naming::registry::node_records::{Delta, SetId};
 use quorate_core::naming::registry::orphans::OrphanPolicy;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::DropGuard;
 
 use super::messages::{InstanceSyncError, OrphanedSets, SyncRequest};
 use super::routes::{LONG_POLL_TIMEOUT, RESPONSE_SLACK, SyncRoutes};
@@ -194,26 +194,19 @@ impl InstanceSync {
     }
 
     /// Runs a sync task for each peer and expires instances, until the node stops.
-    pub(crate) async fn run(
-        self: Arc<Self>,
-        runtime: tokio::runtime::Handle,
-        is_ready: impl Fn() -> bool,
-    ) {
+    pub(crate) async fn run(self: Arc<Self>, is_ready: impl Fn() -> bool) {
         let (started, mut ready_since) = (Instant::now(), None);
-        let mut sync_tasks: BTreeMap<NodeId, CancellationToken> = BTreeMap::new();
+        let mut sync_tasks: BTreeMap<NodeId, DropGuard> = BTreeMap::new();
         loop {
             let is_synced = self.is_synced.load(Ordering::Relaxed);
             let pause = if is_synced { CHECK_INTERVAL } else { STARTUP_CHECK_INTERVAL };
-            if self.tasks.run_until_stopped(sleep(pause)).await.is_none() {
-                return;
-            }
+            sleep(pause).await;
             let (now, registry) = (Instant::now(), &self.registry);
             let members: BTreeMap<NodeId, Member> =
                 self.peers.members().into_iter().map(|it| (it.id, it.member)).collect();
-            sync_tasks.retain(|id, cancel| {
+            sync_tasks.retain(|id, _| {
                 let is_member = members.contains_key(id);
                 if !is_member {
-                    cancel.cancel();
                     self.routes.forget(*id);
                     self.timed_out.lock().remove(id);
                     registry.mark_unreachable(*id, now);
@@ -222,13 +215,8 @@ impl InstanceSync {
             });
             for id in members.keys().copied().filter(|id| *id != self.peers.id) {
                 sync_tasks.entry(id).or_insert_with(|| {
-                    let stop = self.tasks.child_token();
-                    let sync_with_peer = Arc::clone(&self).sync_with_peer(id);
-                    let until = stop.clone();
-                    self.tasks.spawn(&runtime, async move {
-                        until.run_until_cancelled_owned(sync_with_peer).await;
-                    });
-                    stop
+                    let name = format!("instance sync with {id:016x}");
+                    self.tasks.per_peer(&name, Arc::clone(&self), move |it| it.sync_with_peer(id))
                 });
             }
             let all: Vec<NodeId> = members.keys().copied().collect();
@@ -315,22 +303,22 @@ impl InstanceSync {
     async fn catch_up_with(&self, id: NodeId) -> bool {
         let registry = &self.registry;
         let request = SyncRequest::Now { known: registry.synced_version(id) };
-        let payload = self.routes.send(id, &request).await.ok();
-        let payload = payload.and_then(|payload| Delta::decode(&payload).ok());
-        payload.is_some_and(|payload| registry.apply_delta(payload, Instant::now()))
+        let Ok(payload) = self.routes.send(id, &request).await else { return false };
+        // `sync_with_peer` receives the same changes, and logs them if they are malformed.
+        Delta::decode(&payload).is_ok_and(|delta| registry.apply_delta(delta, Instant::now()))
     }
 
     /// Syncs with one peer for as long as it is a member.
     async fn sync_with_peer(self: Arc<Self>, id: NodeId) {
         let registry = &self.registry;
         let mut last_response = Instant::now();
-        let mut fetched_from = None;
+        let (mut fetched_from, mut is_malformed) = (None, false);
         loop {
             let sent_at = Instant::now();
             match self.fetch_changes(id, &mut fetched_from).await {
                 Ok(delta) => {
                     self.timed_out.lock().remove(&id);
-                    last_response = Instant::now();
+                    (last_response, is_malformed) = (Instant::now(), false);
                     let is_complete = registry.apply_delta(delta, last_response);
                     if is_complete {
                         // Limit the request rate to a busy peer. An idle peer has already held the
@@ -339,6 +327,12 @@ impl InstanceSync {
                     }
                 }
                 Err(reason) => {
+                    if !matches!(reason, InstanceSyncError::Query(_))
+                        && !std::mem::replace(&mut is_malformed, true)
+                    {
+                        let node = format!("{id:016x}");
+                        tracing::warn!(node, error = %reason, "cannot parse a peer's instances");
+                    }
                     self.routes.forget(id);
                     if sent_at.elapsed() >= RESPONSE_SLACK {
                         self.timed_out.lock().insert(id);

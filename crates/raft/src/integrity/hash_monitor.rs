@@ -17,7 +17,6 @@ use crate::membership::transfer::LeaderTransfer;
 use crate::node::alarms::{Alarm, AlarmKind, Alarms};
 use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Replica;
-use crate::node::tasks::NodeTasks;
 use crate::peer::pool::{ClusterMember, PeerPool};
 use crate::types::NodeId;
 
@@ -27,6 +26,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const COMPARE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The task that detects diverged replicas.
+#[derive(Clone)]
 pub(crate) struct HashMonitor {
     fence: Arc<Fence>,
     replica: Arc<Replica>,
@@ -35,7 +35,6 @@ pub(crate) struct HashMonitor {
     leadership: Arc<Leadership>,
     transfer: Arc<LeaderTransfer>,
     alarms: Arc<Alarms>,
-    tasks: Arc<NodeTasks>,
 }
 
 impl HashMonitor {
@@ -48,16 +47,11 @@ impl HashMonitor {
             leadership: Arc::clone(&context.leadership),
             transfer: Arc::clone(transfer),
             alarms: Arc::clone(&context.alarms),
-            tasks: Arc::clone(&context.tasks),
         }
     }
 
-    /// Runs until the node stops.
+    /// Runs until this node has diverged.
     pub(crate) async fn run(self) {
-        self.tasks.run_until_stopped(self.monitor()).await;
-    }
-
-    async fn monitor(&self) {
         // The members whose hash has differed from this node's, and has not matched since.
         let mut differing = BTreeSet::new();
         let (mut compared, mut compared_at) = (Vec::new(), Instant::now());

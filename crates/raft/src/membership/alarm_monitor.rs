@@ -12,7 +12,6 @@ use crate::integrity::fence::Fence;
 use crate::node::alarms::{Alarm, AlarmKind, Alarms, RECOVERY_ADVICE, join_names};
 use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Replica;
-use crate::node::tasks::NodeTasks;
 use crate::peer::latency_monitor::latency_alarm;
 use crate::peer::pool::{ClusterMember, PeerPool};
 use crate::types::NodeId;
@@ -68,6 +67,7 @@ fn no_leader_alarm(unreachable: &[String], reused: &[String], voters: usize) -> 
 }
 
 /// The task that raises alarms about the leader and the members.
+#[derive(Clone)]
 pub(crate) struct MemberMonitor {
     id: NodeId,
     local: Arc<LocalNode>,
@@ -78,7 +78,6 @@ pub(crate) struct MemberMonitor {
     handshakes: Arc<Handshakes>,
     leadership: Arc<Leadership>,
     alarms: Arc<Alarms>,
-    tasks: Arc<NodeTasks>,
 }
 
 impl MemberMonitor {
@@ -93,13 +92,13 @@ impl MemberMonitor {
             handshakes: Arc::clone(&context.handshakes),
             leadership: Arc::clone(&context.leadership),
             alarms: Arc::clone(&context.alarms),
-            tasks: Arc::clone(&context.tasks),
         }
     }
 
     /// Checks the alarm conditions periodically, until the node stops.
     pub(crate) async fn run(self) {
-        while self.tasks.sleep(CHECK_INTERVAL).await {
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
             self.check_leader();
             self.check_secrets();
             self.check_quota();

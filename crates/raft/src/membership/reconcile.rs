@@ -24,7 +24,6 @@ use crate::node::base_parts::NodeContext;
 use crate::node::identity_store::IdentityStore;
 use crate::node::settings::NodeSettings;
 use crate::node::state_machine::Replica;
-use crate::node::tasks::NodeTasks;
 use crate::peer::pool::PeerPool;
 use crate::types::{Member, NodeId, StoredMembership};
 use crate::write::propose::Proposer;
@@ -58,7 +57,6 @@ pub(crate) struct Reconciler {
     peers: Arc<PeerPool>,
     leadership: Arc<Leadership>,
     alarms: Arc<Alarms>,
-    tasks: Arc<NodeTasks>,
     handshaker: Arc<Handshaker>,
     handshakes: Arc<Handshakes>,
     changer: Arc<MembershipChanger>,
@@ -86,7 +84,6 @@ impl Reconciler {
             peers: Arc::clone(&context.peers),
             leadership: Arc::clone(&context.leadership),
             alarms: Arc::clone(&context.alarms),
-            tasks: Arc::clone(&context.tasks),
             handshaker: Arc::clone(handshaker),
             handshakes: Arc::clone(&context.handshakes),
             changer: Arc::clone(changer),
@@ -98,14 +95,13 @@ impl Reconciler {
     }
 
     /// Reconciles the membership whenever this node leads. Runs on every node.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(self: Arc<Self>) {
         let mut led_since: Option<Instant> = None;
         let mut leaders = self.leadership.subscribe();
         leaders.mark_changed();
         loop {
             tokio::select! {
                 biased;
-                () = self.tasks.stopped() => return,
                 // A new leader starts immediately, so that a new cluster gets its feature level
                 // without delay.
                 changed = leaders.changed() => if changed.is_err() { return },

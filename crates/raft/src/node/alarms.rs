@@ -92,6 +92,8 @@ pub enum AlarmKind {
     Rollout,
     /// Webhooks or rollouts have not been resumed since a restore.
     Restore,
+    /// The background task with this name has panicked.
+    Task(String),
 }
 
 #[derive(Debug)]

@@ -123,28 +123,31 @@ impl NodeState {
             bootstrapper: Bootstrapper::new(&context, &handshaker),
             prober: MemberProber::new(&context, &handshaker),
             conflicts: ConflictDetector::new(&context, &readiness, &handshaker),
-            monitor: MemberMonitor::new(&context),
         };
         cluster_tasks.conflicts.await_peers().await;
 
-        let (tasks, transfers) = (&context.tasks, &network.snapshot_transfers);
+        let (tasks, transfers) = (context.tasks.on(raft_runtime), &network.snapshot_transfers);
         let maintenance = Maintenance::new(&context, &snapshotter, transfers, &receiver, settings);
+        tasks.essential("log compaction", maintenance.run());
         let reconciler = Reconciler::new(&context, &handshaker, &changer, &proposer, settings);
-        tasks.spawn(raft_runtime, maintenance.run());
-        tasks.spawn(raft_runtime, reconciler.run());
-        tasks.spawn(raft_runtime, HistoryTrimmer::new(&context, &proposer).run(settings.history));
-        tasks.spawn(raft_runtime, Arc::clone(&snapshotter).verify_snapshot());
+        tasks.restartable("membership reconciliation", Arc::new(reconciler), Reconciler::run);
+        let (trimmer, retention) = (HistoryTrimmer::new(&context, &proposer), settings.history);
+        tasks.restartable("history retention", trimmer, move |it| it.run(retention));
+        tasks.restartable("snapshot check", Arc::clone(&snapshotter), Snapshotter::verify_snapshot);
         let dirs = ["", "snapshot", "backup", "sled"].map(|name| settings.data_dir.join(name));
-        let delete = delete_discarded_files(context.log.clone(), Arc::clone(tasks), dirs.into());
-        tasks.spawn(raft_runtime, delete);
+        tasks.restartable("file deletion", (context.clone(), dirs), |(context, dirs)| {
+            delete_discarded_files(context.log, context.tasks, dirs.into())
+        });
         let rotator = Arc::new(KeyRotator::new(&context, &handshaker, &proposer));
         // A simulation without keys omits this task, so that its seeds keep their runs.
         if !settings.host.is_simulated() || settings.keyring.first_key().is_some() {
             let (rotator, snapshotter) = (Arc::clone(&rotator), Arc::clone(&snapshotter));
             let parts =
                 RewriterParts { rotator, snapshotter, transfers: Arc::clone(transfers), receiver };
-            let rewriter = Rewriter::new(&context, parts, settings.data_dir.clone());
-            tasks.spawn(raft_runtime, rewriter.run());
+            let state = (context.clone(), parts, settings.data_dir.clone());
+            tasks.restartable("re-encryption", state, |(context, parts, data_dir)| {
+                Rewriter::new(&context, parts, data_dir).run()
+            });
         }
 
         let state = Self {
@@ -171,14 +174,16 @@ impl NodeState {
     /// Runs change notifications, long-poll deadlines and instance sync on the runtime of the API
     /// handlers, whose tasks they wake.
     fn spawn_notifications(&self, runtime: &Handle) {
-        let NodeContext { tasks, replica, .. } = &self.context;
-        tasks.spawn(runtime, Arc::clone(&self.notifications).dispatch(Arc::clone(replica)));
+        let (tasks, replica) = (self.context.tasks.on(runtime), Arc::clone(&self.context.replica));
+        tasks.essential("notifications", Arc::clone(&self.notifications).dispatch(replica));
         let polls = Arc::clone(self.notifications.polls());
-        tasks.spawn(runtime, async move { polls.run_deadlines().await });
-        let readiness = Arc::clone(&self.readiness);
+        tasks.essential("long-poll deadlines", async move { polls.run_deadlines().await });
+        let (instances, readiness) = (Arc::clone(&self.instances), Arc::clone(&self.readiness));
         let is_ready = move || readiness.is_ready();
-        tasks.spawn(runtime, Arc::clone(&self.instances).run(runtime.clone(), is_ready));
-        tasks.spawn(runtime, Arc::clone(&self.instances).save_periodically());
+        tasks.restartable("instance expiry", Arc::clone(&instances), move |it| {
+            it.run(is_ready.clone())
+        });
+        tasks.restartable("instance cache", instances, InstanceSync::save_periodically);
     }
 }
 
@@ -193,23 +198,22 @@ pub(super) struct ClusterTasks {
     bootstrapper: Bootstrapper,
     prober: MemberProber,
     conflicts: ConflictDetector,
-    monitor: MemberMonitor,
 }
 
 impl ClusterTasks {
     pub(super) fn spawn(self, context: &NodeContext, runtime: &Handle) {
-        let NodeContext { leadership, tasks, .. } = context;
-        tasks.spawn(runtime, Arc::clone(leadership).track(Arc::clone(tasks)));
-        tasks.spawn(runtime, self.heartbeats.run());
-        tasks.spawn(runtime, Arc::new(self.latency).run());
-        tasks.spawn(runtime, EarlyElection::new(context).run());
-        tasks.spawn(runtime, self.eligibility.run());
-        tasks.spawn(runtime, LogRepair::new(context).run());
-        tasks.spawn(runtime, self.hashes.run());
-        tasks.spawn(runtime, self.catch_up.run());
-        tasks.spawn(runtime, self.staleness.run());
-        tasks.spawn(runtime, self.bootstrapper.run());
-        tasks.spawn(runtime, self.prober.run(self.conflicts));
-        tasks.spawn(runtime, self.monitor.run());
+        let (tasks, leadership) = (context.tasks.on(runtime), Arc::clone(&context.leadership));
+        tasks.essential("leader tracking", leadership.track(Arc::clone(&context.tasks)));
+        tasks.essential("heartbeats", self.heartbeats.run());
+        tasks.restartable("latency probes", Arc::new(self.latency), LatencyProber::run);
+        tasks.essential("early election", EarlyElection::new(context).run());
+        tasks.essential("leader eligibility", self.eligibility.run());
+        tasks.essential("log repair", LogRepair::new(context).run());
+        tasks.restartable("state hash comparison", self.hashes, HashMonitor::run);
+        tasks.essential("startup catch-up", self.catch_up.run());
+        tasks.essential("staleness", self.staleness.run());
+        tasks.essential("bootstrap", self.bootstrapper.run());
+        tasks.essential("handshakes", self.prober.run(self.conflicts));
+        tasks.restartable("member alarms", MemberMonitor::new(context), MemberMonitor::run);
     }
 }

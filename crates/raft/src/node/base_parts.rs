@@ -17,6 +17,7 @@ use crate::peer::pool::PeerPool;
 
 /// The components that most others in a node depend on. Each constructor clones only the fields
 /// that it needs.
+#[derive(Clone)]
 pub(crate) struct NodeContext {
     pub(crate) raft: Raft,
     pub(crate) log: LogHandle,

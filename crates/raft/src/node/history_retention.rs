@@ -12,7 +12,6 @@ use tokio::time::Instant;
 
 use super::base_parts::NodeContext;
 use super::state_machine::Replica;
-use super::tasks::NodeTasks;
 use crate::membership::current_leader::Leadership;
 use crate::write::propose::Proposer;
 use crate::write::quota::DataQuota;
@@ -44,10 +43,10 @@ impl Default for HistoryRetention {
 }
 
 /// The task that trims the history.
+#[derive(Clone)]
 pub(crate) struct HistoryTrimmer {
     replica: Arc<Replica>,
     leadership: Arc<Leadership>,
-    tasks: Arc<NodeTasks>,
     proposer: Arc<Proposer>,
     quota: Arc<DataQuota>,
 }
@@ -57,7 +56,6 @@ impl HistoryTrimmer {
         Self {
             replica: Arc::clone(&context.replica),
             leadership: Arc::clone(&context.leadership),
-            tasks: Arc::clone(&context.tasks),
             proposer: Arc::clone(proposer),
             quota: Arc::clone(&context.peers.local.quota),
         }
@@ -73,7 +71,8 @@ impl HistoryTrimmer {
     /// cluster diverge. The leader therefore removes the excess with a command that all releases
     /// apply alike. It limits the history index to the voters' memory in the same way.
     async fn trim_by_size(&self) {
-        while self.tasks.sleep(SIZE_CHECK_INTERVAL).await {
+        loop {
+            tokio::time::sleep(SIZE_CHECK_INTERVAL).await;
             let store = &self.replica.store;
             let index_bytes = self.quota.limits().history_index_bytes;
             let excess = || {
@@ -92,7 +91,8 @@ impl HistoryTrimmer {
 
     async fn trim_by_age_and_count(&self, retention: HistoryRetention) {
         let mut detector = ClockJumpDetector::new(self.replica.clock.date());
-        while self.tasks.sleep(TRIM_INTERVAL).await {
+        loop {
+            tokio::time::sleep(TRIM_INTERVAL).await;
             let date = self.replica.clock.date();
             let is_stable = detector.observe(date) >= MIN_STABLE_CLOCK.min(retention.max_age);
             let max_age = u64::try_from(retention.max_age.as_millis()).unwrap_or(u64::MAX);

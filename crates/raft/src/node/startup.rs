@@ -27,6 +27,7 @@ use super::notifications::Notifications;
 use super::recovery::{Opened, io_error, open};
 use super::settings::NodeSettings;
 use super::state_machine::{Checkpoints, Raft, Replica, StateMachine, TermStarts};
+use super::supervisor::Supervisor;
 use super::tasks::NodeTasks;
 use super::timing::Timing;
 use crate::host::Host;
@@ -251,17 +252,19 @@ async fn assemble(
         .map_err(|error| StartError::Raft(error.into()))?;
     let incarnations = Arc::clone(&network.incarnations);
     let peers = Arc::new(PeerPool::new(local, Arc::clone(&cluster), incarnations, raft.clone()));
+    let alarms = Arc::default();
+    let supervisor = Supervisor::new(host.clone(), Arc::clone(&alarms));
     let context = NodeContext {
         log: handle,
         fence,
         replica: applied,
-        identity: Arc::new(IdentityStore::new(identity, cluster, host.clone())),
+        identity: Arc::new(IdentityStore::new(identity, cluster, host)),
         peer_statuses: Arc::default(),
         handshakes: Arc::new(Handshakes::new(Arc::clone(&network.hello_needed))),
         leadership: Arc::new(Leadership::new(raft.clone(), Arc::clone(&peers))),
         conflict: Arc::default(),
-        alarms: Arc::default(),
-        tasks: Arc::new(NodeTasks::new(host, lock)),
+        alarms,
+        tasks: Arc::new(NodeTasks::new(supervisor, lock)),
         raft,
         peers,
     };
@@ -314,7 +317,7 @@ impl Node {
                 service,
                 incoming(listener, limiter, self.inner.peer_service.authenticator()),
             );
-        self.inner.context.tasks.spawn(runtime, async move {
+        self.inner.context.tasks.on(runtime).essential("peer listener", async move {
             tokio::select! {
                 ended = serve => if let Err(error) = ended {
                     tracing::error!(%error, "peer listener stopped");

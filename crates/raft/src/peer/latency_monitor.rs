@@ -98,23 +98,19 @@ impl LatencyProber {
         loop {
             let members = self.peers.stored_membership();
             let others: Vec<_> = self.peers.others().into_iter().map(|it| it.id).collect();
-            tasks.retain(|id, _| others.contains(id));
+            for (id, _) in tasks.extract_if(.., |id, _| !others.contains(id)) {
+                self.peers.round_trips.forget(id);
+                self.control.forget(id);
+            }
             for id in others {
                 tasks.entry(id).or_insert_with(|| {
-                    let (prober, stop) = (Arc::clone(&self), self.tasks.child_token());
-                    let cancel = stop.clone().drop_guard();
-                    let ping = async move {
-                        stop.run_until_cancelled(prober.ping_loop(id)).await;
-                        prober.peers.round_trips.forget(id);
-                        prober.control.forget(id);
-                    };
-                    self.tasks.spawn(&tokio::runtime::Handle::current(), ping);
-                    cancel
+                    let ping = move |prober: Arc<Self>| async move { prober.ping_loop(id).await };
+                    self.tasks.per_peer(&format!("pings of {id:016x}"), Arc::clone(&self), ping)
                 });
             }
             let changed =
                 metrics.wait_until(|it| it.membership_config.log_id() != members.log_id());
-            if !matches!(self.tasks.run_until_stopped(changed).await, Some(Ok(_))) {
+            if changed.await.is_err() {
                 return;
             }
         }

@@ -67,7 +67,7 @@ pub(crate) fn start(
 ) -> ProposalQueue {
     let (proposals, queue) = mpsc::channel(MAX_BATCH_PROPOSALS);
     let node_tasks = Arc::clone(tasks);
-    tasks.spawn(runtime, async move {
+    tasks.on(runtime).essential("proposals", async move {
         node_tasks.run_until_stopped(submit_batches(raft, queue)).await;
     });
     ProposalQueue::new(proposals)

@@ -16,12 +16,11 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorate_raft::node::connection_limit::{ConnectionClass, accept};
+use quorate_raft::node::supervisor::Supervisor;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use self::names::{NameResolver, StaleIndex};
 use super::state::App;
@@ -74,22 +73,13 @@ pub(crate) struct DnsSockets {
     pub(crate) tcp: TcpListener,
 }
 
-/// Serves DNS until `stop` is canceled.
-pub(crate) async fn serve(
-    sockets: DnsSockets,
-    app: App,
-    tasks: TaskTracker,
-    stop: CancellationToken,
-) {
-    let server = Arc::new(DnsServer { app, names: NameResolver::new() });
-    let DnsSockets { udp, tcp } = sockets;
-    let serve_udp = serve_udp(&udp, &server);
-    let serve_tcp = serve_tcp(&tcp, &server, &tasks, &stop);
-    tokio::select! {
-        () = stop.cancelled() => {}
-        () = serve_udp => {}
-        () = serve_tcp => {}
-    }
+/// Starts to serve DNS.
+pub(crate) fn spawn(tasks: &Supervisor, sockets: DnsSockets, app: &App) {
+    let state = (Arc::new(sockets), app.clone(), tasks.clone());
+    tasks.restartable("DNS listener", state, |(sockets, app, tasks)| async move {
+        let server = Arc::new(DnsServer { app, names: NameResolver::new() });
+        tokio::join!(serve_udp(&sockets.udp, &server), serve_tcp(&sockets.tcp, &server, &tasks));
+    });
 }
 
 async fn serve_udp(socket: &UdpSocket, server: &DnsServer) {
@@ -118,12 +108,7 @@ async fn respond_udp(socket: &UdpSocket, server: &DnsServer, query: Vec<u8>, fro
     }
 }
 
-async fn serve_tcp(
-    listener: &TcpListener,
-    server: &Arc<DnsServer>,
-    tasks: &TaskTracker,
-    stop: &CancellationToken,
-) {
+async fn serve_tcp(listener: &TcpListener, server: &Arc<DnsServer>, tasks: &Supervisor) {
     let free = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         // At the limit, new connections wait in the listen backlog.
@@ -141,7 +126,7 @@ async fn serve_tcp(
             }
             drop((permit, client_permit));
         };
-        tasks.spawn(stop.clone().run_until_cancelled_owned(connection));
+        tasks.spawn_cancelable(connection);
     }
 }
 

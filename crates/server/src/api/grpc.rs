@@ -43,6 +43,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_raft::node::connection_limit::{ConnectionClass, ConnectionPermit, accept};
+use quorate_raft::node::supervisor::Supervisor;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, MissedTickBehavior};
@@ -224,16 +225,22 @@ impl Server {
     }
 }
 
-/// Serves until `stop` is canceled. Connections beyond the limits are closed immediately.
-pub(crate) async fn serve(listener: TcpListener, server: Server, stop: CancellationToken) {
-    let tasks = TaskTracker::new();
-    tasks.spawn(run_maintenance(server.clone(), stop.clone()));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(wait_queue::notify_waiters(server.clone())));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(rebalance::run(server.clone())));
-    for module in [Module::Config, Module::Naming] {
-        let feed = fuzzy_watch::feed(server.clone(), module);
-        tasks.spawn(stop.clone().run_until_cancelled_owned(feed));
+/// Starts the listener and the tasks that serve its connections.
+pub(crate) fn spawn(tasks: &Supervisor, listener: TcpListener, server: Server) {
+    tasks.restartable("gRPC maintenance", server.clone(), run_maintenance);
+    tasks.restartable("lock waiters", server.clone(), wait_queue::notify_waiters);
+    tasks.restartable("gRPC rebalancing", server.clone(), rebalance::run);
+    for (name, module) in
+        [("config fuzzy watch", Module::Config), ("service fuzzy watch", Module::Naming)]
+    {
+        tasks.restartable(name, server.clone(), move |server| fuzzy_watch::feed(server, module));
     }
+    tasks.essential("gRPC listener", serve(listener, server, tasks.stop_token().clone()));
+}
+
+/// Serves until `stop` is canceled. Connections beyond the limits are closed immediately.
+async fn serve(listener: TcpListener, server: Server, stop: CancellationToken) {
+    let tasks = TaskTracker::new();
     let local_port = listener.local_addr().map_or(0, |address| address.port());
     let mut pacer = AcceptPacer::default();
     loop {
@@ -335,7 +342,7 @@ impl Drop for ConnectionGuard {
 }
 
 /// Periodically checks all connections for unacknowledged pushes and unresponsive clients.
-async fn run_maintenance(server: Server, stop: CancellationToken) {
+async fn run_maintenance(server: Server) {
     let mut ticks = tokio::time::interval(MAINTENANCE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut inactive: Vec<Arc<Connection>> = Vec::new();
@@ -347,7 +354,6 @@ async fn run_maintenance(server: Server, stop: CancellationToken) {
                 inactive.retain(|connection| connection.outbox.lock().renotify(now));
                 continue;
             }
-            () = stop.cancelled() => return,
         }
         let all: Vec<_> = server.connections.lock().values().cloned().collect();
         let now = Instant::now();

@@ -13,6 +13,7 @@ use crate::auth::{AuthState, StoredMode};
 use crate::codec::text_encoding;
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
 use crate::domain::access::{mode, users};
+use crate::platform::blocking;
 
 /// Timeout of one attempt to read or write the access control records.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -154,7 +155,9 @@ fn actor() -> Actor {
 async fn create_first_admin(app: &App, path: &Path) -> Result<bool, AccessChangeError> {
     let rejection =
         |reason: String| AccessChangeError::Invalid(format!("{}: {reason}", path.display()));
-    let password = text_encoding::read_secret_file(path)
+    let file = path.to_owned();
+    let password = blocking::run(move || text_encoding::read_secret_file(&file))
+        .await
         .map_err(|error| AccessChangeError::Invalid(error.to_string()))?;
     text_encoding::log_stray_whitespace("first_password_file", &password);
     let actor = actor();

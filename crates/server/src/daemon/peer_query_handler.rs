@@ -26,7 +26,10 @@ use crate::domain::operation::peer_query::{Load, PeerQuery, TimelineQuery, Usage
 use crate::domain::safe_changes::rollout::gates::instances::count_by_connection;
 use crate::domain::safe_changes::rollout::gates::listeners::local_listeners;
 use crate::domain::safe_changes::rollout::gates::sample::SampleScope;
+use crate::platform::blocking::FileThreads;
 use crate::platform::cpu_stats;
+
+static AUDIT_READERS: FileThreads = FileThreads::new(4);
 
 /// A failure of any query. The querying node receives only its message.
 type QueryFailure = Box<dyn Error + Send + Sync>;
@@ -150,7 +153,7 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
         }
         PeerQuery::Refusals => {
             let refusals = Arc::clone(&server.app().auth.denials);
-            let read = tokio::task::spawn_blocking(move || refusals.list());
+            let read = AUDIT_READERS.run(move || refusals.list());
             serde_json::to_vec(&read.await??)
         }
         PeerQuery::Uses => serde_json::to_vec(&server.app().auth.last_used()),
@@ -158,13 +161,13 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
             let audit = Arc::clone(&server.app().audit);
             // Wait until the events recorded before this query are in the files.
             audit.flush().await;
-            let read = tokio::task::spawn_blocking(move || audit::list_local(&audit, &filter));
+            let read = AUDIT_READERS.run(move || audit::list_local(&audit, &filter));
             serde_json::to_vec(&read.await??)
         }
         PeerQuery::CheckAudit => {
             let (node, audit) = (node.clone(), Arc::clone(&server.app().audit));
             audit.flush().await;
-            let read = tokio::task::spawn_blocking(move || audit::check_local(&node, &audit));
+            let read = AUDIT_READERS.run(move || audit::check_local(&node, &audit));
             serde_json::to_vec(&read.await??)
         }
         PeerQuery::Subscribers(service) => {

@@ -1,5 +1,4 @@
-//! The node's lifecycle: starts the components in order, waits for shutdown, and stops them in
-//! reverse.
+//! The node's lifecycle: starts the components in order, and waits for a reason to stop.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
@@ -19,15 +18,11 @@ use quorate_raft::node::identity::write_durably;
 use quorate_raft::node::settings::NodeSettings;
 use quorate_raft::types::Member;
 use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use super::bind::{self, Listeners};
 use super::peer_query_handler::ServerQueryHandler;
 use super::shutdown_signals::ShutdownSignals;
-use super::{
-    auth_bootstrap, background_tasks, file_reload, nacos_container, prepare_data_dir, sd_notify,
-};
+use super::{background_tasks, nacos_container, prepare_data_dir, sd_notify, shutdown};
 use crate::api::state::{self, App, AppParts};
 use crate::api::{dns, grpc, http};
 use crate::audit::{AuditEvent, AuditLog};
@@ -47,8 +42,6 @@ use crate::settings::schema::unknown_variables;
 use crate::settings::{ClusterSecret, RaftSettings, Settings};
 use crate::telemetry::metrics::Metrics;
 
-/// Timeout for a graceful shutdown, after which the process exits anyway.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(9);
 /// Maximum time without new data while a request body is being received.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of config keys in all held long polls together. At 64 bytes each, they take 256
@@ -149,24 +142,17 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     let server = grpc::Server::new(app.clone(), grpc_limits(&settings, connections));
     let query_handler = ServerQueryHandler { node: node.clone(), server: server.clone() };
     node.set_query_handler(Arc::new(query_handler));
-    let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
-    background_tasks::spawn(&app, &tasks, &stop);
-    tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&usage).run()));
-    if let Some(dns) = dns {
-        tasks.spawn(dns::serve(dns, app.clone(), tasks.clone(), stop.clone()));
+    let tasks = node.task_group();
+    background_tasks::spawn(&tasks, &app, &settings, expiry);
+    tasks.restartable("usage records", Arc::clone(&usage), UsageFile::run);
+    if let Some(sockets) = dns {
+        dns::spawn(&tasks, sockets, &app);
     }
     if let Some(listener) = mcp_registry {
-        tasks.spawn(http::mcp_registry::serve(listener, app.clone(), tasks.clone(), stop.clone()));
+        http::mcp_registry::spawn(&tasks, listener, &app);
     }
-    file_reload::spawn(&settings, &expiry, &tasks, &stop);
-    tasks.spawn(http::serve(http, app.clone(), stop.clone()));
-    tasks.spawn(grpc::serve(grpc, server, stop.clone()));
-    let first = auth_bootstrap::AuthBootstrapSettings {
-        mode: settings.auth,
-        password_file: settings.first_password_file.clone(),
-    };
-    tasks.spawn(stop.clone().run_until_cancelled_owned(auth_bootstrap::run(app.clone(), first)));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(sd_notify::notify_when_ready(app.clone())));
+    tasks.essential("HTTP listener", http::serve(http, app.clone(), tasks.stop_token().clone()));
+    grpc::spawn(&tasks, grpc, server);
     write_ports(&settings.data_dir, &ports);
     app.audit.record(started());
     let data_dir = std::path::absolute(&settings.data_dir)?;
@@ -180,46 +166,16 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         () = node.restart_requested() => Ok(ExitReason::Restart),
         failure = node.failed() => Err(failure),
     };
-    if end == Ok(ExitReason::Restart) {
-        sd_notify::notify_restart();
-    } else {
-        sd_notify::notify_stopping();
-    }
-    let stopped =
-        tokio::time::timeout(SHUTDOWN_TIMEOUT, stop_all(&app, usage, &stop, &tasks, end.is_ok()));
-    if stopped.await.is_err() {
-        tracing::warn!("graceful shutdown timed out; exiting");
-    }
+    tokio::join!(
+        sd_notify::notify_exit(end == Ok(ExitReason::Restart)),
+        shutdown::stop(&app, usage, &tasks, end.is_ok())
+    );
     // A signal received during shutdown cancels the restart.
     if end == Ok(ExitReason::Restart) && signals.recv().now_or_never().is_some() {
-        sd_notify::notify_stopping();
+        sd_notify::notify_exit(false).await;
         end = Ok(ExitReason::Signal);
     }
     end.map_err(|failure| anyhow::anyhow!("node stopped after a fatal error: {failure}"))
-}
-
-/// Transfers leadership while the node still serves, then stops the listeners, then the Raft node.
-async fn stop_all(
-    app: &App,
-    usage: Arc<UsageFile>,
-    stop: &CancellationToken,
-    tasks: &TaskTracker,
-    transfer_leadership: bool,
-) {
-    let node = &app.node;
-    if transfer_leadership {
-        node.transfer_leadership().await;
-    }
-    // Stop naming first. Otherwise, closing the client connections would deregister their
-    // instances.
-    app.naming.stop().await;
-    app.timeline.flush().await;
-    node.polls().close();
-    stop.cancel();
-    tasks.close();
-    tasks.wait().await;
-    tokio::join!(app.audit.flush(), usage.close());
-    node.stop().await;
 }
 
 /// Logs where the console is, and how to replace an unoptimized build.

@@ -15,6 +15,7 @@ use quorate_raft::encryption::keyring::{EncryptionKey, Keyring};
 use quorate_raft::host::Host;
 
 use crate::codec::text_encoding::decode_text;
+use crate::platform::blocking;
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of keys. Every handshake reports all their IDs.
@@ -141,15 +142,15 @@ impl KeyFile {
     /// Reloads the file periodically. While it is invalid, the current keys stay in use.
     pub(crate) async fn reload_periodically(self) {
         let path = self.path.display().to_string();
-        if self.path.metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o004 != 0) {
+        let file = self.path.clone();
+        let metadata = blocking::run(move || file.metadata()).await;
+        if metadata.is_ok_and(|metadata| metadata.permissions().mode() & 0o004 != 0) {
             tracing::warn!(path, "the encryption key file is readable by all users; run chmod 600");
         }
         let mut last = None;
         loop {
             let file = self.path.clone();
-            let Ok(read) = tokio::task::spawn_blocking(move || read_keys(&file)).await else {
-                return;
-            };
+            let read = blocking::run(move || read_keys(&file)).await;
             let ids = |keys: &Vec<EncryptionKey>| {
                 let ids: Vec<_> = keys.iter().map(|key| key.fingerprint().id.as_str()).collect();
                 ids.join(",")

@@ -27,6 +27,7 @@ use self::expiry::ExpiryMonitor;
 use self::files::{TlsFileError, TlsFiles, TlsPaths};
 use self::handshake_queue::HandshakeQueue;
 use super::fd_limit::is_localhost;
+use crate::platform::blocking;
 use crate::telemetry::metrics::Metrics;
 
 /// Timeout for the first byte, and separately for the handshake.
@@ -162,9 +163,7 @@ async fn watch_files(
     loop {
         ticks.tick().await;
         let files = files.clone();
-        let Ok(found) = tokio::task::spawn_blocking(move || files.read()).await else {
-            continue;
-        };
+        let found = blocking::run(move || files.read()).await;
         let is_first = seen.is_none();
         if seen.as_ref() == Some(&found) {
             continue;

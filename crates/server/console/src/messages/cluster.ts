@@ -70,6 +70,7 @@ export const CLUSTER = {
     "恢复数据后仍有 Webhook 或发布单处于挂起状态，请继续执行或将其移除。",
   ],
   alarm_rollout_stalled: ["A rollout is stalled and needs attention.", "有发布单停滞，需要处理。"],
+  alarm_task_failing: ["A background task has failed and restarts.", "后台任务出错，正在重启。"],
   alarm_connection_limit: ["This node has reached its connection limit.", "当前节点的连接数已达上限。"],
 
   namespacesDescription: [

@@ -13,11 +13,10 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use quorate_raft::node::connection_limit::{ConnectionClass, accept};
+use quorate_raft::node::supervisor::Supervisor;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use tracing::debug;
 
 use self::handler::McpRegistryHandler;
@@ -35,17 +34,18 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the client to accept sent data (`TCP_USER_TIMEOUT`).
 const SEND_TIMEOUT_MS: u32 = 30_000;
 
-/// Serves until `stop` is canceled. Every request is a read, so none is awaited at shutdown.
-pub(crate) async fn serve(
-    listener: TcpListener,
-    app: App,
-    tasks: TaskTracker,
-    stop: CancellationToken,
-) {
+/// Starts the listener. Every request is a read, so none is awaited at shutdown.
+pub(crate) fn spawn(tasks: &Supervisor, listener: TcpListener, app: &App) {
+    let state = (Arc::new(listener), app.clone(), tasks.clone());
+    tasks.restartable("MCP Registry listener", state, serve);
+}
+
+async fn serve((listener, app, tasks): (Arc<TcpListener>, App, Supervisor)) {
     let limit = MAX_CONNECTIONS.min(app.connection_limiter().client_limit().div_ceil(4));
     let slots = Arc::new(Semaphore::new(limit));
     let handler = McpRegistryHandler::new(app.clone());
-    while let Some((stream, peer)) = stop.run_until_cancelled(accept(&listener)).await {
+    loop {
+        let (stream, peer) = accept(&listener).await;
         let slot = Arc::clone(&slots).try_acquire_owned().ok();
         let permits = slot.zip(app.connection_limiter().try_acquire(ConnectionClass::Client));
         let Some(permits) = permits else {
@@ -54,10 +54,10 @@ pub(crate) async fn serve(
             continue;
         };
         let (app, handler) = (app.clone(), handler.clone());
-        tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
+        tasks.spawn_cancelable(async move {
             let _permits = permits;
             serve_connection(&app, &handler, stream, peer.ip().to_canonical()).await;
-        }));
+        });
     }
 }
 

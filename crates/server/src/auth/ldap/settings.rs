@@ -7,8 +7,15 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rustls::ClientConfig;
+use tokio::time::timeout;
 
 use crate::codec::text_encoding;
+use crate::platform::blocking::FileThreads;
+
+/// Timeout for reading the password file, which leaves time for the login.
+const FILE_TIMEOUT: Duration = Duration::from_millis(500);
+
+static FILE_THREAD: FileThreads = FileThreads::new(1);
 
 /// Connection and search settings for the LDAP server.
 #[derive(Debug, Clone)]
@@ -63,8 +70,8 @@ impl BindAccount {
     /// can be during a rotation. An empty password would make the bind anonymous.
     pub(super) async fn password(&self) -> String {
         let path = self.password_file.clone();
-        let read =
-            tokio::task::spawn_blocking(move || text_encoding::read_secret_file(&path)).await;
+        let read = FILE_THREAD.run(move || text_encoding::read_secret_file(&path));
+        let read = timeout(FILE_TIMEOUT, read).await.map_err(std::io::Error::from).flatten();
         let error = match read {
             Ok(Ok(password)) if !password.is_empty() => {
                 let previous = std::mem::replace(&mut *self.last_password.lock(), password.clone());

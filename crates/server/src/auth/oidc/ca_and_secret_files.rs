@@ -14,6 +14,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::codec::text_encoding::decode_text;
+use crate::platform::blocking;
 use crate::platform::http_client::{HttpClient, HttpClientOptions, HttpError, ProxySettings};
 use crate::platform::tls::expiry::ExpiryMonitor;
 use crate::platform::tls::files::{authorities, client_config};
@@ -143,7 +144,7 @@ impl IssuerFiles {
         while self.ca_file.is_some() || self.secret_file.is_some() {
             sleep(RELOAD_INTERVAL).await;
             let (files, expiry) = (Arc::clone(&self), Arc::clone(&expiry));
-            let Ok(errors) = spawn_blocking(move || files.reload(&expiry)).await else { continue };
+            let errors = blocking::run(move || files.reload(&expiry)).await;
             for (setting, error) in errors.iter().filter(|error| !logged.contains(*error)) {
                 tracing::error!(setting, error, "cannot reload file; keeping its previous content");
             }

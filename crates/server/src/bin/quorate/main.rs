@@ -7,6 +7,8 @@
 //! - `client`: the API client of the commands and the migration.
 //! - `terminal`: output, prompts and input files.
 
+#![expect(clippy::print_stderr, reason = "commands report progress; only a node must not print")]
+
 mod cli;
 mod client;
 mod migration;

@@ -73,6 +73,7 @@ pub(crate) enum AlarmCode {
     WebhookFailing,
     RolloutStalled,
     RestoreUnfinished,
+    TaskFailing,
 }
 
 impl AlarmCode {
@@ -103,6 +104,7 @@ impl AlarmCode {
             AlarmKind::Webhook => Self::WebhookFailing,
             AlarmKind::Rollout => Self::RolloutStalled,
             AlarmKind::Restore => Self::RestoreUnfinished,
+            AlarmKind::Task(_) => Self::TaskFailing,
         })
     }
 }

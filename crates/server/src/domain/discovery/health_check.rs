@@ -18,10 +18,8 @@ use quorate_core::naming::{ChangeCause, Instance, ServiceKey};
 use quorate_raft::resolver::INSTANCES;
 use rustix::io::Errno;
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
-use tokio_util::task::TaskTracker;
 
 use self::failure::{CheckFailure, FailedCheck};
 use self::mysql::MysqlLogin;
@@ -31,7 +29,7 @@ use super::records::{self as naming_records, Checker, Cluster};
 use super::state::Naming;
 use super::switches::{CheckIntervals, Switches};
 use crate::auth::records::{self, AuthMode, ModeRecord};
-use crate::platform::clock;
+use crate::platform::{blocking, clock};
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::naming::health_check";
@@ -49,34 +47,35 @@ const UNCHECKED_MS: u64 = 5000;
 const DEFAULT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs health checks until the server stops. `clients` is the client connection limit.
-pub(crate) async fn run(naming: Arc<Naming>, clients: usize, tasks: TaskTracker) {
+pub(crate) async fn run(naming: Arc<Naming>, clients: usize) {
     let concurrency = (clients / CLIENTS_PER_CHECK).clamp(1, MAX_CONCURRENT_CHECKS);
-    let permits = Arc::new(Semaphore::new(concurrency));
+    let mut checks = JoinSet::new();
+    // After a restart of this task, the schedule would wait forever for the canceled checks.
+    *naming.health_checks.lock() = schedule::Schedule::default();
     let mut ticks = interval(TICK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
+        while let Some(ended) = checks.try_join_next() {
+            blocking::resume_panic(ended).await;
+        }
         let switches = naming.switches();
         if !switches.health_check_enabled {
             naming.health_checks.lock().pause();
             continue;
         }
-        let (shared, free) = (Arc::clone(&naming), permits.available_permits());
+        let (shared, free) = (Arc::clone(&naming), concurrency - checks.len());
         // Use a blocking thread, because `take_due` scans all persistent instances whenever it has
         // to rebuild the schedule.
-        let found = spawn_blocking(move || {
+        let found = blocking::run(move || {
             let (state, assignment) =
                 (shared.node.store().snapshot(), shared.node.work_assignment());
             shared.health_checks.lock().take_due(&state, assignment, Instant::now(), free)
         });
-        for (name, service, instance) in found.await.unwrap_or_default() {
-            // A permit is available, because only this loop acquires them.
-            let permit = Arc::clone(&permits).try_acquire_owned();
+        for (name, service, instance) in found.await {
             let (naming, switches) = (Arc::clone(&naming), Arc::clone(&switches));
-            tasks.spawn(async move {
-                check(&naming, &switches, &name, &service, &instance).await;
-                drop(permit);
-            });
+            checks
+                .spawn(async move { check(&naming, &switches, &name, &service, &instance).await });
         }
     }
 }

@@ -60,6 +60,9 @@ impl MergeWindows {
 pub(crate) async fn run_notifications(naming: Arc<Naming>) {
     let registry = naming.node.naming();
     let mut windows = MergeWindows::default();
+    // A restart of this task has lost the changes that were waiting for their windows.
+    naming.list_changes.clear();
+    naming.subscriptions.services().iter().for_each(|it| naming.subscriptions.notify(it));
     loop {
         let next = windows.waiting.first().map(|(at, _)| *at);
         let changed = tokio::select! {

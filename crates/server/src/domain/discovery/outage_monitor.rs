@@ -11,7 +11,6 @@ use quorate_core::model::kv::{KvOp, Mutation, Precondition};
 use quorate_core::naming::ServiceKey;
 use quorate_core::naming::registry::journal::Suspicion;
 use quorate_core::time::Revision;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::activity::{self, ServiceActivity};
@@ -25,6 +24,7 @@ use crate::domain::operation::kv;
 use crate::domain::operation::propose::DELIVERY_LEVEL;
 use crate::domain::safe_changes::events::event::EventService;
 use crate::domain::safe_changes::events::ring;
+use crate::platform::blocking;
 use crate::platform::clock;
 
 /// The released log target, which operators' filters name.
@@ -100,12 +100,12 @@ impl OutageMonitor {
     /// Finds the services that are down in state that was loaded from a disk or a snapshot.
     async fn suspect_all(&self) {
         let node = self.naming.node.clone();
-        let scan = spawn_blocking(move || {
+        let scan = blocking::run(move || {
             let all = services::all_unchecked(&node, None);
             let down = all.iter().filter(|service| !is_serving(&node, service));
             down.for_each(|service| node.naming().suspect(service, Suspicion::Changed));
         });
-        drop(scan.await);
+        scan.await;
     }
 
     fn is_empty(&self, service: &ServiceKey) -> bool {

@@ -17,12 +17,11 @@ mod unconfirmed;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, Once};
 use quorate_core::naming::change::JournalEntry;
 use quorate_core::naming::registry::journal::{InstanceJournal, Suspicion};
 use quorate_core::naming::{ChangeCause, ChangeEffect, ServiceKey};
 use tokio::sync::{Notify, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::event::{ServiceEvent, ServiceEventKind};
@@ -32,7 +31,7 @@ use self::receipts::RecentRegistrants;
 use super::records;
 use super::state::Naming;
 use super::unhealthy_cause::UnhealthyCause;
-use crate::platform::clock;
+use crate::platform::{blocking, clock};
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::naming::timeline";
@@ -56,6 +55,7 @@ pub(crate) struct ServiceTimeline {
     naming: Arc<Naming>,
     pub(crate) registrants: RecentRegistrants,
     history: Mutex<EventHistory>,
+    loaded: Once,
     flush_requested: Notify,
     /// The time up to which changes are in the history.
     recorded_until: watch::Sender<Option<Instant>>,
@@ -67,6 +67,7 @@ impl ServiceTimeline {
             naming,
             registrants: RecentRegistrants::default(),
             history: Mutex::default(),
+            loaded: Once::new(),
             flush_requested: Notify::new(),
             recorded_until: watch::Sender::new(None),
         }
@@ -105,12 +106,12 @@ impl ServiceTimeline {
     /// Loads the saved events, and then records changes until it is dropped.
     pub(crate) async fn run(self: Arc<Self>) {
         let directory = self.naming.settings.data_dir.clone();
-        let opened = spawn_blocking(move || TimelineFile::open(&directory));
-        let Ok((mut file, saved)) = opened.await else { return };
+        let (mut file, saved) = blocking::run(move || TimelineFile::open(&directory)).await;
         let registry = self.naming.node.naming();
         // The process may have stopped between a removal and the announcement of its outage.
         saved.services_with_incidents().for_each(|it| registry.suspect(it, Suspicion::Changed));
-        self.history.lock().prepend(saved);
+        // After a restart of this task, the history already has the saved events.
+        self.loaded.call_once_force(|_| self.history.lock().prepend(saved));
         let mut log = RemovalLog { since: Instant::now(), removals: 0 };
         let (mut previous, mut resumed) = (Instant::now(), None::<Instant>);
         loop {

@@ -1,6 +1,8 @@
 //! JSON queries between nodes, outside Raft. A node returns an error for a query that it does not
 //! know, and the requester continues without that node's response.
 
+use std::any::type_name;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -8,6 +10,7 @@ use bytes::Bytes;
 use quorate_core::model::label_expression::LabelExpression;
 use quorate_core::naming::{InstanceAddress, ServiceKey};
 use quorate_raft::node::Node;
+use quorate_raft::types::NodeId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
@@ -211,10 +214,10 @@ pub(crate) async fn query_all_counting_failures<T: DeserializeOwned>(
     };
     let (local, peers) = tokio::join!(local, peers);
     let peer_count = peers.len();
-    let mut responses = Vec::from_iter(local);
+    let mut responses = Vec::from_iter(local.map(|response| (node.id(), response)));
     for (id, response) in peers {
         match response {
-            Ok(response) => responses.push(response),
+            Ok(response) => responses.push((id, response)),
             Err(reason) => {
                 tracing::debug!(
                     target: LOG_TARGET, node = format!("{id:016x}"), why = %reason,
@@ -224,8 +227,16 @@ pub(crate) async fn query_all_counting_failures<T: DeserializeOwned>(
         }
     }
     let queried = peer_count + 1;
-    let responses: Vec<T> =
-        responses.iter().filter_map(|response| serde_json::from_slice(response).ok()).collect();
+    let parse = |(id, response): &(NodeId, Bytes)| {
+        let warn = |error: &serde_json::Error| {
+            tracing::warn!(
+                target: LOG_TARGET, node = format!("{id:016x}"), expected = type_name::<T>(), %error,
+                "cannot parse a peer's response"
+            );
+        };
+        serde_json::from_slice(response).inspect_err(warn).ok()
+    };
+    let responses: Vec<T> = responses.iter().filter_map(parse).collect();
     let failed = queried - responses.len();
     (responses, failed)
 }

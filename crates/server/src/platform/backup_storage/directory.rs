@@ -1,7 +1,4 @@
 //! Backups in a directory, which is usually a network mount.
-//!
-//! A call into a lost mount can block forever. Each call therefore runs on a thread of its own, which
-//! is abandoned after the timeout and delays neither the runtime's blocking pool nor shutdown.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -12,17 +9,16 @@ use std::time::Duration;
 
 use quorate_core::failpoint;
 use quorate_core::file_io::read_range;
-use tokio::sync::{Semaphore, oneshot};
 
 use super::error::StorageFailure;
 use super::name::PARTIAL_SUFFIX;
 use super::transfer::{ListedFile, MAX_LISTED_ENTRIES, StorageListing, UploadSource};
+use crate::platform::blocking::FileThreads;
 use crate::platform::os::bypass_page_cache;
 
 /// Bytes written between two syncs. One large sync would stall the Raft log on a shared disk.
 const CHUNK_BYTES: usize = 4 << 20;
-/// Limits the threads that are in a call, including the abandoned ones.
-static THREADS: Semaphore = Semaphore::const_new(8);
+static THREADS: FileThreads = FileThreads::new(8);
 
 /// A directory that holds backups.
 pub(super) struct DirectoryStorage {
@@ -111,18 +107,8 @@ impl DirectoryStorage {
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> Result<T, StorageFailure> {
-        let run = async {
-            let permit = THREADS.acquire().await.map_err(io::Error::other)?;
-            let (sender, receiver) = oneshot::channel();
-            std::thread::Builder::new().name("backup-io".to_owned()).spawn(move || {
-                // Sending fails if the caller has timed out.
-                drop(sender.send(work()));
-                drop(permit);
-            })?;
-            receiver.await.map_err(io::Error::other)?
-        };
-        let result = tokio::time::timeout(self.stall_timeout, run).await;
-        Ok(result.map_err(|_| StorageFailure::Stalled(self.stall_timeout))??)
+        let result = tokio::time::timeout(self.stall_timeout, THREADS.run(work)).await;
+        Ok(result.map_err(|_| StorageFailure::Stalled(self.stall_timeout))???)
     }
 }
 

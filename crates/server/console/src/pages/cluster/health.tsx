@@ -68,6 +68,7 @@ export const ALARM_CODES = [
   "learner_waiting",
   "membership_change_failing",
   "connection_limit",
+  "task_failing",
   "webhook_failing",
   "backup_overdue",
   "encryption",

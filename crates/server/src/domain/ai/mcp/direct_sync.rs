@@ -21,6 +21,7 @@ use crate::auth::MCP_ENDPOINTS_GROUP;
 use crate::domain::ai::documents::{self, JsonMap};
 use crate::domain::operation::error::Subject;
 use crate::domain::operation::propose::{is_conflict, propose};
+use crate::platform::blocking;
 
 const INTERVAL: Duration = Duration::from_millis(200);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -132,9 +133,9 @@ pub(crate) async fn run(node: Node) {
             continue;
         }
         let state = node.store().snapshot();
-        let planned = tokio::task::spawn_blocking(move || (sync.plan(&state), sync));
+        let planned = blocking::run(move || (sync.plan(&state), sync));
         let writes;
-        (writes, sync) = planned.await.unwrap_or_default();
+        (writes, sync) = planned.await;
         commit(&node, writes).await;
     }
 }

@@ -13,13 +13,13 @@ use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 use quorate_raft::node::identity::write_durably;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
 use super::Usage;
 use super::attribution::{ATTRIBUTION_MS, Registrants};
 use super::observation::{Observation, ObservationGap};
 use super::record::UsageRecord;
 use crate::domain::discovery::state::Naming;
+use crate::platform::blocking;
 use crate::platform::clock;
 
 /// The released log target, which operators' filters name.
@@ -30,8 +30,6 @@ const MAX_INTERVAL: Duration = Duration::from_mins(4);
 /// The interval as a multiple of the time that preparing a save takes, which limits the use of CPU
 /// and disk by large tables.
 const INTERVAL_FACTOR: u32 = 1000;
-/// Maximum time that a slow disk may delay shutdown.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum downtime that is not a gap. A node that was away for longer may have run a release
 /// without usage records, or may have been unable to write the file.
 const MAX_DOWNTIME_MS: u64 = 15 * 60_000;
@@ -91,18 +89,14 @@ impl UsageFile {
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
             let file = Arc::clone(&self);
-            let work =
-                spawn_blocking(move || file.save(SaveState::Saved)).await.unwrap_or_default();
+            let work = blocking::run(move || file.save(SaveState::Saved)).await;
             tokio::time::sleep((work * INTERVAL_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL)).await;
         }
     }
 
     /// Saves for the last time, after the node has stopped serving.
     pub(crate) async fn close(self: Arc<Self>) {
-        let saved = spawn_blocking(move || self.save(SaveState::Closed));
-        if tokio::time::timeout(CLOSE_TIMEOUT, saved).await.is_err() {
-            tracing::warn!(target: LOG_TARGET, "saving usage records timed out");
-        }
+        blocking::run(move || self.save(SaveState::Closed)).await;
     }
 
     /// Updates and saves the records. Returns the time that it took, without the wait for the disk.

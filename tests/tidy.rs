@@ -6,6 +6,8 @@
 
 #[path = "tidy/authorization.rs"]
 mod authorization;
+#[path = "tidy/blocking_calls.rs"]
+mod blocking_calls;
 #[path = "tidy/cycles_and_type_names.rs"]
 mod cycles_and_type_names;
 #[path = "tidy/filters.rs"]

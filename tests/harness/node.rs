@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::LazyLock;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -79,6 +79,7 @@ pub(crate) fn signal<'a>(name: &str, nodes: impl IntoIterator<Item = &'a Node>) 
         "STOP" => Signal::STOP,
         "CONT" => Signal::CONT,
         "TERM" => Signal::TERM,
+        "HUP" => Signal::HUP,
         _ => panic!("unknown signal {name}"),
     };
     for node in nodes {
@@ -191,7 +192,21 @@ impl Node {
 
     /// Returns the combined output of all of this node's processes so far.
     pub(crate) fn log(&self) -> String {
+        // A thread writes the log, so a line can follow the response that a test has received.
+        let started = Instant::now();
+        while self.is_writing_log() && started.elapsed() < Duration::from_secs(1) {
+            std::thread::yield_now();
+        }
         fs::read_to_string(self.log_path()).unwrap_or_default()
+    }
+
+    /// Returns whether a log thread is runnable or waits for the disk.
+    fn is_writing_log(&self) -> bool {
+        let threads =
+            self.child.iter().flat_map(|it| fs::read_dir(format!("/proc/{}/task", it.id())));
+        let mut states =
+            threads.flatten().flatten().flat_map(|it| fs::read_to_string(it.path().join("stat")));
+        states.any(|state| state.contains("(log) R") || state.contains("(log) D"))
     }
 
     pub(crate) const fn is_running(&self) -> bool {
@@ -299,7 +314,7 @@ impl Node {
         self.client.close_idle_connections();
     }
 
-    /// Sends a signal by its short name: `STOP`, `CONT`, `TERM`.
+    /// Sends a signal by its short name: `STOP`, `CONT`, `TERM`, `HUP`.
     pub(crate) fn signal(&self, name: &str) {
         signal(name, [self]);
     }

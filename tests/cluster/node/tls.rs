@@ -28,7 +28,7 @@ use crate::harness::{
     Cluster, GrpcClient, Key, Options, READY_TIMEOUT, quorate, wait_until, within,
 };
 
-fn fixture(name: &str) -> PathBuf {
+pub(super) fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/tls").join(name)
 }
 

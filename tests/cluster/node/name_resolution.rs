@@ -1,0 +1,142 @@
+//! Peers and instances with host names, while the names change or the name server fails.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use hickory_proto::op::ResponseCode;
+use hickory_proto::rr::RecordType;
+use tokio::net::TcpListener;
+
+use super::name_server::{DnsMode, NameServer, named_leader};
+use crate::harness::{
+    Client, Cluster, Key, Options, READY_TIMEOUT, assert_holds, free_addresses, quorate,
+    wait_until, wait_until_eq,
+};
+use crate::naming::dns::{dns_address, encode_query, query_udp};
+
+async fn wait_for_write(client: &Client) {
+    let publish =
+        async || client.publish(&Key::new("a"), "x").await.is_acknowledged().then_some(());
+    wait_until("an acknowledged write", READY_TIMEOUT, publish).await;
+}
+
+async fn wait_for_problem(client: &Client, text: &str) {
+    let server = format!("http://{}", client.address());
+    wait_until(text, READY_TIMEOUT, async || {
+        quorate(&["doctor", "--server", &server]).await.stdout.contains(text).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn alarms_name_last_connection_error() {
+    let mut cluster = Cluster::start(2).await;
+    cluster.node(1).kill();
+    let error = format!("Last connection error ({}: Connection refused", cluster.node(1).peer());
+    wait_for_problem(cluster.client(0), &error).await;
+    let is_logged = async || cluster.nodes()[0].log().contains(&error).then_some(());
+    wait_until("the alarm", READY_TIMEOUT, is_logged).await;
+}
+
+#[tokio::test]
+#[ignore = "system: needs root to replace the name server"]
+async fn nodes_fail_over_while_name_server_denies_their_names() {
+    let (dns, mut cluster) =
+        (NameServer::start().await, Cluster::prepare(3, &Options::default()).await);
+    dns.name_nodes(&mut cluster);
+    cluster.start_all();
+    cluster.wait_ready().await;
+    dns.set_mode(DnsMode::Error(ResponseCode::NXDomain));
+    let leader = named_leader(&cluster).await;
+    cluster.node(leader).kill();
+    let survivor = cluster.client((leader + 1) % 3);
+    wait_for_write(survivor).await;
+    wait_for_problem(survivor, &format!("cannot resolve node{leader}.test: no such host")).await;
+}
+
+/// Compose can give two restarted containers each other's IP address.
+#[tokio::test]
+#[ignore = "system: needs root to replace the name server"]
+async fn leader_follows_peers_that_swap_addresses_before_dns_does() {
+    let (dns, mut cluster) =
+        (NameServer::start().await, Cluster::prepare(3, &Options::default()).await);
+    let ports = free_addresses(3);
+    let hosts: Vec<[SocketAddr; 3]> = (0..3)
+        .map(|_| free_addresses(1)[0].ip())
+        .map(|ip| [0, 1, 2].map(|at| SocketAddr::new(ip, ports[at].port())))
+        .collect();
+    (0..3).for_each(|at| cluster.node(at).move_to(hosts[at]));
+    dns.name_nodes(&mut cluster);
+    cluster.start_all();
+    cluster.wait_ready().await;
+    let leader = named_leader(&cluster).await;
+    let (one, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    for (at, host) in [(one, other), (other, one)] {
+        cluster.node(at).kill();
+        cluster.node(at).move_to(hosts[host]);
+    }
+    cluster.start_all();
+    for at in [one, other] {
+        cluster.nodes()[at].wait_responding().await;
+    }
+    // Give the leader time to connect to the wrong nodes.
+    let has_no_quorum = async || !cluster.client(one).is_ready().await;
+    assert_holds("no quorum", Duration::from_secs(3), has_no_quorum).await;
+    dns.set(&format!("node{one}"), hosts[other][0].ip());
+    dns.set(&format!("node{other}"), hosts[one][0].ip());
+    for client in cluster.clients() {
+        wait_for_write(&client).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "system: needs root to replace the name server"]
+async fn instance_keeps_address_until_its_name_is_removed() {
+    let (dns, allowed) = (NameServer::start().await, Ipv4Addr::LOCALHOST);
+    let options = Options::default()
+        .with("--dns-listen", "127.0.0.1:0")
+        .with("--probe-networks", "127.0.0.1/32");
+    let mut cluster = Cluster::prepare_standalone(&options).await;
+    cluster.node(0).set_wrapper(dns.wrapper());
+    dns.set("db", allowed.into());
+    cluster.start_all();
+    cluster.wait_ready().await;
+    cluster.wait_for_feature_level().await;
+    let (node, client) = (&cluster.nodes()[0], cluster.client(0));
+    let target = TcpListener::bind((allowed, 0)).await.unwrap();
+    let port = target.local_addr().unwrap().port();
+    for (method, path) in [
+        ("PUT", "operator/switches?entry=healthCheckTimes&value=1"),
+        ("POST", &format!("instance?serviceName=db&ip=db.test&port={port}&ephemeral=false")),
+    ] {
+        assert_eq!(client.call(method, &format!("/nacos/v1/ns/{path}")).await.unwrap().status, 200);
+    }
+    let (server, query) = (dns_address(node).await, "db.DEFAULT_GROUP.public.quorate.");
+    let query = encode_query(query, RecordType::A, None);
+    let has_address = async || {
+        let (_, response) = query_udp(server, &query).await;
+        response.answers.iter().any(|record| record.data.to_string() == "127.0.0.1")
+    };
+    let is_healthy = async || {
+        let list = client.get_path("/nacos/v1/ns/instance/list?serviceName=db").await.unwrap();
+        list.text().contains(r#""healthy":true"#)
+    };
+    wait_until_eq(true, has_address).await;
+    // Each outage lasts longer than the cache time.
+    for mode in [DnsMode::Error(ResponseCode::ServFail), DnsMode::Silent] {
+        dns.set_mode(mode);
+        let is_usable = async || has_address().await && is_healthy().await;
+        assert_holds("a usable instance", Duration::from_secs(8), is_usable).await;
+    }
+    dns.set_mode(DnsMode::Error(ResponseCode::NXDomain));
+    wait_until_eq(false, has_address).await;
+    wait_until_eq(false, is_healthy).await;
+
+    // The address filter applies to the name's new address.
+    let forbidden = std::net::TcpListener::bind((free_addresses(1)[0].ip(), port)).unwrap();
+    dns.set("db", forbidden.local_addr().unwrap().ip());
+    dns.set_mode(DnsMode::Healthy);
+    wait_until_eq(true, async || node.log().contains("health check skipped")).await;
+    forbidden.set_nonblocking(true).unwrap();
+    assert!(forbidden.accept().is_err());
+}

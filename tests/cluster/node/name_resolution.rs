@@ -87,6 +87,15 @@ async fn leader_follows_peers_that_swap_addresses_before_dns_does() {
     for client in cluster.clients() {
         wait_for_write(&client).await;
     }
+    // A new leader has new connections, but the old leader still syncs instances over its own.
+    let (instance, list) =
+        ("instance?serviceName=a&ip=127.0.0.1&port=9", "instance/list?serviceName=a");
+    wait_until("the instance on the old leader", READY_TIMEOUT, async || {
+        cluster.client(one).call("POST", &format!("/nacos/v1/ns/{instance}")).await.ok()?;
+        let listed = cluster.client(leader).get_path(&format!("/nacos/v1/ns/{list}")).await.ok()?;
+        listed.text().contains("127.0.0.1").then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]

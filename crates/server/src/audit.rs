@@ -15,10 +15,12 @@ mod writer;
 use std::path::PathBuf;
 
 use prometheus_client::metrics::counter::Counter;
+use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
 use self::chain::ChainHead;
+use self::files::RotatingLog;
 use self::writer::{AuditWriter, WriterTask};
 use crate::codec::name_filter;
 use crate::platform::clock;
@@ -163,17 +165,19 @@ impl AuditLog {
     pub(crate) fn open(
         directory: PathBuf,
         retention: AuditRetention,
-        node: u64,
+        node: &Node,
         dropped: Counter,
     ) -> Self {
-        let node = format!("{node:016x}");
-        let mut audit = Self { writer: None, dropped: dropped.clone(), directory, node };
+        let id = format!("{:016x}", node.id());
+        let checkpoint = node.store().with_state(|state| replicated::checkpoint(state, &id));
+        let mut audit = Self { writer: None, dropped: dropped.clone(), directory, node: id };
         if retention.files == 0 {
             return audit;
         }
         let (sender, inbox) = mpsc::channel(QUEUE_CAPACITY);
-        let writer =
-            AuditWriter::new(audit.directory.clone(), retention, audit.node.clone(), dropped);
+        let log =
+            RotatingLog::new(audit.directory.clone(), retention, checkpoint.unwrap_or_default());
+        let writer = AuditWriter::new(log, audit.node.clone(), dropped);
         let thread = std::thread::Builder::new().name("audit".to_owned());
         match thread.spawn(move || writer.run(inbox)) {
             Ok(_) => audit.writer = Some(sender),

@@ -19,6 +19,8 @@ pub(super) struct RotatingLog {
     pub(super) directory: PathBuf,
     retention: AuditRetention,
     head: ChainHead,
+    /// The last head that an earlier process replicated.
+    checkpoint: ChainHead,
     current: Option<OpenFile>,
 }
 
@@ -40,8 +42,12 @@ impl OpenFile {
 }
 
 impl RotatingLog {
-    pub(super) fn new(directory: PathBuf, retention: AuditRetention) -> Self {
-        Self { directory, retention, head: ChainHead::default(), current: None }
+    pub(super) fn new(
+        directory: PathBuf,
+        retention: AuditRetention,
+        checkpoint: ChainHead,
+    ) -> Self {
+        Self { directory, retention, checkpoint, head: ChainHead::default(), current: None }
     }
 
     pub(super) fn append(&mut self, record: &AuditRecord) -> io::Result<()> {
@@ -51,6 +57,9 @@ impl RotatingLog {
         if current.length > 0 && current.length + line.len() as u64 > self.retention.bytes {
             current.file.sync_data()?;
             current = self.create_file(end.number)?;
+            for (_, old) in reader::list(&self.directory)?.iter().rev().skip(self.retention.files) {
+                fs::remove_file(old)?;
+            }
         }
         // If this write fails, the next append reopens the file and truncates the partial line.
         current.file.write_all(line.as_bytes())?;
@@ -76,7 +85,9 @@ impl RotatingLog {
         let mut files = reader::list(&self.directory)?;
         // Trust the files only until this process knows the head, because they can be rewritten.
         if self.head.number == 0 {
-            self.head = stored_head(&files)?;
+            let stored = stored_head(&files)?;
+            let is_truncated = stored.number < self.checkpoint.number;
+            self.head = if is_truncated { self.checkpoint.clone() } else { stored };
         }
         let (next, is_empty) = (self.head.number + 1, files.is_empty());
         if let Some((begins, path)) = files.pop() {
@@ -102,15 +113,10 @@ impl RotatingLog {
         self.create_file(next)
     }
 
-    /// Creates the audit file that starts with record `number`, and deletes the oldest files beyond
-    /// the retention limit.
+    /// Creates the audit file that starts with record `number`.
     fn create_file(&self, number: u64) -> io::Result<OpenFile> {
         let path = reader::path(&self.directory, number);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-        let files = reader::list(&self.directory)?;
-        for (_, old) in files.iter().rev().skip(self.retention.files) {
-            fs::remove_file(old)?;
-        }
         Ok(OpenFile { path, file, length: 0 })
     }
 }
@@ -162,7 +168,11 @@ pub(super) mod tests {
     use super::*;
 
     fn log(directory: &Path, files: usize, bytes: u64) -> RotatingLog {
-        RotatingLog::new(directory.to_owned(), AuditRetention { files, bytes })
+        RotatingLog::new(
+            directory.to_owned(),
+            AuditRetention { files, bytes },
+            ChainHead::default(),
+        )
     }
 
     pub(in crate::audit) fn users(directory: &Path) -> Vec<String> {
@@ -246,13 +256,13 @@ pub(super) mod tests {
             let temp_dir = tempfile::tempdir().unwrap();
             let at = temp_dir.path().join("audit");
             let fault = || reader::check(&at, None).unwrap().fault;
-            let mut writer = log(&at, 8, 1 << 20);
+            let mut writer = log(&at, 1, 1 << 20);
             ["a", "b"].iter().for_each(|user| writer.append(&record(1, user)).unwrap());
             cleanup(&reader::path(&at, 1)).unwrap();
             if is_restarted {
                 writer.sync().unwrap();
                 assert!(fault().unwrap().contains("records 1 to 2 are missing"));
-                writer = log(&at, 8, 1 << 20);
+                writer = log(&at, 1, 1 << 20);
             }
             writer.append(&record(2, "c")).unwrap();
             assert_eq!(users(&at), ["c"]);
@@ -261,6 +271,23 @@ pub(super) mod tests {
             fs::remove_file(reader::path(&at, 1)).unwrap();
             assert_eq!(fault(), None);
         }
+    }
+
+    #[test]
+    fn checkpoint_reveals_cleanup_while_node_was_stopped() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (at, mut first) = (temp_dir.path(), log(temp_dir.path(), 8, 1 << 20));
+        first.append(&record(1, "a")).unwrap();
+        let checkpoint = first.sync().unwrap();
+        let fault = || reader::check(at, Some(&checkpoint)).unwrap().fault;
+        let restart = || RotatingLog { checkpoint: checkpoint.clone(), ..log(at, 8, 1 << 20) };
+        restart().append(&record(1, "b")).unwrap();
+        assert_eq!((fault(), reader::list(at).unwrap().len()), (None, 1));
+        fs::remove_file(reader::path(at, 1)).unwrap();
+        restart().sync().unwrap();
+        assert!(fault().unwrap().contains("records 1 to 1 are missing"));
+        fs::remove_file(reader::path(at, 1)).unwrap();
+        assert_eq!(fault(), None);
     }
 
     #[test]

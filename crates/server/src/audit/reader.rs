@@ -120,7 +120,7 @@ pub(crate) fn check(directory: &Path, checkpoint: Option<&ChainHead>) -> io::Res
         // An empty first file has lost its records, unless rotation has just deleted it.
         next = before.as_ref().map(|link| link.number + 1).or(path.exists().then_some(begins));
     }
-    let last = before.map_or(0, |link| link.number);
+    let last = next.map_or(0, |next| next.saturating_sub(1));
     if let Some(missing) = checkpoint.filter(|it| it.number > last) {
         return broken(
             records,

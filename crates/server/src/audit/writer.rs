@@ -1,14 +1,13 @@
 //! The thread that writes a node's audit files.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{mpsc, oneshot};
 
 use super::chain::ChainHead;
 use super::files::RotatingLog;
-use super::{Actor, AuditEvent, AuditRecord, AuditRetention, Outcome};
+use super::{Actor, AuditEvent, AuditRecord, Outcome};
 use crate::platform::clock;
 
 /// Maximum number of distinct events that are recorded per minute. Further events are counted
@@ -41,13 +40,7 @@ pub(super) struct AuditWriter {
 }
 
 impl AuditWriter {
-    pub(super) fn new(
-        directory: PathBuf,
-        retention: AuditRetention,
-        node: String,
-        dropped: Counter,
-    ) -> Self {
-        let log = RotatingLog::new(directory, retention);
+    pub(super) fn new(log: RotatingLog, node: String, dropped: Counter) -> Self {
         Self { log, node, dropped, seen: HashMap::new(), denials: 0, is_failing: false }
     }
 
@@ -133,7 +126,7 @@ mod tests {
 
     use super::super::chain::tests::record;
     use super::super::files::tests::users;
-    use super::super::{AuditFilter, reader};
+    use super::super::{AuditFilter, AuditRetention, reader};
     use super::*;
 
     #[test]
@@ -143,7 +136,11 @@ mod tests {
             (temp_dir.path().join("audit"), AuditRetention { files: 2, bytes: 1 << 20 });
         fs::write(&at, "in the way").unwrap();
         let dropped = Counter::default();
-        let mut writer = AuditWriter::new(at.clone(), retention, "1".to_owned(), dropped.clone());
+        let mut writer = AuditWriter::new(
+            RotatingLog::new(at.clone(), retention, ChainHead::default()),
+            "1".to_owned(),
+            dropped.clone(),
+        );
         writer.record_event(1, record(1, "a").event);
         assert_eq!(dropped.get(), 1);
         fs::remove_file(&at).unwrap();
@@ -155,8 +152,11 @@ mod tests {
     fn identical_events_are_aggregated_per_minute() {
         let temp_dir = tempfile::tempdir().unwrap();
         let retention = AuditRetention { files: 2, bytes: 1 << 20 };
-        let mut writer =
-            AuditWriter::new(temp_dir.path().to_owned(), retention, "1".into(), Counter::default());
+        let mut writer = AuditWriter::new(
+            RotatingLog::new(temp_dir.path().to_owned(), retention, ChainHead::default()),
+            "1".into(),
+            Counter::default(),
+        );
         (0..5).for_each(|_| writer.record_event(7, record(0, "a").event));
         writer.record_event(7, record(0, "b").event);
         writer.write_repeats();

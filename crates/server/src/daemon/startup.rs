@@ -117,7 +117,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     let audit = AuditLog::open(
         settings.data_dir.join("audit"),
         settings.audit,
-        node.id(),
+        &node,
         metrics.audit_dropped.clone(),
     );
     let peer_address = settings.advertise.with_port(ports.peer).to_string();

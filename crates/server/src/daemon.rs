@@ -40,9 +40,9 @@ const LOG_TARGET: &str = "quorate";
 /// The threads that write the output cannot be started.
 pub fn serve(settings: Settings) -> io::Result<ExitCode> {
     let output = ProcessOutput::start()?;
-    let Err(error) = run(settings, &output) else { return Ok(ExitCode::SUCCESS) };
-    output.print_error(&format!("quorate: {error:#}"));
-    Ok(ExitCode::FAILURE)
+    let result = run(settings, &output);
+    output.finish(result.as_ref().err());
+    Ok(if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn run(settings: Settings, output: &ProcessOutput) -> anyhow::Result<()> {
@@ -61,7 +61,7 @@ fn run(settings: Settings, output: &ProcessOutput) -> anyhow::Result<()> {
     match result {
         Ok(ExitReason::Signal) => Ok(()),
         Ok(ExitReason::Restart) => {
-            output.flush();
+            output.finish(None);
             anyhow::bail!("cannot restart the node: {}; start it manually", reexec())
         }
         Err(error) => {

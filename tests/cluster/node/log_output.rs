@@ -105,5 +105,6 @@ async fn startup_error_ends_process_despite_stalled_output() {
         assert_eq!(cluster.node(0).wait_exit(READY_TIMEOUT).await.code(), Some(1));
         let log = cluster.node(0).log();
         assert_eq!(log.contains("is in use by another process"), is_error_visible, "{log}");
+        assert_eq!(log.contains("log lines dropped"), is_error_visible, "{log}");
     }
 }

@@ -13,7 +13,7 @@ use crate::domain::applications::usage::maintenance::UsageFile;
 const LOG_TARGET: &str = "quorate::daemon::startup";
 /// Time after which open requests no longer delay the final flush.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(6);
-/// Time after which the process exits anyway. With the last log lines, it exits within 10 s.
+/// Time after which the process exits anyway.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(9);
 /// Timeout for saving files that the node can do without.
 const SIDE_FILE_TIMEOUT: Duration = Duration::from_secs(3);

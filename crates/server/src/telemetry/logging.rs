@@ -27,8 +27,10 @@ const OFF_UNLESS_NAMED: [&str; 5] = [
     "openraft::raft::api::management",
 ];
 
-/// Timeout for writing the last lines of each output before the process ends.
-const EXIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for writing the last lines to a slow output before the process ends.
+const EXIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(6);
+/// Time for which one write may block the end of the process.
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for writing the message of a panic, which may abort the process.
 const PANIC_FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -69,7 +71,7 @@ pub(crate) fn is_mistyped_level(filter: &str) -> bool {
 }
 
 /// The standard output and standard error of a node. Each has its own queue, because one may stall
-/// without the other. Dropping this value waits for the queued lines.
+/// without the other.
 pub(crate) struct ProcessOutput {
     stdout: Arc<OutputQueue>,
     stderr: Arc<OutputQueue>,
@@ -87,29 +89,30 @@ impl ProcessOutput {
             if backtrace.status() == BacktraceStatus::Captured {
                 text.push_str(&backtrace.to_string());
             }
-            queues.0.flush(PANIC_FLUSH_TIMEOUT);
+            queues.0.flush(PANIC_FLUSH_TIMEOUT, PANIC_FLUSH_TIMEOUT);
             queues.1.push(text.into_bytes());
-            queues.1.flush(PANIC_FLUSH_TIMEOUT);
+            queues.1.flush(PANIC_FLUSH_TIMEOUT, PANIC_FLUSH_TIMEOUT);
         }));
         Ok(Self { stdout, stderr })
     }
 
-    /// Writes a line to standard error, after the lines that were logged before.
-    pub(crate) fn print_error(&self, text: &str) {
-        self.flush();
-        self.stderr.push(format!("{text}\n").into_bytes());
-    }
-
-    /// Waits until the queued lines are written, unless their output has stalled.
-    pub(crate) fn flush(&self) {
-        self.stdout.flush(EXIT_FLUSH_TIMEOUT);
-        self.stderr.flush(EXIT_FLUSH_TIMEOUT);
+    /// Writes the queued lines and then `error`, before the process ends.
+    pub(crate) fn finish(&self, error: Option<&anyhow::Error>) {
+        self.stdout.flush(EXIT_FLUSH_TIMEOUT, STALL_TIMEOUT);
+        let print = |text: String| self.stderr.push(format!("quorate: {text}\n").into_bytes());
+        if let lines @ 1.. = self.stdout.unwritten() {
+            print(format!("log lines dropped: standard output stalled or failed, lines={lines}"));
+        }
+        error.into_iter().for_each(|error| print(format!("{error:#}")));
+        self.stderr.flush(STALL_TIMEOUT, STALL_TIMEOUT);
     }
 }
 
 impl Drop for ProcessOutput {
     fn drop(&mut self) {
-        self.flush();
+        if std::thread::panicking() {
+            self.finish(None);
+        }
     }
 }
 

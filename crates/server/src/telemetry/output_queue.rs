@@ -57,13 +57,23 @@ impl OutputQueue {
         self.changed.notify_all();
     }
 
-    /// Waits until the queued lines are written. The timeout counts from the start of the current
-    /// write, so an output that has already stalled causes no further delay.
-    pub(super) fn flush(&self, timeout: Duration) {
-        let mut state = self.state.lock();
-        let deadline = state.writing_since.unwrap_or_else(Instant::now) + timeout;
-        let is_busy = |it: &mut QueueState| it.writing_since.is_some() || !it.lines.is_empty();
-        self.changed.wait_while_until(&mut state, is_busy, deadline);
+    /// Waits until the queued lines are written, for at most `timeout`. Also returns once a write has
+    /// been blocked for `stall`, so an output that has already stalled causes no further delay.
+    pub(super) fn flush(&self, timeout: Duration, stall: Duration) {
+        let (deadline, mut state) = (Instant::now() + timeout, self.state.lock());
+        while state.writing_since.is_some() || !state.lines.is_empty() {
+            let until = deadline.min(state.writing_since.unwrap_or_else(Instant::now) + stall);
+            if until <= Instant::now() {
+                return;
+            }
+            self.changed.wait_until(&mut state, until);
+        }
+    }
+
+    /// Returns the number of lines that would be lost without a report if the process ended now.
+    pub(super) fn unwritten(&self) -> u64 {
+        let state = self.state.lock();
+        state.unreported + state.lines.len() as u64 + u64::from(state.writing_since.is_some())
     }
 
     fn count_dropped(&self, state: &mut QueueState) {
@@ -87,7 +97,7 @@ impl OutputQueue {
             } else if state.lines.is_empty() && state.unreported > 0 {
                 let lines = std::mem::take(&mut state.unreported);
                 MutexGuard::unlocked(&mut state, || {
-                    tracing::warn!(lines, "log lines dropped: the output stalled or failed");
+                    tracing::error!(lines, "log lines dropped: the output stalled or failed");
                 });
             }
         }
@@ -142,7 +152,7 @@ mod tests {
             (0..2000).for_each(|number| queue.push(line(number)));
             let lines = BufReader::new(reader).lines().take(2000);
             assert!(lines.map(|line| line.unwrap().parse::<usize>().unwrap()).eq(0..2000));
-            queue.flush(LONG);
+            queue.flush(LONG, LONG);
             assert_eq!(queue.dropped.get(), 0);
         }
     }
@@ -153,14 +163,26 @@ mod tests {
         let queue = OutputQueue::start(output, Counter::default()).unwrap();
         let sent = 2 * MAX_QUEUED_BYTES / 1024;
         (0..sent).for_each(|number| queue.push(line(number)));
-        queue.flush(Duration::from_millis(1));
+        queue.flush(LONG, Duration::from_millis(1));
         assert!(queue.state.lock().bytes <= MAX_QUEUED_BYTES);
         let kept = sent - usize::try_from(queue.dropped.get()).unwrap();
         assert!((sent / 2..sent).contains(&kept), "{kept}");
         assert_eq!(BufReader::new(&reader).lines().take(kept).count(), kept);
-        queue.flush(LONG);
+        queue.flush(LONG, LONG);
         let state = queue.state.lock();
         assert_eq!((state.bytes, state.unreported), (0, 0));
+    }
+
+    #[test]
+    fn flush_waits_while_slow_output_makes_progress() {
+        let (output, reader) = UnixStream::pair().unwrap();
+        let queue = OutputQueue::start(output, Counter::default()).unwrap();
+        (0..2000).for_each(|number| queue.push(line(number)));
+        // Reading takes longer than a write may stall.
+        let lines = BufReader::new(reader).lines().take(2000);
+        std::thread::spawn(|| lines.for_each(|_| std::thread::sleep(Duration::from_millis(2))));
+        queue.flush(LONG, Duration::from_secs(3));
+        assert_eq!(queue.unwritten(), 0);
     }
 
     #[test]
@@ -169,7 +191,7 @@ mod tests {
         reader.shutdown(std::net::Shutdown::Both).unwrap();
         let queue = OutputQueue::start(output, Counter::default()).unwrap();
         (0..3).for_each(|number| queue.push(line(number)));
-        queue.flush(LONG);
-        assert_eq!((queue.dropped.get(), queue.state.lock().unreported), (3, 3));
+        queue.flush(LONG, LONG);
+        assert_eq!((queue.dropped.get(), queue.unwritten()), (3, 3));
     }
 }

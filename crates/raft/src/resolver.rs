@@ -219,10 +219,6 @@ impl Lookup<'_> {
     fn error(&self) -> io::Error {
         let entry = self.entry.borrow();
         let (kind, reason) = match &entry.error {
-            // Keep the error number, which tells that this process lacks a resource.
-            Some(error) if let Some(number) = error.raw_os_error() => {
-                return io::Error::from_raw_os_error(number);
-            }
             Some(error) if entry.is_removed || entry.pending_since.is_none() => {
                 (error.kind(), error.to_string())
             }

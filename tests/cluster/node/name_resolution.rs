@@ -12,7 +12,7 @@ use crate::harness::{
     Client, Cluster, Key, Options, READY_TIMEOUT, assert_holds, free_addresses, quorate,
     wait_until, wait_until_eq,
 };
-use crate::naming::dns::{dns_address, encode_query, query_udp};
+use crate::naming::dns::{encode_query, query_udp};
 
 async fn wait_for_write(client: &Client) {
     let publish =
@@ -102,8 +102,9 @@ async fn leader_follows_peers_that_swap_addresses_before_dns_does() {
 #[ignore = "system: needs root to replace the name server"]
 async fn instance_keeps_address_until_its_name_is_removed() {
     let (dns, allowed) = (NameServer::start().await, Ipv4Addr::LOCALHOST);
+    let server = free_addresses(1)[0];
     let options = Options::default()
-        .with("--dns-listen", "127.0.0.1:0")
+        .with("--dns-listen", server.to_string())
         .with("--probe-networks", "127.0.0.1/32");
     let mut cluster = Cluster::prepare_standalone(&options).await;
     cluster.node(0).set_wrapper(dns.wrapper());
@@ -111,7 +112,7 @@ async fn instance_keeps_address_until_its_name_is_removed() {
     cluster.start_all();
     cluster.wait_ready().await;
     cluster.wait_for_feature_level().await;
-    let (node, client) = (&cluster.nodes()[0], cluster.client(0));
+    let client = cluster.client(0).clone();
     let target = TcpListener::bind((allowed, 0)).await.unwrap();
     let port = target.local_addr().unwrap().port();
     for (method, path) in [
@@ -120,8 +121,7 @@ async fn instance_keeps_address_until_its_name_is_removed() {
     ] {
         assert_eq!(client.call(method, &format!("/nacos/v1/ns/{path}")).await.unwrap().status, 200);
     }
-    let (server, query) = (dns_address(node).await, "db.DEFAULT_GROUP.public.quorate.");
-    let query = encode_query(query, RecordType::A, None);
+    let query = encode_query("db.DEFAULT_GROUP.public.quorate.", RecordType::A, None);
     let has_address = async || {
         let (_, response) = query_udp(server, &query).await;
         response.answers.iter().any(|record| record.data.to_string() == "127.0.0.1")
@@ -137,6 +137,15 @@ async fn instance_keeps_address_until_its_name_is_removed() {
         let is_usable = async || has_address().await && is_healthy().await;
         assert_holds("a usable instance", Duration::from_secs(8), is_usable).await;
     }
+    // A node that has never resolved the name cannot judge the instance.
+    dns.set_mode(DnsMode::Error(ResponseCode::ServFail));
+    cluster.node(0).stop().await;
+    cluster.start_all();
+    cluster.wait_ready().await;
+    assert_holds("a healthy instance", Duration::from_secs(8), is_healthy).await;
+    let node = &cluster.nodes()[0];
+    dns.set_mode(DnsMode::Healthy);
+    wait_until_eq(true, has_address).await;
     dns.set_mode(DnsMode::Error(ResponseCode::NXDomain));
     wait_until_eq(false, has_address).await;
     wait_until_eq(false, is_healthy).await;

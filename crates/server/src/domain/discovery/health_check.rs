@@ -109,14 +109,9 @@ async fn check(
         match filter.allowed_addresses(host, port, step_timeout, is_auth_enforced, members).await {
             Ok(addresses) if addresses.is_empty() => Err(CheckFailure::NotAllowed),
             Ok(addresses) => Ok(CheckTarget { host: &instance.ip, port, addresses, step_timeout }),
-            Err(error) if is_local_resource_error(&error) => Err(CheckFailure::LocalResources),
-            Err(error) => {
-                tracing::debug!(
-                    target: LOG_TARGET, %service, ip = %instance.ip, %error,
-                    "cannot resolve the address to health-check"
-                );
-                Err(CheckFailure::Dns)
-            }
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Err(CheckFailure::Dns),
+            // A name server that fails tells nothing about the instance. The resolver has logged it.
+            Err(_) => Err(CheckFailure::LocalResources),
         };
     let is_disallowed = matches!(target, Err(CheckFailure::NotAllowed));
     let (outcome, intervals) = run_checker(&cluster, target, switches).await;

@@ -3,7 +3,7 @@
 /// The reason that a health check did not succeed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CheckFailure {
-    /// The instance's host name could not be resolved.
+    /// The instance's host name does not exist.
     Dns,
     ConnectionRefused,
     /// Connecting failed for another reason, such as an unreachable network.
@@ -19,7 +19,7 @@ pub(crate) enum CheckFailure {
     /// The `probe_networks` setting or the default policy blocks the address, or it belongs to a
     /// Quorate node.
     NotAllowed,
-    /// This node ran out of file descriptors or memory.
+    /// This node ran out of file descriptors or memory, or its name server failed.
     LocalResources,
 }
 

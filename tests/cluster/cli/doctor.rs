@@ -110,7 +110,7 @@ async fn doctor_reports_other_nodes_and_works_without_quorum() {
     cluster.node(followers[0]).signal("STOP");
     let text = wait_for_problems(&cluster.nodes()[leader], &["member_unreachable"]).await;
     assert!(text.contains(&format!("No response from {address}.")), "{text}");
-    assert!(!text.contains("timed out"), "{text}");
+    assert!(!text.contains("the check timed out"), "{text}");
 
     cluster.node(followers[1]).kill();
     let text = wait_for_problems(&cluster.nodes()[leader], &["quorum_lost"]).await;

@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::select_ok;
 use parking_lot::Mutex;
 use quorate_core::naming::registry::node_records::SetId;
@@ -67,18 +69,30 @@ impl SyncRoutes {
         self.alarms.set(AlarmKind::BrokenLink(to), None, Duration::ZERO);
         // No node has this set, so every release responds at once and without records.
         let probe = &SyncRequest::Part { set: SetId::default(), since: 0 };
-        let relays = self.peers.others().into_iter().filter(|it| it.id != to);
-        let routes =
-            [SyncRoute::Direct].into_iter().chain(relays.map(|it| SyncRoute::Through(it.id)));
-        let mut attempts = Vec::new();
-        for route in routes {
-            attempts.push(Box::pin(async move {
-                if route != SyncRoute::Direct {
-                    sleep(RELAY_DELAY).await;
-                }
-                self.send_over(route, to, probe).await.map(|_| route)
-            }));
-        }
+        let relays: Vec<_> = self.peers.others().into_iter().filter(|it| it.id != to).collect();
+        let pending_relays = &AtomicUsize::new(relays.len());
+        // A peer that is starting rejects the first requests. Repeat them, or a relay that hangs
+        // would hide the direct link until it times out.
+        let direct = async {
+            let last_retry = Instant::now() + RESPONSE_SLACK;
+            let mut result = self.send_over(SyncRoute::Direct, to, probe).await;
+            while result.is_err()
+                && pending_relays.load(Ordering::Relaxed) > 0
+                && Instant::now() < last_retry
+            {
+                sleep(RELAY_DELAY / 2).await;
+                result = self.send_over(SyncRoute::Direct, to, probe).await;
+            }
+            result.map(|_| SyncRoute::Direct)
+        };
+        let relayed = async |route| {
+            sleep(RELAY_DELAY).await;
+            let result = self.send_over(route, to, probe).await;
+            pending_relays.fetch_sub(1, Ordering::Relaxed);
+            result.map(|_| route)
+        };
+        let mut attempts = vec![direct.boxed()];
+        attempts.extend(relays.iter().map(|it| relayed(SyncRoute::Through(it.id)).boxed()));
         let (route, _) = select_ok(attempts).await?;
         self.working.lock().insert(to, route);
         Ok(())

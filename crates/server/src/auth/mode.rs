@@ -126,14 +126,19 @@ mod tests {
         for _ in 0..500 {
             let (store, start) = (Store::default(), Barrier::new(2));
             thread::scope(|scope| {
-                scope.spawn(|| {
+                let writer = scope.spawn(|| {
                     start.wait();
                     apply(&store, 1, BOOTSTRAP);
                 });
                 start.wait();
-                let mut reads = std::iter::repeat_with(|| StoredMode::read(&store, true));
-                let first_change = reads.find(|mode| *mode != StoredMode::AwaitingBootstrap);
-                assert_eq!(first_change, Some(StoredMode::Unset));
+                let read = || StoredMode::read(&store, true);
+                let mut mode = read();
+                while mode == StoredMode::AwaitingBootstrap {
+                    let is_applied = writer.is_finished();
+                    mode = read();
+                    assert!(!is_applied || mode != StoredMode::AwaitingBootstrap);
+                }
+                assert_eq!(mode, StoredMode::Unset);
             });
         }
     }

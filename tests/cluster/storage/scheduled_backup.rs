@@ -157,8 +157,8 @@ async fn leader_crash_during_write_leaves_no_partial_backup() {
     cluster.wait_ready().await;
     let first = wait_for_backup(cluster.client(0), 0).await;
     let own = root.path().join(file_names(root.path()).first().unwrap());
-    let crashed = wait_until("a crash during a backup", READY_TIMEOUT, async || {
-        cluster.nodes().iter().position(|node| node.log().contains("configured crash point"))
+    let crashed = wait_until("a crash during a backup", READY_TIMEOUT, || {
+        std::future::ready((0..3).find(|at| cluster.node(*at).has_exited()))
     })
     .await;
     cluster.node(crashed).kill();

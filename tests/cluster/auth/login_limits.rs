@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -165,24 +166,28 @@ async fn login_returns_503_when_queue_is_full() {
     for number in numbers.by_ref().take(1000) {
         pending_logins.push(guess(client, number).await);
     }
-    let started = std::time::Instant::now();
-    let rejected = loop {
-        for number in numbers.by_ref().take(20) {
-            pending_logins.push(guess(client, number).await);
-        }
-        // A login that enters the queue waits behind all the others, so a quick response means that
-        // the queue was full.
-        let response = timeout(Duration::from_secs(1), log_in(client, "late", PASSWORD)).await;
-        if let Ok(response) = response {
-            break response;
-        }
-        assert!(started.elapsed() < READY_TIMEOUT, "the login queue never filled");
-    };
-    assert_eq!(rejected.status, 503, "{rejected:?}");
-    assert!(rejected.header("retry-after").is_some(), "{rejected:?}");
-    let login = [("username", "late"), ("password", PASSWORD)];
-    let read = client.get_with(&config_path("dev", "a"), &login).await.unwrap();
-    assert_eq!(read.status, 503, "{read:?}");
+    let (path, login) = (config_path("dev", "a"), [("username", "late"), ("password", PASSWORD)]);
+    let requests: [&dyn Fn() -> _; 2] =
+        [&|| log_in(client, "late", PASSWORD).boxed_local(), &|| {
+            async { client.get_with(&path, &login).await.unwrap() }.boxed_local()
+        }];
+    let mut rejections = Vec::new();
+    for request in requests {
+        let started = std::time::Instant::now();
+        rejections.push(loop {
+            for number in numbers.by_ref().take(20) {
+                pending_logins.push(guess(client, number).await);
+            }
+            // A request that enters the queue waits behind all the others, so a quick response means
+            // that the queue was full.
+            if let Ok(response) = timeout(Duration::from_secs(1), request()).await {
+                break response;
+            }
+            assert!(started.elapsed() < READY_TIMEOUT, "the login queue never filled");
+        });
+    }
+    assert!(rejections.iter().all(|it| it.status == 503), "{rejections:?}");
+    assert!(rejections[0].header("retry-after").is_some(), "{rejections:?}");
     // Clients that are already authenticated are still served.
     assert_eq!(auth_cluster.request_as("dev", "GET", &config_path("dev", "a")).await.0, 200);
     drop(pending_logins);

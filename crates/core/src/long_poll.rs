@@ -186,6 +186,18 @@ impl PollService {
         Ok(poll)
     }
 
+    /// Compares a client's MD5s with the current ones, which `lookup` returns. Returns the indexes
+    /// of the keys to report as changed. See [`WatchIndex::report_or_defer`].
+    pub fn changed(
+        &self,
+        keys: &[PolledKey],
+        lookup: impl Fn(&GroupKey) -> Option<Md5>,
+    ) -> Vec<usize> {
+        let differs = |it: &PolledKey| self.index.report_or_defer(&it.key, it.md5, lookup(&it.key));
+        let numbered = keys.iter().enumerate();
+        numbered.filter(|(_, polled)| differs(polled)).map(|(index, _)| index).collect()
+    }
+
     /// Expires polls at their deadlines until [`PollService::close`] is called. Sleeps while none
     /// is due.
     pub async fn run_deadlines(&self) {
@@ -355,12 +367,9 @@ impl LongPoll {
         &self.keys
     }
 
-    /// Compares the client's MD5s with the current ones, which `lookup` returns. Returns the
-    /// indexes into [`LongPoll::keys`] of those that differ.
+    /// Applies [`PollService::changed`] to [`LongPoll::keys`].
     pub fn changed(&self, lookup: impl Fn(&GroupKey) -> Option<Md5>) -> Vec<usize> {
-        let differs = |polled: &PolledKey| !polled.md5.matches(lookup(&polled.key));
-        let numbered = self.keys.iter().enumerate();
-        numbered.filter(|(_, polled)| differs(polled)).map(|(index, _)| index).collect()
+        self.service.changed(&self.keys, lookup)
     }
 
     /// Waits until a key changes, the deadline passes (at most 100 ms late) or the service closes.

@@ -15,6 +15,9 @@
 //! ([`WatchIndex::update_md5`]), so every further change notifies it. Clients do not always report
 //! what they read, and the config could revert to the old MD5 in the meantime.
 //!
+//! MD5s have no order, so a node that may be behind cannot tell an outdated listener from one that
+//! has a newer version. It *defers* both ([`WatchIndex::set_may_be_behind`]).
+//!
 //! Lock order: a shard lock is always taken before a waiter's lock (see [`Waiters`]). It is never
 //! held during a store lookup or while a waker runs.
 
@@ -27,8 +30,10 @@ mod tests;
 
 use std::hash::BuildHasher;
 use std::num::NonZeroU32;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 pub use self::changed_keys::{ChangedKeys, KeyFeed};
@@ -143,6 +148,12 @@ pub struct WatchIndex {
     /// Randomly seeded, so that clients cannot choose keys whose hashes collide.
     hasher: KeyHasher,
     shards: Box<[Mutex<Shard>]>,
+    /// One bit per shard that has dirty keys.
+    dirty_shards: [AtomicU64; SHARDS / 64],
+    /// Wakes the dispatcher. Signaled whenever a bit in `dirty_shards` is set.
+    wakeup: Notify,
+    /// A key is deferred only after this was read under its shard's lock, so none is left behind.
+    may_be_behind: AtomicBool,
 }
 
 impl Default for WatchIndex {
@@ -166,7 +177,48 @@ impl WatchIndex {
 
     fn with_hasher(hasher: KeyHasher) -> Self {
         let shards = (0..SHARDS).map(|_| Mutex::new(Shard::new())).collect();
-        Self { hasher, shards }
+        let (dirty_shards, wakeup, may_be_behind) = Default::default();
+        Self { hasher, shards, dirty_shards, wakeup, may_be_behind }
+    }
+
+    /// Sets whether other nodes may have newer configs than this one. While they may, only listeners
+    /// with an empty MD5 are notified. The keys of the others are dispatched when this is turned off.
+    pub fn set_may_be_behind(&self, may_be_behind: bool) {
+        if self.may_be_behind.swap(may_be_behind, Ordering::SeqCst) && !may_be_behind {
+            let now = Instant::now();
+            for (number, shard) in (0..).zip(&self.shards) {
+                if shard.lock().mark_deferred_dirty(now) {
+                    self.wake_dispatcher(number);
+                }
+            }
+        }
+    }
+
+    /// Returns the value of [`Self::set_may_be_behind`], which is initially false.
+    #[must_use]
+    pub fn may_be_behind(&self) -> bool {
+        self.may_be_behind.load(Ordering::SeqCst)
+    }
+
+    /// Compares a client's MD5 with the server's, and returns whether to report a change now. If the
+    /// change is deferred instead, a listener that was registered before this call is notified later.
+    #[must_use]
+    pub fn report_or_defer(&self, key: &GroupKey, client: ClientMd5, server: Option<Md5>) -> bool {
+        if client.matches(server) {
+            return false;
+        }
+        let (hash, number) = self.locate(key);
+        let mut shard = self.shard(number).lock();
+        let is_deferred = self.defers(client);
+        if is_deferred {
+            shard.defer(hash, key);
+        }
+        !is_deferred
+    }
+
+    /// Returns whether a client with this MD5 may have a newer version than this node.
+    fn defers(&self, client: ClientMd5) -> bool {
+        self.may_be_behind() && client != ClientMd5::Empty
     }
 
     /// Registers a waiter for a key, with the client's MD5 and a tag that is returned on wakeup.
@@ -243,11 +295,20 @@ impl WatchIndex {
         self.shards.iter().map(|shard| shard.lock().dirty()).sum()
     }
 
-    /// Marks a watched key as changed and awaiting dispatch (dirty). Returns its shard number if it
-    /// was not already dirty.
-    fn mark_dirty(&self, key: &GroupKey, at: Instant) -> Option<u32> {
+    /// Marks a watched key as changed and awaiting dispatch (dirty).
+    fn mark_dirty(&self, key: &GroupKey, at: Instant) {
         let (hash, number) = self.locate(key);
-        self.shard(number).lock().mark_dirty(hash, key, at).then_some(number)
+        if self.shard(number).lock().mark_dirty(hash, key, at) {
+            self.wake_dispatcher(number);
+        }
+    }
+
+    fn wake_dispatcher(&self, dirty_shard: u32) {
+        let bit = 1 << (dirty_shard % 64);
+        let Some(word) = self.dirty_shards.get(dirty_shard as usize / 64) else { return };
+        if word.fetch_or(bit, Ordering::SeqCst) & bit == 0 {
+            self.wakeup.notify_one();
+        }
     }
 
     /// Starts a fan-out, the pass that notifies one key's listeners, and returns the key's shard

@@ -364,3 +364,34 @@ async fn waiters_of_one_key_wake_once_and_share_response() {
     assert!(matches!(end, PollResult::TimedOut), "{end:?}");
     node.assert_empty();
 }
+
+#[tokio::test(start_paused = true)]
+async fn node_that_may_be_behind_defers_listeners_with_md5() {
+    let node = Node::new(5);
+    let mut tasks = JoinSet::new();
+    node.drive(&mut tasks);
+    let open = |keys| node.polls.open(keys, ClientLabels::default()).expect("has capacity");
+    node.index.set_may_be_behind(true);
+    let polls =
+        [(0, 2), (1, 9), (2, 0), (3, 0), (4, 9)].map(|(key, md5)| open(polled_keys(key, md5)));
+    assert!(polls.iter().all(|poll| poll.changed(|key| node.lookup(key)).is_empty()));
+    let [newer, outdated, overtaken, _unchanged, disconnected] = polls;
+    assert!(newer.changed(|_| None).is_empty());
+    drop(disconnected);
+    let empty = open(vec![polled(0, ClientMd5::Empty)]);
+    assert_eq!(empty.changed(|key| node.lookup(key)), [0]);
+    // The node catches up through a version that is older than the client's.
+    for (key, version) in [(0, 1), (0, 2), (2, 1)] {
+        node.publish(key, version);
+        node.queue.flush().await;
+    }
+    assert_eq!((node.queue.woken(), node.queue.dispatched()), (1, 3));
+
+    node.index.set_may_be_behind(false);
+    for (poll, is_notified) in [(empty, true), (outdated, true), (overtaken, true), (newer, false)]
+    {
+        let end = poll.wait(Instant::now() + seconds(30)).await;
+        assert_eq!(matches!(end, PollResult::Changed { .. }), is_notified, "{end:?}");
+    }
+    assert_eq!(node.queue.dispatched(), 6, "only the deferred keys are dispatched again");
+}

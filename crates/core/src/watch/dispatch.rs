@@ -6,11 +6,11 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Poll, Waker};
 
 use bytes::Bytes;
-use tokio::sync::{Mutex, Notify, watch};
+use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
 use super::changed_keys::KeyFeed;
-use super::{ClientMd5, RETAINED_CAPACITY, SHARDS, WaiterId, WatchIndex, WatchedVersion};
+use super::{ClientMd5, RETAINED_CAPACITY, WaiterId, WatchIndex, WatchedVersion};
 use crate::key::GroupKey;
 use crate::model::gray::{ClientLabels, PublishedVersions};
 
@@ -79,10 +79,6 @@ pub struct NotifyQueue {
     pub(super) index: Arc<WatchIndex>,
     /// The feed of changed keys for fuzzy watchers.
     feed: KeyFeed<GroupKey>,
-    /// One bit per shard that has dirty keys.
-    dirty_shards: [AtomicU64; SHARDS / 64],
-    /// Signaled whenever a bit in `dirty_shards` is set.
-    wakeup: Notify,
     closed: AtomicBool,
     /// Admits one dispatcher at a time, because each shard has a single cursor that tracks the next
     /// listener to notify.
@@ -101,8 +97,6 @@ impl NotifyQueue {
         Self {
             index,
             feed: KeyFeed::default(),
-            dirty_shards: Default::default(),
-            wakeup: Notify::new(),
             closed: AtomicBool::new(false),
             dispatch_lock: Mutex::new(()),
             rounds_started: AtomicU64::new(0),
@@ -116,16 +110,7 @@ impl NotifyQueue {
     /// already queued. `at` is the time of the change, used for logging.
     pub fn queue(&self, key: &GroupKey, at: Instant) {
         self.feed.record(key);
-        self.mark(key, at);
-    }
-
-    fn mark(&self, key: &GroupKey, at: Instant) {
-        let Some(shard) = self.index.mark_dirty(key, at) else { return };
-        let bit = 1 << (shard % 64);
-        let Some(word) = self.dirty_shards.get(shard as usize / 64) else { return };
-        if word.fetch_or(bit, Ordering::SeqCst) & bit == 0 {
-            self.wakeup.notify_one();
-        }
+        self.index.mark_dirty(key, at);
     }
 
     /// Queues every watched key for which `differs` returns true. Call it after the state was
@@ -141,10 +126,16 @@ impl NotifyQueue {
             for step in 0..steps {
                 shard.lock().keys(step, &mut keys);
                 for key in keys.drain(..).filter(&differs) {
-                    self.mark(&key, at);
+                    self.index.mark_dirty(&key, at);
                 }
             }
         }
+    }
+
+    /// Returns the index whose listeners this queue notifies.
+    #[must_use]
+    pub fn index(&self) -> &WatchIndex {
+        &self.index
     }
 
     /// Returns the feed of all changed keys, for fuzzy watchers.
@@ -167,9 +158,9 @@ impl NotifyQueue {
         let _one_at_a_time = self.dispatch_lock.lock().await;
         let (mut keys, mut wakers) = (Vec::new(), Vec::new());
         while !self.closed.load(Ordering::SeqCst) {
-            self.wakeup.notified().await;
+            self.index.wakeup.notified().await;
             let round = self.rounds_started.fetch_add(1, Ordering::SeqCst) + 1;
-            for (word, first) in self.dirty_shards.iter().zip((0..).step_by(64)) {
+            for (word, first) in self.index.dirty_shards.iter().zip((0..).step_by(64)) {
                 let mut bits = word.swap(0, Ordering::SeqCst);
                 while bits != 0 {
                     let shard = first + bits.trailing_zeros();
@@ -196,7 +187,7 @@ impl NotifyQueue {
     pub async fn flush(&self) {
         // Any dispatch round that starts after this point sees every key that is dirty now.
         let round = self.rounds_started.load(Ordering::SeqCst) + 1;
-        self.wakeup.notify_one();
+        self.index.wakeup.notify_one();
         // Ignore the result: `wait_for` fails only if the sender is dropped, and `self` holds it.
         drop(
             self.last_completed_round
@@ -209,7 +200,7 @@ impl NotifyQueue {
     /// Stops [`NotifyQueue::run`]. Queued keys are not dispatched.
     pub fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
-        self.wakeup.notify_one();
+        self.index.wakeup.notify_one();
         self.last_completed_round.send_replace(u64::MAX);
     }
 
@@ -254,6 +245,7 @@ impl NotifyQueue {
             let more = self.index.shard(shard).lock().fan_out(
                 &versions,
                 FAN_OUT_BATCH,
+                |md5| self.index.defers(md5),
                 |waiter, tag, md5| {
                     let change = change.get_or_insert_with(|| {
                         Arc::new(Notification::new(key.clone(), versions.clone(), at))

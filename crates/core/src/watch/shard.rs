@@ -4,7 +4,7 @@
 //! → [`WatchedKey`] (24 bytes per watched key) → [`Listener`] (32 bytes per key of each waiter). A
 //! key's listeners form a doubly linked list, so removing one is O(1) and touches only this shard.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 
 use tokio::time::Instant;
@@ -144,6 +144,8 @@ pub(super) struct Shard {
     /// The IDs of the watched keys with undispatched changes, each with the time of the first such
     /// change. A key that loses its last listener is removed here too.
     dirty: HashMap<u32, Instant, BuildHasherDefault<DefaultHasher>>,
+    /// The IDs of the watched keys that have a listener whose notification is deferred.
+    deferred: BTreeSet<u32>,
     /// The next listener to visit in the current fan-out, the pass that notifies one key's
     /// listeners. It advances if that listener is removed.
     cursor: u32,
@@ -156,6 +158,7 @@ impl Shard {
             entries: Slab::new(NO_ENTRY),
             listeners: Slab::new((1 << LISTENER_BITS) - 1),
             dirty: HashMap::default(),
+            deferred: BTreeSet::new(),
             cursor: NIL,
         }
     }
@@ -243,6 +246,17 @@ impl Shard {
         self.dirty.len() > before
     }
 
+    /// Records that a key, if it is watched, must be dispatched when the node is current.
+    pub(super) fn defer(&mut self, hash: u64, key: &GroupKey) {
+        self.deferred.extend(self.find(hash, key));
+    }
+
+    /// Marks the deferred keys as dirty. Returns whether any key is dirty.
+    pub(super) fn mark_deferred_dirty(&mut self, at: Instant) -> bool {
+        self.dirty.extend(std::mem::take(&mut self.deferred).into_iter().map(|entry| (entry, at)));
+        !self.dirty.is_empty()
+    }
+
     /// Moves the dirty keys to `into` and clears their marks.
     pub(super) fn take_dirty(&mut self, into: &mut Vec<(GroupKey, Instant)>) {
         for (id, at) in self.dirty.drain() {
@@ -261,12 +275,13 @@ impl Shard {
 
     /// Advances the cursor over up to `limit` listeners. Calls `wake` for each listener whose MD5
     /// differs from the formal MD5 in `server`, or for every listener if the config has gray
-    /// releases. A woken listener's MD5 becomes unknown until the client sends it again. Returns
-    /// true if listeners remain.
+    /// releases, unless `defers` holds for its MD5. A woken listener's MD5 becomes unknown until the
+    /// client sends it again. Returns true if listeners remain.
     pub(super) fn fan_out(
         &mut self,
         server: &PublishedVersions,
         limit: usize,
+        defers: impl Fn(ClientMd5) -> bool,
         mut wake: impl FnMut(WaiterId, u8, ClientMd5) -> bool,
     ) -> bool {
         let formal = server.formal;
@@ -276,7 +291,9 @@ impl Shard {
             self.cursor = listener.next;
             let client_md5 = listener.md5();
             let may_differ = is_gray || !client_md5.matches(formal);
-            if may_differ && wake(listener.waiter, listener.tag(), client_md5) {
+            if may_differ && defers(client_md5) {
+                self.deferred.insert(listener.entry());
+            } else if may_differ && wake(listener.waiter, listener.tag(), client_md5) {
                 listener.update_md5(ClientMd5::Other, listener.tag());
             }
         }
@@ -372,6 +389,7 @@ impl Shard {
         if !self.dirty.is_empty() {
             self.dirty.remove(&id);
         }
+        self.deferred.remove(&id);
         let bucket = self.bucket(hasher.hash_one(&removed.key));
         let Some(first) = self.buckets.get_mut(bucket) else { return };
         if *first == id {

@@ -246,20 +246,30 @@ fn fan_out_tolerates_added_and_removed_listeners() {
     let ids: Vec<u32> = (0..10).map(|number| listen(&mut shard, number)).collect();
     let mut notified = Vec::new();
     shard.start_fan_out(hasher.hash_one(key(1)), &key(1));
-    assert!(shard.fan_out(&PublishedVersions::formal(Some(md5("x"))), 3, |waiter, _, _| {
-        notified.push(waiter.number());
-        false
-    }));
+    assert!(shard.fan_out(
+        &PublishedVersions::formal(Some(md5("x"))),
+        3,
+        |_| false,
+        |waiter, _, _| {
+            notified.push(waiter.number());
+            false
+        }
+    ));
     // The cursor is at listener 6. Remove it, the next one (5) and a visited one (9). Then add a
     // listener, which may reuse a freed slot.
     shard.unlisten(&hasher, ids[6]);
     shard.unlisten(&hasher, ids[5]);
     shard.unlisten(&hasher, ids[9]);
     listen(&mut shard, 77);
-    assert!(!shard.fan_out(&PublishedVersions::formal(Some(md5("x"))), 100, |waiter, _, _| {
-        notified.push(waiter.number());
-        false
-    }));
+    assert!(!shard.fan_out(
+        &PublishedVersions::formal(Some(md5("x"))),
+        100,
+        |_| false,
+        |waiter, _, _| {
+            notified.push(waiter.number());
+            false
+        }
+    ));
     assert_eq!(notified, [9, 8, 7, 4, 3, 2, 1, 0]);
 }
 
@@ -275,10 +285,15 @@ fn notified_listener_has_unknown_md5_until_updated() {
     let dispatch = |shard: &mut Shard, content: &str, is_woken| {
         let mut notified = Vec::new();
         shard.start_fan_out(hash, &key(1));
-        shard.fan_out(&PublishedVersions::formal(Some(md5(content))), 9, |_, tag, client_md5| {
-            notified.push((tag, client_md5));
-            is_woken
-        });
+        shard.fan_out(
+            &PublishedVersions::formal(Some(md5(content))),
+            9,
+            |_| false,
+            |_, tag, client_md5| {
+                notified.push((tag, client_md5));
+                is_woken
+            },
+        );
         notified
     };
     assert_eq!(dispatch(&mut shard, "old", true), []);
@@ -414,7 +429,7 @@ proptest! {
         for k in 0..400 {
             let mut found = 0;
             shard.start_fan_out(hasher.hash_one(key(k as usize)), &key(k as usize));
-            shard.fan_out(&PublishedVersions::formal(Some(md5("x"))), usize::MAX, |waiter, _, _| {
+            shard.fan_out(&PublishedVersions::formal(Some(md5("x"))), usize::MAX, |_| false, |waiter, _, _| {
                 found += usize::from(waiter.number() == k);
                 false
             });

@@ -189,6 +189,7 @@ impl StalenessMonitor {
             let is_tolerated = readiness.tolerates_no_leader()
                 && (!has_leader || staleness == Some(Staleness::Isolated));
             readiness.set_staleness(staleness.filter(|_| !is_tolerated));
+            peers.replica.notify_queue.index().set_may_be_behind(staleness.is_some());
         }
     }
 }

@@ -352,6 +352,7 @@ async fn start_watch(
         // The connection's cleanup may have run before the registration above, so undo it here.
         server.patterns.unregister(server, connection, None);
     }
+    let may_be_behind = module == Module::Config && node.watch_index().may_be_behind();
     // `matching_keys` scans a whole namespace, so run it on a blocking thread.
     let caller = connection.caller();
     let compared =
@@ -360,7 +361,11 @@ async fn start_watch(
         compared.map_err(|_| GrpcError::new(500, "internal error while matching the pattern"))?;
     let is_over_limit = matches.len() >= MAX_MATCHES;
     connection.outbox.lock().update_fuzzy(&watched, |matching| {
-        matching.compare(&matches, |topic| exists(&server.app.node, topic));
+        if may_be_behind {
+            matching.compare_later(&matches);
+        } else {
+            matching.compare(&matches, |topic| exists(&server.app.node, topic));
+        }
         true
     });
     if is_over_limit {

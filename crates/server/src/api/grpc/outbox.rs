@@ -90,6 +90,10 @@ enum PushStage {
 pub(super) trait PushSource {
     /// Returns whether a config or service exists.
     fn exists(&self, topic: &Topic) -> bool;
+    /// Returns whether a client may know newer configs than this node.
+    fn may_be_behind(&self) -> bool {
+        false
+    }
     /// Returns a service's instance list for this client, or `None` if it is not subscribed.
     fn info(&self, service: &ServiceKey) -> Option<Bytes>;
 }
@@ -340,6 +344,9 @@ impl Outbox {
             return Some(push(kind, server_ip, object));
         }
         for (pattern, fuzzy) in &mut self.fuzzy {
+            if pattern.0 == Module::Config && source.may_be_behind() && !fuzzy.has_prepared_push() {
+                continue;
+            }
             if let Some((id, kind, object)) =
                 fuzzy.next(&pattern.1, now, &|key| source.exists(key), &mut id)
             {

@@ -193,6 +193,10 @@ impl PushSource for PushLookup<'_> {
         fuzzy_watch::exists(&self.server.app.node, topic)
     }
 
+    fn may_be_behind(&self) -> bool {
+        self.server.app.node.watch_index().may_be_behind()
+    }
+
     fn info(&self, service: &ServiceKey) -> Option<Bytes> {
         let lookup =
             |services: &mut ConnectionServices| services.subscription_filter(service).cloned();

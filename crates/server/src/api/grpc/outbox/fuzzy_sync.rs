@@ -102,6 +102,19 @@ impl FuzzySync {
         }
     }
 
+    /// Replaces [`Self::compare`] on a node that may be behind. Unless the client knows no key, the
+    /// difference is queued as written keys, which are looked up again when the node is current.
+    pub(crate) fn compare_later(&mut self, matches: &BTreeSet<Topic>) {
+        let reported = if self.known.is_empty() { matches } else { &self.known }.clone();
+        self.written.extend(matches.symmetric_difference(&reported).cloned());
+        self.compare(&reported, |_| true);
+    }
+
+    /// Returns whether the next push needs no lookup of a written key.
+    pub(crate) fn has_prepared_push(&self) -> bool {
+        self.in_flight.is_some() || !self.batches.is_empty()
+    }
+
     /// Returns the keys that the client will know after all queued and in-flight pushes.
     fn expected(&self) -> BTreeSet<Topic> {
         let mut expected = self.known.clone();
@@ -189,7 +202,7 @@ impl FuzzySync {
         self.stage = SyncStage::Waiting { until: now + RETRY_STEP * self.attempts };
     }
 
-    /// Handles timeouts. Returns the ID of a push that timed out, and whether a retry is due.
+    /// Handles timeouts. Returns the ID of a push that timed out, and whether a push is due.
     pub(crate) fn check_timeouts(&mut self, now: Instant) -> (Option<u64>, bool) {
         match self.stage {
             SyncStage::Sent { id, at } if now >= at + ACK_TIMEOUT => {
@@ -200,7 +213,8 @@ impl FuzzySync {
                 self.stage = SyncStage::Ready;
                 (None, true)
             }
-            SyncStage::Ready | SyncStage::Sent { .. } | SyncStage::Waiting { .. } => (None, false),
+            SyncStage::Ready => (None, !self.written.is_empty()),
+            SyncStage::Sent { .. } | SyncStage::Waiting { .. } => (None, false),
         }
     }
 

@@ -249,7 +249,6 @@ fn decide(
     labels: &ClientLabels,
     log_line: Option<Box<PollLogLine>>,
 ) -> PollStep {
-    let store = app.node.store();
     let PollForm { keys, invalid_keys, count: _, length: _, timeout, no_hang_up, version } =
         poll_form;
     let keys = match caller.authorize_readable(keys, |polled| polled.key.resource_path()) {
@@ -259,11 +258,11 @@ fn decide(
     keys.iter().for_each(|polled| app.usage.record_listener(&app.node, &polled.key));
     let Some(timeout) = timeout else {
         app.metrics.record_poll(PollOutcome::Short);
-        let changed = long_poll::compare(store, &keys, labels);
+        let changed = long_poll::compare(&app.node, &keys, labels);
         let changed: Vec<_> = changed.iter().filter_map(|index| keys.get(*index)).collect();
         return PollStep::Respond(Box::new(short(app, &changed, invalid_keys, version)));
     };
-    let switches = app.switches.values(store);
+    let switches = app.switches.values(app.node.store());
     if let Some(interval) = switches.fixed {
         let fixed = FixedPoll { keys, invalid_keys, labels: labels.clone() };
         return hold_fixed(app, caller, fixed, interval, log_line);
@@ -282,7 +281,7 @@ fn decide(
         PollStep::Respond(Box::new(unchanged(app)))
     };
     if !invalid_keys.is_empty() || no_hang_up {
-        let changed = long_poll::compare(store, &keys, labels);
+        let changed = long_poll::compare(&app.node, &keys, labels);
         let changed: Vec<_> =
             changed.iter().filter_map(|index| keys.get(*index)).cloned().collect();
         if !changed.is_empty() || !invalid_keys.is_empty() {
@@ -293,7 +292,7 @@ fn decide(
         }
         return empty_now(PollOutcome::NoHangup);
     }
-    match long_poll::register(app.node.polls(), store, keys, labels) {
+    match long_poll::register(&app.node, keys, labels) {
         RegisteredPoll::Changed(changed) => instant(&changed, invalid_keys),
         RegisteredPoll::Full => PollStep::Deny,
         RegisteredPoll::Closed => empty_now(PollOutcome::Closed),
@@ -321,7 +320,7 @@ fn hold_fixed(
     // Register the poll without keys. It must count against the limit of held polls, but no change
     // may end it before the fixed interval does.
     let none = Allowed::unchecked(Vec::new());
-    match long_poll::register(app.node.polls(), app.node.store(), none, &ClientLabels::default()) {
+    match long_poll::register(&app.node, none, &ClientLabels::default()) {
         RegisteredPoll::Held(poll) => {
             let fixed = Some(Box::new(fixed));
             let deadline = Instant::now() + interval.min(MAX_HOLD);
@@ -399,7 +398,7 @@ fn timed_out(
         log_line.line.fixed(log_line.start.elapsed());
     }
     let FixedPoll { keys, invalid_keys, labels } = *fixed;
-    let changed = long_poll::compare(app.node.store(), &keys, &labels);
+    let changed = long_poll::compare(&app.node, &keys, &labels);
     let changed = changed.iter().filter_map(|index| keys.get(*index));
     let changed: Vec<_> =
         changed.filter(|polled| app.auth.can_still_read(caller, &polled.key)).cloned().collect();

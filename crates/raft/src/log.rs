@@ -21,6 +21,7 @@ pub(crate) mod damage;
 mod disk;
 mod error;
 mod key_change;
+mod latency;
 mod metrics;
 mod preallocate;
 mod queue;
@@ -125,6 +126,7 @@ struct SharedLog {
     host: Host,
     metrics: LogMetrics,
     gauges: Arc<SpaceTracker>,
+    latency: Mutex<latency::DiskLatency>,
     /// Set before the first write to a node's log.
     watermark: OnceLock<Arc<watermark::Watermark>>,
 }
@@ -135,6 +137,14 @@ impl SharedLog {
         let state = self.state.lock();
         state.failed.as_ref().map_or(Ok(()), |error| Err(LogError::shared(error)))?;
         Ok(state)
+    }
+
+    /// Runs an fsync of the writer, and records its duration.
+    async fn timed<T>(&self, fsync: impl Future<Output = T>) -> T {
+        let started = tokio::time::Instant::now();
+        let result = fsync.await;
+        self.latency.lock().record_fsync(started);
+        result
     }
 }
 
@@ -223,10 +233,24 @@ impl LogHandle {
         has_space
     }
 
-    /// Returns the time that the writer has spent on its current batch, or zero if it is idle.
+    /// Returns the time for which the writer has made no progress, or zero if it is idle.
     #[must_use]
     pub fn busy_for(&self) -> Duration {
-        self.shared.gauges.busy_for()
+        self.shared.latency.lock().busy_since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Returns the duration of the last fsync.
+    pub(crate) fn last_fsync(&self) -> Duration {
+        self.shared.latency.lock().last_fsync
+    }
+
+    /// Returns whether the election in which this node last saved a vote may still be waiting for a
+    /// disk that is as slow as this one. The node then neither requests nor grants a pre-vote.
+    ///
+    /// Its own disk is enough to go by: a quorum that lacks this node can start another election, and
+    /// any other quorum waits for its slowest member.
+    pub(crate) fn is_election_pending(&self) -> bool {
+        self.shared.latency.lock().election_ends > Some(tokio::time::Instant::now())
     }
 
     /// Returns the error that stopped the log, if any.
@@ -331,6 +355,7 @@ fn open_on(
         host: disk.host.clone(),
         metrics,
         gauges,
+        latency: Mutex::default(),
         watermark: OnceLock::new(),
     });
     let (segment, offset, is_sealed) = match tail {

@@ -49,7 +49,7 @@ use tokio::sync::Notify;
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
-use crate::log::{ExhaustedResource, SpaceLevel};
+use crate::log::{ExhaustedResource, LogHandle, SpaceLevel};
 use crate::membership::disk_space::PeerDiskSpace;
 use crate::membership::incarnations::Incarnations;
 use crate::snapshot::{RaftSnapshot, SnapshotFile};
@@ -110,6 +110,7 @@ pub(crate) struct Network {
     pub(crate) hello_needed: Arc<Notify>,
     pub(crate) peer_space: Arc<PeerDiskSpace>,
     pub(crate) snapshot_transfers: Arc<SnapshotTransfers>,
+    log: LogHandle,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -125,7 +126,11 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 impl Network {
-    pub(crate) fn new(credentials: &Credentials, cluster: &Arc<std::sync::OnceLock<u64>>) -> Self {
+    pub(crate) fn new(
+        credentials: &Credentials,
+        cluster: &Arc<std::sync::OnceLock<u64>>,
+        log: &LogHandle,
+    ) -> Self {
         Self {
             credentials: credentials.clone(),
             cluster: Arc::clone(cluster),
@@ -134,6 +139,7 @@ impl Network {
             hello_needed: Arc::default(),
             peer_space: Arc::default(),
             snapshot_transfers: Arc::default(),
+            log: log.clone(),
         }
     }
 
@@ -311,12 +317,12 @@ impl PeerConnection {
     async fn request_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        limit: Duration,
         is_pre_vote: bool,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let mut request = tonic::Request::new(vote_request_to_wire(&rpc, is_pre_vote));
-        request.set_timeout(option.hard_ttl());
-        let reply = timeout(option.hard_ttl(), self.control_client()?.vote(request))
+        request.set_timeout(limit);
+        let reply = timeout(limit, self.control_client()?.vote(request))
             .await
             .map_err(timed_out)?
             .map_err(|status| self.error(&status))?;
@@ -374,9 +380,10 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.request_vote(rpc, option, false).await
+        // A vote waits for the voter's disk, as an entry does, and still counts when it is late.
+        self.request_vote(rpc, RESPONSE_TIMEOUT, false).await
     }
 
     async fn pre_vote(
@@ -384,7 +391,10 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.request_vote(rpc, option, true).await
+        if self.network.log.is_election_pending() {
+            return Err(Unreachable::from_string("the last election is still pending").into());
+        }
+        self.request_vote(rpc, option.hard_ttl(), true).await
     }
 
     async fn full_snapshot(

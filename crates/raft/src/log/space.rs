@@ -1,4 +1,4 @@
-//! Tracks the log's free space, and the time that the writer has spent on its current batch.
+//! Tracks the log's free space.
 //!
 //! The next segment is preallocated, so a full disk is detected while the current segment still has
 //! space. The end of the current segment is then reserved for votes, purges and other control
@@ -6,12 +6,10 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use quorate_core::file_io::is_fd_exhausted;
-use tokio::time::Instant;
 
 /// While no next segment can be allocated, the last `1 / RESERVE_DIVISOR` of the current segment is
 /// reserved for control records.
@@ -55,8 +53,6 @@ pub(super) struct SpaceTracker {
     /// The file size of the newest segment, in bytes. `remaining` of them are not written yet.
     capacity: AtomicU64,
     remaining: AtomicU64,
-    /// The time at which the writer started its current batch.
-    busy_since: Mutex<Option<Instant>>,
     /// Greater than 0 while a resource is exhausted.
     full: Gauge,
 }
@@ -116,14 +112,6 @@ impl SpaceTracker {
     pub(super) fn set_extent(&self, capacity: u64, written: u64) {
         self.capacity.store(capacity, Ordering::Relaxed);
         self.remaining.store(capacity.saturating_sub(written), Ordering::Relaxed);
-    }
-
-    pub(super) fn set_busy(&self, is_busy: bool) {
-        *self.busy_since.lock() = is_busy.then(Instant::now);
-    }
-
-    pub(super) fn busy_for(&self) -> Duration {
-        self.busy_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Returns whether `bytes` of entries can be written.

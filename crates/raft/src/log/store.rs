@@ -8,6 +8,7 @@ use openraft::LogState;
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::queue::{LogOperation, QueueReservation};
 use super::reader::LogReader;
@@ -81,9 +82,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        let started = Instant::now();
         let (done, durable) = oneshot::channel();
         self.reserve(RECORD_HEADER_BYTES).await?.push(LogOperation::Vote(*vote, done))?;
-        durable.await.map_err(|_| LogError::Stopped)?
+        durable.await.map_err(|_| LogError::Stopped)??;
+        self.shared.latency.lock().record_vote(started);
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {

@@ -9,13 +9,13 @@ use std::io;
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
 
 use futures_util::FutureExt;
 use openraft::storage::IOFlushed;
 use quorate_core::encryption::Keys;
 use quorate_core::failpoint;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::disk::{self, LogDisk};
 use super::preallocate::{DISK_FULL_RETRY_DELAY, Preallocator};
@@ -112,10 +112,10 @@ impl LogWriter {
                 .metrics
                 .batch_operations
                 .observe(f64::from(u32::try_from(operations).unwrap_or(u32::MAX)));
-            shared.gauges.set_busy(true);
+            shared.latency.lock().busy_since = Some(Instant::now());
             // Catch a panic and fail the pending operations, or Raft would wait for them forever.
             let outcome = AssertUnwindSafe(self.process()).catch_unwind().await;
-            shared.gauges.set_busy(false);
+            shared.latency.lock().busy_since = None;
             if let Err(error) = outcome.unwrap_or(Err(LogError::Stopped)) {
                 self.fail(error).await;
                 break;
@@ -304,7 +304,8 @@ impl LogWriter {
     /// retried and nothing more may be acknowledged.
     async fn sync(&mut self) -> Result<(), LogError> {
         let begin = Instant::now();
-        self.disk.sync(&self.segment.file).await.map_err(|e| self.io_error("fsync", e))?;
+        let synced = self.shared.timed(self.disk.sync(&self.segment.file)).await;
+        synced.map_err(|e| self.io_error("fsync", e))?;
         self.shared.metrics.fsync_seconds.observe(begin.elapsed().as_secs_f64());
         self.shared.metrics.fsyncs.inc();
         self.synced = self.offset;
@@ -337,10 +338,11 @@ impl LogWriter {
         )?;
         let wrap = |op| move |e| LogError::io(&preallocated.path, op, e);
         self.retry("write", || self.disk.write_at(&segment.file, &bytes, 0)).await?;
-        self.disk.sync(&segment.file).await.map_err(wrap("fsync"))?;
+        self.shared.timed(self.disk.sync(&segment.file)).await.map_err(wrap("fsync"))?;
         self.retry("rename", || self.disk.host.rename(&preallocated.path, &segment.path)).await?;
         failpoint::point("log-roll-named");
-        self.disk.sync_dir(&self.dir).await.map_err(wrap("fsync the directory of"))?;
+        let synced = self.shared.timed(self.disk.sync_dir(&self.dir)).await;
+        synced.map_err(wrap("fsync the directory of"))?;
         failpoint::point("log-roll-done");
         let offset = bytes.len() as u64;
         self.shared.state.lock().add_segment(Arc::clone(&segment));

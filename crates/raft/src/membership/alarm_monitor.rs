@@ -9,6 +9,7 @@ use super::current_leader::Leadership;
 use super::handshake::state::{Handshakes, LocalNode};
 use super::handshake_results::PeerStatuses;
 use crate::integrity::fence::Fence;
+use crate::log::LogHandle;
 use crate::node::alarms::{Alarm, AlarmKind, Alarms, RECOVERY_ADVICE, join_names};
 use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Replica;
@@ -36,7 +37,12 @@ const SECRET_ALARM_DELAY: Duration = Duration::from_secs(1);
 /// Returns the alarm for a missing leader. `voters` is the total number of voters, and
 /// `unreachable` has the addresses of the unreachable ones. `reused` is the subset of those
 /// addresses at which a node with a different ID responds.
-fn no_leader_alarm(unreachable: &[String], reused: &[String], voters: usize) -> Alarm {
+fn no_leader_alarm(
+    unreachable: &[String],
+    reused: &[String],
+    voters: usize,
+    fsync: Duration,
+) -> Alarm {
     if voters - unreachable.len() <= voters / 2 {
         let condition = format!(
             "quorum lost: {} of {voters} voters are unreachable ({}). Writes fail until a \
@@ -58,11 +64,13 @@ fn no_leader_alarm(unreachable: &[String], reused: &[String], voters: usize) -> 
     }
     let condition = format!(
         "no leader, although a majority of the {voters} voters is reachable. Writes fail until a \
-         leader is elected"
+         leader is elected. The last fsync on this node took {} ms",
+        fsync.as_millis()
     );
     Alarm::new(
         condition,
-        "check the logs of the other nodes, especially for full disks and damaged logs",
+        "an election takes nine fsyncs in a row. If they are fast, check the alarms of the other \
+         nodes for unresponsive or full disks and damaged logs",
     )
 }
 
@@ -72,6 +80,7 @@ pub(crate) struct MemberMonitor {
     id: NodeId,
     local: Arc<LocalNode>,
     fence: Arc<Fence>,
+    log: LogHandle,
     replica: Arc<Replica>,
     peers: Arc<PeerPool>,
     peer_statuses: Arc<PeerStatuses>,
@@ -85,6 +94,7 @@ impl MemberMonitor {
         Self {
             id: context.peers.id,
             fence: Arc::clone(&context.fence),
+            log: context.log.clone(),
             local: Arc::clone(&context.peers.local),
             replica: Arc::clone(&context.replica),
             peers: Arc::clone(&context.peers),
@@ -132,7 +142,7 @@ impl MemberMonitor {
                 addresses.push(address);
             }
             let voters = members.iter().filter(|it| it.is_voter).count();
-            let mut alarm = no_leader_alarm(&addresses, &reused, voters);
+            let mut alarm = no_leader_alarm(&addresses, &reused, voters, self.log.last_fsync());
             alarm.condition += &self.peer_statuses.describe_errors(&addresses);
             alarm
         });
@@ -238,7 +248,7 @@ mod tests {
     #[test]
     fn quorum_alarm_names_unreachable_voters() {
         let unreachable = ["b:1".to_owned(), "c:1".to_owned()];
-        let text = no_leader_alarm(&unreachable, &[], 3).to_string();
+        let text = no_leader_alarm(&unreachable, &[], 3, Duration::ZERO).to_string();
         assert!(text.contains("quorum lost: 2 of 3 voters are unreachable (b:1, c:1)"), "{text}");
         for (unreachable, voters, has_majority) in [
             (&unreachable[..1], 3, true),
@@ -246,7 +256,7 @@ mod tests {
             (&unreachable, 4, false),
             (&unreachable, 5, true),
         ] {
-            let condition = no_leader_alarm(unreachable, &[], voters).condition;
+            let condition = no_leader_alarm(unreachable, &[], voters, Duration::ZERO).condition;
             assert_eq!(condition.starts_with("no leader, although"), has_majority, "{condition}");
         }
     }

@@ -24,8 +24,8 @@ use crate::peer::pool::PeerPool;
 
 /// Interval of the eligibility check. A stalled disk raises no event, so it must be polled.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// The disk counts as stalled once the log writer has spent this long on one batch. A disk that is
-/// merely busy takes up to a second.
+/// The disk counts as stalled once one write or fsync has taken this long. A disk that is merely busy
+/// takes up to a second.
 const DISK_STALL_THRESHOLD: Duration = Duration::from_secs(2);
 /// Checks without a call from any peer after which a leader counts as unreachable (6 s). Peers
 /// normally call every second. Counting checks keeps a pause of this process from using up the time.
@@ -67,11 +67,15 @@ impl EligibilityMonitor {
 
     /// Returns the alarm for a log that is stalled or out of resources.
     fn disk_alarm(&self, is_stalled: bool) -> Alarm {
+        if is_stalled {
+            let condition = format!(
+                "disk unresponsive: a write or fsync of the Raft log has taken {} ms so far, so this \
+                 node falls behind",
+                self.log.busy_for().as_millis()
+            );
+            return Alarm::new(condition, "check the disk, or stop this node");
+        }
         let (condition, remedy) = match self.log.exhausted_resource() {
-            _ if is_stalled => (
-                "disk unresponsive: writes to the Raft log are stalled, so this node falls behind",
-                "check the disk, or stop this node",
-            ),
             ExhaustedResource::DiskSpace => (
                 "disk full: no space for the next Raft log segment, so this node rejects writes \
                  once the current segment is full",
@@ -114,7 +118,7 @@ impl EligibilityMonitor {
             let alarm = (!is_eligible).then(|| self.disk_alarm(is_stalled));
             self.alarms.set(AlarmKind::Disk, alarm, Duration::ZERO);
             let is_due = is_eligible || self.leadership.contact().elapsed() > election_delay;
-            self.raft.runtime_config().elect(is_due && self.fence.may_lead());
+            self.raft.runtime_config().elect(is_due && !is_stalled && self.fence.may_lead());
             if is_eligible || !self.leadership.is_leader() {
                 ineligible_since = None;
                 continue;

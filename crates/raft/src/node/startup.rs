@@ -245,7 +245,7 @@ async fn assemble(
         applied.disk.rebuild(&applied.store).await;
     }
     credentials.security.iter().for_each(|security| security.set_store(&applied.store));
-    let network = Network::new(&credentials, &cluster);
+    let network = Network::new(&credentials, &cluster, &handle);
     let raft_config = Arc::new(raft_config(credentials.timing, &fence)?);
     let raft = Raft::new(id, raft_config, network.clone(), log, StateMachine(Arc::clone(&applied)))
         .await

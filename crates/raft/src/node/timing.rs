@@ -19,7 +19,7 @@ impl Timing {
     }
 
     /// Returns the longest round trip with which a node can win an election and keep its lease of
-    /// `election_max`. A vote times out after `election_min`. Heartbeats to a follower are
+    /// `election_max`. A pre-vote times out after `election_min`. Heartbeats to a follower are
     /// sequential, so the last acknowledged one is up to two round trips and one interval old.
     pub(crate) fn max_round_trip(self) -> Duration {
         self.election_min.min(self.election_max.saturating_sub(self.heartbeat) / 2)

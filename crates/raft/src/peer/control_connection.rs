@@ -1,8 +1,8 @@
 //! Keeps one long-lived connection to each peer for votes, heartbeats, leadership transfers and
 //! pings.
 //!
-//! openraft creates a client for every vote request, and the request times out after
-//! `raft_election_min`. On a new connection, a vote would take three round trips instead of one,
+//! openraft creates a client for every vote request, and a pre-vote times out after
+//! `raft_election_min`. On a new connection, it would take three round trips instead of one,
 //! because of the TCP and TLS handshakes.
 
 use std::collections::BTreeMap;

@@ -83,8 +83,9 @@ impl PeerPool {
 
     /// Returns whether this node has bootstrapped or joined a cluster.
     pub(crate) async fn is_initialized(&self) -> bool {
-        // An error means that Raft has stopped, so there is nothing left to bootstrap.
-        self.raft.is_initialized().await.unwrap_or(true)
+        // Raft does not respond while it saves a vote, so ask it only if no member is known. An error
+        // means that it has stopped, so there is nothing left to bootstrap.
+        !self.members().is_empty() || self.raft.is_initialized().await.unwrap_or(true)
     }
 
     pub(crate) fn timing(&self) -> Timing {

@@ -177,8 +177,9 @@ impl generated::peer_server::Peer for PeerService {
         if is_pre_vote && is_returning_leader(&rpc, &reply) && !self.leadership.has_had_contact() {
             reply.vote_granted = true;
         }
+        let is_premature = is_pre_vote && self.log.is_election_pending();
         Ok(Response::new(generated::VoteReply {
-            granted: reply.vote_granted && may_vote,
+            granted: reply.vote_granted && may_vote && !is_premature,
             membership: self.peers.stored_membership().log_id().as_ref().map(log_id_to_wire),
             is_fenced,
             ..vote_reply_to_wire(&reply)

@@ -1,5 +1,7 @@
 //! Keeps the watermark at the durable end of the log.
 
+use futures_util::FutureExt;
+
 use super::LogWriter;
 use crate::log::LogError;
 use crate::log::watermark::WatermarkRecord;
@@ -27,7 +29,11 @@ impl LogWriter {
         self.retry("write the watermark of", move || watermark.update(change)).await?;
         let after = watermark.record();
         if after.vote != before.vote || after.last < before.last {
-            watermark.sync().map_err(|e| LogError::io(watermark.path(), "fsync", e))?;
+            let sync = self.disk.host.sync_delay().map(|()| watermark.sync());
+            self.shared
+                .timed(sync)
+                .await
+                .map_err(|e| LogError::io(watermark.path(), "fsync", e))?;
         }
         Ok(())
     }

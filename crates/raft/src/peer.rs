@@ -282,7 +282,9 @@ impl PeerConnection {
         let (stall_guard, inflight) = (StallGuard::default(), InflightAppends::default());
         let (peer_space, target) = (Arc::clone(&self.network.peer_space), self.target);
         let has_space = move || peer_space.get(target) != SpaceLevel::Exhausted;
-        let requests = inflight.track(stall_guard.watch(input, has_space)).map(append_to_wire);
+        let control = Arc::clone(&self.network.control);
+        let requests = inflight.track(stall_guard.watch(input, has_space));
+        let requests = requests.map(move |request| append_to_wire(request, control.quorum_age()));
         let responses = timeout(RESPONSE_TIMEOUT, self.client()?.append(requests))
             .await
             .unwrap_or_else(|_| Err(tonic::Status::unavailable("request timed out")))

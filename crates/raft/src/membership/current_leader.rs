@@ -39,7 +39,8 @@ pub(crate) struct Leader {
     pub(crate) member: Arc<Member>,
 }
 
-/// A record of when a leader last contacted this node. Requests that this node rejects count too.
+/// A record of when a leader with a quorum last contacted this node. Entries that this node rejects
+/// count too.
 #[derive(Debug)]
 pub(crate) struct LeaderContact {
     /// The highest term of any leader that has contacted this process.
@@ -62,14 +63,15 @@ impl Default for LeaderContact {
 }
 
 impl LeaderContact {
-    pub(crate) fn record(&self, term: u64, committed: Option<LogIndex>) {
+    pub(crate) fn record(&self, term: u64, committed: Option<LogIndex>, quorum_age: Duration) {
         self.term.send_if_modified(|highest_term| {
             let is_new = *highest_term < term;
             *highest_term = term.max(*highest_term);
             is_new
         });
         let mut last = self.last.lock();
-        *last = (Instant::now(), last.1.max(committed));
+        let at = Instant::now().checked_sub(quorum_age).unwrap_or(last.0);
+        *last = (last.0.max(at), last.1.max(committed));
         self.contacted.notify_one();
     }
 

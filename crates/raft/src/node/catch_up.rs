@@ -97,7 +97,7 @@ impl StartupCatchUp {
         while since.elapsed() < LAST_STATE_DELAY {
             sleep(CHECK_INTERVAL).await;
             let is_peer_ahead = self.peers.ready_revision() > Some(self.replica.store.revision());
-            if is_peer_ahead || self.readiness.is_behind_leader() {
+            if is_peer_ahead || self.readiness.lag() > 0 && self.readiness.has_leader() {
                 since = Instant::now();
             }
         }

@@ -1,7 +1,7 @@
 //! Decides whether this node has a valid state and is ready to serve.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -25,11 +25,17 @@ const READY_LAG_ENTRIES: u64 = 1000;
 pub enum Staleness {
     /// A majority of the voters is unreachable. It may be down, or may be committing writes.
     Isolated,
-    /// Another node is ready, while this one has no leader or does not keep up.
+    /// Another node is ready, while this one has no leader or cannot connect to it.
+    Leaderless,
+    /// A ready node has newer data, and this one does not keep up. It rejects reads of configs.
     Behind,
     /// This node's data must not be served at all.
     Invalid,
 }
+
+/// The possible results of a check by [`super::staleness`].
+const CHECK_RESULTS: [Option<Staleness>; 4] =
+    [None, Some(Staleness::Isolated), Some(Staleness::Leaderless), Some(Staleness::Behind)];
 
 /// The readiness of this node.
 pub(crate) struct Readiness {
@@ -45,8 +51,8 @@ pub(crate) struct Readiness {
     has_state: AtomicBool,
     /// Whether the catch-up after this start has ended. See [`super::catch_up`].
     has_caught_up: AtomicBool,
-    is_isolated: AtomicBool,
-    is_behind: AtomicBool,
+    /// An index into `CHECK_RESULTS`, which every request reads.
+    check_result: AtomicUsize,
     /// The time at which this node started to serve, or was last stale.
     serving_since: Mutex<Instant>,
 }
@@ -64,19 +70,9 @@ impl Readiness {
             tolerates_no_leader,
             has_state: AtomicBool::new(false),
             has_caught_up: AtomicBool::new(false),
-            is_isolated: AtomicBool::new(false),
-            is_behind: AtomicBool::new(false),
+            check_result: AtomicUsize::new(0),
             serving_since: Mutex::new(Instant::now()),
         }
-    }
-
-    /// Returns the number of entries applied, and the number known to be committed.
-    fn progress(&self) -> (u64, u64) {
-        let metrics = self.raft.data_metrics().borrow_watched().clone();
-        let next = |index: Option<LogIndex>| index.map_or(0, |index| index + 1);
-        let committed =
-            metrics.local_committed.map(|id| id.index).max(self.leadership.contact().committed());
-        (next(metrics.last_applied.map(|id| id.index)), next(committed))
     }
 
     /// Returns whether the local state can be served: it may be stale, but is one that the cluster
@@ -114,22 +110,29 @@ impl Readiness {
         self.leadership.is_leader()
     }
 
-    /// Returns whether a current leader has committed entries that this node has not applied.
-    pub(super) fn is_behind_leader(&self) -> bool {
-        let (applied_count, committed) = self.progress();
-        applied_count < committed && self.has_leader()
+    /// Returns the number of entries that are known to be committed, but are not applied.
+    pub(super) fn lag(&self) -> u64 {
+        let metrics = self.raft.data_metrics().borrow_watched().clone();
+        let next = |index: Option<LogIndex>| index.map_or(0, |index| index + 1);
+        let committed =
+            metrics.local_committed.map(|id| id.index).max(self.leadership.contact().committed());
+        next(committed).saturating_sub(next(metrics.last_applied.map(|id| id.index)))
+    }
+
+    /// Returns whether the disk is full or stalled, so that this node can only fall further behind.
+    fn is_stuck(&self) -> bool {
+        self.log.space() == SpaceLevel::Exhausted || self.log.busy_for() >= LEASE
+    }
+
+    /// Returns whether this node has applied the committed entries, or is about to.
+    pub(super) fn keeps_up(&self) -> bool {
+        self.lag() <= if self.is_stuck() { 0 } else { READY_LAG_ENTRIES }
     }
 
     /// Returns whether this node knows a leader, is nearly caught up, and may serve its data.
     pub(crate) fn is_ready(&self) -> bool {
-        let (applied_count, committed) = self.progress();
-        let lag = committed.saturating_sub(applied_count);
-        // A node with a full or stalled disk can only fall further behind, so it is ready only if
-        // it has applied every committed entry.
-        let is_stuck = self.log.space() == SpaceLevel::Exhausted || self.log.busy_for() >= LEASE;
-        let max_lag = if is_stuck { 0 } else { READY_LAG_ENTRIES };
         let may_serve = self.may_serve() && !self.tasks.is_stopping();
-        self.has_state() && lag <= max_lag && self.has_leader() && may_serve
+        self.has_state() && self.keeps_up() && self.has_leader() && may_serve
     }
 
     /// Returns the `ready_without_leader` setting.
@@ -139,26 +142,27 @@ impl Readiness {
 
     /// Returns whether the replicated state is fit for new clients.
     pub(super) fn is_ready_for_clients(&self) -> bool {
-        let is_excused =
-            self.tolerates_no_leader && !self.has_leader() && !self.tasks.is_stopping();
+        let is_excused = self.tolerates_no_leader
+            && !(self.has_leader() && self.is_stuck())
+            && !self.tasks.is_stopping();
         self.has_caught_up() && self.staleness().is_none() && (self.is_ready() || is_excused)
     }
 
     pub(super) fn staleness(&self) -> Option<Staleness> {
         if !self.may_serve() {
-            Some(Staleness::Invalid)
-        } else if self.is_behind.load(Ordering::Relaxed) {
-            Some(Staleness::Behind)
-        } else {
-            self.is_isolated.load(Ordering::Relaxed).then_some(Staleness::Isolated)
+            return Some(Staleness::Invalid);
         }
+        *CHECK_RESULTS.get(self.check_result.load(Ordering::Relaxed))?
     }
 
-    /// Publishes the result of a check by [`super::staleness`].
+    /// Publishes the result of a check by [`super::staleness`]. With `ready_without_leader`, clients
+    /// stay unless this node's disk keeps it from catching up.
     pub(super) fn set_staleness(&self, staleness: Option<Staleness>) {
+        let staleness = staleness
+            .filter(|it| !self.tolerates_no_leader || *it == Staleness::Behind && self.is_stuck());
         let before = self.staleness();
-        self.is_behind.store(staleness == Some(Staleness::Behind), Ordering::Relaxed);
-        self.is_isolated.store(staleness == Some(Staleness::Isolated), Ordering::Relaxed);
+        let result = CHECK_RESULTS.iter().position(|it| *it == staleness);
+        self.check_result.store(result.unwrap_or_default(), Ordering::Relaxed);
         if before.is_some() {
             *self.serving_since.lock() = Instant::now();
         }

@@ -8,8 +8,8 @@ use super::readiness::Staleness;
 
 impl Node {
     /// Returns whether this node is ready: it knows a leader, is nearly caught up, and has synced
-    /// the ephemeral instances. With `ready_without_leader`, a node that has state but no leader is
-    /// ready too. Cheap enough for readiness probes.
+    /// the ephemeral instances. With `ready_without_leader`, a node stays ready without a leader and
+    /// while it catches up. Cheap enough for readiness probes.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         let NodeState { readiness, instances, .. } = &*self.inner;

@@ -122,8 +122,11 @@ impl Symptoms {
         } else {
             self.resync.saturating_sub(1)
         };
-        if self.is_lagging || self.leaderless >= CUT_OFF_CHECKS {
+        if self.is_lagging && sample.ready_peer_revision > Some(sample.revision) {
             return Some(Staleness::Behind);
+        }
+        if self.leaderless >= CUT_OFF_CHECKS {
+            return Some(Staleness::Leaderless);
         }
         (self.resync > 0).then_some(Staleness::Isolated)
     }
@@ -186,10 +189,7 @@ impl StalenessMonitor {
                 revision: peers.replica.store.revision(),
                 ready_peer_revision: peers.ready_revision(),
             });
-            let is_tolerated = readiness.tolerates_no_leader()
-                && (!has_leader || staleness == Some(Staleness::Isolated));
-            readiness.set_staleness(staleness.filter(|_| !is_tolerated));
-            peers.replica.notify_queue.index().set_may_be_behind(staleness.is_some());
+            readiness.set_staleness(staleness);
         }
     }
 }
@@ -214,7 +214,7 @@ mod tests {
             (HEALTHY, None),
             (no_quorum, None),
             (isolated, Some(Staleness::Isolated)),
-            (StalenessSample { has_leader: false, ..HEALTHY }, Some(Staleness::Behind)),
+            (StalenessSample { has_leader: false, ..HEALTHY }, Some(Staleness::Leaderless)),
             (StalenessSample { revision: Revision(4), ..HEALTHY }, Some(Staleness::Behind)),
         ] {
             let mut symptoms = Symptoms::default();

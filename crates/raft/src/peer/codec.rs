@@ -1,5 +1,7 @@
 //! Conversion between Raft's types and the messages of `peer.proto`.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
@@ -81,6 +83,7 @@ fn entry_from_wire(entry: generated::Entry) -> Result<Entry, MalformedMessage> {
 
 pub(crate) fn append_to_wire(
     request: AppendEntriesRequest<TypeConfig>,
+    quorum_age: Duration,
 ) -> generated::AppendRequest {
     let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
     generated::AppendRequest {
@@ -88,13 +91,14 @@ pub(crate) fn append_to_wire(
         prev: prev_log_id.as_ref().map(log_id_to_wire),
         leader_commit: leader_commit.as_ref().map(log_id_to_wire),
         entries: entries.into_iter().map(entry_to_wire).collect(),
+        quorum_age_ms: u64::try_from(quorum_age.as_millis()).unwrap_or(u64::MAX),
     }
 }
 
 pub(crate) fn append_from_wire(
     request: generated::AppendRequest,
 ) -> Result<AppendEntriesRequest<TypeConfig>, MalformedMessage> {
-    let generated::AppendRequest { vote, prev, leader_commit, entries } = request;
+    let generated::AppendRequest { vote, prev, leader_commit, entries, .. } = request;
     Ok(AppendEntriesRequest {
         vote: vote_from_wire(vote)?,
         prev_log_id: prev.map(log_id_from_wire),

@@ -8,8 +8,10 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::{Client, Credentials, client};
 use crate::types::NodeId;
@@ -29,12 +31,15 @@ pub(crate) struct ControlConnections {
     cluster: Arc<OnceLock<u64>>,
     clients: Mutex<BTreeMap<NodeId, CachedClient>>,
     are_heartbeats_suspended: AtomicBool,
+    /// The time at which a quorum last responded to this leader, or at which it was elected.
+    last_quorum: Mutex<Instant>,
 }
 
 impl ControlConnections {
     pub(super) fn new(credentials: Credentials, cluster: Arc<OnceLock<u64>>) -> Self {
         let (clients, are_heartbeats_suspended) = Default::default();
-        Self { credentials, cluster, clients, are_heartbeats_suspended }
+        let last_quorum = Mutex::new(Instant::now());
+        Self { credentials, cluster, clients, are_heartbeats_suspended, last_quorum }
     }
 
     /// Returns the cached client of a peer. Creates a new one if the peer's address or this node's
@@ -61,6 +66,16 @@ impl ControlConnections {
     /// Closes the connection to a removed member.
     pub(crate) fn forget(&self, id: NodeId) {
         self.clients.lock().remove(&id);
+    }
+
+    pub(super) fn record_quorum(&self) {
+        *self.last_quorum.lock() = Instant::now();
+    }
+
+    /// Returns the time for which this leader has been without a quorum. Its followers subtract it
+    /// from their last contact, so that they lose the leader when the leader loses its quorum.
+    pub(super) fn quorum_age(&self) -> Duration {
+        self.last_quorum.lock().elapsed()
     }
 
     /// Suspends or resumes all heartbeats, including those that linearizable reads trigger.

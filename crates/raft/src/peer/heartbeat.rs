@@ -79,11 +79,14 @@ impl HeartbeatSender {
             ticks.tick().await;
             let acknowledged = self.raft.data_metrics().borrow_watched().last_quorum_acked;
             let progress = self.leadership.term().map(|term| (term, acknowledged));
-            // Reset `since`, the start of the time without a quorum, if this node does not lead, a
-            // quorum has responded, or no voter is reachable. A leader that reaches no voter blocks
-            // no election, and should keep sending heartbeats to regain its quorum quickly.
-            if progress.is_none() || progress != last_progress || !self.reaches_any_voter() {
+            let is_only_voter = || self.peers.membership().voter_ids().count() == 1;
+            if progress.is_none() || progress != last_progress || is_only_voter() {
                 (last_progress, since) = (progress, Instant::now());
+                self.control.record_quorum();
+            } else if !self.reaches_any_voter() {
+                // A leader that reaches no voter blocks no election, and should keep sending
+                // heartbeats to regain its quorum quickly.
+                since = Instant::now();
             }
             self.control.suspend_heartbeats(is_suspended(since.elapsed(), timing.election_max));
             // Trigger heartbeats only while a majority responds; otherwise openraft's own slower

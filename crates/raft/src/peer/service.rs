@@ -26,7 +26,7 @@ use super::snapshot::install::SnapshotInstaller;
 use super::{generated, snapshot};
 use crate::ephemeral::sync::InstanceSync;
 use crate::integrity::fence::Fence;
-use crate::log::LogHandle;
+use crate::log::{LogHandle, SpaceLevel};
 use crate::membership::change::MembershipChanger;
 use crate::membership::current_leader::Leadership;
 use crate::membership::handshake::Handshaker;
@@ -42,13 +42,13 @@ use crate::write::propose::Proposer;
 /// Maximum number of rejections of forwarded proposals that are queued for one follower.
 const REJECTION_QUEUE_CAPACITY: usize = quorate_core::model::dedup::MAX_REPLIES;
 
-/// Incoming entries are rejected once the log writer has spent this long on one batch. Otherwise
-/// they would pile up here, because the leader resends them each time that its longer response
-/// timeout expires (`peer/append_timeout.rs`).
-const REJECT_ENTRIES_AFTER: Duration = Duration::from_secs(5);
-/// Incoming heartbeats are rejected too once the log writer has spent this long on one batch,
-/// so that the leader stops counting on this node.
-const REJECT_HEARTBEATS_AFTER: Duration = Duration::from_secs(60);
+/// Time without progress of the log writer after which entries and heartbeats are rejected. The
+/// leader then stops counting on this node, and the entries that it resends after its longer response
+/// timeout (`peer/append_timeout.rs`) do not pile up here.
+const STALL_LIMIT: Duration = Duration::from_secs(5);
+/// Replaces `STALL_LIMIT` for heartbeats while the writer waits for disk space, because their
+/// responses tell the leader about the full disk.
+const FULL_DISK_STALL_LIMIT: Duration = Duration::from_secs(60);
 /// Incoming entries wait while more than this many bytes are committed but not applied.
 const MAX_BACKLOG_BYTES: u64 = 64 << 20;
 const DISK_STALLED: &str = "the follower's disk is unresponsive";
@@ -191,8 +191,8 @@ impl generated::peer_server::Peer for PeerService {
         request: Request<Streaming<generated::AppendRequest>>,
     ) -> RpcResult<Self::AppendStream> {
         self.authenticator.check_caller(Caller::from_request(&request)).await?;
-        self.leadership.contact().record(0, None);
-        if self.log.busy_for() >= REJECT_HEARTBEATS_AFTER {
+        let is_full = self.log.space() == SpaceLevel::Exhausted;
+        if self.log.busy_for() >= if is_full { FULL_DISK_STALL_LIMIT } else { STALL_LIMIT } {
             return Err(Status::unavailable(DISK_STALLED));
         }
         let (log, leadership) = (self.log.clone(), Arc::clone(&self.leadership));
@@ -201,7 +201,9 @@ impl generated::peer_server::Peer for PeerService {
         let requests = tokio_stream::StreamExt::map_while(request.into_inner(), move |request| {
             // End the stream on an error, which means that the leader closed it or the connection
             // broke. The leader then opens another.
-            let request = append_from_wire(request.ok()?)
+            let request = request.ok()?;
+            let quorum_age = Duration::from_millis(request.quorum_age_ms);
+            let request = append_from_wire(request)
                 .inspect_err(|error| tracing::warn!(%error, "closing the append stream after a malformed request"))
                 .ok()?;
             let entries = request.entries.iter().map(|entry| entry.log_id);
@@ -211,13 +213,13 @@ impl generated::peer_server::Peer for PeerService {
                 return None;
             }
             let term = request.vote.leader_id.term;
-            leadership.contact().record(term, request.leader_commit.map(|id| id.index));
+            leadership.contact().record(term, request.leader_commit.map(|id| id.index), quorum_age);
             let bytes = content_bytes(&request.entries);
             // Reject entries that the log cannot write before they reach Raft. Raft would wait for
             // the write, and respond to nothing else in the meantime.
             let rejected = if bytes == 0 {
                 None
-            } else if log.busy_for() >= REJECT_ENTRIES_AFTER {
+            } else if log.busy_for() >= STALL_LIMIT {
                 Some(Status::unavailable(DISK_STALLED))
             } else if log.admit_replicated(bytes) {
                 None
@@ -273,7 +275,7 @@ impl generated::peer_server::Peer for PeerService {
         request: Request<generated::SnapshotPut>,
     ) -> RpcResult<generated::SnapshotHeld> {
         self.authenticator.check_caller(Caller::from_request(&request)).await?;
-        self.leadership.contact().record(0, None);
+        self.leadership.contact().record(0, None, Duration::ZERO);
         Ok(Response::new(self.handlers.installer.handle_chunk(request.into_inner()).await?))
     }
 

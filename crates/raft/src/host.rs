@@ -40,6 +40,8 @@ pub trait Simulation: fmt::Debug + Send + Sync {
     fn may_run(&self, task: u64, waker: &Waker) -> bool;
     /// Returns a nonzero number that changes with each power loss.
     fn boot_id(&self) -> u64;
+    /// Returns the microseconds that the node's monotonic clock has gained on tokio's.
+    fn clock_drift_us(&self) -> i64;
     /// Returns a random number.
     fn random(&self) -> u64;
     /// Delivers a call to the node at a peer address and returns the response.

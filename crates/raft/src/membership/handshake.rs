@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use quorate_core::time::Revision;
+use tokio::time::Instant;
 
 use self::state::{Handshakes, LocalNode, peer_hello_from_wire};
 use super::conflict::state::ConflictState;
@@ -27,7 +28,7 @@ use crate::node::readiness::Readiness;
 use crate::node::state_machine::{Raft, Replica};
 use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::{log_id_from_wire, log_id_to_wire, member_to_wire};
-use crate::peer::generated;
+use crate::peer::generated::{self, ClockSource};
 use crate::peer::pool::PeerPool;
 use crate::types::{LogId, NodeId};
 
@@ -91,6 +92,7 @@ impl Handshaker {
         address: &str,
     ) -> Result<generated::HelloReply, tonic::Status> {
         let cluster = self.peers.cluster.get().copied();
+        let sent = Instant::now();
         let reply = self.local.hello(cluster, address).await;
         self.peer_statuses.record_hello(address, &reply);
         let reply = reply?;
@@ -99,28 +101,38 @@ impl Handshaker {
         if let Some(clocks) =
             reply.clocks.filter(|_| cluster.is_some() && reply.cluster_id == cluster)
         {
-            self.observe_clocks(reply.node_id, clocks);
+            self.observe_clocks(&reply, clocks, sent);
         }
         Ok(reply)
     }
 
-    fn observe_clocks(&self, peer: NodeId, clocks: generated::Clocks) {
+    fn observe_clocks(
+        &self,
+        reply: &generated::HelloReply,
+        clocks: generated::Clocks,
+        sent: Instant,
+    ) {
         let clock = &self.replica.clock;
-        clock.observe_wall_clock(peer, clocks.date_ms);
-        // A clock reading is usable only with the sender's applied revision, which an earlier
-        // release does not report. Use such a peer's reading only while it is the leader, and
-        // assume that it has applied as much as this node.
-        let is_leader = self.leadership.current().as_ref().is_some_and(|leader| leader.id == peer);
-        let assumed = is_leader.then(|| self.replica.store.revision());
-        if let Some(applied) = clocks.applied.map(Revision).or(assumed) {
-            clock.observe_monotonic(peer, ClockReading { monotonic_us: clocks.steady_us, applied });
-        }
+        clock.observe_wall_clock(reply.node_id, clocks.date_ms);
+        let (source, term) = match &*self.leadership.current() {
+            _ if clocks.source.is_some() => (clocks.source(), clocks.term),
+            // Releases up to 0.4.0 report neither a source nor a term.
+            Some(leader) if leader.id == reply.node_id => (ClockSource::Own, leader.term),
+            _ => (ClockSource::Peer, reply.term_starts.last().map_or(0, |id| id.term)),
+        };
+        let (monotonic_us, applied) = (clocks.steady_us, Revision(clocks.applied()));
+        clock.observe_monotonic(
+            ClockReading { monotonic_us, applied, source, term },
+            sent.elapsed(),
+        );
     }
 
     fn clocks(&self) -> generated::Clocks {
-        let (date_ms, ClockReading { monotonic_us: steady_us, applied }) =
-            self.replica.clock.read();
-        generated::Clocks { date_ms, steady_us, applied: Some(applied.0) }
+        let leader_term = self.leadership.term().filter(|_| self.leadership.has_majority());
+        let (date_ms, ClockReading { monotonic_us: steady_us, applied, source, term }) =
+            self.replica.clock.read(leader_term);
+        let (applied, source) = (Some(applied.0), Some(source.into()));
+        generated::Clocks { date_ms, steady_us, applied, source, term }
     }
 
     /// Returns the summary of this node that its hello responses report to peers.

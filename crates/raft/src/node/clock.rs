@@ -18,8 +18,9 @@ use quorate_core::time::{self, LogTime, MAX_SKEW_MS, MonotonicTime, Timestamp, W
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+pub(crate) use self::monotonic::ClockReading;
 use self::monotonic::MonotonicClock;
-pub(crate) use self::monotonic::{ClockReading, StampedEntry};
+use crate::host::Host;
 use crate::types::NodeId;
 
 /// 2025-01-01 in milliseconds since 1970. A clock that shows an earlier date has never been set.
@@ -56,35 +57,23 @@ fn millis(duration: Duration) -> u64 {
 
 impl ClusterClock {
     /// Creates a clock that continues from the timestamps in the recovered state machine's header.
-    pub(crate) fn new(wall: WallClock, state: &StateHeader) -> Self {
+    pub(crate) fn new(wall: WallClock, host: Host, state: &StateHeader) -> Self {
         let last = (state.time, Instant::now());
         Self {
             wall,
-            monotonic: Mutex::new(MonotonicClock::new(state)),
+            monotonic: Mutex::new(MonotonicClock::new(host, state)),
             set_back: Notify::new(),
             has_monotonic_time: AtomicBool::new(state.cluster.feature_level >= time::LEVEL),
             dates: Mutex::new(WallClocks { last, others: BTreeMap::new(), is_skewed: false }),
         }
     }
 
-    /// Updates the clocks after entries were applied. `stamped` is the last applied entry that
-    /// has a timestamp.
-    pub(crate) fn on_applied(&self, state: &StateHeader, stamped: Option<StampedEntry>) {
-        if self.monotonic.lock().applied(state, stamped) {
+    /// Updates the clocks after entries or a snapshot were applied. `stamped_term` is the term of the
+    /// last timestamp among them.
+    pub(crate) fn on_applied(&self, state: &StateHeader, stamped_term: Option<u64>) {
+        if self.monotonic.lock().applied(state, stamped_term) {
             self.set_back.notify_one();
         }
-        self.record_wall_time(state);
-    }
-
-    /// Updates the clocks from the timestamps of an installed snapshot.
-    pub(crate) fn on_snapshot_installed(&self, state: &StateHeader) {
-        if self.monotonic.lock().on_snapshot_installed(state) {
-            self.set_back.notify_one();
-        }
-        self.record_wall_time(state);
-    }
-
-    fn record_wall_time(&self, state: &StateHeader) {
         self.has_monotonic_time
             .store(state.cluster.feature_level >= time::LEVEL, Ordering::Relaxed);
         self.dates.lock().last = (state.time, Instant::now());
@@ -97,9 +86,9 @@ impl ClusterClock {
         self.set_back.notified().await;
     }
 
-    /// Records a peer's monotonic cluster time.
-    pub(crate) fn observe_monotonic(&self, member: NodeId, reading: ClockReading) {
-        self.monotonic.lock().observe(member, reading);
+    /// Records a peer's monotonic cluster time, which was read at most `max_age` ago.
+    pub(crate) fn observe_monotonic(&self, reading: ClockReading, max_age: Duration) {
+        self.monotonic.lock().observe(reading, max_age);
     }
 
     /// Records a peer's wall-clock reading, and logs an error when this node's clock differs from
@@ -128,9 +117,10 @@ impl ClusterClock {
         }
     }
 
-    /// Returns this node's wall clock and monotonic cluster time, for its peers.
-    pub(crate) fn read(&self) -> (u64, ClockReading) {
-        (self.wall.read(), self.monotonic.lock().read())
+    /// Returns this node's wall clock and monotonic cluster time, for its peers. `leader_term` is the
+    /// term in which this node leads, if it does.
+    pub(crate) fn read(&self, leader_term: Option<u64>) -> (u64, ClockReading) {
+        (self.wall.read(), self.monotonic.lock().read(leader_term))
     }
 
     /// Returns the current monotonic cluster time.
@@ -212,7 +202,14 @@ mod tests {
         state.monotonic = MonotonicTime(monotonic);
         state.applied = Some((1, 0));
         state.cluster.feature_level = level;
-        (wall, ClusterClock::new(WallClock::new(move || read.load(Ordering::Relaxed)), &state))
+        (
+            wall,
+            ClusterClock::new(
+                WallClock::new(move || read.load(Ordering::Relaxed)),
+                Host::default(),
+                &state,
+            ),
+        )
     }
 
     #[tokio::test(start_paused = true)]
@@ -233,16 +230,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn monotonic_time_adopts_highest_reading_without_rounding() {
+    async fn restarted_nodes_adopt_highest_reading_without_rounding() {
         let (_, clock) = clock(BASE_TIME, 5000, time::LEVEL);
-        clock.observe_monotonic(
-            2,
-            ClockReading { monotonic_us: 9_000_900, applied: time::Revision(0) },
-        );
-        clock.observe_monotonic(
-            3,
-            ClockReading { monotonic_us: 8_000_000, applied: time::Revision(0) },
-        );
+        for monotonic_us in [9_000_900, 8_000_000] {
+            let reading = ClockReading { monotonic_us, ..clock.read(None).1 };
+            clock.observe_monotonic(reading, Duration::ZERO);
+        }
         advance(Duration::from_micros(100)).await;
         assert_eq!(clock.monotonic(), MonotonicTime(9001));
     }

@@ -225,7 +225,8 @@ async fn assemble(
     let index = Arc::new(watch_index(&host));
     let progress = AppliedIndex::default();
     progress.advance(state.header().revision);
-    let clock = Arc::new(ClusterClock::new(settings.wall_clock.clone(), state.header()));
+    let clock =
+        Arc::new(ClusterClock::new(settings.wall_clock.clone(), host.clone(), state.header()));
     let applied = Arc::new(Replica {
         clock: Arc::clone(&clock),
         store: Arc::new(Store::new(state)),

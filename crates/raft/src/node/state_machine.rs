@@ -24,7 +24,7 @@ use quorate_core::time::Revision;
 use quorate_core::watch::NotifyQueue;
 use tokio::time::Instant;
 
-use super::clock::{ClusterClock, StampedEntry};
+use super::clock::ClusterClock;
 use super::version::FEATURE_LEVEL;
 use crate::encryption::keyring::Keyring;
 use crate::host::Host;
@@ -183,7 +183,7 @@ struct ChunkResult {
     changes: Vec<RowChange>,
     checkpoints: Vec<State>,
     sample: Option<State>,
-    last_stamped: Option<StampedEntry>,
+    stamped_term: Option<u64>,
 }
 
 impl ChunkResult {
@@ -206,7 +206,7 @@ impl ChunkResult {
             PreparedEntry::Nothing => {}
             PreparedEntry::Members(members) => store.set_membership(members),
             PreparedEntry::Apply(prepared_proposal) => {
-                self.last_stamped = Some(StampedEntry { term: term_of(id), revision });
+                self.stamped_term = Some(term_of(id));
                 let proposal = prepared_proposal.proposal();
                 is_checkpoint = proposal.command == Command::Checkpoint;
                 let id = proposal.id;
@@ -257,7 +257,7 @@ impl StateMachine {
             for (id, prepared) in prepared {
                 result.apply_entry(&mut store, &id, prepared);
             }
-            replica.clock.on_applied(store.header(), result.last_stamped);
+            replica.clock.on_applied(store.header(), result.stamped_term);
             result.changes.extend(store.origin_changes());
             (store.header_record(), store.header().revision)
         };
@@ -357,7 +357,9 @@ impl StateMachine {
         let replica = &*self.0;
         let installed = state.clone();
         let old = replica.store.replace(state);
-        replica.clock.on_snapshot_installed(installed.header());
+        replica
+            .clock
+            .on_applied(installed.header(), installed.header().applied.map(|(term, _)| term));
         // Comparing the watched keys and freeing the old state can be slow, so neither runs on
         // Raft's thread.
         let (notify_queue, new) = (Arc::clone(&replica.notify_queue), installed.clone());

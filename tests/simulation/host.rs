@@ -13,18 +13,17 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_raft::host::Simulation;
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, StdError, http};
 
 use crate::disk::Disk;
+use crate::environment::Machine;
 use crate::network;
 use crate::random::Random;
 use crate::scheduler::Scheduler;
 use crate::trace::trace;
 use crate::world::World;
-
-/// Range of normal sync latency, in milliseconds.
-const SYNC_MILLIS: (u64, u64) = (1, 8);
 
 pub(crate) struct SimulatedHost {
     pub(crate) index: usize,
@@ -34,6 +33,12 @@ pub(crate) struct SimulatedHost {
     pause: Mutex<Pause>,
     random: Mutex<Random>,
     pub(crate) disk: Mutex<Disk>,
+    machine: Machine,
+    booted: Instant,
+    /// The time that the monotonic clock has gained through faults.
+    gained: Mutex<Duration>,
+    /// The time at which the current process has resolved the names of its peers.
+    pub(crate) resolved_at: Mutex<Instant>,
 }
 
 #[derive(Default)]
@@ -55,6 +60,7 @@ impl SimulatedHost {
         scheduler: Arc<Scheduler>,
         index: usize,
         seed: u64,
+        machine: Machine,
         trash_dir: &Path,
     ) -> Self {
         Self {
@@ -65,7 +71,16 @@ impl SimulatedHost {
             pause: Mutex::default(),
             random: Mutex::new(Random::new(seed, &format!("station {index}"))),
             disk: Mutex::new(Disk::new(trash_dir.to_owned())),
+            machine,
+            booted: Instant::now(),
+            gained: Mutex::default(),
+            resolved_at: Mutex::new(Instant::now()),
         }
+    }
+
+    /// Moves the monotonic clock forward.
+    pub(crate) fn gain(&self, time: Duration) {
+        *self.gained.lock() += time;
     }
 
     /// Aborts all tasks of the node, like SIGKILL.
@@ -140,6 +155,12 @@ impl Simulation for SimulatedHost {
         self.disk.lock().power_losses + 1
     }
 
+    fn clock_drift_us(&self) -> i64 {
+        let micros = |time: Duration| i64::try_from(time.as_micros()).expect("a short run");
+        micros(self.booted.elapsed()) * self.machine.drift_ppm / 1_000_000
+            + micros(*self.gained.lock())
+    }
+
     fn random(&self) -> u64 {
         self.random.lock().next()
     }
@@ -160,7 +181,7 @@ impl Simulation for SimulatedHost {
     }
 
     fn sync_delay(&self) -> Duration {
-        let (min, max) = self.disk.lock().faults.sync_millis.unwrap_or(SYNC_MILLIS);
+        let (min, max) = self.disk.lock().faults.sync_millis.unwrap_or(self.machine.sync_millis);
         self.random.lock().millis(min..max)
     }
 

@@ -8,6 +8,7 @@ pub(crate) mod linearizable;
 pub(crate) mod no_missed_change;
 pub(crate) mod own_writes;
 pub(crate) mod phantom;
+pub(crate) mod reads;
 pub(crate) mod replicas;
 pub(crate) mod rollouts;
 pub(crate) mod timestamps;

@@ -12,7 +12,7 @@ use quorate_core::watch::ClientMd5;
 use quorate_raft::node::Node;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::invariant::no_missed_change::HeldPoll;
+use crate::invariant::no_missed_change::{HeldPoll, check_notified};
 use crate::random::Random;
 use crate::trace::trace;
 use crate::world::World;
@@ -60,6 +60,7 @@ pub(crate) async fn listen(world: Arc<World>, number: usize) {
             Ok(Some(changes)) => {
                 for (key, md5) in changes {
                     trace!(world, "l{number} is notified of key{key} at n{node_index}");
+                    check_notified(&world, number, node_index, key);
                     client_md5s
                         .iter_mut()
                         .filter(|watched| watched.0 == key)

@@ -23,8 +23,8 @@ const TTL_MILLIS: std::ops::Range<u64> = 300..5000;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Extra time that a client waits after its request deadline, because the node may be paused.
 const DEADLINE_GRACE: Duration = Duration::from_secs(1);
-/// Allowance for rounding: the state stores whole milliseconds.
-pub(crate) const ROUNDING: Duration = Duration::from_millis(2);
+/// Allowance for the drift of the clocks, and for the state's whole milliseconds.
+pub(crate) const CLOCK_TOLERANCE: Duration = Duration::from_millis(8);
 
 /// A lock that was granted to a client.
 #[derive(Debug, Clone, Copy)]
@@ -47,7 +47,7 @@ impl Locks {
         let mut all = self.0.lock();
         let is_early = |old: &&LockGrant| {
             let (first, next) = if old.token < new.token { (*old, &new) } else { (&new, *old) };
-            old.name == new.name && next.granted_at + ROUNDING < first.held_until
+            old.name == new.name && next.granted_at + CLOCK_TOLERANCE < first.held_until
         };
         let violation =
             all.iter().find(is_early).map(|old| format!("lock had two owners: {old:?} {new:?}"));
@@ -69,7 +69,7 @@ pub(crate) async fn acquire(
     let key = KvKey::new(Table::Lock, name);
     let command =
         Command::KvTransaction(vec![KvOp { key, precondition: Precondition::Absent, mutation }]);
-    let deadline = Instant::now() + REQUEST_TIMEOUT;
+    let deadline = Instant::now() + world.plan.environment.for_write(REQUEST_TIMEOUT);
     let request = async move {
         if !node.wait_for_level(FEATURE_LEVEL, deadline).await {
             return None;
@@ -103,7 +103,7 @@ pub(crate) async fn run_lock_client(world: Arc<World>, locks: Arc<Locks>, client
 
 /// Checks that every lock expires after the faults stop.
 pub(crate) async fn check_expiry(world: &Arc<World>) {
-    sleep(Duration::from_millis(TTL_MILLIS.end) + ROUNDING).await;
+    sleep(Duration::from_millis(TTL_MILLIS.end) + CLOCK_TOLERANCE).await;
     for (number, name) in NAMES.iter().enumerate() {
         let response = acquire(world, number % world.nodes(), name, Duration::from_secs(1)).await;
         let outcome = response.map(|reply| reply.outcome);

@@ -9,6 +9,7 @@
 mod client;
 mod disk;
 mod encryption;
+mod environment;
 mod full_restart;
 mod history;
 mod host;
@@ -131,7 +132,9 @@ fn check(seeds: std::ops::Range<u64>, is_single_seed: bool) {
     let numbers: Vec<_> = failed.iter().map(|report| report.seed).collect();
     assert!(failed.is_empty(), "invariants violated with seeds {numbers:?}");
     // Guard against runs that pass because almost nothing was written.
-    let busy = reports.iter().filter(|report| report.acknowledged >= 20).count();
+    let is_slow = |report: &Report| !plan::Plan::new(report.seed).environment.step().is_zero();
+    let is_busy = |report: &&Report| report.acknowledged >= if is_slow(report) { 5 } else { 20 };
+    let busy = reports.iter().filter(is_busy).count();
     assert!(busy * 10 >= reports.len() * 9, "only {busy} runs had enough acknowledged writes");
 }
 

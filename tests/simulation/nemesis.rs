@@ -4,7 +4,8 @@ mod disks;
 mod leaders;
 mod log_damage;
 mod long_faults;
-mod members;
+pub(crate) mod members;
+pub(crate) mod outages;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -66,12 +66,13 @@ struct NetworkState {
 #[derive(Debug)]
 pub(crate) struct Network {
     nodes: usize,
+    latency: Duration,
     inner: Mutex<NetworkState>,
     changed: Notify,
 }
 
 impl Network {
-    pub(crate) fn new(nodes: usize, seed: u64) -> Self {
+    pub(crate) fn new(nodes: usize, latency: Duration, seed: u64) -> Self {
         let inner = NetworkState {
             links: vec![Link::default(); nodes * nodes],
             disconnected_since: vec![None; nodes * nodes],
@@ -79,7 +80,7 @@ impl Network {
             random: Random::new(seed, "network"),
             calls: 0,
         };
-        Self { nodes, inner: Mutex::new(inner), changed: Notify::new() }
+        Self { nodes, latency, inner: Mutex::new(inner), changed: Notify::new() }
     }
 
     fn pair(&self, one: usize, other: usize) -> usize {
@@ -139,7 +140,7 @@ impl Network {
     fn delay(&self, from: usize, to: usize) -> Duration {
         let link = self.link(from, to);
         let random = &mut self.inner.lock().random;
-        let mut delay = random.millis(link.millis.0..link.millis.1);
+        let mut delay = self.latency + random.millis(link.millis.0..link.millis.1);
         while random.per_mille(link.loss_per_mille) {
             // TCP retransmission delay.
             delay += random.millis(200..500);
@@ -271,6 +272,10 @@ impl Call {
         &self,
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, StdError> {
+        let resolved_at = *self.world.simulated_host(self.from).resolved_at.lock();
+        if resolved_at > Instant::now() {
+            sleep_until(resolved_at).await;
+        }
         let network = &self.world.network;
         let epoch = network.epoch(self.from, self.to);
         if network.is_dead(self.from, self.to) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_core::encryption::KeyId;
 
+use crate::environment::Environment;
 use crate::random::Random;
 
 /// A kind of injected fault.
@@ -151,7 +152,9 @@ pub(crate) fn dedicated_seeds(fault: Fault) -> Range<u64> {
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) is_encrypted: bool,
-    pub(crate) nodes: usize,
+    pub(crate) environment: Environment,
+    /// Whether one of the outages in `nemesis::outages` follows the safety phase.
+    pub(crate) has_outage: bool,
     pub(crate) keys: usize,
     pub(crate) writers: usize,
     pub(crate) readers: usize,
@@ -182,9 +185,15 @@ impl Plan {
         }
         let min_interval = random.within(100..1500);
         let needs_five = faults.contains(&Fault::PartialPartition);
+        let voters = if random.per_mille(250) || needs_five { 5 } else { 3 };
+        let is_random = seed < FIRST_CHURN_SEED;
+        let environment =
+            if is_random { Environment::draw(seed) } else { Environment::fast(seed, voters) };
+        // A single voter cannot repair its log.
+        faults.retain(|fault| *fault != Fault::BitFlip || environment.voters > 1);
         Self {
             is_encrypted,
-            nodes: if random.per_mille(250) || needs_five { 5 } else { 3 },
+            has_outage: is_random,
             keys: random.count(3..7),
             writers: random.count(3..6),
             readers: random.count(2..5),
@@ -194,7 +203,8 @@ impl Plan {
             } else {
                 0
             },
-            safety_phase: random.millis(7_000..18_000),
+            safety_phase: random.millis(7_000..18_000) + environment.step() * 15,
+            environment,
             faults,
             fault_interval_millis: (min_interval, min_interval + random.within(300..3000)),
             think_millis: (5, random.within(60..250)),

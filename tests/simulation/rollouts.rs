@@ -226,7 +226,7 @@ impl RolloutWorkload {
         let decision = decide_step(&progress, &steps, OnUnknown::Pause, samples, context);
         if matches!(decision, StepDecision::Advance | StepDecision::Complete) {
             let baked = self.ledger.lock().baking_time(rollout);
-            if baked + crate::locks::ROUNDING < BAKE {
+            if baked + crate::locks::CLOCK_TOLERANCE < BAKE {
                 self.world.report_violation(format!("{rollout:?} baked for only {baked:?}"));
             }
         }

@@ -115,6 +115,7 @@ async fn run_scenario(world: Arc<World>) {
     for start in starts {
         start.await.expect("a start");
     }
+    nemesis::members::add_learners(&world).await;
     if !converged::wait_for_convergence(&world).await {
         return;
     }
@@ -157,13 +158,17 @@ async fn run_scenario(world: Arc<World>) {
         world.report_violation(format!("nemesis: {error}"));
     }
     for client in clients {
-        match timeout(CLIENT_TIMEOUT, client).await {
+        match timeout(world.plan.environment.for_failover(CLIENT_TIMEOUT), client).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => world.report_violation(format!("client task failed: {error}")),
             Err(_) => world.report_violation("a client did not finish in time".to_owned()),
         }
     }
     nemesis::heal(&world).await;
+    if world.plan.has_outage && converged::wait_for_convergence(&world).await {
+        nemesis::outages::run(&world).await;
+        nemesis::heal(&world).await;
+    }
     if let Some(rollouts) = rollouts
         && converged::wait_for_convergence(&world).await
     {
@@ -210,6 +215,7 @@ async fn finish(world: &Arc<World>) {
 }
 
 async fn check_periodically(world: Arc<World>) {
+    let mut reads = invariant::reads::RejectedReads::default();
     loop {
         sleep(CHECK_INTERVAL).await;
         for index in 0..world.nodes() {
@@ -221,6 +227,7 @@ async fn check_periodically(world: Arc<World>) {
                 }
             }
         }
+        reads.check(&world);
         no_missed_change::check(&world);
         invariant::instances::check(&world);
     }

@@ -104,12 +104,19 @@ impl World {
         let keys = (0..plan.keys).map(key).collect();
         let scheduler = Scheduler::start();
         Arc::new_cyclic(|world: &Weak<Self>| {
-            let slots = (0..plan.nodes)
+            let machines = &plan.environment.machines;
+            let slots = (0..machines.len())
                 .map(|index| {
                     let trash_dir = dir.path().join(format!("grave{index}"));
                     let scheduler = Arc::clone(&scheduler);
-                    let simulated_host =
-                        SimulatedHost::new(world.clone(), scheduler, index, seed, &trash_dir);
+                    let simulated_host = SimulatedHost::new(
+                        world.clone(),
+                        scheduler,
+                        index,
+                        seed,
+                        machines[index],
+                        &trash_dir,
+                    );
                     NodeSlot {
                         data_dir: dir.path().join(format!("n{index}")),
                         simulated_host: Arc::new(simulated_host),
@@ -120,7 +127,7 @@ impl World {
             Self {
                 seed,
                 trace: Trace::new(),
-                network: Network::new(plan.nodes, seed),
+                network: Network::new(machines.len(), plan.environment.link_latency, seed),
                 keys,
                 history: Mutex::default(),
                 replicas: Mutex::default(),
@@ -226,11 +233,12 @@ impl World {
     fn config(self: &Arc<Self>, index: usize) -> NodeSettings {
         let world = Arc::downgrade(self);
         let now = move || world.upgrade().map_or(EPOCH_MS, |world| world.now_ms(index));
+        let voters = self.plan.environment.voters;
         NodeSettings {
             data_dir: self.slots[index].data_dir.clone(),
             local_member: Member { peer: address(index), ..Member::default() },
-            peers: (0..self.nodes()).map(address).collect(),
-            join_only: false,
+            peers: (0..voters).filter(|_| index < voters).map(address).collect(),
+            join_only: index >= voters,
             ready_without_leader: false,
             command: "quorate cluster".to_owned(),
             hold_feature_level: false,
@@ -268,6 +276,8 @@ impl World {
             state.incarnation
         };
         trace!(self, "n{index} starts ({incarnation})");
+        *self.simulated_host(index).resolved_at.lock() =
+            tokio::time::Instant::now() + self.plan.environment.lookup_delay;
         let starting = Node::start_simulated(self.config(index));
         let starting = self.host(index).run(starting).expect("a simulated host");
         let node = match starting.await {

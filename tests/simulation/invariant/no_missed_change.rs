@@ -1,9 +1,11 @@
-//! No listener misses a change. A held long poll with a stale MD5 completes promptly, the watch
-//! index contains exactly the live listeners, and every listener ends with the latest MD5.
+//! No listener misses a change. A held long poll with a stale MD5 completes promptly on a current
+//! node, the watch index contains exactly the live listeners, and every listener ends with the latest
+//! MD5. A stale node moves no listener back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate_core::time::Revision;
 use tokio::time::Instant;
 
 use crate::listener::ClientMd5s;
@@ -11,6 +13,8 @@ use crate::world::World;
 
 /// Time limit for a running node to notify a listener.
 const NOTIFY_TIMEOUT: Duration = Duration::from_millis(500);
+/// The lag of a node that is in contact with its leader over a slow or lossy link.
+const REPLICATION_LAG: Duration = Duration::from_secs(3);
 
 /// The client's view of a held long poll.
 #[derive(Debug)]
@@ -28,6 +32,28 @@ pub(crate) struct ListenerStates {
     pub(crate) polls: BTreeMap<usize, HeldPoll>,
     /// For each listener, the index of its node and its MD5 of each watched key.
     pub(crate) client_md5s: BTreeMap<usize, (usize, ClientMd5s)>,
+    /// The nodes on which an outage holds one more long poll.
+    pub(crate) probed_nodes: BTreeSet<usize>,
+    /// The revision of the config that a listener holds, by listener and key.
+    held_revisions: BTreeMap<(usize, usize), Revision>,
+    /// The time at which a listener first received each revision.
+    received: BTreeMap<Revision, Instant>,
+}
+
+/// Records that a node has notified a listener. Checks that the node has the listener's version, unless
+/// that is so new that a healthy node can lack it too.
+pub(crate) fn check_notified(world: &World, listener: usize, index: usize, key: usize) {
+    let Some(running) = world.running(index) else { return };
+    let (entry, applied) = running.node.store().config(&world.keys[key]);
+    let revision = entry.map(|it| it.modify_revision()).unwrap_or_default();
+    let mut states = world.listeners.lock();
+    states.received.entry(revision).or_insert_with(Instant::now);
+    if let Some(held) = states.held_revisions.insert((listener, key), revision)
+        && held > applied
+        && states.received[&held].elapsed() > world.plan.environment.for_write(REPLICATION_LAG)
+    {
+        world.report_violation(format!("n{index} moves l{listener} back from {held} to {applied}"));
+    }
 }
 
 /// Checks the held long polls and the watch index of every running node.
@@ -36,8 +62,9 @@ pub(crate) fn check(world: &World) {
         let is_paused = world.simulated_host(index).is_paused();
         let Some(running) = world.running(index) else { continue };
         let mut held = world.listeners.lock();
-        let mut keys = 0;
-        let mut polls = 0;
+        let mut polls = usize::from(held.probed_nodes.contains(&index));
+        let mut keys = polls;
+        let is_current = !is_paused && !running.node.watch_index().may_be_behind();
         for (number, poll) in &mut held.polls {
             if poll.node_index != index || poll.incarnation != running.incarnation {
                 continue;
@@ -45,8 +72,9 @@ pub(crate) fn check(world: &World) {
             polls += 1;
             keys += poll.client_md5s.len();
             let store = running.node.store();
-            let differs =
-                poll.client_md5s.iter().find(|(key, md5)| store.md5(&world.keys[*key]) != *md5);
+            let differs = poll.client_md5s.iter().find(|(key, md5)| {
+                (is_current || md5.is_none()) && store.md5(&world.keys[*key]) != *md5
+            });
             match differs {
                 Some((key, _)) if !is_paused => {
                     let since = *poll.stale_since.get_or_insert_with(Instant::now);

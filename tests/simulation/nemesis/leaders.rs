@@ -11,27 +11,27 @@ use tokio::time::{Instant, sleep, timeout};
 use super::members::administer;
 use super::{leader, set_blocks};
 use crate::disk::CrashMode;
-use crate::locks::{ROUNDING, acquire};
+use crate::locks::{CLOCK_TOLERANCE, acquire};
 use crate::random::Random;
 use crate::world::World;
 
 /// Time for which the clients work undisturbed before a fault that may last for the rest of the
 /// run.
 const WARM_UP: Duration = Duration::from_secs(2);
-const TTL: Duration = Duration::from_secs(6);
+pub(super) const TTL: Duration = Duration::from_secs(6);
 /// How late a lock may expire.
 const EXPIRY_SLACK: Duration = Duration::from_secs(1);
 /// How long a connected majority may take to accept a write.
-const RECOVERY: Duration = Duration::from_secs(6);
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+pub(super) const RECOVERY: Duration = Duration::from_secs(6);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-async fn is_granted(world: &Arc<World>, node: usize, name: &str) -> bool {
+pub(super) async fn is_granted(world: &Arc<World>, node: usize, name: &str) -> bool {
     acquire(world, node, name, TTL).await.is_some_and(|reply| reply.outcome == Outcome::Done)
 }
 
 /// Acquires a lock and returns its name and the time of the request. Each attempt uses a new name,
 /// because a failed attempt may still commit.
-async fn acquire_new(world: &Arc<World>, node: usize) -> (String, Instant) {
+pub(super) async fn acquire_new(world: &Arc<World>, node: usize) -> (String, Instant) {
     loop {
         let (name, requested) = (format!("{:?}", world.trace.elapsed()), Instant::now());
         if is_granted(world, node, &name).await {
@@ -75,7 +75,7 @@ pub(super) async fn paused_outage(world: &Arc<World>, paused: usize, random: &mu
         }
         sleep(RETRY_PAUSE).await;
     }
-    if requested.elapsed() + ROUNDING < TTL {
+    if requested.elapsed() + CLOCK_TOLERANCE < TTL {
         world.report_violation(format!(
             "lock {name} has a second owner after {:?}",
             requested.elapsed()

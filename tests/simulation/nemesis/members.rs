@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::leader;
 use crate::random::Random;
 use crate::trace::trace;
-use crate::world::World;
+use crate::world::{World, address};
 
 /// Deadline for a membership change on one node.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,6 +30,22 @@ pub(super) async fn administer(
     let request = world.host(index).run(request).expect("a simulated host");
     // Time out, because the node may be killed or paused before it responds.
     timeout(CHANGE_TIMEOUT * 5, request).await.ok()?.ok()
+}
+
+/// Adds the nodes that are not voters as learners.
+pub(crate) async fn add_learners(world: &Arc<World>) {
+    let added = async {
+        for index in world.plan.environment.voters..world.nodes() {
+            while world.running(index).is_some_and(|it| it.node.members().len() <= index) {
+                let change = MembershipChange::Add { address: address(index), stays_learner: true };
+                drop(administer(world, 0, change).await);
+                sleep(Duration::from_millis(300)).await;
+            }
+        }
+    };
+    if timeout(REPLACE_TIMEOUT, added).await.is_err() {
+        world.report_violation("a learner could not be added".to_owned());
+    }
 }
 
 /// Wipes a node's disk. The new node at that address must become a voter, and the old ID must be

@@ -154,6 +154,7 @@ pub struct WatchIndex {
     wakeup: Notify,
     /// A key is deferred only after this was read under its shard's lock, so none is left behind.
     may_be_behind: AtomicBool,
+    current_until: Mutex<Option<Instant>>,
 }
 
 impl Default for WatchIndex {
@@ -177,8 +178,8 @@ impl WatchIndex {
 
     fn with_hasher(hasher: KeyHasher) -> Self {
         let shards = (0..SHARDS).map(|_| Mutex::new(Shard::new())).collect();
-        let (dirty_shards, wakeup, may_be_behind) = Default::default();
-        Self { hasher, shards, dirty_shards, wakeup, may_be_behind }
+        let (dirty_shards, wakeup, may_be_behind, current_until) = Default::default();
+        Self { hasher, shards, dirty_shards, wakeup, may_be_behind, current_until }
     }
 
     /// Sets whether other nodes may have newer configs than this one. While they may, only listeners
@@ -194,9 +195,18 @@ impl WatchIndex {
         }
     }
 
+    /// Sets the time at which [`Self::may_be_behind`] turns on by itself. After a pause of the process,
+    /// a listener can arrive before any task has noticed the pause.
+    pub fn set_current_until(&self, deadline: Option<Instant>) {
+        *self.current_until.lock() = deadline;
+    }
+
     /// Returns the value of [`Self::set_may_be_behind`], which is initially false.
     #[must_use]
     pub fn may_be_behind(&self) -> bool {
+        if self.current_until.lock().is_some_and(|deadline| deadline < Instant::now()) {
+            self.set_may_be_behind(true);
+        }
         self.may_be_behind.load(Ordering::SeqCst)
     }
 
@@ -209,7 +219,7 @@ impl WatchIndex {
         }
         let (hash, number) = self.locate(key);
         let mut shard = self.shard(number).lock();
-        let is_deferred = self.defers(client);
+        let is_deferred = self.may_be_behind() && self.defers(client);
         if is_deferred {
             shard.defer(hash, key);
         }
@@ -218,7 +228,7 @@ impl WatchIndex {
 
     /// Returns whether a client with this MD5 may have a newer version than this node.
     fn defers(&self, client: ClientMd5) -> bool {
-        self.may_be_behind() && client != ClientMd5::Empty
+        self.may_be_behind.load(Ordering::SeqCst) && client != ClientMd5::Empty
     }
 
     /// Registers a waiter for a key, with the client's MD5 and a tag that is returned on wakeup.

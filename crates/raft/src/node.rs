@@ -8,8 +8,8 @@
 //! - `tasks`, `identity_store`, `readiness`, `notifications`: components that belong to no other
 //!   module.
 //! - [`supervisor`]: starts and watches the background tasks, also those of the server.
-//! - `catch_up`, `staleness`, `stopped_peers`, `serving`: when the node starts to serve, and when
-//!   clients must leave.
+//! - `catch_up`, `staleness`, `stopped_peers`, `serving`: when the node starts to serve, when it is
+//!   current, and when clients must leave.
 //! - `state_machine`, `clock`: the apply path and the cluster time.
 //! - `compaction`, [`history_retention`]: background maintenance.
 //! - [`status`], [`alarms`], `metrics`, [`connection_limit`]: reports and the connection limit.

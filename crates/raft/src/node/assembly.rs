@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 
 use super::base_parts::NodeContext;
-use super::catch_up::StartupCatchUp;
+use super::catch_up::CatchUp;
 use super::compaction::Maintenance;
 use super::compaction::discarded_files::delete_discarded_files;
 use super::compaction::snapshotter::Snapshotter;
@@ -17,7 +17,7 @@ use super::history_retention::HistoryTrimmer;
 use super::notifications::Notifications;
 use super::readiness::Readiness;
 use super::settings::NodeSettings;
-use super::staleness::StalenessMonitor;
+use super::staleness::{PeerView, StalenessMonitor};
 use super::startup::election::EarlyElection;
 use crate::admin::backup::BackupDir;
 use crate::encryption::rewriter::{Rewriter, RewriterParts};
@@ -112,14 +112,15 @@ impl NodeState {
             instances: Arc::clone(&instances),
             queries: Arc::clone(&queries),
         };
+        let peers = Arc::new(PeerView::new(&context, &instances));
         let cluster_tasks = ClusterTasks {
             heartbeats: HeartbeatSender::new(&context, &network.control),
             hashes: HashMonitor::new(&context, &transfer),
             latency: LatencyProber::new(&context, &network.control),
             eligibility: EligibilityMonitor::new(&context, &voters, &transfer),
-            catch_up: StartupCatchUp::new(&context, &readiness, &read_index, &settings.data_dir)
+            catch_up: CatchUp::new(&context, &readiness, &read_index, &peers, &settings.data_dir)
                 .await,
-            staleness: StalenessMonitor::new(&context, &readiness, &instances),
+            staleness: StalenessMonitor::new(&context, &readiness, &peers),
             bootstrapper: Bootstrapper::new(&context, &handshaker),
             prober: MemberProber::new(&context, &handshaker),
             conflicts: ConflictDetector::new(&context, &readiness, &handshaker),
@@ -193,7 +194,7 @@ pub(super) struct ClusterTasks {
     hashes: HashMonitor,
     latency: LatencyProber,
     eligibility: EligibilityMonitor,
-    catch_up: StartupCatchUp,
+    catch_up: CatchUp,
     staleness: StalenessMonitor,
     bootstrapper: Bootstrapper,
     prober: MemberProber,
@@ -210,7 +211,7 @@ impl ClusterTasks {
         tasks.essential("leader eligibility", self.eligibility.run());
         tasks.essential("log repair", LogRepair::new(context).run());
         tasks.restartable("state hash comparison", self.hashes, HashMonitor::run);
-        tasks.essential("startup catch-up", self.catch_up.run());
+        tasks.essential("catch-up", self.catch_up.run());
         tasks.essential("staleness", self.staleness.run());
         tasks.essential("bootstrap", self.bootstrapper.run());
         tasks.essential("handshakes", self.prober.run(self.conflicts));

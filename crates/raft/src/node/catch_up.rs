@@ -1,7 +1,8 @@
-//! Decides when a node that has just started has caught up enough to serve clients.
+//! Decides when this node has caught up: enough to serve clients after its start, and enough to
+//! notify listeners after any time in which it may have missed writes.
 //!
-//! The node must apply a read index, so that it has every write that was acknowledged before it
-//! started. Without a quorum there is none, and the node serves its last state after a delay. A node
+//! The node must apply a read index, so that it has every write that was acknowledged before.
+//! Without a quorum there is none, and a starting node serves its last state after a delay. A node
 //! that started empty has no such state until it has caught up once, however often it restarts.
 
 use std::fs::{self, File};
@@ -19,6 +20,7 @@ use super::readiness::Readiness;
 use super::staleness::PeerView;
 use super::state_machine::Replica;
 use super::tasks::NodeTasks;
+use crate::membership::current_leader::Leadership;
 use crate::read::read_index::ReadIndex;
 use crate::types::revision_of;
 
@@ -30,30 +32,37 @@ const MAX_INDEX_AGE: Duration = Duration::from_secs(2);
 const LAST_STATE_DELAY: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The task that waits for this node to catch up after its start.
-pub(super) struct StartupCatchUp {
+/// The task that waits for this node to catch up.
+pub(super) struct CatchUp {
     readiness: Arc<Readiness>,
     read_index: Arc<ReadIndex>,
     replica: Arc<Replica>,
-    peers: PeerView,
+    peers: Arc<PeerView>,
+    leadership: Arc<Leadership>,
+    /// The time after its last contact with a quorum for which this node counts as current.
+    lease: Duration,
     tasks: Arc<NodeTasks>,
     data_dir: PathBuf,
 }
 
-impl StartupCatchUp {
+impl CatchUp {
     /// Marks the data directory of a node that is empty or has a damaged log. Call it before the
     /// node accepts log entries.
     pub(super) async fn new(
         context: &NodeContext,
         readiness: &Arc<Readiness>,
         read_index: &Arc<ReadIndex>,
+        peers: &Arc<PeerView>,
         data_dir: &Path,
     ) -> Self {
+        context.replica.notify_queue.index().set_may_be_behind(true);
         let catch_up = Self {
             readiness: Arc::clone(readiness),
             read_index: Arc::clone(read_index),
             replica: Arc::clone(&context.replica),
-            peers: PeerView::new(context),
+            peers: Arc::clone(peers),
+            leadership: Arc::clone(&context.leadership),
+            lease: context.peers.timing().election_max + CHECK_INTERVAL,
             tasks: Arc::clone(&context.tasks),
             data_dir: data_dir.to_owned(),
         };
@@ -72,7 +81,7 @@ impl StartupCatchUp {
         tokio::select! {
             biased;
             () = self.tasks.stopped() => return,
-            () = self.apply_read_index() => {}
+            () = self.apply_read_index() => self.mark_current(),
             () = self.wait_without_newer_data(), if had_state => {
                 tracing::warn!("no leader has confirmed this node's state; serving it anyway");
             }
@@ -81,6 +90,40 @@ impl StartupCatchUp {
             self.change_marker(|path| fs::remove_file(path)).await;
         }
         self.readiness.mark_caught_up();
+        self.tasks.run_until_stopped(self.stay_current()).await;
+    }
+
+    /// Renews the lease while this node keeps up with a leader, and catches up after it has not.
+    async fn stay_current(&self) {
+        let index = self.replica.notify_queue.index();
+        loop {
+            if index.may_be_behind() || !self.readiness.keeps_up() {
+                index.set_may_be_behind(true);
+                tokio::select! {
+                    biased;
+                    () = self.wait_as_survivor() => {}
+                    () = self.apply_read_index() => {}
+                }
+            }
+            self.mark_current();
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    fn mark_current(&self) {
+        let index = self.replica.notify_queue.index();
+        let remaining = self.lease.saturating_sub(self.leadership.contact_age());
+        let expires = !self.peers.is_needed_for_quorum();
+        index.set_current_until(expires.then(|| Instant::now() + remaining));
+        index.set_may_be_behind(false);
+    }
+
+    /// Waits until this node has all that its last leader committed, and no other can commit more.
+    async fn wait_as_survivor(&self) {
+        let has_all = || self.leadership.has_had_contact() && self.readiness.lag() == 0;
+        while !(self.peers.is_needed_for_quorum() && has_all()) {
+            sleep(CHECK_INTERVAL).await;
+        }
     }
 
     async fn apply_read_index(&self) {

@@ -36,15 +36,17 @@ pub(super) struct PeerView {
     statuses: Arc<PeerStatuses>,
     handshakes: Arc<Handshakes>,
     replica: Arc<Replica>,
+    stopped: StoppedPeers,
 }
 
 impl PeerView {
-    pub(super) fn new(context: &NodeContext) -> Self {
+    pub(super) fn new(context: &NodeContext, instances: &Arc<InstanceSync>) -> Self {
         Self {
             peers: Arc::clone(&context.peers),
             statuses: Arc::clone(&context.peer_statuses),
             handshakes: Arc::clone(&context.handshakes),
             replica: Arc::clone(&context.replica),
+            stopped: StoppedPeers::new(&context.peers, instances),
         }
     }
 
@@ -56,6 +58,15 @@ impl PeerView {
             (status.is_reachable && peer.is_ready).then_some(status.applied)
         };
         self.peers.members().into_iter().filter_map(revision).max()
+    }
+
+    /// Returns whether too few other voters can be running to commit a write without this node.
+    pub(super) fn is_needed_for_quorum(&self) -> bool {
+        let (membership, stopped) = (self.peers.membership(), self.stopped.current());
+        membership.get_joint_config().iter().any(|voters| {
+            let others = voters.iter().filter(|id| **id != self.peers.id && !stopped.contains(id));
+            others.count() <= voters.len() / 2
+        })
     }
 
     fn has_all_instances(&self) -> bool {
@@ -135,8 +146,7 @@ impl Symptoms {
 /// The task that publishes this node's [`Staleness`].
 pub(super) struct StalenessMonitor {
     readiness: Arc<Readiness>,
-    peers: PeerView,
-    stopped: StoppedPeers,
+    peers: Arc<PeerView>,
     leadership: Arc<Leadership>,
     alarms: Arc<Alarms>,
     tasks: Arc<NodeTasks>,
@@ -146,14 +156,13 @@ impl StalenessMonitor {
     pub(super) fn new(
         context: &NodeContext,
         readiness: &Arc<Readiness>,
-        instances: &Arc<InstanceSync>,
+        peers: &Arc<PeerView>,
     ) -> Self {
         let (readiness, tasks) = (Arc::clone(readiness), Arc::clone(&context.tasks));
         Self {
             readiness,
-            peers: PeerView::new(context),
+            peers: Arc::clone(peers),
             tasks,
-            stopped: StoppedPeers::new(&context.peers, instances),
             leadership: Arc::clone(&context.leadership),
             alarms: Arc::clone(&context.alarms),
         }
@@ -168,12 +177,12 @@ impl StalenessMonitor {
         tokio::select! {
             biased;
             () = self.check_periodically() => {}
-            () = self.stopped.watch(is_needed) => {}
+            () = self.peers.stopped.watch(is_needed) => {}
         }
     }
 
     async fn check_periodically(&self) {
-        let Self { readiness, peers, stopped, leadership, alarms, tasks } = self;
+        let Self { readiness, peers, leadership, alarms, tasks } = self;
         let mut symptoms = Symptoms::default();
         while tasks.sleep(CHECK_INTERVAL).await {
             // A follower that cannot connect to its leader gets updates, but forwards no writes.
@@ -184,11 +193,14 @@ impl StalenessMonitor {
             let staleness = symptoms.check(StalenessSample {
                 has_leader,
                 is_majority_unreachable: !readiness.is_leader()
-                    && peers.is_majority_unreachable(&stopped.current()),
+                    && peers.is_majority_unreachable(&peers.stopped.current()),
                 has_all_instances: peers.has_all_instances(),
                 revision: peers.replica.store.revision(),
                 ready_peer_revision: peers.ready_revision(),
             });
+            if matches!(staleness, Some(Staleness::Isolated | Staleness::Behind)) {
+                peers.replica.notify_queue.index().set_may_be_behind(true);
+            }
             readiness.set_staleness(staleness);
         }
     }

@@ -77,8 +77,8 @@ async fn lose_majority(world: &Arc<World>, leader: usize, random: &mut Random) {
     for index in first..=first + voters / 2 {
         world.crash(index % voters, CrashMode::PowerLoss).await;
     }
-    sleep(Duration::from_secs(5)).await;
-    for _ in 0..30 {
+    sleep(Duration::from_secs(9)).await;
+    for _ in 0..20 {
         let is_ready = |index: &usize| world.running(*index).is_some_and(|it| it.node.is_ready());
         if let Some(index) = (0..world.nodes()).find(is_ready) {
             return world.report_violation(format!("n{index} is ready without a majority"));

@@ -23,6 +23,10 @@ async fn other_task_restarts_and_raises_alarm() {
     cluster.wait_ready().await;
     let client = cluster.client(0);
     client.publish(&Key::new("a"), "x").await.acknowledged();
+    // The alarm follows the panic message, whose backtrace can take longer than the node's startup.
+    let is_raised =
+        async || cluster.nodes()[0].log().contains("panicked and restarts").then_some(());
+    wait_until("the alarm", READY_TIMEOUT, is_raised).await;
     let server = format!("http://{}", client.address());
     let report = quorate(&["doctor", "--server", &server, "--json"]).await.stdout;
     assert!(report.contains("task_failing") && report.contains("health checks"), "{report}");

@@ -16,6 +16,7 @@ mod locks;
 mod membership;
 mod network_latency;
 mod node_identity;
+mod outages;
 mod peer_certificates;
 mod peer_errors;
 mod read_consistency;

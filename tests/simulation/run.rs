@@ -13,7 +13,6 @@ use tokio::time::{sleep, timeout};
 use crate::disk::CrashMode;
 use crate::invariant::{
     self, acknowledged, at_most_once, converged, linearizable, no_missed_change, phantom,
-    timestamps,
 };
 use crate::locks::{self, Locks};
 use crate::plan::FIRST_ROLLOUT_SEED;
@@ -183,7 +182,6 @@ async fn finish(world: &Arc<World>) {
         return;
     }
     converged::check_availability(world).await;
-    timestamps::check(world);
     locks::check_expiry(world).await;
     // Let the last change reach all nodes.
     sleep(NOTIFY_GRACE).await;

@@ -70,6 +70,7 @@ pub(crate) async fn check_availability(world: &Arc<World>) {
             ));
         }
     }
+    super::timestamps::check(world);
     for index in 0..world.nodes() {
         for key in 0..world.keys.len() {
             let Some(running) = world.running(index) else { continue };

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use super::application::{Application, keeping_instances};
-use crate::harness::{Cluster, READY_TIMEOUT, assert_holds, wait_until, wait_until_eq};
+use crate::harness::{
+    Cluster, GrpcClient, READY_TIMEOUT, assert_holds, wait_until, wait_until_eq, within,
+};
 
 fn counts(apps: &[Application]) -> [usize; 3] {
     [0, 1, 2].map(|node| apps.iter().filter(|app| app.observed().node == Some(node)).count())
@@ -48,4 +50,21 @@ async fn connections_even_out_after_rolling_restart() {
             .await;
     })
     .await;
+}
+
+#[tokio::test]
+#[ignore = "long-faults: rebalancing is gradual"]
+async fn rebalancing_skips_python_sdk() {
+    let mut cluster = Cluster::start(3).await;
+    let (address, mut resets) = (cluster.nodes()[0].grpc(), tokio::task::JoinSet::new());
+    for version in ["Nacos-Python-Client:v3.2.0"; 20].into_iter().chain(["Test:v1"; 2]) {
+        let mut client = GrpcClient::set_up_with_version(address, version).await.unwrap();
+        resets.spawn(async move { client.next_push("ConnectResetRequest").await.map(|_| version) });
+    }
+    cluster.node(1).stop().await;
+    cluster.node(1).start();
+    for _ in 0..2 {
+        let reset = within("a reset request", 4 * READY_TIMEOUT, resets.join_next()).await;
+        assert_eq!(reset.unwrap().unwrap().unwrap(), "Test:v1");
+    }
 }

@@ -1,11 +1,12 @@
 //! Moves the long polls and heartbeats of HTTP clients away from a stale node.
 //!
 //! The 1.x SDKs try another server after a 503. A stale node therefore responds with 503 until a
-//! client has returned for so long that it evidently has no other node. Such a client is "stranded".
+//! client has returned so often that it evidently has no other node. Such a client is "stranded".
 //! See docs/decisions/client-failover.md.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,39 +19,45 @@ use tokio::time::{Instant, sleep};
 pub(crate) const STALE: &str = "this node receives no updates from the cluster, try another node";
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Interval at which an isolated node renews its instances, and old streaks are dropped.
+/// Interval at which an isolated node renews its instances.
 const RENEW_INTERVAL: Duration = Duration::from_secs(4);
-/// Longest pause within a streak. It is longer than one heartbeat interval, and shorter than two
-/// or than a long poll on another node.
-const MAX_PAUSE: Duration = Duration::from_secs(8);
 /// Delay of a long poll's rejection, which keeps a stranded client from retrying in a tight loop.
 pub(crate) const POLL_THROTTLE: Duration = Duration::from_secs(1);
-/// Number of retries of a long poll that shows a stranded client.
-const POLL_RETRIES: u32 = 5;
+/// Number of returns that shows a stranded client. Fewer occur by chance, because some SDKs pick a
+/// random server for each request.
+const STRANDED_RETURNS: u32 = 6;
+/// The absences after which a poll counts as a return. An earlier poll comes from another client
+/// with the same ID. A later one may follow a 30 s poll on another node.
+const POLL_RETURN: Range<Duration> = POLL_THROTTLE..Duration::from_secs(29);
+/// The same for heartbeats, which the SDKs send every 5 s.
+const HEARTBEAT_RETURN: Range<Duration> = Duration::from_secs(4)..Duration::from_secs(9);
 /// Interval at which stranded clients must try their other servers again.
 const RECHECK_INTERVAL: Duration = Duration::from_mins(5);
-/// Length of a streak of heartbeats that shows a stranded client. The Java and Go SDKs pick a
-/// random server for each heartbeat, so short streaks occur by chance.
-const HEARTBEAT_STREAK: Duration = Duration::from_secs(30);
-const STREAK_RETENTION: Duration = Duration::from_secs(60);
 /// Maximum number of tracked clients. Further clients are served.
-const MAX_STREAKS: usize = 200_000;
+const MAX_CLIENTS: usize = 200_000;
 
-/// An uninterrupted series of requests from one client.
+/// The number of a client's returns, and the time from which its absence counts.
 #[derive(Debug, Clone, Copy)]
-struct Streak {
-    first: Instant,
+struct ReturnCount {
+    count: u32,
     last: Instant,
-    /// The number of served polls that have just ended. Each entitles the client to one more.
-    passes: u32,
-    poll_retries: u32,
+}
+
+/// The conclusion from a client's returns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ClientSearch {
+    /// The client has yet to try its other servers.
+    Searching,
+    /// The client was away for long enough to have used another node. Its count starts again.
+    Late,
+    Stranded,
 }
 
 /// The recent requests of HTTP clients to a stale node. Empty on a healthy node.
 #[derive(Debug, Default)]
 pub(crate) struct HttpFailover {
     hasher: RandomState,
-    streaks: Mutex<HashMap<u64, Streak>>,
+    clients: Mutex<HashMap<u64, ReturnCount>>,
 }
 
 impl HttpFailover {
@@ -59,48 +66,41 @@ impl HttpFailover {
         self.hasher.hash_one(attributes)
     }
 
-    fn with_streak<T>(&self, id: u64, update: impl FnOnce(&mut Streak, Instant) -> T) -> Option<T> {
-        let (mut streaks, now) = (self.streaks.lock(), Instant::now());
-        if streaks.len() >= MAX_STREAKS && !streaks.contains_key(&id) {
-            return None;
+    fn count_return(&self, id: u64, absences: Range<Duration>) -> ClientSearch {
+        let (mut clients, now) = (self.clients.lock(), Instant::now());
+        if clients.len() >= MAX_CLIENTS && !clients.contains_key(&id) {
+            return ClientSearch::Stranded;
         }
-        let new = Streak { first: now, last: now, passes: 0, poll_retries: 0 };
-        let streak = streaks.entry(id).or_insert(new);
-        if now - streak.last > MAX_PAUSE {
-            *streak = new;
+        let new = ReturnCount { count: 0, last: now };
+        let returns = clients.entry(id).or_insert(new);
+        if now - returns.last >= absences.end {
+            *returns = new;
+            return ClientSearch::Late;
         }
-        Some(update(streak, now))
+        if now - returns.last >= absences.start {
+            *returns = ReturnCount { count: returns.count + 1, last: now };
+        }
+        if returns.count < STRANDED_RETURNS {
+            ClientSearch::Searching
+        } else {
+            ClientSearch::Stranded
+        }
     }
 
-    /// Returns whether an isolated node serves a long poll. If so, call [`Self::end_poll`] when the
-    /// poll ends.
-    pub(crate) fn admit_poll(&self, client: u64) -> bool {
-        let admit = |streak: &mut Streak, now: Instant| {
-            let is_stranded = streak.passes > 0 || streak.poll_retries >= POLL_RETRIES;
-            streak.passes = streak.passes.saturating_sub(1);
-            // An earlier poll is not a retry. It comes from another client with the same ID.
-            if !is_stranded && now - streak.last >= POLL_THROTTLE {
-                (streak.poll_retries, streak.last) = (streak.poll_retries + 1, now);
-            }
-            is_stranded
-        };
-        self.with_streak(client, admit).unwrap_or(true)
+    /// Counts a long poll on an isolated node. Call [`Self::end_poll`] after serving it.
+    pub(crate) fn count_poll(&self, client: u64) -> ClientSearch {
+        self.count_return(client, POLL_RETURN)
     }
 
-    /// Entitles a stranded client to its next poll.
+    /// Records that a client was present until now.
     pub(crate) fn end_poll(&self, client: u64) {
-        self.with_streak(client, |streak, now| {
-            (streak.passes, streak.last) = (streak.passes.saturating_add(1), now);
-        });
+        self.clients.lock().entry(client).and_modify(|returns| returns.last = Instant::now());
     }
 
     /// Returns whether a stale node acknowledges a heartbeat that it has recorded.
     pub(crate) fn admit_heartbeat(&self, service: &ServiceKey, client: &ClientId) -> bool {
-        let admit = |streak: &mut Streak, now: Instant| {
-            streak.last = now;
-            now - streak.first >= HEARTBEAT_STREAK
-        };
-        self.with_streak(self.client_id((service, client)), admit).unwrap_or(true)
+        self.count_return(self.client_id((service, client)), HEARTBEAT_RETURN)
+            == ClientSearch::Stranded
     }
 
     /// Renews this node's healthy HTTP instances, whose heartbeats may be going to the majority.
@@ -113,8 +113,8 @@ impl HttpFailover {
             if set != local_set || !client.uses_heartbeats() {
                 continue;
             }
-            let streak = self.streaks.lock().get(&self.client_id((&service, &client))).copied();
-            let is_stranded = streak.is_some_and(|it| it.last - it.first >= HEARTBEAT_STREAK);
+            let returns = self.clients.lock().get(&self.client_id((&service, &client))).copied();
+            let is_stranded = returns.is_some_and(|it| it.count >= STRANDED_RETURNS);
             let is_owner = registry.owner_set(&service, &client) == Some(local_set);
             if is_owner && !is_stranded && instances.iter().all(|it| it.healthy) {
                 registry.heartbeat(&service, &client, Instant::now());
@@ -122,7 +122,7 @@ impl HttpFailover {
         }
     }
 
-    /// Ends the waiting polls when the node becomes stale, and maintains the streaks.
+    /// Sends the clients away when the node becomes stale, and again at each recheck.
     pub(crate) async fn run(self: Arc<Self>, node: Node) {
         let (mut before, mut next_renewal) = (None, Instant::now());
         let mut next_recheck = next_renewal;
@@ -131,18 +131,41 @@ impl HttpFailover {
             let (staleness, now) = (node.staleness(), Instant::now());
             if staleness != before || now >= next_recheck {
                 (before, next_renewal, next_recheck) = (staleness, now, now + RECHECK_INTERVAL);
-                *self.streaks.lock() = HashMap::new();
+                *self.clients.lock() = HashMap::new();
                 if staleness.is_some() {
                     node.polls().interrupt();
                 }
             }
-            if now >= next_renewal {
+            if now >= next_renewal && staleness == Some(Staleness::Isolated) {
                 next_renewal = now + RENEW_INTERVAL;
-                self.streaks.lock().retain(|_, streak| now - streak.last < STREAK_RETENTION);
-                if staleness == Some(Staleness::Isolated) {
-                    self.renew_instances(&node);
-                }
+                self.renew_instances(&node);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn returning_poll_is_served_at_any_interval() {
+        use ClientSearch::{Late, Searching, Stranded};
+        for (seconds, rejected, then) in
+            [(1, 6, Stranded), (10, 6, Stranded), (25, 6, Stranded), (30, 1, Late), (90, 1, Late)]
+        {
+            let failover = HttpFailover::default();
+            for attempt in 0..10 {
+                let want = if attempt < rejected { Searching } else { then };
+                assert_eq!(failover.count_poll(1), want, "attempt {attempt} every {seconds} s");
+                sleep(Duration::from_secs(seconds)).await;
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn simultaneous_polls_are_not_returns() {
+        let failover = HttpFailover::default();
+        assert!((0..100).all(|_| failover.count_poll(1) == ClientSearch::Searching));
     }
 }

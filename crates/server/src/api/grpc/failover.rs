@@ -26,7 +26,7 @@ const REJECT_TIME: Duration = Duration::from_secs(2);
 const REJECT_DELAY: Duration = Duration::from_millis(100);
 /// Minimum interval between two rejection periods, so that a shared address is not locked out.
 const REJECT_INTERVAL: Duration = Duration::from_secs(6);
-/// Number of attempts from an address that are rejected while another node is known to serve.
+/// Number of attempts from an address that are rejected while another node is known to have newer data.
 const REJECTED_ATTEMPTS: u32 = 3;
 /// Time for which a new connection is served, so that an application can start without a quorum.
 const FIRST_STAY: Duration = Duration::from_secs(5);
@@ -42,8 +42,6 @@ const MAX_RETURNS: u32 = 4;
 /// Maximum age of a connection that replaces one that its client has closed. The Python SDK does
 /// this after a slow reconnect, because its health check has started a second one.
 const REPLACEMENT_AGE: Duration = Duration::from_secs(3);
-/// Time after which an absent client is assumed to have found another node.
-const DEPARTED_AFTER: Duration = Duration::from_secs(20);
 /// Time for which closed connections and rejected addresses are remembered. It covers a connect
 /// timeout on each of the other nodes.
 const RETENTION: Duration = Duration::from_secs(45);
@@ -111,26 +109,23 @@ pub(super) struct GrpcFailover {
     /// bound their number.
     closed: HashMap<u64, VecDeque<(Instant, ReturnHistory)>>,
     rejections: HashMap<u64, RejectionPeriod>,
-    has_departed_client: bool,
-    has_stranded_client: bool,
 }
 
 impl GrpcFailover {
-    /// Returns whether another node is known to serve clients.
-    pub(super) fn has_alternative(&self) -> bool {
-        self.staleness == Some(Staleness::Behind)
-            || self.has_departed_client && !self.has_stranded_client
+    /// Returns whether a client that was sent away may still be trying its other servers.
+    pub(super) fn has_searching_client(&self) -> bool {
+        !self.closed.is_empty()
     }
 
     /// Returns whether a new connection from `address` is accepted.
     fn admit(&mut self, address: u64, now: Instant) -> bool {
-        let has_alternative = self.has_alternative();
-        if has_alternative && self.rejections.len() < MAX_ADDRESSES {
+        let is_behind = self.staleness == Some(Staleness::Behind);
+        if is_behind && self.rejections.len() < MAX_ADDRESSES {
             self.rejections.entry(address).or_insert_with(|| RejectionPeriod::new(now));
         }
         let Some(period) = self.rejections.get_mut(&address) else { return true };
-        let is_rejected = now < period.started + REJECT_TIME
-            || has_alternative && period.attempts < REJECTED_ATTEMPTS;
+        let is_rejected =
+            now < period.started + REJECT_TIME || is_behind && period.attempts < REJECTED_ATTEMPTS;
         if is_rejected {
             (period.attempts, period.last_attempt) = (period.attempts.saturating_add(1), now);
         }
@@ -150,8 +145,6 @@ impl GrpcFailover {
         }
         self.rejections.retain(|_, period| now < period.last_attempt + RETENTION);
         self.closed.retain(|_, closed| {
-            self.has_departed_client |=
-                closed.front().is_some_and(|(at, _)| now >= *at + DEPARTED_AFTER);
             closed.retain(|(at, _)| now < *at + RETENTION);
             !closed.is_empty()
         });
@@ -165,7 +158,6 @@ impl GrpcFailover {
                 history = abandoned.get_mut(&connection.fingerprint).and_then(Vec::pop).or(history);
             }
             let history = history.unwrap_or_else(|| self.take_history(connection));
-            self.has_stranded_client |= history.stranded.is_some();
             let may_reject = self.rejections.get(&connection.address).is_none_or(|period| {
                 period.started == now || now >= period.started + REJECT_INTERVAL
             });

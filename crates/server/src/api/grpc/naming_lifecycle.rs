@@ -54,7 +54,7 @@ pub(super) fn deregister_expired(server: &Server, now: Instant) {
     // Clients without another node may still be searching when the isolation ends. The others have
     // registered elsewhere by their deadline, or are dead.
     let extension =
-        if server.failover.lock().has_alternative() { RESYNC_GRACE } else { MOVE_GRACE };
+        if server.failover.lock().has_searching_client() { MOVE_GRACE } else { RESYNC_GRACE };
     let is_isolated = node.staleness() == Some(Staleness::Isolated);
     server.disconnected.lock().0.retain(|service, clients| {
         let succeeded = node.naming().superseded_clients(service);

@@ -87,8 +87,10 @@ fn new_clients_leave_although_identical_client_is_stranded() {
 }
 
 #[test]
-fn new_client_is_rejected_after_others_found_another_node() {
-    let mut clients = [client(0, None), client(1000, None)];
-    run(Staleness::Isolated, &mut clients, 1010);
-    assert!(clients[1].connection.is_none() && clients[1].closed_at.is_empty());
+fn new_client_is_rejected_only_if_newer_data_exists() {
+    for (staleness, closed_at) in [(Staleness::Behind, &[][..]), (Staleness::Isolated, &[1050])] {
+        let mut clients = [client(0, None), client(1000, None)];
+        run(staleness, &mut clients, 1060);
+        assert!(clients[1].connection.is_none() && clients[1].closed_at == closed_at);
+    }
 }

@@ -6,23 +6,27 @@ use tokio::time::sleep;
 use super::{PollForm, PollStep, deny};
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::{Response, unavailable};
-use crate::api::http_failover::{POLL_THROTTLE, STALE};
+use crate::api::http_failover::{ClientSearch, POLL_THROTTLE, STALE};
 use crate::api::state::App;
 use crate::telemetry::metrics::PollOutcome;
 
-/// Serves the poll with `decide` if the node is isolated and the client is stranded. Otherwise
-/// rejects it before comparing any MD5, because the client may have a newer config than this node.
+/// Serves the poll with `decide` if the node is isolated and the client has returned.
 pub(super) async fn poll(
     app: &App,
     client: &Client,
-    form: PollForm,
+    mut form: PollForm,
     decide: impl FnOnce(PollForm) -> PollStep,
 ) -> Response {
     let failover = &app.http_failover;
-    // The keys tell applications behind one address apart. Their order can vary.
-    let keys = form.keys.iter().fold(0, |all, polled| all ^ failover.client_id(&polled.key));
+    // The keys tell applications behind one address apart, and a new MD5 shows that the client has
+    // used another node. The order of the keys can vary.
+    let keys = form.keys.iter().map(|it| (&it.key, it.md5.digest().map(|md5| md5.0)));
+    let keys = keys.fold(0, |all, key| all ^ failover.client_id(key));
     let id = failover.client_id((client.address, keys));
-    if app.node.staleness() != Some(Staleness::Isolated) || !failover.admit_poll(id) {
+    let search = failover.count_poll(id);
+    // Holding the poll would keep a client from the other node that it may have.
+    form.no_hang_up |= search == ClientSearch::Late;
+    if app.node.staleness() != Some(Staleness::Isolated) || search == ClientSearch::Searching {
         drop(form);
         sleep(POLL_THROTTLE).await;
         app.metrics.record_poll(PollOutcome::Refused);
@@ -33,9 +37,6 @@ pub(super) async fn poll(
         PollStep::Hold(held) => held.wait(app).await,
         PollStep::Deny => deny(app.clone()).await,
     };
-    // An interrupted poll earns no further one.
-    if response.status().is_success() {
-        failover.end_poll(id);
-    }
+    failover.end_poll(id);
     response
 }

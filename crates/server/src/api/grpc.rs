@@ -19,6 +19,7 @@ mod failover;
 mod fuzzy_watch;
 mod handler_context;
 pub(crate) mod http2;
+mod listener_repair;
 mod lock;
 mod mcp;
 mod message_reader;
@@ -230,6 +231,7 @@ pub(crate) fn spawn(tasks: &Supervisor, listener: TcpListener, server: Server) {
     tasks.restartable("gRPC maintenance", server.clone(), run_maintenance);
     tasks.restartable("lock waiters", server.clone(), wait_queue::notify_waiters);
     tasks.restartable("gRPC rebalancing", server.clone(), rebalance::run);
+    tasks.restartable("listener repair", server.clone(), listener_repair::run);
     for (name, module) in
         [("config fuzzy watch", Module::Config), ("service fuzzy watch", Module::Naming)]
     {

@@ -121,6 +121,8 @@ pub(super) struct Connection {
     pub(super) opened_at: Instant,
     /// The time at which the server asked or forced the client to use another node, if it has.
     pub(super) moving_since: OnceLock<Instant>,
+    /// The ID of the first history entry that the listener repair has yet to check.
+    pub(super) next_hint: AtomicU64,
     /// Time of the last activity, in milliseconds after `opened_at`.
     active_ms: AtomicU64,
     /// The time at which a partly received message began (this field), and the time at which
@@ -168,6 +170,7 @@ impl Connection {
             outbox: Mutex::default(),
             opened_at: Instant::now(),
             moving_since: OnceLock::new(),
+            next_hint: AtomicU64::new(0),
             active_ms: AtomicU64::new(0),
             incomplete_since_ms: AtomicU64::new(0),
             stalled_since_ms: AtomicU64::new(0),
@@ -402,6 +405,10 @@ impl Connection {
             self.node.watch_index().unlisten(old);
             self.outbox.lock().forget(key);
         }
+    }
+
+    pub(super) fn is_listening(&self, key: &GroupKey) -> bool {
+        self.watches.lock().as_ref().is_some_and(|watches| watches.contains_key(key))
     }
 
     pub(super) fn watches(&self) -> usize {

@@ -288,6 +288,11 @@ impl Outbox {
         true
     }
 
+    /// Returns the number of optional control pushes that leave room for the essential ones.
+    pub(super) fn hint_capacity(&self) -> usize {
+        (MAX_CONTROL / 2).saturating_sub(self.control.len())
+    }
+
     /// Registers `waker` to be called when there is something to send.
     pub(super) fn wait(&mut self, waker: &Waker) {
         // Replace empty maps to free memory: an emptied `BTreeMap` may keep a node allocated.
@@ -562,19 +567,23 @@ fn render(
     source: &dyn PushSource,
 ) -> Option<(&'static str, JsonObject)> {
     match topic {
-        Topic::Config(key) => {
-            let object = object.text("dataId", key.data_id()).text("group", key.group());
-            let object = match tag {
-                TENANT_ABSENT => object,
-                _ => object.text("tenant", key.namespace()),
-            };
-            Some(("ConfigChangeNotifyRequest", object.text("module", "config")))
-        }
+        Topic::Config(key) => Some(config_notification(key, tag, object)),
         Topic::Service(service) => {
             let object = object.shared("serviceInfo", &source.info(service)?);
             Some(("NotifySubscriberRequest", object.text("module", "naming")))
         }
     }
+}
+
+/// Returns the type and fields of a config's change notification.
+pub(super) fn config_notification(
+    key: &GroupKey,
+    tag: u8,
+    object: JsonObject,
+) -> (&'static str, JsonObject) {
+    let object = object.text("dataId", key.data_id()).text("group", key.group());
+    let object = if tag == TENANT_ABSENT { object } else { object.text("tenant", key.namespace()) };
+    ("ConfigChangeNotifyRequest", object.text("module", "config"))
 }
 
 #[cfg(test)]

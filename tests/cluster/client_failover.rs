@@ -1,6 +1,8 @@
 //! Tests of the node that serves a client: during faults, after a restart, and after rebalancing.
 
 mod application;
+mod listener_order;
+mod listener_repair;
 mod peer_links;
 mod rebalance;
 mod replaced_connection;

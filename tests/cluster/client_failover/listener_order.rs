@@ -1,0 +1,134 @@
+//! An isolated node never moves a listener back, and compares its listeners once it is current.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use serde_json::json;
+
+use super::peer_links::{Cut, PeerLinks, roles};
+use super::stale_node::isolate;
+use crate::harness::{
+    Client, Cluster, GrpcClient, Key, ListenEntry, Options, READY_TIMEOUT, wait_until,
+    wait_until_eq, within,
+};
+
+async fn publish(client: &Client, configs: &[(&str, &str)]) {
+    for (name, content) in configs {
+        wait_until("an acknowledged write", READY_TIMEOUT, async || {
+            client.publish(&Key::new(*name), content).await.is_acknowledged().then_some(())
+        })
+        .await;
+    }
+}
+
+/// Isolates a follower, and then updates, creates and rolls back a config on the majority. Returns
+/// the follower's index and the listeners of a client that has seen these changes.
+async fn diverge(cluster: &Cluster, links: &PeerLinks) -> (usize, Vec<ListenEntry>) {
+    let [leader, stale, _] = roles(cluster).await;
+    let before = [
+        ("updated", "old"),
+        ("reverted", "good"),
+        ("reverted", "bad"),
+        ("empty", "x"),
+        ("outdated", "new"),
+    ];
+    publish(cluster.client(leader), &before).await;
+    cluster.wait_converged().await;
+    links.set(isolate(cluster, stale));
+    let empty = [ListenEntry::absent(&Key::new("empty"))];
+    wait_until_eq(503, async || {
+        cluster.client(stale).poll(&empty, READY_TIMEOUT).await.unwrap().status
+    })
+    .await;
+    let after = [("updated", "new"), ("created", "new"), ("reverted", "good")];
+    publish(cluster.client(leader), &[("updated", "intermediate")]).await;
+    publish(cluster.client(leader), &after).await;
+    let held = after.into_iter().chain([("outdated", "old")]);
+    (
+        stale,
+        held.map(|(name, content)| ListenEntry::new(&Key::new(name), content))
+            .chain(empty)
+            .collect(),
+    )
+}
+
+#[tokio::test]
+#[ignore = "faults: waits for a node to become stale"]
+async fn isolated_node_reports_only_empty_md5_to_long_poll() {
+    let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
+    let (stale, mut entries) = diverge(&cluster, &links).await;
+    let changed = async |entries: &[ListenEntry]| {
+        wait_until("a change", 2 * READY_TIMEOUT, async || {
+            let response =
+                cluster.client(stale).poll(entries, Duration::from_secs(30)).await.ok()?;
+            (response.status == 200 && !response.body.is_empty())
+                .then(|| response.text().to_owned())
+        })
+        .await
+    };
+    assert_eq!(changed(&entries).await.trim(), Key::new("empty").change_line().trim());
+    entries.pop();
+    let (response, ()) = tokio::join!(changed(&entries), async {
+        wait_until_eq(1, || cluster.client(stale).held_polls()).await;
+        links.set(Cut::default());
+    });
+    assert_eq!(response.trim(), Key::new("outdated").change_line().trim());
+    entries.pop();
+    publish(cluster.client(stale), &[("updated", "old")]).await;
+    assert_eq!(changed(&entries).await.trim(), Key::new("updated").change_line().trim());
+}
+
+/// Repeats `session` on new connections until it succeeds, because a stale node closes them.
+async fn reconnecting<T>(
+    cluster: &Cluster,
+    node: usize,
+    session: impl AsyncFn(GrpcClient) -> Result<T>,
+) -> T {
+    let attempt =
+        async || session(GrpcClient::set_up(cluster.nodes()[node].grpc()).await.ok()?).await.ok();
+    let limit = 2 * READY_TIMEOUT;
+    within("a complete session", limit, wait_until("a complete session", limit, attempt)).await
+}
+
+#[tokio::test]
+#[ignore = "faults: waits for a node to become stale"]
+async fn isolated_node_reports_only_empty_md5_to_grpc_listener() {
+    let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
+    let (stale, entries) = diverge(&cluster, &links).await;
+    let keys: Vec<_> =
+        entries.iter().map(|it| (&it.0, it.1.as_deref().unwrap_or_default())).collect();
+    let changed =
+        reconnecting(&cluster, stale, async |mut client| client.listen(&keys).await).await;
+    assert_eq!(changed, ["empty"]);
+    let next_change = async |keys: &[(&Key, &str)]| {
+        reconnecting(&cluster, stale, async |mut client| {
+            let changed = client.listen(keys).await?;
+            links.set(Cut::default());
+            if !changed.is_empty() {
+                return Ok(json!(changed));
+            }
+            Ok(json!([client.next_push("ConfigChangeNotifyRequest").await?.body["dataId"]]))
+        })
+        .await
+    };
+    assert_eq!(next_change(&keys[..4]).await, json!(["outdated"]));
+    publish(cluster.client(stale), &[("updated", "old")]).await;
+    assert_eq!(next_change(&keys[..3]).await, json!(["updated"]));
+}
+
+#[tokio::test]
+#[ignore = "faults: waits for a node to become stale"]
+async fn isolated_node_reports_no_false_deletion_to_fuzzy_watcher() {
+    let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
+    let (stale, _) = diverge(&cluster, &links).await;
+    let watch = json!({"groupKeyPattern": "public>>G>>c*", "watchType": "WATCH",
+        "receivedGroupKeys": ["created+G+public", "cut+G+public"]});
+    let push = reconnecting(&cluster, stale, async |mut client| {
+        anyhow::ensure!(client.request("ConfigFuzzyWatchRequest", &watch).await?.is_success());
+        links.set(Cut::default());
+        let push = client.next().await?.filter(|push| push.kind.contains("FuzzyWatch"));
+        Ok(push.ok_or_else(|| anyhow::anyhow!("no fuzzy watch push"))?.text)
+    })
+    .await;
+    assert!(push.contains("cut+G") && !push.contains("created+G"), "{push}");
+}

@@ -1,6 +1,7 @@
 """The faults. Each starts from a healthy cluster and removes its cause before it returns."""
 
 import errno
+import json
 import random
 import signal
 import time
@@ -13,10 +14,11 @@ from functools import partial
 import checks
 from cluster import DISK_BYTES, READY_SECONDS, Node
 from damage import DAMAGE
-from fleet import CONVERGENCE_SECONDS, REPLICATION_LAG_SECONDS, Fleet
-from network import PEER_PORT, RESET, run
+from fleet import CONVERGENCE_SECONDS, Fleet
+from network import HTTP_PORT, PEER_PORT, RESET, run
 from timeline import Effect
 
+LOADER = "/nacos/v2/core/loader"
 # Outlasts the listeners' deadline and the 45 s after which a failed node's instances are removed.
 SHORT_SECONDS = 60
 # Without a quorum, clients search for a better node for up to 100 s before they settle.
@@ -59,7 +61,7 @@ class Scenario:
         return stack
 
     def _isolate(self, node: Node, seconds: float, *effects: Effect) -> None:
-        with self.timeline.fault(f"{node} isolated", Effect.STALE_NODE, *effects):
+        with self.timeline.fault(f"{node} isolated", *effects):
             with self._cut(node, self.cluster.others(node)):
                 time.sleep(seconds)
 
@@ -91,10 +93,27 @@ class Scenario:
         self._prepare()
         self._isolate(self.victim, self.seconds)
 
+    def isolate_then_move(self) -> None:
+        """Sends Go and Java clients that have the majority's writes to an isolated node."""
+        node, fleet = self.victim, self.fleet
+        apps = [app for app in fleet.apps if app.sdk in ("go", "java")]
+        with self.timeline.fault(f"{node} isolated"), self._cut(node, self.cluster.others(node)):
+            key = self.writer.create()
+            for app in apps:
+                app.session.send(f"LISTEN {key}")
+            time.sleep(self.seconds / 2)
+            for peer in self.cluster.others(node):
+                for name, client in json.loads(peer.call("GET", f"{LOADER}/current").text).items():
+                    is_selected = any(app.ip == client["metaInfo"]["remoteIp"] for app in apps)
+                    if is_selected and client["labels"]["module"] == "config":
+                        target = f"{node.ip}:{HTTP_PORT}"
+                        peer.call("GET", f"{LOADER}/reloadClient", connectionId=name, redirectAddress=target)
+            time.sleep(self.seconds / 2)
+
     def disk_full(self) -> None:
         self._prepare()
         data = self.victim.data
-        with self.timeline.fault(f"{self.victim} has a full disk", Effect.STALE_NODE), ExitStack() as stack:
+        with self.timeline.fault(f"{self.victim} has a full disk"), ExitStack() as stack:
             run(f"mount -o remount,size={self.victim.disk_bytes() + (32 << 20)} {data}")
             stack.callback(run, f"mount -o remount,size={DISK_BYTES} {data}")
             ballast = stack.enter_context((data / "ballast").open("wb", buffering=0))
@@ -120,7 +139,7 @@ class Scenario:
 
     def pause_leader(self) -> None:
         self.cluster.elect(self.victim)
-        with self.timeline.fault(f"{self.victim} paused", Effect.STALE_NODE):
+        with self.timeline.fault(f"{self.victim} paused"):
             self.victim.send_signal(signal.SIGSTOP)
             time.sleep(self.seconds)
             self.victim.send_signal(signal.SIGCONT)
@@ -149,7 +168,7 @@ class Scenario:
         if is_to_leader and self.rng.random() < 0.5:
             source, target = target, source
         name = f"link {source} {'->' if is_one_way else '<->'} {target} broken"
-        with self.timeline.fault(name, *([Effect.STALE_NODE] if is_to_leader else [])):
+        with self.timeline.fault(name):
             # Dropping all packets in one direction would also break the target's own connections.
             one_way = target.filtering([source], f"--dport {PEER_PORT} -j DROP")
             with one_way if is_one_way else self._cut(source, [target]):
@@ -162,7 +181,7 @@ class Scenario:
     def blocked_leader(self) -> None:
         """Blocks the peers' connections to the leader, which can still replicate over its own."""
         self._prepare(self.victim)
-        with self.timeline.fault(f"peer port of {self.victim} blocked", Effect.STALE_NODE):
+        with self.timeline.fault(f"peer port of {self.victim} blocked"):
             with self.victim.filtering(self.cluster.others(self.victim), f"--dport {PEER_PORT} -j DROP"):
                 time.sleep(self.seconds)
 
@@ -180,7 +199,7 @@ class Scenario:
                 CONVERGENCE_SECONDS,
                 lambda: [app for app in pollers if key not in app.session.configs],
             )
-            time.sleep(3 * REPLICATION_LAG_SECONDS)
+            time.sleep(9)
             with self._cut(node, self.cluster.others(node), f"--dport {PEER_PORT} -j {RESET}"):
                 probes = [pool.submit(checks.first_list_is_complete, fleet, node)] + [
                     pool.submit(checks.first_config_is_current, fleet, node, name, self.writer.value(name))
@@ -229,7 +248,7 @@ class Scenario:
                 self.writer.create()
                 # Zeroed records look like a power loss, unless the store proves that they existed.
                 time.sleep(STORE_DELAY_SECONDS)
-                stack.enter_context(self._down([intact, damaged], Effect.NO_QUORUM, Effect.STALE_NODE))
+                stack.enter_context(self._down([intact, damaged], Effect.NO_QUORUM))
             self.timeline.log(f"{kind} on {damaged}, which starts with {lagging}")
             DAMAGE[kind](damaged.data)
             damaged.start()
@@ -308,6 +327,7 @@ SECOND_FAULTS = {
     "kill-during-catch-up": Fault(Scenario.kill_during_catch_up, 110),
     "kill-during-repair": Fault(Scenario.kill_during_repair, 5),
     "isolate-during-repair": Fault(Scenario.isolate_during_repair, 20),
+    "isolate-then-move": Fault(Scenario.isolate_then_move, SHORT_SECONDS),
     "isolate-in-turn": Fault(Scenario.isolate_in_turn, 95),
     "disk-full-then-kill": Fault(Scenario.disk_full_then_kill, 30),
 }

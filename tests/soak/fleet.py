@@ -31,8 +31,6 @@ SDKS = ("java", "go", "python", "java1")
 SHARED_SERVICE = "shared"
 CONVERGENCE_SECONDS = 30
 START_SECONDS = 180
-# Default reads can miss recent writes, so a client that changes nodes may go back this far.
-REPLICATION_LAG_SECONDS = 3
 
 
 @dataclass
@@ -224,14 +222,9 @@ class Fleet:
         return f"connected to {[node for node in self.cluster.nodes if node.ip in ips]}"
 
     def _check_order(self, app: App, key: str, previous: int, value: int) -> None:
-        superseded = self.writer.superseded_at(key, value)
-        if value >= previous or superseded is None:
-            return
-        detail = f"{key} went from {previous} to {value or 'deleted'}, {self._locate(app)}"
-        is_recent = self.writer.last_acknowledged - superseded <= REPLICATION_LAG_SECONDS
-        if is_recent or self.timeline.allows_stale_reads():
-            self.timeline.log(f"permitted stale read by {app}: {detail}")
-        else:
+        # A listener that holds nothing has the value 0, so any version may follow.
+        if value < previous:
+            detail = f"{key} went from {previous} to {value or 'deleted'}, {self._locate(app)}"
             self.timeline.violation("went-back" if value else "false-deletion", app, detail)
 
     def _check_view(self, app: App, session: Session, service: str) -> None:

@@ -13,15 +13,11 @@ from pathlib import Path
 TICK_SECONDS = 0.2
 # A violation that is seen again within this time continues the earlier one.
 EPISODE_GAP_SECONDS = 10
-# Time that a node gets to catch up after a fault that kept updates from it.
-CATCH_UP_SECONDS = 10
 
 
 class Effect(Enum):
     """The guarantees that a fault suspends."""
 
-    # A running node misses updates, so its default reads can be stale.
-    STALE_NODE = auto()
     # Writes can fail, and listeners need not converge.
     NO_QUORUM = auto()
 
@@ -52,7 +48,6 @@ class Timeline:
         self._active: list[tuple[str, tuple[Effect, ...]]] = []
         self._episodes: dict[tuple[str, str], Violation] = {}
         self._majority_since = 0.0
-        self._stale_until = 0.0
         self._healed_at = 0.0
         self.repeat(TICK_SECONDS, self.now)
 
@@ -106,8 +101,6 @@ class Timeline:
                 self._healed_at = self.now()
                 if Effect.NO_QUORUM in effects:
                     self._majority_since = self._healed_at
-                if Effect.STALE_NODE in effects:
-                    self._stale_until = self._healed_at + CATCH_UP_SECONDS
             self.log(f"end: {name}")
 
     def _has(self, effect: Effect) -> bool:
@@ -117,10 +110,6 @@ class Timeline:
         """Returns for how long after `since` the current majority has been free of faults."""
         with self._lock:
             return 0.0 if self._has(Effect.NO_QUORUM) else self.now() - max(since, self._majority_since)
-
-    def allows_stale_reads(self) -> bool:
-        with self._lock:
-            return self._has(Effect.STALE_NODE) or self.now() < self._stale_until
 
     def expect(self, check: str, subject: object, seconds: float, problem: Callable[[], object]) -> bool:
         """Waits until `problem` returns nothing, or records its last result as a violation."""

@@ -87,7 +87,7 @@ impl HttpFailover {
         }
     }
 
-    /// Counts a long poll on an isolated node. Call [`Self::end_poll`] after serving it.
+    /// Counts a long poll on a stale node. Call [`Self::end_poll`] after serving it.
     pub(crate) fn count_poll(&self, client: u64) -> ClientSearch {
         self.count_return(client, POLL_RETURN)
     }

@@ -10,7 +10,7 @@ use crate::api::http_failover::{ClientSearch, POLL_THROTTLE, STALE};
 use crate::api::state::App;
 use crate::telemetry::metrics::PollOutcome;
 
-/// Serves the poll with `decide` if the node is isolated and the client has returned.
+/// Serves the poll with `decide` if the client has returned, unless the data is known to be outdated.
 pub(super) async fn poll(
     app: &App,
     client: &Client,
@@ -26,7 +26,8 @@ pub(super) async fn poll(
     let search = failover.count_poll(id);
     // Holding the poll would keep a client from the other node that it may have.
     form.no_hang_up |= search == ClientSearch::Late;
-    if app.node.staleness() != Some(Staleness::Isolated) || search == ClientSearch::Searching {
+    let is_outdated = matches!(app.node.staleness(), Some(Staleness::Behind | Staleness::Invalid));
+    if is_outdated || search == ClientSearch::Searching {
         drop(form);
         sleep(POLL_THROTTLE).await;
         app.metrics.record_poll(PollOutcome::Refused);

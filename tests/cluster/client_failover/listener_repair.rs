@@ -31,7 +31,7 @@ async fn next_push(client: &mut GrpcClient) -> Value {
 #[tokio::test]
 async fn repair_reports_each_change_once_without_acknowledgment() {
     let cluster = Cluster::start(1).await;
-    let keys: Vec<_> = (0..20).map(|number| Key::new(format!("key-{number}"))).collect();
+    let keys: Vec<_> = (0..8).map(|number| Key::new(format!("key-{number}"))).collect();
     for key in &keys {
         cluster.client(0).publish(key, "x").await.acknowledged();
     }

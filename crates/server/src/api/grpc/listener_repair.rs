@@ -16,8 +16,7 @@ use tokio::time::sleep;
 
 use super::Server;
 use super::connection::Connection;
-use super::outbox::{TENANT_ABSENT, TENANT_NAMED, config_notification};
-use super::payload::{JsonObject, push};
+use super::outbox::{TENANT_ABSENT, TENANT_NAMED};
 use crate::auth::Action;
 use crate::platform::clock;
 
@@ -28,8 +27,9 @@ const CONNECTION_AGE: Range<Duration> = Duration::from_secs(2)..Duration::from_m
 const MAX_CHANGE_AGE_MS: u64 = 60_000;
 /// Maximum number of history entries that a round reads.
 const MAX_CHANGES: usize = 1024;
-const ROUND_INTERVAL: Duration = Duration::from_secs(1);
-/// Pause for each hint, and for each connection with changes to check. It bounds the node's rate.
+/// A connection gets one hint per round, because the Go SDK drops a hint while it acts on another.
+const ROUND_INTERVAL: Duration = Duration::from_millis(250);
+/// Pause after each connection with changes to check. It bounds the node's rate.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// Changed keys by namespace and by the ID of their latest history entry.
@@ -43,8 +43,8 @@ pub(super) async fn run(server: Server) {
             continue;
         }
         for connection in server.registered_connections() {
-            if let Some(hints) = send_hints(&server, &connection, &changes) {
-                sleep(PAUSE * hints.max(1)).await;
+            if send_hint(&server, &connection, &changes).is_some() {
+                sleep(PAUSE).await;
             }
         }
     }
@@ -64,8 +64,8 @@ fn recent_changes(server: &Server) -> RecentChanges {
     changes
 }
 
-/// Returns the number of hints sent, or `None` if the connection has no changes to check.
-fn send_hints(server: &Server, connection: &Connection, changes: &RecentChanges) -> Option<u32> {
+/// Sends a connection its next hint, if any. Returns `None` if there were no changes to check.
+fn send_hint(server: &Server, connection: &Connection, changes: &RecentChanges) -> Option<()> {
     let setup = connection.setup()?;
     // Only the connections that carry config listeners have a task ID.
     if !CONNECTION_AGE.contains(&connection.opened_at.elapsed())
@@ -80,19 +80,12 @@ fn send_hints(server: &Server, connection: &Connection, changes: &RecentChanges)
     let mut keys = keys.range(connection.next_hint.load(Ordering::Relaxed)..).peekable();
     keys.peek()?;
     let caller = server.app.auth.reauthorize(&connection.caller(), connection.origin()).ok()?;
-    let (capacity, mut hints) = (connection.outbox.lock().hint_capacity(), 0);
-    for (id, key) in keys {
-        if hints == capacity {
-            break;
-        }
+    let omitted = keys.find(|&(id, key)| {
         connection.next_hint.store(id + 1, Ordering::Relaxed);
-        if !connection.is_listening(key) && caller.can(key, Action::Read) {
-            // A control push needs no acknowledgment. The Go SDK sends none for an unknown key.
-            let (kind, body) =
-                config_notification(key, tag, JsonObject::request(Some(server.push_id())));
-            connection.outbox.lock().control(push(kind, server.ip(), body));
-            hints += 1;
-        }
+        !connection.is_listening(key) && caller.can(key, Action::Read)
+    });
+    if let Some((_, key)) = omitted {
+        connection.outbox.lock().hint(key, tag, server.push_id(), server.ip());
     }
-    hints.try_into().ok()
+    Some(())
 }

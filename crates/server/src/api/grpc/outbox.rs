@@ -288,9 +288,13 @@ impl Outbox {
         true
     }
 
-    /// Returns the number of optional control pushes that leave room for the essential ones.
-    pub(super) fn hint_capacity(&self) -> usize {
-        (MAX_CONTROL / 2).saturating_sub(self.control.len())
+    /// Queues a notification that needs no acknowledgment, because the Go SDK sends none for a key that
+    /// it does not hold. Drops it rather than take the room of a liveness check.
+    pub(super) fn hint(&mut self, key: &GroupKey, tag: u8, id: u64, server_ip: &str) {
+        if self.control.len() < MAX_CONTROL / 2 {
+            let (kind, object) = config_notification(key, tag, JsonObject::request(Some(id)));
+            self.control(push(kind, server_ip, object));
+        }
     }
 
     /// Registers `waker` to be called when there is something to send.
@@ -576,11 +580,7 @@ fn render(
 }
 
 /// Returns the type and fields of a config's change notification.
-pub(super) fn config_notification(
-    key: &GroupKey,
-    tag: u8,
-    object: JsonObject,
-) -> (&'static str, JsonObject) {
+fn config_notification(key: &GroupKey, tag: u8, object: JsonObject) -> (&'static str, JsonObject) {
     let object = object.text("dataId", key.data_id()).text("group", key.group());
     let object = if tag == TENANT_ABSENT { object } else { object.text("tenant", key.namespace()) };
     ("ConfigChangeNotifyRequest", object.text("module", "config"))

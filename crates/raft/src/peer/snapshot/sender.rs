@@ -21,15 +21,13 @@ use crate::types::Vote;
 /// The peer's pending response to one chunk.
 pub(super) type PutFuture = BoxFuture<'static, Result<generated::SnapshotHeld, Status>>;
 
-/// The initial, minimum and maximum chunk sizes. The size adapts so that a chunk takes up to about
-/// a second, because a slow link must also carry other calls.
-const INITIAL_CHUNK_BYTES: usize = 128 << 10;
+/// The bounds of the chunk size. It starts at the minimum and adapts so that a chunk occupies the
+/// link only briefly, because a slow link must also carry other calls.
 const MIN_CHUNK_BYTES: usize = 16 << 10;
 const MAX_CHUNK_BYTES: usize = 4 << 20;
-/// The chunk size doubles after a call faster than `FAST_CALL`, and halves after one slower than
-/// `SLOW_CALL`.
-const FAST_CALL: Duration = Duration::from_millis(250);
-const SLOW_CALL: Duration = Duration::from_secs(1);
+/// The bounds of the time that a chunk's bytes should add to a call.
+const MIN_SEND_TIME: Duration = Duration::from_millis(250);
+const MAX_SEND_TIME: Duration = Duration::from_secs(1);
 /// Timeout of one chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Initial backoff before resending a chunk. It doubles up to `MAX_BACKOFF`.
@@ -54,6 +52,8 @@ pub(super) struct SnapshotSender<'a> {
     /// Whether the peer has confirmed `peer_prefix` since the last failed call.
     is_confirmed: bool,
     chunk_bytes: usize,
+    /// The duration of a call with the smallest chunk: mostly the round trip and the peer's fsync.
+    overhead: Duration,
 }
 
 impl<'a> SnapshotSender<'a> {
@@ -63,9 +63,17 @@ impl<'a> SnapshotSender<'a> {
         header: generated::SnapshotHead,
         hold: &'a LogRetentionGuard,
     ) -> Self {
-        let (peer_prefix, is_confirmed, chunk_bytes) =
-            (Prefix::default(), false, INITIAL_CHUNK_BYTES);
-        Self { host, file, header, hold, peer_prefix, is_confirmed, chunk_bytes }
+        let (peer_prefix, is_confirmed, chunk_bytes) = (Prefix::default(), false, MIN_CHUNK_BYTES);
+        Self {
+            host,
+            file,
+            header,
+            hold,
+            peer_prefix,
+            is_confirmed,
+            chunk_bytes,
+            overhead: Duration::ZERO,
+        }
     }
 
     /// Sends the snapshot, waits until it is installed, and returns the peer's vote. Fails after
@@ -180,10 +188,17 @@ impl<'a> SnapshotSender<'a> {
         Ok(())
     }
 
+    /// Adapts the chunk size to the time that the bytes took. A smaller chunk cannot reduce the
+    /// overhead, so that part of a call does not count.
     fn adapt_chunk_size(&mut self, sent: usize, elapsed: Duration) {
-        if sent == self.chunk_bytes && elapsed < FAST_CALL {
+        if sent != self.chunk_bytes {
+            return;
+        }
+        self.overhead = if sent == MIN_CHUNK_BYTES { elapsed } else { self.overhead.min(elapsed) };
+        let target = self.overhead.clamp(MIN_SEND_TIME, MAX_SEND_TIME);
+        if elapsed < (self.overhead + target).min(CHUNK_TIMEOUT / 4) {
             self.chunk_bytes = (sent * 2).min(MAX_CHUNK_BYTES);
-        } else if elapsed > SLOW_CALL {
+        } else if elapsed > self.overhead + target * 4 {
             self.chunk_bytes = (self.chunk_bytes / 2).max(MIN_CHUNK_BYTES);
         }
     }

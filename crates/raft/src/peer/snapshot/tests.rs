@@ -116,7 +116,8 @@ impl Peer {
         }
         let (received_prefix, vote) = match next {
             ReceiveAction::Acknowledge(received_prefix) => (received_prefix, None),
-            ReceiveAction::Install(..) => {
+            // `Await` follows if the response to the last call was lost.
+            ReceiveAction::Install(..) | ReceiveAction::Await(_) => {
                 let received = self.dir.received(position);
                 let received = received.map_err(|error| Status::data_loss(error.to_string()))?;
                 self.dir.install(
@@ -125,9 +126,6 @@ impl Peer {
                 )?;
                 self.restart();
                 (Prefix::default(), Some(vote_to_wire(&vote())))
-            }
-            ReceiveAction::Await(_) => {
-                return Err(Status::unavailable("unexpected wait for an installation"));
             }
         };
         Ok(generated::SnapshotHeld {
@@ -184,8 +182,8 @@ async fn partial_file_survives_restart_and_resumes_only_same_snapshot() {
     let (first, second) = (snapshot(&leader, 5), snapshot(&leader, 6));
     let size = first.snapshot.size_bytes();
     let peer = Peer::new(Duration::ZERO);
-    // The link breaks after chunks of 128, 256 and 512 KiB.
-    let is_cut = |call| [call > 3, false];
+    // The link breaks after six chunks, of 16 to 512 KiB.
+    let is_cut = |call| [call > 6, false];
     peer.get(&first, is_cut).await.unwrap_err();
     let carried = peer.carried();
     assert!(carried > size / 2, "{carried} of {size} bytes");
@@ -306,4 +304,38 @@ async fn sender_resumes_within_a_second_after_disk_is_freed() {
     });
     assert_eq!(sent.await.unwrap(), vote());
     assert!(freed.elapsed() < Duration::from_secs(1), "{:?}", freed.elapsed());
+}
+
+/// Transfers a snapshot, and returns the size of each chunk. `latency` is the round trip plus the fsync.
+async fn chunk_sizes(latency: Duration, bytes_per_second: u32) -> Vec<u32> {
+    let (_temp_dir, leader) = directory();
+    let (snapshot, peer, host) = (snapshot(&leader, 5), Peer::new(latency), Host::default());
+    let file = Arc::new(File::open(snapshot.snapshot.path()).unwrap());
+    let (hold, mut sizes) = (SnapshotTransfers::default().begin(2, 1, 1), Vec::new());
+    let mut sender = SnapshotSender::new(&host, file, header_to_wire(&vote(), &snapshot), &hold);
+    let put = |message: generated::SnapshotPut| {
+        let size = u32::try_from(message.bytes.len()).unwrap();
+        sizes.push(size);
+        let response = Arc::clone(&peer).handle(message, |_| [false; 2]);
+        sleep(Duration::from_secs(size.into()) / bytes_per_second).then(|()| response).boxed()
+    };
+    sender.run(put).await.unwrap();
+    sizes
+}
+
+#[tokio::test(start_paused = true)]
+async fn chunks_grow_regardless_of_latency() {
+    let expected = chunk_sizes(Duration::ZERO, 100 << 20).await;
+    assert!(expected.contains(&(512 << 10)), "{expected:?}");
+    for latency in [200, 250, 600, 1250, 5000].map(Duration::from_millis) {
+        assert_eq!(chunk_sizes(latency, 100 << 20).await, expected, "{latency:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn chunks_stay_small_on_slow_link() {
+    for (bytes_per_second, largest_kib) in [(1000, 16), (16_000, 32), (128_000, 64)] {
+        let sizes = chunk_sizes(Duration::from_millis(50), bytes_per_second).await;
+        assert_eq!(sizes.into_iter().max(), Some(largest_kib << 10), "{bytes_per_second}");
+    }
 }

@@ -104,6 +104,8 @@ pub enum LoadResult {
         /// Whether loading failed for lack of disk space or file descriptors. The directory may
         /// then be intact.
         is_resource_exhausted: bool,
+        /// Whether only the last writes are missing, which is normal after a power loss.
+        is_unclean_shutdown: bool,
     },
     /// The directory cannot be decrypted. It must be left in place.
     Undecryptable(EncryptionError),
@@ -153,6 +155,8 @@ pub(super) enum StorageError {
     Encryption(#[from] EncryptionError),
     #[error("the file key has reached its usage limit; a rebuild derives a new one")]
     FileKeyExhausted,
+    #[error("unclean shutdown: the history files lack their newest entries")]
+    UncleanShutdown,
     #[error("malformed {0}")]
     Malformed(&'static str),
     #[error("unsupported store format version {0}")]
@@ -237,6 +241,7 @@ impl DiskStore {
             Err(StorageError::Encryption(error)) => LoadResult::Undecryptable(error),
             Err(error) => LoadResult::Unusable {
                 is_resource_exhausted: error.is_resource_exhausted(),
+                is_unclean_shutdown: matches!(error, StorageError::UncleanShutdown),
                 reason: error.to_string(),
             },
         }

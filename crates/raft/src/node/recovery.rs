@@ -298,6 +298,7 @@ fn load_state(
         loaded = DiskStore::load(sled, options);
     }
     let is_corrupt = !matches!(loaded, LoadResult::Unusable { is_resource_exhausted: true, .. });
+    let is_expected = matches!(loaded, LoadResult::Unusable { is_unclean_shutdown: true, .. });
     let reason = match loaded {
         LoadResult::Valid(state) => {
             let applied = state.header().applied.map(|(term, index)| log_id(term, index));
@@ -314,7 +315,12 @@ fn load_state(
         LoadResult::Unusable { reason, .. } => Some(reason),
     };
     if let Some(reason) = reason {
-        tracing::error!(why = %reason, "rebuilding the on-disk store from the snapshot and the Raft log");
+        let action = "rebuilding the on-disk store from the snapshot and the Raft log";
+        if is_expected {
+            tracing::warn!(why = %reason, "{action}");
+        } else {
+            tracing::error!(why = %reason, "{action}");
+        }
         if sled.exists() {
             // Keep a corrupt store for diagnosis, but discard one that only ran out of space, or
             // that would keep data in plaintext or under a retired key.

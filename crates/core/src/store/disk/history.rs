@@ -98,14 +98,15 @@ fn open_file(path: &Path, number: u32, keys: &Keys) -> Result<Arc<HistoryFile>, 
 }
 
 /// Loads the history entries as of log index `applied`, sorted by ID. Their payloads stay on disk.
-/// Entries up to ID `floor_id` are known to be removed, so their records are not decoded.
+/// Entries up to ID `floor_id` are known to be removed, so their records are not decoded. Also
+/// returns whether reading stopped at the end of a file instead of at a damaged or later record.
 pub(super) fn read(
     dir: &Path,
     applied: Option<u64>,
     floor_id: u64,
     keys: &Keys,
-) -> Result<Vec<Arc<HistoryEntry>>, StorageError> {
-    let mut entries = BTreeMap::new();
+) -> Result<(Vec<Arc<HistoryEntry>>, bool), StorageError> {
+    let (mut entries, mut is_at_end) = (BTreeMap::new(), false);
     for (number, path) in files(dir)? {
         let mut reader = RecordReader::open(open_file(&path, number, keys)?, 0, applied);
         while let Some(ScannedRecord { id, location, stored }) = reader.next()? {
@@ -117,11 +118,12 @@ pub(super) fn read(
                 entries.insert(id, Arc::new(HistoryEntry::on_disk(&row, location)?));
             }
         }
+        is_at_end = reader.is_at_end()?;
         if reader.needs_truncation()? {
             break;
         }
     }
-    Ok(entries.into_values().collect())
+    Ok((entries.into_values().collect(), is_at_end))
 }
 
 impl HistoryFiles {

@@ -35,7 +35,7 @@ pub(super) fn read_sliced(
     let HeaderRow { totals: expected, header } = read_header(&db)?;
     let cipher = RowCipher::open(&db, dir, &options.keys)?;
     let mut builder = StateBuilder::default();
-    thread::scope(|scope| {
+    let lacks_tail = thread::scope(|scope| {
         let history = thread::Builder::new()
             .name("store-history".to_owned())
             .spawn_scoped(scope, || read_history(dir, &header, options))?;
@@ -43,26 +43,32 @@ pub(super) fn read_sliced(
         if read_rows(scan, dir, &cipher, &mut builder)? != expected {
             return Err(StorageError::Malformed("totals"));
         }
-        let history = history.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        let (history, lacks_tail) =
+            history.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
         builder.merge_history(history);
-        Ok(())
+        Ok(lacks_tail)
     })?;
-    Ok(builder.finish(&header)?)
+    builder
+        .finish(&header)
+        .map_err(|it| if lacks_tail { StorageError::UncleanShutdown } else { it.into() })
 }
 
-/// Returns a builder with the history of the state that has this header.
+/// Returns a builder with the history of the state that has this header, and whether the files end
+/// before its newest entry. sled syncs more often than they do, so a power loss has that effect.
 fn read_history(
     dir: &Path,
     header: &[u8],
     options: &DiskOptions,
-) -> Result<StateBuilder, StorageError> {
+) -> Result<(StateBuilder, bool), StorageError> {
     let header = decode_header(header)?;
     let applied = header.has_applied.then_some(header.applied_index);
     let mut builder = StateBuilder::default();
-    for entry in history::read(dir, applied, header.history_floor_id, &options.keys)? {
+    let (entries, is_at_end) = history::read(dir, applied, header.history_floor_id, &options.keys)?;
+    let newest = entries.last().map_or(header.history_floor_id, |entry| entry.id);
+    for entry in entries {
         builder.history(entry);
     }
-    Ok(builder)
+    Ok((builder, is_at_end && newest < header.last_history))
 }
 
 /// Adds all rows to `builder`, and returns their totals.

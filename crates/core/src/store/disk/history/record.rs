@@ -299,6 +299,14 @@ impl RecordReader {
         Ok(Some(ScannedRecord { id, location, stored }))
     }
 
+    /// Returns whether the reader has stopped because the file ends, possibly within a record.
+    pub(super) fn is_at_end(&self) -> io::Result<bool> {
+        let header = self.buffer.get(self.unread.clone()).and_then(<[u8]>::first_chunk);
+        let length = header.map_or(0, |header| HistoryRecordHeader::decode(*header).length);
+        let end = self.offset + HEADER_BYTES as u64 + u64::from(length);
+        Ok(length <= MAX_ROW_BYTES && end > self.file.file.metadata()?.len())
+    }
+
     /// Returns whether the file has no magic number or has data after the last record read.
     pub(super) fn needs_truncation(&self) -> io::Result<bool> {
         Ok(self.offset < self.file.file.metadata()?.len().max(MAGIC_BYTES))

@@ -24,12 +24,12 @@ fn content(entry: &HistoryEntry) -> Vec<u8> {
 }
 
 fn found(dir: &Path, applied: u64) -> String {
-    let found = read(dir, Some(applied), 0, &Keys::default()).unwrap();
+    let found = read(dir, Some(applied), 0, &Keys::default()).unwrap().0;
     found.iter().map(|entry| String::from_utf8(content(entry)).unwrap()).collect()
 }
 
 fn reopened(dir: &Path, file_bytes: u64, applied: u64) -> HistoryFiles {
-    let records = read(dir, Some(applied), 0, &Keys::default()).unwrap();
+    let records = read(dir, Some(applied), 0, &Keys::default()).unwrap().0;
     HistoryFiles::open(dir, file_bytes, Some(applied), records, HistoryKeys::default()).unwrap()
 }
 
@@ -127,7 +127,7 @@ fn compaction_deletes_oldest_files_and_keeps_live_entries() {
         assert!(history_files.bytes() < 8 * MIB, "{}", history_files.bytes());
     }
     assert!(history_files.older.front().unwrap().0.number > 5);
-    let loaded = read(temp_dir.path(), Some(99), 0, &Keys::default()).unwrap();
+    let loaded = read(temp_dir.path(), Some(99), 0, &Keys::default()).unwrap().0;
     assert!(loaded.iter().map(|entry| entry.id).eq([1].into_iter().chain(51..=60)));
     // Removed entries must stay readable too, because a state snapshot may still hold them.
     for (entry, want) in records.iter().zip(&contents) {
@@ -216,7 +216,7 @@ history_files.delete_retired(1).unwrap();
             history_files.commit().unwrap();
             states.push(now);
         }
-        let loaded = read(dir, Some(states.len() as u64), 0, &Keys::default()).unwrap();
+        let loaded = read(dir, Some(states.len() as u64), 0, &Keys::default()).unwrap().0;
         prop_assert!(loaded.iter().map(|entry| &entry.id).eq(states.last().unwrap()));
         prop_assert!(loaded.iter().all(|entry| content(entry) == b"0123456789"));
     }

@@ -113,3 +113,31 @@ async fn corrupt_history_entry_is_reported_and_others_stay_readable() {
     disk.close().await;
     assert!(matches!(DiskStore::load(&dir, &options()), LoadResult::Unusable { .. }));
 }
+
+#[tokio::test]
+async fn missing_tail_is_unclean_shutdown_but_damage_is_not() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path().join("sled");
+    let disk = DiskStore::open(&dir, &options(), &State::default()).unwrap();
+    let mut source = BatchSource::default();
+    disk.submit(source.step(Command::RaiseLevel { level: 3 })).await;
+    for number in 0..4 {
+        disk.submit(source.step(publish(1, noise(number, 4096)))).await;
+    }
+    disk.close().await;
+    let intact = fs::read(dir.join("history")).unwrap();
+    let is_unclean = |bytes: &[u8]| {
+        fs::write(dir.join("history"), bytes).unwrap();
+        let LoadResult::Unusable { is_unclean_shutdown, .. } = DiskStore::load(&dir, &options())
+        else {
+            panic!("the store must be rebuilt")
+        };
+        is_unclean_shutdown
+    };
+    for at in [0, intact.len() / 2, intact.len() - 1] {
+        assert!(is_unclean(&intact[..at]), "cut at {at}");
+        let mut damaged = intact.clone();
+        damaged[at] ^= 1;
+        assert!(!is_unclean(&damaged), "damaged at {at}");
+    }
+}

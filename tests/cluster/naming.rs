@@ -2,6 +2,7 @@
 
 pub(crate) mod dns;
 mod http_instances;
+mod long_pause;
 mod prometheus_sd;
 mod pushes;
 mod service_discovery;

@@ -336,7 +336,8 @@ impl Node {
 
     /// Returns the time for which a disconnected client's instances are retained. If a pause of
     /// this process may have caused the disconnect, the client gets as long to register again as
-    /// the clients of a lost node, counted from the start of the pause.
+    /// the clients of a lost node. The time can grow until [`Self::is_current`], so ask again
+    /// before removing the instances.
     #[must_use]
     pub fn disconnect_grace(&self) -> Duration {
         self.inner.instances.grace()

@@ -95,8 +95,8 @@ pub(crate) struct InstanceSync {
 /// A period during which this process was paused.
 #[derive(Debug, Clone, Copy)]
 struct ProcessPause {
-    /// The last time that the process was seen running.
-    paused_at: Instant,
+    /// The end of the grace period of the clients that disconnected because of the pause.
+    grace_until: Instant,
     /// The time at which the process was found running again.
     ended: Instant,
 }
@@ -135,8 +135,12 @@ impl InstanceSync {
     /// Returns how long to retain a disconnected client's instances: zero, except after a process
     /// pause. See [`crate::node::Node::disconnect_grace`].
     pub(crate) fn grace(&self) -> Duration {
-        let since = self.paused_since();
-        since.map_or(Duration::ZERO, |since| ORPHAN_GRACE.saturating_sub(since.elapsed()))
+        if !self.is_current() {
+            // The peers have not been asked yet.
+            return STARTUP_CHECK_INTERVAL;
+        }
+        let pause = self.last_pause.lock().filter(|it| it.ended.elapsed() < POST_PAUSE_WINDOW);
+        pause.map_or(Duration::ZERO, |it| it.grace_until.saturating_duration_since(Instant::now()))
     }
 
     /// Waits until the initial sync, and the catch-up after a pause, have finished, or until the
@@ -166,18 +170,6 @@ impl InstanceSync {
     /// Returns whether this process has run without a pause, or has caught up since the last one.
     pub(crate) fn is_current(&self) -> bool {
         is_recent(&self.last_check.borrow())
-    }
-
-    /// Returns when the last pause of this process began, if the process has only just resumed.
-    fn paused_since(&self) -> Option<Instant> {
-        let last_check = *self.last_check.borrow();
-        if !is_recent(&last_check) {
-            return Some(last_check);
-        }
-        let last_pause = *self.last_pause.lock();
-        last_pause
-            .filter(|stop| stop.ended.elapsed() < POST_PAUSE_WINDOW)
-            .map(|stop| stop.paused_at)
     }
 }
 
@@ -225,10 +217,12 @@ impl InstanceSync {
                 // The process was paused, and its clients may have sent their heartbeats to other
                 // nodes or moved there. Catch up with the peers before expiring any instance.
                 let paused_at = *self.last_check.borrow();
-                self.last_pause.lock().replace(ProcessPause { paused_at, ended: now });
-                self.catch_up_after_pause(&all).await;
-                let paused_for = self.last_check.borrow().elapsed();
-                registry.compensate_pause(paused_for, Instant::now());
+                // If a majority kept running, it has counted the grace period from the start of the
+                // pause. Otherwise, the clients had nowhere to register until now.
+                let since = if self.catch_up_after_pause(&all).await { paused_at } else { now };
+                let grace_until = since + ORPHAN_GRACE;
+                self.last_pause.lock().replace(ProcessPause { grace_until, ended: now });
+                registry.compensate_pause(paused_at.elapsed(), Instant::now());
             }
             self.expire(now);
             self.last_check.send_replace(Instant::now());
@@ -287,15 +281,23 @@ impl InstanceSync {
     }
 
     /// Catches up after a pause. Retries failed peers, because the pause may have broken the
-    /// connections.
-    async fn catch_up_after_pause(&self, nodes: &[NodeId]) {
-        let others = nodes.iter().copied().filter(|id| *id != self.peers.id);
-        let all = join_all(others.map(async |id| {
+    /// connections. Returns whether a peer has kept running as part of a majority.
+    async fn catch_up_after_pause(&self, nodes: &[NodeId]) -> bool {
+        let kept_running = async |id| {
             while !self.catch_up_with(id).await {
                 sleep(STARTUP_CHECK_INTERVAL).await;
             }
-        }));
-        drop(timeout(CATCH_UP_TIMEOUT, all).await);
+            let peer = self.orphaned_sets(id).await;
+            peer.is_ok_and(|it| !it.was_paused && it.retained_ms.unwrap_or_default() == 0)
+        };
+        let others = nodes.iter().copied().filter(|id| *id != self.peers.id);
+        let all = join_all(others.map(|id| timeout(CATCH_UP_TIMEOUT, kept_running(id))));
+        all.await.contains(&Ok(true))
+    }
+
+    async fn orphaned_sets(&self, id: NodeId) -> Result<OrphanedSets, InstanceSyncError> {
+        let request = SyncRequest::Orphans { own: self.registry.local_set() };
+        Ok(serde_json::from_slice(&self.routes.send(id, &request).await?)?)
     }
 
     /// Fetches a peer's latest changes. Returns whether this node's copy of the peer's records is
@@ -381,10 +383,8 @@ impl InstanceSync {
     /// before its restart. Returns the ID of the peer's current set, or `None` if the peer has not
     /// finished its initial sync and must be queried again.
     async fn fetch_orphaned_sets(&self, id: NodeId) -> Result<Option<SetId>, InstanceSyncError> {
-        let request = SyncRequest::Orphans { own: self.registry.local_set() };
-        let orphaned = self.routes.send(id, &request).await?;
-        let orphaned = serde_json::from_slice(&orphaned)?;
-        let OrphanedSets { own, is_settled, sets, live, retained_ms } = orphaned;
+        let OrphanedSets { own, is_settled, sets, live, retained_ms, .. } =
+            self.orphaned_sets(id).await?;
         if let Some(retained_ms) = retained_ms.filter(|_| !self.is_settled()) {
             // This node's start may end an outage, during which no client could change its owner.
             let retained_for = Duration::from_millis(retained_ms).min(ORPHAN_GRACE);
@@ -447,6 +447,7 @@ impl InstanceSync {
                     sets,
                     live,
                     retained_ms: registry.retained_for(Instant::now()).as_millis().try_into().ok(),
+                    was_paused: !self.grace().is_zero(),
                 });
                 return Ok(Bytes::from(orphaned?));
             }

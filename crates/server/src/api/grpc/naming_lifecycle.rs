@@ -56,10 +56,14 @@ pub(super) fn deregister_expired(server: &Server, now: Instant) {
     let extension =
         if server.failover.lock().has_searching_client() { MOVE_GRACE } else { RESYNC_GRACE };
     let is_isolated = node.staleness() == Some(Staleness::Isolated);
+    let after_pause = now + node.disconnect_grace();
     server.disconnected.lock().0.retain(|service, clients| {
         let succeeded = node.naming().superseded_clients(service);
         let mut replaced = None;
         clients.retain_mut(|DisconnectedClient { client, until, cause }| {
+            if !succeeded.contains(client) {
+                *until = (*until).max(after_pause);
+            }
             let is_over = now >= *until;
             if is_over {
                 let service = Allowed::unchecked(service.clone());

@@ -40,9 +40,9 @@ spec:
   publishNotReadyAddresses: true
   selector: *labels
   ports:
-    - {name: peer, port: 7848, targetPort: peer}
+    - {name: peer, port: 7848, targetPort: peer, appProtocol: tcp}
     - {name: http, port: 8848, targetPort: http}
-    - {name: grpc, port: 9848, targetPort: grpc}
+    - {name: grpc, port: 9848, targetPort: grpc, appProtocol: tcp}
 ---
 # Client Service. Routes to any ready node.
 apiVersion: v1
@@ -58,8 +58,9 @@ spec:
   selector: *labels
   ports:
     - {name: http, port: 8848, targetPort: http}
-    # Nacos clients expect gRPC at the HTTP port + 1000.
-    - {name: grpc, port: 9848, targetPort: grpc}
+    # Nacos clients expect gRPC at the HTTP port + 1000. `appProtocol` keeps a service mesh from
+    # pooling their connections.
+    - {name: grpc, port: 9848, targetPort: grpc, appProtocol: tcp}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -2,3 +2,4 @@
 
 mod config_client;
 mod fuzzy_watch_and_connections;
+mod pooled_connection;

@@ -12,9 +12,9 @@ spec:
   selector:
     {{- include "quorate.selector" . | nindent 4 }}
   ports:
-    - {name: peer, port: 7848, targetPort: peer}
-    - {name: http, port: 8848, targetPort: http}
-    - {name: grpc, port: 9848, targetPort: grpc}
+    - {name: peer, port: 7848, targetPort: peer, appProtocol: tcp}
+    - {name: http, port: 8848, targetPort: http{{ if .Values.tls.existingSecret }}, appProtocol: tcp{{ end }}}
+    - {name: grpc, port: 9848, targetPort: grpc, appProtocol: tcp}
 ---
 # Client Service. Routes to any ready node.
 apiVersion: v1
@@ -32,9 +32,10 @@ spec:
   selector:
     {{- include "quorate.selector" . | nindent 4 }}
   ports:
-    - {name: http, port: 8848, targetPort: http}
-    # Nacos clients expect gRPC at the HTTP port + 1000.
-    - {name: grpc, port: 9848, targetPort: grpc}
+    - {name: http, port: 8848, targetPort: http{{ if .Values.tls.existingSecret }}, appProtocol: tcp{{ end }}}
+    # Nacos clients expect gRPC at the HTTP port + 1000. `appProtocol` keeps a service mesh from
+    # pooling their connections.
+    - {name: grpc, port: 9848, targetPort: grpc, appProtocol: tcp}
 {{- if .Values.mcpRegistry.namespaces }}
 ---
 # The MCP Registry API has no authentication, so a client Service of type LoadBalancer must not expose it.

@@ -2,7 +2,7 @@
 //! pushes. One future does both, so a connection needs no extra task.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -121,6 +121,17 @@ impl PushStream {
             self.has_ended = true;
             self.connection.close();
             return;
+        }
+        // A client may replace its stream, but never has two.
+        if !self.connection.claim_pushes(self.number) {
+            static WARNED: Once = Once::new();
+            WARNED.call_once(|| {
+                tracing::warn!(
+                    connection = %self.connection.id,
+                    "several clients share one gRPC connection and will lose updates and instances; \
+                     make the proxy or service mesh forward the gRPC port as TCP"
+                );
+            });
         }
         // Queue at most one `SetupAckRequest`, so that repeated setups cannot grow the queue.
         if negotiates && self.own.is_empty() {

@@ -142,9 +142,14 @@ async fn forwarded_request_cannot_direct_udp_pushes_elsewhere() {
     let socket = tokio::net::UdpSocket::bind((Ipv4Addr::new(127, 0, 0, 9), 0)).await.unwrap();
     let port = socket.local_addr().unwrap().port();
     let agent = ("User-Agent", "Nacos-Java-Client:v1.4.1");
-    for (service, headers) in
-        [("forwarded", &[agent, ("X-Forwarded-For", "127.0.0.9")][..]), ("direct", &[agent])]
-    {
+    let untrusted = client.with_source_ip(Ipv4Addr::new(127, 0, 0, 2));
+    for (service, client, headers) in [
+        ("forwarded", &client, &[agent, ("X-Forwarded-For", "127.0.0.9, 127.0.0.8")][..]),
+        ("forwarded", &client, &[agent, ("X-Forwarded-For", "127.0.0.1")]),
+        ("forwarded", &untrusted, &[agent, ("X-Forwarded-For", "127.0.0.9")]),
+        ("verified", &client, &[agent, ("X-Forwarded-For", "127.0.0.9")]),
+        ("direct", &client, &[agent]),
+    ] {
         let path = format!(
             "/nacos/v1/ns/instance/list?serviceName={service}&clientIP=127.0.0.9&udpPort={port}"
         );
@@ -156,5 +161,6 @@ async fn forwarded_request_cannot_direct_udp_pushes_elsewhere() {
         serde_json::from_str::<Value>(response.text()).unwrap()["count"].as_u64()
     };
     wait_until_eq(Some(1), async || subscribers("direct").await).await;
+    assert_eq!(subscribers("verified").await, Some(1));
     assert_eq!(subscribers("forwarded").await, Some(0));
 }

@@ -44,7 +44,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// A client that requests UDP pushes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct UdpClient<'a> {
-    /// The source IP address of the client's HTTP connection.
+    /// The source IP address of the client's HTTP connection, or the one that a trusted proxy reported.
     pub(crate) peer: IpAddr,
     /// The address that the client reports in the `clientIP` request parameter. If empty, `peer` is
     /// used.
@@ -65,7 +65,7 @@ pub(crate) struct UdpClient<'a> {
 
 impl UdpClient<'_> {
     /// Returns the address to push to, or `None` if it is not allowed. To prevent UDP reflection
-    /// attacks, it must be the remote address of the HTTP connection, unless the client is a local
+    /// attacks, it must be the client's verified address, unless the client is a local
     /// process, which could send such packets itself.
     fn address(&self) -> Option<SocketAddr> {
         let peer = self.peer.to_canonical();

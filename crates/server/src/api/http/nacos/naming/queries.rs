@@ -111,9 +111,8 @@ fn subscribe_over_udp(
     // Only a trusted local client may direct UDP pushes to an address other than its own. A
     // forwarded request is not local, even if the proxy connects over loopback.
     let is_untrusted = request.client.caller.is_enforced() || is_forwarded(headers);
-    let peer = request.client.peer;
     let udp_client = UdpClient {
-        peer,
+        peer: request.client.address,
         client_ip: &ip,
         port,
         agent,

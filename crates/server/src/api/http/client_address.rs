@@ -16,6 +16,7 @@ use crate::codec::hex_and_address;
 use crate::domain::applications::client_identity::ClientIdentity;
 use crate::platform::fd_limit::is_localhost;
 
+pub(super) static CONSOLE: HeaderName = HeaderName::from_static("quorate-console");
 static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 static VIPSERVER_TAG: HeaderName = HeaderName::from_static("vipserver-tag");
 static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-version");
@@ -109,6 +110,26 @@ fn is_from_remote_page(headers: &HeaderMap) -> bool {
     !origins.all(|value| value.to_str().is_ok_and(is_loopback_authority))
 }
 
+/// Returns false if `Sec-Fetch-Site` or `Origin` shows that a page of another origin sent the
+/// request. Another port of the same host is another origin.
+pub(super) fn is_same_origin(headers: &HeaderMap) -> bool {
+    if let Some(site) = find_header(headers, &FETCH_SITE) {
+        return site == "same-origin";
+    }
+    // Browsers omit `Sec-Fetch-Site` over plain HTTP, except on localhost, so fall back to
+    // comparing `Origin` with `Host`. nginx's `$host` drops the port. That is accepted with the
+    // console's header, which a page on another port cannot send without a CORS preflight.
+    let is_host =
+        |it: &str| header(headers, &HOST).is_some_and(|host| it.eq_ignore_ascii_case(host));
+    headers.get_all(ORIGIN).iter().all(|origin| {
+        let authority = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
+        authority.is_some_and(|(_, authority)| {
+            let name = authority.rsplit_once(':').map(|(name, _port)| name);
+            is_host(authority) || headers.contains_key(&CONSOLE) && name.is_some_and(is_host)
+        })
+    })
+}
+
 /// Returns whether a browser sent the request for a page that this server did not serve. Pages of
 /// other programs on localhost do not count as cross-site.
 ///
@@ -117,16 +138,7 @@ fn is_from_remote_page(headers: &HeaderMap) -> bool {
 /// unless its `Host` header is a loopback name.
 pub(crate) fn is_cross_site(headers: &HeaderMap, peer: IpAddr) -> bool {
     let site = header(headers, &FETCH_SITE);
-    let host = header(headers, &HOST).unwrap_or_default();
-    let is_own = |origin: &HeaderValue| {
-        let origin = origin.to_str().unwrap_or_default();
-        origin.split_once("://").is_some_and(|(_, authority)| authority.eq_ignore_ascii_case(host))
-    };
-    let is_same_origin = match site {
-        Some(site) => site == "same-origin" || site == "none",
-        None => headers.get_all(ORIGIN).iter().all(is_own),
-    };
-    if !is_same_origin {
+    if site != Some("none") && !is_same_origin(headers) {
         return is_from_remote_page(headers);
     }
     let is_browser = site.is_some() || headers.contains_key(ORIGIN);
@@ -248,6 +260,26 @@ mod tests {
             }
             let found = (is_cross_site(&headers, here), is_cross_site(&headers, there));
             assert_eq!(found, expected, "{sent:?}");
+        }
+    }
+
+    #[test]
+    fn host_without_port_is_same_origin_only_for_console() {
+        for (host, origin, expected) in [
+            ("q.example", "http://q.example:8080", true),
+            ("[fd00::1]", "http://[fd00::1]:8080", true),
+            ("q.example:8848", "http://q.example:8080", false),
+            ("q.example:8848", "http://q.example", false),
+            ("q.example", "http://q.example.org:8080", false),
+            ("q.example", "null", false),
+        ] {
+            let sent = [(HOST, host.parse().unwrap()), (ORIGIN, origin.parse().unwrap())];
+            let mut headers = HeaderMap::from_iter(sent);
+            assert!(!is_same_origin(&headers), "{host} {origin}");
+            headers.insert(&CONSOLE, HeaderValue::from_static("prefix="));
+            assert_eq!(is_same_origin(&headers), expected, "{host} {origin}");
+            headers.insert(&FETCH_SITE, HeaderValue::from_static("same-site"));
+            assert!(!is_same_origin(&headers), "{host} {origin}");
         }
     }
 

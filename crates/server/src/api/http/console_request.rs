@@ -3,13 +3,11 @@
 //! The header protects against cross-site request forgery: a page of another origin can send it only
 //! after a CORS preflight, which this server never grants.
 
-use hyper::header::{HOST, HeaderMap, HeaderName, ORIGIN};
+use hyper::header::HeaderMap;
 
-use super::client_address::header;
+pub(super) use super::client_address::CONSOLE;
+use super::client_address::{header, is_same_origin};
 use crate::codec::form::{Form, FormParams};
-
-pub(super) static CONSOLE: HeaderName = HeaderName::from_static("quorate-console");
-static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 const MAX_PREFIX_BYTES: usize = 512;
 
@@ -39,19 +37,4 @@ fn is_valid_prefix(prefix: &str) -> bool {
     (prefix.is_empty() || prefix.starts_with('/'))
         && prefix.len() <= MAX_PREFIX_BYTES
         && prefix.bytes().all(|byte| byte.is_ascii_graphic() && !b";?#\\".contains(&byte))
-}
-
-/// Returns false if `Sec-Fetch-Site` or `Origin` shows that a page of another origin sent the
-/// request. Another port of the same host is another origin.
-fn is_same_origin(headers: &HeaderMap) -> bool {
-    if let Some(site) = headers.get(&FETCH_SITE) {
-        return site == "same-origin";
-    }
-    // Browsers omit `Sec-Fetch-Site` over plain HTTP, except on localhost, so fall back to
-    // comparing `Origin` with `Host`.
-    let host = header(headers, &HOST).unwrap_or_default();
-    headers.get_all(ORIGIN).iter().all(|origin| {
-        let authority = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
-        authority.is_some_and(|(_, authority)| authority.eq_ignore_ascii_case(host))
-    })
 }

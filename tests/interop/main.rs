@@ -16,11 +16,15 @@ mod harness;
 mod java_properties;
 mod kubernetes;
 mod ldap;
+mod load_balancers;
 mod mariadb_migration;
 mod matrix;
 mod naming;
 mod nginx;
 mod on_call;
+#[path = "../cluster/client_failover/peer_links.rs"]
+#[expect(dead_code, reason = "the cluster tests use the rest")]
+mod peer_links;
 mod rollouts;
 mod service_discovery_apps;
 mod spring;

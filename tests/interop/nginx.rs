@@ -30,21 +30,33 @@ const FORGERIES: &[&[(&str, &str)]] = &[
     &[("X-Forwarded-For", "é\""), ("X-Real-IP", "é"), ("Forwarded", "for=\"é")],
 ];
 
-/// Returns the path of the nginx binary. If nginx is not installed, unpacks its package, because
-/// installing it would start a server on port 80.
-async fn install() -> PathBuf {
-    install_once("nginx", async |directory| {
-        if Path::new("/").join(NGINX).exists() {
-            return Ok(Path::new("/").join(NGINX));
-        }
+/// Unpacks the packages of nginx and HAProxy, and returns their root directory. Installing them
+/// would start servers.
+pub(crate) async fn unpack_proxies() -> PathBuf {
+    install_once("proxies", async |directory| {
         run(Command::new("apt-get").arg("update")).await?;
-        // Since Debian 12 the binary of nginx-light is in the package nginx.
-        let script =
-            "apt-get download nginx-light nginx && for deb in *.deb; do dpkg -x $deb .; done";
+        let script = "rm -f *.deb; apt-get download nginx libnginx-mod-stream haproxy liblua5.3-0 \
+            libopentracing1 libopentracing-c-wrapper0; for deb in *.deb; do dpkg -x $deb .; done";
         run(Command::new("sh").args(["-ec", script]).current_dir(&directory)).await?;
-        Ok(directory.join(NGINX))
+        Ok(directory)
     })
     .await
+}
+
+/// Returns a command that runs nginx as one process, with all of its files in `home`.
+pub(crate) async fn command(home: &Path, settings: &str) -> Command {
+    let root = unpack_proxies().await;
+    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+        .map(|name| format!("{name}_temp_path {name};"))
+        .concat();
+    let settings = settings
+        .replacen("http {", &format!("http {{ access_log off; {temporary}"), 1)
+        .replace("load_module ", &format!("load_module {}", root.display()));
+    std::fs::write(home.join("nginx.conf"), settings).unwrap();
+    let mut command = Command::new(root.join(NGINX));
+    command.arg("-p").arg(home).args(["-c", "nginx.conf", "-e", "stderr"]);
+    command.args(["-g", "daemon off; master_process off; pid nginx.pid;"]);
+    command
 }
 
 /// An nginx process in front of one node.
@@ -56,23 +68,15 @@ struct Nginx {
 
 impl Nginx {
     async fn start(cluster: &Cluster, directives: &str) -> Self {
-        let program = install().await;
         let home = tempfile::tempdir().unwrap();
         let http = free_addresses(1)[0];
         let node_http = cluster.client(0).address();
-        let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
-            .map(|name| format!("{name}_temp_path {name};"))
-            .concat();
         let settings = format!(
-            "daemon off; master_process off; pid nginx.pid; events {{}}
-             http {{
-               access_log off; {temporary}
+            "events {{}} http {{
                server {{ listen {http}; location / {{ proxy_pass http://{node_http}; {directives} }} }}
              }}"
         );
-        std::fs::write(home.path().join("nginx.conf"), settings).unwrap();
-        let mut command = Command::new(program);
-        command.arg("-p").arg(home.path()).args(["-c", "nginx.conf", "-e", "stderr"]);
+        let mut command = command(home.path(), &settings).await;
         let process = command.stdin(Stdio::null()).kill_on_drop(true).spawn().unwrap();
         wait_until("nginx", READY_TIMEOUT, async || TcpStream::connect(http).await.ok()).await;
         let client = Client::new(http).with_source_ip(CLIENT);
@@ -164,5 +168,26 @@ async fn proxy_without_headers_is_not_local() {
     let cluster = Cluster::start_standalone(&observing()).await;
     for directives in ["proxy_http_version 1.0;", "proxy_http_version 1.1; proxy_bind 127.0.0.2;"] {
         Nginx::start(&cluster, directives).await.assert_clients_are_not_local().await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "services: installs nginx"]
+async fn console_works_when_proxy_drops_port_from_host() {
+    let home = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start_standalone(&super::enforcing_options(home.path())).await;
+    let nginx = Nginx::start(&cluster, "proxy_set_header Host $host;").await;
+    let own = format!("http://{}", nginx.client.address());
+    let console = ("Quorate-Console", "prefix=&user=nacos");
+    let body = json!({"username": "nacos", "password": "nacos"}).to_string();
+    let mut cookie = String::new();
+    for (origin, status) in [(&*own, 200), ("http://other.example:8080", 403)] {
+        let headers = [console, ("Origin", origin)];
+        let login = nginx.client.post_form("/quorate/v1/session", &headers, &body).await.unwrap();
+        assert_eq!(login.status, status, "{login:?}");
+        cookie.extend(login.header("set-cookie").and_then(|it| it.split(';').next()));
+        let headers = [console, ("Origin", origin), ("Cookie", &cookie)];
+        let publish = "/nacos/v1/cs/configs?dataId=a&group=G&content=x";
+        assert_eq!(nginx.client.post_with(publish, &headers).await.unwrap().status, status);
     }
 }

@@ -4,6 +4,7 @@ mod access_changes;
 mod audit;
 mod authorization;
 mod cli_input;
+mod clocks;
 mod console_session;
 mod denials;
 pub(crate) mod fixture;

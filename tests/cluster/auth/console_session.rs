@@ -12,7 +12,7 @@ const ME: &str = "/quorate/v1/me";
 /// A simulated browser tab of the console: its URL path prefix, its logged-in user and the session
 /// cookie.
 #[derive(Clone, Default)]
-struct Tab {
+pub(super) struct Tab {
     prefix: &'static str,
     user: String,
     cookie: String,
@@ -50,7 +50,7 @@ impl Tab {
         self.post(client, scheme, SESSION, &json!({"username": user, "password": PASSWORD})).await
     }
 
-    async fn log_in(client: &Client, user: &str) -> Self {
+    pub(super) async fn log_in(client: &Client, user: &str) -> Self {
         let mut tab = Self::default();
         tab.accept(&tab.try_log_in(client, "http", user).await);
         tab
@@ -61,7 +61,7 @@ impl Tab {
         client.call_with(method, path, &headers).await.unwrap()
     }
 
-    async fn status(&self, client: &Client) -> u16 {
+    pub(super) async fn status(&self, client: &Client) -> u16 {
         self.send(client, "GET", ME).await.status
     }
 

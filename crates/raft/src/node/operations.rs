@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::codec::encode_command;
 use quorate_core::command::{Command, Reply};
-use quorate_core::time::{LogTime, MonotonicTime, Revision};
+use quorate_core::time::{LogTime, MonotonicTime, Revision, WallClock};
 use tokio::time::Instant;
 
 use super::Node;
@@ -78,6 +78,12 @@ impl Node {
     #[must_use]
     pub fn date(&self) -> LogTime {
         self.inner.context.replica.clock.date()
+    }
+
+    /// Returns a clock that reports [`Self::date`] without keeping this node alive.
+    #[must_use]
+    pub fn dates(&self) -> WallClock {
+        self.inner.context.replica.clock.dates()
     }
 
     /// Waits until this node has applied every write that any node acknowledged before this call,

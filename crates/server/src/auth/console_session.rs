@@ -16,8 +16,8 @@ use crate::platform::clock;
 const PURPOSE: &str = "console session";
 /// Maximum number of logouts that are stored individually for one user.
 const MAX_LOGOUTS: usize = 100;
-/// Extra time for which a logout is stored after its session expires, because each node checks
-/// expiry with its own clock.
+/// Extra time for which a logout is stored after its session expires, because the nodes' dates
+/// can differ.
 const MAX_CLOCK_SKEW_MS: u64 = 10 * 60 * 1000;
 
 /// The identity and lifetime of a session. The times are Unix milliseconds.

@@ -43,6 +43,7 @@ use super::records::{self, Issuer};
 use super::role_mapping::LDAP_ISSUER;
 use super::{Auth, AuthUnavailable};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
+use crate::platform::clock;
 
 /// Maximum age of cached keys.
 const KEY_TTL: Duration = Duration::from_hours(24);
@@ -175,13 +176,15 @@ impl OidcKeyCache {
         for key in keys {
             // Take the algorithm from the key. The `alg` in the token's header is not trusted.
             let mut validation = Validation::new(key.algorithm);
-            validation.validate_nbf = true;
+            // The library would use the system clock.
+            validation.validate_exp = false;
             validation.set_required_spec_claims(&["exp", "iss", "aud"]);
             validation.set_issuer(&[&iss]);
             validation.set_audience(&audiences);
             match decode::<Value>(token, &key.key, &validation) {
                 Ok(decoded) => {
                     let claims = IssuerClaims(decoded.claims);
+                    claims.check_lifetime(clock::unix_ms() / 1000, validation.leeway)?;
                     let subject = claims.subject();
                     if subject.len() > MAX_SUBJECT_BYTES || subject.chars().any(char::is_control) {
                         return Err("token invalid!");
@@ -386,9 +389,7 @@ fn unverified_issuer(token: &str) -> Option<String> {
 }
 
 fn error_message(kind: &ErrorKind) -> &'static str {
-    if matches!(kind, ErrorKind::ExpiredSignature) {
-        "token expired!"
-    } else if matches!(kind, ErrorKind::InvalidSignature) {
+    if matches!(kind, ErrorKind::InvalidSignature) {
         "Invalid signature"
     } else if matches!(kind, ErrorKind::InvalidAudience) {
         "token has the wrong audience (aud)"

@@ -60,17 +60,19 @@ impl NonceCache {
     ) -> bool {
         let [time, nonce, tag] = signature.split('.').collect::<Vec<_>>()[..] else { return false };
         let Ok(time_ms) = time.parse::<u64>() else { return false };
-        let now = clock::unix_ms();
+        // A command on this host signs with the system clock, even if the cluster outvotes it.
+        let clocks = [clock::unix_ms(), clock::system_ms()];
+        let is_recent = |at: u64| clocks.iter().any(|now| now.abs_diff(at) <= MAX_CLOCK_SKEW_MS);
         let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
         let expected = hex(hmac::sign(&key, &signing_input(request, time_ms, nonce)).as_ref());
         let is_signed =
             aws_lc_rs::constant_time::verify_slices_are_equal(expected.as_bytes(), tag.as_bytes());
-        if secret.is_empty() || is_signed.is_err() || now.abs_diff(time_ms) > MAX_CLOCK_SKEW_MS {
+        if secret.is_empty() || is_signed.is_err() || !is_recent(time_ms) {
             return false;
         }
         let mut seen = self.0.lock();
         if seen.len() >= MAX_NONCES {
-            seen.retain(|_, at| now.abs_diff(*at) <= MAX_CLOCK_SKEW_MS);
+            seen.retain(|_, at| is_recent(*at));
         }
         seen.len() < MAX_NONCES && seen.insert(nonce.into(), time_ms).is_none()
     }

@@ -47,14 +47,18 @@ impl Auth {
         make: impl FnOnce(&AuthSnapshot) -> Result<Session, &'static str>,
     ) -> SessionResult {
         let version = self.node.store().auth_generation();
-        {
-            let cache = self.cache.read();
-            if let Some(session) = cache.session(key).filter(|_| cache.version == version) {
-                return Ok(Arc::clone(session));
-            }
-        }
-        let session =
-            Arc::new(make(&AuthSnapshot { version, state: self.node.store().snapshot() })?);
+        let cache = self.cache.read();
+        let cached = cache.session(key).filter(|_| cache.version == version).map(Arc::clone);
+        drop(cache);
+        // An API token expires by monotonic cluster time. If the date has jumped, its cached expiry
+        // is wrong, so confirm it.
+        let is_live = |session: &Session| session.expires_at >= clock::unix_ms() / 1000;
+        let session = match cached {
+            Some(session) if is_live(&session) => return Ok(session),
+            Some(_) => make(&self.snapshot()).ok().filter(is_live).ok_or("token expired!"),
+            None => make(&self.snapshot()),
+        };
+        let session = Arc::new(session?);
         let mut cache = self.cache.write();
         cache.clear_if_stale(version);
         cache.insert(key, Arc::clone(&session));

@@ -110,6 +110,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     let Listeners { http, grpc, peer, dns, mcp_registry } = listeners;
     let at = (http.local_addr()?, grpc.local_addr()?, peer.local_addr()?);
     let node = Node::start(raft_settings, peer.into_std()?, limiter.clone(), &mut registry).await?;
+    clock::follow_cluster(node.dates());
     if let Err(error) = bind::check_reachable(&settings, &node).await {
         node.stop().await;
         return Err(error);
@@ -235,7 +236,7 @@ fn node_settings(
         log_keep_bytes: raft.log_keep_bytes,
         segment_bytes: u32::try_from(raft.segment_bytes).context("segment_bytes is too large")?,
         poll_limits: PollLimits { polls: max_polls, keys: MAX_WATCHED_KEYS },
-        wall_clock: WallClock::new(clock::unix_ms),
+        wall_clock: WallClock::new(clock::system_ms),
         orphan_protect_percent: settings.limits.held_back_percent,
         host: Host::default(),
     })

@@ -35,6 +35,11 @@ const NAME_CLAIMS: [&str; 3] = ["preferred_username", "email", "name"];
 /// Maximum length of a display name, in characters.
 const MAX_NAME_CHARS: usize = 64;
 
+/// Parses a time claim. Some providers send a fraction, which is rounded down to whole seconds.
+fn unix_seconds(time: &Value) -> Option<u64> {
+    time.as_u64().or_else(|| Some(Duration::try_from_secs_f64(time.as_f64()?).ok()?.as_secs()))
+}
+
 impl IssuerClaims {
     /// Parses the claims from a credential ID. Returns `None` for a local credential.
     pub(in crate::auth) fn from_credential(id: &str) -> Option<Self> {
@@ -47,10 +52,16 @@ impl IssuerClaims {
 
     /// Returns the expiry in Unix seconds.
     pub(super) fn expires_at(&self) -> u64 {
-        let end = self.0.get("exp");
-        // Some providers send a fractional `exp`, which is rounded down to whole seconds.
-        let whole = |end: &Value| Some(Duration::try_from_secs_f64(end.as_f64()?).ok()?.as_secs());
-        end.map_or(u64::MAX, |end| end.as_u64().or_else(|| whole(end)).unwrap_or_default())
+        self.0.get("exp").map_or(u64::MAX, |end| unix_seconds(end).unwrap_or_default())
+    }
+
+    /// Checks `exp` and `nbf`. The issuer's clock may differ from `now` by `leeway` seconds.
+    pub(super) fn check_lifetime(&self, now: u64, leeway: u64) -> Result<(), &'static str> {
+        if self.expires_at() < now.saturating_sub(leeway) {
+            return Err("token expired!");
+        }
+        let start = self.0.get("nbf").map_or(Some(0), unix_seconds);
+        start.filter(|start| *start <= now + leeway).map(drop).ok_or("token invalid!")
     }
 
     /// Returns the user name and roles, or `None` if no role mapping matches.

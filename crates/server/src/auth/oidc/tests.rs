@@ -291,3 +291,16 @@ fn token_without_key_id_is_not_tried_against_many_keys() {
         assert!(error.contains(expected), "{count}: {error}");
     }
 }
+
+#[test]
+fn lifetime_check_allows_leeway_and_rejects_malformed_times() {
+    for (claims, expected) in [
+        (json!({"exp": 940}), Ok(())),
+        (json!({"exp": 939}), Err("token expired!")),
+        (json!({"exp": 2000, "nbf": 1060.5}), Ok(())),
+        (json!({"exp": 2000, "nbf": 1061}), Err("token invalid!")),
+        (json!({"exp": 2000, "nbf": "1"}), Err("token invalid!")),
+    ] {
+        assert_eq!(IssuerClaims(claims.clone()).check_lifetime(1000, 60), expected, "{claims}");
+    }
+}

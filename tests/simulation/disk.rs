@@ -225,7 +225,13 @@ impl Disk {
             .files
             .iter()
             .filter(|tracked| tracked.ends[0] > 0 && tracked.durable.is_empty())
-            .filter(|tracked| tracked.file.metadata().is_ok_and(|it| it.nlink() > 0))
+            // An earlier repair may have deleted or truncated the file.
+            .filter(|tracked| {
+                tracked
+                    .file
+                    .metadata()
+                    .is_ok_and(|it| it.nlink() > 0 && it.len() >= tracked.ends[0])
+            })
             .collect();
         let tracked = candidates.last()?;
         let at = random.within(0..tracked.ends[0]);

@@ -123,6 +123,9 @@ impl MemberMonitor {
         let has_leader = self.leadership.current().as_ref().is_some_and(|it| it.id != self.id);
         let is_leader = self.leadership.is_leader();
         let is_leaderless = !members.is_empty() && !has_leader && !is_leader;
+        if !is_leaderless {
+            self.replica.clock.expire_wall_clocks();
+        }
         let latency = latency_alarm(&self.peers);
         // If high latency or divergence explains the missing leader, raise only the alarm that
         // names the cause.

@@ -25,7 +25,7 @@ use crate::types::NodeId;
 
 /// 2025-01-01 in milliseconds since 1970. A clock that shows an earlier date has never been set.
 const EARLIEST_MS: u64 = 1_735_689_600_000;
-/// Time for which a member's clock reading stays valid.
+/// Time for which a member's clock reading stays valid while the cluster works without it.
 const READING_TTL: Duration = Duration::from_secs(10);
 
 /// This node's source of dates and monotonic cluster time.
@@ -97,7 +97,6 @@ impl ClusterClock {
         let now = Instant::now();
         let own = self.wall.read();
         let mut dates = self.dates.lock();
-        dates.others.retain(|_, (_, at)| at.elapsed() < READING_TTL);
         dates.others.insert(member, (date_ms, now));
         let majority_time = dates.majority_time(own);
         let skew_ms = own.abs_diff(majority_time);
@@ -115,6 +114,12 @@ impl ClusterClock {
             dates.is_skewed = false;
             tracing::info!("clock skew resolved");
         }
+    }
+
+    /// Forgets the wall clocks of members that no longer respond. Call it only while this node has a
+    /// leader, so that an isolated node does not fall back to its own date.
+    pub(crate) fn expire_wall_clocks(&self) {
+        self.dates.lock().others.retain(|_, (_, at)| at.elapsed() < READING_TTL);
     }
 
     /// Returns this node's wall clock and monotonic cluster time, for its peers. `leader_term` is the
@@ -161,9 +166,7 @@ impl WallClocks {
         let (last, at) = self.last;
         let now = Instant::now();
         let expected = last.0.saturating_add(millis(now - at));
-        let others = self.others.values().map(|(date, at)| (date, now - *at));
-        let others = others.filter(|(_, age)| *age < READING_TTL);
-        let others = others.map(|(date, age)| date.saturating_add(millis(age)));
+        let others = self.others.values().map(|(date, at)| date.saturating_add(millis(now - *at)));
         let date = choose_majority_time(own, others, expected);
         if date < EARLIEST_MS { date.max(expected) } else { date }
     }
@@ -272,6 +275,8 @@ mod tests {
         assert!(!clock.dates.lock().is_skewed);
         wall.store(BASE_TIME + HOUR, Ordering::Relaxed);
         advance(READING_TTL).await;
+        assert_eq!(clock.date(), LogTime(BASE_TIME + 11_040), "an isolated node keeps the date");
+        clock.expire_wall_clocks();
         assert_eq!(clock.date(), LogTime(BASE_TIME + HOUR), "the peer readings have expired");
     }
 

@@ -6,7 +6,6 @@ use anyhow::Result;
 use serde_json::json;
 
 use super::peer_links::{Cut, PeerLinks, roles};
-use super::stale_node::isolate;
 use crate::harness::{
     Client, Cluster, GrpcClient, Key, ListenEntry, Options, READY_TIMEOUT, wait_until,
     wait_until_eq, within,
@@ -18,6 +17,13 @@ async fn publish(client: &Client, configs: &[(&str, &str)]) {
             client.publish(&Key::new(*name), content).await.is_acknowledged().then_some(())
         })
         .await;
+    }
+}
+
+fn heal(cluster: &Cluster, links: &PeerLinks) {
+    links.set(Cut::default());
+    for node in cluster.nodes() {
+        node.signal("CONT");
     }
 }
 
@@ -34,15 +40,20 @@ async fn diverge(cluster: &Cluster, links: &PeerLinks) -> (usize, Vec<ListenEntr
     ];
     publish(cluster.client(leader), &before).await;
     cluster.wait_converged().await;
-    links.set(isolate(cluster, stale));
+    links.set(Cut { to_node: Some(stale), ..Cut::default() });
+    let after = [("updated", "new"), ("created", "new"), ("reverted", "good")];
+    publish(cluster.client(leader), &[("updated", "intermediate")]).await;
+    publish(cluster.client(leader), &after).await;
+    // Pausing the peers completes the isolation. Cutting the node's own connections would slow down
+    // the proxies of the majority on a busy machine.
+    for offset in [1, 2] {
+        cluster.nodes()[(stale + offset) % 3].signal("STOP");
+    }
     let empty = [ListenEntry::absent(&Key::new("empty"))];
     wait_until_eq(503, async || {
         cluster.client(stale).poll(&empty, READY_TIMEOUT).await.unwrap().status
     })
     .await;
-    let after = [("updated", "new"), ("created", "new"), ("reverted", "good")];
-    publish(cluster.client(leader), &[("updated", "intermediate")]).await;
-    publish(cluster.client(leader), &after).await;
     let held = after.into_iter().chain([("outdated", "old")]);
     (
         stale,
@@ -55,7 +66,7 @@ async fn diverge(cluster: &Cluster, links: &PeerLinks) -> (usize, Vec<ListenEntr
 #[tokio::test]
 #[ignore = "faults: waits for a node to become stale"]
 async fn isolated_node_reports_only_empty_md5_to_long_poll() {
-    let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
+    let (cluster, links) = PeerLinks::start(3, &Options::default().stable_leader()).await;
     let (stale, mut entries) = diverge(&cluster, &links).await;
     let changed = async |entries: &[ListenEntry]| {
         wait_until("a change", 2 * READY_TIMEOUT, async || {
@@ -70,7 +81,7 @@ async fn isolated_node_reports_only_empty_md5_to_long_poll() {
     entries.pop();
     let (response, ()) = tokio::join!(changed(&entries), async {
         wait_until_eq(1, || cluster.client(stale).held_polls()).await;
-        links.set(Cut::default());
+        heal(&cluster, &links);
     });
     assert_eq!(response.trim(), Key::new("outdated").change_line().trim());
     entries.pop();
@@ -93,7 +104,7 @@ async fn reconnecting<T>(
 #[tokio::test]
 #[ignore = "faults: waits for a node to become stale"]
 async fn isolated_node_reports_only_empty_md5_to_grpc_listener() {
-    let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
+    let (cluster, links) = PeerLinks::start(3, &Options::default().stable_leader()).await;
     let (stale, entries) = diverge(&cluster, &links).await;
     let keys: Vec<_> =
         entries.iter().map(|it| (&it.0, it.1.as_deref().unwrap_or_default())).collect();
@@ -103,7 +114,7 @@ async fn isolated_node_reports_only_empty_md5_to_grpc_listener() {
     let next_change = async |keys: &[(&Key, &str)]| {
         reconnecting(&cluster, stale, async |mut client| {
             let changed = client.listen(keys).await?;
-            links.set(Cut::default());
+            heal(&cluster, &links);
             if !changed.is_empty() {
                 return Ok(json!(changed));
             }
@@ -119,13 +130,13 @@ async fn isolated_node_reports_only_empty_md5_to_grpc_listener() {
 #[tokio::test]
 #[ignore = "faults: waits for a node to become stale"]
 async fn isolated_node_reports_no_false_deletion_to_fuzzy_watcher() {
-    let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
+    let (cluster, links) = PeerLinks::start(3, &Options::default().stable_leader()).await;
     let (stale, _) = diverge(&cluster, &links).await;
     let watch = json!({"groupKeyPattern": "public>>G>>c*", "watchType": "WATCH",
         "receivedGroupKeys": ["created+G+public", "cut+G+public"]});
     let push = reconnecting(&cluster, stale, async |mut client| {
         anyhow::ensure!(client.request("ConfigFuzzyWatchRequest", &watch).await?.is_success());
-        links.set(Cut::default());
+        heal(&cluster, &links);
         let push = client.next().await?.filter(|push| push.kind.contains("FuzzyWatch"));
         Ok(push.ok_or_else(|| anyhow::anyhow!("no fuzzy watch push"))?.text)
     })

@@ -41,7 +41,7 @@ async fn assert_clients_leave(
     apps
 }
 
-pub(super) fn isolate(cluster: &Cluster, node: usize) -> Cut {
+fn isolate(cluster: &Cluster, node: usize) -> Cut {
     Cut { to_node: Some(node), from_process: Some(cluster.nodes()[node].id()), only_to: None }
 }
 

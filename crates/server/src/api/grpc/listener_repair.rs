@@ -18,6 +18,7 @@ use super::Server;
 use super::connection::Connection;
 use super::outbox::{TENANT_ABSENT, TENANT_NAMED};
 use crate::auth::Action;
+use crate::domain::config::history;
 use crate::platform::clock;
 
 const LOSES_LISTENERS: [&str; 2] = ["Nacos-Go-Client", "Nacos-Java-Client"];
@@ -52,10 +53,7 @@ pub(super) async fn run(server: Server) {
 
 fn recent_changes(server: &Server) -> RecentChanges {
     let since = clock::unix_ms().saturating_sub(MAX_CHANGE_AGE_MS);
-    let entries: Vec<_> = server.app.node.store().with_state(|state| {
-        let newest = state.all_history().rev().take(MAX_CHANGES);
-        newest.take_while(|entry| entry.time.0 >= since).cloned().collect()
-    });
+    let entries = history::recent_unchecked(&server.app.node, since, MAX_CHANGES);
     let (mut changes, mut seen) = (RecentChanges::new(), HashSet::new());
     for entry in entries.iter().filter(|entry| seen.insert(&entry.key)) {
         let keys = changes.entry(entry.key.namespace().to_owned()).or_default();

@@ -202,3 +202,19 @@ async fn logins_stay_expired_when_leader_of_idle_cluster_restarts() {
     assert_status(&auth, &logins, 200).await;
     assert_stay_expired(&mut auth, &logins, Duration::from_mins(1)).await;
 }
+
+#[tokio::test]
+#[ignore = "faults: waits for tokens to expire"]
+async fn api_token_stays_expired_when_node_restarts_without_peers() {
+    let mut auth = AuthCluster::start_with(1, options()).await;
+    let token = admin_ok(&auth.cluster, &["token", "add", "dev", "--expires", "10s"]).await;
+    let (token, client) = (Credential::Token(token), auth.cluster.client(0).clone());
+    let revision = async || client.state().await.unwrap().revision;
+    let created = revision().await;
+    wait_until_eq(403, || token.status(&client)).await;
+    wait_until_eq(true, async || revision().await > created).await;
+    auth.cluster.node(0).kill();
+    auth.cluster.start_all();
+    auth.cluster.wait_ready().await;
+    assert_status(&auth, &[token], 403).await;
+}

@@ -9,7 +9,7 @@ use quorate_core::store::State;
 use quorate_core::time::MonotonicTime;
 use quorate_raft::node::Node;
 use quorate_raft::node::status::Role;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::mode::rotate_keys;
 use super::transaction::AccessTransaction;
@@ -22,6 +22,7 @@ use crate::domain::operation::propose::propose;
 /// Rotation interval of the signing key, which limits how long a leaked key is useful.
 const KEY_ROTATION_INTERVAL: Duration = Duration::from_hours(90 * 24);
 const CHECK_INTERVAL: Duration = Duration::from_mins(1);
+const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout of a write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of expired KV entries that one write removes.
@@ -29,12 +30,14 @@ const REMOVAL_BATCH: usize = 1000;
 
 /// Runs the maintenance loop. It runs on every node but acts only on the leader.
 pub(crate) async fn run_maintenance(node: &Node, access: &Auth) {
+    let mut last_run = MonotonicTime::default();
     loop {
-        sleep(CHECK_INTERVAL).await;
+        drop(timeout(CHECK_INTERVAL, token_expired(node, last_run)).await);
         if node.status().role != Role::Leader {
             continue;
         }
         let (state, now) = (node.store().snapshot(), node.monotonic_time());
+        last_run = now;
         let writes = expired_removals(&state, now);
         if !writes.is_empty() {
             let command = Command::KvTransaction(writes);
@@ -59,6 +62,19 @@ pub(crate) async fn run_maintenance(node: &Node, access: &Auth) {
                 Ok(()) => tracing::info!("token signing key rotated"),
                 Err(error) => tracing::warn!(?error, "cannot rotate the token signing key"),
             }
+        }
+    }
+}
+
+/// Waits until an API token has expired after `since`. Only its removal makes that durable, because
+/// a node that restarts without its peers resumes at the time of the last write.
+async fn token_expired(node: &Node, since: MonotonicTime) {
+    loop {
+        sleep(TOKEN_CHECK_INTERVAL).await;
+        let (state, now) = (node.store().snapshot(), node.monotonic_time());
+        let mut tokens = state.kv_entries_with_prefix(Table::Token, "");
+        if tokens.any(|(_, token)| token.is_live(since) && !token.is_live(now)) {
+            return;
         }
     }
 }

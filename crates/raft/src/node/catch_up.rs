@@ -113,15 +113,19 @@ impl CatchUp {
     fn mark_current(&self) {
         let index = self.replica.notify_queue.index();
         let remaining = self.lease.saturating_sub(self.leadership.contact_age());
-        let expires = !self.peers.is_needed_for_quorum();
+        let expires = !self.peers.is_needed_for_quorum(&self.peers.stopped.current());
         index.set_current_until(expires.then(|| Instant::now() + remaining));
         index.set_may_be_behind(false);
     }
 
     /// Waits until this node has all that its last leader committed, and no other can commit more.
     async fn wait_as_survivor(&self) {
-        let has_all = || self.leadership.has_had_contact() && self.readiness.lag() == 0;
-        while !(self.peers.is_needed_for_quorum() && has_all()) {
+        // Peers that stop only later may commit writes first.
+        let stopped_in_time =
+            self.peers.is_needed_for_quorum(&self.peers.stopped.probe_all().await);
+        let has_all =
+            || stopped_in_time && self.leadership.has_had_contact() && self.readiness.lag() == 0;
+        while !(self.peers.is_needed_for_quorum(&self.peers.stopped.current()) && has_all()) {
             sleep(CHECK_INTERVAL).await;
         }
     }

@@ -36,7 +36,7 @@ pub(super) struct PeerView {
     statuses: Arc<PeerStatuses>,
     handshakes: Arc<Handshakes>,
     replica: Arc<Replica>,
-    stopped: StoppedPeers,
+    pub(super) stopped: StoppedPeers,
 }
 
 impl PeerView {
@@ -61,9 +61,8 @@ impl PeerView {
     }
 
     /// Returns whether too few other voters can be running to commit a write without this node.
-    pub(super) fn is_needed_for_quorum(&self) -> bool {
-        let (membership, stopped) = (self.peers.membership(), self.stopped.current());
-        membership.get_joint_config().iter().any(|voters| {
+    pub(super) fn is_needed_for_quorum(&self, stopped: &BTreeSet<NodeId>) -> bool {
+        self.peers.membership().get_joint_config().iter().any(|voters| {
             let others = voters.iter().filter(|id| **id != self.peers.id && !stopped.contains(id));
             others.count() <= voters.len() / 2
         })
@@ -169,11 +168,7 @@ impl StalenessMonitor {
     }
 
     pub(super) async fn run(self) {
-        // A simulation has no sockets to probe.
-        let is_needed = || {
-            !self.tasks.host().is_simulated()
-                && self.peers.is_majority_unreachable(&BTreeSet::new())
-        };
+        let is_needed = || self.peers.is_majority_unreachable(&BTreeSet::new());
         tokio::select! {
             biased;
             () = self.check_periodically() => {}

@@ -42,17 +42,24 @@ impl StoppedPeers {
     pub(super) async fn watch(&self, is_needed: impl Fn() -> bool) {
         loop {
             sleep(PROBE_INTERVAL).await;
-            let others = if is_needed() { self.peers.others() } else { Vec::new() };
-            let stopped = join_all(others.into_iter().map(|peer| self.probe(peer))).await;
-            *self.stopped.lock() = stopped.into_iter().flatten().collect();
+            let stopped = if is_needed() { self.probe_all().await } else { BTreeSet::new() };
+            *self.stopped.lock() = stopped;
         }
+    }
+
+    /// Returns the peers that are stopped now.
+    pub(super) async fn probe_all(&self) -> BTreeSet<NodeId> {
+        let probes = self.peers.others().into_iter().map(|peer| self.probe(peer));
+        join_all(probes).await.into_iter().flatten().collect()
     }
 
     /// Returns the peer's ID if it has stopped.
     async fn probe(&self, ClusterMember { id, member, .. }: ClusterMember) -> Option<NodeId> {
-        let is_stopped = !self.instances.has_timed_out(id)
-            && is_refused(&self.peers.address_of(id, &member.peer)).await
-            && is_refused(&member.http).await;
+        // A simulation has no sockets to probe.
+        let is_stopped = !self.peers.local.credentials.host.is_simulated()
+            && !self.instances.has_timed_out(id)
+            && is_refused(&member.http).await
+            && is_refused(&self.peers.address_of(id, &member.peer)).await;
         is_stopped.then_some(id)
     }
 }

@@ -63,14 +63,14 @@ fn no_leader_alarm(
         return Alarm::new(condition, remedy);
     }
     let condition = format!(
-        "no leader, although a majority of the {voters} voters is reachable. Writes fail until a \
-         leader is elected. The last fsync on this node took {} ms",
+        "no leader, although a majority of the {voters} voters is reachable. Writes on this node \
+         fail until it has one. Its last fsync took {} ms",
         fsync.as_millis()
     );
     Alarm::new(
         condition,
-        "an election takes nine fsyncs in a row. If they are fast, check the alarms of the other \
-         nodes for unresponsive or full disks and damaged logs",
+        "wait if the disks are slow, because an election takes nine fsyncs in a row. Otherwise, check \
+         the other nodes for unresponsive or full disks and damaged logs",
     )
 }
 

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::console_session::Tab;
-use super::fixture::{AuthCluster, PASSWORD, admin_ok, log_in};
+use super::fixture::{AuthCluster, PASSWORD, admin_ok, config_path, log_in};
 use super::oidc_tokens::{MockIssuer, Signer, with_claim};
 use crate::harness::{
     Client, Cluster, Options, READY_TIMEOUT, RaftState, Role, quorate, wait_until, wait_until_eq,
@@ -209,7 +209,10 @@ async fn api_token_stays_expired_when_node_restarts_without_peers() {
     let mut auth = AuthCluster::start_with(1, options()).await;
     let token = admin_ok(&auth.cluster, &["token", "add", "dev", "--expires", "10s"]).await;
     let (token, client) = (Credential::Token(token), auth.cluster.client(0).clone());
-    let revision = async || client.state().await.unwrap().revision;
+    let revision = async || {
+        let headers = [("accessToken", auth.token("dev"))];
+        client.get_with(&config_path("dev", "a"), &headers).await.unwrap().revision()
+    };
     let created = revision().await;
     wait_until_eq(403, || token.status(&client)).await;
     wait_until_eq(true, async || revision().await > created).await;

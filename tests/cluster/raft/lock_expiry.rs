@@ -154,6 +154,7 @@ async fn lock_lasts_its_ttl_after_clock_of_follower_has_gained() {
     let wrapper = vec!["env".to_owned(), env("LD_PRELOAD", "shim.so"), env("CLOCK_GAIN", "gain")];
     cluster.node(2).set_wrapper(wrapper);
     cluster.start_all();
+    cluster.wait_ready().await;
     cluster.wait_for_feature_level().await;
     transfer_leadership(&cluster, 0).await;
     acquire(cluster.client(0), TTL).await;

@@ -42,16 +42,19 @@ async fn add_learner(cluster: &mut Cluster, at: usize, advertised: Option<Socket
 #[tokio::test]
 #[ignore = "faults: injects fsync faults"]
 async fn failover_works_when_all_disks_are_slow() {
-    for (millis, signal) in [("0", "KILL"), ("210", "KILL"), ("250", "TERM"), ("1000", "KILL")] {
+    for (millis, is_crash) in [("0", true), ("210", true), ("250", false), ("1000", true)] {
         let (dir, key) = (tempfile::tempdir().unwrap(), Key::new("a"));
         let (disks, mut cluster) = with_shim(dir.path(), &Options::default()).await;
         disks.iter().for_each(|disk| fs::write(disk, millis).unwrap());
         publish(cluster.client(0), &key, "before").await;
         let (leader, stopped) = (cluster.leader().await, Instant::now());
-        cluster.nodes()[leader].signal(signal);
-        cluster.node(leader).wait_exit(READY_TIMEOUT).await;
+        if is_crash {
+            cluster.node(leader).kill();
+        } else {
+            cluster.node(leader).stop().await;
+        }
         publish(cluster.client((leader + 1) % 3), &key, "after").await;
-        println!("{millis} ms per fsync, SIG{signal}: a write after {:?}", stopped.elapsed());
+        println!("{millis} ms per fsync: a write after {:?}", stopped.elapsed());
     }
 }
 

@@ -13,6 +13,8 @@ export interface Draft extends ConfigVersion {
   origin?: ConfigVersion | undefined;
   /** Set once the draft has been edited after a merge that discarded another user's changes. */
   isOverwriting?: boolean;
+  /** Set if the user chose the type `text` instead of the format of the data ID's extension. */
+  isTextChosen?: boolean | undefined;
   /** Group and data ID of a config that does not exist yet. */
   to?: { group: string; id: string };
 }
@@ -51,7 +53,8 @@ export function fastForward(draft: Draft, live: ConfigVersion | undefined): Draf
 }
 
 /** Returns the draft, or `undefined` if it has no edits. */
-export const ifEdited = (draft: Draft): Draft | undefined => (isSameVersion(draft, draft.origin) ? undefined : draft);
+export const ifEdited = (draft: Draft): Draft | undefined =>
+  isSameVersion(draft, draft.origin) && draft.isTextChosen !== true ? undefined : draft;
 
 /** Clusters under different path prefixes of one origin share the storage. */
 const KEY_PREFIX = `quorate${PREFIX}.draft.`;

@@ -220,7 +220,7 @@ export function toWireChange({ key, live, desired }: ConfigWrite): object {
   const precondition = live === undefined ? { only: "new" } : { expectedMd5: live.md5 ?? undefined };
   if (desired === undefined) return { remove: { ...keyParams(key), ...precondition } };
   const { content, type, description, tags, application, encryptedDataKey, others } = desired;
-  const fields = { content, type, description, tags, app: application, encryptedDataKey, ...others };
+  const fields = { content, type: type || undefined, description, tags, app: application, encryptedDataKey, ...others };
   return { publish: { ...keyParams(key), ...fields, ...precondition } };
 }
 

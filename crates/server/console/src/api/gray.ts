@@ -109,7 +109,8 @@ export async function publishGrayRelease({ key, version, target, replaced, note 
   }
   // Without a rule, the route would publish to all clients.
   if ("tag" in target ? target.tag.trim() === "" : target.addresses.length === 0) throw new RangeError("empty target");
-  const { content, type, application: appName, encryptedDataKey } = version;
+  const { content, application: appName, encryptedDataKey } = version;
+  const type = version.type || undefined;
   const tag = "tag" in target ? target.tag : undefined;
   const params = { ...nacosKeyParams(key), content, type, appName, encryptedDataKey, tag, note: note || undefined };
   const headers: Record<string, string> = replaced?.md5 ? { casMd5: replaced.md5 } : {};

@@ -3,13 +3,12 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 
 import { type SyntaxProblem, checkSyntax } from "../api/configs.ts";
+import { UNCHECKED_FORMATS } from "../formats.ts";
 
 /** Avoids reporting errors while the user is typing. */
 const DEBOUNCE_MS = 400;
 /** Longer content is not sent to the server until it is reviewed. */
 const MAX_CHECKED_LENGTH = 256 * 1024;
-/** Formats that accept any content. */
-const UNCHECKED_TYPES = new Set(["text", "html"]);
 
 export function useSyntaxCheck(
   { type, content, encryptedDataKey = "" }: { type: string; content: string; encryptedDataKey?: string },
@@ -21,7 +20,7 @@ export function useSyntaxCheck(
     const controller = new AbortController();
     const check = () => {
       // A failed check is ignored, so that it never blocks editing.
-      const isUnchecked = UNCHECKED_TYPES.has(type) || encryptedDataKey !== "" || content.length > maxLength;
+      const isUnchecked = UNCHECKED_FORMATS.has(type) || encryptedDataKey !== "" || content.length > maxLength;
       const found = isUnchecked ? Promise.resolve(undefined) : checkSyntax(type, content, controller.signal);
       found.then(setProblem, () => undefined);
     };

@@ -14,6 +14,7 @@ import { configFacts, Facts } from "../../components/facts.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { NamespaceLabel, namespaceName } from "../../components/namespace.tsx";
 import { type Draft, drafts, draftTarget, isSameVersion, setDraft } from "../../drafts.ts";
+import { checkedFormat, typeToSend } from "../../formats.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { formatList, t } from "../../i18n.ts";
 import type { Choice } from "../../merge/text.ts";
@@ -93,8 +94,10 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
     (id: string, choice: Choice) =>
       setChoices({ ...choices, [name]: { ...choices[name], [id]: choice } });
   const versions = useMemo(() => pending.map((it) => it.merge.resolve(choicesOf(it))), [pending, choices]);
+  const typeOf = ({ key, draft }: PendingDraft, at: number) => typeToSend(key.id, (versions[at] ?? draft).type, draft);
+  const formats = pending.map((it, at) => checkedFormat(it.key.id, typeOf(it, at)));
   const problems = useQuery(
-    (signal) => Promise.all(versions.map((it) => checkSyntax(it.type, it.content, signal))),
+    (signal) => Promise.all(versions.map((it, at) => checkSyntax(formats[at] ?? it.type, it.content, signal))),
     [versions],
   ).data;
   const audience = useQuery(async (signal) => open && getAudience(open.key, signal), [open?.name]).data;
@@ -120,9 +123,10 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
       setBatch(await loadBatch());
       return refuse(changed, "changedDuringReview");
     }
-    const writes = pending.map(({ key, live, draft }, at) => {
+    const writes = pending.map((item, at) => {
+      const { key, live, draft } = item;
       const version = versions[at] ?? draft;
-      return { key, live, desired: { ...version, others: (current[at] ?? version).others } };
+      return { key, live, desired: { ...version, type: typeOf(item, at), others: (current[at] ?? version).others } };
     });
     const outcome = await plan.submit(writes, note);
     for (const { name } of pending) setDraft(name, undefined);
@@ -186,7 +190,7 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
                 before={open.live}
                 after={versions[index]}
               />
-              <SyntaxAlert format={versions[index]?.type ?? ""} problem={problems?.[index]} />
+              <SyntaxAlert format={formats[index] ?? ""} problem={problems?.[index]} />
               <Recipients listeners={audience && recipients(audience, undefined)} />
             </div>
           </div>

@@ -9,8 +9,18 @@ import { CopyButton } from "../../components/copy.tsx";
 import { Facts } from "../../components/facts.tsx";
 import { Field, SelectField } from "../../components/field.tsx";
 import { author } from "../../display_name.ts";
-import { configDraftKey, draftOf, drafts, fastForward, ifEdited, isSameVersion, setDraft } from "../../drafts.ts";
+import {
+  configDraftKey,
+  type Draft,
+  draftOf,
+  drafts,
+  fastForward,
+  ifEdited,
+  isSameVersion,
+  setDraft,
+} from "../../drafts.ts";
 import { useSyntaxCheck } from "../../editor/validate.ts";
+import { checkedFormat, formatOf, OMITTED_TYPE, typeToSend } from "../../formats.ts";
 import { formatRelativeTime, t } from "../../i18n.ts";
 import { queryParam } from "../../router.ts";
 import { saveFile } from "./links.ts";
@@ -18,13 +28,23 @@ import { metadataFacts } from "./metadata_diff.tsx";
 
 interface MetadataProps {
   version: ConfigVersion;
-  onChange: (part: Partial<ConfigVersion>) => void;
+  /** The format that applies if the type is omitted. If absent, a type is required. */
+  inferred?: string | undefined;
+  onChange: (part: Partial<Draft>) => void;
 }
 
-export function MetadataFields({ version, onChange }: MetadataProps): JSX.Element {
+export function MetadataFields({ version, inferred, onChange }: MetadataProps): JSX.Element {
+  const changeType = (type: string) =>
+    onChange({ type: type === OMITTED_TYPE ? "text" : type, isTextChosen: inferred !== undefined && type === "text" });
   return (
     <>
-      <SelectField label={t("format")} value={version.type} values={FORMATS} onChange={(type) => onChange({ type })} />
+      <SelectField
+        label={t("format")}
+        value={version.type}
+        values={inferred === undefined ? FORMATS : [OMITTED_TYPE, ...FORMATS]}
+        named={(type) => (type === OMITTED_TYPE ? t("formatByExtension", { format: inferred ?? "" }) : type)}
+        onChange={changeType}
+      />
       <Field
         label={t("description")}
         value={version.description}
@@ -58,9 +78,13 @@ function Editor({
   mayWrite,
   shown,
   now,
-}: ContentProps & { shown: ConfigVersion; now: () => ConfigVersion }): JSX.Element {
-  const problem = useSyntaxCheck(shown);
-  const change = (part: Partial<ConfigVersion>) => {
+}: ContentProps & { shown: Draft; now: () => Draft }): JSX.Element {
+  const { id } = configKey;
+  const type = typeToSend(id, shown.type, shown);
+  const format = checkedFormat(id, type);
+  const inferred = typeToSend(id, (shown.origin ?? shown).type) === OMITTED_TYPE ? formatOf(id) : undefined;
+  const problem = useSyntaxCheck({ ...shown, type: format });
+  const change = (part: Partial<Draft>) => {
     const draft = { ...now(), ...part };
     setDraft(configDraftKey(configKey), live === undefined ? draft : ifEdited(draft));
   };
@@ -69,7 +93,7 @@ function Editor({
     <div class="panel">
       <div class="config-fields">
         {mayWrite ? (
-          <MetadataFields version={shown} onChange={change} />
+          <MetadataFields version={{ ...shown, type }} inferred={inferred} onChange={change} />
         ) : (
           <Facts facts={metadataFacts(shown)} isInline />
         )}
@@ -84,7 +108,7 @@ function Editor({
         text={shown.content}
         now={() => now().content}
         line={Number(queryParam("line")) || 1}
-        format={shown.type}
+        format={format}
         problem={problem}
         label={t("editorLabel", { name: configKey.id })}
         onChange={mayWrite ? (content) => change({ content }) : undefined}

@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
 import { errorMessage, isConflict } from "../../api/client.ts";
-import { applyChanges, type ConfigKey, FORMATS } from "../../api/configs.ts";
+import { applyChanges, type ConfigKey } from "../../api/configs.ts";
 import { missingPermissionMessage } from "../../api/forbidden.ts";
 import { Alert } from "../../components/alert.tsx";
 import { CodeEditor, waitForEditor } from "../../components/code.tsx";
@@ -16,6 +16,7 @@ import { Page } from "../../components/page.tsx";
 import { showToast } from "../../components/toast.tsx";
 import { type Draft, draftKey, drafts, EMPTY_VERSION, newDraftKey, setDraft } from "../../drafts.ts";
 import { useSyntaxCheck } from "../../editor/validate.ts";
+import { extensionFormat } from "../../formats.ts";
 import { t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
 import { DEFAULT_GROUP, href, listHref, namespace, navigate, queryParam, updateQuery } from "../../router.ts";
@@ -29,13 +30,6 @@ import { PublishOptions } from "./publish_options.tsx";
 import { openRollout, type Outcome, type PublishPlan, usePublishPlan } from "./publish_plan.ts";
 
 const EMPTY: Draft = { ...EMPTY_VERSION, type: "yaml" };
-const FORMAT_BY_EXTENSION: Record<string, string> = { yml: "yaml", txt: "text", htm: "html" };
-
-/** Infers the format from the data ID's extension. */
-function formatOf(id: string): string | undefined {
-  const end = id.slice(id.lastIndexOf(".") + 1).toLowerCase();
-  return FORMATS.find((candidate) => candidate === (FORMAT_BY_EXTENSION[end] ?? end));
-}
 
 /**
  * Returns the draft key named in the URL if that draft exists, or otherwise the key for the URL's group and data ID.
@@ -94,7 +88,7 @@ export function CreateConfigPage(): JSX.Element {
     const to = { group: group.trim(), id: typed.trim() };
     updateQuery(to);
     setError("");
-    const type = formatOf(to.id);
+    const type = extensionFormat(to.id);
     change(type === undefined ? { to } : { to, type });
   };
   const changeGroup = (typed: string) => {

@@ -84,9 +84,13 @@ async function promotionDraft(gray: GrayVersion, live: Config | undefined): Prom
 
 async function loadProposal(kind: "promote" | "editGray", release: GrayRelease): Promise<Proposal> {
   const [gray, live] = await Promise.all([loadGrayVersion(release), getConfig(release)]);
-  if (kind === "promote") return { kind, release: gray, draft: await promotionDraft(gray, live) };
   const { content, encryptedDataKey } = gray;
-  return { kind, release: gray, draft: { ...(live ? draftOf(live) : EMPTY_VERSION), content, encryptedDataKey } };
+  const draft =
+    kind === "promote"
+      ? await promotionDraft(gray, live)
+      : { ...(live ? draftOf(live) : EMPTY_VERSION), content, encryptedDataKey };
+  const isTextChosen = drafts.peek()[configDraftKey(gray)]?.isTextChosen;
+  return { kind, release: gray, draft: { ...draft, isTextChosen } };
 }
 
 interface DialogProps {

@@ -7,6 +7,7 @@ import type { ConfigMetadata } from "../../api/configs.ts";
 import { type DiffRequest, getDiff, getMaskedVersion, getMasking, type TextDiff } from "../../api/masking.ts";
 import { DiffView } from "../../components/code.tsx";
 import { LoadState } from "../../components/load_state.tsx";
+import { formatOf } from "../../formats.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { MetadataDiff } from "./metadata_diff.tsx";
@@ -32,7 +33,7 @@ export function TextDiffView({ id, type, names, diff }: TextDiffViewProps): JSX.
         names={names}
         before={before ?? ""}
         after={after ?? ""}
-        format={isMasked ? MASKED_FORMAT : type}
+        format={isMasked ? MASKED_FORMAT : formatOf(id, type)}
         label={t("editorLabel", { name: id })}
       />
     </>

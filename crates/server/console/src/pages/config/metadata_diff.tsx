@@ -5,6 +5,7 @@ import type { JSX } from "preact";
 import type { ConfigMetadata, ConfigVersion } from "../../api/configs.ts";
 import { DiffView } from "../../components/code.tsx";
 import type { Fact } from "../../components/facts.tsx";
+import { formatOf } from "../../formats.ts";
 import { t } from "../../i18n.ts";
 import { detectLineEndings } from "../../line_endings.ts";
 import { type Conflict, METADATA_FIELDS } from "../../merge/version.ts";
@@ -58,7 +59,7 @@ export function VersionDiff(props: Versions & { id: string; names: readonly [str
         names={names}
         before={before?.content ?? ""}
         after={after?.content ?? ""}
-        format={(after ?? before)?.type ?? "text"}
+        format={formatOf(id, (after ?? before)?.type)}
         label={t("editorLabel", { name: id })}
       />
     </>

@@ -85,10 +85,11 @@ export function trimDraft({ key, proposal, live, version, target }: Publication)
   const name = configDraftKey(key);
   const draft = drafts.peek()[name];
   if (draft === undefined) return;
-  if (proposal.kind === "promote") setDraft(name, ifEdited(fastForward(draft, version)));
+  if (proposal.kind === "promote") setDraft(name, ifEdited({ ...fastForward(draft, version), isTextChosen: false }));
   if (proposal.draft !== undefined) return;
   if (target === undefined || live === undefined) return setDraft(name, undefined);
   // A gray release holds only content. Metadata edits stay in the draft until it is promoted.
   const { content, encryptedDataKey } = live;
-  setDraft(name, ifEdited({ ...draftOf(live), ...version, content, encryptedDataKey }));
+  const { isTextChosen } = draft;
+  setDraft(name, ifEdited({ ...draftOf(live), ...version, content, encryptedDataKey, isTextChosen }));
 }

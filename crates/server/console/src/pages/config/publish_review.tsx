@@ -25,6 +25,7 @@ import {
   versionOf,
 } from "../../drafts.ts";
 import { useSyntaxCheck } from "../../editor/validate.ts";
+import { checkedFormat, typeToSend } from "../../formats.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { type Choices, isOverwriting, mergeVersions } from "../../merge/version.ts";
@@ -61,7 +62,8 @@ function useMergedVersion(key: ConfigKey, proposal: Proposal, live: Config | und
   const merged = useMemo(() => merge.resolve(choices), [merge, choices]);
   const overwrites = draft.isOverwriting === true || isOverwriting(merge, choices);
   const edit = (content: string) => {
-    latest.current = { ...merged, content, origin: live ? versionOf(live) : draft.origin, isOverwriting: overwrites };
+    const origin = live ? versionOf(live) : draft.origin;
+    latest.current = { ...merged, content, origin, isOverwriting: overwrites, isTextChosen: draft.isTextChosen };
     if (proposal.draft === undefined) setDraft(name, live ? ifEdited(latest.current) : latest.current);
     setEditCount((count) => count + 1);
   };
@@ -93,7 +95,9 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
   // Focus the heading, not a button: a user who keeps typing after Ctrl+S would publish with Enter.
   useLayoutEffect(() => footer.current?.closest("dialog")?.querySelector("h2")?.focus(), [kind]);
   const shown = result.current();
-  const problem = useSyntaxCheck(shown, Infinity);
+  const type = kind === "rollback" ? shown.type : typeToSend(key.id, shown.type, result.draft);
+  const format = checkedFormat(key.id, type);
+  const problem = useSyntaxCheck({ ...shown, type: format }, Infinity);
   const isGray = kind === "startGray" || kind === "editGray";
   const plan = usePublishPlan([key], {
     offers: isGray ? "none" : kind === "promote" ? "required" : "all",
@@ -120,7 +124,7 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
     // The fields that the console does not show keep their latest values, unless they are being rolled back.
     const others = kind === "rollback" ? version.others : (now ?? version).others;
     const publication = { key, proposal, live, version: { ...version, others }, target, note, plan };
-    const rollout = await publish(publication);
+    const rollout = await publish({ ...publication, version: { ...publication.version, type } });
     // Keep the draft if the user edited it during the request.
     if (isSameVersion(result.current(), version)) trimDraft(publication);
     onClose();
@@ -188,11 +192,11 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
           before={live?.content ?? ""}
           after={result.merged.content}
           now={() => result.current().content}
-          format={shown.type}
+          format={format}
           label={t("editorLabel", { name: key.id })}
           onChange={shown.encryptedDataKey === "" ? edit : undefined}
         />
-        <SyntaxAlert format={shown.type} problem={problem} />
+        <SyntaxAlert format={format} problem={problem} />
         <PublishOptions plan={plan} blockedHint={t("grayNeedsRollout")} />
         <NoteField note={note} onInput={setNote} />
       </div>

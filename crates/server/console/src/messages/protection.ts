@@ -38,6 +38,10 @@ export const PROTECTION = {
     "QUORATE/secrets.json is invalid. Ask an administrator to correct it.",
     "QUORATE/secrets.json 无效，请联系管理员修正。",
   ],
+  dataKeyCleared: [
+    "This change clears the data key and replaces encrypted content with plaintext.",
+    "此变更会清除数据密钥，并用明文替换加密内容。",
+  ],
   clientEncryptedTitle: ["Encrypted by a client.", "此配置由客户端加密。"],
   clientEncryptedText: [
     "The console cannot edit it. Publish changes with an SDK that has the encryption plugin.",

@@ -101,7 +101,8 @@ function MaskingForm({
   const isChanged = turnsOff || (isOn && (live === undefined || formatJson(rules) !== formatJson(stored)));
   const save = async () => {
     if (!isChanged) return;
-    const desired = isOn ? { ...(live ?? EMPTY_VERSION), type: "json", content: `${formatJson(rules)}\n` } : undefined;
+    const content = `${formatJson(rules)}\n`;
+    const desired = isOn ? { ...(live ?? EMPTY_VERSION), type: "json", content, encryptedDataKey: "" } : undefined;
     const outcome = await plan.submit([{ key, live, desired }], "").catch((cause: unknown) => {
       throw isConflict(cause) ? new Error(t("maskingConflict"), { cause }) : cause;
     });

@@ -125,6 +125,8 @@ export function ContentTab(props: ContentProps): JSX.Element | null {
   };
   const shown = current();
   if (shown === undefined) return null;
+  // A draft can still hold ciphertext and its data key after the config is deleted.
+  const mayWrite = props.mayWrite && shown.encryptedDataKey === "";
   return (
     <>
       {live === undefined && <Alert tone="warn">{t("deletedSinceDraft")}</Alert>}
@@ -138,7 +140,7 @@ export function ContentTab(props: ContentProps): JSX.Element | null {
           {t("mergedAtReview")}
         </Alert>
       )}
-      <Editor {...props} shown={shown} now={() => current() ?? shown} />
+      <Editor {...props} mayWrite={mayWrite} shown={shown} now={() => current() ?? shown} />
     </>
   );
 }

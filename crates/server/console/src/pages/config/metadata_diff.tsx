@@ -3,6 +3,7 @@
 import type { JSX } from "preact";
 
 import type { ConfigMetadata, ConfigVersion } from "../../api/configs.ts";
+import { Alert } from "../../components/alert.tsx";
 import { DiffView } from "../../components/code.tsx";
 import type { Fact } from "../../components/facts.tsx";
 import { formatOf } from "../../formats.ts";
@@ -41,12 +42,18 @@ export function Differences({ rows }: { rows: { label: string; from: string; to:
 }
 
 /** Lists the differences that the content diff does not show. */
-export function MetadataDiff({ before, after }: Versions<ConfigMetadata & { content?: string }>): JSX.Element | null {
+export function MetadataDiff({ before, after }: Versions<ConfigMetadata & Partial<ConfigVersion>>): JSX.Element | null {
   if (before === undefined || after === undefined) return null;
   const rows = METADATA_FIELDS.map((field) => ({ label: fieldLabel(field), from: before[field], to: after[field] }));
   const [from, to] = [detectLineEndings(before.content ?? ""), detectLineEndings(after.content ?? "")];
   if (from !== "" && to !== "") rows.push({ label: t("lineEndings"), from: endingsLabel(from), to: endingsLabel(to) });
-  return <Differences rows={rows} />;
+  const clearsDataKey = Boolean(before.encryptedDataKey) && after.encryptedDataKey === "";
+  return (
+    <>
+      <Differences rows={rows} />
+      {clearsDataKey && <Alert tone="warn">{t("dataKeyCleared")}</Alert>}
+    </>
+  );
 }
 
 /** A read-only comparison of two versions of the config with the Data ID `id`. */

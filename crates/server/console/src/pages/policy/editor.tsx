@@ -48,7 +48,7 @@ function ReviewDialog(
   const key = policyKey(namespace);
   const [note, setNote] = useState("");
   const plan = usePublishPlan([key], { offers: "request", approvals: check.approvals, endFreeze: check.endsFreeze });
-  const desired = { ...(base ?? EMPTY_VERSION), type: "json", content };
+  const desired = { ...(base ?? EMPTY_VERSION), type: "json", content, encryptedDataKey: "" };
   const names = { namespace: namespaceName(namespace) };
   const submit = async () => {
     const { rollout } = await plan.submit([{ key, live: base, desired }], note).catch((cause: unknown) => {

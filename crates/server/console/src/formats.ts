@@ -32,3 +32,7 @@ export function typeToSend(id: string, type: string, draft?: Draft): string {
 
 /** Returns the format in which the server checks a publish that sends `type`. */
 export const checkedFormat = (id: string, type: string): string => (type === OMITTED_TYPE ? formatOf(id) : type);
+
+/** Returns whether a config has a format whose keys can be promoted. */
+export const hasKeys = ({ id, type }: { id: string; type: string }): boolean =>
+  ["yaml", "properties", "json", "toml"].includes(formatOf(id, type));

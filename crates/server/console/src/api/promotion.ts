@@ -10,7 +10,6 @@ export interface KeyChange {
   source: string | null;
   target: string | null;
   isSecret: boolean;
-  isSelected: boolean;
   risks: ("overrides" | "unmasked")[];
 }
 
@@ -18,12 +17,14 @@ export type Obstacle =
   | { code: "hidden"; subject: NonNullable<MaskedVersion["hidden"]> }
   | { code: "format" | "tooLarge" | "encrypted" | "managed" | "tooManyPatterns"; subject?: undefined }
   | { code: "malformedSource" | "malformedTarget"; subject: { format: string; line: number | null } }
-  | { code: "unknownKey" | "unwritable" | "sideEffect" | "placeholder"; subject: string };
+  | { code: "unknownKey" | "unwritable" | "sideEffect" | "placeholder" | "order"; subject: string };
 
 export interface Promotion {
   changes: KeyChange[];
   /** Why the selection has no result. */
   obstacle: Obstacle | null;
+  /** The selected keys whose values refer to a key that the source defines and the result lacks. */
+  unresolved?: { key: string; placeholder: string }[];
   diff: TextDiff | null;
   /** The content to publish, if it was requested. It is not masked. */
   content: string | null;
@@ -32,8 +33,7 @@ export interface Promotion {
 }
 
 interface PromotionOptions {
-  /** If absent, the server selects the added keys. */
-  keys?: string[] | undefined;
+  keys: string[];
   reveal?: boolean;
   withContent?: boolean;
 }

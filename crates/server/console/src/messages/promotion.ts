@@ -5,6 +5,19 @@ export const PROMOTION = {
   promoteKeysTitle: ["Promote {name} to {namespace}", "同步 {name} 到 {namespace}"],
   promoteKeysAction: ["Promote", "同步"],
   promotedKeys: ["Promoted {name} to {namespace}.", "已同步 {name} 到 {namespace}。"],
+  promoteTo: ["Promote to…", "同步到…"],
+  promotionChooseTarget: ["Choose the target namespace", "选择目标命名空间"],
+  promotionSelectAll: ["Select all except secrets and removals", "全选（敏感值和删除项除外）"],
+  promotionSelectNone: ["Clear selection", "清除选择"],
+  promotionDownload: ["Download result", "下载结果"],
+  promotionDownloadHint: [
+    "Publishes nothing. Secrets in the file are not masked, so the download is audited as a reveal.",
+    "不会发布。文件中的敏感值未脱敏，因此下载会作为查看明文记入审计日志。",
+  ],
+  promotionUnresolved: [
+    "{key} refers to {reference}, which the result does not define. Select {placeholder} too, or define it for the target.",
+    "{key} 引用了 {reference}，但同步结果中没有该配置项。请一并选择 {placeholder}，或在目标环境中定义。",
+  ],
   promotionKey: ["Key", "配置项"],
   promotionResult: ["After promotion", "同步后"],
   promotionCount: [
@@ -59,6 +72,10 @@ export const PROMOTION = {
   obstacle_sideEffect: [
     "{name} would change too, for example through a YAML anchor. Select it, or edit the target.",
     "{name} 也会随之改变（例如通过 YAML 锚点）。请一并选择，或手动编辑目标配置。",
+  ],
+  obstacle_order: [
+    "{name} cannot be placed in the source's order. Clear it, and edit the target.",
+    "无法按源配置中的顺序放置 {name}。请取消选择，并手动编辑目标配置。",
   ],
   obstacle_placeholder: [
     "{name} has a mask in the source instead of its real value.",

@@ -8,15 +8,17 @@ import type { MaskedVersion } from "../../api/masking.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge } from "../../components/badge.tsx";
 import { type Fact, Facts, namespaceFact } from "../../components/facts.tsx";
+import { lazy } from "../../components/lazy.tsx";
 import { LoadState } from "../../components/load_state.tsx";
-import { namespaceName } from "../../components/namespace.tsx";
+import { cachedNamespaces, namespaceName } from "../../components/namespace.tsx";
 import { Page, Tabs } from "../../components/page.tsx";
 import { EmptyState } from "../../components/states.tsx";
 import { showError, showToast } from "../../components/toast.tsx";
 import { author } from "../../display_name.ts";
 import { configDraftKey, draftKey, drafts, setDraft, versionOf } from "../../drafts.ts";
+import { hasKeys } from "../../formats.ts";
 import { formatDateTime, formatRelativeTime, t } from "../../i18n.ts";
-import { useCan } from "../../permissions.ts";
+import { can, useCan } from "../../permissions.ts";
 import { href, listHref, navigate, page, queryParam, updateQuery } from "../../router.ts";
 import { ClosestMatch } from "../clients/closest_match.tsx";
 import { hasQuorum } from "../../status.ts";
@@ -34,6 +36,8 @@ import { pendingRollback, type Proposal } from "./proposal.ts";
 import { ReviewDialog } from "./publish_review.tsx";
 import { hideSecrets, MaskingNotice, reveal } from "./reveal.tsx";
 import { LastRead, ReadersTab } from "./usage.tsx";
+
+const PromoteToDialog = lazy(async () => (await import("./promote.tsx")).PromoteToDialog);
 
 /** Opens a copy of the config as a new draft, without replacing other drafts of new configs. */
 function duplicate(live: Config): void {
@@ -113,7 +117,7 @@ const isAboutClients = (tab: (typeof TABS)[number]): boolean => tab === "listene
 export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element {
   const { group, id } = configKey;
   const query = useLiveConfig(configKey);
-  const [dialog, setDialog] = useState<"delete" | "discard" | undefined>(undefined);
+  const [dialog, setDialog] = useState<"delete" | "discard" | "promote" | undefined>(undefined);
   const close = () => setDialog(undefined);
   useDraftPrompts(configKey);
   const name = configDraftKey(configKey);
@@ -133,6 +137,10 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
   const isPermitted = may("w");
   const mayWrite = isPermitted && !isStale;
   const mayEdit = mayWrite && !isEncrypted;
+  // Read permission on the target is enough to download the result of a promotion.
+  const targets = cachedNamespaces.value
+    .map((it) => it.id)
+    .filter((namespace) => namespace !== configKey.namespace && can("r", { namespace, kind: "configs" }));
   const leave = () => {
     setDraft(name, undefined);
     navigate(listHref("configs"));
@@ -152,6 +160,11 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
       {live && mayEdit && !hasDraft && (
         <button type="button" class="button" onClick={() => duplicate(live)}>
           {t("duplicateConfig")}
+        </button>
+      )}
+      {current && hasKeys(current) && may("r") && targets.length > 0 && !isEncrypted && !isStale && !hasDraft && (
+        <button type="button" class="button" onClick={() => setDialog("promote")}>
+          {t("promoteTo")}
         </button>
       )}
       {current && mayEdit && may("r") && !isProtected && !isLocked && (
@@ -243,6 +256,7 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
         </Alert>
       )}
       {dialog === "delete" && current && <DeleteDialog configs={[current]} onDeleted={leave} onClose={close} />}
+      {dialog === "promote" && current && <PromoteToDialog source={current} targets={targets} onClose={close} />}
       {dialog === "discard" && <DiscardDialog draftKey={name} onClose={close} />}
       {queryParam("do") !== "" && isPermitted && (
         <RequestedReview key={queryParam("do")} configKey={configKey} onPublished={query.refetch} />

@@ -24,6 +24,32 @@ export function SecretWarning({ changes }: { changes: KeyChange[] }): JSX.Elemen
   return lines.length === 0 ? null : <Alert tone="warn">{lines}</Alert>;
 }
 
+/** The number of equal characters that are shown on each side of a difference. */
+const CONTEXT_LENGTH = 32;
+
+/** Shows a value. A long one is shortened to the part that differs from `other`, which is highlighted. */
+function Value({ text, other }: { text: string | null; other: string | null }): JSX.Element {
+  if (text === null || other === null || text === other || Math.max(text.length, other.length) <= CONTEXT_LENGTH) {
+    return <span>{text ?? "—"}</span>;
+  }
+  const [own, others] = [Array.from(text), Array.from(other)];
+  const shorter = Math.min(own.length, others.length);
+  let [start, suffix] = [0, 0];
+  while (start < shorter && own[start] === others[start]) start += 1;
+  while (start + suffix < shorter && own.at(-1 - suffix) === others.at(-1 - suffix)) suffix += 1;
+  const end = own.length - suffix;
+  const part = (from: number, to: number) => own.slice(Math.max(0, from), to).join("");
+  return (
+    <span title={text}>
+      {start > CONTEXT_LENGTH && "…"}
+      {part(start - CONTEXT_LENGTH, start)}
+      <mark>{part(start, end)}</mark>
+      {part(end, end + CONTEXT_LENGTH)}
+      {suffix > CONTEXT_LENGTH && "…"}
+    </span>
+  );
+}
+
 interface KeyChangesProps {
   changes: KeyChange[];
   selected: ReadonlySet<string>;
@@ -56,10 +82,10 @@ export function KeyChanges({ changes, selected, onToggle }: KeyChangesProps): JS
               {isSecret && <Badge tone="info">{t("keyIsSecret")}</Badge>}
             </td>
             <td class="mono" data-label={t("compareSource")}>
-              {source ?? "—"}
+              <Value text={source} other={target} />
             </td>
             <td class="mono" data-label={t("compareTarget")}>
-              {target ?? "—"}
+              <Value text={target} other={source} />
             </td>
           </tr>
         ))}

@@ -3,18 +3,22 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { isConflict } from "../../api/client.ts";
-import { type ConfigKey, type ConfigSummary, type ConfigWrite, getConfig } from "../../api/configs.ts";
+import { errorMessage, isConflict } from "../../api/client.ts";
+import { type ConfigKey, type ConfigWrite, getConfig } from "../../api/configs.ts";
+import { missingPermissionMessage } from "../../api/forbidden.ts";
 import { isPolicyKey } from "../../api/policy.ts";
 import { type Obstacle, planPromotion, type Promotion } from "../../api/promotion.ts";
 import { Alert } from "../../components/alert.tsx";
-import { ConfirmDialog } from "../../components/dialog.tsx";
+import { ConfirmDialog, Dialog } from "../../components/dialog.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { NamespaceLabel, namespaceName } from "../../components/namespace.tsx";
+import { typeToSend } from "../../formats.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
+import { useCan } from "../../permissions.ts";
 import { hasQuorum } from "../../status.ts";
 import { KeyChanges, SecretWarning } from "./key_changes.tsx";
+import { saveFile } from "./links.ts";
 import { TextDiffView } from "./masked_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { PublishOptions } from "./publish_options.tsx";
@@ -29,36 +33,43 @@ function explain({ code, subject }: Obstacle): string {
   return subject.line === null ? problem : `${problem} ${t("promotionErrorLine", { line: subject.line })}`;
 }
 
-/** Returns the write of a result. Fails if either config has changed since the user saw the changes. */
-async function toWrite(source: ConfigKey, key: ConfigKey, result: Promotion, shown?: Promotion): Promise<ConfigWrite> {
-  const { content, sourceMd5, targetMd5 } = result;
-  // An existing target keeps its metadata.
-  const base = await getConfig(targetMd5 === null ? source : key);
-  if (content === null || base === undefined || sourceMd5 !== shown?.sourceMd5 || targetMd5 !== shown.targetMd5) {
+/** Returns the content of a result. Fails if either config has changed since the user saw the changes. */
+function contentOf({ content, sourceMd5, targetMd5 }: Promotion, shown?: Promotion): string {
+  if (content === null || sourceMd5 !== shown?.sourceMd5 || targetMd5 !== shown.targetMd5) {
     throw new Error(t("promotionConflict"));
   }
-  return { key, live: targetMd5 === null ? undefined : { md5: targetMd5 }, desired: { ...base, content } };
+  return content;
+}
+
+async function toWrite(source: ConfigKey, key: ConfigKey, content: string, md5: string | null): Promise<ConfigWrite> {
+  // An existing target keeps its metadata.
+  const base = await getConfig(md5 === null ? source : key);
+  if (base?.encryptedDataKey !== "") throw new Error(t("promotionConflict"));
+  if (md5 === null) return { key, live: undefined, desired: { ...base, content } };
+  return { key, live: { md5 }, desired: { ...base, content, type: typeToSend(key.id, base.type) } };
 }
 
 interface PromoteProps {
-  source: ConfigSummary;
+  source: ConfigKey & { type: string };
   to: string;
   /** Called when the comparison is outdated. */
-  onChanged: () => void;
+  onChanged?: () => void;
   onClose: () => void;
 }
 
 export function PromoteDialog({ source, to, onChanged, onClose }: PromoteProps): JSX.Element {
   const target = { namespace: to, group: source.group, id: source.id };
   const [reveal, setReveal] = useState(false);
-  const [chosen, setChosen] = useState<ReadonlySet<string>>();
+  const [chosen, setChosen] = useState<ReadonlySet<string>>(new Set());
+  const [downloadError, setDownloadError] = useState("");
+  const mayWrite = useCan(target)("w");
   const [note, setNote] = useState("");
-  const initial = useQuery((signal) => planPromotion(source, target, { reveal }, signal), [reveal]);
+  const initial = useQuery((signal) => planPromotion(source, target, { keys: [], reveal }, signal), [reveal]);
   const changes = initial.data?.changes ?? [];
-  const selected = changes.filter((it) => chosen?.has(it.key) ?? it.isSelected);
+  const selected = changes.filter((it) => chosen.has(it.key));
   const keys = selected.map((it) => it.key);
   const preview = useQuery(
-    async (signal) => (initial.data && chosen ? planPromotion(source, target, { keys, reveal }, signal) : initial.data),
+    async (signal) => (keys.length > 0 ? planPromotion(source, target, { keys, reveal }, signal) : initial.data),
     [initial.data, chosen],
   );
   const isNew = initial.data?.targetMd5 === null;
@@ -69,14 +80,23 @@ export function PromoteDialog({ source, to, onChanged, onClose }: PromoteProps):
   const submit = async () => {
     try {
       const result = await planPromotion(source, target, { keys, reveal, withContent: true });
-      const write = await toWrite(source, target, result, initial.data);
+      const write = await toWrite(source, target, contentOf(result, initial.data), result.targetMd5);
       showOutcome(t("promotedKeys", names), await plan.submit([write], note));
     } catch (cause) {
       throw isConflict(cause) ? new Error(t("promotionConflict"), { cause }) : cause;
     } finally {
-      onChanged();
+      onChanged?.();
     }
   };
+  const download = () => {
+    setDownloadError("");
+    // The file is not masked, so the request is a reveal, which the server audits.
+    planPromotion(source, target, { keys, reveal: true, withContent: true })
+      .then((it) => saveFile(source.id, new Blob([contentOf(it, initial.data)], { type: "application/octet-stream" })))
+      .catch((cause: unknown) => setDownloadError(errorMessage(cause)));
+  };
+  const ordinary = changes.filter((it) => !it.isSecret && it.kind !== "removed").map((it) => it.key);
+  const hasResult = keys.length > 0 && Boolean(preview.data?.diff);
   const facts = [
     { label: t("compareSource"), value: <NamespaceLabel id={source.namespace} hasId /> },
     { label: t("compareTarget"), value: <NamespaceLabel id={to} hasId /> },
@@ -94,16 +114,21 @@ export function PromoteDialog({ source, to, onChanged, onClose }: PromoteProps):
       facts={facts}
       size="large"
       isDangerous={plan.isEmergency || selected.some((it) => it.isSecret)}
-      isReady={Boolean(preview.data?.diff) && plan.isReady && isValidNote(note) && hasQuorum.value}
+      isReady={hasResult && mayWrite && plan.isReady && isValidNote(note) && hasQuorum.value}
       onDone={submit}
       onClose={onClose}
     >
       {(isMasked || reveal) && <MaskingNotice isRevealed={reveal} mayReveal onToggle={() => setReveal(!reveal)} />}
       {changes.length > 0 && (
         <>
-          <p>{isNew ? t("promotionCreates") : t("promotionCount", { n: keys.length, total: changes.length })}</p>
+          <p>
+            {isNew ? t("promotionCreates") : t("promotionCount", { n: keys.length, total: changes.length })}{" "}
+            <button type="button" class="link" onClick={() => setChosen(new Set(keys.length > 0 ? [] : ordinary))}>
+              {t(keys.length > 0 ? "promotionSelectNone" : "promotionSelectAll")}
+            </button>
+          </p>
           <KeyChanges changes={changes} selected={new Set(keys)} onToggle={toggle} />
-          <SecretWarning changes={preview.data?.changes.filter((it) => it.isSelected) ?? selected} />
+          <SecretWarning changes={preview.data?.changes.filter((it) => chosen.has(it.key)) ?? selected} />
         </>
       )}
       <LoadState query={initial.data ? preview : initial}>
@@ -111,12 +136,49 @@ export function PromoteDialog({ source, to, onChanged, onClose }: PromoteProps):
           <>
             {result?.obstacle && <Alert tone="warn">{explain(result.obstacle)}</Alert>}
             {result?.obstacle === null && changes.length === 0 && <p>{t("promotionEqual")}</p>}
+            {result?.unresolved?.map(({ key, placeholder }) => (
+              <Alert key={`${key} ${placeholder}`} tone="warn">
+                {t("promotionUnresolved", { key, placeholder, reference: `\${${placeholder}}` })}
+              </Alert>
+            ))}
             {result?.diff && <TextDiffView id={source.id} type={source.type} names={captions} diff={result.diff} />}
           </>
         )}
       </LoadState>
-      <PublishOptions plan={plan} />
-      <NoteField note={note} onInput={setNote} />
+      {hasResult && (
+        <p class="muted">
+          <button type="button" class="button small" onClick={download}>
+            {t("promotionDownload")}
+          </button>{" "}
+          {t("promotionDownloadHint")}
+        </p>
+      )}
+      {downloadError !== "" && <Alert tone="bad">{downloadError}</Alert>}
+      {mayWrite ? (
+        <>
+          <PublishOptions plan={plan} />
+          <NoteField note={note} onInput={setNote} />
+        </>
+      ) : (
+        <Alert tone="neutral">{missingPermissionMessage("w", `${to}:${source.group}:config/${source.id}`)}</Alert>
+      )}
     </ConfirmDialog>
+  );
+}
+
+/** Asks for the target namespace, and then opens the promotion. */
+export function PromoteToDialog({ targets, ...props }: Omit<PromoteProps, "to"> & { targets: string[] }): JSX.Element {
+  const [to, setTo] = useState<string>();
+  if (to !== undefined) return <PromoteDialog {...props} to={to} />;
+  return (
+    <Dialog title={t("promotionChooseTarget")} onClose={props.onClose}>
+      <div class="body last">
+        {targets.map((id) => (
+          <button key={id} type="button" class="button" onClick={() => setTo(id)}>
+            <NamespaceLabel id={id} hasId />
+          </button>
+        ))}
+      </div>
+    </Dialog>
   );
 }

@@ -128,6 +128,8 @@ export const CONFIGS = {
   compareSelection: ["Only the selected configurations are compared ({n}).", "仅对比选中的 {n} 个配置。"],
   compareAll: ["Compare all", "对比全部"],
   differenceCount: ["Differences: {n}", "{n} 项差异"],
+  showTargetOnly: ["Show {n} only in target", "显示仅目标空间存在的 {n} 项"],
+  noMatchingDifferences: ["No differences match the filter.", "没有符合筛选条件的差异。"],
   noDifferences: ["No differences", "没有差异"],
   noDifferencesText: [
     "The compared configurations have the same content and metadata in both namespaces.",

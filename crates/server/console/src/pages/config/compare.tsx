@@ -9,6 +9,7 @@ import { type KeyChange, planPromotion } from "../../api/promotion.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge } from "../../components/badge.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
+import { Filters } from "../../components/filters.tsx";
 import { Icon } from "../../components/icon.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { cachedNamespaces, NamespaceLabel, namespaceName, titleOf } from "../../components/namespace.tsx";
@@ -16,6 +17,7 @@ import { Page } from "../../components/page.tsx";
 import { EmptyState } from "../../components/states.tsx";
 import { RowCheckbox } from "../../components/virtual_table.tsx";
 import { mapLimited } from "../../concurrency.ts";
+import { hasKeys } from "../../formats.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
@@ -29,6 +31,7 @@ import { MAX_RENDERED_ROWS, type PlannedChange, PlannedChanges, PlannedDiff } fr
 import { PromoteDialog } from "./promote.tsx";
 import { PublishOptions } from "./publish_options.tsx";
 import { usePublishPlan } from "./publish_plan.ts";
+import { QueryCheckbox } from "./query_checkbox.tsx";
 import { RegistryCheckbox, shownKinds } from "./registry_filter.tsx";
 import { ConfigNames, showOutcome } from "./undo.tsx";
 
@@ -93,12 +96,10 @@ function cloneWrites(all: Difference[]): Promise<ConfigWrite[]> {
   return mapLimited(all, toWrite);
 }
 
-const KEYED_FORMAT = /(^|\.)(ya?ml|properties|json|toml)$/i;
-
 /** Returns whether the contents differ, are readable, and probably have keys. */
-function isPromotable({ id, source, target }: Difference): boolean {
+function isPromotable({ source, target }: Difference): boolean {
   if (source === undefined || source.md5 === null || target?.md5 === null || source.md5 === target?.md5) return false;
-  const isKeyed = [id, source.type, target?.type ?? ""].some((it) => KEYED_FORMAT.test(it));
+  const isKeyed = hasKeys(source) || (target !== undefined && hasKeys(target));
   return isKeyed && (source.kind === "ordinary" || source.kind === "rules");
 }
 
@@ -214,15 +215,25 @@ function NamespaceSelect({
   );
 }
 
+/** Returns a test for a part of the data ID or group, or for a pattern with `*`. */
+function nameFilter(text: string): (it: Difference) => boolean {
+  const source = text.replaceAll(/[$()+.?[\\\]^{|}]/g, "\\$&").replaceAll(/\*+/g, ".*");
+  const pattern = new RegExp(text.includes("*") ? `^${source}$` : source, "i");
+  return ({ id, group }) => pattern.test(id) || pattern.test(group);
+}
+
 interface ListProps {
-  all: Difference[];
+  differences: Difference[];
   to: string;
   isPreselected: boolean;
   onChanged: () => void;
 }
 
-function List({ all, to, isPreselected, onChanged }: ListProps): JSX.Element {
-  const clonable = all.filter((it) => it.source !== undefined);
+function List({ differences, to, isPreselected, onChanged }: ListProps): JSX.Element {
+  const matching = differences.filter(nameFilter(queryParam("q")));
+  const clonable = matching.filter((it) => it.source !== undefined);
+  const targetOnly = matching.length - clonable.length;
+  const all = queryParam("targetOnly") === "" ? clonable : matching;
   const [chosen, setChosen] = useState(() => new Set(isPreselected ? clonable.map(qualifiedName) : []));
   const [isConfirming, setConfirming] = useState(false);
   const [promoted, setPromoted] = useState<ConfigSummary>();
@@ -253,12 +264,13 @@ function List({ all, to, isPreselected, onChanged }: ListProps): JSX.Element {
           )}
           {t("differenceCount", { n: all.length })}
         </label>
+        {targetOnly > 0 && <QueryCheckbox name="targetOnly" label={t("showTargetOnly", { n: targetOnly })} />}
         {all.length > MAX_RENDERED_ROWS && <span class="muted">{t("firstOnes", { n: MAX_RENDERED_ROWS })}</span>}
         {isTooMany && <span class="error">{t("cloneLimit", { n: MAX_PAGE_SIZE })}</span>}
         {mayWrite ? (
           <button
             type="button"
-            class="button primary"
+            class="button"
             disabled={configs.length === 0 || isTooMany || !hasQuorum.value}
             onClick={() => setConfirming(true)}
           >
@@ -275,8 +287,9 @@ function List({ all, to, isPreselected, onChanged }: ListProps): JSX.Element {
         all={all}
         names={[namespaceName(to), namespaceName(namespace.value)]}
         selection={mayWrite ? rows : undefined}
-        promotion={mayWrite ? { isOffered: isPromotable, start: (it) => setPromoted(it.source) } : undefined}
+        promotion={{ isOffered: isPromotable, start: (it) => setPromoted(it.source) }}
       />
+      {matching.length === 0 && <EmptyState text={t("noMatchingDifferences")} />}
       {promoted && (
         <PromoteDialog source={promoted} to={to} onChanged={onChanged} onClose={() => setPromoted(undefined)} />
       )}
@@ -299,12 +312,13 @@ export function ComparePage(): JSX.Element {
     async (signal) => (hasTarget ? findDifferences(from, to, rows, kind, signal) : []),
     [from, to, rows, kind],
   );
+  const filters = { q: queryParam("q"), targetOnly: queryParam("targetOnly") };
   const toolbar = (
     <>
       <NamespaceSelect
         label={t("compareSource")}
         value={from}
-        onChange={(ns) => navigate(href("compare", { ns, with: to }))}
+        onChange={(ns) => navigate(href("compare", { ...filters, ns, with: to }))}
       />
       <Icon name="right" />
       <NamespaceSelect label={t("compareTarget")} value={to} onChange={(it) => updateQuery({ with: it })} />
@@ -312,10 +326,11 @@ export function ComparePage(): JSX.Element {
         type="button"
         class="button"
         disabled={!hasTarget}
-        onClick={() => navigate(href("compare", { ns: to, with: from }))}
+        onClick={() => navigate(href("compare", { ...filters, ns: to, with: from }))}
       >
         {t("compareSwap")}
       </button>
+      <Filters fields={[{ name: "q", label: t("configNameFilter") }]} />
       {rows === undefined && <RegistryCheckbox />}
     </>
   );
@@ -323,7 +338,7 @@ export function ComparePage(): JSX.Element {
     all.length === 0 ? (
       <EmptyState title={t("noDifferences")} text={t("noDifferencesText")} />
     ) : (
-      <List key={`${from} ${to}`} all={all} to={to} isPreselected={rows !== undefined} onChanged={query.refetch} />
+      <List key={`${from} ${to}`} differences={all} to={to} isPreselected={Boolean(rows)} onChanged={query.refetch} />
     );
   return (
     <Page title={t("compareTitle")} description={t("compareDescription")} toolbar={toolbar}>

@@ -59,6 +59,8 @@ function translate(patterns: readonly MessagePattern[], text: string): string {
 
 /** Translates a parser's explanation, and omits the name of the format. */
 export const explainSyntaxError = (text: string): string =>
-  translate(SYNTAX_ERRORS, text.replace(/^invalid \w+: /, ""));
+  /^invalid JSON: .*\bcomment/.test(text)
+    ? t("syntaxJsonComment")
+    : translate(SYNTAX_ERRORS, text.replace(/^invalid \w+: /, ""));
 
 export const translateAccessWarning = (text: string): string => translate(ACCESS_WARNINGS, text);

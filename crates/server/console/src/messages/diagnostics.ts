@@ -134,6 +134,7 @@ export const DIAGNOSTICS = {
   syntaxTrailing: ["unexpected text after the value", "值后面有多余的内容"],
   syntaxEnd: ["unexpected end of content", "内容意外结束"],
   syntaxByteOrderMark: ["content starts with a byte order mark", "内容以 BOM（字节顺序标记）开头"],
+  syntaxJsonComment: ["standard JSON does not allow this comment", "标准 JSON 不允许此处的注释"],
   syntaxClosingTag: ["closing tag does not match the opening tag", "结束标签与开始标签不匹配"],
   syntaxMalformedTag: ["malformed tag", "标签格式有误"],
   syntaxEntity: ["invalid entity; write a literal & as &amp;", "实体无效，& 需要写成 &amp;"],

@@ -1,10 +1,13 @@
 // Promotion by key, and the preview of a clone.
 
 import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
 import { after, before, test } from "node:test";
 
+import { configUrl } from "../config_pages.mjs";
 import {
   assertAccessible,
+  auditRecords,
   button,
   createNamespace,
   createUser,
@@ -13,6 +16,7 @@ import {
   submit,
   waitForRollouts,
 } from "../management.mjs";
+import { until } from "../server.mjs";
 import { startFixture } from "../user_actions.mjs";
 
 const STAGING = "db:\n  url: staging\n  password: Staging9\n  timeout: 5s\n  pool: 8\n";
@@ -39,13 +43,15 @@ async function compareWith(target) {
 async function openPromotion(page, target) {
   await button(page.getByRole("row", { name: "db.yml" }), "Promote keys…").click();
   const form = dialog(page, `Promote db.yml to ${target}`);
-  await form.getByText("1 of 4 changes selected.").waitFor();
+  await form.getByText("0 of 4 changes selected.").waitFor();
+  assert.ok(await form.locator("[type=submit]").isDisabled());
   return form;
 }
 
 test("the selected keys are promoted, unless the source has changed since the comparison", async () => {
   const { page, close } = await compareWith("prod");
   const outdated = await openPromotion(page, "prod");
+  await checkbox(outdated, "db.pool").check();
   await publish("public", "db.yml", STAGING.replace("pool: 8", "pool: 9"));
   await button(outdated, "Promote").click();
   await outdated.getByText("Nothing was promoted").waitFor();
@@ -58,7 +64,7 @@ test("the selected keys are promoted, unless the source has changed since the co
   await assertAccessible(page);
   await submit(form, "Promote");
   const { content } = await world.live("db.yml", { namespaceId: "prod" });
-  assert.equal(content, `${PROD.replace("1s", "5s")}  pool: 9\n`);
+  assert.equal(content, PROD.replace("1s", "5s"));
   await close();
 });
 
@@ -94,5 +100,100 @@ test("configs that the user may only read masked are listed as not compared", as
   const { page, close } = await enterAs(world, "support", "/console/compare?ns=left&with=right");
   for (const name of ["same.yml", "changed.yml"])
     await page.getByRole("row", { name }).getByText("Not compared").waitFor();
+  await close();
+});
+
+/** Opens the promotion from the page of a config. */
+async function promoteTo(page, id, target) {
+  await button(page, "Promote to…").click();
+  await button(dialog(page, "Choose the target namespace"), target).click();
+  return dialog(page, `Promote ${id} to ${target}`);
+}
+
+test("a promotion from the config page creates the target, and selecting all leaves out secrets", async () => {
+  await createNamespace(world.server, "empty");
+  await publish("public", "db.yml", STAGING);
+  const { page, close } = await world.enter(configUrl("db.yml"));
+  const form = await promoteTo(page, "db.yml", "empty");
+  await checkbox(form, "db.url").waitFor();
+  assert.ok(await button(form, "Promote").isDisabled());
+  await button(form, "Select all except secrets and removals").click();
+  await submit(form, "Promote");
+  assert.equal((await world.live("db.yml", { namespaceId: "empty" })).content, STAGING.replace(/.*password.*\n/, ""));
+  await close();
+});
+
+test("a reader of the target cannot promote, but can download the result as an audited reveal", async () => {
+  for (const namespace of ["git", "masked"]) await createNamespace(world.server, namespace);
+  await publish("public", "db.yml", STAGING);
+  await publish("git", "db.yml", PROD);
+  await createUser(world.server, "reader", { "public:*:*": "r", "git:*:*": "r", "masked:*:config/*": "m" });
+  const { page, close } = await enterAs(world, "reader", configUrl("db.yml"));
+  await button(page, "Promote to…").click();
+  const form = page.getByRole("dialog");
+  await button(form, "git").waitFor();
+  assert.equal(await button(form, "masked").count(), 0);
+  await button(form, "git").click();
+  await checkbox(form, "db.pool").check();
+  const [file] = await Promise.all([page.waitForEvent("download"), button(form, "Download result").click()]);
+  assert.deepEqual([file.suggestedFilename(), await readFile(await file.path(), "utf8")], ["db.yml", `${PROD}  pool: 8\n`]);
+  assert.ok(await button(form, "Promote").isDisabled());
+  await until("a reveal of each side", async () => (await auditRecords(world.server, "config reveal")).length === 2);
+  await close();
+});
+
+test("long values show where they differ", async () => {
+  await createNamespace(world.server, "long");
+  const routes = Array.from({ length: 30 }, (_, at) => `/api/route-${at}`);
+  const content = (name) => `routes: [${[...routes, name, ...routes]}]\nurl: http://gateway${routes.join("")}/${name}\n`;
+  await publish("public", "routes.yml", content("blue"));
+  await publish("long", "routes.yml", content("green"));
+  const { page, close } = await world.enter(configUrl("routes.yml"), { bypassCSP: true });
+  const form = await promoteTo(page, "routes.yml", "long");
+  await checkbox(form, "url").waitFor();
+  assert.match((await form.locator("mark").allInnerTexts()).join("|"), /^blue.*\|green.*\|blue\|green$/s);
+  assert.doesNotMatch(await form.locator(".key-changes").innerText(), /gateway/);
+  await assertAccessible(page);
+  await close();
+});
+
+test("Compare hides target-only configs, keeps its filter in the URL, and clones only visible rows", async () => {
+  for (const [namespace, count] of Object.entries({ small: 200, large: 300 })) {
+    await createNamespace(world.server, namespace);
+    await world.server.fill(namespace, count);
+    for (const id of ["orders.yml", "users.yml"]) await publish(namespace, id, `a: ${count}\n`);
+  }
+  const { page, close } = await world.enter("/console/compare?ns=small&with=large");
+  const shows = (n) => until(`${n} rows`, async () => (await page.locator("tbody tr").count()) === n);
+  await shows(2);
+  assert.equal(await page.locator(".page .primary").count(), 0);
+  await checkbox(page, "Show 100 only in target").check();
+  await shows(102);
+  await checkbox(page, "Select all").check();
+  const filter = page.getByRole("searchbox", { name: "Data ID or group" });
+  await filter.fill("ORDERS");
+  await button(page, "Clone 1 to large").waitFor();
+  await filter.fill("(");
+  await page.getByText("No differences match the filter.").waitFor();
+  await filter.fill("item-2*9");
+  await shows(10);
+  await page.reload();
+  await shows(10);
+  await close();
+});
+
+test("a promotion warns about an unresolved placeholder", async () => {
+  await createNamespace(world.server, "unresolved");
+  await publish("public", "pay.yml", "url: ${pay.token}\npay.token: x\n");
+  await publish("unresolved", "pay.yml", "a: 1\n");
+  const { page, close } = await world.enter(configUrl("pay.yml"));
+  const form = await promoteTo(page, "pay.yml", "unresolved");
+  await checkbox(form, "url").check();
+  const warning = form.getByText("url refers to ${pay.token}, which the result does not define.");
+  await warning.waitFor();
+  await checkbox(form, "pay.token").check();
+  await warning.waitFor({ state: "detached" });
+  await button(form, "Download result").waitFor();
+  assert.equal(await warning.count(), 0);
   await close();
 });

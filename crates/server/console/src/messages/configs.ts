@@ -2,7 +2,7 @@
 
 export const CONFIGS = {
   configsDescription: ["Configurations that clients read from {namespace}.", "客户端从 {namespace} 读取的配置。"],
-  formatByExtension: ["{format} (by extension)", "{format}（按扩展名）"],
+  formatByExtension: ["{format} (auto)", "{format}（自动）"],
   configNameFilter: ["Data ID or group, * as wildcard", "Data ID 或分组，支持 *"],
   configCountOne: ["1 configuration", "共 1 个配置"],
   configCountMany: ["{n} configurations", "共 {n} 个配置"],

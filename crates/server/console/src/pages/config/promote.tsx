@@ -172,7 +172,7 @@ export function PromoteToDialog({ targets, ...props }: Omit<PromoteProps, "to"> 
   if (to !== undefined) return <PromoteDialog {...props} to={to} />;
   return (
     <Dialog title={t("promotionChooseTarget")} onClose={props.onClose}>
-      <div class="body last">
+      <div class="body">
         {targets.map((id) => (
           <button key={id} type="button" class="button" onClick={() => setTo(id)}>
             <NamespaceLabel id={id} hasId />

@@ -12,10 +12,15 @@ const DOCUMENT: &str = "# note\ndb:\n  pool: 5 # note\n\n  user: 'app'\n  url: \
 
 /// Returns the properties of each `[type, content]`, or null if Spring fails to load it.
 async fn load(inputs: &[Value]) -> Vec<Value> {
+    run_class("app.Loaders", inputs).await
+}
+
+/// Runs a Java class that returns one result for each input.
+pub(super) async fn run_class(class: &str, inputs: &[Value]) -> Vec<Value> {
     let home = tempfile::tempdir().unwrap();
     fs::write(home.path().join("in"), json!(inputs).to_string()).unwrap();
     let mut command = java(&compile("spring", "spring", &[]).await);
-    command.args(["-Dfile.encoding=UTF-8", "app.Loaders", "in", "out"]).current_dir(&home);
+    command.args(["-Dfile.encoding=UTF-8", class, "in", "out"]).current_dir(&home);
     run(&mut command).await.unwrap();
     let loaded: Vec<Value> =
         serde_json::from_slice(&fs::read(home.path().join("out")).unwrap()).unwrap();

@@ -9,6 +9,7 @@ const SERVER: &str = "crates/server/src/";
 /// layer of its parent.
 const LAYERS: &[(&str, &[&str])] = &[
     ("codec", &["codec"]),
+    ("document", &["document"]),
     ("telemetry", &["telemetry"]),
     ("platform", &["platform"]),
     ("audit", &["audit"]),

@@ -115,6 +115,24 @@ impl ContentType {
         Self::parse(name).unwrap_or_default()
     }
 
+    /// Parses a type name or a file extension, such as `yml`, in any letter case.
+    #[must_use]
+    pub fn parse_alias(name: &str) -> Option<Self> {
+        match name.trim().to_ascii_lowercase().as_str() {
+            "yml" => Some(Self::Yaml),
+            "htm" => Some(Self::Html),
+            "txt" => Some(Self::Text),
+            name => Self::parse(name),
+        }
+    }
+
+    /// Returns the type that the extension of a data ID implies, or `text`.
+    #[must_use]
+    pub fn from_extension(data_id: &str) -> Self {
+        let implied = data_id.rsplit_once('.').and_then(|(_, end)| Self::parse_alias(end));
+        implied.filter(|it| *it != Self::Unset).unwrap_or_default()
+    }
+
     /// Returns the Nacos type name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {

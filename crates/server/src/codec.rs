@@ -2,21 +2,19 @@
 //!
 //! - [`form`], [`lenient_json`], [`boolean`]: request parameters.
 //! - [`base64`], [`date`], [`time`], [`text_encoding`]: Base64, date formats, time parsing and text files.
-//! - [`bounded_json`], [`yaml_cost`], [`toml_depth`]: memory and nesting limits for parsing.
+//! - [`bounded_json`], [`yaml_cost`]: memory and nesting limits for parsing.
 //! - [`excerpt`], [`json_size`]: size limits for error messages and responses.
 //! - [`glob`], [`line_column`]: wildcard patterns and positions in text.
 //! - [`archive`], [`properties`]: Nacos's ZIP archives and Java properties files.
 //! - [`sql`], [`json_export`]: dumps of Nacos's database, and exports of Apollo, Consul and etcd.
 //! - [`shell`]: quoting for suggested commands.
-//! - [`config_keys`]: the keys that a change adds to a config.
 
 pub mod archive;
 pub mod base64;
 pub(crate) mod boolean;
 pub(crate) mod bounded_json;
-pub(crate) mod config_keys;
 pub mod date;
-pub(crate) mod excerpt;
+pub mod excerpt;
 pub(crate) mod fast_hash;
 pub mod form;
 pub(crate) mod glob;
@@ -33,5 +31,4 @@ pub mod shell;
 pub mod sql;
 pub mod text_encoding;
 pub mod time;
-pub(crate) mod toml_depth;
 pub(crate) mod yaml_cost;

@@ -11,6 +11,7 @@
 //! - `audit`: the hash-chained audit log.
 //! - `platform`: TLS, outbound HTTP, the clock and resource limits.
 //! - `telemetry`: logging and metrics.
+//! - `document`: the formats of config content.
 //! - `codec`: parsers and formatters.
 
 // A handler's future contains openraft's, and their nesting exceeds the default limit.
@@ -22,6 +23,7 @@ pub mod audit;
 pub mod auth;
 pub mod codec;
 pub mod daemon;
+pub mod document;
 pub mod domain;
 pub mod platform;
 pub mod settings;

@@ -11,9 +11,10 @@ pub mod fuzz {
     pub use crate::codec::lenient_json::fuzz as lenient_json;
     pub use crate::codec::properties::fuzz as properties;
     pub use crate::codec::sql::fuzz as sql_dump;
+    pub use crate::document::lookup::fuzz as document;
+    pub use crate::document::readers::fuzz as pitfalls;
     pub use crate::domain::config::masking::view::fuzz as masked_view;
     pub use crate::domain::config::promotion::comparison::fuzz as promotion;
-    pub use crate::domain::config::validation::fuzz as pitfalls;
     pub use crate::domain::discovery::health_check::mysql::fuzz as mysql_check;
 
     /// Compares the HPACK decoder with an independent one on the header blocks of one connection.

@@ -3,6 +3,7 @@
 mod gray;
 mod guesses;
 mod health_checks;
+mod keys;
 mod notes;
 mod rollback;
 mod spellings;

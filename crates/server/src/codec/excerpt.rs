@@ -30,6 +30,21 @@ pub(crate) fn limit_messages(body: &mut Value) {
     }
 }
 
+/// Shortens two versions of a value so that both include their first difference.
+pub fn around_difference(values: &[Option<String>; 2], max_chars: usize) -> [Option<String>; 2] {
+    let [old, new] = values.each_ref().map(|it| it.as_deref().unwrap_or_default().chars());
+    let excess = old.clone().count().max(new.clone().count()).saturating_sub(max_chars);
+    let equal = old.zip(new).take_while(|(old, new)| old == new).count();
+    let skipped = equal.saturating_sub(max_chars / 2).min(excess);
+    values.each_ref().map(|value| {
+        let mut rest = value.as_ref()?.chars().skip(skipped);
+        let shown: String = rest.by_ref().take(max_chars).collect();
+        let [start, end] =
+            [skipped > 0, rest.next().is_some()].map(|it| if it { "..." } else { "" });
+        Some(format!("{start}{shown}{end}"))
+    })
+}
+
 /// Keeps both ends, because a message usually ends with what was expected.
 fn cut_middle(text: &str, max_bytes: usize) -> Cow<'_, str> {
     if text.len() <= max_bytes {

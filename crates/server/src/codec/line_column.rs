@@ -1,5 +1,12 @@
 //! Line and column positions as editors count them. A line ends with `\n`, `\r\n` or `\r`.
 
+/// Returns each line without its line ending, and its byte offset.
+pub(crate) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let lines =
+        text.split('\n').flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'));
+    lines.map(|line| (line.as_ptr().addr() - text.as_ptr().addr(), line))
+}
+
 /// Counts the line endings in `text`, which must not end between `\r` and `\n`.
 pub(crate) fn count_line_endings(text: &[u8]) -> usize {
     let count = text.iter().filter(|b| is_line_ending(b)).count();

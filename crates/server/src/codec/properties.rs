@@ -1,9 +1,13 @@
 //! Parser for Java properties files, with the rules of `java.util.Properties.load`.
 
+use std::ops::Range;
+
 use thiserror::Error;
 
+use super::line_column::lines;
+
 /// The only characters that Java treats as whitespace in a properties file.
-const WHITESPACE: [char; 3] = [' ', '\t', '\u{c}'];
+pub(crate) const WHITESPACE: [char; 3] = [' ', '\t', '\u{c}'];
 
 /// One key and its value, with escape sequences resolved.
 #[derive(Debug, PartialEq, Eq)]
@@ -35,33 +39,43 @@ pub enum PropertiesError {
 
 /// Returns the properties in file order, including repeated keys.
 pub fn parse(text: &str) -> impl Iterator<Item = Result<Property, PropertiesError>> {
-    let lines =
-        text.split('\n').flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'));
-    let mut lines = (1..).zip(lines);
-    std::iter::from_fn(move || logical_line(&mut lines).map(|line| line.parse()))
+    logical_lines(text).map(|line| line.parse())
 }
 
 /// A line with its continuation lines appended.
 #[derive(Default)]
-struct LogicalLine {
+pub(crate) struct LogicalLine {
     number: usize,
-    text: String,
+    pub(crate) text: String,
+    /// From the start of the key to the end of the last continuation line.
+    pub(crate) span: Range<usize>,
     is_continued: bool,
+    /// Whether no text follows the last backslash that continues the line.
+    pub(crate) is_dangling: bool,
 }
 
-/// Returns the next line that is neither blank nor a comment.
-fn logical_line<'a>(lines: &mut impl Iterator<Item = (usize, &'a str)>) -> Option<LogicalLine> {
+/// Iterates over the lines that are neither blank nor a comment.
+pub(crate) fn logical_lines(text: &str) -> impl Iterator<Item = LogicalLine> {
+    let mut lines = (1..).zip(lines(text));
+    std::iter::from_fn(move || logical_line(&mut lines))
+}
+
+fn logical_line<'a>(
+    lines: &mut impl Iterator<Item = (usize, (usize, &'a str))>,
+) -> Option<LogicalLine> {
     let mut logical = LogicalLine::default();
-    for (number, line) in lines {
+    for (number, (start, line)) in lines {
+        logical.span.end = start + line.len();
         let line = line.trim_start_matches(WHITESPACE);
         if logical.text.is_empty() {
             if line.is_empty() || line.starts_with(['#', '!']) {
                 continue;
             }
-            logical.number = number;
+            (logical.number, logical.span.start) = (number, logical.span.end - line.len());
         }
         logical.text.push_str(line);
         let backslashes = line.bytes().rev().take_while(|byte| *byte == b'\\').count();
+        logical.is_dangling = line.is_empty() || backslashes % 2 == 1;
         if backslashes % 2 == 0 {
             break;
         }
@@ -72,7 +86,7 @@ fn logical_line<'a>(lines: &mut impl Iterator<Item = (usize, &'a str)>) -> Optio
 }
 
 impl LogicalLine {
-    fn parse(&self) -> Result<Property, PropertiesError> {
+    pub(crate) fn parse(&self) -> Result<Property, PropertiesError> {
         let mut is_escaped = false;
         let key_end = self.text.char_indices().find(|&(_, c)| {
             let is_separator = !is_escaped && (matches!(c, '=' | ':') || WHITESPACE.contains(&c));

@@ -10,7 +10,7 @@ use toml::{Table, Value};
 
 use crate::codec::line_column::line_and_column;
 use crate::codec::text_encoding::text;
-use crate::codec::toml_depth::{self, MAX_DEPTH};
+use crate::document::toml::cost::{MAX_DEPTH, excess_depth_at};
 
 /// Result of parsing a settings file.
 #[derive(Debug, Default)]
@@ -57,7 +57,7 @@ pub(super) fn read(path: &Path) -> FileSettings {
 
 /// Reports every invalid line, and parses the remaining lines.
 fn parse(text: &str, shown: &str) -> FileSettings {
-    if let Some(at) = toml_depth::excess_at(text) {
+    if let Some(at) = excess_depth_at(text) {
         let (line, _) = line_and_column(text, at);
         let error = format!("{shown}, line {line}: nesting exceeds {MAX_DEPTH} levels");
         return FileSettings { errors: vec![error], ..FileSettings::default() };

@@ -255,6 +255,7 @@ fn read_publish(
     let content = Bytes::from(content.into_bytes().into_boxed_slice());
     Ok(Ok(PublishRequest {
         content_type: content_type.unwrap_or_default(),
+        lacks_type: !can_keep,
         metadata,
         expected: cas
             .map(|md5| Md5::parse(&md5).map_or(ExpectedMd5::NeverEqual, ExpectedMd5::Digest)),

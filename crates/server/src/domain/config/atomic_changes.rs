@@ -16,6 +16,7 @@ use quorate_raft::node::{MAX_COMMAND_BYTES, Node};
 use tokio::time::Instant;
 
 use super::listeners::{AwaitedListeners, DeliveryReport, Wait};
+use super::validation::PublishedType;
 use super::{
     await_types, capacity, check_author, content_check, history, resolve_type, stored_metadata,
 };
@@ -103,7 +104,8 @@ pub(crate) async fn check(node: &Node, items: &[ChangeItem]) -> Result<(), Opera
         if let ChangeItem::Publish(publish) = item {
             let Publish { key, content_type, content, metadata, .. } = publish;
             let data_key = &metadata.encrypted_data_key;
-            match content_check::check(node, key, *content_type, content, data_key).await {
+            let kind = PublishedType { kind: *content_type, is_explicit: !metadata.keeps_type };
+            match content_check::check(node, key, kind, content, data_key).await {
                 Err(OperationError::Invalid { text, .. }) => {
                     return Err(OperationError::Invalid { part, text });
                 }

@@ -2,18 +2,27 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::key::GroupKey;
+use bytes::Bytes;
+use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::gray::GrayReleases;
 use quorate_raft::node::Node;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::validation::{self, ContentWarning};
-use super::{PublishRequest, listeners};
+use super::masking::SECRETS_DATA_ID;
+use super::masking::rules::SecretRules;
+use super::{PublishRequest, listeners, validation};
+use crate::auth::Caller;
+use crate::auth::permissions::RULES_GROUP;
+use crate::document::findings::ContentWarning;
+use crate::document::pitfall::Pitfall;
 use crate::domain::config;
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
+use crate::domain::rule_patterns;
 use crate::domain::safe_changes::policy::enforce;
+use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
 
 /// The report of a dry run.
 #[derive(Debug, Serialize)]
@@ -57,6 +66,7 @@ struct AffectedListeners {
 /// Predicts the outcome of a publish by applying it to a copy of this node's state.
 pub(crate) async fn predict(
     node: &Node,
+    caller: &Caller,
     request: PublishRequest,
     deadline: Instant,
 ) -> DryRunReport {
@@ -72,7 +82,7 @@ pub(crate) async fn predict(
     let needs_type = [(&*request.key, request.needs_stored_type())];
     let barrier = config::await_types(node, &needs_type, deadline).await;
     let request = config::with_resolved_type(node, request);
-    let (content_type, content) = (request.content_type, request.content.clone());
+    let (kind, content) = (config::published_type(node, &request), request.content.clone());
     let checked = match barrier {
         Ok(()) => config::check(node, &request).await,
         unknown => unknown,
@@ -106,9 +116,13 @@ pub(crate) async fn predict(
         .filter(|(_, count)| would_notify && count.current < count.all)
         .map(|(ip, count)| (ip.clone(), count.all - count.current))
         .collect();
+    let mut warnings = validation::warnings(&key, kind, content.clone()).await.unwrap_or_default();
+    let unmatched = unmatched_rules(node, caller, &key, content).await.unwrap_or_default();
+    warnings
+        .extend(unmatched.into_iter().map(|it| ContentWarning::whole(Pitfall::UnmatchedRule, it)));
     DryRunReport {
         dry_run: true,
-        warnings: validation::warnings(content_type, content).await.unwrap_or_default(),
+        warnings,
         outcome,
         is_blocked_by_policy: matches!(result, Err(OperationError::Policy { .. })),
         policy_reason,
@@ -122,4 +136,24 @@ pub(crate) async fn predict(
             silent_nodes: unreachable_nodes,
         },
     }
+}
+
+/// Describes the validation or masking rules in `content` that match no config.
+async fn unmatched_rules(
+    node: &Node,
+    caller: &Caller,
+    key: &GroupKey,
+    content: Bytes,
+) -> Option<Vec<String>> {
+    let patterns: fn(&[u8]) -> _ = match (key.group(), key.data_id()) {
+        (RULES_GROUP, validation::RULES_DATA_ID) => validation::patterns,
+        (RULES_GROUP, SECRETS_DATA_ID) => {
+            |it| SecretRules::parse(it).unwrap_or_default().config_patterns()
+        }
+        _ => return None,
+    };
+    let (state, caller, bytes) = (QuerySnapshot::take(node), caller.clone(), content.len());
+    let namespace = NamespaceId::parse(key.namespace()).ok()?;
+    let find = move || rule_patterns::unmatched(&state, &caller, &namespace, patterns(&content));
+    WORK_QUEUE.run(WorkClass::Draft, bytes, LARGE_MEMORY, find).await.ok()
 }

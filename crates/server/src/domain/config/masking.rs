@@ -5,14 +5,12 @@
 //! if the config is not masked. Those that reveal it take an `Allowed<Read, _>` and a
 //! [`RevealAuditor`].
 //!
-//! Content passes through [`source`], [`flat`], [`detection`] and [`view`], in that order.
+//! Content passes through [`crate::document`], [`detection`] and [`view`], in that order.
 
 pub(crate) mod detection;
 pub(crate) mod embedded;
-pub(super) mod flat;
 mod names;
 pub mod rules;
-pub(super) mod source;
 #[cfg(test)]
 mod tests;
 pub(crate) mod versions;
@@ -56,10 +54,6 @@ pub struct ContentVersion {
 impl ContentVersion {
     fn text(&self) -> String {
         String::from_utf8_lossy(&self.content).into_owned()
-    }
-
-    fn may_have_comments(&self) -> bool {
-        self.content.contains(&b'#') || self.content.contains(&b'!')
     }
 }
 
@@ -284,16 +278,20 @@ impl ContentDiff {
             new.hide_secrets_of(old, comparison);
         }
         let hidden = new.iter().chain(&old).find_map(MaskedView::hidden);
-        let old_text = old.as_ref().map(MaskedView::text);
-        let mut new_text = new.map(|new| match &old {
+        let mut old_text = old.as_ref().map(MaskedView::text);
+        let mut new_text = new.as_ref().map(|new| match &old {
             Some(old) => new.text_after(old, comparison),
             None => new.text(),
         });
-        // A comment can hold a secret, so comparing it would test a guess too.
         let is_denied = comparison == SecretComparison::Denied;
-        let mut versions = before.version.into_iter().chain(after.version);
-        if is_denied && old_text == new_text && versions.any(ContentVersion::may_have_comments) {
-            new_text.get_or_insert_default().push_str("# comments (not compared)\n");
+        if let (Some(old), Some(new), true) = (&old, &new, old_text == new_text) {
+            // Formatting can change what an application reads, as a tab in YAML does.
+            old_text.get_or_insert_default().push_str(&old.further_pitfalls(new));
+            new_text.get_or_insert_default().push_str(&new.further_pitfalls(old));
+            // A comment can hold a secret, so comparing it would test a guess too.
+            if is_denied && (old.has_comments || new.has_comments) {
+                new_text.get_or_insert_default().push_str("# comments (not compared)\n");
+            }
         }
         let is_changed = is_denied && old_text != new_text
             || before.version.map(|it| &it.content) != after.version.map(|it| &it.content);

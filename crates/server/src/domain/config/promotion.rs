@@ -1,39 +1,30 @@
 //! Promotion: plans how selected keys of one config are copied into another.
 //!
-//! [`keys`] reads both texts, [`changes`] compares them, [`edit`] changes the target's text at the
-//! positions in its [`outline`], and [`merge`] verifies the result. Nothing is written: the client
-//! publishes the result like any other content.
+//! [`changes`] compares the keys of both texts, [`selection`] chooses among the differences, and
+//! [`comparison`] builds the plan. Nothing is written: the client publishes the result like any
+//! other content.
 
 mod changes;
-mod comments;
 pub(crate) mod comparison;
-mod edit;
-mod format;
-mod keys;
-mod merge;
-mod outline;
 mod overrides;
+mod placeholders;
 pub mod plan;
-mod render;
+mod selection;
 #[cfg(test)]
 mod tests;
-mod text;
 
 use std::sync::Arc;
 
-use quorate_core::content::ContentType;
 use quorate_core::key::GroupKey;
 use quorate_core::model::config::ConfigEntry;
 
 use self::comparison::{PlanVisibility, TextComparison};
-use self::format::KeyedFormat;
 use self::plan::{KeySelection, MalformedMapping, PromotionObstacle, PromotionPlan};
 use super::masking::rules::{SecretPatterns, SecretRules};
-use super::masking::view::{self, HiddenReason};
 use super::masking::write_check::is_client_encrypted;
 use super::masking::{ConfigMasking, NamespaceSecrets, RevealAuditor};
 use crate::auth::{Allowed, Read};
-use crate::codec::properties;
+use crate::document::format::DocumentFormat;
 use crate::domain::config::kind::ConfigKind;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 
@@ -88,17 +79,6 @@ impl KeyPromotion {
         let source = decode(&source).map_err(PromotionObstacle::MalformedSource)?;
         let target = target.as_deref().map(decode).transpose();
         let target = target.map_err(PromotionObstacle::MalformedTarget)?;
-        // A line without a separator may be a pasted secret, which would be listed as a key.
-        let has_bare_line = |text| properties::parse(text).flatten().any(|it| !it.has_separator);
-        if visibility == PlanVisibility::Masked
-            && format == KeyedFormat::Properties
-            && target
-                .into_iter()
-                .chain([source])
-                .any(|it| has_bare_line(it.trim_start_matches('\u{feff}')))
-        {
-            return Err(PromotionObstacle::Hidden(HiddenReason::Unparsable));
-        }
         let mut selection = self.selection.clone();
         // Even an added key can weaken a policy or unmask a secret.
         if ConfigKind::by_name(self.target.parts()) == ConfigKind::Rules {
@@ -114,7 +94,7 @@ impl KeyPromotion {
 /// Returns the format of configs whose keys may be promoted. One without a type takes the other's.
 fn common_format<'a>(
     sides: impl Iterator<Item = (&'a GroupKey, &'a ConfigEntry)>,
-) -> Result<KeyedFormat, PromotionObstacle> {
+) -> Result<DocumentFormat, PromotionObstacle> {
     let mut types = Vec::new();
     for (key, entry) in sides {
         match ConfigKind::of(key, &entry.content()) {
@@ -126,11 +106,10 @@ fn common_format<'a>(
         if is_client_encrypted(key, &entry.detail().encrypted_data_key) {
             return Err(PromotionObstacle::Encrypted);
         }
-        types.push(view::format(key.data_id(), entry.content_type()));
+        types.extend(DocumentFormat::of(key.data_id(), entry.content_type()));
     }
-    types.retain(|it| !matches!(it, ContentType::Text | ContentType::Unset));
     types.dedup();
-    let format = KeyedFormat::ALL.into_iter().find(|it| types == [it.content_type()]);
+    let format = DocumentFormat::KEYED.into_iter().find(|it| types == [*it]);
     format.ok_or(PromotionObstacle::Format)
 }
 

@@ -24,6 +24,8 @@ pub(crate) struct PublishRequest {
     pub(crate) md5: Md5,
     /// The declared content type.
     pub(crate) content_type: ContentType,
+    /// Whether the request declares no type, although it does not keep the stored one.
+    pub(crate) lacks_type: bool,
     /// The config metadata. [`super::check_fields`] checks its limits.
     pub(crate) metadata: ConfigMetadata,
     /// The author of the change, as recorded in the history.
@@ -62,6 +64,7 @@ impl PublishRequest {
             content,
             md5,
             content_type,
+            lacks_type: false,
             metadata: ConfigMetadata::default(),
             write_source,
             expected: None,
@@ -117,6 +120,7 @@ impl PublishRequest {
             write_source,
             expected,
             rule: _,
+            lacks_type: _,
             presence,
             cause,
         } = self;
@@ -190,8 +194,9 @@ pub(crate) fn from_archive_item(item: ArchiveItem) -> (Bytes, ContentType, Confi
         description,
         encrypted_data_key,
     } = item;
-    let metadata =
-        ConfigMetadata { app, tags, description, encrypted_data_key, ..ConfigMetadata::default() };
+    let keeps_type = ContentType::parse(&kind).is_none();
+    let metadata = ConfigMetadata { keeps_type, ..ConfigMetadata::default() };
+    let metadata = ConfigMetadata { app, tags, description, encrypted_data_key, ..metadata };
     (content, ContentType::parse_or_text(&kind), metadata)
 }
 

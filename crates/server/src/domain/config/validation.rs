@@ -13,14 +13,10 @@
 //! rules as soon as it has applied them.
 
 mod metered;
-mod pitfalls;
-mod redaction;
 mod schema;
 mod schema_cost;
-pub(super) mod syntax;
 #[cfg(test)]
 mod tests;
-mod toml_cost;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,14 +34,19 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use self::metered::ValidationBudget;
-pub(crate) use self::pitfalls::ContentWarning;
 use self::schema::{BoundedSchema, SchemaViolation};
 use self::schema_cost::{SchemaError, SchemaLimit, SchemaMemory};
 use super::search::TextMatcher;
 use crate::auth::permissions::RULES_GROUP;
 use crate::codec::bounded_json::{self, ParseLimit, REQUEST_MEMORY};
+use crate::document::error::SyntaxError;
+use crate::document::findings::ContentWarning;
+use crate::document::format::DocumentFormat;
+use crate::document::pitfall::Pitfall;
+use crate::document::readers;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::propose::DELIVERY_LEVEL;
+use crate::domain::rule_patterns::{ConfigPattern, InvalidPattern};
 use crate::domain::safe_changes::policy;
 use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
 
@@ -86,6 +87,45 @@ fn any() -> String {
     "*".to_owned()
 }
 
+/// Returns the patterns of the schemas in `validation.json`, or none if it is malformed.
+pub(super) fn patterns(content: &[u8]) -> Vec<ConfigPattern> {
+    #[derive(Default, Deserialize)]
+    struct SchemaPatterns {
+        schemas: Vec<ConfigPattern>,
+    }
+    let SchemaPatterns { mut schemas } =
+        bounded_json::parse(content, LARGE_MEMORY / 6).unwrap_or_default();
+    for (index, ConfigPattern { field, group, data_id }) in schemas.iter_mut().enumerate() {
+        *field = format!("schemas[{index}]");
+        [group, data_id].into_iter().filter(|it| it.trim().is_empty()).for_each(|it| *it = any());
+    }
+    schemas
+}
+
+/// The type that a publish gives its content.
+#[derive(Clone, Copy)]
+pub(crate) struct PublishedType {
+    pub(crate) kind: ContentType,
+    /// Whether the request states the type, rather than getting the stored or the default one.
+    pub(crate) is_explicit: bool,
+}
+
+impl PublishedType {
+    /// Returns the format to check: that of the type, or else that of the data ID's extension.
+    fn format(self, key: &GroupKey) -> Option<DocumentFormat> {
+        let implied =
+            || DocumentFormat::of(key.data_id(), self.kind).filter(|_| !self.skips_check(key));
+        DocumentFormat::named(self.kind).or_else(implied)
+    }
+
+    /// Returns whether the request says `text`, although the extension names a format.
+    pub(super) fn skips_check(self, key: &GroupKey) -> bool {
+        self.is_explicit
+            && self.kind == ContentType::Text
+            && DocumentFormat::of(key.data_id(), self.kind).is_some()
+    }
+}
+
 /// The reason a namespace's rules do not compile.
 #[derive(Debug, thiserror::Error)]
 enum RulesError {
@@ -97,6 +137,8 @@ enum RulesError {
     Schema { data_id: String, cause: SchemaError },
     #[error(transparent)]
     TooLarge(#[from] ParseLimit),
+    #[error(transparent)]
+    Pattern(#[from] InvalidPattern),
     #[error("the schema compiler did not finish")]
     Interrupted,
 }
@@ -111,9 +153,9 @@ impl RulesError {
 #[derive(Debug, thiserror::Error)]
 enum ContentViolation {
     #[error(transparent)]
-    Syntax(#[from] syntax::ContentError),
-    #[error(transparent)]
-    Conversion(#[from] syntax::ConversionError),
+    Syntax(#[from] SyntaxError),
+    #[error("schema validation requires the type json, yaml or toml, not {}", .0.as_str())]
+    UnsupportedType(ContentType),
     #[error(transparent)]
     Schema(#[from] SchemaViolation),
     #[error("strict check at {0}")]
@@ -128,10 +170,9 @@ impl ContentViolation {
     const fn is_over_limit(&self) -> bool {
         match self {
             Self::Syntax(error) => error.is_over_limit,
-            Self::Conversion(error) => error.is_over_limit(),
             Self::Schema(violation) => matches!(violation, SchemaViolation::Limit(_)),
             Self::Strict(warning) => warning.is_over_limit(),
-            Self::UnusableSchema(_) => false,
+            Self::UnsupportedType(_) | Self::UnusableSchema(_) => false,
             Self::UnusableRules(error) => error.is_over_limit(),
         }
     }
@@ -175,9 +216,8 @@ impl ValidationRules {
         let well_formed = well_formed
             .into_iter()
             .map(|name| {
-                let known = ContentType::parse_or_text(&name);
-                let can_be_checked = syntax::can_check(known) && known.as_str() == name;
-                can_be_checked.then_some(known).ok_or(RulesError::UnknownType(name))
+                let known = ContentType::parse(&name).and_then(DocumentFormat::named);
+                known.map(DocumentFormat::content_type).ok_or(RulesError::UnknownType(name))
             })
             .collect::<Result<_, _>>()?;
         let schemas = schemas
@@ -206,12 +246,10 @@ impl ValidationRules {
     }
 
     /// Returns whether any rule applies to a config.
-    fn covers(&self, key: &GroupKey, kind: ContentType) -> bool {
-        self.checks_syntax(kind) || self.schemas_for(key).next().is_some()
-    }
-
-    fn checks_syntax(&self, kind: ContentType) -> bool {
-        self.well_formed.contains(&kind) || self.strict == Some(true) && syntax::can_check(kind)
+    fn covers(&self, key: &GroupKey, published: PublishedType) -> bool {
+        self.well_formed.contains(&published.kind)
+            || self.strict == Some(true) && published.format(key).is_some()
+            || self.schemas_for(key).next().is_some()
     }
 
     fn schemas_for(&self, key: &GroupKey) -> impl Iterator<Item = &CompiledSchema> {
@@ -224,30 +262,35 @@ impl ValidationRules {
     fn check(
         &self,
         key: &GroupKey,
-        kind: ContentType,
+        published: PublishedType,
         content: &[u8],
         memory: usize,
     ) -> Result<(), ContentViolation> {
-        if self.schemas_for(key).next().is_some() {
-            self.check_schemas(key, kind, content, memory)?;
-        } else if self.checks_syntax(kind) {
-            syntax::check(kind, content, memory)?;
-        }
-        if self.strict != Some(true) {
+        if !self.covers(key, published) {
             return Ok(());
         }
-        let warnings = pitfalls::find(kind, &String::from_utf8_lossy(content), memory);
+        let unsupported = || ContentViolation::UnsupportedType(published.kind);
+        let format = published.format(key).ok_or_else(unsupported)?;
+        if self.schemas_for(key).next().is_some() {
+            let documents = readers::values(format, content, memory)?.ok_or_else(unsupported)?;
+            self.check_schemas(key, &documents, memory)?;
+        } else {
+            readers::check(format, content, memory)?;
+        }
+        // A publisher who declares no format has not asked for Spring's reading of it.
+        if self.strict != Some(true) || format.content_type() != published.kind {
+            return Ok(());
+        }
+        let warnings = readers::pitfalls(format, &String::from_utf8_lossy(content), memory);
         warnings.into_iter().next().map_or(Ok(()), |first| Err(ContentViolation::Strict(first)))
     }
 
     fn check_schemas(
         &self,
         key: &GroupKey,
-        kind: ContentType,
-        content: &[u8],
+        documents: &[Value],
         memory: usize,
     ) -> Result<(), ContentViolation> {
-        let documents = syntax::values(kind, content, memory)?;
         let (steps, time) = if memory < LARGE_MEMORY { SMALL_WORK } else { LARGE_WORK };
         let mut budget = ValidationBudget::new(steps, time);
         for CompiledSchema { validator, .. } in self.schemas_for(key) {
@@ -293,26 +336,13 @@ pub(crate) fn applies_to(node: &Node, key: &GroupKey) -> bool {
     rules_key_for(key).is_some_and(|rules| rules != *key && node.store().md5(&rules).is_some())
 }
 
-/// A syntax error and its position.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct SyntaxError {
-    pub(crate) text: String,
-    /// The line, starting at 1.
-    pub(crate) line: usize,
-    /// The column in UTF-16 code units, starting at 1.
-    pub(crate) column: usize,
-    /// Whether the content is too costly to parse, rather than malformed.
-    pub(crate) is_over_limit: bool,
-}
-
 /// The warnings about well-formed content, or its syntax error.
 pub(crate) type Inspection = Result<Vec<ContentWarning>, SyntaxError>;
 
 /// Checks unpublished content, regardless of the namespace's validation rules. Runs the parser on
 /// the calling thread.
-pub(crate) fn inspect(kind: ContentType, content: &str, memory: usize) -> Inspection {
-    check_syntax(kind, content, memory)
-        .map_or_else(|| Ok(pitfalls::find(kind, content, memory)), Err)
+pub(crate) fn inspect(format: Option<DocumentFormat>, content: &[u8], memory: usize) -> Inspection {
+    format.map_or(Ok(Vec::new()), |format| readers::inspect(format, content, memory))
 }
 
 /// Returns whether an inspection needs more memory to finish.
@@ -324,23 +354,17 @@ pub(crate) fn is_over_limit(inspection: &Inspection) -> bool {
 }
 
 /// Returns the warnings about content, or `None` if it is malformed or the node is too busy.
-pub(super) async fn warnings(kind: ContentType, content: Bytes) -> Option<Vec<ContentWarning>> {
-    let bytes = content.len();
-    let work = move |memory| inspect(kind, &String::from_utf8_lossy(&content), memory);
-    WORK_QUEUE.run_growing(WorkClass::Draft, bytes, work, is_over_limit).await.ok()?.ok()
-}
-
-/// Entry point of the fuzz target `pitfalls`. The checks never panic.
-pub fn fuzz(bytes: &[u8]) {
-    for kind in ["json", "yaml", "toml", "xml", "properties"].map(ContentType::parse_or_text) {
-        drop(inspect(kind, &String::from_utf8_lossy(bytes), LARGE_MEMORY));
+pub(super) async fn warnings(
+    key: &GroupKey,
+    published: PublishedType,
+    content: Bytes,
+) -> Option<Vec<ContentWarning>> {
+    if published.skips_check(key) {
+        return Some(vec![ContentWarning::whole(Pitfall::TextType, Pitfall::TextType.to_string())]);
     }
-}
-
-fn check_syntax(kind: ContentType, content: &str, memory: usize) -> Option<SyntaxError> {
-    let syntax::ContentError { text, position_text, position: (line, column), is_over_limit } =
-        syntax::check(kind, content.as_bytes(), memory).err()?;
-    Some(SyntaxError { text: text.replacen(&position_text, "", 1), line, column, is_over_limit })
+    let (bytes, format) = (content.len(), published.format(key));
+    let work = move |memory| inspect(format, &content, memory);
+    WORK_QUEUE.run_growing(WorkClass::Draft, bytes, work, is_over_limit).await.ok()?.ok()
 }
 
 /// Validates content against its namespace's rules. If the content is the rules config or the
@@ -351,7 +375,7 @@ fn check_syntax(kind: ContentType, content: &str, memory: usize) -> Option<Synta
 pub(crate) async fn check(
     node: &Node,
     key: &GroupKey,
-    kind: ContentType,
+    kind: PublishedType,
     content: &Bytes,
 ) -> Result<(), OperationError> {
     let Some(rules_key) = rules_key_for(key) else { return Ok(()) };
@@ -365,6 +389,7 @@ pub(crate) async fn check(
     if rules_key == *key {
         let read = move |memory| {
             let rules = ValidationRules::read(&content, memory)?;
+            patterns(&content).iter().try_for_each(ConfigPattern::check)?;
             rules.check_limits().map(|()| rules.strict)
         };
         let read = WORK_QUEUE.run_growing(WorkClass::Write, bytes, read, |read| {

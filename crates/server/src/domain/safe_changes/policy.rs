@@ -5,7 +5,7 @@
 //! - [`stored`]: a namespace's current policy, and its requirements for a set of keys.
 //! - [`applicable`]: the part of a policy that concerns one caller.
 //! - [`enforce`], [`violation`]: the check that every config write passes, and its errors.
-//! - [`freeze_end`], [`unmatched_rules`]: the checks of a new version of a policy.
+//! - [`freeze_end`]: the check of a new version of a policy.
 //! - [`emergency`]: the audited bypass.
 
 pub(crate) mod applicable;
@@ -17,5 +17,4 @@ pub(crate) mod freeze;
 pub(crate) mod freeze_end;
 pub mod parser;
 pub(crate) mod stored;
-pub(crate) mod unmatched_rules;
 pub(crate) mod violation;

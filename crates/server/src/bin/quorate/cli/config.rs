@@ -2,12 +2,14 @@
 
 pub(super) mod args;
 pub(super) mod content_args;
+mod content_warnings;
 pub(super) mod diff;
 mod directory;
 pub(super) mod edit;
 pub(super) mod gray;
 mod history;
 pub(crate) mod import_formats;
+mod keys;
 pub(super) mod masked_diff;
 mod name_clashes;
 mod promote;
@@ -21,14 +23,14 @@ use std::path::PathBuf;
 
 use anyhow::{Result, anyhow, bail};
 use quorate::api::native_types::config::{
-    ChangesResult, ConfigClients, ConfigSummary, MatchList, SearchMatch, SyntaxCheck, SyntaxProblem,
+    ChangesResult, ConfigClients, ConfigSummary, MatchList, SearchMatch,
 };
 use quorate::codec::date::iso8601;
 use quorate::codec::form::encoded;
 use serde_json::{Value, json};
 
 use self::promote::args::{CopyConfigArgs, NamespacePair, PromoteKeysArgs};
-use self::publishing::PublishTask;
+use self::publishing::{PublishTask, correct_advice};
 use super::clients::config_not_found;
 use super::command_context::CommandContext;
 use super::data_args::parameter;
@@ -50,11 +52,6 @@ use crate::terminal::output::{
     plain_text, pluralize, pretty_json, print_error, row, table, truncation_note, yes_or_no,
 };
 
-/// If the connection fails while content larger than this is uploaded, the CLI suspects the
-/// server's request size limit. Such content may not fit in the socket buffers, so the server can
-/// close the connection during the upload.
-const LARGE_CONTENT_BYTES: usize = 64 << 10;
-
 const NOTES_UNSUPPORTED: &str =
     "the server does not support change notes: upgrade it, or omit --note";
 
@@ -71,7 +68,7 @@ pub(crate) struct ContentSource {
 #[derive(Debug, Clone)]
 pub(crate) enum ConfigTask {
     List { query: String, unused: Option<String>, limit: usize },
-    Get { name: String, revision: Option<u64> },
+    Get { name: String, revision: Option<u64>, key: Option<String> },
     View { name: String, id: Option<u64> },
     Publish(Box<PublishTask>),
     Promote(Box<PromoteKeysArgs>),
@@ -169,7 +166,7 @@ impl CommandContext {
         for publish in changes.iter().filter_map(ConfigChange::as_publish) {
             seen_namespaces::note(&publish.name.namespace);
         }
-        self.warn_about_policies(changes).await;
+        self.warn_about_rules(changes).await;
         Ok(result)
     }
 
@@ -199,46 +196,6 @@ impl CommandContext {
         Ok(Some(from_object(&dry_run.data.unwrap_or_default())))
     }
 
-    /// Returns the first syntax error in `content`, or its likely mistakes.
-    async fn check_syntax(&self, content_type: &str, content: &str) -> Result<SyntaxCheck> {
-        let request = json!({"type": content_type, "content": content});
-        // This is the first request that carries the content. A server that rejects it as too large can
-        // close the connection before the client reads the 413.
-        let too_large = format!(
-            "content of {} bytes exceeds the server's request limit (form_body_max_bytes)",
-            content.len()
-        );
-        match self.server.post("/quorate/v1/configs/check", &request).await {
-            Ok(response) if response.status == 413 => bail!(too_large),
-            Ok(response) => Ok(parse_response(&response)?),
-            Err(_) if content.len() > LARGE_CONTENT_BYTES && self.is_reachable().await => {
-                bail!("the server closed the connection, probably because {too_large}");
-            }
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Prints the syntax error or the likely mistakes in `content`, and returns whether it has any.
-    /// They are only warnings, because the namespace's validation rules decide what is rejected.
-    async fn warn_about_content(
-        &self,
-        name: &ResourceName,
-        content_type: &str,
-        content: &str,
-    ) -> Result<bool> {
-        let SyntaxCheck { mistake, warnings } = self.check_syntax(content_type, content).await?;
-        let prefix =
-            mistake.as_ref().map_or(String::new(), |_| format!("invalid {content_type} in "));
-        for SyntaxProblem { line, column, text } in mistake.iter().chain(&warnings) {
-            print_error(&format!("warning: {prefix}{name}: line {line}, column {column}: {text}"));
-        }
-        Ok(mistake.is_some() || !warnings.is_empty())
-    }
-
-    async fn is_reachable(&self) -> bool {
-        self.server.get("/v3/console/health/liveness").await.is_ok()
-    }
-
     /// Returns the clients that listen to a configuration.
     pub(super) async fn listeners(&self, name: &ResourceName) -> Result<Received<ConfigClients>> {
         self.server.get_json(&format!("/quorate/v1/configs/clients?{}", name.query("dataId"))).await
@@ -265,22 +222,16 @@ impl ConfigTask {
             Self::List { query, unused, limit } => {
                 list(ctx, &query, unused.as_deref(), limit).await?
             }
-            Self::Get { name, revision: Some(revision) } => {
-                let content = history::content_at(ctx, &ctx.name(&name)?, revision).await?;
-                ctx.format_result(&json!({"revision": revision, "content": content}), content)
-            }
-            Self::Get { name, revision: None } => {
-                let current = ctx.fetch_existing(&ctx.name(&name)?).await?;
-                ctx.format_result(&current, current.content().unwrap_or_default().to_owned())
-            }
+            Self::Get { name, revision, key } => get(ctx, &ctx.name(&name)?, revision, key).await?,
             Self::View { name, id } => masked_diff::view(ctx, &ctx.name(&name)?, id).await?,
-            Self::Publish(task) => return task.perform(ctx).await,
+            Self::Publish(task) if task.assignments.is_empty() => return task.perform(ctx).await,
+            Self::Publish(task) => return correct_advice(task.perform(ctx).await),
             Self::Delete { names, rollout } => return delete(ctx, &names, &rollout).await,
             Self::Edit { name, is_confirmed } => {
                 publishing::edit_and_publish(ctx, &ctx.name(&name)?, is_confirmed).await?
             }
-            Self::Promote(args) => return promote::promote(ctx, &args).await,
-            Self::Copy(args) => return promote::copy(ctx, &args).await,
+            Self::Promote(args) => return correct_advice(promote::promote(ctx, &args).await),
+            Self::Copy(args) => return correct_advice(promote::copy(ctx, &args).await),
             Self::Diff { name, namespaces, .. } if namespaces.to.is_some() => {
                 let [from, to] = namespaces.resolve(ctx, &name, None)?;
                 return history::diff(ctx, &from, DiffTarget::Config(to.to_string())).await;
@@ -307,6 +258,27 @@ impl ConfigTask {
             Self::Watch { name } => return watch(ctx, &ctx.name(&name)?).await,
         };
         Ok(text.into())
+    }
+}
+
+async fn get(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    revision: Option<u64>,
+    key: Option<String>,
+) -> Result<String> {
+    let Some(revision) = revision else {
+        let current = ctx.fetch_existing(name).await?;
+        let content = current.content().unwrap_or_default();
+        return match key {
+            Some(key) => keys::get(ctx, name, &current, content, &key),
+            None => Ok(ctx.format_result(&current, content.to_owned())),
+        };
+    };
+    let content = history::content_at(ctx, name, revision).await?;
+    match key {
+        Some(key) => keys::get(ctx, name, &ctx.fetch_current(name).await?, &content, &key),
+        None => Ok(ctx.format_result(&json!({"revision": revision, "content": content}), content)),
     }
 }
 

@@ -1,7 +1,8 @@
-//! Has the server check a policy that a command publishes.
+//! Has the server check the rules that a command publishes.
 
 use anyhow::Result;
 use quorate::api::native_types::policy::PolicyCheckResult;
+use quorate_core::model::policy::POLICY_GROUP;
 use serde_json::json;
 
 use super::command_context::CommandContext;
@@ -18,9 +19,21 @@ impl CommandContext {
         self.server.post_json("/quorate/v1/policy/check", &draft).await
     }
 
-    /// Prints the warnings about the policies among `changes`. A failed check is ignored, because
+    /// Prints the warnings about the rules among `changes`. A failed check is ignored, because
     /// the changes may already have been made.
-    pub(super) async fn warn_about_policies(&self, changes: &[ConfigChange]) {
+    pub(super) async fn warn_about_rules(&self, changes: &[ConfigChange]) {
+        let publishes =
+            changes.iter().filter(|it| !it.publishes_policy()).filter_map(ConfigChange::as_publish);
+        for rules in publishes.filter(|it| it.name.group == POLICY_GROUP) {
+            let outcome = self.dry_run(rules).await.ok().flatten().unwrap_or_default();
+            for warning in outcome.warnings.iter().filter(|it| it.code == "unmatched_rule") {
+                print_error(&format!(
+                    "warning: {}: {}",
+                    rules.name.parts().join("/"),
+                    warning.text
+                ));
+            }
+        }
         let policies = changes.iter().filter(|change| change.publishes_policy());
         for policy in policies.filter_map(ConfigChange::as_publish) {
             let namespace = &policy.name.namespace;

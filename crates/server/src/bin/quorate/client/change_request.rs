@@ -5,7 +5,7 @@ use quorate_core::content::Md5;
 use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
 use serde::{Deserialize, Serialize};
 
-use super::config_metadata::{FileMetadata, content_type_for};
+use super::config_metadata::FileMetadata;
 use super::current_config::CurrentConfig;
 use super::lenient_serde::or_default;
 use super::resource_name::ResourceName;
@@ -125,6 +125,14 @@ pub(crate) struct DryRunOutcome {
     pub(crate) is_blocked_by_policy: bool,
     #[serde(deserialize_with = "or_default")]
     pub(crate) policy_reason: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) warnings: Vec<DryRunWarning>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct DryRunWarning {
+    pub(crate) code: String,
+    pub(crate) text: String,
 }
 
 impl DryRunOutcome {
@@ -141,10 +149,9 @@ pub(crate) fn publish(
     metadata: &FileMetadata,
     current: &CurrentConfig,
 ) -> ConfigPublish {
-    let mut metadata = metadata.clone().or(current.metadata());
-    if metadata.content_type.as_deref().is_none_or(str::is_empty) {
-        metadata.content_type = Some(content_type_for(&name.name).to_owned());
-    }
+    let given = metadata.content_type.as_deref().filter(|it| !it.is_empty());
+    let content_type = Some(given.unwrap_or_else(|| current.type_to_send(name)).to_owned());
+    let metadata = FileMetadata { content_type, ..metadata.clone() }.or(current.metadata());
     ConfigPublish::new(name, content.to_owned(), metadata, current.reported_md5.clone())
 }
 
@@ -203,7 +210,7 @@ mod tests {
         assert_eq!(
             json!(ConfigChange::from(publish(&name, "a: 2", &metadata, &current))),
             json!({"publish": {"namespace": "dev", "group": "G", "dataId": "a.yaml",
-                "content": "a: 2", "type": "text", "description": "d", "tags": "t", "app": "",
+                "content": "a: 2", "type": "", "description": "d", "tags": "t", "app": "",
                 "use": "", "effect": "", "schema": "s", "encryptedDataKey": "", "expectedMd5": "0f"}})
         );
         assert!(is_up_to_date("a: 1", &FileMetadata::default(), &current));

@@ -87,7 +87,7 @@ impl FileMetadata {
     pub(crate) fn from_archive(item: ArchiveItem) -> Self {
         let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
         Self {
-            content_type: Some(ContentType::parse_or_text(&item.kind).as_str().to_owned()),
+            content_type: ContentType::parse_alias(&item.kind).map(|it| it.as_str().to_owned()),
             description: non_empty(item.description),
             tags: item.tags,
             app: item.app,
@@ -165,13 +165,5 @@ impl MetadataFile {
 
 /// Returns the content type that the extension of a data ID implies.
 pub(crate) fn content_type_for(name: &str) -> &'static str {
-    match name.rsplit_once('.').map(|(_, end)| end.to_ascii_lowercase()).as_deref() {
-        Some("yaml" | "yml") => "yaml",
-        Some("json") => "json",
-        Some("properties") => "properties",
-        Some("xml") => "xml",
-        Some("html" | "htm") => "html",
-        Some("toml") => "toml",
-        _ => "text",
-    }
+    ContentType::from_extension(name).as_str()
 }

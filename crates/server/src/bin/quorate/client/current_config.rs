@@ -38,6 +38,16 @@ pub(crate) struct CurrentConfig {
 }
 
 impl CurrentConfig {
+    /// Returns the type for a publish in which the user gives none. A stored `text` is omitted, because
+    /// sending it would skip the syntax check by extension. The server then keeps it.
+    pub(crate) fn type_to_send(&self, name: &ResourceName) -> &str {
+        match (self.content_type.as_deref().unwrap_or_default(), content_type_for(&name.name)) {
+            ("", implied) => implied,
+            ("text" | "unset", implied) if implied != "text" => "",
+            (stored, _) => stored,
+        }
+    }
+
     /// Returns a version of which only the MD5 is known. If `md5` is `None`, it stands for a
     /// configuration that does not exist.
     pub(crate) fn with_md5(md5: Option<String>) -> Self {

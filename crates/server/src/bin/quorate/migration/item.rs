@@ -208,10 +208,7 @@ fn short_hash(value: &Value) -> String {
 /// Returns the content type name that the APIs accept for a stored type. SQL scripts that seed a
 /// Nacos database contain variants such as `yml`.
 pub(super) fn canonical_type(stored: &str) -> &'static str {
-    match &*stored.to_ascii_lowercase() {
-        "yml" => "yaml",
-        name => ContentType::parse_or_text(name).as_str(),
-    }
+    ContentType::parse_alias(stored).unwrap_or_default().as_str()
 }
 
 /// Returns the content type to use in comparisons. TOML counts as text, because Nacos before 2.3

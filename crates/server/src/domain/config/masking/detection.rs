@@ -7,10 +7,10 @@ use std::time::Duration;
 use aho_corasick::{AhoCorasick, AhoCorasickKind, MatchKind};
 
 use super::embedded::{CredentialUrl, has_secret};
-use super::flat::{FlatContent, FlatValue};
 use super::names::{is_boolean, looks_generated, segments};
 use super::rules::SecretRules;
-use super::source::UnreadableContent;
+use crate::document::error::UnreadableContent;
+use crate::document::flat::{FlatContent, FlatKey, FlatValue};
 use crate::platform::cpu_timer::CpuTimer;
 
 /// Maximum CPU time for matching against the rules, whose cost depends on their patterns.
@@ -25,7 +25,7 @@ const VALUE_FIELDS: [&str; 7] =
 
 /// The structure that content is known to have.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum KnownStructure {
+pub(crate) enum KnownStructure {
     None,
     /// An MCP server or its tools, in which every HTTP header counts as a credential.
     Mcp,
@@ -209,6 +209,17 @@ impl<'a> SecretDetector<'a, '_> {
         })
     }
 
+    /// Returns whether a key is probably the rest of a value: `b` in `{password: a,b}`, or a line of
+    /// Base64 in properties.
+    fn is_fragment(&self, key: &FlatKey<'_>) -> bool {
+        let tree = self.content.tree;
+        if !tree.format.accepts_any_line() {
+            return tree.is_bare(key.node);
+        }
+        let value = tree.scalar(key.value).map_or("", |it| &it.value);
+        !key.name.contains('.') && (value == "=" || value.is_empty() && looks_generated(key.name))
+    }
+
     /// Hides the values and keys that repeat a secret, and the keys that contain one.
     fn hide_copies(&self, found: &mut [Concealment<'a>]) -> Result<(), UnreadableContent> {
         let (mut secrets, mut nodes) = (HashSet::new(), HashSet::new());
@@ -232,7 +243,7 @@ impl<'a> SecretDetector<'a, '_> {
         for key in &self.content.keys {
             self.check_time()?;
             let is_secret = nodes.contains(&key.node)
-                || self.content.tree.fragments.contains(&key.node)
+                || self.is_fragment(key)
                 || segments(key.name).any(|(it, _)| secrets.contains(it) && looks_generated(it))
                 || has_secret(self.rules, key.name);
             offsets.push(

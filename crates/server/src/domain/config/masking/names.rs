@@ -223,6 +223,9 @@ pub(super) fn secret_prefix(path: &str, value: &str) -> Option<usize> {
     if is_boolean(value) {
         return None;
     }
+    if last.text == "digest" && is_zookeeper_login(&words, value) {
+        return Some(path.len());
+    }
     let Some(at) = words.iter().rposition(|word| word.meaning == Secret) else {
         let is_hint = |word: &PathWord<'_>| matches!(word.meaning, SecretIfLast | Hint);
         let is_secret = match last.meaning {
@@ -272,6 +275,14 @@ fn secret_collection(path: &str, words: &[PathWord<'_>]) -> Option<usize> {
         end.is_some_and(|it| it.eq_ignore_ascii_case(singular))
     };
     parents.find(is_plural).map(|word| word.segment_end)
+}
+
+/// Returns whether a `digest` is ZooKeeper's `user:password`, rather than a hash or an algorithm.
+fn is_zookeeper_login(words: &[PathWord<'_>], value: &str) -> bool {
+    words.iter().any(|it| is_listed("zookeeper zk curator", it.text))
+        || value
+            .split_once(':')
+            .is_some_and(|(it, _)| !is_listed("md5 sha1 sha256 sha384 sha512", it))
 }
 
 /// Returns whether a value is a URL. Credentials inside it are recognized separately.

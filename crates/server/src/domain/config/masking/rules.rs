@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::names;
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::glob;
+use crate::domain::rule_patterns::{ConfigPattern, InvalidPattern, check_paths};
 
 /// Maximum number of patterns in each list.
 const MAX_PATTERNS: usize = 100;
@@ -39,6 +40,8 @@ pub enum InvalidSecretRules {
     TooMany(String),
     #[error("{0}: expected a pattern of 1 to {MAX_PATTERN_CHARS} characters")]
     Length(String),
+    #[error(transparent)]
+    Pattern(#[from] InvalidPattern),
     #[error("{0}: the patterns are too complex; use fewer or shorter ones")]
     TooComplex(&'static str),
 }
@@ -77,6 +80,23 @@ impl SecretRules {
             return Err(InvalidSecretRules::Field { field: format!("configs[{index}]"), reason });
         }
         Self::compile(patterns)
+    }
+
+    /// Checks rules that are about to be published.
+    pub(super) fn check_new(content: &[u8]) -> Result<(), InvalidSecretRules> {
+        let rules = Self::parse(content)?;
+        check_paths("keys", &rules.patterns.keys)?;
+        check_paths("exceptKeys", &rules.patterns.except_keys)?;
+        Ok(rules.config_patterns().iter().try_for_each(ConfigPattern::check)?)
+    }
+
+    pub(crate) fn config_patterns(&self) -> Vec<ConfigPattern> {
+        let split = |(index, pattern): (usize, &String)| {
+            let (group, data_id) = pattern.split_once('/').unwrap_or(("*", pattern));
+            let field = format!("configs[{index}]");
+            ConfigPattern { field, group: group.to_owned(), data_id: data_id.to_owned() }
+        };
+        self.patterns.configs.iter().enumerate().map(split).collect()
     }
 
     /// Compiles the key patterns.

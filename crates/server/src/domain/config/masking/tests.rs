@@ -261,3 +261,50 @@ fn fuzz_target_accepts_sample_inputs() {
         fuzz(input.as_bytes());
     }
 }
+
+#[test]
+fn diff_says_only_formatting_only_if_values_are_equal() {
+    let profile = "spring.config.activate.on-profile=test";
+    let split = format!("url=a\n#---\n{profile}\nurl=b\n");
+    for (data_id, before, after, is_equal) in [
+        ("a.properties", &*split, &*format!("url=a\n{profile}\n#---\nurl=b\n"), false),
+        ("a.properties", &split, &split.replace("#---", "# c\n#---"), false),
+        ("a.properties", &split, &split.replace("#---", "# c\n\n!---"), true),
+        ("a.properties", "a=1", "\u{feff}a=1", false),
+        ("a.yaml", "a: |\n  x\n", "a: |\n  x", false),
+        ("a.yaml", "'on': 1", "on: 1", false),
+        ("a.yaml", "a: {b: 1, c: 1}", "a: {b: 1}\na: {c: 1}", false),
+        ("a.yaml", "a: 1\n\nb: 1", "a: 1\n\t\nb: 1", false),
+        ("a.yaml", "a: {b: 'x', c: 0123}", "a.b: x # c\na.c: 0123", true),
+        ("a.json", "{\"a\": 1}", "{\"a\": 1} // password: hunter2", true),
+    ] {
+        let versions = [version(before), version(after)];
+        let masking = || secrets().masking("G", data_id);
+        let [old, new] = versions.each_ref().map(|it| DiffOperand {
+            data_id,
+            masking: masking(),
+            version: Some(it),
+        });
+        let diff = ContentDiff::new(&old, &new, SecretComparison::Allowed);
+        assert_eq!((diff.hidden, diff.remark().is_some()), (None, is_equal), "{after:?}");
+        assert_ne!(ContentDiff::new(&old, &new, SecretComparison::Denied).after, diff.before);
+    }
+}
+
+#[test]
+fn digest_is_masked_only_as_login() {
+    let content = "zookeeper.digest: x\nregistry.digest: admin:word\nimage.digest: sha256:9f86d081\na.digest: MD5";
+    let expected = "zookeeper.digest = *\nregistry.digest = *\nimage.digest = sha256:9f86d081\na.digest = MD5\n";
+    assert_eq!(shown("a.yaml", content), expected);
+}
+
+#[test]
+fn pattern_that_cannot_match_is_rejected_but_still_loads() {
+    for rules in
+        [r#"{"keys": ["a, b"]}"#, r#"{"exceptKeys": [".*a"]}"#, r#"{"configs": ["prod/G/a"]}"#]
+    {
+        let error = SecretRules::check_new(rules.as_bytes()).unwrap_err().to_string();
+        assert!(error.contains("can never match") && SecretRules::parse(rules.as_bytes()).is_ok());
+    }
+    SecretRules::check_new(br#"{"keys": ["my name", "l[0].*"], "configs": ["*.pem"]}"#).unwrap();
+}

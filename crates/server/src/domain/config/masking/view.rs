@@ -11,9 +11,12 @@ use serde_json::Value;
 
 use super::detection::{Concealment, KnownStructure, detect, is_distinctive};
 use super::embedded::CredentialUrl;
-use super::flat::{FlatContent, FlatValue};
 use super::rules::SecretRules;
-use super::source::{SourceTree, UnreadableContent};
+use crate::document::error::UnreadableContent;
+use crate::document::findings::PitfallCounts;
+use crate::document::flat::{FlatContent, FlatValue};
+use crate::document::format::DocumentFormat;
+use crate::document::readers;
 use crate::domain::config::kind::registry_document::RegistryDocument;
 
 /// The text that stands for a secret.
@@ -61,7 +64,7 @@ pub enum SecretComparison {
     Denied,
 }
 
-/// The position of a line: the number of its YAML document, and the path that it shows.
+/// The position of a line: the number of its document, and the path that it shows.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 struct ValuePath {
     document: usize,
@@ -113,9 +116,12 @@ pub(crate) struct ViewLine<'a> {
 }
 
 /// Parsed content with its secrets marked. It holds them for comparison, so it is not `Debug`.
+#[derive(Default)]
 pub(crate) struct MaskedView {
     entries: Vec<ViewEntry>,
     hidden: Option<HiddenReason>,
+    pub(super) has_comments: bool,
+    pitfalls: PitfallCounts,
 }
 
 impl MaskedView {
@@ -124,7 +130,7 @@ impl MaskedView {
         let secret =
             Some(HiddenParts { path: String::new(), value: Md5::compute(content).to_string() });
         let entry = ViewEntry { at: ValuePath::default(), shown: PLACEHOLDER.to_owned(), secret };
-        Self { entries: vec![entry], hidden: Some(reason) }
+        Self { entries: vec![entry], hidden: Some(reason), ..Self::default() }
     }
 
     /// Parses content by its type, or else by the extension of its data ID.
@@ -136,11 +142,46 @@ impl MaskedView {
     ) -> Self {
         let is_mcp = MCP_DOCUMENTS.iter().any(|it| data_id.ends_with(it.suffix()));
         let structure = if is_mcp { KnownStructure::Mcp } else { KnownStructure::None };
-        match entries(rules, structure, format(data_id, kind), content) {
-            Ok(entries) => Self { entries, hidden: None },
+        match Self::parse(rules, structure, DocumentFormat::of(data_id, kind), content) {
+            Ok(view) => view,
             Err(UnreadableContent::Malformed) => Self::hide(HiddenReason::Unparsable, content),
             Err(UnreadableContent::TooLarge) => Self::hide(HiddenReason::TooLarge, content),
         }
+    }
+
+    fn parse(
+        rules: &SecretRules,
+        structure: KnownStructure,
+        format: Option<DocumentFormat>,
+        content: &[u8],
+    ) -> Result<Self, UnreadableContent> {
+        let tree = readers::tree(format, content)?;
+        // Such a line may be part of a pasted certificate, which would be shown as a name.
+        if tree.has_bare_line() {
+            return Err(UnreadableContent::Malformed);
+        }
+        Self::of(rules, structure, &FlatContent::new(&tree)?)
+    }
+
+    pub(crate) fn of(
+        rules: &SecretRules,
+        structure: KnownStructure,
+        flat: &FlatContent<'_>,
+    ) -> Result<Self, UnreadableContent> {
+        let found = flat.values.iter().zip(detect(rules, structure, flat)?);
+        Ok(Self {
+            entries: found.map(|(value, it)| ViewEntry::new(value, it)).collect(),
+            hidden: None,
+            has_comments: !flat.tree.comments.is_empty(),
+            pitfalls: flat.tree.pitfalls.clone(),
+        })
+    }
+
+    /// Returns a line for each pitfall that this content has more often than `other`.
+    pub(super) fn further_pitfalls(&self, other: &Self) -> String {
+        let further =
+            self.pitfalls.iter().filter(|(it, count)| other.pitfalls.get(it) < Some(count));
+        further.map(|(it, _)| format!("# warning: {it}\n")).collect()
     }
 
     pub(crate) const fn hidden(&self) -> Option<HiddenReason> {
@@ -255,34 +296,6 @@ fn push_escaped(text: &mut String, part: &str) {
     }
 }
 
-/// Returns the format in which to parse a config.
-pub(crate) fn format(data_id: &str, declared: ContentType) -> ContentType {
-    let extension = data_id.rsplit_once('.').map(|(_, end)| end.to_ascii_lowercase());
-    let implied = match extension.as_deref() {
-        Some("yaml" | "yml") => ContentType::Yaml,
-        Some("json") => ContentType::Json,
-        Some("toml") => ContentType::Toml,
-        Some("properties") => ContentType::Properties,
-        Some(_) | None => declared,
-    };
-    // Most YAML is also valid as properties, but loses the nesting that makes a value secret.
-    let is_weak =
-        matches!(declared, ContentType::Text | ContentType::Unset | ContentType::Properties);
-    if is_weak { implied } else { declared }
-}
-
-fn entries(
-    rules: &SecretRules,
-    structure: KnownStructure,
-    kind: ContentType,
-    content: &[u8],
-) -> Result<Vec<ViewEntry>, UnreadableContent> {
-    let tree = SourceTree::parse(kind, content)?;
-    let flat = FlatContent::new(&tree)?;
-    let found = detect(rules, structure, &flat)?;
-    Ok(flat.values.iter().zip(found).map(|(value, it)| ViewEntry::new(value, it)).collect())
-}
-
 /// Masks the secret values of an MCP document, and keeps its structure. Masks every string if there
 /// are no rules to select by, or if the document is too large.
 pub fn mask_mcp_document(rules: Option<&SecretRules>, document: &mut Value) {
@@ -302,9 +315,11 @@ pub fn mask_mcp_document(rules: Option<&SecretRules>, document: &mut Value) {
         }
     }
     let json = document.to_string();
-    let parse =
-        |rules| entries(rules, KnownStructure::Mcp, ContentType::Json, json.as_bytes()).ok();
-    replace(document, &mut rules.and_then(parse).into_iter().flatten());
+    let parse = |rules| {
+        MaskedView::parse(rules, KnownStructure::Mcp, Some(DocumentFormat::Json), json.as_bytes())
+            .ok()
+    };
+    replace(document, &mut rules.and_then(parse).into_iter().flat_map(|it| it.entries));
 }
 
 /// Entry point of the fuzz target `masked_view`. Masking never panics, and a password stays hidden

@@ -42,7 +42,7 @@ pub(crate) async fn check(
     }
     if key.data_id() == SECRETS_DATA_ID && key.group() == RULES_GROUP {
         let content = content.clone();
-        let parse = move || SecretRules::parse(&content).map(drop);
+        let parse = move || SecretRules::check_new(&content);
         let parsed = WORK_QUEUE.run(WorkClass::Write, bytes, SMALL_MEMORY, parse).await?;
         parsed.map_err(|reason| invalid(format!("invalid masking rules: {reason}")))?;
     }

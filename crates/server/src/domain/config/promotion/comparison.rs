@@ -1,23 +1,34 @@
 //! Builds the plan for two texts, with the secrets of both masked.
 
-use super::changes::{KeyGroup, differences, select};
-use super::comments::without_comments;
-use super::format::KeyedFormat;
-use super::keys::{KeyedText, ProfileKey, ValuePart, with_separators};
-use super::merge::{MergeFailure, extract, merge};
+use super::changes::{KeyGroup, differences};
 use super::overrides::OverridableNames;
+use super::placeholders::unresolved;
 use super::plan::{
     KeyChange, KeyChangeKind, KeyRisk, KeySelection, MalformedMapping, PromotionObstacle,
-    PromotionPlan,
+    PromotionPlan, UnresolvedPlaceholder,
 };
-use super::text::{line_break, slice};
-use crate::codec::excerpt::limit_message;
+use super::selection::select;
+use crate::codec::excerpt::{around_difference, excerpt};
+use crate::document::error::UnreadableContent;
+use crate::document::flat::FlatContent;
+use crate::document::format::DocumentFormat;
+use crate::document::keys::{KeyedText, ValuePart};
+use crate::document::merge::{MergeFailure, copy_keys};
+use crate::document::profiles::ProfileKey;
+use crate::document::readers;
+use crate::document::text::slice;
 use crate::domain::config::masking::ContentDiff;
+use crate::domain::config::masking::detection::KnownStructure;
 use crate::domain::config::masking::rules::SecretRules;
-use crate::domain::config::masking::source::UnreadableContent;
-use crate::domain::config::masking::view::{MaskedView, PLACEHOLDER, SecretComparison};
+use crate::domain::config::masking::view::{
+    HiddenReason, MaskedView, PLACEHOLDER, SecretComparison,
+};
 
-const BOM: char = '\u{feff}';
+/// Maximum length of a value in a plan.
+const MAX_VALUE_CHARS: usize = 16 << 10;
+
+const DEFAULT_SELECTION: &str = "no keys were chosen, so the added keys are selected, including any \
+    that only the source's environment should have; choose with --key or --all (keys in the API)";
 
 /// The extent to which a plan hides content.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,7 +42,7 @@ pub(super) enum PlanVisibility {
 
 /// The texts of a promotion, and the rules that apply to them.
 pub(super) struct TextComparison<'a> {
-    pub(super) format: KeyedFormat,
+    pub(super) format: DocumentFormat,
     pub(super) source: &'a str,
     pub(super) target: Option<&'a str>,
     /// The rules of both namespaces.
@@ -86,7 +97,7 @@ impl ComparedSide {
         });
         let mut lines: Vec<_> = lines.collect();
         lines.dedup();
-        (!lines.is_empty()).then(|| limit_message(&lines.join("\n")).into_owned())
+        (!lines.is_empty()).then(|| lines.join("\n"))
     }
 }
 
@@ -107,7 +118,7 @@ impl TextComparison<'_> {
                 change.risks.push(KeyRisk::Overrides);
             }
         }
-        let result = select(selection, &source.keyed, &groups, &mut changes)
+        let result = select(selection, [&source.keyed, &target.keyed], &groups, &mut changes)
             .and_then(|()| self.apply(&sides, &groups, &changes));
         let mut plan = PromotionPlan { changes, ..PromotionPlan::default() };
         match result {
@@ -115,22 +126,35 @@ impl TextComparison<'_> {
             Err(obstacle) => plan.obstacle = Some(obstacle),
         }
         plan.diff = plan.content.as_deref().map(|it| self.diff(&sides, it));
-        if source.view.has_secrets() {
-            self.mark_unmasked(&sides, &groups, &mut plan);
-        }
+        plan.warnings.extend(selection.keys.is_none().then(|| DEFAULT_SELECTION.to_owned()));
+        self.add_risks(&sides, &groups, &mut plan);
         Ok(plan)
     }
 
-    /// Marks the secrets that the target's own rules miss in the result, or else in a whole copy.
-    fn mark_unmasked(
+    /// Reports the placeholders without a key, and the secrets that the target's own rules miss, in
+    /// the result or else in a whole copy.
+    fn add_risks(
         &self,
-        [source, target]: &[ComparedSide; 2],
+        sides: &[ComparedSide; 2],
         groups: &[KeyGroup<'_>],
         plan: &mut PromotionPlan,
     ) {
-        let text = plan.content.as_deref().unwrap_or(self.source).trim_start_matches(BOM);
+        let ([source, target], text) = (sides, plan.content.as_deref().unwrap_or(self.source));
         let Ok(mut keyed) = source.keyed.reparse(text) else { return };
         keyed.adopt_spellings(&target.keyed);
+        if plan.content.is_some() {
+            for [key, missing] in unresolved(&source.keyed, &target.keyed, &keyed) {
+                let key = self.masked_name(sides, key).unwrap_or_else(|| key.to_string());
+                let missing =
+                    self.masked_name(sides, missing).unwrap_or_else(|| missing.path.clone());
+                let [key, placeholder] = [key, missing].map(|it| excerpt(&it).into_owned());
+                plan.unresolved.push(UnresolvedPlaceholder { key, placeholder });
+            }
+            plan.warnings.extend(plan.unresolved.iter().map(ToString::to_string));
+        }
+        if !source.view.has_secrets() {
+            return;
+        }
         let result = ComparedSide { keyed, view: self.view(self.target_rules, text) };
         for (group, change) in groups.iter().zip(&mut plan.changes) {
             if (change.is_selected || plan.content.is_none()) && result.reveals(source, group) {
@@ -140,29 +164,41 @@ impl TextComparison<'_> {
     }
 
     fn view(&self, rules: &SecretRules, text: &str) -> MaskedView {
-        let text = with_separators(self.format, text.trim_start_matches(BOM));
-        MaskedView::new(rules, "", self.format.content_type(), text.as_bytes())
+        readers::tree(Some(self.format), text.as_bytes())
+            .and_then(|tree| MaskedView::of(rules, KnownStructure::None, &FlatContent::new(&tree)?))
+            .unwrap_or_else(|_| MaskedView::hide(HiddenReason::TooLarge, text.as_bytes()))
+    }
+
+    fn side(
+        &self,
+        text: &str,
+        malformed: fn(MalformedMapping) -> PromotionObstacle,
+    ) -> Result<ComparedSide, PromotionObstacle> {
+        let obstacle = |error| match error {
+            UnreadableContent::Malformed => {
+                malformed(MalformedMapping::new(self.format, text.as_bytes()))
+            }
+            UnreadableContent::TooLarge => PromotionObstacle::TooLarge,
+        };
+        let tree = readers::tree(Some(self.format), text.as_bytes()).map_err(obstacle)?;
+        // A line without a separator may be a pasted secret, which would be listed as a key.
+        if self.visibility == PlanVisibility::Masked && tree.has_bare_line() {
+            return Err(PromotionObstacle::Hidden(HiddenReason::Unparsable));
+        }
+        let flat = FlatContent::new(&tree).map_err(obstacle)?;
+        let keyed = KeyedText::new(&flat, text).map_err(obstacle)?;
+        let view = MaskedView::of(self.rules, KnownStructure::None, &flat).map_err(obstacle)?;
+        Ok(ComparedSide { keyed, view })
     }
 
     fn sides(&self) -> Result<[ComparedSide; 2], PromotionObstacle> {
-        let side = |text: &str, malformed: fn(MalformedMapping) -> PromotionObstacle| {
-            let text = text.trim_start_matches(BOM);
-            let keyed = KeyedText::parse(self.format, text).map_err(|error| match error {
-                UnreadableContent::Malformed => {
-                    malformed(MalformedMapping::new(self.format, text.as_bytes()))
-                }
-                UnreadableContent::TooLarge => PromotionObstacle::TooLarge,
-            })?;
-            let view = Some(self.view(self.rules, text)).filter(|it| it.hidden().is_none());
-            view.map(|view| ComparedSide { keyed, view }).ok_or(PromotionObstacle::TooLarge)
-        };
-        let empty = if self.format == KeyedFormat::Json { "{}\n" } else { "" };
-        let mut source = side(self.source, PromotionObstacle::MalformedSource)?;
-        let mut target = side(self.target.unwrap_or(empty), PromotionObstacle::MalformedTarget)?;
+        let target = self.target.unwrap_or(self.format.empty());
+        let mut source = self.side(self.source, PromotionObstacle::MalformedSource)?;
+        let mut target = self.side(target, PromotionObstacle::MalformedTarget)?;
         source.view.hide_secrets_of(&target.view, SecretComparison::Allowed);
         target.view.hide_secrets_of(&source.view, SecretComparison::Allowed);
         // Two single documents correspond, even if each names its own environment as its profile.
-        if source.keyed.documents.len() == 1 && target.keyed.documents.len() == 1 {
+        if source.keyed.profiles.len() == 1 && target.keyed.profiles.len() == 1 {
             source.keyed.ignore_profiles();
             target.keyed.ignore_profiles();
         }
@@ -180,7 +216,8 @@ impl TextComparison<'_> {
     }
 
     fn describe(&self, sides: &[ComparedSide; 2], group: &KeyGroup<'_>, row: usize) -> KeyChange {
-        let [source, target] = sides.each_ref().map(|it| it.display(group, self.visibility));
+        let values = sides.each_ref().map(|it| it.display(group, self.visibility));
+        let [source, target] = around_difference(&values, MAX_VALUE_CHARS);
         let masked = self.masked_name(sides, &group.name);
         KeyChange {
             key: masked.map_or_else(|| group.name.to_string(), |name| format!("{name}#{row}")),
@@ -210,20 +247,13 @@ impl TextComparison<'_> {
             }
             keys.extend(&group.keys);
         }
-        let Some(first) = keys.first() else { return Ok(None) };
-        let merged = match (copyable(&source.keyed, &target.keyed), self.target) {
-            (Some(source), Some(_)) => merge(&source, &target.keyed, &keys),
-            (Some(source), None) => extract(&source, &target.keyed, &keys),
-            (None, _) => Err(MergeFailure::Unwritable(ProfileKey::clone(first))),
-        };
+        let merged = copy_keys(&source.keyed, &target.keyed, self.target.is_none(), &keys);
         let name = |key| self.masked_name(sides, &key).unwrap_or_else(|| key.to_string());
-        let text = merged.map_err(|failure| match failure {
+        merged.map_err(|failure| match failure {
             MergeFailure::Unwritable(key) => PromotionObstacle::Unwritable(name(key)),
             MergeFailure::SideEffect(key) => PromotionObstacle::SideEffect(name(key)),
             MergeFailure::TooLarge => PromotionObstacle::TooLarge,
-        })?;
-        let has_bom = self.target.unwrap_or(self.source).starts_with(BOM);
-        Ok(Some(if has_bom { format!("{BOM}{text}") } else { text }))
+        })
     }
 
     fn diff(&self, sides: &[ComparedSide; 2], content: &str) -> ContentDiff {
@@ -245,18 +275,6 @@ impl TextComparison<'_> {
     }
 }
 
-/// Returns the source in the form from which text is copied, or `None` if that changes a value.
-fn copyable(source: &KeyedText, target: &KeyedText) -> Option<KeyedText> {
-    let mut text = without_comments(source);
-    // Without an empty line to continue on, the value would absorb the target's next line.
-    if source.format == KeyedFormat::Properties && text.ends_with('\\') {
-        text.push_str(line_break(&source.text));
-    }
-    let mut copy = source.reparse(&text).ok()?;
-    copy.adopt_spellings(target);
-    (copy.values == source.values).then_some(copy)
-}
-
 /// Entry point of the fuzz target `promotion`. The input is a source and a target, separated by a
 /// zero byte. Planning never panics, and promoting every change leaves none.
 pub fn fuzz(bytes: &[u8]) {
@@ -264,8 +282,8 @@ pub fn fuzz(bytes: &[u8]) {
     let (source, target) = input.split_once('\0').map_or((&*input, None), |(a, b)| (a, Some(b)));
     let keys = Some(vec!["*".to_owned()]);
     let all = KeySelection { keys, include_secrets: true, prune: true, exclude: Vec::new() };
-    for format in KeyedFormat::ALL {
-        let visibility = PlanVisibility::Masked;
+    for format in DocumentFormat::KEYED {
+        let visibility = PlanVisibility::Unrestricted;
         let comparison =
             TextComparison { format, source, target, rules, target_rules: rules, visibility };
         drop(comparison.plan(&KeySelection::default()));

@@ -3,12 +3,13 @@
 
 use std::collections::HashSet;
 
-use super::format::KeyedFormat;
-use super::keys::{KeyedText, ProfileKey};
+use crate::document::format::DocumentFormat;
+use crate::document::keys::KeyedText;
+use crate::document::profiles::ProfileKey;
 
-/// The target's values that an added key could override, by [`KeyedFormat::bound_name`].
+/// The target's values that an added key could override, by [`DocumentFormat::bound_name`].
 pub(super) struct OverridableNames {
-    format: KeyedFormat,
+    format: DocumentFormat,
     by_default: HashSet<String>,
     by_profile: HashSet<String>,
 }
@@ -33,9 +34,9 @@ impl OverridableNames {
         Self { format: target.format, by_default, by_profile }
     }
 
-    /// Returns whether adding `key` may override a value. An activation key can turn them all off.
+    /// Returns whether adding `key` may override a value.
     pub(super) fn is_affected_by(&self, key: &ProfileKey) -> bool {
         let names = if key.profile.is_empty() { &self.by_default } else { &self.by_profile };
-        key.is_activation() || names.contains(&self.format.bound_name(&key.path))
+        names.contains(&self.format.bound_name(&key.path))
     }
 }

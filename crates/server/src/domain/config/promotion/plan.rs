@@ -2,11 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::format::KeyedFormat;
+use crate::document::format::DocumentFormat;
+use crate::document::readers;
 use crate::domain::config::masking::ContentDiff;
-use crate::domain::config::masking::source::MAX_PARSE_MEMORY;
 use crate::domain::config::masking::view::{HiddenReason, PLACEHOLDER};
-use crate::domain::config::validation::syntax;
 
 /// Maximum number of patterns in each list of a selection. Exact names do not count.
 pub(super) const MAX_KEY_PATTERNS: usize = 100;
@@ -67,10 +66,9 @@ pub struct MalformedMapping {
 }
 
 impl MalformedMapping {
-    pub(super) fn new(format: KeyedFormat, content: &[u8]) -> Self {
-        let kind = format.content_type();
-        let line = syntax::error_line(kind, content, MAX_PARSE_MEMORY);
-        Self { format: kind.as_str().to_owned(), line }
+    pub(super) fn new(format: DocumentFormat, content: &[u8]) -> Self {
+        let line = readers::error_line(format, content);
+        Self { format: format.content_type().as_str().to_owned(), line }
     }
 }
 
@@ -106,6 +104,19 @@ pub enum PromotionObstacle {
     SideEffect(String),
     #[error("key {0:?} has {PLACEHOLDER} in the source instead of its real value")]
     Placeholder(String),
+    #[error("key {0:?} would change the profile of the target's keys")]
+    Activation(String),
+}
+
+/// A placeholder that names a key which the result lacks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error(
+    "key {key:?} refers to ${{{placeholder}}}, which the target will not have; the application fails \
+     unless it gets that key from elsewhere"
+)]
+pub struct UnresolvedPlaceholder {
+    pub(super) key: String,
+    pub(super) placeholder: String,
 }
 
 /// The changes between two configs, and the result of promoting the selected ones.
@@ -114,6 +125,11 @@ pub enum PromotionObstacle {
 pub struct PromotionPlan {
     pub changes: Vec<KeyChange>,
     pub obstacle: Option<PromotionObstacle>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) unresolved: Vec<UnresolvedPlaceholder>,
+    /// The messages about `unresolved`, and about a default selection.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// The target before and after.
     pub diff: Option<ContentDiff>,
     /// The content to publish, with its secrets. `None` if nothing is selected.

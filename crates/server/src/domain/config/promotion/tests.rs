@@ -1,24 +1,34 @@
 //! Exact results of promotions in each format.
 
 mod generated;
+mod selection;
 
 use super::comparison::{PlanVisibility, TextComparison};
-use super::format::KeyedFormat::{self, Json, Properties, Toml, Yaml};
 use super::plan::{KeyRisk, KeySelection, PromotionObstacle, PromotionPlan};
+use crate::document::format::DocumentFormat::{self, Json, Properties, Toml, Yaml};
 use crate::domain::config::masking::rules::SecretRules;
 
 /// Plans a promotion of the space-separated `keys`. "" is the default selection or a missing target.
-fn plan(format: KeyedFormat, source: &str, target: &str, keys: &str) -> PromotionPlan {
+fn plan(format: DocumentFormat, source: &str, target: &str, keys: &str) -> PromotionPlan {
     let keys = (!keys.is_empty()).then(|| keys.split(' ').map(str::to_owned).collect());
+    plan_with(format, source, target, &KeySelection { keys, ..KeySelection::default() })
+}
+
+fn plan_with(
+    format: DocumentFormat,
+    source: &str,
+    target: &str,
+    selection: &KeySelection,
+) -> PromotionPlan {
     let (rules, visibility) = (&SecretRules::default(), PlanVisibility::Unrestricted);
     let target = Some(target).filter(|it| !it.is_empty());
     let comparison =
         TextComparison { format, source, target, rules, target_rules: rules, visibility };
-    comparison.plan(&KeySelection { keys, ..KeySelection::default() }).unwrap()
+    comparison.plan(selection).unwrap()
 }
 
 /// Checks rows of source, target, keys and result, with each kind of line break in the target.
-fn check(format: KeyedFormat, rows: &[[&str; 4]]) {
+fn check(format: DocumentFormat, rows: &[[&str; 4]]) {
     for [source, target, keys, expected] in rows {
         for line_break in ["\n", "\r\n"].into_iter().take(1 + usize::from(target.contains('\n'))) {
             let [target, expected] = [target, expected].map(|it| it.replace('\n', line_break));
@@ -57,7 +67,7 @@ fn yaml_keeps_layout_of_target() {
             ["a: |\n  x\n  # y\n", "a: 1 # q\nz: 1\n", "a", "a: | # q\n  x\n  # y\nz: 1\n"],
             ["a: |\n  x\n", "z: 1", "", "z: 1\na: |\n  x\n"],
             ["a: 1\n", "z: |\n  x", "", "a: 1\nz: |\n  x"],
-            ["a: >\n  x", "z: 1\n", "", "z: 1\na: \"x\"\n"],
+            ["a: >\n  x", "z: 1\n", "", "z: 1\na: x\n"],
             ["a:\n- 1\n-\n", "z: 1\n", "", "z: 1\na:\n- 1\n-\n"],
             ["a: 1\n", "z: |+\n  x\n\n", "", "a: 1\nz: |+\n  x\n\n"],
             ["a:\n- x\n- y\n", "a: # p\n# q\n- x # r\n", "a", "a: # p\n# q\n- x # r\n- y\n"],
@@ -77,7 +87,7 @@ fn added_key_that_replaces_value_needs_selection() {
             ["a: 1\n---\nspring.profiles: x\na: 2\n", "a: 9\n", "", "a: 9\n"],
             ["maxSize: 1\n", "max-size: 9\n", "", "max-size: 9\n"],
             ["spring.profiles: test\nb: 1\n", "a: 1\n", "", "a: 1\nb: 1\n"],
-            ["a: 1\n---\nb: 1\n", "b: 9\n", "", "b: 9\na: 1\n"],
+            ["a: 1\n---\nb: 1\n", "b: 9\n", "", "a: 1\nb: 9\n"],
         ],
     );
 }
@@ -94,7 +104,7 @@ fn documents_are_matched_by_profile() {
                 source,
                 target,
                 "a b@x",
-                &format!("a: 1\n---\n{target}---\nspring.profiles: x\nb: 2\n"),
+                &format!("a: 1\n---\nspring.profiles: x\nb: 2\n---\n{target}"),
             ],
         ],
     );
@@ -142,7 +152,7 @@ fn properties_keep_layout_of_target() {
                 "a.y=\\u6d4b\na.x=1",
                 "! p\na.x : 9\nz 1\nflag",
                 "*",
-                "! p\na.x : 1\na.y=\\u6d4b\nz 1\nflag",
+                "! p\na.y=\\u6d4b\na.x : 1\nz 1\nflag",
             ],
             ["a=1,\\\n  2\n", "a = 8,\\\n 9\nz=1\n", "a", "a = 1,\\\n  2\nz=1\n"],
             ["a=1\n", "a=8\nb=1\na=9\nb=2\n", "a b", "a=8\na=1\n"],
@@ -257,7 +267,7 @@ fn similar_name_never_removes_key_of_target() {
             ["a-1-2: 1\n", "a-12: 9\n", "*", "a-12: 9\na-1-2: 1\n"],
             ["A: 1\n", "a: 9\n", "*", "a: 9\nA: 1\n"],
             ["A: 1\n", "a: 9\n", "", "a: 9\n"],
-            ["A: 1\na: 1\n", "a: 9\n", "", "a: 9\nA: 1\n"],
+            ["A: 1\na: 1\n", "a: 9\n", "", "A: 1\na: 9\n"],
             ["myDb:\n  maxSize: 1\n", "my-db.max_size: 9 # q\n", "*", "my-db.max_size: 1 # q\n"],
         ],
     );
@@ -266,7 +276,7 @@ fn similar_name_never_removes_key_of_target() {
         &[
             ["maxSize=1\n", "max-size=9\n", "*", "max-size=1\n"],
             ["m[a_b]=1\n", "m[a-b]=9\n", "*", "m[a-b]=9\nm[a_b]=1\n"],
-            ["aB[0]=1\n", "a-b[0]=9\n", "*", "a-b[0]=9\naB[0]=1\n"],
+            ["aB[0]=1\n", "a-b[0]=9\n", "*", "a-b[0]=1\n"],
         ],
     );
 }

@@ -1,16 +1,23 @@
 //! Tests of validation rules, syntax checks and their limits.
 
+mod redaction;
+
 use serde_json::json;
 
 use super::*;
 
 fn check_syntax(kind: ContentType, content: &str) -> Option<SyntaxError> {
-    super::check_syntax(kind, content, LARGE_MEMORY)
+    inspect(DocumentFormat::named(kind), content.as_bytes(), LARGE_MEMORY).err()
+}
+
+/// Returns the type of a request, in which "" stands for none.
+fn published(kind: &str) -> PublishedType {
+    PublishedType { kind: ContentType::parse_or_text(kind), is_explicit: !kind.is_empty() }
 }
 
 fn check(rules: &str, data_id: &str, kind: &str, content: &str) -> Result<(), String> {
     let key = GroupKey::parse("", "G", data_id).unwrap();
-    let kind = ContentType::parse_or_text(kind);
+    let kind = published(kind);
     let rules = ValidationRules::read(rules.as_bytes(), LARGE_MEMORY).unwrap();
     rules.check(&key, kind, content.as_bytes(), LARGE_MEMORY).map_err(|error| error.to_string())
 }
@@ -200,7 +207,7 @@ fn costly_schema_rejects_only_its_configs() {
         assert!(reason.contains(limit), "{reason}");
         let accepts = |data_id| {
             let key = GroupKey::parse("", "G", data_id).unwrap();
-            rules.check(&key, ContentType::Json, b"{}", LARGE_MEMORY).is_ok()
+            rules.check(&key, published("json"), b"{}", LARGE_MEMORY).is_ok()
         };
         assert_eq!(["a", "other"].map(accepts), [false, true]);
     }
@@ -283,5 +290,25 @@ fn json_hidden_in_yaml_is_rejected() {
     {
         let reason = check(&rules_for(&json!(true)), "a", "yaml", &format!("{key}: '[1]'"));
         assert!(reason.unwrap_err().contains("is not allowed"));
+    }
+}
+
+#[test]
+fn strict_rules_check_only_syntax_by_extension() {
+    let (strict, well_formed) = (r#"{"strict": true}"#, r#"{"wellFormed": ["yaml"]}"#);
+    for (rules, data_id, kind, content, is_accepted) in [
+        (strict, "a.YML", "", "a: [1", false),
+        (strict, "a.xml", "unset", "<a", false),
+        (strict, "a.yaml", "", "country: NO", true),
+        (strict, "a.yaml", "yaml", "country: NO", false),
+        (strict, "a.yaml", "text", "a: [1", true),
+        (strict, "a.conf", "", "a: [1", true),
+        (well_formed, "a.yaml", "", "a: [1", true),
+    ] {
+        assert_eq!(
+            check(rules, data_id, kind, content).is_ok(),
+            is_accepted,
+            "{data_id} {kind} {content}"
+        );
     }
 }

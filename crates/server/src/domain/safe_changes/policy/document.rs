@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::freeze::Freeze;
 use crate::codec::glob::matches;
+use crate::domain::rule_patterns::ConfigPattern;
 use crate::domain::safe_changes::strategy::Strategy;
 
 /// The content of a namespace's `QUORATE/policy.json`.
@@ -38,9 +39,10 @@ impl PolicyRule {
         matches(&self.group, group) && matches(&self.data_id, data_id)
     }
 
-    /// Names the rule, which has this index in its policy.
-    pub(super) fn describe(&self, index: usize) -> String {
-        format!("rules[{index}] (group {:?}, dataId {:?})", self.group, self.data_id)
+    /// Returns the patterns of the rule, which has this index in its policy.
+    fn pattern(&self, index: usize) -> ConfigPattern {
+        let (group, data_id) = (self.group.clone(), self.data_id.clone());
+        ConfigPattern { field: format!("rules[{index}]"), group, data_id }
     }
 
     /// Returns whether this rule matches every config that `other` matches. Matching the other
@@ -54,6 +56,13 @@ impl PolicyDocument {
     /// Returns the first rule that matches a key, and its index.
     pub(crate) fn rule_for(&self, key: &GroupKey) -> Option<(usize, &PolicyRule)> {
         self.rules.iter().enumerate().find(|(_, rule)| rule.matches(key))
+    }
+
+    /// Returns the patterns of the rules that are not exemptions.
+    pub(crate) fn protected(&self) -> Vec<ConfigPattern> {
+        let rules = self.rules.iter().enumerate();
+        let rules = rules.filter(|(_, it)| it.approvals > 0 || it.strategy.is_some() || it.freeze);
+        rules.map(|(index, rule)| rule.pattern(index)).collect()
     }
 
     /// Returns the number of approvals that a change of the policy itself needs.
@@ -71,7 +80,7 @@ impl PolicyDocument {
         let mut exemptions = Vec::new();
         for (index, rule) in self.rules.iter().enumerate() {
             if !rule.freeze && !self.rules.iter().take(index).any(|earlier| earlier.covers(rule)) {
-                exemptions.push(rule.describe(index));
+                exemptions.push(rule.pattern(index).describe());
             }
         }
         if !self.rules.iter().any(|rule| rule.group == "*" && rule.data_id == "*") {

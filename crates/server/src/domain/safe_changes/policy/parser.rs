@@ -11,13 +11,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::key::is_key_character;
 use serde_json::Value;
 
 use super::document::{PolicyDocument, PolicyRule};
 use super::fields::{InvalidPolicy, PolicyObject, parse_json};
 use super::freeze::{Freeze, FreezeWindow, parse_utc_offset};
 use crate::codec::time::rfc3339_ms;
+use crate::domain::rule_patterns::{NAME_PATTERN, is_name_pattern};
 use crate::domain::safe_changes::strategy::timing::RolloutTiming;
 use crate::domain::safe_changes::strategy::{InvalidStrategy, RESERVED_NAMES, STANDARD, Strategy};
 
@@ -27,7 +27,6 @@ const MAX_RULES: usize = 200;
 const MAX_STRATEGIES: usize = 20;
 const MAX_FREEZES: usize = 100;
 const MAX_APPROVALS: u32 = 10;
-const MAX_PATTERN_CHARS: usize = 256;
 const MAX_STRATEGY_NAME_BYTES: usize = 64;
 /// Maximum length of the reason for a freeze or an emergency.
 pub(crate) const MAX_REASON_CHARS: usize = 256;
@@ -106,11 +105,9 @@ fn parse_rule(
 ) -> Result<PolicyRule, InvalidPolicy> {
     let known = ["group", "dataId", "approvals", "strategy", "freeze"];
     let rule = PolicyObject::new(value, path, &known)?;
-    // Reject a pattern that no key can match, such as a regular expression: it would leave the
-    // intended configs unprotected.
     let pattern = |name| {
-        let expected = "a name of letters, digits and _ - . : in which * matches any characters";
-        let pattern = rule.optional(name, expected, |it| it.as_str().filter(|it| is_pattern(it)));
+        let pattern =
+            rule.optional(name, NAME_PATTERN, |it| it.as_str().filter(|it| is_name_pattern(it)));
         pattern.map(|pattern| pattern.unwrap_or("*").to_owned())
     };
     let (group, data_id) = (pattern("group")?, pattern("dataId")?);
@@ -129,11 +126,6 @@ fn parse_rule(
         strategy: strategy.map(str::to_owned),
         freeze: rule.optional("freeze", "true or false", Value::as_bool)?.unwrap_or_default(),
     })
-}
-
-fn is_pattern(text: &str) -> bool {
-    (1..=MAX_PATTERN_CHARS).contains(&text.chars().count())
-        && text.chars().all(|character| character == '*' || is_key_character(character))
 }
 
 /// Returns whether a text fits as the reason for a freeze or an emergency.

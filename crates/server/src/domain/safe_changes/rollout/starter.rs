@@ -20,8 +20,9 @@ use super::record::{CauseCode, Rollout, RolloutCause, RolloutWaiver};
 use super::status::LiveGates;
 use super::storage::{self, RolloutPhase, StoredRollout};
 use super::update::DecidedTransition;
-use crate::codec::config_keys::count_added;
 use crate::codec::date::iso8601;
+use crate::document::format::DocumentFormat;
+use crate::document::readers::count_added_keys;
 use crate::domain::config::atomic_changes;
 use crate::domain::operation::error::OperationError;
 use crate::domain::safe_changes::policy::stored::NamespacePolicy;
@@ -169,7 +170,8 @@ async fn added_keys(state: &State, items: Vec<ChangeItem>) -> usize {
     let updates: Vec<_> = updates.collect();
     let count = move || {
         let added = updates.iter().map(|(before, publish)| {
-            count_added(publish.content_type, publish.key.data_id(), before, &publish.content)
+            let format = DocumentFormat::of(publish.key.data_id(), publish.content_type);
+            format.map_or(0, |it| count_added_keys(it, before, &publish.content))
         });
         added.sum()
     };

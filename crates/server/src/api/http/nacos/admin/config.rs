@@ -110,13 +110,13 @@ fn tag(
 
 pub(super) async fn publish(request: AdminRequest) -> Result<Response, ApiError> {
     let is_large = request.body.bytes.len() > body::LARGE_BYTES;
-    let app = request.app.clone();
+    let (app, caller) = (request.app.clone(), request.client.caller.clone());
     // A large body is parsed on a blocking thread, and is dropped together with the request.
     let read = body::off_thread(is_large, move || Ok(read_publish(&request)));
     let (publish, options) = read.await??;
     let (node, deadline) = (&app.node, app.deadline());
     if options.is_dry_run {
-        return Ok(success(dry_run::predict(node, publish, deadline).await));
+        return Ok(success(dry_run::predict(node, &caller, publish, deadline).await));
     }
     let started = std::time::Instant::now();
     let published = config::publish_and_wait(node, publish, options.wait, deadline).await;

@@ -9,14 +9,15 @@ use serde::Serialize;
 
 use crate::auth::{Action, Caller};
 use crate::domain::operation::query_snapshot::QuerySnapshot;
+use crate::domain::rule_patterns::unmatched;
 use crate::domain::safe_changes::policy::applicable::ApplicablePolicy;
 use crate::domain::safe_changes::policy::document::PolicyDocument;
 use crate::domain::safe_changes::policy::fields::InvalidPolicy;
 use crate::domain::safe_changes::policy::freeze::ActiveFreeze;
+use crate::domain::safe_changes::policy::freeze_end;
 use crate::domain::safe_changes::policy::parser::parse_new;
 use crate::domain::safe_changes::policy::stored::{NamespacePolicy, Protection};
 use crate::domain::safe_changes::policy::violation::DirectWrite;
-use crate::domain::safe_changes::policy::{freeze_end, unmatched_rules};
 use crate::domain::safe_changes::strategy::Strategy;
 
 /// The response of `GET /quorate/v1/policy`.
@@ -138,7 +139,7 @@ impl DraftReport {
         match parse_new(draft) {
             Ok(document) => {
                 let mut warnings = document.warnings();
-                warnings.extend(unmatched_rules::warnings(snapshot, caller, namespace, &document));
+                warnings.extend(unmatched(snapshot, caller, namespace, document.protected()));
                 if document.max_approvals() > 0 && !caller.is_enforced() {
                     warnings.push(
                         "approvals can be given only in the auth mode enforce; until then, only \

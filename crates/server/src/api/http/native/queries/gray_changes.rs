@@ -50,6 +50,7 @@ pub(super) async fn start(
         let name = rule.release_name();
         let request = PublishRequest {
             rule: Some(rule),
+            lacks_type: true,
             metadata: ConfigMetadata { encrypted_data_key, ..ConfigMetadata::default() },
             ..PublishRequest::new(key, content, source)
         };

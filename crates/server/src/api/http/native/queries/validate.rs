@@ -10,7 +10,9 @@ use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{SyntaxCheck, SyntaxProblem};
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::excerpt::excerpt;
-use crate::domain::config::validation::{Inspection, SyntaxError, inspect, is_over_limit};
+use crate::document::error::SyntaxError;
+use crate::document::format::DocumentFormat;
+use crate::domain::config::validation::{Inspection, inspect, is_over_limit};
 use crate::platform::work_queue::{WORK_QUEUE, WorkClass};
 
 #[derive(Deserialize)]
@@ -42,5 +44,5 @@ fn check(buffered: &BufferedBody, memory: usize) -> Result<Inspection, EarlyResp
     if known.as_str() != kind {
         return Err(bad_request(&format!("unknown config type {kind:?}", kind = excerpt(&kind))));
     }
-    Ok(inspect(known, &content, memory))
+    Ok(inspect(DocumentFormat::named(known), content.as_bytes(), memory))
 }

@@ -4,9 +4,11 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args, Subcommand};
 use quorate::codec::time::duration_ms;
+use quorate_core::content::ContentType;
 
 use super::content_args::{ConfigNameArg, EncodingFlag, OptionalConfigNameArg, SourceArgs};
 use super::gray::args::GrayArgs;
+use super::keys::is_assignment;
 use super::promote::args::{CopyConfigArgs, NamespacePair, PromoteKeysArgs};
 use super::publishing::PublishTask;
 use super::restore::args::ConfigRestoreArgs;
@@ -30,6 +32,9 @@ pub(in crate::cli) enum ConfigCommand {
         /// Print the content as it was at this revision
         #[arg(long, value_name = "N")]
         revision: Option<u64>,
+        /// Print only the value of this key, such as db.url, or db.url@prod for a Spring profile
+        #[arg(long, value_name = "PATH")]
+        key: Option<String>,
     },
     /// Print a configuration with its secrets masked
     View {
@@ -40,8 +45,20 @@ pub(in crate::cli) enum ConfigCommand {
         id: Option<u64>,
     },
     /// Create or replace a configuration from a file or standard input
-    #[command(visible_aliases = ["put", "set"])]
+    #[command(visible_alias = "put")]
     Publish(PublishArgs),
+    /// Change or add keys, and keep the configuration's comments and layout
+    #[command(
+        override_usage = "quorate config set [OPTIONS] NAME PATH=VALUE...",
+        after_help = "With a file or standard input instead of PATH=VALUE, this is `config publish`."
+    )]
+    Set {
+        #[command(flatten)]
+        args: PublishArgs,
+        /// Key and its new value, such as db.pool=8, or db.pool@prod=8 for a Spring profile
+        #[arg(value_name = "PATH=VALUE")]
+        assignments: Vec<String>,
+    },
     /// Create a configuration; fail if it already exists
     #[command(visible_alias = "add")]
     Create(PublishArgs),
@@ -153,7 +170,7 @@ impl ConfigCommand {
     /// Returns the `--note` flag, if the command changes configurations.
     pub(in crate::cli) const fn note(&self) -> Option<&NoteFlag> {
         match self {
-            Self::Publish(args) | Self::Create(args) => Some(&args.note),
+            Self::Publish(args) | Self::Create(args) | Self::Set { args, .. } => Some(&args.note),
             Self::Delete { note, .. } | Self::Edit { note, .. } => Some(note),
             Self::Revert(args) | Self::Rollback(args) => Some(&args.note),
             Self::Restore(args) => Some(&args.note),
@@ -243,13 +260,7 @@ pub(in crate::cli) struct PublishArgs {
 
 /// Maps a file extension that is used as a content type, such as `yml`, to the type's name.
 fn content_type(name: &str) -> String {
-    let name = name.trim().to_ascii_lowercase();
-    match name.as_str() {
-        "yml" => "yaml".to_owned(),
-        "txt" => "text".to_owned(),
-        "htm" => "html".to_owned(),
-        _ => name,
-    }
+    ContentType::parse_alias(name).map_or(name, |it| it.as_str()).to_owned()
 }
 
 /// Returns the data ID that a file implies. Standard input and process substitutions imply none.
@@ -273,9 +284,21 @@ pub(in crate::cli) fn publish_task(args: PublishArgs, group: &GroupFlag) -> Publ
             ..FileMetadata::default()
         },
         must_be_new: false,
+        assignments: Vec::new(),
         rollout: args.rollout,
         is_dry_run: args.dry_run,
     }
+}
+
+/// Builds `config set`, whose first assignment arrives as the argument FILE.
+pub(in crate::cli) fn set_task(
+    args: PublishArgs,
+    more: Vec<String>,
+    group: &GroupFlag,
+) -> PublishTask {
+    let first = args.source.path.as_deref().filter(|it| is_assignment(it) || !more.is_empty());
+    let assignments = first.map(|it| it.display().to_string()).into_iter().chain(more).collect();
+    PublishTask { assignments, ..publish_task(args, group) }
 }
 
 #[derive(Debug, Clone, Args)]

@@ -45,7 +45,7 @@ pub(super) struct EncodingFlag {
 pub(in crate::cli) struct SourceArgs {
     /// File with the content [default: standard input]
     #[arg(value_name = "FILE")]
-    path: Option<PathBuf>,
+    pub(super) path: Option<PathBuf>,
     /// Same as the FILE argument; - is standard input
     #[arg(long, short, conflicts_with = "path")]
     file: Option<PathBuf>,

@@ -12,7 +12,6 @@ use quorate::auth::tokens::random_id;
 
 use super::diff::{DiffSide, unified_diff};
 use crate::cli::command_context::CommandContext;
-use crate::client::config_metadata::content_type_for;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::{print, print_error};
@@ -118,8 +117,7 @@ pub(super) async fn edit(
             draft.remove();
             return Ok(None);
         }
-        let content_type =
-            current.content_type.as_deref().unwrap_or_else(|| content_type_for(&name.name));
+        let content_type = current.type_to_send(name);
         let checked = ctx.warn_about_content(name, content_type, &draft.content).await;
         let is_clean = !checked.map_err(|reason| draft.with_saved_path(reason))?;
         if is_confirmed {

@@ -28,7 +28,7 @@ use super::{ContentSource, NOTES_UNSUPPORTED, history};
 use crate::cli::command_context::CommandContext;
 use crate::cli::seen_namespaces;
 use crate::client::change_request::{is_up_to_date, publish};
-use crate::client::config_metadata::{FileMetadata, content_type_for};
+use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::{ResourceName, check_content};
 use crate::client::response::{DataEnvelope, Received, check_response, parse_response};
 use crate::client::{FORM, OutgoingRequest};
@@ -188,7 +188,7 @@ async fn start(
     check_content(name, &content)?;
     let live = ctx.fetch_current(name).await?;
     let content = text_file::match_line_endings(&content, live.content());
-    let content_type = live.content_type.as_deref().unwrap_or_else(|| content_type_for(&name.name));
+    let content_type = live.type_to_send(name);
     ctx.warn_about_content(name, content_type, &content).await?;
     let data_key = live.encrypted_data_key.as_deref().unwrap_or_default();
     send_release(ctx, name, &rule, GrayDraft { content: &content, content_type, data_key }).await?;

@@ -4,7 +4,9 @@
 pub(in crate::cli) mod args;
 mod report;
 
+use std::fs;
 use std::io::{IsTerminal as _, Write as _};
+use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::api::native_types::promotion::PromotionRequest;
@@ -30,6 +32,7 @@ use crate::client::resource_name::{ResourceName, check_content};
 use crate::client::response::error_status;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pretty_json, print, print_error};
+use crate::terminal::text_file;
 
 /// A source and a target, with the server's plan for the versions that were read.
 struct ComparedConfigs {
@@ -102,32 +105,16 @@ impl SourceTargetArgs {
         if change.is_none() || self.rollout.abort_rollouts {
             let open = OpenRollouts::for_config(ctx, to).await?;
             let changes = Vec::from_iter(change.clone().map(ConfigChange::from));
-            self.rollout.settle(ctx, open, &changes, self.dry_run).await.map_err(explain_policy)?;
+            self.rollout.settle(ctx, open, &changes, self.dry_run).await?;
         }
         match change {
             None => Ok(publishing::unchanged(ctx, to).into()),
             Some(change) if self.dry_run => {
-                let mut output = publishing::preview(ctx, &change, &self.rollout, diff).await?;
-                if !output.is_success {
-                    output.text = correct_advice(&output.text).unwrap_or(output.text);
-                }
-                Ok(output)
+                publishing::preview(ctx, &change, &self.rollout, diff).await
             }
-            Some(change) => {
-                publishing::submit(ctx, change, &self.rollout).await.map_err(explain_policy)
-            }
+            Some(change) => publishing::submit(ctx, change, &self.rollout).await,
         }
     }
-}
-
-/// Corrects the server's advice to use `config publish`, which would replace the whole target.
-fn correct_advice(message: &str) -> Option<String> {
-    let (before, after) = message.rsplit_once("with `quorate config publish ")?;
-    Some(format!("{before}repeat this command with `{after}"))
-}
-
-fn explain_policy(error: anyhow::Error) -> anyhow::Error {
-    correct_advice(&error.to_string()).map_or(error, anyhow::Error::msg)
 }
 
 pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Result<CommandOutput> {
@@ -142,7 +129,21 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
             change.risks.iter().filter(|it| change.is_selected || **it == KeyRisk::Overrides);
         risks.for_each(|risk| print_error(&report::warning(&change.key, *risk)));
     }
+    plan.warnings.iter().for_each(|it| print_error(&format!("warning: {it}")));
     let mut summary = report::changes(&plan.changes);
+    if let Some(file) = &args.output {
+        let content = plan.content.as_deref().or(target.content());
+        let content =
+            content.with_context(|| format!("{to} does not exist, and no key is selected"))?;
+        if file == Path::new("-") {
+            let result = json!({"content": content, "keys": plan.changes});
+            return Ok(ctx.format_result(&result, content.to_owned()).into());
+        }
+        write_result(file, content, &target, args.common.yes)?;
+        let file = file.display().to_string();
+        let text = format!("{summary}wrote {file}; {to} is unchanged on the server\n");
+        return Ok(ctx.format_result(&json!({"file": file, "keys": plan.changes}), text).into());
+    }
     let mut metadata = FileMetadata::default();
     if target.content().is_none() {
         summary.insert_str(0, &format!("{to} does not exist yet; comments are not copied\n"));
@@ -159,6 +160,28 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
         output.text = pretty_json(&result);
     }
     Ok(output)
+}
+
+/// Writes the result of a promotion. It is based on the server's target, so it lacks any other
+/// changes that the file has.
+fn write_result(
+    file: &Path,
+    content: &str,
+    target: &CurrentConfig,
+    is_confirmed: bool,
+) -> Result<()> {
+    let local = file.is_file().then(|| text_file::read_content(file, None)).transpose()?;
+    let local = local.as_deref().unwrap_or_default();
+    let is_local = |it: &str| it.lines().eq(local.lines());
+    ensure!(
+        is_confirmed
+            || [content, target.content().unwrap_or_default(), ""].into_iter().any(is_local),
+        "{} differs from the target on the server: publish or apply it first, or pass --yes to \
+         overwrite it",
+        file.display()
+    );
+    fs::write(file, text_file::match_line_endings(content, Some(local)))
+        .with_context(|| format!("cannot write {}", file.display()))
 }
 
 pub(super) async fn copy(ctx: &CommandContext, args: &CopyConfigArgs) -> Result<CommandOutput> {

@@ -1,12 +1,12 @@
-//! `quorate config publish`, `create` and `edit`.
+//! `quorate config publish`, `create`, `set` and `edit`.
 
 use anyhow::{Context as _, Result, bail};
 use quorate::api::native_types::config::ChangesResult;
 use serde_json::json;
 
-use super::ContentSource;
 use super::edit::edit;
 use super::masked_diff::LocalSide;
+use super::{ContentSource, keys};
 use crate::cli::command_context::CommandContext;
 use crate::cli::open_rollouts::OpenRollouts;
 use crate::cli::rollout::args::RolloutFlags;
@@ -20,12 +20,14 @@ use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{plain_text, pluralize};
 use crate::terminal::text_file;
 
-/// The arguments of `config publish` and `config create`.
+/// The arguments of `config publish`, `create` and `set`.
 #[derive(Debug, Clone)]
 pub(crate) struct PublishTask {
     /// `None` if the user gave no name and the source has no file name.
     pub(crate) name: Option<String>,
     pub(crate) source: ContentSource,
+    /// The `PATH=VALUE` arguments. If there are any, `source` is not read.
+    pub(crate) assignments: Vec<String>,
     pub(crate) metadata: FileMetadata,
     pub(crate) must_be_new: bool,
     pub(crate) rollout: RolloutFlags,
@@ -34,16 +36,20 @@ pub(crate) struct PublishTask {
 
 impl PublishTask {
     pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
-        let Self { name, source, metadata, must_be_new, rollout, is_dry_run } = self;
+        let Self { name, source, assignments, metadata, must_be_new, rollout, is_dry_run } = self;
         let name = name.context("cannot take the data ID from the file name: pass NAME")?;
         let name = ctx.name(&name)?;
-        let content = text_file::read_content(&source.file, source.encoding.as_deref())?;
-        check_content(&name, &content)?;
+        let read = || text_file::read_content(&source.file, source.encoding.as_deref());
+        let whole = assignments.is_empty().then(read).transpose()?;
+        whole.iter().try_for_each(|it| check_content(&name, it))?;
         let plan = |current: &CurrentConfig| {
             if must_be_new && current.content().is_some() {
                 bail!("{name} already exists: use `quorate config publish` to replace it");
             }
-            let content = text_file::match_line_endings(&content, current.content());
+            let content = match &whole {
+                Some(content) => text_file::match_line_endings(content, current.content()),
+                None => keys::set(&name, current, &assignments)?,
+            };
             let is_needed = !is_up_to_date(&content, &metadata, current);
             Ok(is_needed.then(|| publish(&name, &content, &metadata, current)))
         };
@@ -70,7 +76,8 @@ impl PublishTask {
             return submit(ctx, change, &rollout).await;
         }
         seen_namespaces::note(&name.namespace);
-        let (title, file) = (name.to_string(), source.file.to_string_lossy());
+        let title = name.to_string();
+        let file = whole.map_or("edited".into(), |_| source.file.to_string_lossy());
         let before = current.side(&name, &title);
         let after = before.with(&file, Some(&content));
         let after = LocalSide { content_type: Some(change.content_type()), ..after };
@@ -101,7 +108,7 @@ pub(super) async fn preview(
     rollout: &RolloutFlags,
     diff: &str,
 ) -> Result<CommandOutput> {
-    ctx.warn_about_policies(&[change.clone().into()]).await;
+    ctx.warn_about_rules(&[change.clone().into()]).await;
     let clients = ctx.listeners(&ResourceName::from(&change.name)).await?.total;
     let rejection = if rollout.is_requested() {
         rollout.rejection_reason(ctx, &[change.clone().into()]).await?
@@ -165,4 +172,15 @@ fn published(
         result.listeners.map(|it| format!("; received by {} of {} clients", it.reached, it.total));
     let (revision, delivery) = (plain_text(&result.revision), delivery.unwrap_or_default());
     ctx.format_result(result, format!("{verb} {name} at revision {revision}{delivery}\n"))
+}
+
+/// Corrects the server's advice to use `config publish`, for commands that do not read a file.
+pub(super) fn correct_advice(result: Result<CommandOutput>) -> Result<CommandOutput> {
+    let correct = |message: &str| {
+        let (before, after) = message.rsplit_once("with `quorate config publish ")?;
+        Some(format!("{before}repeat this command with `{after}"))
+    };
+    let CommandOutput { is_success, text } =
+        result.map_err(|error| correct(&error.to_string()).map_or(error, anyhow::Error::msg))?;
+    Ok(CommandOutput { is_success, text: correct(&text).filter(|_| !is_success).unwrap_or(text) })
 }

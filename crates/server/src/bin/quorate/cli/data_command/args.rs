@@ -7,7 +7,7 @@ use crate::cli::agent_card::args::AgentCardArgs;
 use crate::cli::args::Nested;
 use crate::cli::clients::ClientCommand;
 use crate::cli::config::ConfigTask;
-use crate::cli::config::args::{ConfigCommand, publish_task, rollback_task};
+use crate::cli::config::args::{ConfigCommand, publish_task, rollback_task, set_task};
 use crate::cli::config::publishing::PublishTask;
 use crate::cli::config::restore::ConfigRestoreTask;
 use crate::cli::config::transfer::args::ApplyArgs;
@@ -95,13 +95,16 @@ pub(in crate::cli) fn config(
 fn config_command(command: ConfigCommand, group: &GroupFlag) -> DataCommand {
     DataCommand::Config(match command {
         ConfigCommand::List(args) => args.task(group),
-        ConfigCommand::Get { config, revision } => {
-            ConfigTask::Get { name: config.qualified(group), revision }
+        ConfigCommand::Get { config, revision, key } => {
+            ConfigTask::Get { name: config.qualified(group), revision, key }
         }
         ConfigCommand::View { config, id } => {
             ConfigTask::View { name: config.qualified(group), id }
         }
         ConfigCommand::Publish(args) => ConfigTask::Publish(Box::new(publish_task(args, group))),
+        ConfigCommand::Set { args, assignments } => {
+            ConfigTask::Publish(Box::new(set_task(args, assignments, group)))
+        }
         ConfigCommand::Create(args) => ConfigTask::Publish(Box::new(PublishTask {
             must_be_new: true,
             ..publish_task(args, group)

@@ -158,7 +158,7 @@ impl RolloutFlags {
     ) -> Result<CommandOutput> {
         let SubmittedRollout { rollout, is_new } = self.send(ctx, changes, false).await?;
         print_warnings(&rollout);
-        ctx.warn_about_policies(changes).await;
+        ctx.warn_about_rules(changes).await;
         let verb = if is_new { "created" } else { "attached to" };
         let (id, subject, steps) = (rollout.id, format::subject(&rollout), format::steps(&rollout));
         let created = escape_control_chars(&format!("{verb} rollout {id} of {subject}: {steps}"));

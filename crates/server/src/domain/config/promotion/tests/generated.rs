@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 use serde_json::{Value, json};
 
-use super::{Json, KeyedFormat, Properties, Toml, Yaml, plan};
+use super::{DocumentFormat, Json, Properties, Toml, Yaml, plan};
 use crate::codec::properties;
 
 fn tree() -> impl Strategy<Value = Value> {
@@ -33,7 +33,7 @@ fn block_yaml(value: &Value, indent: &str, step: &str) -> String {
     value.as_object().unwrap().iter().map(entry).collect()
 }
 
-fn write(format: KeyedFormat, value: &Value, style: usize) -> String {
+fn write(format: DocumentFormat, value: &Value, style: usize) -> String {
     let fields = value.as_object().unwrap().iter();
     match (format, style) {
         (Yaml | Json, 0) => value.to_string(),
@@ -41,16 +41,20 @@ fn write(format: KeyedFormat, value: &Value, style: usize) -> String {
         (Yaml, _) => block_yaml(value, "", &" ".repeat(style)),
         (Toml, 0) => toml::to_string(value).unwrap(),
         (Toml, _) => toml::to_string_pretty(value).unwrap(),
-        (Properties, _) => fields.map(|(name, it)| format!("# above\n{name} = {it}\n")).collect(),
+        (Properties | DocumentFormat::Xml, _) => {
+            fields.map(|(name, it)| format!("# above\n{name} = {it}\n")).collect()
+        }
     }
 }
 
-fn read(format: KeyedFormat, text: &str) -> Value {
+fn read(format: DocumentFormat, text: &str) -> Value {
     let value: Value = match format {
         Yaml => serde_saphyr::from_str(text).unwrap(),
         Json => serde_json::from_str(text).unwrap(),
         Toml => toml::from_str(text).unwrap(),
-        Properties => properties::parse(text).flatten().map(|it| (it.key, it.value)).collect(),
+        Properties | DocumentFormat::Xml => {
+            properties::parse(text).flatten().map(|it| (it.key, it.value)).collect()
+        }
     };
     if value.is_null() { json!({}) } else { value }
 }
@@ -71,7 +75,7 @@ fn exactly_selected_keys_change() {
     let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
     let inputs = ([(tree(), 0..5_usize), (tree(), 0..5)], any::<[bool; 8]>());
     let result = TestRunner::new_with_rng(config, rng).run(&inputs, |(sides, picks)| {
-        for format in KeyedFormat::ALL {
+        for format in DocumentFormat::KEYED {
             let [source, target] =
                 sides.each_ref().map(|(tree, style)| write(format, tree, *style));
             let changes = plan(format, &source, &target, "").changes;

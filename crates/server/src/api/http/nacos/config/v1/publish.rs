@@ -60,7 +60,7 @@ pub(crate) async fn publish(
         return *EarlyResponse::from(denied);
     }
     if options.is_dry_run {
-        let report = dry_run::predict(&app.node, request, app.deadline()).await;
+        let report = dry_run::predict(&app.node, &caller, request, app.deadline()).await;
         let mut response = json(StatusCode::OK, &JSON, &report);
         set_revision(response.headers_mut(), app.node.store().revision());
         return response;

@@ -1,5 +1,7 @@
 //! Arguments of `quorate config promote` and `config copy`.
 
+use std::path::PathBuf;
+
 use anyhow::{Result, ensure};
 use clap::{ArgGroup, Args};
 use quorate::domain::config::promotion::plan::KeySelection;
@@ -75,7 +77,8 @@ impl SourceTargetArgs {
 }
 
 #[derive(Debug, Clone, Args)]
-#[command(after_help = "By default, promotes only the added keys that are not secret. Asks for \
+#[command(after_help = "Choose the keys with --key or --all. Without either, the command warns, \
+    and promotes the added keys that are not secret. Asks for \
     confirmation if standard input is a terminal. To promote a gray release, use `config gray promote`.")]
 pub(crate) struct PromoteKeysArgs {
     #[command(flatten)]
@@ -87,7 +90,8 @@ pub(crate) struct PromoteKeysArgs {
     /// Promote all added and changed keys, except secrets
     #[arg(long)]
     all: bool,
-    /// Leave out this key, parent key or pattern; repeatable
+    /// Leave out this key, parent key or pattern in every profile and spelling, or as KEY@PROFILE in
+    /// one profile; repeatable
     #[arg(long, value_name = "KEY")]
     exclude: Vec<String>,
     /// Select secrets like other keys
@@ -96,6 +100,10 @@ pub(crate) struct PromoteKeysArgs {
     /// Also remove the keys that only the target has
     #[arg(long)]
     prune: bool,
+    /// Write the result, including the target's secrets, to this file instead of publishing it; - is
+    /// standard output
+    #[arg(long, short, value_name = "FILE", conflicts_with_all = ["dry_run", "RolloutFlags"])]
+    pub(super) output: Option<PathBuf>,
 }
 
 impl PromoteKeysArgs {

@@ -1,5 +1,6 @@
 //! Describes a promotion's changes, and what to do about those that it leaves out.
 
+use quorate::codec::excerpt::around_difference;
 use quorate::domain::config::promotion::plan::{
     KeyChange, KeyChangeKind, KeyRisk, PromotionObstacle,
 };
@@ -8,12 +9,6 @@ use crate::terminal::output::{plain_text, pluralize, row, table, yes_or_no};
 
 const MAX_VALUE_CHARS: usize = 48;
 
-fn cell(value: Option<&str>) -> String {
-    let text = value.unwrap_or("-").replace('\n', ", ");
-    let start: String = text.chars().take(MAX_VALUE_CHARS).collect();
-    if start == text { text } else { format!("{start}...") }
-}
-
 pub(super) fn changes(changes: &[KeyChange]) -> String {
     if changes.is_empty() {
         return "all keys have the same values\n".to_owned();
@@ -21,7 +16,9 @@ pub(super) fn changes(changes: &[KeyChange]) -> String {
     let mut rows = vec![row(["PROMOTE", "KEY", "CHANGE", "SOURCE", "TARGET"])];
     rows.extend(changes.iter().map(|it| {
         let kind = plain_text(&it.kind) + if it.is_secret { " secret" } else { "" };
-        let [source, target] = [&it.source, &it.target].map(|value| cell(value.as_deref()));
+        let values = [&it.source, &it.target].map(|it| Some(it.as_ref()?.replace('\n', ", ")));
+        let [source, target] =
+            around_difference(&values, MAX_VALUE_CHARS).map(|it| it.unwrap_or_else(|| "-".into()));
         row([yes_or_no(it.is_selected).to_owned(), it.key.clone(), kind, source, target])
     }));
     let mut text = table(&rows);
@@ -74,6 +71,7 @@ pub(super) const fn advice(obstacle: &PromotionObstacle) -> &'static str {
         Obstacle::Unwritable(_) | Obstacle::Placeholder(_) => {
             "Leave it out with --exclude, and change it with `quorate config edit`"
         }
+        Obstacle::Activation(_) => "Change it with `quorate config set` or `quorate config edit`",
         Obstacle::SideEffect(_) => "Select it too, or change the target with `quorate config edit`",
     }
 }

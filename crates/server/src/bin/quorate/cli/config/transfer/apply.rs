@@ -238,7 +238,7 @@ impl ApplyTask {
         }
         let (mut revisions, mut reported) = (Vec::new(), Vec::new());
         if self.is_dry_run {
-            ctx.warn_about_policies(&plan.changes).await;
+            ctx.warn_about_rules(&plan.changes).await;
             let is_direct = !self.rollout.is_requested() && !self.rollout.abort_rollouts;
             let removals = plan.changes.iter().filter(|it| is_direct && it.as_publish().is_none());
             for reason in removals.filter_map(|change| open.lock_on(&change.name())) {

@@ -1,0 +1,66 @@
+//! Warns about content that a command is about to publish.
+
+use anyhow::{Result, bail};
+use quorate::api::native_types::config::{SyntaxCheck, SyntaxProblem};
+use quorate::document::format::DocumentFormat;
+use quorate::document::pitfall::Pitfall;
+use quorate_core::content::ContentType;
+use serde_json::json;
+
+use crate::cli::command_context::CommandContext;
+use crate::client::config_metadata::content_type_for;
+use crate::client::resource_name::ResourceName;
+use crate::client::response::parse_response;
+use crate::terminal::output::print_error;
+
+/// If the connection fails while content larger than this is uploaded, the CLI suspects the
+/// server's request size limit. Such content may not fit in the socket buffers, so the server can
+/// close the connection during the upload.
+const LARGE_CONTENT_BYTES: usize = 64 << 10;
+
+impl CommandContext {
+    /// Returns the first syntax error in `content`, or its likely mistakes.
+    async fn check_syntax(&self, content_type: &str, content: &str) -> Result<SyntaxCheck> {
+        let request = json!({"type": content_type, "content": content});
+        // This is the first request that carries the content. A server that rejects it as too large can
+        // close the connection before the client reads the 413.
+        let too_large = format!(
+            "content of {} bytes exceeds the server's request limit (form_body_max_bytes)",
+            content.len()
+        );
+        match self.server.post("/quorate/v1/configs/check", &request).await {
+            Ok(response) if response.status == 413 => bail!(too_large),
+            Ok(response) => Ok(parse_response(&response)?),
+            Err(_) if content.len() > LARGE_CONTENT_BYTES && self.is_reachable().await => {
+                bail!("the server closed the connection, probably because {too_large}");
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Prints the syntax error or the likely mistakes in `content`, and returns whether it has any.
+    /// They are only warnings, because the namespace's validation rules decide what is rejected.
+    pub(super) async fn warn_about_content(
+        &self,
+        name: &ResourceName,
+        content_type: &str,
+        content: &str,
+    ) -> Result<bool> {
+        if content_type == "text" && DocumentFormat::of(&name.name, ContentType::Text).is_some() {
+            print_error(&format!("warning: {name}: {}", Pitfall::TextType));
+        }
+        let content_type =
+            if content_type.is_empty() { content_type_for(&name.name) } else { content_type };
+        let SyntaxCheck { mistake, warnings } = self.check_syntax(content_type, content).await?;
+        let prefix =
+            mistake.as_ref().map_or(String::new(), |_| format!("invalid {content_type} in "));
+        for SyntaxProblem { line, column, text } in mistake.iter().chain(&warnings) {
+            print_error(&format!("warning: {prefix}{name}: line {line}, column {column}: {text}"));
+        }
+        Ok(mistake.is_some() || !warnings.is_empty())
+    }
+
+    async fn is_reachable(&self) -> bool {
+        self.server.get("/v3/console/health/liveness").await.is_ok()
+    }
+}

@@ -1,0 +1,35 @@
+//! The document model: reads config content as an application does. Only this module knows the
+//! formats. The reference is how Spring Boot and Spring Cloud Alibaba load them.
+//!
+//! - [`format`] chooses the format, and [`readers`] calls its reader: [`yaml`], [`properties`],
+//!   [`json`], [`toml`] or [`xml`]. Each enforces its cost limits.
+//! - A reader walks the text once, and reports to a [`reading`], which collects [`findings`] in
+//!   content of any size. For smaller content, it can also build a [`tree`].
+//! - [`flat`] lists a tree's scalars, [`outline`] its positions, and [`keys`] the values that apply
+//!   in each of its [`profiles`].
+//! - [`merge`] copies keys between texts with [`edit`], and verifies the result. [`lookup`] reads
+//!   and sets one key.
+
+mod edit;
+pub mod error;
+pub(crate) mod findings;
+pub(crate) mod flat;
+pub mod format;
+mod json;
+pub(crate) mod keys;
+pub mod lookup;
+pub(crate) mod merge;
+mod outline;
+pub mod pitfall;
+pub(crate) mod profiles;
+mod properties;
+pub(crate) mod readers;
+mod reading;
+#[cfg(test)]
+mod tests;
+pub(crate) mod text;
+pub(crate) mod toml;
+pub(crate) mod tree;
+mod value;
+mod xml;
+mod yaml;

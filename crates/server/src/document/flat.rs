@@ -1,0 +1,175 @@
+//! Turns a tree into a list of paths and values, so that every rule applies equally to all formats.
+
+use std::collections::HashSet;
+
+use super::error::UnreadableContent;
+use super::tree::{NodeIndex, SourceNode, SourceScalar, SourceTree};
+
+/// Maximum size of all paths and values. Every line repeats its path, so a view can be far larger
+/// than its content.
+const MAX_VIEW_BYTES: usize = 16 << 20;
+/// The bytes that each node and each line counts in addition to its text.
+const OVERHEAD_BYTES: usize = 72;
+/// Maximum nesting, including that from aliases and merge keys.
+const MAX_DEPTH: usize = 256;
+
+static EMPTY_LIST: SourceScalar<'static> = SourceScalar::plain("[]");
+static EMPTY_MAPPING: SourceScalar<'static> = SourceScalar::plain("{}");
+
+/// A scalar, an empty collection or the tag of a collection.
+pub(crate) struct FlatValue<'a> {
+    /// The number of the document.
+    pub(crate) document: usize,
+    pub(crate) path: String,
+    /// The index of the last key of the path in [`FlatContent::keys`].
+    pub(crate) key: Option<usize>,
+    pub(crate) node: NodeIndex,
+    pub(crate) scalar: &'a SourceScalar<'a>,
+}
+
+/// A mapping key in a path.
+pub(crate) struct FlatKey<'a> {
+    /// The index of the previous key of the path.
+    pub(crate) parent: Option<usize>,
+    /// The offset of the key in the path.
+    pub(crate) offset: usize,
+    pub(crate) node: NodeIndex,
+    pub(crate) name: &'a str,
+    pub(crate) value: NodeIndex,
+}
+
+struct MappingField<'a> {
+    key: NodeIndex,
+    name: &'a str,
+    value: NodeIndex,
+}
+
+/// The values of a tree in source order, with aliases and merge keys expanded.
+pub(crate) struct FlatContent<'a> {
+    pub(crate) values: Vec<FlatValue<'a>>,
+    pub(crate) keys: Vec<FlatKey<'a>>,
+    pub(crate) tree: &'a SourceTree<'a>,
+    document: usize,
+    bytes: usize,
+}
+
+impl<'a> FlatContent<'a> {
+    pub(crate) fn new(tree: &'a SourceTree<'a>) -> Result<Self, UnreadableContent> {
+        let mut flat = Self { values: Vec::new(), keys: Vec::new(), tree, document: 0, bytes: 0 };
+        for root in &tree.documents {
+            match flat.node(*root, 0)? {
+                SourceNode::Scalar(it) if matches!(&*it.written, "" | "~" | "null") => continue,
+                // Plain text is valid YAML, but has no property name to match against the rules.
+                SourceNode::Scalar(_) | SourceNode::Alias(_) => {
+                    return Err(UnreadableContent::Malformed);
+                }
+                SourceNode::List(_) | SourceNode::Mapping(_) => flat.add("", None, *root, 0)?,
+            }
+            flat.document += 1;
+        }
+        Ok(flat)
+    }
+
+    fn node(
+        &self,
+        index: NodeIndex,
+        depth: usize,
+    ) -> Result<&'a SourceNode<'a>, UnreadableContent> {
+        self.tree.node(index).filter(|_| depth <= MAX_DEPTH).ok_or(UnreadableContent::TooLarge)
+    }
+
+    fn add(
+        &mut self,
+        path: &str,
+        key: Option<usize>,
+        node: NodeIndex,
+        depth: usize,
+    ) -> Result<(), UnreadableContent> {
+        let node = self.tree.resolve(node);
+        if let Some(tag) = self.tree.tags.get(&node) {
+            self.push(path, key, node, tag)?;
+        }
+        match self.node(node, depth)? {
+            SourceNode::Alias(_) => Err(UnreadableContent::Malformed),
+            SourceNode::Scalar(scalar) => self.push(path, key, node, scalar),
+            SourceNode::List(items) if items.is_empty() => self.push(path, key, node, &EMPTY_LIST),
+            SourceNode::List(items) => {
+                self.count(path.len())?;
+                items.iter().enumerate().try_for_each(|(index, item)| {
+                    self.add(&format!("{path}[{index}]"), key, *item, depth + 1)
+                })
+            }
+            SourceNode::Mapping(_) => {
+                self.count(path.len())?;
+                let mut fields = Vec::new();
+                self.collect_fields(node, depth, &mut HashSet::new(), &mut fields)?;
+                if fields.is_empty() {
+                    return self.push(path, key, node, &EMPTY_MAPPING);
+                }
+                let dot = if path.is_empty() { "" } else { "." };
+                fields.into_iter().try_for_each(|MappingField { key: node, name, value }| {
+                    let index = self.keys.len();
+                    let offset = path.len() + dot.len();
+                    self.keys.push(FlatKey { parent: key, offset, node, name, value });
+                    self.add(&format!("{path}{dot}{name}"), Some(index), value, depth + 1)
+                })
+            }
+        }
+    }
+
+    /// Appends a mapping's own fields and then its merged ones, except those that `seen` overrides.
+    fn collect_fields(
+        &self,
+        node: NodeIndex,
+        depth: usize,
+        seen: &mut HashSet<&'a str>,
+        fields: &mut Vec<MappingField<'a>>,
+    ) -> Result<(), UnreadableContent> {
+        let (start, mut merged) = (fields.len(), Vec::new());
+        match self.node(node, depth)? {
+            SourceNode::Scalar(_) | SourceNode::Alias(_) => {
+                return Err(UnreadableContent::Malformed);
+            }
+            SourceNode::List(items) => merged.clone_from(items),
+            SourceNode::Mapping(members) => {
+                for pair in members.as_chunks().0 {
+                    let [key, value] = pair.map(|it| self.tree.resolve(it));
+                    let SourceNode::Scalar(name) = self.node(key, depth)? else {
+                        return Err(UnreadableContent::Malformed);
+                    };
+                    if name.is_merge_key() {
+                        merged.push(value);
+                    } else if !seen.contains(&*name.value) {
+                        fields.push(MappingField { key, name: &name.value, value });
+                    }
+                }
+            }
+        }
+        seen.extend(fields.iter().skip(start).map(|field| field.name));
+        merged.into_iter().try_for_each(|it| self.collect_fields(it, depth + 1, seen, fields))
+    }
+
+    fn push(
+        &mut self,
+        path: &str,
+        key: Option<usize>,
+        node: NodeIndex,
+        scalar: &'a SourceScalar<'a>,
+    ) -> Result<(), UnreadableContent> {
+        self.count(escaped_len(path) + escaped_len(&scalar.written))?;
+        let (document, path) = (self.document, path.to_owned());
+        self.values.push(FlatValue { document, path, key, node, scalar });
+        Ok(())
+    }
+
+    const fn count(&mut self, bytes: usize) -> Result<(), UnreadableContent> {
+        self.bytes += bytes + OVERHEAD_BYTES;
+        if self.bytes > MAX_VIEW_BYTES { Err(UnreadableContent::TooLarge) } else { Ok(()) }
+    }
+}
+
+/// Returns the size of text with its control characters escaped.
+fn escaped_len(text: &str) -> usize {
+    let len = |it: char| if it.is_control() { it.escape_default().len() } else { it.len_utf8() };
+    text.chars().map(len).sum()
+}

@@ -1,0 +1,324 @@
+//! The keys of a config and their values, as an application reads them. A list is one value.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ops::Range;
+
+use super::error::UnreadableContent;
+use super::flat::{FlatContent, FlatKey, FlatValue};
+use super::format::{DocumentFormat, camel_case, prefixes, quote};
+use super::outline::OutlineEntry;
+use super::profiles::{ProfileKey, is_activation};
+use super::readers;
+use super::text::{BOM, blank, slice};
+use super::tree::{NodeIndex, SourceNode, SourceScalar, SourceTree, needs_quotes};
+
+/// Limits that keep a source, a target and their result within one slot of the work queue.
+const MAX_VALUES: usize = 20_000;
+const MAX_FLAT_BYTES: usize = 2 << 20;
+pub(super) const MAX_PATH_PARTS: usize = 32;
+
+/// One level of a key's nesting.
+#[derive(Clone)]
+pub(super) struct KeyLevel {
+    /// The offset in the path at which the name ends.
+    pub(super) end: usize,
+    pub(super) spelling: String,
+}
+
+/// A scalar of a value.
+pub(crate) struct ValuePart {
+    /// The index in [`FlatContent::values`].
+    pub(crate) index: usize,
+    pub(crate) path: String,
+    /// The length of the key in `path`. The rest is a position in a list.
+    pub(crate) key_bytes: usize,
+    /// The text, in a form that does not depend on quoting style and escapes.
+    pub(crate) text: String,
+    /// The text that an application reads.
+    pub(super) value: String,
+    pub(super) span: Range<usize>,
+}
+
+impl ValuePart {
+    /// Returns the position in a list, such as `[0].port`, or "".
+    pub(super) fn item(&self) -> &str {
+        slice(&self.path, self.key_bytes..)
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct KeyedValue {
+    pub(crate) document: usize,
+    /// The path as this text spells it.
+    pub(crate) written_path: String,
+    pub(super) levels: Vec<KeyLevel>,
+    pub(crate) parts: Vec<ValuePart>,
+    /// The YAML value on one line, with its aliases expanded.
+    pub(super) inline: String,
+}
+
+impl KeyedValue {
+    /// Returns a number that sorts values as in the text.
+    pub(super) fn position(&self) -> usize {
+        self.parts.first().map_or(0, |it| it.index)
+    }
+
+    /// Returns whether the value is an empty mapping or is omitted.
+    pub(crate) fn is_empty(&self) -> bool {
+        matches!(&*self.parts, [it] if it.item().is_empty() && matches!(&*it.text, "" | "{}"))
+    }
+
+    /// Iterates over the mappings that contain this value of `key`, outermost first.
+    pub(crate) fn parents(&self, key: &ProfileKey) -> impl Iterator<Item = ProfileKey> {
+        let outer = self.levels.iter().filter(|it| it.end < key.path.len());
+        outer.map(|it| key.with_path(slice(&key.path, ..it.end)))
+    }
+
+    /// Returns the text of each scalar, by [`ValuePart::item`].
+    pub(crate) fn scalars(&self) -> BTreeMap<&str, &str> {
+        self.parts.iter().map(|it| (it.item(), &*it.text)).collect()
+    }
+
+    /// Iterates over the names in the placeholders that have no default.
+    pub(crate) fn placeholders(&self) -> impl Iterator<Item = &str> {
+        let starts = self.parts.iter().flat_map(|it| it.value.split("${").skip(1));
+        starts.filter_map(|it| Some(it.split_once('}')?.0)).filter(|it| !it.contains(':'))
+    }
+}
+
+impl PartialEq for KeyedValue {
+    fn eq(&self, other: &Self) -> bool {
+        self.scalars() == other.scalars()
+    }
+}
+
+/// A parsed config.
+pub(crate) struct KeyedText {
+    pub(crate) format: DocumentFormat,
+    /// The text without its byte order mark.
+    pub(super) text: String,
+    pub(super) has_bom: bool,
+    pub(super) comments: Vec<Range<usize>>,
+    pub(super) documents: Vec<OutlineEntry>,
+    /// The profile of each document.
+    pub(crate) profiles: Vec<String>,
+    /// The definitions that can apply. As in Spring, one never does if a later one has the same
+    /// profile or none.
+    pub(crate) values: BTreeMap<ProfileKey, KeyedValue>,
+    /// Whether the text has other definitions too.
+    pub(super) has_overridden: bool,
+    ignores_profiles: bool,
+}
+
+impl KeyedText {
+    pub(crate) fn parse(format: DocumentFormat, text: &str) -> Result<Self, UnreadableContent> {
+        Self::new(&FlatContent::new(&readers::tree(Some(format), text.as_bytes())?)?, text)
+    }
+
+    /// Groups the values that were read from `text`.
+    pub(crate) fn new(flat: &FlatContent<'_>, text: &str) -> Result<Self, UnreadableContent> {
+        check_size(flat)?;
+        let (has_bom, text) = (text.starts_with(BOM), text.trim_start_matches(BOM));
+        let (format, comments) = (flat.tree.format, flat.tree.comments.clone());
+        let documents = readers::outline(flat.tree, &blank(text, comments.iter().cloned()))
+            .filter(|documents| documents.iter().all(OutlineEntry::is_mapping))
+            .ok_or(UnreadableContent::Malformed)?;
+        let definitions = group_values(format, flat);
+        let profiles = profiles(&definitions, documents.len())?;
+        let values = applicable(definitions, &profiles);
+        Ok(Self {
+            format,
+            text: text.to_owned(),
+            has_bom,
+            comments,
+            documents,
+            profiles,
+            has_overridden: flat.values.len() > values.values().map(|it| it.parts.len()).sum(),
+            values,
+            ignores_profiles: false,
+        })
+    }
+
+    /// Gives an edited version the byte order mark of this text.
+    pub(super) fn with_bom(&self, text: String) -> String {
+        if self.has_bom { format!("{BOM}{text}") } else { text }
+    }
+
+    /// Parses an edited version of this text.
+    pub(crate) fn reparse(&self, text: &str) -> Result<Self, UnreadableContent> {
+        let mut parsed = Self::parse(self.format, text)?;
+        if self.ignores_profiles {
+            parsed.ignore_profiles();
+        }
+        Ok(parsed)
+    }
+
+    pub(crate) fn ignore_profiles(&mut self) {
+        self.ignores_profiles = true;
+        self.profiles.fill(String::new());
+        let values = std::mem::take(&mut self.values).into_iter();
+        self.values =
+            values.map(|(key, it)| (ProfileKey { profile: String::new(), ..key }, it)).collect();
+    }
+
+    /// Renames keys such as `maxSize` to the target's `max-size`, so that only their values change.
+    pub(crate) fn adopt_spellings(&mut self, target: &Self) {
+        let only_in = |own: &Self, other: &Self| -> BTreeMap<_, _> {
+            let keys = own.values.keys().filter(|it| !other.values.contains_key(it));
+            let keys = keys.filter(|it| own.format.has_spring_keys() && !it.is_activation());
+            keys.map(|key| (key.with_path(&camel_case(&key.path)), key.clone())).collect()
+        };
+        let added = only_in(self, target);
+        for (name, key) in only_in(target, self) {
+            if let Some(KeyedValue { levels, .. }) = target.values.get(&key)
+                && let Some(value) = added.get(&name).and_then(|it| self.values.remove(it))
+            {
+                self.values.insert(key, KeyedValue { levels: levels.clone(), ..value });
+            }
+        }
+    }
+
+    /// Returns the keys and values in the order of the text.
+    pub(crate) fn in_order(&self) -> Vec<(&ProfileKey, &KeyedValue)> {
+        let mut values: Vec<_> = self.values.iter().collect();
+        values.sort_by_key(|(_, value)| value.position());
+        values
+    }
+}
+
+fn check_size(flat: &FlatContent<'_>) -> Result<(), UnreadableContent> {
+    let bytes: usize = flat.values.iter().map(|it| it.path.len() + it.scalar.value.len()).sum();
+    let is_deep = flat.values.iter().any(|it| {
+        it.path.split('.').count() > MAX_PATH_PARTS
+            || prefixes(&it.path).count() > 3 * MAX_PATH_PARTS
+    });
+    if flat.values.len() > MAX_VALUES || bytes > MAX_FLAT_BYTES || is_deep {
+        return Err(UnreadableContent::TooLarge);
+    }
+    Ok(())
+}
+
+fn profiles(
+    definitions: &[KeyedValue],
+    documents: usize,
+) -> Result<Vec<String>, UnreadableContent> {
+    /// Every key holds a copy of its profile.
+    const MAX_PROFILE_BYTES: usize = 256;
+    let mut names = vec![Vec::new(); documents];
+    for value in definitions.iter().filter(|it| is_activation(&it.written_path)) {
+        if let Some(names) = names.get_mut(value.document) {
+            let scalars = value.parts.iter().filter(|it| !matches!(&*it.text, "[]" | "{}" | "~"));
+            let all = scalars.flat_map(|it| it.value.split(',')).map(str::trim);
+            names.extend(all.filter(|it| !it.is_empty()));
+        }
+    }
+    let join = |mut names: Vec<&str>| {
+        names.sort_unstable();
+        let profile = Some(names.join(",")).filter(|it| it.len() <= MAX_PROFILE_BYTES);
+        profile.ok_or(UnreadableContent::TooLarge)
+    };
+    names.into_iter().map(join).collect()
+}
+
+/// Drops the definitions that a later document always overrides, in either spelling.
+fn applicable(
+    definitions: Vec<KeyedValue>,
+    profiles: &[String],
+) -> BTreeMap<ProfileKey, KeyedValue> {
+    let (mut values, mut last_documents) = (BTreeMap::new(), HashMap::new());
+    for value in definitions.into_iter().rev() {
+        let profile = profiles.get(value.document).map_or("", String::as_str);
+        let key = ProfileKey { profile: profile.to_owned(), path: value.written_path.clone() };
+        let name = camel_case(&key.path);
+        let has_default = !profile.is_empty() && last_documents.contains_key(&("", name.clone()));
+        let last = *last_documents.entry((profile, name)).or_insert(value.document);
+        if last == value.document && (!has_default || key.is_activation()) {
+            values.insert(key, value);
+        }
+    }
+    values
+}
+
+/// Returns the last definition of each key in each document, in the order of the documents.
+fn group_values(format: DocumentFormat, flat: &FlatContent<'_>) -> Vec<KeyedValue> {
+    let tree = flat.tree;
+    let is_plain_mapping = |node: NodeIndex| {
+        matches!(tree.node(node), Some(SourceNode::Mapping(_))) && !tree.tags.contains_key(&node)
+    };
+    let (mut values, mut definitions) = (BTreeMap::new(), HashSet::new());
+    for (index, value) in flat.values.iter().enumerate() {
+        let mut names = names_of(flat, value);
+        let leaf = names.iter().position(|it| !is_plain_mapping(it.value));
+        names.truncate(leaf.map_or(usize::MAX, |at| at + 1));
+        let Some(last) = names.last() else { continue };
+        let (path, levels) = levels(format, tree, &names);
+        let is_item = format == DocumentFormat::Properties && path.len() < last.name.len();
+        let key_bytes = if is_item { path.len() } else { last.offset + last.name.len() };
+        let document = value.document;
+        let is_first =
+            definitions.insert((document, path.clone(), (!is_item).then_some(last.node)));
+        let keyed: &mut KeyedValue = values.entry((document, path.clone())).or_default();
+        if is_first {
+            let is_yaml = format == DocumentFormat::Yaml;
+            let inline = if is_yaml { inline_yaml(tree, last.value) } else { String::new() };
+            *keyed = KeyedValue { document, written_path: path, levels, parts: Vec::new(), inline };
+        }
+        let (path, text) = (value.path.clone(), canonical(format, value.scalar));
+        let span = tree.nodes.get(value.node).map(|(_, it)| it.span.clone()).unwrap_or_default();
+        let value = value.scalar.value.to_string();
+        keyed.parts.push(ValuePart { index, path, key_bytes, text, value, span });
+    }
+    values.into_values().collect()
+}
+
+/// Returns the mapping keys in a value's path, outermost first.
+fn names_of<'a>(flat: &'a FlatContent<'_>, value: &FlatValue<'_>) -> Vec<&'a FlatKey<'a>> {
+    let last = value.key.and_then(|it| flat.keys.get(it));
+    let mut names: Vec<_> = std::iter::successors(last, |it| flat.keys.get(it.parent?)).collect();
+    names.reverse();
+    names
+}
+
+fn levels(
+    format: DocumentFormat,
+    tree: &SourceTree<'_>,
+    names: &[&FlatKey<'_>],
+) -> (String, Vec<KeyLevel>) {
+    let (mut path, mut levels) = (String::new(), Vec::new());
+    for key in names {
+        path = format.child_path(&path, key.name);
+        let is_yaml = format == DocumentFormat::Yaml;
+        let spelling = if is_yaml { inline_yaml(tree, key.node) } else { format.spell(key.name) };
+        levels.push(KeyLevel { end: path.len(), spelling });
+    }
+    (path, levels)
+}
+
+fn canonical(format: DocumentFormat, SourceScalar { value, written }: &SourceScalar<'_>) -> String {
+    if format == DocumentFormat::Yaml && written.starts_with('!') {
+        return written.to_string();
+    }
+    let is_quoted = format != DocumentFormat::Properties && written != value;
+    if is_quoted && needs_quotes(value) { quote(value) } else { value.to_string() }
+}
+
+/// Writes a node in flow style. The check of the YAML's cost has limited the expanded size.
+fn inline_yaml(tree: &SourceTree<'_>, node: NodeIndex) -> String {
+    let node = tree.resolve(node);
+    let tag = tree.tags.get(&node).map(|it| format!("{} ", it.written)).unwrap_or_default();
+    let join = |nodes: &[NodeIndex], separator| {
+        nodes.iter().map(|it| inline_yaml(tree, *it)).collect::<Vec<_>>().join(separator)
+    };
+    match tree.node(node) {
+        Some(SourceNode::Scalar(it)) if it.written != it.value || needs_quotes(&it.value) => {
+            it.written.to_string()
+        }
+        Some(SourceNode::Scalar(it)) => DocumentFormat::Yaml.spell(&it.value),
+        Some(SourceNode::List(items)) => format!("{tag}[{}]", join(items, ", ")),
+        Some(SourceNode::Mapping(members)) => {
+            let pairs: Vec<_> = members.chunks(2).map(|pair| join(pair, ": ")).collect();
+            format!("{tag}{{{}}}", pairs.join(", "))
+        }
+        Some(SourceNode::Alias(_)) | None => String::new(),
+    }
+}

@@ -1,0 +1,269 @@
+//! Reads and sets one key, which is named `PATH` or `PATH@PROFILE`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::error::UnreadableContent;
+use super::format::{DocumentFormat, camel_case, escape_property, list_name, prefixes, quote};
+use super::keys::{KeyLevel, KeyedText, KeyedValue, MAX_PATH_PARTS, ValuePart};
+use super::merge::{MergeFailure, merge};
+use super::profiles::{self, ProfileKey};
+use super::readers;
+use super::text::slice;
+use super::tree::needs_quotes;
+
+/// The reason a key cannot be read or set.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LookupError {
+    #[error(transparent)]
+    Unreadable(#[from] UnreadableContent),
+    #[error("the content has a syntax error at line {0}")]
+    Syntax(usize),
+    #[error("the key does not exist")]
+    Missing,
+    #[error("the key does not exist; did you mean {0:?}?")]
+    Similar(String),
+    #[error("no document has the profile {0:?}")]
+    Profile(String),
+    #[error("the key holds a list or a mapping; name one value in it, such as {0:?}")]
+    Collection(String),
+    #[error("the path has an empty name, or more than {MAX_PATH_PARTS} names")]
+    Path,
+    #[error("the key cannot be written, for example because its parent is a value or an alias")]
+    Unwritable,
+    #[error("key {0:?} would change too, for example through a YAML anchor")]
+    SideEffect(String),
+}
+
+/// The value of a key as an application reads it, without resolving placeholders.
+#[derive(Debug, PartialEq, Eq)]
+pub enum FoundValue {
+    Scalar(String),
+    /// The paths and values in a list or a mapping.
+    Collection(Vec<(String, String)>),
+}
+
+/// A scalar, and the key whose value has it.
+struct NamedScalar<'a> {
+    path: String,
+    key: &'a ProfileKey,
+    value: &'a KeyedValue,
+    part: &'a ValuePart,
+}
+
+fn scalars(text: &KeyedText) -> impl Iterator<Item = NamedScalar<'_>> {
+    text.in_order().into_iter().flat_map(|(key, value)| {
+        let path = |part: &ValuePart| format!("{}{}", key.path, part.item());
+        value.parts.iter().map(move |part| NamedScalar { path: path(part), key, value, part })
+    })
+}
+
+/// Parses content, and the name of a key in it.
+fn parse(
+    format: DocumentFormat,
+    text: &str,
+    name: &str,
+) -> Result<(KeyedText, ProfileKey), LookupError> {
+    let mut keyed = KeyedText::parse(format, text).map_err(|error| {
+        let line = (error == UnreadableContent::Malformed)
+            .then(|| readers::error_line(format, text.as_bytes()));
+        line.flatten().map_or(error.into(), LookupError::Syntax)
+    })?;
+    let is_path = !format.has_spring_keys()
+        || scalars(&keyed).any(|it| prefixes(&it.path).any(|path| path == name));
+    let (path, profile) = name.rsplit_once('@').filter(|_| !is_path).unwrap_or((name, ""));
+    if profile.is_empty() && keyed.profiles.len() == 1 {
+        keyed.ignore_profiles();
+    }
+    Ok((keyed, ProfileKey { profile: profile.to_owned(), path: path.to_owned() }))
+}
+
+/// Returns the value that Spring reads if the name's comma-separated profiles are active.
+///
+/// # Errors
+/// The content has no keys, or not this one.
+pub fn get(format: DocumentFormat, text: &str, name: &str) -> Result<FoundValue, LookupError> {
+    let (keyed, ProfileKey { profile, path }) = parse(format, text, name)?;
+    let conditions = keyed.values.iter().filter(|(key, it)| key.is_activation() && !it.is_empty());
+    let inactive: BTreeSet<_> = conditions
+        .filter(|(key, _)| !key.profile.is_empty() && key.profile != profile)
+        .filter(|(_, value)| !value.parts.iter().any(|it| profiles::matches(&it.value, &profile)))
+        .map(|(key, _)| &key.profile)
+        .collect();
+    let is_active = |it: &NamedScalar<'_>| !inactive.contains(&it.key.profile);
+    // The last document that has a key wins, and it replaces a list as a whole.
+    let bound = |it: &NamedScalar<'_>| format.bound_name(&it.key.path);
+    let last: BTreeMap<_, _> =
+        scalars(&keyed).filter(is_active).map(|it| (bound(&it), it.value.document)).collect();
+    let wanted = format.relaxed(&path);
+    let (found, others): (Vec<_>, Vec<_>) = scalars(&keyed)
+        .filter(|it| prefixes(&format.relaxed(&it.path)).any(|parent| parent == wanted))
+        .partition(|it| last.get(&bound(it)) == Some(&it.value.document));
+    let relaxed = || found.iter().find(|it| format.relaxed(&it.path) == wanted);
+    if let Some(it) = found.iter().rfind(|it| it.path == path).or_else(relaxed) {
+        return Ok(FoundValue::Scalar(it.part.value.clone()));
+    }
+    if found.is_empty() {
+        let other = others.first().map(|it| it.key.with_path(&path).to_string());
+        return Err(other.map_or(LookupError::Missing, LookupError::Similar));
+    }
+    Ok(FoundValue::Collection(
+        found.into_iter().map(|it| (it.path, it.part.value.clone())).collect(),
+    ))
+}
+
+/// Returns the text with a key changed or added. Nothing else changes.
+///
+/// # Errors
+/// The content has no keys, or this key cannot change alone.
+pub fn set(
+    format: DocumentFormat,
+    text: &str,
+    name: &str,
+    value: &str,
+) -> Result<String, LookupError> {
+    let (target, key) = parse(format, text, name)?;
+    let old = find_scalar(&target, &key)?;
+    if old.as_ref().is_some_and(|it| it.part.value == value) {
+        return Ok(text.to_owned());
+    }
+    let written = old.as_ref().map(|it| slice(&target.text, it.part.span.clone()));
+    let literal = literal(format, value, written.unwrap_or_default());
+    let (key, levels) = match old {
+        Some(old) if !old.part.item().is_empty() => {
+            return set_item(&target, &old, &literal, value);
+        }
+        Some(old) => (old.key.clone(), old.value.levels.clone()),
+        None => new_key(format, &key)?,
+    };
+    let mut source = KeyedText::parse(format, &sample(format, &literal))?;
+    let (_, new) = source.values.pop_first().ok_or(LookupError::Unwritable)?;
+    source.values.insert(key.clone(), KeyedValue { levels, ..new });
+    merge(&source, &target, &[&key]).map(|it| target.with_bom(it)).map_err(
+        |failure| match failure {
+            MergeFailure::Unwritable(_) => LookupError::Unwritable,
+            MergeFailure::SideEffect(other) => LookupError::SideEffect(other.to_string()),
+            MergeFailure::TooLarge => UnreadableContent::TooLarge.into(),
+        },
+    )
+}
+
+/// Returns the scalar that `key` names, or `None` if the key can be added.
+fn find_scalar<'a>(
+    target: &'a KeyedText,
+    key: &ProfileKey,
+) -> Result<Option<NamedScalar<'a>>, LookupError> {
+    let (format, ProfileKey { profile, path }) = (target.format, key);
+    if !profile.is_empty() && !target.profiles.contains(profile) {
+        return Err(LookupError::Profile(profile.clone()));
+    }
+    let own = || scalars(target).filter(|it| it.key.profile == *profile);
+    let wanted = format.relaxed(path);
+    let similar = own().filter(|it| format.relaxed(&it.path) == wanted);
+    if let Some(it) = similar.max_by_key(|it| it.path == *path) {
+        // In a map, `A` and `a` are different keys, so only the usual spellings count as one.
+        let is_same = it.path.split('[').map(camel_case).eq(path.split('[').map(camel_case));
+        return if is_same { Ok(Some(it)) } else { Err(LookupError::Similar(it.path)) };
+    }
+    // A dotted key, such as the name of a logger, is not inside the key that it starts with.
+    let is_inside = |it: &NamedScalar<'_>| {
+        let in_list = prefixes(&it.path).take_while(|parent| parent.len() >= it.key.path.len());
+        let mappings = it.value.levels.iter().map(|level| slice(&it.path, ..level.end));
+        in_list.chain(mappings).any(|parent| format.relaxed(parent) == wanted)
+    };
+    match own().find(is_inside) {
+        Some(inner) => Err(LookupError::Collection(inner.path)),
+        None if list_name(path).is_some() => Err(LookupError::Missing),
+        None => Ok(None),
+    }
+}
+
+/// Splits a path at the dots outside quotes and brackets.
+fn new_key(
+    format: DocumentFormat,
+    key: &ProfileKey,
+) -> Result<(ProfileKey, Vec<KeyLevel>), LookupError> {
+    let (mut path, mut levels, mut is_enclosed) = (String::new(), Vec::new(), false);
+    let names = key.path.split(|it| {
+        is_enclosed ^= matches!(it, '"' | '[' | ']');
+        it == '.' && !is_enclosed
+    });
+    for name in names {
+        let name = serde_json::from_str(name).unwrap_or_else(|_| name.to_owned());
+        if name.is_empty() || levels.len() == MAX_PATH_PARTS {
+            return Err(LookupError::Path);
+        }
+        path = format.child_path(&path, &name);
+        let is_typed = format == DocumentFormat::Yaml && needs_quotes(&name);
+        let spelling = if is_typed { quote(&name) } else { format.spell(&name) };
+        levels.push(KeyLevel { end: path.len(), spelling });
+    }
+    if format == DocumentFormat::Properties {
+        levels = Vec::from_iter(levels.pop());
+    }
+    Ok((key.with_path(&path), levels))
+}
+
+/// Returns content that has one key with this value.
+fn sample(format: DocumentFormat, literal: &str) -> String {
+    let entry = format!("{}{}{literal}\n", format.spell("key"), format.assignment());
+    if format == DocumentFormat::Json { format!("{{{entry}}}") } else { entry }
+}
+
+/// Writes a value so that it is read as typed. It has quotes if it needs them, or if `old` has them.
+fn literal(format: DocumentFormat, value: &str, old: &str) -> String {
+    if format == DocumentFormat::Properties {
+        let start = if value.starts_with([' ', '=', ':']) { "\\" } else { "" };
+        let inner = escape_property(value, "").replace(" #", " \\#");
+        let inner = inner.strip_suffix(' ').map(|it| format!("{it}\\u0020")).unwrap_or(inner);
+        return if value == " " { inner } else { format!("{start}{inner}") };
+    }
+    let is_typed = matches!(serde_json::from_str(value), Ok(Value::Bool(_) | Value::Number(_)));
+    let candidate = match old.chars().next() {
+        Some('\'') => format!("'{value}'"),
+        first if first != Some('"') && (is_typed || !needs_quotes(value)) => value.to_owned(),
+        _ => return quote(value),
+    };
+    let sample = sample(format, &candidate);
+    let is_exact = readers::tree(Some(format), sample.as_bytes()).is_ok_and(|tree| {
+        let last = tree.nodes.len().checked_sub(1).and_then(|at| tree.scalar(at));
+        tree.pitfalls.is_empty() && last.is_some_and(|it| it.value == value)
+    });
+    if is_exact { candidate } else { quote(value) }
+}
+
+/// Replaces a scalar inside a list, and verifies that no other one changes.
+fn set_item(
+    target: &KeyedText,
+    old: &NamedScalar<'_>,
+    literal: &str,
+    value: &str,
+) -> Result<String, LookupError> {
+    let (before, after) =
+        (slice(&target.text, ..old.part.span.start), slice(&target.text, old.part.span.end..));
+    let is_correct = |result: KeyedText| {
+        let expected = scalars(target).map(|it| {
+            (it.key, it.path, if it.part.index == old.part.index { value } else { &*it.part.value })
+        });
+        scalars(&result).map(|it| (it.key, it.path, &*it.part.value)).eq(expected)
+    };
+    // Between brackets, more values need quotes.
+    let texts = [literal, &quote(value)].map(|it| [before, it, after].concat());
+    let text = texts.into_iter().find(|it| target.reparse(it).is_ok_and(is_correct));
+    text.map(|it| target.with_bom(it)).ok_or(LookupError::Unwritable)
+}
+
+/// Entry point of the fuzz target `document`. The input is content, a key and a value, separated by
+/// zero bytes. Nothing panics, and the result of setting a key has its value.
+pub fn fuzz(bytes: &[u8]) {
+    let input = String::from_utf8_lossy(bytes);
+    let mut parts = input.splitn(3, '\0');
+    let [text, name, value] = ["", "a.b", "1"].map(|default| parts.next().unwrap_or(default));
+    for format in DocumentFormat::KEYED {
+        drop(get(format, text, name));
+        let Ok(result) = set(format, text, name, value) else { continue };
+        let keyed = KeyedText::parse(format, &result);
+        assert!(keyed.is_ok_and(|it| scalars(&it).any(|it| it.part.value == value)), "{result:?}");
+    }
+}

@@ -1,5 +1,6 @@
 //! CLI commands for configurations, gray releases, services and namespaces.
 
+mod data_keys;
 mod gray;
 mod guesses;
 mod health_checks;

@@ -21,7 +21,9 @@ async fn tag_release_is_promoted_with_data_key_despite_beta_and_context_path() {
         let response = cluster.client(0).post_form("/ctx/v1/cs/configs", &[], &form).await.unwrap();
         assert_eq!(response.status, 200, "{response:?}");
     }
-    cli.run("config gray start G/cipher-a --ips 127.0.0.1", "beta").await.expect_success();
+    cli.run("config gray start G/cipher-a --ips 127.0.0.1 --data-key k3", "beta")
+        .await
+        .expect_success();
     cli.ok("config gray promote G/cipher-a --tag blue").await;
     let promoted = cli.json("config get G/cipher-a").await;
     assert!(promoted["content"] == "blue" && promoted["encryptedDataKey"] == "k2", "{promoted}");

@@ -1,5 +1,6 @@
 //! The current version of a configuration, as the Nacos API returns it.
 
+use anyhow::{Result, ensure};
 use quorate_core::content::Md5;
 use serde::Deserialize;
 
@@ -70,6 +71,22 @@ impl CurrentConfig {
 
     pub(crate) fn has_data_key(&self) -> bool {
         self.encrypted_data_key.as_ref().is_some_and(|key| !key.is_empty())
+    }
+
+    /// Fails if the stored data key would stay on other content, which the server would then treat
+    /// as encrypted and not validate. `content` is `None` if it is not known yet.
+    pub(crate) fn check_keeps_data_key(
+        &self,
+        name: &ResourceName,
+        content: Option<&str>,
+    ) -> Result<()> {
+        ensure!(
+            !self.has_data_key() || self.content() == content,
+            "{name} is encrypted, and its data key belongs to the current content. Publish through \
+             an SDK with the encryption plugin, or use `config publish` or `config gray start` \
+             with --data-key KEY for ciphertext, or --data-key '' for plaintext"
+        );
+        Ok(())
     }
 
     /// Returns true if a Nacos encryption plugin decrypted the content: there is a data key, and

@@ -249,6 +249,9 @@ pub(in crate::cli) struct PublishArgs {
     /// Application that owns the configuration
     #[arg(long, value_name = "NAME")]
     app: Option<String>,
+    /// Data key of content that is already encrypted, or '' to store plaintext without a key
+    #[arg(long, value_name = "KEY")]
+    data_key: Option<String>,
     #[command(flatten)]
     rollout: RolloutFlags,
     /// Show the diff without publishing
@@ -281,6 +284,7 @@ pub(in crate::cli) fn publish_task(args: PublishArgs, group: &GroupFlag) -> Publ
             description: args.description,
             tags: args.tags,
             app: args.app,
+            encrypted_data_key: args.data_key,
             ..FileMetadata::default()
         },
         must_be_new: false,

@@ -41,7 +41,7 @@ const GRAY_LIST: &str = "/quorate/v1/gray";
 /// A `gray` subcommand.
 #[derive(Debug, Clone)]
 pub(crate) enum GrayTask {
-    Start { name: String, source: ContentSource, rule: GrayTarget },
+    Start { name: String, source: ContentSource, rule: GrayTarget, data_key: Option<String> },
     List { name: Option<String>, group: Option<String>, limit: usize },
     Get { name: String, selector: ReleaseSelector },
     Promote { name: String, selector: ReleaseSelector, is_dry_run: bool },
@@ -147,7 +147,9 @@ impl GrayTask {
         let releases = Releases { ctx };
         let parse = |name: &str| ctx.name(name);
         match self {
-            Self::Start { name, source, rule } => start(ctx, &parse(&name)?, &source, rule).await,
+            Self::Start { name, source, rule, data_key } => {
+                start(ctx, &parse(&name)?, &source, rule, data_key).await
+            }
             Self::List { name, group, limit } => {
                 let name = name.as_deref().map(parse).transpose()?;
                 releases.list(name, group.as_deref(), limit).await
@@ -179,6 +181,7 @@ async fn start(
     name: &ResourceName,
     source: &ContentSource,
     rule: GrayTarget,
+    data_key: Option<String>,
 ) -> Result<String> {
     ensure!(
         ctx.emergency.is_none(),
@@ -190,7 +193,10 @@ async fn start(
     let content = text_file::match_line_endings(&content, live.content());
     let content_type = live.type_to_send(name);
     ctx.warn_about_content(name, content_type, &content).await?;
-    let data_key = live.encrypted_data_key.as_deref().unwrap_or_default();
+    if data_key.is_none() {
+        live.check_keeps_data_key(name, Some(&content))?;
+    }
+    let data_key = data_key.as_deref().or(live.encrypted_data_key.as_deref()).unwrap_or_default();
     send_release(ctx, name, &rule, GrayDraft { content: &content, content_type, data_key }).await?;
     let clients = rule.clients();
     seen_namespaces::note(&name.namespace);

@@ -50,6 +50,9 @@ impl PublishTask {
                 Some(content) => text_file::match_line_endings(content, current.content()),
                 None => keys::set(&name, current, &assignments)?,
             };
+            if metadata.encrypted_data_key.is_none() {
+                current.check_keeps_data_key(&name, Some(&content))?;
+            }
             let is_needed = !is_up_to_date(&content, &metadata, current);
             Ok(is_needed.then(|| publish(&name, &content, &metadata, current)))
         };
@@ -131,6 +134,7 @@ pub(super) async fn edit_and_publish(
     is_confirmed: bool,
 ) -> Result<String> {
     let current = ctx.fetch_latest(name).await?;
+    current.check_keeps_data_key(name, None)?;
     namespace_check::warn(ctx).await;
     if current.content().is_some() {
         ctx.audit_reveal(name).await?;

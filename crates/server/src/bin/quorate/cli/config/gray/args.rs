@@ -39,6 +39,9 @@ enum GrayCommand {
         /// Release to the gRPC clients whose connection labels match, as in 'zone=a,b&&canary=yes'
         #[arg(long, value_name = "EXPRESSION")]
         labels: Option<LabelExpression>,
+        /// Data key of content that is already encrypted, or '' to store plaintext without a key
+        #[arg(long, value_name = "KEY")]
+        data_key: Option<String>,
         #[command(flatten)]
         note: NoteFlag,
     },
@@ -125,14 +128,17 @@ impl GrayArgs {
 
     pub(in crate::cli) fn task(self, group: &GroupFlag) -> GrayTask {
         match self.command {
-            GrayCommand::Start { config, source, ips, tag, labels, .. } => GrayTask::Start {
-                name: config.qualified(group),
-                source: source.into(),
-                rule: tag
-                    .map(GrayTarget::Tag)
-                    .or(labels.map(GrayTarget::Labels))
-                    .unwrap_or(GrayTarget::Ips(ips)),
-            },
+            GrayCommand::Start { config, source, ips, tag, labels, data_key, .. } => {
+                GrayTask::Start {
+                    name: config.qualified(group),
+                    source: source.into(),
+                    data_key,
+                    rule: tag
+                        .map(GrayTarget::Tag)
+                        .or(labels.map(GrayTarget::Labels))
+                        .unwrap_or(GrayTarget::Ips(ips)),
+                }
+            }
             GrayCommand::List { config, limit } => GrayTask::List {
                 name: config.qualified(group),
                 group: group.selected(),

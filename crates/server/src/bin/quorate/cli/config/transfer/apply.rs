@@ -42,6 +42,7 @@ pub(crate) struct ApplyTask {
     pub(crate) names: DefaultNames,
     pub(crate) mode: ApplyMode,
     pub(crate) rollout: RolloutFlags,
+    pub(crate) keeps_data_keys: bool,
     pub(crate) is_dry_run: bool,
 }
 
@@ -461,6 +462,13 @@ impl ApplyTask {
             // An import can create thousands of configurations, so it omits their diffs.
             (ApplyMode::Import { .. }, None) => plan.record("created", name, &format!("+ {name}")),
             _ => plan.record_diff(ctx, name, &live, Some(&change)).await?,
+        }
+        // An export writes the key next to the files, where it stays when a user edits them.
+        let key = &config.metadata.encrypted_data_key;
+        if !self.keeps_data_keys && (key.is_none() || *key == live.encrypted_data_key) {
+            live.check_keeps_data_key(name, Some(&content)).with_context(|| {
+                format!("{} needs a new encryptedDataKey, or --keep-data-keys", config.source)
+            })?;
         }
         ctx.warn_about_content(name, change.content_type(), &content).await?;
         if self.is_dry_run

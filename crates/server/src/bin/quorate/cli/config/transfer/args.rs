@@ -18,6 +18,9 @@ pub(in crate::cli) struct TransferFlags {
     /// Encoding of files without a byte order mark, such as gbk or latin1 [default: utf-8]
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
+    /// Confirm that changed files of encrypted configurations are ciphertext for the stored data keys
+    #[arg(long)]
+    keep_data_keys: bool,
     #[command(flatten)]
     pub(in crate::cli) note: NoteFlag,
 }
@@ -36,6 +39,7 @@ impl TransferFlags {
             names,
             mode,
             rollout,
+            keeps_data_keys: self.keep_data_keys,
             is_dry_run: self.dry_run,
         })
     }

@@ -193,7 +193,7 @@ async fn oversized_file_is_rejected_with_name_size_and_limit() {
     }
     fixture.write("large.txt", "a".repeat(11 << 20));
     let error = fixture.run("apply -f ~/large.txt").await.expect_failure();
-    assert_contains(&error, &["large.txt", "11534336 characters", "10485760 characters"]);
+    assert_contains(&error, &["large.txt", "11534336 bytes", "10485760 characters"]);
 }
 
 #[tokio::test]

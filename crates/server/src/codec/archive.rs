@@ -17,7 +17,7 @@ use thiserror::Error;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, DateTime, ZipArchive, ZipWriter};
 
-use self::entries::{ArchiveEntry, Entries};
+pub use self::entries::{ArchiveEntry, find_root, is_metadata, is_system_file, unzip};
 use super::yaml_cost::{self, YamlOutput};
 use crate::codec::excerpt::excerpt;
 
@@ -151,36 +151,46 @@ pub fn has_signature(bytes: &[u8]) -> bool {
 /// # Errors
 /// Returns [`ArchiveError`] if the archive is malformed or too large.
 pub fn read(bytes: &[u8], reserve: &mut dyn FnMut(usize) -> bool) -> Result<Archive, ArchiveError> {
-    entries::check_count(bytes)?;
-    let Ok(mut zip) = ZipArchive::new(Cursor::new(bytes)) else { return Ok(Archive::default()) };
-    let Entries { mut files, system_files, root, mut tags } = entries::read(&mut zip, reserve)?;
+    read_files(unzip(bytes, reserve)?)
+}
+
+/// Reads the files of an export, from an archive or a directory.
+///
+/// # Errors
+/// The metadata or a configuration is malformed, or there are too many files.
+pub fn read_files(files: Vec<ArchiveEntry>) -> Result<Archive, ArchiveError> {
+    let root = find_root(&files);
+    let (system_files, mut files): (Vec<_>, Vec<_>) =
+        files.into_iter().partition(|it| is_system_file(&it.name, || &it.content));
+    let mut tags = BTreeMap::new();
+    for file in &mut files {
+        file.name = file.name.split_off(root.as_ref().map_or(0, String::len));
+        tags.extend(file.tags.take().map(|tags| (file.name.clone(), tags)));
+    }
     let position = |name: &&str| files.iter().position(|entry| entry.name == *name);
     let metadata = [METADATA, OLD_METADATA].iter().find_map(position).map(|at| files.remove(at));
     if files.len() > MAX_ENTRIES {
         return Err(ArchiveError::too_many_entries());
     }
-    let mut archive = match metadata {
-        None => read_old(files, "")?,
-        Some(ArchiveEntry { name, content: None }) => {
-            return Err(ArchiveError::Metadata(format!("{name} is not UTF-8")));
-        }
-        Some(ArchiveEntry { name, content: Some(text) }) if name == METADATA => {
-            read_new(files, &text)?
-        }
-        Some(ArchiveEntry { content: Some(text), .. }) => read_old(files, &text)?,
+    let ArchiveEntry { name, content, .. } = metadata.unwrap_or_default();
+    // In the metadata, a byte order mark selects the encoding. A configuration keeps it, as in Nacos.
+    let mut archive = match encoding_rs::UTF_8.decode(&content) {
+        (_, _, true) => return Err(ArchiveError::Metadata(format!("{name} is not UTF-8"))),
+        (text, ..) if name == METADATA => read_new(files, &text)?,
+        (text, ..) => read_old(files, &text)?,
     };
     for item in archive.items.iter_mut().filter(|item| item.tags.is_none()) {
         item.tags = tags.remove(&format!("{}/{}", item.group, item.data_id));
     }
-    archive.unrecognized.extend(system_files.into_iter().map(Unrecognized::SystemFile));
+    archive
+        .unrecognized
+        .extend(system_files.into_iter().map(|it| Unrecognized::SystemFile(it.name)));
     Ok(Archive { root, ..archive })
 }
 
-fn require_text(name: &str, content: Option<String>) -> Result<String, ArchiveError> {
-    content.ok_or_else(|| {
-        let reason = format!("{name} is not UTF-8; convert it and create the archive again");
-        ArchiveError::Unreadable(reason)
-    })
+fn require_text(name: &str, content: Vec<u8>) -> Result<String, ArchiveError> {
+    String::from_utf8(content)
+        .map_err(|_| ArchiveError::Unreadable(format!("{name} is not UTF-8; convert it")))
 }
 
 /// Reads the files of an archive that has `.meta.yml` or no metadata.
@@ -199,7 +209,7 @@ fn read_old(files: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, Archive
         }
     }
     let mut archive = Archive::default();
-    for ArchiveEntry { name, content } in files {
+    for ArchiveEntry { name, content, .. } in files {
         let parts: Vec<&str> = name.split('/').collect();
         let [group, data_id] = parts.as_slice() else {
             archive.unrecognized.push(Unrecognized::Name(name));
@@ -412,7 +422,7 @@ pub fn fuzz(bytes: &[u8]) {
     }
     if let Ok(text) = std::str::from_utf8(bytes) {
         drop(read_new(
-            vec![ArchiveEntry { name: "G/a".to_owned(), content: Some(String::new()) }],
+            vec![ArchiveEntry { name: "G/a".to_owned(), ..ArchiveEntry::default() }],
             text,
         ));
         drop(read_old(Vec::new(), text));

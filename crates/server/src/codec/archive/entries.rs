@@ -13,44 +13,39 @@ use super::{ArchiveError, MAX_ENTRIES, MAX_ENTRY_BYTES, METADATA, OLD_METADATA, 
 const MAX_ZIP_ENTRIES: usize = 5 * MAX_ENTRIES;
 
 /// A file in an archive.
-pub(super) struct ArchiveEntry {
+#[derive(Debug, Default)]
+pub struct ArchiveEntry {
     /// The path, with `/` as the separator.
-    pub(super) name: String,
-    /// `None` if the content is not UTF-8.
-    pub(super) content: Option<String>,
-}
-
-/// The files of an archive, in archive order.
-#[derive(Default)]
-pub(super) struct Entries {
-    pub(super) files: Vec<ArchiveEntry>,
-    /// The names of files that an operating system added.
-    pub(super) system_files: Vec<String>,
-    /// The top-level directory that contains all files, if there is one. It is removed from their
-    /// names.
-    pub(super) root: Option<String>,
-    /// The tags in entry comments, by the entry's name in the archive.
-    pub(super) tags: BTreeMap<String, String>,
+    pub name: String,
+    pub content: Vec<u8>,
+    /// The tags in the entry's comment.
+    pub tags: Option<String>,
 }
 
 /// Counts the entries by the signature of their directory records, because the ZIP library loads
 /// all records when it opens an archive.
-pub(super) fn check_count(bytes: &[u8]) -> Result<(), ArchiveError> {
+fn check_count(bytes: &[u8]) -> Result<(), ArchiveError> {
     let excess = memchr::memmem::find_iter(bytes, b"PK\x01\x02").nth(MAX_ZIP_ENTRIES);
     excess.map_or(Ok(()), |_| Err(ArchiveError::too_many_entries()))
 }
 
-pub(super) fn read(
-    zip: &mut ZipArchive<Cursor<&[u8]>>,
+/// Returns the files of a ZIP archive in their order. See [`super::read`] for the arguments.
+///
+/// # Errors
+/// The archive is malformed or too large.
+pub fn unzip(
+    bytes: &[u8],
     reserve: &mut dyn FnMut(usize) -> bool,
-) -> Result<Entries, ArchiveError> {
+) -> Result<Vec<ArchiveEntry>, ArchiveError> {
+    check_count(bytes)?;
+    let Ok(mut zip) = ZipArchive::new(Cursor::new(bytes)) else { return Ok(Vec::new()) };
     // Reject duplicate names, because the ZIP library exposes only the last entry with a given
     // name.
     if zip.has_duplicate_names() {
         let reason = "it has several entries with the same name; extract it and create it again";
         return Err(ArchiveError::Unreadable(reason.to_owned()));
     }
-    let mut entries = Entries::default();
+    let mut entries: Vec<ArchiveEntry> = Vec::new();
     let mut positions = BTreeMap::new();
     for index in 0..zip.len() {
         let mut file =
@@ -63,36 +58,15 @@ pub(super) fn read(
             let reason = format!("{name} is a symbolic link; add the file that it points to");
             return Err(ArchiveError::Unreadable(reason));
         }
-        if let Some(tags) = file.comment().strip_prefix(TAGS_COMMENT) {
-            entries.tags.insert(name.clone(), tags.to_owned());
-        }
-        let bytes = inflate(&mut file, &name, reserve)?;
-        let content = decode(&name, bytes);
-        let entry = ArchiveEntry { name, content };
-        if entry.is_system_file() {
-            entries.system_files.push(entry.name);
-        } else if let Some(first) = positions.get(&entry.name) {
-            if entries
-                .files
-                .get(*first)
-                .is_some_and(|it: &ArchiveEntry| it.content != entry.content)
-            {
-                let reason = format!("two entries with different contents map to {}", entry.name);
+        let tags = file.comment().strip_prefix(TAGS_COMMENT).map(str::to_owned);
+        let content = inflate(&mut file, &name, reserve)?;
+        match entries.get(*positions.entry(name.clone()).or_insert(entries.len())) {
+            None => entries.push(ArchiveEntry { name, content, tags }),
+            Some(first) if first.content == content => {}
+            Some(_) => {
+                let reason = format!("two entries with different contents map to {name}");
                 return Err(ArchiveError::Unreadable(reason));
             }
-        } else {
-            positions.insert(entry.name.clone(), entries.files.len());
-            entries.files.push(entry);
-        }
-        // Allow one file more than the limit on configurations, for the metadata file.
-        if entries.files.len() > MAX_ENTRIES + 1 {
-            return Err(ArchiveError::too_many_entries());
-        }
-    }
-    entries.root = find_root(&entries.files);
-    if let Some(root) = &entries.root {
-        for entry in &mut entries.files {
-            entry.name = entry.name.strip_prefix(root).unwrap_or(&entry.name).to_owned();
         }
     }
     Ok(entries)
@@ -139,40 +113,33 @@ fn inflate(
     }
 }
 
-/// Converts a content to text. A configuration is kept byte for byte, including a byte order mark,
-/// as Nacos keeps it. In the metadata, a byte order mark only selects the encoding.
-fn decode(name: &str, bytes: Vec<u8>) -> Option<String> {
-    if is_metadata(base_name(name)) {
-        let (text, _, is_malformed) = UTF_8.decode(&bytes);
-        return (!is_malformed).then(|| text.into_owned());
-    }
-    String::from_utf8(bytes).ok()
-}
-
 fn base_name(name: &str) -> &str {
     name.rsplit('/').next().unwrap_or(name)
 }
 
-fn is_metadata(name: &str) -> bool {
+/// Returns whether a path is that of an export's metadata file.
+pub fn is_metadata(name: &str) -> bool {
     name == METADATA || name == OLD_METADATA
 }
 
-impl ArchiveEntry {
-    fn is_system_file(&self) -> bool {
-        let name = base_name(&self.name);
-        // The names of system files are also valid data IDs, so most of these names mark a system
-        // file only if the content is binary.
-        let is_binary = self.content.as_ref().is_none_or(|content| content.contains('\0'));
-        let has_system_name = name.starts_with('.') && !is_metadata(name)
-            || matches!(name, "Thumbs.db" | "desktop.ini");
-        self.name.starts_with("__MACOSX/") || name == ".DS_Store" || has_system_name && is_binary
-    }
+/// Returns whether an operating system added a file. Most names of such files are also valid data
+/// IDs, so they count only if the content is binary.
+pub fn is_system_file<C: AsRef<[u8]>>(path: &str, content: impl FnOnce() -> C) -> bool {
+    let name = base_name(path);
+    let is_binary = |bytes: &[u8]| bytes.contains(&0) || std::str::from_utf8(bytes).is_err();
+    let has_system_name = name.starts_with('.') && !is_metadata(name)
+        || ["Thumbs.db", "desktop.ini"].iter().any(|it| name.eq_ignore_ascii_case(it));
+    path.starts_with("__MACOSX/")
+        || name == ".DS_Store"
+        || has_system_name && is_binary(content().as_ref())
 }
 
 /// Finds the extra top-level directory that an archive has after a user extracts an export and
 /// compresses the resulting directory. It is the directory that contains the metadata file or, if
 /// there is no metadata, one that is named like a Nacos export.
-fn find_root(files: &[ArchiveEntry]) -> Option<String> {
+pub fn find_root(files: &[ArchiveEntry]) -> Option<String> {
+    let files: Vec<_> =
+        files.iter().filter(|it| !is_system_file(&it.name, || &it.content)).collect();
     let depth = |entry: &ArchiveEntry| entry.name.matches('/').count();
     let metadata = files.iter().filter(|entry| is_metadata(base_name(&entry.name)));
     let root = match metadata.min_by_key(|entry| depth(entry)) {

@@ -136,10 +136,9 @@ fn write_matches_nacos_format() {
         // method.
         assert_eq!(bytes[..4], *b"PK\x03\x04");
         assert_eq!((bytes[4], bytes[6] & 8, bytes[8]), (20, 8, 8));
-        let mut zip = ZipArchive::new(Cursor::new(bytes.as_slice())).unwrap();
-        let last = entries::read(&mut zip, &mut |_| true).unwrap().files.pop().unwrap();
+        let last = unzip(&bytes, &mut |_| true).unwrap().pop().unwrap();
         assert_eq!(last.name, name);
-        last.content.unwrap()
+        String::from_utf8(last.content).unwrap()
     };
     assert_eq!(
         meta(Format::New { with_tags: true }, METADATA),

@@ -120,7 +120,8 @@ fn deserialize_tags<'de, D: Deserializer<'de>>(
 }
 
 /// The sections of [`METADATA_FILE`], keyed by the relative path of the file that each describes.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(transparent)]
 pub(crate) struct MetadataFile(BTreeMap<String, FileMetadata>);
 
 impl MetadataFile {
@@ -131,7 +132,7 @@ impl MetadataFile {
             return Ok(Self::default());
         }
         let text = text_file::read(&path, None)?;
-        toml::from_str(&text).map(Self).with_context(|| format!("invalid {}", path.display()))
+        toml::from_str(&text).with_context(|| format!("invalid {}", path.display()))
     }
 
     /// Writes the file in `directory`, unless it would be new and empty.

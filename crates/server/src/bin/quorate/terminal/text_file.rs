@@ -142,11 +142,9 @@ fn decode(bytes: &[u8], encoding: Option<&str>) -> Result<String> {
     Ok(text.into_owned())
 }
 
-/// Reads a configuration from a directory that may mix UTF-8 files with files in `encoding`.
-pub(crate) fn read_one_of_many(path: &Path, encoding: Option<&str>) -> Result<String> {
-    let plain = read_content(path, None);
-    let is_utf8 = plain.as_ref().is_ok_and(|text| is_likely_utf8(text));
-    if encoding.is_none() || is_utf8 { plain } else { read_content(path, encoding) }
+/// Decodes a file of a directory that may mix UTF-8 files with files in `encoding`.
+pub(crate) fn decode_one_of_many(bytes: &[u8], encoding: Option<&str>) -> Result<String> {
+    decode(bytes, encoding.filter(|_| !std::str::from_utf8(bytes).is_ok_and(is_likely_utf8)))
 }
 
 /// Returns true if text that decodes as UTF-8 was probably written as UTF-8. About one in six GBK

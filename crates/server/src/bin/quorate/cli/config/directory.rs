@@ -1,5 +1,5 @@
-//! Reads configurations from a directory: a tree of `NAMESPACE/GROUP/DATA-ID` files, or a flat
-//! directory with the files of one group.
+//! Reads configurations from a directory or a ZIP archive: a tree of `NAMESPACE/GROUP/DATA-ID` files,
+//! the files of one group, or a Nacos export of `GROUP/DATA-ID` files.
 
 #[cfg(test)]
 mod tests;
@@ -9,56 +9,82 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use quorate::codec::archive::{self, Archive, ArchiveEntry, Unrecognized};
 use quorate_core::content::MAX_CONTENT_UNITS;
 
 use super::transfer::input::{InputConfig, Layout, TransferInput, too_large};
 use crate::client::config_metadata::{FileMetadata, METADATA_FILE, MetadataFile, content_type_for};
-use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
+use crate::client::resource_name::{DEFAULT_GROUP, DEFAULT_NAMESPACE, ResourceName};
 use crate::terminal::text_file;
 
 /// Maximum size of a file whose content can fit in a configuration. The content limit is in UTF-16
 /// code units, each of which takes at most three bytes in UTF-8. A byte order mark adds three.
 const MAX_FILE_BYTES: u64 = 3 * MAX_CONTENT_UNITS as u64 + 3;
 
+/// Maximum size of the contents of an archive after decompression, in bytes.
+const MAX_UNPACKED_BYTES: usize = 512 << 20;
+
 /// The number of path components in `NAMESPACE/GROUP/DATA-ID`.
 const TREE_DEPTH: usize = 3;
 
 const EXPECTED_LAYOUT: &str = "expected the layout NAMESPACE/GROUP/DATA-ID";
 
-/// A directory, or a single configuration file, and the options for reading it.
+/// A directory, an archive or a single configuration file, and the options for reading it.
 pub(super) struct Folder<'a> {
     pub(super) path: &'a Path,
     pub(super) encoding: Option<&'a str>,
-    /// For a tree, the only namespace to read. For a flat directory or a single file, the namespace
-    /// of its configurations.
+    /// For a tree, the only namespace to read. Otherwise, the namespace of the configurations.
     pub(super) namespace: Option<&'a str>,
     /// The group of the configurations in a flat directory or a single file.
-    pub(super) group: &'a str,
+    pub(super) group: Option<&'a str>,
 }
 
 /// An entry found by the directory scan: a file, or a directory at the depth where a file is
 /// expected.
-struct FolderEntry {
+struct FolderEntry<'a> {
     /// The components of the path relative to the root.
     parts: Vec<String>,
     path: PathBuf,
+    /// The content, if the entry is in an archive.
+    unpacked: Option<&'a [u8]>,
 }
 
-impl FolderEntry {
+impl FolderEntry<'_> {
     fn source(&self) -> String {
         self.parts.join("/")
     }
+
+    fn bytes(&self) -> Result<Vec<u8>> {
+        let file = self.path.display();
+        let is_nested =
+            self.parts.len() > TREE_DEPTH || self.unpacked.is_none() && self.path.is_dir();
+        ensure!(!is_nested, "{file}: directory nested too deeply, {EXPECTED_LAYOUT}");
+        if let Some(bytes) = self.unpacked {
+            return Ok(bytes.to_vec());
+        }
+        let metadata = fs::metadata(&self.path).with_context(|| file.to_string())?;
+        ensure!(metadata.is_file(), "{file}: not a regular file");
+        ensure!(metadata.len() <= MAX_FILE_BYTES, "{file}: {}", too_large(metadata.len()));
+        fs::read(&self.path).with_context(|| format!("cannot read {file}"))
+    }
+
+    fn text(&self, encoding: Option<&str>) -> Result<String> {
+        text_file::decode_one_of_many(&self.bytes()?, encoding)
+            .with_context(|| self.path.display().to_string())
+    }
 }
 
-/// The contents of a directory, down to [`TREE_DEPTH`].
+/// The contents of an archive, or of a directory down to [`TREE_DEPTH`].
 #[derive(Default)]
-struct FolderListing {
-    entries: Vec<FolderEntry>,
+struct FolderListing<'a> {
+    entries: Vec<FolderEntry<'a>>,
     top_directories: BTreeSet<String>,
-    hidden: Vec<String>,
+    hidden: Vec<FolderEntry<'a>>,
+    /// The files named [`METADATA_FILE`], in any case.
+    metadata: Vec<FolderEntry<'a>>,
 }
 
-impl FolderListing {
+impl<'a> FolderListing<'a> {
     fn scan(&mut self, directory: &Path, parents: &[String]) -> Result<()> {
         let paths = fs::read_dir(directory).and_then(|entries| {
             entries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<BTreeSet<_>>>()
@@ -66,27 +92,64 @@ impl FolderListing {
         for path in paths.with_context(|| format!("cannot read {}", directory.display()))? {
             let name = file_name(&path)?;
             let parts = [parents, std::slice::from_ref(&name)].concat();
-            if is_hidden(&name) {
-                // Do not report Git's own files as hidden, or they would appear in the output of
-                // every run.
-                self.hidden.extend((!name.starts_with(".git")).then(|| parts.join("/")));
-            } else if parts.len() < TREE_DEPTH && path.is_dir() {
+            if !is_hidden(&name) && parts.len() < TREE_DEPTH && path.is_dir() {
                 self.scan(&path, &parts)?;
                 self.top_directories.extend(parents.is_empty().then_some(name));
-            } else if parts != [METADATA_FILE] {
-                self.entries.push(FolderEntry { parts, path });
+            } else {
+                self.push(FolderEntry { parts, path, unpacked: None });
             }
         }
         Ok(())
     }
 
+    /// Lists the files of an archive, without the prefix `root`.
+    fn unpacked(files: &'a [ArchiveEntry], root: &str) -> Self {
+        let mut listing = Self::default();
+        for ArchiveEntry { name, content, .. } in files {
+            let parts = name.strip_prefix(root).unwrap_or(name).split('/').map(str::to_owned);
+            listing.push(FolderEntry {
+                parts: parts.collect(),
+                path: name.into(),
+                unpacked: Some(content),
+            });
+        }
+        listing
+    }
+
+    fn push(&mut self, entry: FolderEntry<'a>) {
+        let source = entry.source();
+        if source.split('/').any(is_hidden)
+            || archive::is_system_file(&source, || entry.bytes().unwrap_or_default())
+        {
+            self.hidden.push(entry);
+        } else if source.eq_ignore_ascii_case(METADATA_FILE) {
+            self.metadata.push(entry);
+        } else {
+            self.entries.push(entry);
+        }
+    }
+
     /// Returns whether there is a configuration file at the top level, and no entry as deep as
     /// `NAMESPACE/GROUP/DATA-ID`.
     fn is_flat(&self) -> bool {
-        let is_config =
-            |entry: &FolderEntry| matches!(&*entry.parts, [name] if !is_project_file(name));
-        self.entries.iter().all(|entry| entry.parts.len() < TREE_DEPTH)
-            && self.entries.iter().any(is_config)
+        self.depth() < TREE_DEPTH
+            && self.entries.iter().any(|it| matches!(&*it.parts, [name] if !is_project_file(name)))
+    }
+
+    fn depth(&self) -> usize {
+        self.entries.iter().map(|entry| entry.parts.len()).max().unwrap_or_default()
+    }
+
+    fn has_export_metadata(&self) -> bool {
+        self.hidden.iter().any(|entry| archive::is_metadata(&entry.source()))
+    }
+
+    /// Returns the group of each file that could be a `GROUP/DATA-ID`.
+    fn groups(&self) -> impl Iterator<Item = &String> {
+        self.entries.iter().filter_map(|entry| match &*entry.parts {
+            [group, name] if !is_project_file(name) && name != METADATA_FILE => Some(group),
+            _ => None,
+        })
     }
 }
 
@@ -94,17 +157,141 @@ impl Folder<'_> {
     /// Reads a directory. Problems with single files are collected in [`TransferInput::invalid`].
     ///
     /// # Errors
-    /// Fails if the directory or its `about.toml` is unreadable, or if it contains no configurations.
+    /// Fails if the directory or its metadata is unreadable, or if it contains no configurations.
     pub(super) fn read(&self) -> Result<TransferInput> {
         let mut listing = FolderListing::default();
         listing.scan(self.path, &[])?;
-        let mut metadata = MetadataFile::read(self.path)?;
-        let mut input = if listing.is_flat() {
-            self.read_flat(&listing, &mut metadata)
-        } else {
-            self.read_tree(&listing, &mut metadata)?
+        if self.may_be_export(&listing) {
+            let all = listing.entries.iter().chain(&listing.metadata).chain(&listing.hidden);
+            let files = all.map(|entry| {
+                let content = if entry.path.is_dir() { Vec::new() } else { entry.bytes()? };
+                Ok(ArchiveEntry { name: entry.source(), content, tags: None })
+            });
+            let export = archive::read_files(files.collect::<Result<_>>()?).with_context(|| {
+                format!("cannot read {} as a Nacos export", self.path.display())
+            })?;
+            if !export.items.is_empty() {
+                return Ok(self.read_export(export));
+            }
+        }
+        self.read_listing(&listing)
+    }
+
+    /// Returns whether something shows that the subdirectories are groups. Otherwise `a/b.yaml` may
+    /// be a misplaced file of the namespace `a`, or an unrelated file in a flat directory.
+    fn may_be_export(&self, listing: &FolderListing<'_>) -> bool {
+        if listing.groups().next().is_some() && listing.has_export_metadata() {
+            return true;
+        }
+        let is_namespace_elsewhere = !listing.is_flat()
+            && self.namespace.is_some_and(|it| !listing.top_directories.contains(it));
+        self.group.is_none()
+            && listing.depth() < TREE_DEPTH
+            && listing.groups().any(|group| is_namespace_elsewhere || group.ends_with("_GROUP"))
+    }
+
+    /// Reads a ZIP archive. As in the HTTP import, any `GROUP/DATA-ID` entry makes it an export.
+    ///
+    /// # Errors
+    /// Fails if the archive is malformed, too large or empty.
+    pub(super) fn read_archive(&self, bytes: &[u8]) -> Result<TransferInput> {
+        let mut unpacked = 0;
+        let files = archive::unzip(bytes, &mut |more| {
+            unpacked += more;
+            unpacked <= MAX_UNPACKED_BYTES
+        });
+        ensure!(
+            unpacked <= MAX_UNPACKED_BYTES,
+            "the archive exceeds the limit of {} MiB after decompression; export in smaller parts",
+            MAX_UNPACKED_BYTES >> 20
+        );
+        let mut files = files?;
+        files.retain(|file| !file.name.split('/').rev().skip(1).any(|part| part == ".git"));
+        let listing = FolderListing::unpacked(&files, "");
+        let is_export = listing.has_export_metadata()
+            || listing.groups().next().is_some()
+            || archive::find_root(&files).is_some();
+        if is_export || !listing.is_flat() && listing.depth() < TREE_DEPTH {
+            let export = archive::read_files(files)?;
+            ensure!(!export.items.is_empty(), "{}", export.explain_empty(bytes));
+            return Ok(self.read_export(export));
+        }
+        // A tree is one level deeper if its own directory was compressed with it.
+        let tops: BTreeSet<_> = listing.entries.iter().filter_map(|it| it.parts.first()).collect();
+        let top = tops.first().filter(|_| tops.len() == 1 && listing.metadata.is_empty());
+        match top {
+            Some(top) if listing.depth() > TREE_DEPTH => {
+                self.read_listing(&FolderListing::unpacked(&files, &format!("{top}/")))
+            }
+            Some(top) if !listing.is_flat() && self.namespace != Some(top.as_str()) => bail!(
+                "{top}/ is either a namespace or a directory of GROUP/DATA-ID files: pass \
+                 --namespace {top}, or compress only the contents of the directory"
+            ),
+            Some(_) | None => self.read_listing(&listing),
+        }
+    }
+
+    fn read_export(&self, export: Archive) -> TransferInput {
+        let namespace = self.namespace.unwrap_or(DEFAULT_NAMESPACE);
+        let mut input = TransferInput::exported(namespace);
+        input.notes.extend(export.root.map(|root| {
+            format!("reading the archive's directory {root} into the namespace {namespace}")
+        }));
+        if self.group.is_some() {
+            input.notes.push("--group has no effect: the export specifies groups".to_owned());
+        }
+        for entry in &export.unrecognized {
+            match entry {
+                Unrecognized::SystemFile(name) => input.ignored.push(name.clone()),
+                Unrecognized::Name(name) | Unrecognized::NotInMetadata(name)
+                    if name.split('/').any(is_hidden)
+                        || is_project_file(name) && !name.contains('/') =>
+                {
+                    input.ignored.extend((!is_git_file(name)).then(|| name.clone()));
+                }
+                Unrecognized::Name(name) | Unrecognized::NotInMetadata(name)
+                    if !name.contains('/') =>
+                {
+                    input.invalid.push(format!(
+                        "{entry}. The input is either a Nacos export of GROUP/DATA-ID files, or a \
+                         flat directory of top-level files; move one kind to another directory"
+                    ));
+                }
+                Unrecognized::Name(_)
+                | Unrecognized::NotInMetadata(_)
+                | Unrecognized::NotInFile(_) => {
+                    input.invalid.push(entry.to_string());
+                }
+            }
+        }
+        for item in export.items {
+            let name = ResourceName::new(namespace, &item.group, &item.data_id);
+            let source = format!("{}/{}", item.group, item.data_id);
+            // The archive reader has checked that the content is UTF-8.
+            let content = String::from_utf8_lossy(&item.content).into_owned();
+            let mut metadata = FileMetadata::from_archive(item);
+            // A type that is only inferred from the extension must not replace the stored one.
+            metadata.content_type.take_if(|_| !export.declares_types);
+            input.configs.insert(name, InputConfig { content, metadata, source });
+        }
+        input
+    }
+
+    fn read_listing(&self, listing: &FolderListing<'_>) -> Result<TransferInput> {
+        let mut metadata: MetadataFile = match &*listing.metadata {
+            [] => MetadataFile::default(),
+            [file] => toml::from_str(&file.text(self.encoding)?)
+                .with_context(|| format!("invalid {}", file.path.display()))?,
+            [a, b, ..] => bail!("found both {} and {}; merge them", a.source(), b.source()),
         };
-        input.ignored.extend(listing.hidden);
+        let mut input = if listing.is_flat() {
+            self.read_flat(listing, &mut metadata)
+        } else {
+            self.read_tree(listing, &mut metadata)?
+        };
+        input
+            .ignored
+            .extend(listing.hidden.iter().map(FolderEntry::source).filter(|it| !is_git_file(it)));
         for key in metadata.keys() {
             let is_other_namespace = self.namespace.zip(key.split_once('/')).is_some_and(
                 |(selected, (namespace, _))| input.layout == Layout::Tree && namespace != selected,
@@ -121,7 +308,11 @@ impl Folder<'_> {
     /// # Errors
     /// Fails if the file name is not UTF-8.
     pub(super) fn read_file(&self) -> Result<TransferInput> {
-        let entry = FolderEntry { parts: vec![file_name(self.path)?], path: self.path.to_owned() };
+        let entry = FolderEntry {
+            parts: vec![file_name(self.path)?],
+            path: self.path.to_owned(),
+            unpacked: None,
+        };
         let name = self.default_name(&entry.source());
         let mut input = TransferInput { layout: Layout::File, ..TransferInput::default() };
         self.add(&mut input, name, &entry, FileMetadata::default());
@@ -129,10 +320,14 @@ impl Folder<'_> {
     }
 
     fn default_name(&self, data_id: &str) -> ResourceName {
-        ResourceName::new(self.namespace.unwrap_or(DEFAULT_NAMESPACE), self.group, data_id)
+        ResourceName::new(
+            self.namespace.unwrap_or(DEFAULT_NAMESPACE),
+            self.group.unwrap_or(DEFAULT_GROUP),
+            data_id,
+        )
     }
 
-    fn read_flat(&self, listing: &FolderListing, metadata: &mut MetadataFile) -> TransferInput {
+    fn read_flat(&self, listing: &FolderListing<'_>, metadata: &mut MetadataFile) -> TransferInput {
         let mut input = TransferInput { layout: Layout::Flat, ..TransferInput::default() };
         for entry in &listing.entries {
             match &*entry.parts {
@@ -148,7 +343,7 @@ impl Folder<'_> {
 
     fn read_tree(
         &self,
-        listing: &FolderListing,
+        listing: &FolderListing<'_>,
         metadata: &mut MetadataFile,
     ) -> Result<TransferInput> {
         // Do not treat a top-level directory as a namespace if none of its files is as deep as
@@ -156,7 +351,7 @@ impl Folder<'_> {
         // namespace with that name.
         let mut namespaces = listing.top_directories.clone();
         let (deep, shallow): (Vec<_>, Vec<_>) =
-            listing.entries.iter().partition(|entry| entry.parts.len() == TREE_DEPTH);
+            listing.entries.iter().partition(|entry| entry.parts.len() >= TREE_DEPTH);
         for directory in shallow.iter().filter_map(|entry| entry.parts.first()) {
             namespaces.remove(directory);
         }
@@ -166,7 +361,7 @@ impl Folder<'_> {
         for entry in &listing.entries {
             match &*entry.parts {
                 [top, _, ..] if self.namespace.is_some_and(|selected| selected != top) => {}
-                [namespace, group, data_id] => {
+                [namespace, group, data_id, ..] => {
                     let name = ResourceName::new(namespace, group, data_id);
                     self.add(&mut input, name, entry, metadata.take(&entry.source()));
                 }
@@ -175,7 +370,10 @@ impl Folder<'_> {
                         && (namespaces.contains(top) || content_type_for(file) != "text") =>
                 {
                     let source = entry.source();
-                    input.invalid.push(format!("{source}: misplaced file, {EXPECTED_LAYOUT}"));
+                    input.invalid.push(format!(
+                        "{source}: misplaced file, {EXPECTED_LAYOUT}; to read a directory of only \
+                         GROUP/DATA-ID files, pass their --namespace"
+                    ));
                 }
                 // Report top-level Spring files instead of ignoring them. Otherwise one deeply
                 // nested file would make a flat Spring directory look like a tree, and its files
@@ -215,11 +413,11 @@ impl Folder<'_> {
         &self,
         input: &mut TransferInput,
         name: ResourceName,
-        entry: &FolderEntry,
+        entry: &FolderEntry<'_>,
         metadata: FileMetadata,
     ) {
         input.namespaces.insert(name.namespace.clone());
-        match self.content(&entry.path) {
+        match entry.text(self.encoding) {
             Ok(content) => {
                 input
                     .configs
@@ -227,15 +425,6 @@ impl Folder<'_> {
             }
             Err(error) => input.invalid.push(format!("{error:#}")),
         }
-    }
-
-    fn content(&self, path: &Path) -> Result<String> {
-        let file = path.display();
-        let metadata = fs::metadata(path).with_context(|| file.to_string())?;
-        ensure!(!metadata.is_dir(), "{file}: directory nested too deeply, {EXPECTED_LAYOUT}");
-        ensure!(metadata.is_file(), "{file}: not a regular file");
-        ensure!(metadata.len() <= MAX_FILE_BYTES, "{file}: {}", too_large(metadata.len()));
-        text_file::read_one_of_many(path, self.encoding)
     }
 }
 
@@ -249,8 +438,13 @@ fn is_hidden(name: &str) -> bool {
     name.starts_with('.') || name.ends_with('~') || name == "__MACOSX"
 }
 
+/// Returns whether a path belongs to Git. Listing it as ignored would add noise to every run.
+fn is_git_file(path: &str) -> bool {
+    path.split('/').any(|part| part.starts_with(".git"))
+}
+
 /// Returns whether a file name is that of documentation or of a common repository file.
-pub(super) fn is_project_file(name: &str) -> bool {
+fn is_project_file(name: &str) -> bool {
     const STEMS: [&str; 11] = [
         "AUTHORS",
         "CHANGELOG",

@@ -12,19 +12,17 @@ use std::path::Path;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use encoding_rs::{Encoding, UTF_8};
 use quorate::api::params::is_longer;
-use quorate::codec::archive::{self, Unrecognized};
+use quorate::codec::archive;
 use quorate::codec::json_export::{self, ExportSource, JsonEntry, JsonExportError};
 use quorate::codec::{base64, properties};
 
-use super::directory::is_project_file;
+use super::directory::Folder;
 use super::transfer::input::{InputConfig, TransferInput};
 use crate::client::config_metadata::{FileMetadata, content_type_for};
-use crate::client::resource_name::{DEFAULT_GROUP, ResourceName};
+use crate::client::resource_name::{DEFAULT_GROUP, DEFAULT_NAMESPACE, ResourceName};
 
 /// Maximum size of an export file, in bytes.
 pub(super) const MAX_FILE_BYTES: u64 = 128 << 20;
-/// Maximum size of the contents of an archive after decompression, in bytes.
-const MAX_UNPACKED_BYTES: usize = 512 << 20;
 /// Maximum number of entries in a key-value export.
 const MAX_KEYS: usize = 200_000;
 /// The server's limit for a description, in UTF-16 code units.
@@ -62,7 +60,7 @@ pub(super) struct ExportFile<'a> {
     /// `None` detects the format.
     pub(super) format: Option<FileFormat>,
     pub(super) encoding: Option<&'a str>,
-    pub(super) namespace: &'a str,
+    pub(super) namespace: Option<&'a str>,
     pub(super) names: &'a DefaultNames,
 }
 
@@ -90,11 +88,9 @@ impl ExportFile<'_> {
         let is_zip = archive::has_signature(bytes) || has_extension(self.path, "zip");
         if self.format.map_or(is_zip, |format| format == FileFormat::Zip) {
             ensure!(self.names.prefix.is_empty(), "--prefix does not apply to a ZIP archive");
-            let mut input = read_archive(bytes, self.namespace)?;
-            if self.names.group.is_some() {
-                input.notes.push("--group has no effect: the archive specifies groups".to_owned());
-            }
-            return Ok(input);
+            let Self { path, encoding, namespace, names, .. } = *self;
+            return Folder { path, encoding, namespace, group: names.group.as_deref() }
+                .read_archive(bytes);
         }
         let text = decode(bytes, self.encoding)?;
         ensure!(!text.trim().is_empty(), "the file is empty");
@@ -251,11 +247,15 @@ impl ExportFile<'_> {
         }
         let rest = rest.trim_start_matches('/');
         let (group, data_id) = rest.split_once('/').unwrap_or((self.names.group(), rest));
-        Some(ResourceName::new(self.namespace, group, &data_id.replace('/', ".")))
+        Some(ResourceName::new(
+            self.namespace.unwrap_or(DEFAULT_NAMESPACE),
+            group,
+            &data_id.replace('/', "."),
+        ))
     }
 
     fn convert(&self, pairs: Vec<ExportedPair>) -> Result<TransferInput> {
-        let mut input = TransferInput::exported(self.namespace);
+        let mut input = TransferInput::exported(self.namespace.unwrap_or(DEFAULT_NAMESPACE));
         let mut by_name: BTreeMap<ResourceName, Vec<ExportedPair>> = BTreeMap::new();
         let mut unselected = 0;
         for pair in pairs {
@@ -372,54 +372,6 @@ fn decode(bytes: &[u8], label: Option<&str>) -> Result<String> {
         encoding.name()
     );
     Ok(text.into_owned())
-}
-
-/// Reads a ZIP archive with the reader that the HTTP import uses.
-///
-/// # Errors
-/// Fails if the archive is malformed, too large or empty.
-pub(super) fn read_archive(bytes: &[u8], namespace: &str) -> Result<TransferInput> {
-    let mut unpacked = 0;
-    let archive = archive::read(bytes, &mut |more| {
-        unpacked += more;
-        unpacked <= MAX_UNPACKED_BYTES
-    });
-    ensure!(
-        unpacked <= MAX_UNPACKED_BYTES,
-        "the archive exceeds the limit of {} MiB after decompression; export in smaller parts",
-        MAX_UNPACKED_BYTES >> 20
-    );
-    let archive = archive?;
-    ensure!(!archive.items.is_empty(), "{}", archive.explain_empty(bytes));
-    let mut input = TransferInput::exported(namespace);
-    input.notes.extend(archive.root.map(|root| {
-        format!("reading the archive's directory {root} into the namespace {namespace}")
-    }));
-    for entry in archive.unrecognized {
-        match entry {
-            Unrecognized::SystemFile(name) => input.ignored.push(name),
-            Unrecognized::Name(name) | Unrecognized::NotInMetadata(name)
-                if is_project_file(&name) && !name.contains('/') =>
-            {
-                input.ignored.push(name);
-            }
-            Unrecognized::Name(_) | Unrecognized::NotInMetadata(_) | Unrecognized::NotInFile(_) => {
-                input.invalid.push(entry.to_string());
-            }
-        }
-    }
-    for item in archive.items {
-        let name = ResourceName::new(namespace, &item.group, &item.data_id);
-        let source = format!("{}/{}", item.group, item.data_id);
-        // The conversion is lossless, because the archive reader has checked that the content is
-        // UTF-8.
-        let content = String::from_utf8_lossy(&item.content).into_owned();
-        let mut metadata = FileMetadata::from_archive(item);
-        // A type that is only inferred from the extension must not replace the stored one.
-        metadata.content_type.take_if(|_| !archive.declares_types);
-        input.configs.insert(name, InputConfig { content, metadata, source });
-    }
-    Ok(input)
 }
 
 /// Returns whether the entries have no Apollo comments and every value is Base64-encoded text.

@@ -1,9 +1,19 @@
 //! Tests of directory layouts.
 
+use std::io::Write as _;
+
 use super::*;
 
 /// Reads a directory with the given files. A path that ends in a slash is an empty directory.
 fn read(files: &[(&str, &str)], namespace: Option<&str>) -> Result<TransferInput> {
+    read_in(files, namespace, Some("G"))
+}
+
+fn read_in(
+    files: &[(&str, &str)],
+    namespace: Option<&str>,
+    group: Option<&str>,
+) -> Result<TransferInput> {
     let root = tempfile::tempdir().unwrap();
     for (path, content) in files {
         let (directory, file) = path.rsplit_once('/').unwrap_or(("", path));
@@ -12,7 +22,7 @@ fn read(files: &[(&str, &str)], namespace: Option<&str>) -> Result<TransferInput
             fs::write(root.path().join(path), content).unwrap();
         }
     }
-    Folder { path: root.path(), encoding: None, namespace, group: "G" }.read()
+    Folder { path: root.path(), encoding: None, namespace, group }.read()
 }
 
 fn names(input: &TransferInput) -> Vec<String> {
@@ -85,4 +95,78 @@ fn tag_list_rejects_commas() {
     let files = [("a", "1"), (METADATA_FILE, "[a]\ntags = ['db,eu']\n")];
     let error = format!("{:#}", read(&files, None).unwrap_err());
     assert!(error.contains("the tag \"db,eu\" contains a comma"), "{error}");
+}
+
+fn with_contents(paths: &str) -> Vec<(&str, &str)> {
+    let content = |path: &str| match path.rsplit('/').next().unwrap() {
+        ".metadata.yml" => "metadata:\n- {group: g, dataId: a.yaml, type: json, desc: d}\n",
+        ".meta.yml" => "g.a~yaml.app=shop",
+        "about.TOML" | "about.toml" => "",
+        "Thumbs.db" => "\0",
+        _ => "a: 1\r\n",
+    };
+    paths.split(' ').map(|path| (path, content(path))).collect()
+}
+
+fn read_zip(files: &[(&str, &str)], root: &str, namespace: Option<&str>) -> Result<TransferInput> {
+    let mut zip = zip::ZipWriter::new_stream(Vec::new());
+    for (path, content) in files {
+        zip.start_file(format!("{root}{path}"), zip::write::SimpleFileOptions::default()).unwrap();
+        zip.write_all(content.as_bytes()).unwrap();
+    }
+    let folder = Folder { path: Path::new("a.zip"), encoding: None, namespace, group: None };
+    folder.read_archive(&zip.finish().unwrap().into_inner())
+}
+
+#[test]
+fn only_directory_of_archive_is_a_namespace_if_selected() {
+    let error = read_zip(&[("g/a", "1")], "dev/", None).unwrap_err().to_string();
+    assert!(error.contains("either a namespace or a directory"), "{error}");
+    assert_eq!(names(&read_zip(&[("g/a", "1")], "dev/", Some("dev")).unwrap()), ["dev/g/a"]);
+}
+
+#[test]
+fn directory_and_its_archive_give_same_result() {
+    for (paths, root, expected, problems) in [
+        (".metadata.yml g/a.yaml", "", "dev/g/a.yaml", 0),
+        (".metadata.yml g/a.yaml", "export/", "dev/g/a.yaml", 0),
+        (
+            ".git/config .gitignore .metadata.yml README.md g/Thumbs.db g/a.yaml g/a.yaml~",
+            "",
+            "dev/g/a.yaml",
+            0,
+        ),
+        (".meta.yml g/.env g/a.yaml", "", "dev/g/.env dev/g/a.yaml", 0),
+        (".git/config g/a.yaml h/b", "", "dev/g/a.yaml dev/h/b", 0),
+        (".metadata.yml extra.yaml g/a.yaml", "", "dev/g/a.yaml", 1),
+        ("SEATA_GROUP/a extra.yaml", "", "dev/SEATA_GROUP/a", 1),
+        ("Thumbs.db a about.TOML docs/index.md", "", "dev/DEFAULT_GROUP/a", 0),
+        ("dev/README.md dev/g/Thumbs.db dev/g/desktop.ini prod/g/a", "", "dev/g/desktop.ini", 0),
+        ("about.toml dev/g/a", "configs/", "dev/g/a", 0),
+    ] {
+        let (files, namespace) = (with_contents(paths), Some("dev"));
+        let mut packed = read_zip(&files, root, namespace).expect(paths);
+        packed.notes.clear();
+        let input = read_in(&files, namespace, None).expect(paths);
+        assert_eq!(format!("{input:?}"), format!("{packed:?}"));
+        assert_eq!((&*names(&input).join(" "), input.invalid.len()), (expected, problems));
+        assert!(input.invalid.iter().all(|it| it.contains("export") && it.contains("flat")));
+    }
+}
+
+#[test]
+fn tree_and_flat_directory_are_not_mistaken_for_export() {
+    for (paths, namespace, group, expected) in [
+        ("a old/b.yml old/c.yml", Some("dev"), None, "dev/DEFAULT_GROUP/a"),
+        ("a OLD_GROUP/b.yml", Some("dev"), Some("G"), "dev/G/a"),
+        (".metadata.yml a old/b.yml", None, None, "public/DEFAULT_GROUP/a"),
+        (".metadata.yml dev/g/a.yaml scripts/run.sh", None, None, "dev/g/a.yaml"),
+        ("dev/.metadata.yml dev/g/a.yaml", None, None, "dev/g/a.yaml"),
+        ("dev/ scripts/run.sh", Some("dev"), None, ""),
+        ("dev/a.yaml", Some("dev"), None, ""),
+        ("dev/a.yaml", None, None, ""),
+    ] {
+        let input = read_in(&with_contents(paths), namespace, group).expect(paths);
+        assert_eq!(names(&input).join(" "), expected, "{paths}");
+    }
 }

@@ -10,7 +10,7 @@ fn parse_with(
     format: Option<FileFormat>,
     names: &DefaultNames,
 ) -> Result<TransferInput> {
-    ExportFile { path: Path::new(file), format, encoding: None, namespace: "dev", names }
+    ExportFile { path: Path::new(file), format, encoding: None, namespace: Some("dev"), names }
         .parse(text.as_bytes())
 }
 

@@ -27,7 +27,7 @@ use crate::client::change_request::{
     ConfigChange, ConfigPublish, MAX_CHANGES, is_up_to_date, publish, row_matches, split_batches,
 };
 use crate::client::current_config::CurrentConfig;
-use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
+use crate::client::resource_name::ResourceName;
 use crate::client::response::error_status;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{escape_control_chars, pluralize, pretty_json, print_error};
@@ -313,7 +313,7 @@ impl ApplyTask {
         let (path, encoding, names) = (self.path.as_path(), self.encoding.as_deref(), &self.names);
         let label = path.display();
         let metadata = fs::metadata(path).with_context(|| format!("cannot read {label}"))?;
-        let folder = Folder { path, encoding, namespace, group: names.group() };
+        let folder = Folder { path, encoding, namespace, group: names.group.as_deref() };
         match self.mode {
             ApplyMode::Apply { .. } if metadata.is_dir() => folder.read(),
             ApplyMode::Apply { .. } if has_extension(path, "zip") => {
@@ -328,7 +328,6 @@ impl ApplyTask {
                 folder.read()
             }
             ApplyMode::Import { format, .. } => {
-                let namespace = namespace.unwrap_or(DEFAULT_NAMESPACE);
                 ExportFile { path, format, encoding, namespace, names }.read()
             }
         }
@@ -353,7 +352,10 @@ impl ApplyTask {
                 );
                 input.notes.push(format!("--group has no effect: {path} has group directories"));
             }
-            Layout::Tree | Layout::Export => {}
+            Layout::Export => {
+                ensure!(!prune, "cannot prune: {path} is an export, which may be partial")
+            }
+            Layout::Tree => {}
         }
         Ok(())
     }

@@ -17,8 +17,8 @@ use quorate::domain::config::registry_gaps::ServiceEndpoints;
 use quorate::platform::clock;
 use serde::Serialize;
 
-use super::super::directory::can_be_file;
-use super::super::import_formats::{MAX_FILE_BYTES, has_extension, read_archive};
+use super::super::directory::{Folder, can_be_file};
+use super::super::import_formats::{MAX_FILE_BYTES, has_extension};
 use crate::cli::command_context::CommandContext;
 use crate::cli::omissions;
 use crate::client::config_metadata::{FileMetadata, MetadataFile, content_type_for};
@@ -201,16 +201,17 @@ async fn write_archive(
     let count = items.len();
     ensure!(count > 0, "no configuration matches; check the namespace and the filters");
     let bytes = archive::write(items, Format::New { with_tags: true }, zip_time(clock::unix_ms()))?;
-    check_importable(&bytes, count)
+    check_importable(path, &bytes, count)
         .context("the archive could not be imported again, so export to a directory instead")?;
     fs::write(path, bytes)?;
     Ok(count)
 }
 
-fn check_importable(archive: &[u8], count: usize) -> Result<()> {
+fn check_importable(path: &Path, archive: &[u8], count: usize) -> Result<()> {
     let size = archive.len() as u64;
     ensure!(size <= MAX_FILE_BYTES, "it has {size} bytes, but the limit is {MAX_FILE_BYTES} bytes");
-    let input = read_archive(archive, "")?;
+    let input =
+        Folder { path, encoding: None, namespace: None, group: None }.read_archive(archive)?;
     ensure!(input.configs.len() == count, "import would ignore {}", input.ignored.join(", "));
     Ok(())
 }

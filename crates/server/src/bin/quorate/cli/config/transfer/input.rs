@@ -36,7 +36,7 @@ pub(in crate::cli) enum Layout {
     Flat,
     /// The content of one configuration.
     File,
-    /// An archive or a key-value export. Its contents are exact, so line endings are not converted.
+    /// A Nacos or key-value export. Its contents are exact, so line endings are not converted.
     Export,
 }
 

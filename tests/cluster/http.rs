@@ -5,6 +5,7 @@ mod costly_input;
 mod error_codes;
 mod field_limits;
 mod openapi;
+mod parameters;
 mod query_api;
 mod request_handling;
 mod server_list;

@@ -149,6 +149,18 @@ impl<'a> FormParams<'a> {
         Ok(Cow::Borrowed(""))
     }
 
+    /// Returns the namespace of a request. If the route's `own` parameter is missing or blank, the
+    /// names that other routes use apply, so that the request does not fall back to `public`.
+    ///
+    /// # Errors
+    /// A value that is examined is not percent-encoded UTF-8.
+    pub(crate) fn namespace(&self, own: &str) -> Result<Option<Cow<'a, str>>, FormError> {
+        let names = [own, "namespaceId", "tenant", "namespace"];
+        let mut values = names.into_iter().flat_map(|name| self.all(name));
+        let named = values.find(|value| !value.as_ref().is_ok_and(|it| it.trim().is_empty()));
+        named.map_or_else(|| self.first(own), |value| value.map(Some))
+    }
+
     /// Returns whether the parameter has exactly this value, compared without decoding.
     pub(crate) fn is(&self, name: &str, value: &str) -> bool {
         self.pairs.iter().any(|pair| pair.name == name && pair.value.as_bytes() == value.as_bytes())

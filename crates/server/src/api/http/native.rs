@@ -24,3 +24,4 @@ pub(super) mod queries;
 pub(super) mod rollouts;
 pub(super) mod session;
 pub(super) mod watch;
+mod write_query;

@@ -18,7 +18,7 @@ pub(super) fn find(parts: &Parts, form: &[u8]) -> Vec<RequestedKey> {
         let keys = keys.map(|line| [line.tenant, Some(line.group), Some(line.data_id)]);
         return keys.filter_map(|key| RequestedKey::new(ResourceKind::Config, key)).collect();
     }
-    let namespace = first(&["tenant", "namespaceId", "namespace"]);
+    let namespace = params.namespace("tenant").ok().flatten();
     let group = first(&["group", "groupName"]);
     let (kind, name) = match first(&["dataId"]) {
         Some(data_id) => (ResourceKind::Config, Some(data_id)),

@@ -299,12 +299,7 @@ impl AdminRequest {
             let data_id = self.required(params, "dataId")?;
             (data_id, self.required(params, "group")?)
         };
-        let mut namespace = params.first(self.version.namespace()).map_err(malformed)?;
-        if self.operation == ConfigOperation::Get {
-            // This route also accepts `tenant`, the v1 name of the namespace parameter.
-            namespace = namespace.or(params.first("tenant").map_err(malformed)?);
-        }
-        let namespace = namespace.unwrap_or_default();
+        let namespace = self.sent_namespace(params, self.version.namespace())?.unwrap_or_default();
         if self.version == ApiVersion::V1 {
             return Ok(param_check::key(&namespace, &data_id, &group)?);
         }
@@ -321,9 +316,20 @@ impl AdminRequest {
         Ok(self.client.caller.authorize(self.key(params)?)?)
     }
 
+    /// Returns the namespace as sent. A clone has a source and a target, so it reads only `name`.
+    fn sent_namespace<'a>(
+        &self,
+        params: &FormParams<'a>,
+        name: &str,
+    ) -> Result<Option<Cow<'a, str>>, ApiError> {
+        let is_clone = self.operation == ConfigOperation::Clone;
+        let sent = if is_clone { params.first(name) } else { params.namespace(name) };
+        Ok(sent.map_err(malformed)?)
+    }
+
     /// Returns the requested namespace. Blank means `public`.
     fn namespace(&self, params: &FormParams<'_>, name: &str) -> Result<NamespaceId, ApiError> {
-        let text = params.first(name).map_err(malformed)?.unwrap_or_default();
+        let text = self.sent_namespace(params, name)?.unwrap_or_default();
         NamespaceId::parse_or_public(&text)
             .map_err(|_| ApiError::invalid(format!("invalid {name}")))
     }

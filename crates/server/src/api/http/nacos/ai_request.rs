@@ -77,6 +77,7 @@ pub(super) fn written(data: &str, rollout: Option<u64>) -> Response {
 /// A request's parameters. They are decoded once, because a form can have megabytes of tools.
 struct AiParams {
     values: Vec<(String, Result<String, FormError>)>,
+    namespace: String,
     /// The consistency of a read. A write catches up with the leader by itself.
     consistency: Consistency,
 }
@@ -96,7 +97,9 @@ impl AiParams {
         } else {
             Consistency::Local
         };
-        Ok(Self { values: params.decode_all(), consistency })
+        let namespace = params.namespace("namespaceId").map_err(malformed)?;
+        let namespace = namespace.filter(|it| !it.trim().is_empty()).unwrap_or_default().into();
+        Ok(Self { values: params.decode_all(), namespace, consistency })
     }
 }
 
@@ -180,9 +183,9 @@ impl AiRequest {
 
     /// Returns the request's namespace. Blank means `public`.
     pub(crate) fn namespace(&self) -> Result<NamespaceId, ApiError> {
-        let namespace = self.text("namespaceId")?.unwrap_or_default();
-        NAMESPACE.check(&namespace).map_err(|reason| reason.explained())?;
-        NamespaceId::parse_or_public(&namespace).map_err(|it| ApiError::invalid(it.to_string()))
+        let namespace = &self.params.namespace;
+        NAMESPACE.check(namespace).map_err(|reason| reason.explained())?;
+        NamespaceId::parse_or_public(namespace).map_err(|it| ApiError::invalid(it.to_string()))
     }
 
     pub(crate) fn page(&self) -> Result<AiPageRequest, ApiError> {

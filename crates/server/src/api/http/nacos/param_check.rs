@@ -32,7 +32,7 @@ fn untyped(mut rejection: EarlyResponse) -> EarlyResponse {
 /// characters.
 pub(crate) fn parameters_explained(params: &FormParams<'_>) -> Result<(), EarlyResponse> {
     SOURCES.into_iter().try_for_each(|(rule, names)| {
-        let value = params.first_non_blank(names).map_err(malformed)?;
+        let value = checked_value(params, names)?;
         rule.check(&value).map_err(|reason| untyped(check_failed(&reason.explained().to_string())))
     })
 }
@@ -44,8 +44,22 @@ pub(crate) fn namespace(params: &FormParams<'_>) -> Result<(), EarlyResponse> {
 }
 
 fn check_rule(params: &FormParams<'_>, (rule, names): ParameterRule) -> Result<(), EarlyResponse> {
-    let value = params.first_non_blank(names).map_err(malformed)?;
+    let value = checked_value(params, names)?;
     rule.check(&value).map_err(|reason| check_failed(&reason.to_string()))
+}
+
+fn checked_value<'a>(
+    params: &FormParams<'a>,
+    names: &[&str],
+) -> Result<Cow<'a, str>, EarlyResponse> {
+    let [own @ "namespaceId"] = names else {
+        return params.first_non_blank(names).map_err(malformed);
+    };
+    Ok(params
+        .namespace(own)
+        .map_err(malformed)?
+        .filter(|it| !it.trim().is_empty())
+        .unwrap_or_default())
 }
 
 /// A validation rule and the alternative names of its parameter. The first name that has a
@@ -53,7 +67,7 @@ fn check_rule(params: &FormParams<'_>, (rule, names): ParameterRule) -> Result<(
 type ParameterRule = (&'static ParamRule, &'static [&'static str]);
 
 const SOURCES: [ParameterRule; 4] = [
-    (&NAMESPACE, &["namespaceId", "tenant", "namespace"]),
+    (&NAMESPACE, &["namespaceId"]),
     (&DATA_ID, &["dataId"]),
     (&GROUP, &["groupName", "group"]),
     (&IP, &["ip"]),

@@ -27,7 +27,8 @@ async fn list(app: &App, caller: &Caller, parts: &Parts) -> Result<Response, Ear
     let params = FormParams::parse(parts.uri.query().unwrap_or_default(), Form::None);
     let params = params.map_err(malformed)?;
     let text = |name| params.first(name).map(Option::unwrap_or_default).map_err(malformed);
-    let namespace = NamespaceId::parse_or_public(&text("namespace")?)
+    let namespace = params.namespace("namespace").map_err(malformed)?.unwrap_or_default();
+    let namespace = NamespaceId::parse_or_public(&namespace)
         .map_err(|reason| bad_request(&format!("invalid namespace: {reason}")))?;
     let name = caller.authorize(layout::agent_name(namespace, &text("name")?).map_err(failed)?)?;
     let version = text("version")?;

@@ -19,7 +19,8 @@ use serde_json::json;
 
 use super::emergency;
 use crate::api::http::error_code::WithErrorCode;
-use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, WAIT_MS, is_dry_run};
+use crate::api::http::nacos::config::publish_options::WAIT_MS;
+use crate::api::http::native::write_query::WriteQuery;
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     PLAIN_JSON, Response, json as answer_json, respond, set_revision,
@@ -32,7 +33,6 @@ use crate::audit::Actor;
 use crate::auth::{Caller, Denied};
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::excerpt::excerpt;
-use crate::codec::form::{Form, FormParams};
 use crate::domain::config::atomic_changes::{self, ChangeOptions, MAX_PARTS, RollbackTarget};
 use crate::domain::config::listeners::{DeliveryReport, ListenerPercent, Wait};
 use crate::domain::config::masking::write_check::authorize_comparisons;
@@ -160,10 +160,10 @@ where
             include_str!("../../../../../../docs/openapi.json"),
         );
     }
-    let query = FormParams::parse(parts.uri.query().unwrap_or_default(), Form::None);
-    if !matches!(query.and_then(|params| is_dry_run(&params)), Ok(false)) {
-        return *error_response(StatusCode::BAD_REQUEST, 0, NO_DRY_RUN);
-    }
+    let query = match WriteQuery::parse(&parts) {
+        Ok(query) => query,
+        Err(reason) => return *error_response(StatusCode::BAD_REQUEST, 0, reason),
+    };
     let buffered = match body::read_json(&app, body, parts.uri.path()).await {
         Ok(buffered) => buffered,
         Err(rejection) => return *rejection,
@@ -171,7 +171,7 @@ where
     let ip = client_address::author_address(&client, &parts.headers);
     let actor = client_address::actor(&app, &client, &parts.headers);
     let result = match route {
-        ChangesRoute::Apply => apply(&app, &client.caller, &actor, ip, buffered).await,
+        ChangesRoute::Apply => apply(&app, &client.caller, &actor, ip, query, buffered).await,
         ChangesRoute::Rollback | ChangesRoute::OpenApi => {
             rollback(&app, &client.caller, &actor, ip, &buffered.bytes).await
         }
@@ -201,12 +201,14 @@ async fn apply(
     caller: &Caller,
     actor: &Actor,
     ip: String,
+    query: WriteQuery,
     buffered: body::BufferedBody,
 ) -> Result<Response, Box<Response>> {
     let bytes = buffered.bytes.len();
     let write_source = caller.clone();
-    let read =
-        body::parse_write(bytes, move || Ok(parse_changes(&buffered.bytes, &write_source, ip)));
+    let read = body::parse_write(bytes, move || {
+        Ok(parse_changes(&buffered.bytes, &query, &write_source, ip))
+    });
     let ParsedChanges { items, wait, emergency: reason, ends_freeze } =
         read.await?.map_err(|InvalidChange { part, text }| {
             error_response(StatusCode::BAD_REQUEST, u64::try_from(part).unwrap_or(u64::MAX), &text)
@@ -277,6 +279,7 @@ struct ParsedChanges {
 
 fn parse_changes(
     bytes: &[u8],
+    query: &WriteQuery,
     caller: &Caller,
     ip: String,
 ) -> Result<ParsedChanges, InvalidChange> {
@@ -296,7 +299,7 @@ fn parse_changes(
     let mut items = Vec::with_capacity(request.changes.len());
     let mut keys = BTreeSet::new();
     for (part, change) in (1..).zip(request.changes) {
-        let item = read_part(change, &write_source)
+        let item = read_part(change, query, &write_source)
             .map_err(|error| InvalidChange { part, text: error.to_string() })?;
         if !keys.insert(item.key().clone()) {
             return Err(InvalidChange {
@@ -327,12 +330,14 @@ const fn presence(only: Existence, expected: Option<ExpectedMd5>) -> Presence {
 
 pub(super) fn read_part(
     part: ChangePart,
+    query: &WriteQuery,
     write_source: &WriteSource,
 ) -> Result<ChangeItem, ChangeFieldError> {
     match part {
         ChangePart::Publish(publish) => {
             let publish = *publish;
-            let key = params::checked_key(&publish.namespace, &publish.data_id, &publish.group)?;
+            let namespace = query.namespace(&publish.namespace);
+            let key = params::checked_key(namespace, &publish.data_id, &publish.group)?;
             params::content(&publish.content)?;
             let metadata = ConfigMetadata {
                 app: publish.app,
@@ -364,7 +369,8 @@ pub(super) fn read_part(
             }))
         }
         ChangePart::Remove(removed) => {
-            let key = params::checked_key(&removed.namespace, &removed.data_id, &removed.group)?;
+            let namespace = query.namespace(&removed.namespace);
+            let key = params::checked_key(namespace, &removed.data_id, &removed.group)?;
             let expected = expected(removed.expected_md5)?;
             let presence = presence(removed.only, expected);
             if presence == Presence::MustNotExist {

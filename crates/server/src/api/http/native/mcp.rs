@@ -14,9 +14,8 @@ use serde_json::{Value, json};
 
 use crate::api::http::audit_subject::AuditSubject;
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
-use crate::api::http::nacos::config::publish_options::{
-    InvalidOption, NO_DRY_RUN, freshness, is_dry_run,
-};
+use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
+use crate::api::http::native::write_query::WriteQuery;
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, json as json_response, set_revision,
@@ -135,7 +134,8 @@ async fn diff(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     let query = FormParams::parse(parts.uri.query().unwrap_or_default(), Form::None);
     let query = query.map_err(malformed)?;
     let text = |name| query.first(name).map(Option::unwrap_or_default).map_err(malformed);
-    let name = client.caller.authorize(server_name(&text("namespace")?, &text("name")?)?)?;
+    let namespace = query.namespace("namespace").map_err(malformed)?.unwrap_or_default();
+    let name = client.caller.authorize(server_name(&namespace, &text("name")?)?)?;
     let [from, to] =
         [text("from")?, text("to")?].map(|it| Some(it.into_owned()).filter(|it| !it.is_empty()));
     if from.is_none() && to.is_none() {
@@ -185,10 +185,7 @@ async fn change(
     parts: &Parts,
     bytes: &[u8],
 ) -> Result<Response, EarlyResponse> {
-    let query = FormParams::parse(parts.uri.query().unwrap_or_default(), Form::None);
-    if !matches!(query.and_then(|params| is_dry_run(&params)), Ok(false)) {
-        return Err(bad_request(&NO_DRY_RUN));
-    }
+    let query = WriteQuery::parse(parts).map_err(|reason| bad_request(&reason))?;
     let McpUpdateRequest {
         namespace,
         name,
@@ -199,7 +196,7 @@ async fn change(
         request_approval,
         emergency,
     } = parse_measured(bytes).map_err(|error| bad_request(&error))?;
-    let allowed = client.caller.authorize(server_name(&namespace, &name)?)?;
+    let allowed = client.caller.authorize(server_name(query.namespace(&namespace), &name)?)?;
     let is_enabled = action == McpUpdateAction::Enable;
     let update = match (action, tool.as_deref()) {
         (McpUpdateAction::SetLatest, None) if version.is_some() => VersionUpdate::MakeLatest,

@@ -17,9 +17,8 @@ use serde_json::json;
 use self::report::{DraftReport, PolicyReport};
 use crate::api::http::audit_subject::AuditSubject;
 use crate::api::http::error_code::WithErrorCode;
-use crate::api::http::nacos::config::publish_options::{
-    InvalidOption, NO_DRY_RUN, freshness, is_dry_run,
-};
+use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
+use crate::api::http::native::write_query::WriteQuery;
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, json as json_response, set_default_revision, set_revision,
@@ -130,7 +129,8 @@ async fn show(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     let query = FormParams::parse(parts.uri.query().unwrap_or_default(), Form::None);
     let query = query.map_err(malformed)?;
     let text = |name| query.first(name).map(Option::unwrap_or_default).map_err(malformed);
-    let namespace = parse_namespace(&text("namespace")?)?;
+    let namespace =
+        parse_namespace(&query.namespace("namespace").map_err(malformed)?.unwrap_or_default())?;
     let (group, data_id) = (text("group")?, text("dataId")?);
     let has_key = !group.is_empty() || !data_id.is_empty();
     let key = has_key.then(|| parse_key(namespace.as_str(), &group, &data_id)).transpose()?;
@@ -169,13 +169,10 @@ async fn freeze(
     parts: &Parts,
     bytes: &[u8],
 ) -> Result<Response, EarlyResponse> {
-    let query = FormParams::parse(parts.uri.query().unwrap_or_default(), Form::None);
-    if !matches!(query.and_then(|params| is_dry_run(&params)), Ok(false)) {
-        return Err(bad_request(&NO_DRY_RUN));
-    }
+    let query = WriteQuery::parse(parts).map_err(|reason| bad_request(&reason))?;
     let request: FreezeRequest = parse_body(bytes)?;
-    let key =
-        client.caller.authorize(parse_key(&request.namespace, POLICY_GROUP, POLICY_DATA_ID)?)?;
+    let namespace = query.namespace(&request.namespace);
+    let key = client.caller.authorize(parse_key(namespace, POLICY_GROUP, POLICY_DATA_ID)?)?;
     let now_ms = app.node.date().0;
     let invalid = |error: InvalidPolicy| {
         let response = bad_request(&format!("invalid freeze: {error}")).with_default_code();

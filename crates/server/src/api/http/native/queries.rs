@@ -160,9 +160,7 @@ where
                 promotion::handle(&app, state, caller, actor(), &parameters, buffered).await
             }
             ViewRoute::RestorePlan => restore::plan(&app, client.caller, &buffered.bytes).await,
-            ViewRoute::Restore => {
-                restore::apply(&app, &client, &parts, &parameters, buffered).await
-            }
+            ViewRoute::Restore => restore::apply(&app, &client, &parts, buffered).await,
             ViewRoute::Draft => validate::handle(buffered).await,
             ViewRoute::Counts => me::counts(&app, client.caller).await,
             ViewRoute::Me => me::handle(&app, &client, &parts, &parameters),
@@ -170,7 +168,7 @@ where
             ViewRoute::ServiceEvents => services::events(&app, &client.caller, &parameters).await,
             ViewRoute::Instances => services::instances(&app, &client.caller, &parameters).await,
             ViewRoute::ChangeInstances => {
-                services::change(&app, &client.caller, &buffered.bytes).await
+                services::change(&app, &client.caller, &parts, &buffered.bytes).await
             }
             ViewRoute::Subscribers => {
                 services::subscribers(&app, &client.caller, &parameters).await
@@ -334,18 +332,22 @@ impl<'a> ViewParameters<'a> {
         kinds.ok_or_else(|| bad_request(&format!("kind must be a list of: {}", allowed())))
     }
 
+    fn sent_namespace(&self) -> Result<Option<Cow<'a, str>>, EarlyResponse> {
+        Ok(self.0.namespace("namespace").map_err(malformed)?.filter(|it| !it.trim().is_empty()))
+    }
+
     /// Returns the requested namespace, or `None` for all namespaces. Blank means `public`.
     fn namespace(&self) -> Result<Option<NamespaceId>, EarlyResponse> {
-        let text = self.0.first("namespace").map_err(malformed)?;
+        let text = self.0.namespace("namespace").map_err(malformed)?;
         let parsed = text.map(|text| NamespaceId::parse_or_public(&text)).transpose();
         parsed.map_err(|reason| bad_request(&format!("invalid namespace: {reason}")))
     }
 
     /// Returns the key of the requested config.
     fn key(&self) -> Result<GroupKey, EarlyResponse> {
-        let [namespace, group, data_id] =
-            ["namespace", "group", "dataId"].map(|name| self.text(name));
-        let (namespace, group) = (namespace?.unwrap_or_default(), group?.unwrap_or_default());
+        let [group, data_id] = ["group", "dataId"].map(|name| self.text(name));
+        let (namespace, group) =
+            (self.sent_namespace()?.unwrap_or_default(), group?.unwrap_or_default());
         params::checked_key(&namespace, &data_id?.unwrap_or_default(), &group)
             .map_err(|reason| bad_request(&reason.to_string()))
     }
@@ -353,7 +355,7 @@ impl<'a> ViewParameters<'a> {
     /// Returns the key of the requested service, if the request names one.
     fn service(&self) -> Result<Option<ServiceKey>, EarlyResponse> {
         let Some(name) = self.text("service")? else { return Ok(None) };
-        let (namespace, group) = (self.text("namespace")?, self.text("group")?);
+        let (namespace, group) = (self.sent_namespace()?, self.text("group")?);
         service(&namespace.unwrap_or_default(), &group.unwrap_or_default(), &name).map(Some)
     }
 

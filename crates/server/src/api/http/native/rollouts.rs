@@ -15,6 +15,7 @@ use serde_json::json;
 use crate::api::http::audit_subject::AuditSubject;
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::nacos::config::publish_options::is_dry_run;
+use crate::api::http::native::write_query::WriteQuery;
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     self, EarlyResponse, PLAIN_JSON, Response, set_default_revision, set_revision,
@@ -174,7 +175,8 @@ async fn create(
     let (caller, ip) =
         (client.caller.clone(), client_address::author_address(client, &parts.headers));
     let bytes = buffered.bytes.len();
-    let parse = move || Ok(request::new_rollout(&buffered.bytes, &caller, ip)?);
+    let query = WriteQuery::parse(parts).map_err(|it| RolloutError::invalid("query", it))?;
+    let parse = move || Ok(request::new_rollout(&buffered.bytes, &query, &caller, ip)?);
     let request = body::parse_write(bytes, parse).await?;
     authorize_comparisons(&app.node, &client.caller, &request.items)?;
     let is_dry_run = request.is_dry_run;

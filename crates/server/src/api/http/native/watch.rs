@@ -82,7 +82,9 @@ impl WatchRequest {
         };
         let types = params.list("types").map_err(malformed)?.unwrap_or_default();
         let types = types.split(',').filter(|it| !it.is_empty()).map(str::to_owned).collect();
-        let filter = FeedFilter::new(types, [text("namespace")?, text("group")?, text("dataId")?]);
+        let namespace = params.namespace("namespace").map_err(malformed)?;
+        let namespace = namespace.filter(|it| !it.is_empty()).map(String::from);
+        let filter = FeedFilter::new(types, [namespace, text("group")?, text("dataId")?]);
         let filter = filter.map_err(|error| bad_request(&error.to_string()))?;
         // A browser reconnects with the original URL, so the header is more recent than `after`.
         let (field, after) = match parts.headers.get("last-event-id").filter(|it| !it.is_empty()) {

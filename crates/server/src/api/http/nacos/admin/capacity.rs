@@ -7,24 +7,24 @@ use serde_json::json;
 use super::super::envelope::{ApiError, ApiVersion, rest, success};
 use super::AdminRequest;
 use super::scan::scan;
-use crate::api::http::response::{Response, malformed};
+use crate::api::http::response::Response;
 use crate::domain::config::capacity::{self, CapacityChange, CapacityOwner};
 
 /// Returns the namespace or group whose capacity is requested, the response field that names it,
 /// and its name as sent. As in Nacos, the namespace takes precedence over the group.
 fn owner(request: &AdminRequest) -> Result<(CapacityOwner, &'static str, String), ApiError> {
     let params = request.checked_params()?;
-    if let Some(name) = request.non_blank(&params, request.version.namespace())? {
+    let sent = request.sent_namespace(&params, request.version.namespace())?;
+    if let Some(name) = sent.as_deref().filter(|it| !it.trim().is_empty()) {
         let id = request.namespace(&params, request.version.namespace())?;
-        return Ok((CapacityOwner::Namespace(id), "namespaceId", name));
+        return Ok((CapacityOwner::Namespace(id), "namespaceId", name.to_owned()));
     }
     if let Some(name) = request.non_blank(&params, request.version.group())? {
         let group = Group::parse(name.trim()).map_err(|_| ApiError::invalid("invalid group"))?;
         return Ok((CapacityOwner::Group(group), "groupName", name));
     }
-    let is_blank = params.first(request.version.namespace()).map_err(malformed)?.is_some();
     let text = match request.version {
-        ApiVersion::V1 if is_blank => "tenant cannot be an empty string",
+        ApiVersion::V1 if sent.is_some() => "tenant cannot be an empty string",
         ApiVersion::V1 => "The parameter group and tenant cannot be empty at the same time",
         ApiVersion::V2 | ApiVersion::Admin | ApiVersion::Console => {
             "At least one of the parameters (groupName or namespaceId) must be provided"

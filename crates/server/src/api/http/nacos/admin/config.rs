@@ -300,7 +300,7 @@ fn read_search(request: &AdminRequest) -> Result<Search, ApiError> {
     } else {
         ("namespaceId", "configTags", "configDetail")
     };
-    let pattern = filled(namespace)?;
+    let pattern = request.sent_namespace(&params, namespace)?.unwrap_or_default();
     let namespace_scope = if is_legacy && !is_accurate && pattern.contains('*') {
         NamespaceScope::Matching(TextMatcher::like(&pattern))
     } else {

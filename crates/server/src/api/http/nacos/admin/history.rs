@@ -129,7 +129,9 @@ pub(super) async fn configs(request: AdminRequest) -> Result<Response, ApiError>
     let version = request.version;
     let namespace = {
         let params = request.checked_params()?;
-        request.require_present(&params, version.namespace())?;
+        if request.sent_namespace(&params, version.namespace())?.is_none() {
+            request.required(&params, version.namespace())?;
+        }
         request.namespace(&params, version.namespace())?
     };
     let caller = request.client.caller.clone();

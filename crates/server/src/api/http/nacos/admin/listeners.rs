@@ -35,7 +35,7 @@ pub(super) async fn by_key(request: AdminRequest) -> Result<Response, ApiError> 
             let data_id = request.required(&params, "dataId")?;
             let group = request.required(&params, "group")?;
             let group = if group.trim().is_empty() { "DEFAULT_GROUP" } else { &group };
-            let namespace = params.first("tenant").map_err(malformed)?.unwrap_or_default();
+            let namespace = params.namespace("tenant").map_err(malformed)?.unwrap_or_default();
             param_check::key(&namespace, &data_id, group)?
         } else {
             request.key(&params)?

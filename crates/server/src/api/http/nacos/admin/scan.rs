@@ -14,7 +14,9 @@ pub(super) fn namespace_scope(
     params: &FormParams<'_>,
 ) -> Result<Option<NamespaceId>, ApiError> {
     let name = request.version.namespace();
-    if !request.version.is_v3() || request.non_blank(params, name)?.is_none() {
+    if !request.version.is_v3()
+        || request.sent_namespace(params, name)?.is_none_or(|it| it.trim().is_empty())
+    {
         return Ok(None);
     }
     request.namespace(params, name).map(Some)

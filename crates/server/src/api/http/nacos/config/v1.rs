@@ -80,10 +80,7 @@ fn read_get<'a>(query: &'a str, path: &str) -> Result<Get<'a>, EarlyResponse> {
     param_check::parameters(&params)?;
     let data_id = required(&params, "dataId", path)?;
     let group = required(&params, "group", path)?;
-    let tenant = match optional(&params, "namespaceId")? {
-        Some(namespace) => namespace,
-        None => optional(&params, "tenant")?.unwrap_or_default(),
-    };
+    let tenant = params.namespace("namespaceId").map_err(malformed)?.unwrap_or_default();
     let key = param_check::key(&tenant, &data_id, &group)?;
     let tag = param_check::tag(optional(&params, "tag")?)?;
     Ok(Get { named: NamedKey { key, tenant }, freshness: freshness(&params)?, tag })
@@ -281,7 +278,7 @@ fn read_remove<'a>(
     }
     let data_id = required(&params, "dataId", path)?;
     let group = required(&params, "group", path)?;
-    let tenant = optional(&params, "tenant")?.unwrap_or_default();
+    let tenant = params.namespace("tenant").map_err(malformed)?.unwrap_or_default();
     let key = param_check::key(&tenant, &data_id, &group)?;
     // The `tag` parameter is either the tag of a gray release (`blue`) or its full name
     // (`tag_blue`).

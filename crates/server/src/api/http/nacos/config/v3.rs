@@ -88,7 +88,7 @@ async fn read(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     };
     let group = required("groupName")?;
     let data_id = required("dataId")?;
-    let namespace = params.first("namespaceId").map_err(malformed)?.unwrap_or_default();
+    let namespace = params.namespace("namespaceId").map_err(malformed)?.unwrap_or_default();
     let key = client.caller.authorize(param_check::key(&namespace, &data_id, &group)?)?;
     // Pass an empty tag, because this route does not support gray releases by tag.
     let labels = LazyCell::new(|| client_address::labels(&parts.headers, client.peer, Some("")));

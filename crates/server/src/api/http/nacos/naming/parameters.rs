@@ -38,8 +38,11 @@ impl<'a> NamingParams<'a> {
     ) -> Result<Self, ApiError> {
         let parameters = Self { request, params };
         let any = |names: &[&str]| parameters.params.first_non_blank(names).map_err(malformed);
-        let (namespace, service) =
-            (any(&["namespaceId"])?, any(&["serviceName", "serviceNameParam", "dom"])?);
+        let (namespace, service) = (
+            parameters.params.namespace("namespaceId").map_err(malformed)?,
+            any(&["serviceName", "serviceNameParam", "dom"])?,
+        );
+        let namespace = namespace.filter(|it| !it.trim().is_empty()).unwrap_or_default();
         let (group, name) = match service.split_once("@@") {
             Some((group, name)) => (Cow::Borrowed(group), name),
             None => (any(&["groupName", "groupNameParam"])?, &*service),
@@ -74,13 +77,21 @@ impl<'a> NamingParams<'a> {
 
     /// Returns a trimmed parameter, or `None` if it is missing or blank.
     pub(super) fn text(&self, name: &str) -> Result<Option<Cow<'a, str>>, ApiError> {
-        let value = self.params.first(name).map_err(malformed)?;
+        Ok(Self::trimmed(self.params.first(name).map_err(malformed)?))
+    }
+
+    /// Returns the namespace, or `None` if the request names none.
+    pub(super) fn sent_namespace(&self) -> Result<Option<Cow<'a, str>>, ApiError> {
+        Ok(Self::trimmed(self.params.namespace("namespaceId").map_err(malformed)?))
+    }
+
+    fn trimmed(value: Option<Cow<'a, str>>) -> Option<Cow<'a, str>> {
         let trimmed = value.map(|value| match value {
             Cow::Borrowed(text) => Cow::Borrowed(text.trim()),
             Cow::Owned(text) if text.trim().len() == text.len() => Cow::Owned(text),
             Cow::Owned(text) => Cow::Owned(text.trim().to_owned()),
         });
-        Ok(trimmed.filter(|text| !text.is_empty()))
+        trimmed.filter(|text| !text.is_empty())
     }
 
     /// Returns the first of the given parameters that is present.
@@ -171,7 +182,7 @@ impl<'a> NamingParams<'a> {
 
     /// Returns the namespace. Blank means `public`.
     pub(super) fn namespace(&self) -> Result<Cow<'a, str>, ApiError> {
-        Ok(self.text("namespaceId")?.unwrap_or(Cow::Borrowed(PUBLIC)))
+        Ok(self.sent_namespace()?.unwrap_or(Cow::Borrowed(PUBLIC)))
     }
 
     /// Returns the group. Blank means `DEFAULT_GROUP`.

@@ -213,7 +213,7 @@ pub(super) fn all_names(
     cancellation: &Cancellation,
 ) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
-    let namespace = parameters.text("namespaceId")?;
+    let namespace = parameters.sent_namespace()?;
     let pattern = responses::NamePattern::new(&parameters.text("expr")?.unwrap_or_default());
     let mut names = std::collections::BTreeMap::<_, Vec<String>>::new();
     let mut count = 0;

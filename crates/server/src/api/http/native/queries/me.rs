@@ -109,7 +109,7 @@ fn key_permissions(
         return Ok(Some(permitted_actions(principal, &key)));
     }
     if let Some(name) = parameters.text("ai")? {
-        let namespace = parameters.text("namespace")?;
+        let namespace = parameters.sent_namespace()?;
         let namespace = namespace.as_deref().map_or(PUBLIC_NAMESPACE, str::trim);
         return Ok(Some(permitted_actions(principal, &ResourcePath::ai(namespace, &name))));
     }

@@ -10,12 +10,12 @@ use quorate_core::key::{Group, NamespaceId};
 use quorate_core::time::{LogTime, Revision};
 use serde_json::{Value, json};
 
-use super::{ViewParameters, bad_request, scan};
+use super::{bad_request, scan};
 use crate::api::http::body::{self, BufferedBody};
 use crate::api::http::client_address;
 use crate::api::http::error_code::WithErrorCode;
-use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, is_dry_run};
 use crate::api::http::native::changes::{error_response, failed};
+use crate::api::http::native::write_query::WriteQuery;
 use crate::api::http::native::{emergency, rollouts};
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::EarlyResponse;
@@ -128,8 +128,8 @@ enum RestorePartError {
     Repeated,
 }
 
-fn read_part(part: RestorePart) -> Result<RestoreItem, RestorePartError> {
-    let key = params::checked_key(&part.namespace, &part.data_id, &part.group)?;
+fn read_part(part: RestorePart, query: &WriteQuery) -> Result<RestoreItem, RestorePartError> {
+    let key = params::checked_key(query.namespace(&part.namespace), &part.data_id, &part.group)?;
     let origin = match (part.version, part.absent) {
         (Some(_), true) => return Err(RestorePartError::Both),
         (Some(version), false) if ContentType::parse(&version.r#type).is_none() => {
@@ -146,13 +146,16 @@ fn read_part(part: RestorePart) -> Result<RestoreItem, RestorePartError> {
     Ok(RestoreItem { expected: ExpectedRevision { key, revision }, origin })
 }
 
-fn read_parts(parts: Vec<RestorePart>) -> Result<Vec<RestoreItem>, EarlyResponse> {
+fn read_parts(
+    parts: Vec<RestorePart>,
+    query: &WriteQuery,
+) -> Result<Vec<RestoreItem>, EarlyResponse> {
     if !(1..=MAX_PARTS).contains(&parts.len()) {
         return Err(bad_request(&format!("changes must have between 1 and {MAX_PARTS} entries")));
     }
     let mut keys = BTreeSet::new();
     let read = |(position, part)| {
-        let item = read_part(part).and_then(|item| {
+        let item = read_part(part, query).and_then(|item| {
             let is_new = keys.insert(item.expected.key.clone());
             is_new.then_some(item).ok_or(RestorePartError::Repeated)
         });
@@ -176,12 +179,9 @@ pub(super) async fn apply(
     app: &App,
     client: &Client,
     parts: &Parts,
-    parameters: &ViewParameters<'_>,
     buffered: BufferedBody,
 ) -> Result<Value, EarlyResponse> {
-    if !matches!(is_dry_run(&parameters.0), Ok(false)) {
-        return Err(bad_request(NO_DRY_RUN));
-    }
+    let query = WriteQuery::parse(parts).map_err(bad_request)?;
     let bytes = buffered.bytes.clone();
     let request = body::parse_write(bytes.len(), move || {
         parse_measured::<RestoreRequest>(&bytes).map_err(|it| bad_request(&it.to_string()))
@@ -198,7 +198,7 @@ pub(super) async fn apply(
         note: note.unwrap_or_else(|| format!("Restore to revision {revision}")),
     };
     check_author(&source).map_err(|failure| bad_request(&failure.to_string()))?;
-    let items = caller.authorize_all(read_parts(request.changes)?)?;
+    let items = caller.authorize_all(read_parts(request.changes, &query)?)?;
     let expected: Vec<_> = items.iter().map(|item: &RestoreItem| item.expected.clone()).collect();
     let actor = client_address::actor(app, client, &parts.headers);
     let keys = expected.iter().map(|expected| &expected.key);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::StatusCode;
+use hyper::http::request::Parts;
 use quorate_core::naming::{DEFAULT_CLUSTER, InstanceAddress, Metadata, ServiceKey};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -12,6 +13,7 @@ use tokio::time::Instant;
 use super::clients::closest_match;
 use super::configs::ROW_LIMITS;
 use super::{ViewParameters, bad_request, error_response, failed, malformed, scan};
+use crate::api::http::native::write_query::WriteQuery;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::service::{
     InstanceList, InstanceRow, InstancesUpdated, ServiceList, ServiceRow,
@@ -231,13 +233,15 @@ fn default_cluster() -> Box<str> {
 pub(super) async fn change(
     app: &App,
     caller: &Caller,
+    parts: &Parts,
     bytes: &[u8],
 ) -> Result<Value, EarlyResponse> {
+    let query = WriteQuery::parse(parts).map_err(bad_request)?;
     let update: InstancesForm =
         parse_measured(bytes).map_err(|error| bad_request(&error.to_string()))?;
     let InstancesForm { namespace, group, service, instances, weight, is_enabled, metadata } =
         update;
-    let key = caller.authorize(super::service(&namespace, &group, &service)?)?;
+    let key = caller.authorize(super::service(query.namespace(&namespace), &group, &service)?)?;
     if !(1..=MAX_UPDATED_INSTANCES).contains(&instances.len()) {
         return Err(bad_request(&format!(
             "instances must have between 1 and {MAX_UPDATED_INSTANCES} entries"

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::api::http::native::changes::{ChangePart, read_part};
+use crate::api::http::native::write_query::WriteQuery;
 use crate::auth::Caller;
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::form::FormParams;
@@ -95,6 +96,7 @@ pub(super) fn action<'a>(
 /// Parses and authorizes the request for a new rollout.
 pub(super) fn new_rollout(
     bytes: &[u8],
+    query: &WriteQuery,
     caller: &Caller,
     ip: String,
 ) -> Result<NewRollout, RolloutError> {
@@ -109,7 +111,7 @@ pub(super) fn new_rollout(
     let (mut items, mut keys) = (Vec::new(), BTreeSet::new());
     for (index, change) in body.changes.into_iter().enumerate() {
         let invalid = |reason: String| RolloutError::invalid(format!("changes[{index}]"), reason);
-        let item = read_part(change, &author).map_err(|error| invalid(error.to_string()))?;
+        let item = read_part(change, query, &author).map_err(|error| invalid(error.to_string()))?;
         if !keys.insert(item.key().clone()) {
             return Err(invalid(format!("config {} appears more than once", item.key())));
         }
@@ -176,7 +178,9 @@ pub(super) fn page_size(query: &FormParams<'_>) -> Result<usize, RolloutError> {
 }
 
 pub(super) fn namespace(query: &FormParams<'_>) -> Result<Option<NamespaceId>, RolloutError> {
-    let namespace = parameter(query, "namespace")?.map(|it| NamespaceId::parse_or_public(&it));
+    let malformed = |_| RolloutError::invalid("namespace", "malformed encoding");
+    let sent = query.namespace("namespace").map_err(malformed)?;
+    let namespace = sent.map(|it| NamespaceId::parse_or_public(it.trim()));
     namespace.transpose().map_err(|error| RolloutError::invalid("namespace", error.to_string()))
 }
 

@@ -102,7 +102,7 @@ pub(super) fn read(
     param_check::parameters(&params)?;
     let data_id = required(&params, "dataId", path)?;
     let group = required(&params, "group", path)?;
-    let tenant = optional(&params, "tenant")?.unwrap_or_default();
+    let tenant = params.namespace("tenant").map_err(malformed)?.unwrap_or_default();
     let content = required(&params, "content", path)?;
     let key = param_check::key(&tenant, &data_id, &group)?;
     param_check::content(&content)?;

@@ -1,0 +1,56 @@
+//! Parameters that hand-written requests often get wrong.
+
+use serde_json::json;
+
+use crate::auth::fixture::AuthCluster;
+
+#[tokio::test]
+async fn every_name_of_namespace_is_authorized_and_used() {
+    let auth = AuthCluster::start(1).await;
+    // The user has permissions only in dev, so a fallback to public is denied.
+    let key = "dataId=a&group=g&groupName=g&serviceName=s&ip=127.0.0.1&port=1";
+    for (method, path) in [
+        ("GET", "/nacos/v1/cs/configs?"),
+        ("GET", "/nacos/v1/cs/configs?show=all&"),
+        ("GET", "/nacos/v1/cs/configs/listener?"),
+        ("GET", "/nacos/v2/cs/history/list?"),
+        ("GET", "/nacos/v3/client/cs/config?"),
+        ("GET", "/quorate/v1/configs/clients?"),
+        ("DELETE", "/nacos/v1/cs/configs?"),
+        ("DELETE", "/nacos/v2/cs/config?"),
+        ("POST", "/nacos/v1/cs/configs?content=1&"),
+        ("POST", "/nacos/v2/cs/config?content=2&"),
+        ("POST", "/nacos/v3/admin/cs/config?content=3&"),
+        ("POST", "/v3/console/cs/config?content=4&"),
+        ("POST", "/nacos/v1/ns/instance?"),
+        ("DELETE", "/nacos/v2/ns/instance?"),
+    ] {
+        for name in ["tenant", "namespaceId", "namespace", "namespaceId=&namespace=&tenant=&tenant"]
+        {
+            for (namespace, expected) in [("dev", 200), ("prod", 403), ("", 403)] {
+                let path = format!("{path}{key}&{name}={namespace}");
+                let (status, text) = auth.request_as("dev", method, &path).await;
+                assert_eq!(status, expected, "{method} {path}: {text}");
+            }
+        }
+    }
+    for (method, path, expected) in [
+        ("GET", "/nacos/v1/cs/configs", 403),
+        ("POST", "/nacos/v1/cs/configs", 200),
+        ("POST", "/nacos/v2/cs/config", 403),
+    ] {
+        let path = format!("{path}?{key}&content=5&tenant=dev&namespaceId=prod");
+        assert_eq!(auth.request_as("dev", method, &path).await.0, expected, "{method} {path}");
+    }
+    let (client, token) = (auth.cluster.client(0), [("accessToken", auth.token("dev"))]);
+    for (in_query, in_body, expected) in [("dev", "", 200), ("prod", "dev", 200), ("prod", "", 403)]
+    {
+        let publish = json!({"namespace": in_body, "group": "g", "dataId": "a", "content": "6"});
+        let remove = json!({"namespace": in_body, "group": "g", "dataId": "b"});
+        let body = json!({"changes": [{"publish": publish}, {"remove": remove}]}).to_string();
+        let path = format!("/quorate/v1/changes?namespaceId={in_query}");
+        assert_eq!(client.post_form(&path, &token, &body).await.unwrap().status, expected);
+    }
+    let (_, list) = auth.request_as("nacos", "GET", "/quorate/v1/configs?tenant=public").await;
+    assert!(list.contains(r#""total":0"#), "{list}");
+}

@@ -54,3 +54,23 @@ async fn every_name_of_namespace_is_authorized_and_used() {
     let (_, list) = auth.request_as("nacos", "GET", "/quorate/v1/configs?tenant=public").await;
     assert!(list.contains(r#""total":0"#), "{list}");
 }
+
+#[tokio::test]
+async fn mistaken_publish_is_rejected_with_advice() {
+    let auth = AuthCluster::start(1).await;
+    let (token, basic) = (("accessToken", auth.token("dev")), ("Authorization", "Basic YTpi"));
+    for (headers, content, status, text) in [
+        (vec![basic], "1", 403, "only for reads"),
+        (vec![], "1", 403, "Please check user"),
+        (vec![basic, token], "1", 200, "true"),
+    ] {
+        for path in ["/nacos/v1/cs/configs", "/nacos/v2/cs/config", "/v3/console/cs/config"] {
+            let form = format!("tenant=dev&group=g&groupName=g&dataId=a&content={content}");
+            let response = auth.cluster.client(0).post_form(path, &headers, &form).await.unwrap();
+            assert!(
+                response.status == status && response.text().contains(text),
+                "{path} {headers:?} {content}: {response:?}"
+            );
+        }
+    }
+}

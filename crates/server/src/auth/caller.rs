@@ -110,6 +110,16 @@ impl Denied {
         !self.0.is_empty()
     }
 
+    /// Explains the denial of a write whose Basic credentials were ignored. The message still starts
+    /// with Nacos's text.
+    pub(crate) fn explain_basic(&mut self) {
+        if self.0.starts_with("User not found!") {
+            self.0 = "User not found! Basic authentication is accepted only for reads. To write, \
+                      POST username and password to /v1/auth/login, or run `quorate token create`, \
+                      and send the token in the accessToken header";
+        }
+    }
+
     /// Returns the permission that would allow the request.
     pub(crate) fn required_grant(&self) -> Option<RequiredGrant> {
         self.1.as_ref()?.missing.required_grant()

@@ -158,6 +158,10 @@ fn extract_credentials<'a, B>(
     }
 }
 
+fn ignores_basic(headers: &HeaderMap, required: RequiredAccess) -> bool {
+    required.is_write() && credentials::basic(headers) != Credentials::None
+}
+
 #[inline]
 fn origin<'a>(
     app: &App,
@@ -262,6 +266,7 @@ where
         record_request(app, address, &caller, route_spec, &request);
         return ResponseFuture::pending(deny_all_keys(app.clone(), caller, route_spec, request));
     }
+    let is_basic = ignores_basic(request.headers(), required);
     match caller.authorize_route(required) {
         Ok(caller)
             if required != RequiredAccess::Public && !app.rate_limiter.allows_user(&caller) =>
@@ -270,11 +275,12 @@ where
         }
         Ok(caller) => {
             let mut future = serve(app, peer, caller, route_spec, request);
-            future.map_in_place(app, &uri, render_denial);
+            let render = if is_basic { render_denial::<true> } else { render_denial::<false> };
+            future.map_in_place(app, &uri, render);
             future
         }
         Err(denied) => {
-            dispatch::respond_now(app, route_spec, route_denial(app, &denied, uri.path()))
+            dispatch::respond_now(app, route_spec, route_denial(app, denied, is_basic, uri.path()))
         }
     }
 }
@@ -298,7 +304,8 @@ where
     };
     let keys = requested_keys::find(&parts, &form.map(|it| it.bytes.clone()).unwrap_or_default());
     let denied = caller.deny_all_keys(route_spec.required_access, &keys);
-    dispatch::finish(&app, route_spec, route_denial(&app, &denied, parts.uri.path()))
+    let is_basic = ignores_basic(&parts.headers, route_spec.required_access);
+    dispatch::finish(&app, route_spec, route_denial(&app, denied, is_basic, parts.uri.path()))
 }
 
 /// Records the sender of a request to the Nacos API, other than a login.
@@ -318,8 +325,8 @@ fn record_request<B>(
 }
 
 /// Returns the response to a caller without the route's permission.
-fn route_denial(app: &App, denied: &Denied, path: &str) -> Response {
-    let mut rejection = denial_response(app, denied, path);
+fn route_denial(app: &App, denied: Denied, is_basic: bool, path: &str) -> Response {
+    let mut rejection = denial_response(app, denied, is_basic, path);
     if app.is_near_connection_limit() {
         rejection.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
@@ -361,9 +368,12 @@ where
 
 /// Returns the 403 response for a denied request. A starting node returns 503 instead, because it
 /// may not have applied a recently granted permission yet.
-fn denial_response(app: &App, denied: &Denied, path: &str) -> Response {
+fn denial_response(app: &App, mut denied: Denied, is_basic: bool, path: &str) -> Response {
+    if is_basic {
+        denied.explain_basic();
+    }
     if app.node.has_started() {
-        denial::page(denied, path)
+        denial::page(&denied, path)
     } else {
         let mut response = unavailable(STARTING);
         set_retry_after(&mut response);
@@ -373,8 +383,8 @@ fn denial_response(app: &App, denied: &Denied, path: &str) -> Response {
 
 /// If the handler denied the request, replaces its empty 403 response with the full error page.
 #[inline]
-fn render_denial(app: &App, response: &mut Response, path: &str) {
+fn render_denial<const IS_BASIC: bool>(app: &App, response: &mut Response, path: &str) {
     if let Some(denied) = response.extensions_mut().remove::<Denied>() {
-        *response = denial_response(app, &denied, path);
+        *response = denial_response(app, denied, IS_BASIC, path);
     }
 }

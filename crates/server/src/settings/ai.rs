@@ -67,7 +67,7 @@ impl SettingsReader {
 
 /// Parses comma-separated namespace IDs.
 fn namespace_ids(text: &str) -> Result<BTreeSet<NamespaceId>, ValueError> {
-    let ids = text.split(',').map(str::trim).filter(|id| !id.is_empty());
+    let ids = units::list(text);
     let invalid = |id| ValueError::unexpected(id, "a namespace ID, without wildcards");
     ids.map(|id| NamespaceId::parse(id).map_err(|_| invalid(id))).collect()
 }

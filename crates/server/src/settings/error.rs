@@ -45,6 +45,8 @@ pub enum SettingPathError {
     NotFile(String),
     #[error("{0:?} exists and is not a directory")]
     NotDirectory(String),
+    #[error("{0}: only a shell expands ~ and removes quotes; use the full path, without quotes")]
+    Unexpanded(String),
     #[error("{0} is not a text file")]
     NotText(String),
     #[error(transparent)]

@@ -32,7 +32,7 @@ impl ProxyHeader {
 
 /// Parses a comma-separated list of networks and addresses, or `none`.
 pub(super) fn networks(text: &str) -> Result<Vec<IpNet>, ValueError> {
-    let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty() && *part != "none");
+    let parts = super::units::list(text).filter(|part| *part != "none");
     let network = |part: &str| {
         let address = part.parse::<IpAddr>().map(IpNet::from);
         address.or_else(|_| part.parse()).map_err(|_| {

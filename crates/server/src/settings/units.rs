@@ -1,4 +1,4 @@
-//! Parses sizes such as `64MiB`, durations such as `100ms`, counts and booleans.
+//! Parses sizes such as `64MiB`, durations such as `100ms`, counts, booleans and lists.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -73,6 +73,11 @@ pub(crate) fn parse_bool(text: &str) -> Result<bool, ValueError> {
         "false" | "0" => Ok(false),
         _ => Err(ValueError::unexpected(text, "true or false")),
     }
+}
+
+/// Splits a list whose items are separated by commas or whitespace.
+pub(super) fn list(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').flat_map(str::split_whitespace)
 }
 
 fn number_and_unit(text: &str) -> Option<(u64, &str)> {

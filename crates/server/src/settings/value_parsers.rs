@@ -76,13 +76,17 @@ pub(super) fn data_directory(text: &str) -> Result<PathBuf, SettingPathError> {
     if path.exists() && !path.is_dir() {
         return Err(SettingPathError::NotDirectory(text.to_owned()));
     }
+    let is_unexpanded = text.starts_with(['~', '"', '\'']) || text.ends_with(['"', '\'']);
+    if is_unexpanded && !path.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+        return Err(SettingPathError::Unexpanded(text.to_owned()));
+    }
     Ok(path.to_owned())
 }
 
 pub(super) fn peer_list(text: &str) -> Result<Vec<Endpoint>, ValueError> {
     let mut peers = Vec::new();
     let mut errors = Vec::new();
-    for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+    for part in units::list(text) {
         match Endpoint::parse(part) {
             Err(reason) => errors.push(reason),
             Ok(peer) if peer.port() == 0 || peer.is_unspecified() => {
@@ -117,4 +121,28 @@ pub(super) fn context_path(text: &str) -> Result<String, ValueError> {
 /// Parses a listen address, or `none`.
 pub(super) fn optional_address(text: &str) -> Result<Option<Endpoint>, EndpointError> {
     if text == "none" { Ok(None) } else { Endpoint::parse(text).map(Some) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn peers_are_separated_by_commas_or_whitespace() {
+        assert_eq!(peer_list("a:1 [::1]:1, c:1\nd:1\n").unwrap().len(), 4);
+    }
+
+    #[test]
+    fn data_directory_rejects_shell_syntax_unless_it_has_data() {
+        let home = tempfile::tempdir().unwrap();
+        let quoted = format!("{}/data\"", home.path().display());
+        std::fs::create_dir(&quoted).unwrap();
+        for text in ["~", "~/x", "\"/x\"", "'x'", &quoted] {
+            assert!(matches!(data_directory(text), Err(SettingPathError::Unexpanded(_))), "{text}");
+        }
+        std::fs::write(format!("{quoted}/node.json"), "").unwrap();
+        for text in ["./~", "x~", "o'neil/x", &quoted] {
+            data_directory(text).expect(text);
+        }
+    }
 }

@@ -63,6 +63,12 @@ async fn mistaken_publish_is_rejected_with_advice() {
         (vec![basic], "1", 403, "only for reads"),
         (vec![], "1", 403, "Please check user"),
         (vec![basic, token], "1", 200, "true"),
+        (vec![token], "url: x?a=1&b=2\nc: 3", 400, "cut off"),
+        (vec![token], "c: 3\nurl: x?a=1&b=2\n", 400, "cut off"),
+        (vec![token], "a: &anchor\n  b: 1", 400, "cut off"),
+        (vec![token], "run: make && make install", 400, "cut off"),
+        (vec![token], "a: 1\nb: 2&desc=two\nlines&unknown=1&type=yaml\n", 200, "true"),
+        (vec![token], "a%26b%0Ac&unknown=1%0A2\n", 200, "true"),
     ] {
         for path in ["/nacos/v1/cs/configs", "/nacos/v2/cs/config", "/v3/console/cs/config"] {
             let form = format!("tenant=dev&group=g&groupName=g&dataId=a&content={content}");

@@ -29,6 +29,11 @@ pub(crate) const WAIT_MS: (u64, u64) = (5000, 60_000);
 pub(crate) const NO_DRY_RUN: &str =
     "dry-run is supported only for publishing a single config; nothing was changed";
 
+/// The parameters of a publish, in any API version.
+const PUBLISH_PARAMETERS: &str = "accessToken appName config_tags configTags dataId desc dry-run \
+    effect encryptedDataKey group groupName namespace namespaceId note password schema src_user \
+    srcUser tag tenant type use username wait-for-listeners wait-timeout-ms";
+
 /// Parses the read consistency options `consistency` and `min-revision`.
 pub(crate) fn freshness(params: &FormParams<'_>) -> Result<Consistency, InvalidOption> {
     let linearizable = match params.first("consistency")?.as_deref() {
@@ -94,6 +99,11 @@ impl From<FormError> for InvalidOption {
 
 impl PublishOptions {
     pub(crate) fn read(params: &FormParams<'_>) -> Result<Self, InvalidOption> {
+        if params.is_cut_off("content", |name| PUBLISH_PARAMETERS.split(' ').any(|it| it == name)) {
+            let text = "the content is cut off at an unencoded ampersand: URL-encode it, for \
+                        example with curl --data-urlencode content@FILE";
+            return Err(InvalidOption::Value(text.to_owned()));
+        }
         let invalid = |name: &str, value: &str, expected: &str| {
             InvalidOption::Value(format!(
                 "invalid {name} {value:?}: expected {expected}",

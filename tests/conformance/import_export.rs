@@ -478,7 +478,7 @@ async fn malformed_condition_is_not_ignored() {
         async move { send(address, "POST", path, head, &form).await }
     };
     assert_eq!(publish("", "stable").await.status, 200);
-    assert_eq!(publish("betaIps: 10.0.0.1，10.0.0.2\r\n", "beta").await.status, 200);
+    assert_eq!(publish("betaIps: 10.0.0.1，10.0.0.2\r\n", "beta").await.status, 400);
     assert_eq!(publish("casMd5: é\r\n", "mine").await.status, 500);
     let seen = get(address, "/nacos/v1/cs/configs?dataId=a&group=G").await;
     assert_eq!(String::from_utf8_lossy(&seen.body), "stable");

@@ -5,8 +5,8 @@
 //! function of the state, revision, command and leader's timestamp, so every replica computes the
 //! same state and state hash.
 //!
-//! - [`key`], [`content`], [`time`], [`model`]: identifiers, timestamps and the replicated data
-//!   model.
+//! - [`key`], [`content`], [`ip`], [`time`], [`model`]: identifiers, timestamps and the replicated
+//!   data model.
 //! - [`command`], [`codec`]: Raft commands and their encoding.
 //! - [`store`]: the in-memory state, its on-disk copy and snapshot files.
 //! - [`naming`]: ephemeral service instances, replicated without Raft.
@@ -20,6 +20,7 @@ pub mod content;
 pub mod encryption;
 pub mod failpoint;
 pub mod file_io;
+pub mod ip;
 pub mod key;
 pub mod long_poll;
 pub mod model;

@@ -69,6 +69,9 @@ async fn mistaken_publish_is_rejected_with_advice() {
         (vec![token], "run: make && make install", 400, "cut off"),
         (vec![token], "a: 1\nb: 2&desc=two\nlines&unknown=1&type=yaml\n", 200, "true"),
         (vec![token], "a%26b%0Ac&unknown=1%0A2\n", 200, "true"),
+        (vec![token, ("betaIps", "10.0.0.1,10.0.0.0/8")], "1", 400, "10.0.0.0/8"),
+        (vec![token, ("betaIps", "10.0.0.1:80")], "1", 400, "betaIps"),
+        (vec![token, ("betaIps", "10.0.0.1, [fd00:0::7],web-1,")], "1", 200, "true"),
     ] {
         for path in ["/nacos/v1/cs/configs", "/nacos/v2/cs/config", "/v3/console/cs/config"] {
             let form = format!("tenant=dev&group=g&groupName=g&dataId=a&content={content}");

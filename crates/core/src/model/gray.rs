@@ -40,7 +40,7 @@ pub const ROLLOUT: &str = "rollout";
 /// The rule that selects the clients of a gray release.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GrayRule {
-    /// Clients whose IP address is in this comma-separated list. Items are not trimmed.
+    /// Clients whose IP address is in this comma-separated list.
     Beta(Box<str>),
     /// Clients with this tag.
     Tag(Box<str>),
@@ -98,8 +98,7 @@ impl GrayRule {
     #[must_use]
     pub fn matches(&self, labels: &ClientLabels) -> bool {
         match self {
-            // Strip trailing commas, or the empty item would match a client without an address.
-            Self::Beta(ips) => ips.trim_end_matches(',').split(',').any(|ip| ip == labels.ip()),
+            Self::Beta(ips) => crate::ip::is_listed(ips, labels.ip()),
             Self::Tag(tag) => labels.tag() == Some(tag),
             Self::Labels(expression) => expression.matches(labels),
             Self::Rollout(rule) => rule.matches(labels),
@@ -430,8 +429,8 @@ mod tests {
         for (ip, tag, want) in [
             ("10.0.0.1", "", Some("beta")),
             ("10.0.0.1", "v1", Some("beta")),
-            ("10.0.0.2", "", None),
-            ("10.0.0.2", " v1 ", Some("tag_v1")),
+            ("10.0.0.2", "", Some("beta")),
+            ("10.0.0.9", " v1 ", Some("tag_v1")),
             ("10.0.0.9", "a", Some("tag_a")),
             ("10.0.0.9", "b", None),
             ("", "", None),

@@ -81,7 +81,10 @@ impl LabelExpression {
         let holds = |condition: &str| {
             condition.split_once('=').is_some_and(|(name, values)| {
                 let actual = client.connection_label(name);
-                actual.is_some_and(|actual| values.split(',').any(|value| value == actual))
+                actual.is_some_and(|actual| match name {
+                    "ClientIp" => crate::ip::is_listed(values, actual),
+                    _ => values.split(',').any(|value| value == actual),
+                })
             })
         };
         self.0.split("||").any(|alternative| alternative.split("&&").all(holds))

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_core::content::MAX_CONTENT_UNITS;
 use quorate_core::key::{GroupKey, KeyPart, NamespaceId, is_key_character};
+use quorate_core::model::gray::GrayRule;
 use quorate_core::model::gray::TAG_PREFIX;
 
 /// The reason a parameter is invalid, with the text that Nacos uses.
@@ -36,6 +37,8 @@ pub enum ParamError {
     InvalidTag(String),
     #[error("too long tag, over {MAX_TAG_UNITS}")]
     TagTooLong,
+    #[error("invalid betaIps entry {0:?}: separate addresses with commas, without ports or ranges")]
+    InvalidBetaIp(String),
     /// Wraps another error. If that is about an illegal character, the message also lists the valid
     /// ones.
     #[error("{}", with_valid_characters(.0.to_string()))]
@@ -48,6 +51,19 @@ impl ParamError {
     pub(crate) fn explained(self) -> Self {
         Self::Explained(Box::new(self))
     }
+}
+
+/// Rejects a beta release with an entry that no client can have as its address. The Java SDK can be
+/// configured to report a host name.
+pub(crate) fn beta_ips(rule: Option<&GrayRule>) -> Result<(), ParamError> {
+    let Some(GrayRule::Beta(list)) = rule else { return Ok(()) };
+    let is_host_name = |item: &str| {
+        item.contains(char::is_alphabetic)
+            && item.chars().all(|it| it.is_alphanumeric() || "-._".contains(it))
+    };
+    let mut items = list.split(',').map(str::trim).filter(|item| !item.is_empty());
+    let invalid = items.find(|item| quorate_core::ip::parse(item).is_none() && !is_host_name(item));
+    invalid.map_or(Ok(()), |item| Err(ParamError::InvalidBetaIp(format!("{item:.64}"))))
 }
 
 /// Maximum length of a gray release's tag, in UTF-16 units.

@@ -2,6 +2,7 @@
 //! range of hash buckets.
 
 use crate::content::Md5;
+use crate::ip;
 use crate::model::client_labels::ClientLabels;
 use crate::model::label_expression::LabelExpression;
 use crate::proto::RecordError;
@@ -20,7 +21,7 @@ pub fn bucket(rollout: u64, address: &str) -> u64 {
 pub struct RolloutRule {
     id: u64,
     threshold: Option<u64>,
-    /// Sorted, for binary search.
+    /// In the standard spelling, and sorted for binary search.
     addresses: Vec<String>,
     labels: Vec<LabelExpression>,
     /// The stored form: lines with the ID, the threshold, the comma-separated addresses, and each
@@ -47,6 +48,10 @@ impl RolloutRule {
             addresses.join(","),
         ];
         lines.extend(labels.iter().map(|expression| expression.as_str().to_owned()));
+        // The stored form keeps the spelling, so that all releases compute the same state hash.
+        let mut addresses: Vec<String> =
+            addresses.iter().map(|it| ip::canonical(it).into()).collect();
+        addresses.sort_unstable();
         Self { id, threshold, addresses, labels, text: lines.join("\n").into() }
     }
 
@@ -92,7 +97,8 @@ impl RolloutRule {
     /// Returns whether the rule selects every client at an address, whatever its labels.
     #[must_use]
     pub fn selects_address(&self, address: &str) -> bool {
-        self.addresses.binary_search_by(|listed| listed.as_str().cmp(address)).is_ok()
+        let canonical = ip::canonical(address);
+        self.addresses.binary_search_by(|listed| listed.as_str().cmp(&canonical)).is_ok()
             || self.threshold.is_some_and(|threshold| bucket(self.id, address) <= threshold)
     }
 
@@ -136,5 +142,12 @@ mod tests {
             assert_eq!(RolloutRule::parse(rule.as_str()), Ok(rule));
         }
         assert_eq!(RolloutRule::parse("1\nx\n"), Err(RecordError::Field("expression")));
+    }
+
+    #[test]
+    fn rule_matches_any_spelling_and_stores_the_given_one() {
+        let rule = RolloutRule::new(1, None, vec!["FD00:0::7".into(), "a::1".into()], Vec::new());
+        assert!(rule.selects_address("fd00::7") && rule.selects_address("[a:0::1]"));
+        assert_eq!(rule.as_str(), "1\n\nFD00:0::7,a::1");
     }
 }

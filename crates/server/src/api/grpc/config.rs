@@ -233,6 +233,9 @@ fn read_publish(
     let filled = |name| text(name).map(|it| it.filter(|it: &String| !it.trim().is_empty()));
     let tag = filled("tag")?;
     let rule = config::rule(filled("betaIps")?.as_deref(), tag.as_deref());
+    if let Err(reason) = params::beta_ips(rule.as_ref()) {
+        return Ok(Err(GrpcError::new(INVALID, reason.to_string())));
+    }
     let (content_type, metadata) = config::read_metadata("config_tags", text)?;
     let is_explicit =
         |it: &ContentType| *it != ContentType::Text || !connection.is_client(&ALWAYS_TEXT);

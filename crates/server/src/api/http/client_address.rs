@@ -154,8 +154,7 @@ pub(crate) fn has_loopback_host(headers: &HeaderMap) -> bool {
 fn is_loopback_authority(authority: &str) -> bool {
     let authority = authority.parse::<Uri>();
     let host = authority.as_ref().ok().and_then(Uri::host).unwrap_or_default();
-    let address = host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
-    host == "localhost" || address.is_ok_and(|ip| ip.to_canonical().is_loopback())
+    host == "localhost" || quorate_core::ip::parse(host).is_some_and(|ip| ip.is_loopback())
 }
 
 /// Returns the labels that select a gray release: the client address, and the requested tag or else

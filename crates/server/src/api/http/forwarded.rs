@@ -4,7 +4,7 @@
 //! client address is therefore read from one configured header only, starting at its right end,
 //! where the trusted proxies appended their entries.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Once;
 
 use hyper::header::{FORWARDED, HeaderMap, HeaderName, HeaderValue, VIA};
@@ -133,9 +133,7 @@ fn parse_element(element: &[u8]) -> Option<IpAddr> {
 
 /// Parses an IP address with optional brackets and port.
 fn parse_address(entry: &[u8]) -> Option<IpAddr> {
-    let text = std::str::from_utf8(entry).ok()?.trim();
-    let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
-    bare.parse().ok().or_else(|| text.parse().ok().map(|address: SocketAddr| address.ip()))
+    quorate_core::ip::parse_with_port(std::str::from_utf8(entry).ok()?)
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Lists the individual listeners of a config or at a client address, across all nodes.
 
+use quorate_core::ip;
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::gray::ClientLabels;
 use quorate_core::subscribe::AllWaiters;
@@ -144,8 +145,9 @@ pub(crate) fn local_at_address(
         if namespace.is_some_and(|namespace| namespace != key.namespace()) {
             return;
         }
-        let if_at_address =
-            |labels: &ClientLabels| (labels.ip() == address).then(|| labels.clone());
+        let if_at_address = |labels: &ClientLabels| {
+            (ip::canonical(labels.ip()) == ip::canonical(address)).then(|| labels.clone())
+        };
         let Some(labels) = waiters.with_labels(waiter, if_at_address).flatten() else { return };
         if found.len() < MAX_PER_ADDRESS {
             found.push((key.clone(), waiter, labels, md5));

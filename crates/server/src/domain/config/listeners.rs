@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::command::WriteSource;
 use quorate_core::content::Md5;
+use quorate_core::ip;
 use quorate_core::key::GroupKey;
 use quorate_core::model::gray::{ClientLabels, GrayRule};
 use quorate_core::subscribe::AllWaiters;
@@ -77,7 +78,9 @@ pub(crate) fn local_by_ip(node: &Node, ip: &str) -> ClientHashes {
     let waiters = waiters(node);
     let mut md5s = ClientHashes::new();
     node.watch_index().all_listeners(&mut |key, waiter, client_md5| {
-        if waiters.with_labels(waiter, |labels| labels.ip() == ip) == Some(true) {
+        if waiters.with_labels(waiter, |labels| ip::canonical(labels.ip()) == ip::canonical(ip))
+            == Some(true)
+        {
             md5s.insert(key.as_str().to_owned(), format_md5(client_md5));
         }
     });

@@ -170,7 +170,7 @@ fn parse_addresses(operand: &Value, path: &str) -> Result<Vec<String>, InvalidSt
     let addresses =
         addresses.ok_or_else(|| invalid(path, "must be a non-empty array of IP addresses"))?;
     let parse = |(index, address): (usize, &Value)| {
-        // Keep the spelling, because clients report their own address as a string.
+        // Release 0.4 rejects brackets and zones in a policy, and compares the spelling.
         let address = address.as_str().filter(|address| address.parse::<IpAddr>().is_ok());
         let reason = "must be one IP address, without a port or prefix length";
         address.map(str::to_owned).ok_or_else(|| invalid(format!("{path}[{index}]"), reason))

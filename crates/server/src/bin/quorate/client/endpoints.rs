@@ -1,7 +1,7 @@
 //! Server addresses: parses `--server` and `--from`, and finds the node of a data directory.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -67,8 +67,7 @@ impl ServerEndpoint {
 
     fn is_loopback(&self) -> bool {
         let host = self.address.rsplit_once(':').map_or("", |(host, _)| host);
-        let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
-        host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
+        host == "localhost" || quorate_core::ip::parse(host).is_some_and(|ip| ip.is_loopback())
     }
 }
 

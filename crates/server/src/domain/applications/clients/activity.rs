@@ -5,9 +5,10 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use quorate_core::ip;
 use quorate_core::key::GroupKey;
 
-use super::report::{Contact, ContactKind, ContactTimes, canonical_address};
+use super::report::{Contact, ContactKind, ContactTimes};
 use super::sdk;
 use crate::codec::fast_hash::FastHash;
 use crate::domain::applications::client_identity::ClientIdentity;
@@ -50,7 +51,7 @@ impl ClientActivity {
     }
 
     fn record(&self, kind: ContactKind, address: &str, user: &str, agent: &str) {
-        let client = ClientIdentity::new(&canonical_address(address), "", user, agent);
+        let client = ClientIdentity::new(&ip::canonical(address), "", user, agent);
         let last_ms = clock::unix_ms();
         self.contacts.lock().update(Contact { kind, client }, |before| {
             let series = before.filter(|it| it.last_ms + LOGIN_WINDOW_MS > last_ms);

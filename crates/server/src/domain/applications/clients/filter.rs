@@ -1,7 +1,5 @@
 //! The criteria of a client search.
 
-use std::net::{IpAddr, SocketAddr};
-
 use super::grouping::ClientGroup;
 use super::report::{HASH_CHARS, short_hash};
 use crate::codec::name_filter;
@@ -26,8 +24,7 @@ pub(crate) struct ClientFilter {
 
 /// Returns the standard spelling of an IP address, which may have a port.
 fn parse_address(text: &str) -> Option<String> {
-    let ip = text.parse::<IpAddr>().or_else(|_| text.parse::<SocketAddr>().map(|it| it.ip()));
-    ip.ok().map(|ip| ip.to_canonical().to_string())
+    quorate_core::ip::parse_with_port(text).map(|ip| ip.to_string())
 }
 
 impl ClientFilter {

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 
+use quorate_core::ip;
 use quorate_core::key::GroupKey;
 use quorate_core::model::gray::ClientLabels;
 use quorate_core::naming::ServiceKey;
@@ -14,8 +15,7 @@ use super::activity::ClientActivity;
 use super::finding::ClientFinding;
 use super::item::{ItemName, ItemRelation, ItemStatus};
 use super::report::{
-    ChannelKind, ClientChannel, ItemUse, NodeClients, RECENT_REQUEST_MS, ReportedItem,
-    canonical_address, short_hash,
+    ChannelKind, ClientChannel, ItemUse, NodeClients, RECENT_REQUEST_MS, ReportedItem, short_hash,
 };
 use super::sdk;
 use crate::auth::{Action, Auth, ClientDenial, Resource, ResourceKind};
@@ -138,7 +138,7 @@ impl ReportBuilder<'_> {
     /// Returns whether the query selects an address, and the report has room.
     fn accepts(&self, address: &str) -> bool {
         self.bytes < MAX_REPORT_BYTES
-            && self.address_hash.is_none_or(|hash| short_hash(&canonical_address(address)) == hash)
+            && self.address_hash.is_none_or(|hash| short_hash(&ip::canonical(address)) == hash)
     }
 
     fn item(&mut self, key: &impl Resource, relation: ItemRelation, status: ItemStatus) -> ItemUse {
@@ -203,7 +203,7 @@ impl ReportBuilder<'_> {
     }
 
     fn add(&mut self, mut channel: ClientChannel, mut uses: Vec<ItemUse>) {
-        channel.identity.address = canonical_address(&channel.identity.address);
+        channel.identity.address = ip::canonical(&channel.identity.address).into_owned();
         channel.source.take_if(|source| *source == channel.identity.address);
         uses.sort_unstable();
         uses.dedup();

@@ -1,8 +1,6 @@
 //! A node's report of its clients. Replicas of an application use the same items, so the report has
 //! each item and each list of items only once.
 
-use std::net::IpAddr;
-
 use quorate_core::content::Md5;
 use serde::{Deserialize, Serialize};
 
@@ -115,11 +113,6 @@ pub(super) enum ContactKind {
 pub(super) struct ContactTimes {
     pub(super) first_ms: u64,
     pub(super) last_ms: u64,
-}
-
-/// Returns the standard spelling of an IP address. Other text is unchanged.
-pub(super) fn canonical_address(text: &str) -> String {
-    text.parse::<IpAddr>().map_or_else(|_| text.to_owned(), |ip| ip.to_canonical().to_string())
 }
 
 /// Returns one half of a client ID. The first half is the hash of the address, so that a node can

@@ -136,6 +136,7 @@ fn read_publish(request: &AdminRequest) -> Result<(PublishRequest, PublishOption
     let tag = tag(request, &params, params::tag)?;
     let headers = &request.parts.headers;
     let (rule, expected) = publish_options::conditions(headers, tag.as_deref());
+    params::beta_ips(rule.as_ref())?;
     let content = Bytes::from(content.into_owned().into_bytes().into_boxed_slice());
     let (content_type, metadata) =
         publish_options::read_metadata(&params, "configTags").map_err(malformed)?;

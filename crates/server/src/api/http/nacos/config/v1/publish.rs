@@ -19,6 +19,7 @@ use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     EarlyResponse, JSON, Response, invalid, json, malformed, set_revision,
 };
+use crate::api::params::beta_ips;
 use crate::api::state::App;
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::masking::write_check::authorize_comparison;
@@ -108,6 +109,7 @@ pub(super) fn read(
     param_check::content(&content)?;
     let tag = param_check::tag(optional(&params, "tag")?)?;
     let (rule, expected) = publish_options::conditions(headers, tag.as_deref());
+    beta_ips(rule.as_ref()).map_err(|reason| invalid(&reason.to_string()))?;
     let (content_type, metadata) =
         publish_options::read_metadata(&params, "config_tags").map_err(malformed)?;
     let content = into_exact_bytes(content);

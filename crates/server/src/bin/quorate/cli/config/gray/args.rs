@@ -1,7 +1,5 @@
 //! Arguments of `quorate config gray`.
 
-use std::net::{AddrParseError, IpAddr};
-
 use clap::{ArgGroup, Args, Subcommand};
 use quorate::api::params;
 use quorate_core::model::label_expression::LabelExpression;
@@ -101,9 +99,9 @@ impl ReleaseArgs {
     }
 }
 
-/// Validates an IP address but keeps its spelling, because the server compares addresses as text.
-fn parse_ip(text: &str) -> Result<String, AddrParseError> {
-    text.trim().parse::<IpAddr>().map(|_| text.trim().to_owned())
+/// Validates an IP address but keeps its spelling, which older servers compare as text.
+fn parse_ip(text: &str) -> Result<String, &'static str> {
+    quorate_core::ip::parse(text).map(|_| text.trim().to_owned()).ok_or("invalid IP address syntax")
 }
 
 /// Validates a tag. The server ignores a blank tag and would change the regular version instead.

@@ -28,7 +28,7 @@ const MAX_BAKE: Duration = Duration::from_hours(24);
 const SELECTORS: [&str; 4] = ["count", "percent", "addresses", "labels"];
 
 /// The steps and gates of a rollout. Without steps, the changes are published to all clients at
-/// once. The serde form is the stored one; [`Strategy::parse`] reads the form that users write.
+/// once. The serde form is the stored one; [`Strategy::parse`] also reads what users write.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Strategy {
@@ -74,7 +74,25 @@ impl Strategy {
         self.gates.iter().any(|gate| matches!(gate, GateSpec::Probe { .. }))
     }
 
-    /// Parses and validates a strategy in a request or policy.
+    /// Like [`Self::parse`], for a policy. A policy is stored as written, and a node of release 0.4
+    /// rejects all writes to the namespace unless each step has a `bake` with one unit.
+    pub(crate) fn parse_in_policy(
+        value: &Value,
+        min_bake: Duration,
+    ) -> Result<Self, InvalidStrategy> {
+        let strategy = Self::parse(value, min_bake)?;
+        for (index, step) in strategy.steps.iter().enumerate() {
+            let written = value.pointer(&format!("/steps/{index}/bake")).and_then(Value::as_str);
+            if !written.is_some_and(units::has_single_unit) {
+                let bake = units::format_duration(Duration::from_millis(step.bake_ms));
+                let reason = format!(r#"a policy needs one unit: write "bake": "{bake}""#);
+                return Err(invalid(format!("steps[{index}].bake"), reason));
+            }
+        }
+        Ok(strategy)
+    }
+
+    /// Parses and validates a strategy in a request.
     ///
     /// # Errors
     /// Returns the first invalid field.
@@ -119,18 +137,20 @@ fn parse_step(
     path: &str,
     min_bake: Duration,
 ) -> Result<RolloutStep, InvalidStrategy> {
-    let fields = object(step, path, &[SELECTORS.as_slice(), &["bake", "manual"]].concat())?;
+    let fields =
+        object(step, path, &[SELECTORS.as_slice(), &["bake", "bakeMs", "manual"]].concat())?;
     let mut selectors = fields.iter().filter(|(name, _)| SELECTORS.contains(&name.as_str()));
     let (Some((name, operand)), None) = (selectors.next(), selectors.next()) else {
         return Err(invalid(path, format!("must have exactly one of {}", SELECTORS.join(", "))));
     };
     let selector = parse_selector(name, operand, &format!("{path}.{name}"))?;
     let invalid_bake = |reason: String| invalid(format!("{path}.bake"), reason);
-    let bake = fields.get("bake").and_then(Value::as_str).filter(|it| units::has_single_unit(it));
-    let bake = bake.ok_or_else(|| {
-        invalid_bake(r#"must be a duration such as "5m", with one unit"#.to_owned())
-    })?;
-    let bake = units::duration(bake, &(min_bake..=MAX_BAKE))
+    let bake = match (fields.get("bake"), fields.get("bakeMs")) {
+        (Some(Value::String(text)), None) => text.clone(),
+        (None, Some(Value::Number(ms))) => format!("{ms}ms"),
+        _ => return Err(invalid_bake(r#"must be one duration, such as "5m""#.to_owned())),
+    };
+    let bake = units::duration(&bake, &(min_bake..=MAX_BAKE))
         .map_err(|error| invalid_bake(error.to_string()))?;
     let manual = fields.get("manual").map_or(Some(false), Value::as_bool);
     Ok(RolloutStep {
@@ -233,6 +253,7 @@ mod tests {
             {"percent": 100, "bakeMs": 300_000, "manual": false},
         ]});
         assert_eq!(json!(strategy.as_ref().unwrap()), stored);
+        assert_eq!(parse(&stored), strategy);
         assert_eq!(serde_json::from_value::<Strategy>(stored).unwrap(), strategy.unwrap());
     }
 
@@ -270,6 +291,18 @@ mod tests {
             (twice(json!({"addresses": vec!["::1"; 501], "bake": "1m"})), "steps[1].addresses"),
         ] {
             assert_eq!(parse(&strategy).unwrap_err().field, field, "{strategy}");
+        }
+    }
+
+    #[test]
+    fn policy_rejects_bake_that_older_nodes_cannot_read() {
+        for (field, bake) in
+            [("bake", json!("1h30m")), ("bake", json!("90 min")), ("bakeMs", json!(5_400_000))]
+        {
+            let value = json!({"steps": [{"percent": 100, field: bake}]});
+            assert_eq!(parse(&value).unwrap().steps[0].bake_ms, 5_400_000);
+            let error = Strategy::parse_in_policy(&value, Duration::ZERO).unwrap_err();
+            assert!(error.reason.ends_with(r#"write "bake": "90m""#), "{error}");
         }
     }
 }

@@ -88,11 +88,12 @@ fn parse_strategies(
             );
             return Err(policy.invalid("strategies", reason));
         }
-        let strategy =
-            Strategy::parse(value, min_bake).map_err(|InvalidStrategy { field, reason }| {
+        let strategy = Strategy::parse_in_policy(value, min_bake).map_err(
+            |InvalidStrategy { field, reason }| {
                 let separator = if field.is_empty() { "" } else { "." };
                 InvalidPolicy::new(format!("strategies.{name}{separator}{field}"), reason)
-            })?;
+            },
+        )?;
         strategies.insert(name.clone(), strategy);
     }
     Ok(strategies)
@@ -192,6 +193,10 @@ mod tests {
         let until = r#""until": "2027-02-05T00:00:00Z""#;
         for (content, field) in [
             ("[]".to_owned(), ""),
+            (
+                r#"{"strategies": {"s": {"steps": [{"percent": 100, "bake": "1h30m"}]}}}"#.into(),
+                "strategies.s.steps[0].bake",
+            ),
             (r#"{"rule": []}"#.to_owned(), "rule"),
             (r#"{"rules": {}}"#.to_owned(), "rules"),
             (format!(r#"{{"rules": [{}{{}}]}}"#, "{},".repeat(MAX_RULES)), "rules"),

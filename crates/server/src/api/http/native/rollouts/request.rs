@@ -140,6 +140,8 @@ fn strategy_choice(value: Option<Value>) -> Result<StrategyChoice, RolloutError>
         Some("default") => Ok(StrategyChoice::Default),
         Some("none") => Ok(StrategyChoice::None),
         Some(name) => Ok(StrategyChoice::Named(name.to_owned())),
+        // Responses show `none` in this form.
+        None if value == serde_json::json!(Strategy::default()) => Ok(StrategyChoice::None),
         None => Strategy::parse(&value, RolloutTiming::current().min_bake())
             .map(StrategyChoice::Inline)
             .map_err(|InvalidStrategy { field, reason }| {

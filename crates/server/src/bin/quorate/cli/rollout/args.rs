@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use quorate::settings::units;
+use quorate::settings::duration;
 
 use crate::cli::data_args::LimitFlag;
 use crate::cli::time_arg;
@@ -35,7 +35,7 @@ pub(crate) enum RolloutCommand {
         /// Rollout ID
         id: u64,
         /// Stop waiting after this time, such as 30m; the rollout continues [default: no limit]
-        #[arg(long, value_name = "DURATION", value_parser = parse_timeout)]
+        #[arg(long, value_name = "DURATION", value_parser = duration)]
         timeout: Option<Duration>,
     },
     /// Approve another user's pending rollout
@@ -105,9 +105,4 @@ impl RolloutFlags {
     pub(in crate::cli) const fn is_requested(&self) -> bool {
         self.rollout.is_some() || self.at.is_some()
     }
-}
-
-fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
-    units::duration(text, &(Duration::from_secs(1)..=Duration::from_hours(366 * 24)))
-        .map_err(|_| "expected a duration from 1s to 366d, such as 90s or 30m")
 }

@@ -51,6 +51,10 @@ pub enum ChangeCause {
     ClientRequest,
     /// The client deregistered the instance, or left it out of its next registration.
     Deregistered,
+    /// The client registered one other instance instead. Release 0.4 cannot decode this cause, so it
+    /// is encoded as [`Self::Deregistered`].
+    #[serde(rename(serialize = "deregistered"))]
+    Replaced,
     /// The client's gRPC connection closed or timed out.
     ConnectionClosed,
     /// No heartbeat arrived within the instance's timeout.
@@ -72,6 +76,7 @@ impl fmt::Display for ChangeCause {
         f.write_str(match self {
             Self::ClientRequest => "client request",
             Self::Deregistered => "deregistered",
+            Self::Replaced => "replaced; use batch registration for several instances",
             Self::ConnectionClosed => "connection closed",
             Self::HeartbeatExpired => "heartbeat expired",
             Self::HeartbeatResumed => "heartbeat resumed",

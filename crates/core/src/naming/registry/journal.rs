@@ -137,8 +137,9 @@ impl RegistryState {
                 }
             }
         }
-        let removal_cause =
-            if cause == ChangeCause::ClientRequest { ChangeCause::Deregistered } else { cause };
+        let is_replaced = after.len() == 1 && changed.values().all(|(old, _)| old.is_none());
+        let omitted = if is_replaced { ChangeCause::Replaced } else { ChangeCause::Deregistered };
+        let removal_cause = if cause == ChangeCause::ClientRequest { omitted } else { cause };
         let removed = removed
             .into_values()
             .map(|it| (it.instance_address(), ChangeEffect::Removed, removal_cause));

@@ -3,6 +3,7 @@
 use super::*;
 use crate::naming::ChangeCause::{
     ClientRequest, ConnectionClosed, Deregistered, HeartbeatExpired, HeartbeatResumed, NodeLost,
+    Replaced,
 };
 use crate::naming::ChangeEffect::{Healthy, Registered, Removed, Unhealthy};
 use crate::naming::{ChangeCause, ChangeEffect};
@@ -79,4 +80,15 @@ async fn flapping_service_leaves_room_for_others() {
     let journal = cluster.nodes[0].take_journal().services;
     let counts = |name| (journal[&service(name)].entries.len(), journal[&service(name)].dropped);
     assert_eq!([counts("flapping"), counts("quiet")], [(2000, 8000), (2, 0)]);
+}
+
+#[tokio::test]
+async fn single_registration_of_another_port_is_a_replacement() {
+    let cluster = TestCluster::new(1);
+    cluster.connect(0, "a", &[80, 81]);
+    assert_eq!(cluster.changes().len(), 2);
+    cluster.connect(0, "a", &[80]);
+    assert_eq!(cluster.changes(), [(81, Removed, Deregistered)]);
+    cluster.connect(0, "a", &[82]);
+    assert_eq!(cluster.changes(), [(80, Removed, Replaced), (82, Registered, ClientRequest)]);
 }

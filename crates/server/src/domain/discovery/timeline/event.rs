@@ -57,6 +57,9 @@ pub struct ServiceEvent {
     /// Whether another process at the address may have received the config instead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_ambiguous: bool,
+    /// Whether the cause is [`ChangeCause::Replaced`], which `cause` loses when it is encoded.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_replaced: bool,
     /// Whether a paused or isolated node recorded the event, so that the client may only have moved.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unconfirmed: bool,
@@ -78,6 +81,7 @@ impl ServiceEvent {
             subscribers: None,
             count: None,
             is_ambiguous: false,
+            is_replaced: false,
             is_unconfirmed: false,
         }
     }
@@ -91,7 +95,24 @@ impl From<JournalEntry> for ServiceEvent {
             cluster: Some(address.cluster.into()),
             client: client.map(|client| client.as_str().to_owned()),
             cause: Some(cause),
+            is_replaced: cause == ChangeCause::Replaced,
             ..Self::new(ServiceEventKind::Instance(effect), time_ms)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::naming::InstanceAddress;
+
+    use super::*;
+
+    #[test]
+    fn replacement_is_encoded_with_a_released_cause() {
+        let address = InstanceAddress { ip: "10.0.0.1".into(), port: 80, cluster: "c".into() };
+        let (effect, cause) = (ChangeEffect::Removed, ChangeCause::Replaced);
+        let entry = JournalEntry { time_ms: 1, address, client: None, effect, cause };
+        let event = serde_json::json!(ServiceEvent::from(entry));
+        assert!(event["cause"] == "deregistered" && event["isReplaced"] == true, "{event}");
     }
 }

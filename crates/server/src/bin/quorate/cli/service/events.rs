@@ -69,6 +69,7 @@ fn cells(event: &ServiceEvent) -> Vec<String> {
     let details = [
         event.cause.map(|cause| match (cause, is_removal) {
             (ChangeCause::Operator, true) => "deregistered by an operator".to_owned(),
+            _ if event.is_replaced => ChangeCause::Replaced.to_string(),
             _ => cause.to_string(),
         }),
         event.check.as_ref().map(ToString::to_string),

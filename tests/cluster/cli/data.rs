@@ -108,6 +108,15 @@ async fn config_accepts_common_verbs_and_flags() {
 }
 
 #[tokio::test]
+async fn mcp_publish_accepts_registry_entry() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    let cli = Cli::new(&cluster);
+    let server = json!({"name": "files", "version": "1.0.0", "protocol": "stdio"});
+    cli.save("entry.json", &json!({"server": server, "_meta": {}}).to_string());
+    assert_eq!(cli.json("mcp publish ~/entry.json").await["name"], "files");
+}
+
+#[tokio::test]
 async fn oversized_content_is_rejected_without_reading_it() {
     let cluster = Cluster::start(1).await;
     let cli = Cli::new(&cluster);

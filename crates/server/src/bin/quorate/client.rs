@@ -117,7 +117,7 @@ impl ApiClient {
             return Ok(server);
         }
         let token = match token_file {
-            Some(path) => Some(text_file::read(path.as_ref(), None)?),
+            Some(path) => Some(text_file::read_unicode(path.as_ref())?),
             None => token.clone(),
         };
         let mut token = token.map(|token| ClientCredentials::Token(token.trim().to_owned()));

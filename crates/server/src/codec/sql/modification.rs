@@ -65,7 +65,8 @@ fn target_columns(table: &mut Table, listed: Option<Vec<String>>) -> Result<Vec<
         (Some(names), _) => names,
         (None, Some(columns)) => columns.iter().map(|column| column.name.clone()).collect(),
         (None, None) => {
-            let reason = "the file has neither a column list nor a CREATE TABLE statement for it";
+            let reason = "the file has neither a column list nor a CREATE TABLE statement for it \
+                          (run mysqldump with --complete-insert, or without --no-create-info)";
             return Err(Cause::Inexact(reason.to_owned()));
         }
     };

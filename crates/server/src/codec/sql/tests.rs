@@ -142,7 +142,7 @@ fn inexact_statements_fail_with_line_and_verb() {
         assert_fails(format!("{POSTGRES}{statement}"), expected);
     }
     assert_fails("DELETE FROM config_info WHERE dataid='a';", "no column \"dataid\"");
-    assert_fails("INSERT INTO config_info VALUES (1);", "neither a column list");
+    assert_fails("INSERT INTO config_info VALUES (1);", "--complete-insert");
     assert_fails("UPDATE config_info SET content='x';", "rows that are not in this file");
 }
 

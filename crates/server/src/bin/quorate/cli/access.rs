@@ -234,7 +234,7 @@ fn redirect_uris(change: &AccessChange) -> String {
 pub(super) fn read_password(password: Password) -> Result<Option<String>> {
     let (text, source) = match password {
         Password::Generated => return Ok(None),
-        Password::File(path) => (text_file::read(&path, None)?, text_file::label(&path)),
+        Password::File(path) => (text_file::read_unicode(&path)?, text_file::label(&path)),
         Password::Prompt => {
             let first = prompt_without_echo("Password: ")?;
             if std::io::stdin().is_terminal() && prompt_without_echo("Confirm password: ")? != first

@@ -107,7 +107,7 @@ struct IntegrationClient {
 }
 
 fn read_secret(file: Option<PathBuf>) -> Result<Option<String>> {
-    file.map(|file| Ok(text_file::read(&file, None)?.trim().to_owned())).transpose()
+    file.map(|file| Ok(text_file::read_unicode(&file)?.trim().to_owned())).transpose()
 }
 
 /// Reads the `Name: value` lines of the flags and the file. No error quotes one, as it may be secret.

@@ -131,7 +131,7 @@ impl MetadataFile {
         if !path.exists() {
             return Ok(Self::default());
         }
-        let text = text_file::read(&path, None)?;
+        let text = text_file::read_unicode(&path)?;
         toml::from_str(&text).with_context(|| format!("invalid {}", path.display()))
     }
 

@@ -31,6 +31,26 @@ enum ReadError {
     Io(#[from] io::Error),
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "not valid {name}: save the file as UTF-8, or pass its encoding, for example --encoding {guess}"
+)]
+struct WrongEncoding {
+    name: &'static str,
+    guess: &'static str,
+}
+
+/// Removes the advice about `--encoding` from an error, for a file that has no such flag.
+pub(crate) fn without_flag(error: anyhow::Error) -> anyhow::Error {
+    let Some(&WrongEncoding { name, .. }) = error.downcast_ref() else { return error };
+    anyhow!("{error}: not valid {name}: save the file as UTF-8")
+}
+
+/// Like [`read`], for a file whose encoding no flag selects.
+pub(crate) fn read_unicode(path: &Path) -> Result<String> {
+    read(path, None).map_err(without_flag)
+}
+
 /// Returns true if `path` is `-` or another name for standard input.
 pub(crate) fn is_stdin(path: &Path) -> bool {
     ["-", "/dev/stdin", "/dev/fd/0", "/proc/self/fd/0"].iter().any(|name| path == Path::new(name))
@@ -135,9 +155,7 @@ fn decode(bytes: &[u8], encoding: Option<&str>) -> Result<String> {
         if guess == name {
             bail!("not valid {name}: the file is corrupt or has another encoding");
         }
-        bail!(
-            "not valid {name}: save the file as UTF-8, or pass its encoding, for example --encoding {guess}"
-        );
+        bail!(WrongEncoding { name, guess });
     }
     Ok(text.into_owned())
 }
@@ -245,5 +263,13 @@ mod tests {
         ] {
             assert_eq!(match_line_endings(saved, current), expected, "{saved:?} {current:?}");
         }
+    }
+
+    #[test]
+    fn error_omits_flag_that_command_lacks() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), b"caf\xe9").unwrap();
+        let error = format!("{:#}", read_unicode(file.path()).unwrap_err());
+        assert_eq!(error, label(file.path()) + ": not valid UTF-8: save the file as UTF-8");
     }
 }

@@ -135,13 +135,17 @@ fn unmask(url: &str, stored: Option<&OutboundEndpoint>) -> Result<String, Integr
     }
 }
 
-fn check_authorization(header: &str) -> Result<(), IntegrationError> {
+/// Returns the value of an `Authorization` header that may have been copied with its name.
+fn parse_authorization(header: &str) -> Result<&str, IntegrationError> {
+    let named =
+        header.split_once(':').filter(|it| it.0.trim().eq_ignore_ascii_case("authorization"));
+    let header = named.map_or(header, |(_, value)| value.trim());
     let is_valid = !header.trim().is_empty()
         && header.len() <= MAX_AUTHORIZATION_BYTES
         && HeaderValue::from_str(header).is_ok();
     let reason = "expected one line of 1 to 8192 bytes, such as \"Bearer TOKEN\"";
     if is_valid {
-        Ok(())
+        Ok(header)
     } else {
         Err(IntegrationError::Invalid { field: "authorization", reason })
     }
@@ -203,7 +207,8 @@ impl Integrations {
     ) -> Result<EndpointSummary, IntegrationError> {
         let url = String::from(parse_url(&request.url)?);
         check_pattern("namespaces", &request.namespaces)?;
-        request.authorization.as_deref().map(check_authorization).transpose()?;
+        let authorization =
+            request.authorization.as_deref().map(parse_authorization).transpose()?;
         let headers = parse_headers(&request.headers)?;
         if !headers.is_empty() {
             require_level(&self.node, DELIVERY_LEVEL, deadline).await?;
@@ -223,7 +228,7 @@ impl Integrations {
                     return Err(IntegrationError::Invalid { field: "keepAuthorization", reason });
                 }
                 endpoint.authorization = stored.authorization;
-            } else if let Some(header) = &request.authorization {
+            } else if let Some(header) = authorization {
                 endpoint.authorization = Some(self.encrypt(&context, header)?);
             }
             if request.keep_headers {
@@ -295,5 +300,13 @@ mod tests {
         ] {
             assert!(parse_url(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn authorization_loses_only_its_header_name() {
+        for header in ["Key a:b", "Authorization: Key a:b", "authorization:Key a:b"] {
+            assert_eq!(parse_authorization(header).unwrap(), "Key a:b");
+        }
+        parse_authorization("Authorization: ").unwrap_err();
     }
 }

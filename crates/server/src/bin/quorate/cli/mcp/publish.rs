@@ -86,6 +86,12 @@ fn draft(args: &McpPublishArgs, namespace: &str) -> Result<McpDraft> {
     ensure!(args.stdin_count() < 2, "only one file can be read from standard input");
     let read = |path: &Path| read_json_object(path, args.encoding.as_deref());
     let mut server = read(&args.file)?;
+    // The MCP Registry API wraps each server in an entry.
+    if !server.contains_key("name")
+        && let Some(Value::Object(inner)) = server.shift_remove("server")
+    {
+        server = inner;
+    }
     // The output of `get --json` includes the tools and resources.
     let mut part = |field: &str, file: Option<&Path>| -> Result<Option<Value>> {
         let embedded = server.shift_remove(field).filter(|value| !value.is_null());

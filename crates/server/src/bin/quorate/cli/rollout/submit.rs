@@ -42,7 +42,7 @@ fn read_strategy(argument: &str) -> Result<Value> {
     let text = if argument.trim_start().starts_with('{') {
         argument.to_owned()
     } else if argument.ends_with(".json") || argument.contains('/') {
-        text_file::read(Path::new(argument), None)
+        text_file::read_unicode(Path::new(argument))
             .with_context(|| format!("cannot read the strategy file {argument}"))?
     } else {
         return Ok(argument.into());

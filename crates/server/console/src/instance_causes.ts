@@ -5,6 +5,7 @@ import { t } from "./i18n.ts";
 const CAUSES = [
   "client_request",
   "deregistered",
+  "replaced",
   "connection_closed",
   "heartbeat_expired",
   "heartbeat_resumed",

@@ -275,3 +275,12 @@ export async function checkSyntax(
   const { mistake, warnings = [] } = response as { mistake: SyntaxProblem | null; warnings?: ContentWarning[] };
   return mistake ?? (warnings[0] && { ...warnings[0], warnings });
 }
+
+/** Returns the validation or masking rules in the content that match no config. */
+export async function findUnmatchedRules(key: ConfigKey, content: string, signal: AbortSignal): Promise<string[]> {
+  if (key.group !== RULES_GROUP) return [];
+  const params = { ...nacosKeyParams(key), content, "dry-run": "true" };
+  const response = await requestJson("POST", PATH, { params, signal });
+  const { warnings = [] } = (response as { data: { warnings?: ContentWarning[] } }).data;
+  return warnings.filter((it) => it.code === "unmatched_rule").map((it) => it.text.replace(/ matches no .*/, ""));
+}

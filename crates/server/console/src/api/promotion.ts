@@ -17,7 +17,7 @@ export type Obstacle =
   | { code: "hidden"; subject: NonNullable<MaskedVersion["hidden"]> }
   | { code: "format" | "tooLarge" | "encrypted" | "managed" | "tooManyPatterns"; subject?: undefined }
   | { code: "malformedSource" | "malformedTarget"; subject: { format: string; line: number | null } }
-  | { code: "unknownKey" | "unwritable" | "sideEffect" | "placeholder" | "order"; subject: string };
+  | { code: "unknownKey" | "unwritable" | "sideEffect" | "placeholder"; subject: string };
 
 export interface Promotion {
   changes: KeyChange[];

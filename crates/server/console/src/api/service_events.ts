@@ -9,6 +9,8 @@ export interface ServiceEvent {
   ip?: string;
   port?: number;
   cause?: string;
+  /** Whether the same client registered another address instead. */
+  isReplaced?: boolean;
   check?: UnhealthyCause;
   config?: { namespace: string; group: string; dataId: string };
   /** The revision of `config`. Absent if the config was deleted. */

@@ -102,6 +102,7 @@ export const DIAGNOSTICS = {
     "the content has too many keys, so duplicates after this position are not reported",
     "键太多，此位置之后的重复键不再报告",
   ],
+  ruleUnmatched: ["{rule} matches no existing configuration.", "{rule} 未匹配任何现有配置。"],
   pitfallMoreWarnings: [
     "further warnings from this position on are omitted",
     "从此位置开始的其他警告已省略",

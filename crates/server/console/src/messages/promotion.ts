@@ -73,10 +73,6 @@ export const PROMOTION = {
     "{name} would change too, for example through a YAML anchor. Select it, or edit the target.",
     "{name} 也会随之改变（例如通过 YAML 锚点）。请一并选择，或手动编辑目标配置。",
   ],
-  obstacle_order: [
-    "{name} cannot be placed in the source's order. Clear it, and edit the target.",
-    "无法按源配置中的顺序放置 {name}。请取消选择，并手动编辑目标配置。",
-  ],
   obstacle_placeholder: [
     "{name} has a mask in the source instead of its real value.",
     "源配置中 {name} 的值是脱敏占位符，而不是真实值。",

@@ -39,6 +39,7 @@ export const SERVICE_EVENTS = {
   serviceEventsTruncated: ["Showing the newest {n} of {total} events.", "共 {total} 个事件，仅显示最新的 {n} 个。"],
   instanceCause_client_request: ["Client request", "客户端请求"],
   instanceCause_deregistered: ["Deregistered", "客户端注销"],
+  instanceCause_replaced: ["Replaced; use batch registration to keep both", "被新注册的地址替换；如需保留两者，请使用批量注册"],
   instanceCause_connection_closed: ["Connection closed", "连接已断开"],
   instanceCause_heartbeat_expired: ["Heartbeat expired", "心跳超时"],
   instanceCause_heartbeat_resumed: ["Heartbeat resumed", "心跳恢复"],

@@ -21,6 +21,7 @@ import { hasQuorum } from "../../status.ts";
 import { PublishOptions } from "../config/publish_options.tsx";
 import { usePublishPlan } from "../config/publish_plan.ts";
 import { showOutcome } from "../config/undo.tsx";
+import { UnmatchedRules } from "../config/unmatched_rules.tsx";
 
 const RULES = { group: RULES_GROUP, id: "secrets.json" };
 const LISTS = ["keys", "configs", "exceptKeys"] as const;
@@ -134,6 +135,9 @@ function MaskingForm({
             onChange={(lines) => setRules({ ...rules, [list]: lines.length > 0 ? lines : undefined })}
           />
         ))}
+      {isOn && rules["configs"] !== undefined && (
+        <UnmatchedRules configKey={key} content={formatJson({ configs: linesOf("configs") })} />
+      )}
       <PublishOptions plan={plan} />
     </ConfirmDialog>
   );

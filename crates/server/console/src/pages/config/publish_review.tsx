@@ -41,6 +41,7 @@ import { isProtected } from "./protection.ts";
 import { PublishOptions } from "./publish_options.tsx";
 import { openRollout, usePublishPlan } from "./publish_plan.ts";
 import { RevealGate } from "./reveal.tsx";
+import { UnmatchedRules } from "./unmatched_rules.tsx";
 
 const TEXT = {
   publish: { title: "publishTitle", action: "publish", done: "publishedOne" },
@@ -197,6 +198,7 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
           onChange={shown.encryptedDataKey === "" ? edit : undefined}
         />
         <SyntaxAlert format={format} problem={problem} />
+        <UnmatchedRules configKey={key} content={shown.content} />
         <PublishOptions plan={plan} blockedHint={t("grayNeedsRollout")} />
         <NoteField note={note} onInput={setNote} />
       </div>

@@ -2,7 +2,7 @@
 //! the effect of promotions, and the masked diff's claim that only the formatting changed.
 
 use quorate::document::format::DocumentFormat::{self, Properties, Yaml};
-use quorate::document::lookup::{self, FoundValue};
+use quorate::document::lookup;
 use quorate::domain::config::masking::view::SecretComparison;
 use quorate::domain::config::masking::{ConfigMasking, ContentDiff, ContentVersion, DiffOperand};
 use serde_json::{Value, json};
@@ -140,13 +140,11 @@ async fn agreed_values(format: DocumentFormat, files: &[String]) -> Vec<Vec<Valu
     let loaded = run_class("app.Profiles", &inputs).await;
     for ((text, active), expected) in cases().zip(&loaded) {
         let read = |name: String| {
-            let value = match lookup::get(format, text, &format!("{name}@{active}")).ok()? {
-                FoundValue::Scalar(value) => value,
-                FoundValue::Collection(all) => {
-                    Vec::from_iter(all.into_iter().map(|it| it.1)).join(",")
-                }
-            };
-            Some((name, value))
+            let value = lookup::get(format, text, &format!("{name}@{active}")).ok()?;
+            let items = value
+                .as_object()
+                .map(|it| Vec::from_iter(it.values().filter_map(Value::as_str)).join(","));
+            Some((name, items.map_or(value, Value::from)))
         };
         assert_eq!(
             &Value::from_iter(names().into_iter().filter_map(read)),

@@ -12,6 +12,7 @@ use std::fmt;
 use std::io::{Cursor, Write};
 
 use bytes::Bytes;
+use quorate_core::content::ContentType;
 use serde::Deserialize;
 use thiserror::Error;
 use zip::write::SimpleFileOptions;
@@ -219,7 +220,7 @@ fn read_old(files: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, Archive
             group: (*group).to_owned(),
             data_id: (*data_id).to_owned(),
             content: require_text(&name, content)?.into(),
-            kind: type_from_extension(data_id).to_owned(),
+            kind: ContentType::from_extension(data_id).as_str().to_owned(),
             app: apps.remove(old_key(group, data_id).as_str()).map(str::to_owned),
             ..ArchiveItem::default()
         });
@@ -234,19 +235,6 @@ fn old_key(group: &str, data_id: &str) -> String {
         None => data_id.to_owned(),
     };
     format!("{group}.{data_id}.app")
-}
-
-fn type_from_extension(data_id: &str) -> &'static str {
-    let extension = data_id.rsplit_once('.').map_or("", |(_, extension)| extension);
-    match extension.to_ascii_lowercase().as_str() {
-        "yml" | "yaml" => "yaml",
-        "properties" => "properties",
-        "json" => "json",
-        "xml" => "xml",
-        "htm" | "html" => "html",
-        "toml" => "toml",
-        _ => "text",
-    }
 }
 
 /// One configuration in `.metadata.yml`.

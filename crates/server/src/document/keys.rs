@@ -1,9 +1,10 @@
 //! The keys of a config and their values, as an application reads them. A list is one value.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 
 use super::error::UnreadableContent;
+use super::findings::{PitfallCounts, path_hash};
 use super::flat::{FlatContent, FlatKey, FlatValue};
 use super::format::{DocumentFormat, camel_case, prefixes, quote};
 use super::outline::OutlineEntry;
@@ -99,6 +100,7 @@ pub(crate) struct KeyedText {
     pub(super) text: String,
     pub(super) has_bom: bool,
     pub(super) comments: Vec<Range<usize>>,
+    pub(super) pitfalls: PitfallCounts,
     pub(super) documents: Vec<OutlineEntry>,
     /// The profile of each document.
     pub(crate) profiles: Vec<String>,
@@ -131,6 +133,7 @@ impl KeyedText {
             text: text.to_owned(),
             has_bom,
             comments,
+            pitfalls: flat.tree.pitfalls.clone(),
             documents,
             profiles,
             has_overridden: flat.values.len() > values.values().map(|it| it.parts.len()).sum(),
@@ -161,20 +164,43 @@ impl KeyedText {
             values.map(|(key, it)| (ProfileKey { profile: String::new(), ..key }, it)).collect();
     }
 
-    /// Renames keys such as `maxSize` to the target's `max-size`, so that only their values change.
+    /// Renames keys and parent keys such as `maxSize` to the target's `max-size`, unless a side has
+    /// both spellings.
     pub(crate) fn adopt_spellings(&mut self, target: &Self) {
-        let only_in = |own: &Self, other: &Self| -> BTreeMap<_, _> {
-            let keys = own.values.keys().filter(|it| !other.values.contains_key(it));
-            let keys = keys.filter(|it| own.format.has_spring_keys() && !it.is_activation());
-            keys.map(|key| (key.with_path(&camel_case(&key.path)), key.clone())).collect()
+        fn names(text: &KeyedText) -> BTreeSet<(&str, &str)> {
+            let keys = text.values.keys().filter(|_| text.format.has_spring_keys());
+            keys.flat_map(|key| prefixes(&key.path).map(|it| (&*key.profile, it))).collect()
+        }
+        let (own, theirs) = (names(self), names(target));
+        let spellings = theirs.difference(&own);
+        let spellings: HashMap<_, _> = spellings
+            .map(|(profile, path)| (path_hash((profile, camel_case(path))), *path))
+            .collect();
+        let rename = |key: &ProfileKey| {
+            let mut new =
+                prefixes(&key.path).take_while(|it| !theirs.contains(&(&key.profile, it)));
+            let path = new.find_map(|it| {
+                let start = spellings.get(&path_hash((&key.profile, camel_case(it))))?;
+                Some([start, slice(&key.path, it.len()..)].concat())
+            })?;
+            Some((key.with_path(&path), key.clone()))
         };
-        let added = only_in(self, target);
-        for (name, key) in only_in(target, self) {
-            if let Some(KeyedValue { levels, .. }) = target.values.get(&key)
-                && let Some(value) = added.get(&name).and_then(|it| self.values.remove(it))
-            {
-                self.values.insert(key, KeyedValue { levels: levels.clone(), ..value });
+        let renamed: BTreeMap<_, _> = self.values.keys().filter_map(rename).collect();
+        for (new, old) in renamed {
+            let Some(mut value) = self.values.remove(&old) else { continue };
+            // Both spellings have the same dots.
+            let (mut parts, mut old_start, mut start) = (new.path.split('.'), 0, 0);
+            for KeyLevel { end, spelling } in &mut value.levels {
+                let old_name = slice(&old.path, old_start..*end);
+                let name =
+                    Vec::from_iter(parts.by_ref().take(old_name.split('.').count())).join(".");
+                (old_start, *end) = (*end + 1, start + name.len());
+                start = *end + 1;
+                if name != old_name {
+                    *spelling = self.format.spell(&name);
+                }
             }
+            self.values.insert(new, value);
         }
     }
 

@@ -36,14 +36,6 @@ pub enum LookupError {
     SideEffect(String),
 }
 
-/// The value of a key as an application reads it, without resolving placeholders.
-#[derive(Debug, PartialEq, Eq)]
-pub enum FoundValue {
-    Scalar(String),
-    /// The paths and values in a list or a mapping.
-    Collection(Vec<(String, String)>),
-}
-
 /// A scalar, and the key whose value has it.
 struct NamedScalar<'a> {
     path: String,
@@ -79,11 +71,12 @@ fn parse(
     Ok((keyed, ProfileKey { profile: profile.to_owned(), path: path.to_owned() }))
 }
 
-/// Returns the value that Spring reads if the name's comma-separated profiles are active.
+/// Returns the value that Spring reads if the name's comma-separated profiles are active, without
+/// resolving placeholders. It is a string, or an object with the paths in a list or a mapping.
 ///
 /// # Errors
 /// The content has no keys, or not this one.
-pub fn get(format: DocumentFormat, text: &str, name: &str) -> Result<FoundValue, LookupError> {
+pub fn get(format: DocumentFormat, text: &str, name: &str) -> Result<Value, LookupError> {
     let (keyed, ProfileKey { profile, path }) = parse(format, text, name)?;
     let conditions = keyed.values.iter().filter(|(key, it)| key.is_activation() && !it.is_empty());
     let inactive: BTreeSet<_> = conditions
@@ -102,15 +95,13 @@ pub fn get(format: DocumentFormat, text: &str, name: &str) -> Result<FoundValue,
         .partition(|it| last.get(&bound(it)) == Some(&it.value.document));
     let relaxed = || found.iter().find(|it| format.relaxed(&it.path) == wanted);
     if let Some(it) = found.iter().rfind(|it| it.path == path).or_else(relaxed) {
-        return Ok(FoundValue::Scalar(it.part.value.clone()));
+        return Ok(it.part.value.clone().into());
     }
     if found.is_empty() {
         let other = others.first().map(|it| it.key.with_path(&path).to_string());
         return Err(other.map_or(LookupError::Missing, LookupError::Similar));
     }
-    Ok(FoundValue::Collection(
-        found.into_iter().map(|it| (it.path, it.part.value.clone())).collect(),
-    ))
+    Ok(found.into_iter().map(|it| (it.path, it.part.value.clone())).collect())
 }
 
 /// Returns the text with a key changed or added. Nothing else changes.
@@ -139,14 +130,15 @@ pub fn set(
     };
     let mut source = KeyedText::parse(format, &sample(format, &literal))?;
     let (_, new) = source.values.pop_first().ok_or(LookupError::Unwritable)?;
-    source.values.insert(key.clone(), KeyedValue { levels, ..new });
-    merge(&source, &target, &[&key]).map(|it| target.with_bom(it)).map_err(
-        |failure| match failure {
+    source.values.insert(key, KeyedValue { levels, ..new });
+    source.adopt_spellings(&target);
+    merge(&source, &target, &Vec::from_iter(source.values.keys()))
+        .map(|it| target.with_bom(it))
+        .map_err(|failure| match failure {
             MergeFailure::Unwritable(_) => LookupError::Unwritable,
             MergeFailure::SideEffect(other) => LookupError::SideEffect(other.to_string()),
             MergeFailure::TooLarge => UnreadableContent::TooLarge.into(),
-        },
-    )
+        })
 }
 
 /// Returns the scalar that `key` names, or `None` if the key can be added.

@@ -6,6 +6,7 @@ use super::edit::{CopyMode, edit};
 use super::error::UnreadableContent;
 use super::format::DocumentFormat;
 use super::keys::{KeyedText, KeyedValue};
+use super::pitfall::Pitfall;
 use super::profiles::ProfileKey;
 use super::text::{LINE_BREAKS, line_break, remove_comments};
 
@@ -55,6 +56,17 @@ impl<'a> MergeGoal<'a> {
         mode: CopyMode,
     ) -> Result<KeyedText, UnreadableContent> {
         let result = target.reparse(&edit(self.source, target, keys, mode))?;
+        // Our parser accepts some text on which Spring Boot fails.
+        for pitfall in [Pitfall::DuplicateKey, Pitfall::DocumentStart, Pitfall::Tab] {
+            let has_it = |text: &KeyedText| text.pitfalls.contains_key(&pitfall);
+            if target.format == DocumentFormat::Yaml
+                && has_it(&result)
+                && !has_it(target)
+                && !has_it(self.source)
+            {
+                return Err(UnreadableContent::Malformed);
+            }
+        }
         let lacks_break = target.text.ends_with(|it| !LINE_BREAKS.contains(&it));
         let stripped = result.text.strip_suffix(line_break(&target.text)).filter(|_| lacks_break);
         let stripped = stripped.and_then(|it| target.reparse(it).ok());

@@ -1,7 +1,7 @@
 //! Tests of reading, setting and counting keys. `interop spring_profiles::` compares with Spring.
 
 use super::format::DocumentFormat::{Json, Properties, Toml, Xml, Yaml};
-use super::lookup::{FoundValue, LookupError, get, set};
+use super::lookup::{LookupError, get, set};
 use super::readers::{check, count_added_keys};
 
 #[test]
@@ -48,9 +48,9 @@ fn get_returns_value_of_active_profiles() {
         ("late@p", "2"),
         ("me@x", "y"),
     ] {
-        assert_eq!(get(Yaml, text, name), Ok(FoundValue::Scalar(value.into())), "{name}");
+        assert_eq!(get(Yaml, text, name), Ok(value.into()), "{name}");
     }
-    let hosts = FoundValue::Collection(vec![("db.hosts[0]".into(), "c".into())]);
+    let hosts = serde_json::json!({"db.hosts[0]": "c"});
     assert_eq!(get(Yaml, text, "db.hosts@p"), Ok(hosts));
     assert_eq!(get(Yaml, text, "own"), Err(LookupError::Similar("own@p & !q".into())));
     assert_eq!(get(Json, r#"{"a-b": 1}"#, "aB"), Err(LookupError::Missing));
@@ -79,6 +79,7 @@ fn set_keeps_comments_layout_and_quoting() {
         (Yaml, "\u{feff}a:  1 # c\r\nb: 2", "a=8", "\u{feff}a:  8 # c\r\nb: 2"),
         (Yaml, "a:\n    b: 1\nz: 1\n", "a.c.d=x", "a:\n    b: 1\n    c:\n        d: x\nz: 1\n"),
         (Yaml, "max-size: '1'\n", "maxSize=2", "max-size: '2'\n"),
+        (Yaml, "my-db:\n  a: 1\n", "myDb.b=2", "my-db:\n  a: 1\n  b: 2\n"),
         (Yaml, "a: 1\n", "a=1.10", "a: \"1.10\"\n"),
         (Yaml, "a: [x, {b: y}] # c\n", "a[1].b=p,q", "a: [x, {b: \"p,q\"}] # c\n"),
         (Yaml, "a: 1\n---\nspring.profiles: p\n", "a@p=2", "a: 1\n---\nspring.profiles: p\na: 2\n"),
@@ -101,7 +102,7 @@ fn set_value_stays_text() {
     {
         for (value, name) in values.split('|').flat_map(|it| [(it, "a"), (it, "n.m")]) {
             let found = set(format, text, name, value).and_then(|it| get(format, &it, name));
-            assert_eq!(found, Ok(FoundValue::Scalar(value.into())), "{format:?} {name}");
+            assert_eq!(found, Ok(value.into()), "{format:?} {name}");
         }
     }
 }

@@ -58,6 +58,11 @@ pub(super) fn read<'a>(
     }
     let (parents, end, checked, searched, references, is_switch) = Default::default();
     let mut walk = YamlWalk { text, out, parents, end, checked, searched, references, is_switch };
+    // SnakeYAML fails on the end of a document that has not started.
+    let first = lines(text).find(|(_, it)| it.trim_start().starts_with(|it| it != '#'));
+    if let Some((at, _)) = first.filter(|(_, it)| it.split(' ').next() == Some("...")) {
+        walk.out.findings.add(at, Pitfall::DocumentStart);
+    }
     let mut has_document = false;
     for event in Parser::new_from_str(text) {
         let (event, span) = event.map_err(malformed)?;

@@ -46,7 +46,6 @@ pub(crate) use self::request::{
     PublishRequest, clone_metadata, from_archive_item, into_change_items, read_metadata, rule,
     stored_metadata, to_archive_item,
 };
-use self::validation::PublishedType;
 use super::operation::error::{OperationError, Subject};
 use super::operation::propose::is_conflict;
 use super::safe_changes::policy::emergency::Emergency;
@@ -231,16 +230,8 @@ pub(crate) async fn check(node: &Node, request: &PublishRequest) -> Result<(), O
         let content = (request.content.len(), request.md5);
         capacity::check(node, &[(&request.key, Some(content))]).await?;
     }
-    let (kind, data_key) = (published_type(node, request), &request.metadata.encrypted_data_key);
+    let (kind, data_key) = (request.published_type(node), &request.metadata.encrypted_data_key);
     content_check::check(node, &request.key, kind, &request.content, data_key).await
-}
-
-/// Returns the type to validate. A gray release has none of its own, and takes the formal config's.
-fn published_type(node: &Node, request: &PublishRequest) -> PublishedType {
-    let formal = request.rule.as_ref().and_then(|_| node.store().config(&request.key).0);
-    let kind = formal.map_or(request.content_type, |formal| formal.content_type());
-    let is_stated = !request.lacks_type && !request.metadata.keeps_type;
-    PublishedType { kind, is_explicit: is_stated && kind == request.content_type }
 }
 
 /// New values for a config's metadata. `None` keeps the stored value.

@@ -82,7 +82,7 @@ pub(crate) async fn predict(
     let needs_type = [(&*request.key, request.needs_stored_type())];
     let barrier = config::await_types(node, &needs_type, deadline).await;
     let request = config::with_resolved_type(node, request);
-    let (kind, content) = (config::published_type(node, &request), request.content.clone());
+    let (kind, content) = (request.published_type(node), request.content.clone());
     let checked = match barrier {
         Ok(()) => config::check(node, &request).await,
         unknown => unknown,

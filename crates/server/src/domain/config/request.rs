@@ -9,7 +9,9 @@ use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
 use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::gray::GrayRule;
+use quorate_raft::node::Node;
 
+use super::validation::PublishedType;
 use crate::auth::{Allowed, Write};
 use crate::codec::archive::ArchiveItem;
 
@@ -88,6 +90,14 @@ impl PublishRequest {
     /// without a type, and for a gray release.
     pub(crate) const fn needs_stored_type(&self) -> bool {
         self.metadata.keeps_type || self.rule.is_some()
+    }
+
+    /// Returns the type to validate. A gray release has none of its own, and takes the formal config's.
+    pub(super) fn published_type(&self, node: &Node) -> PublishedType {
+        let formal = self.rule.as_ref().and_then(|_| node.store().config(&self.key).0);
+        let kind = formal.map_or(self.content_type, |formal| formal.content_type());
+        let is_stated = !self.lacks_type && !self.metadata.keeps_type;
+        PublishedType { kind, is_explicit: is_stated && kind == self.content_type }
     }
 
     /// Converts the request to the command to propose.

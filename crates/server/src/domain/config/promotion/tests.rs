@@ -216,7 +216,7 @@ fn secrets_are_copied_only_by_name_and_never_shown() {
         Yaml,
         &[
             [source, "", "", "port: 1\n"],
-            [source, target, "*", "password: Prd9secret\nport: 1\n"],
+            [source, target, "*", "port: 1\npassword: Prd9secret\n"],
             [source, target, "password", "password: Stg9secret\n"],
         ],
     );

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use quorate::document::format::DocumentFormat;
-use quorate::document::lookup::{self, FoundValue};
+use quorate::document::lookup;
 use quorate::domain::config::masking::CIPHER_PREFIX;
 use quorate_core::content::ContentType;
 use serde_json::{Value, json};
@@ -32,16 +32,11 @@ pub(super) fn get(
     content: &str,
     key: &str,
 ) -> Result<String> {
-    let found = lookup::get(format_of(name, config)?, content, key)
+    let value = lookup::get(format_of(name, config)?, content, key)
         .with_context(|| format!("cannot read key {key:?} of {name}"))?;
-    let (text, value) = match found {
-        FoundValue::Scalar(value) => (format!("{value}\n"), Value::from(value)),
-        FoundValue::Collection(all) => {
-            let lines =
-                all.iter().map(|(path, it)| format!("{path} = {}\n", it.replace('\n', "\\n")));
-            (lines.collect(), Value::from_iter(all))
-        }
-    };
+    let plain = |it: &Value| it.as_str().unwrap_or_default().to_owned();
+    let line = |(path, it)| format!("{path} = {}\n", plain(it).replace('\n', "\\n"));
+    let text = value.as_object().map_or(plain(&value) + "\n", |all| all.iter().map(line).collect());
     Ok(ctx.format_result(&json!({"key": key, "value": value}), text))
 }
 

@@ -68,6 +68,12 @@ fn keys_of_target_stay_in_their_profile() {
 }
 
 #[test]
+fn result_that_spring_cannot_load_is_refused() {
+    let plan = plan(Yaml, "b: 1\n", "a: 1\n...\n---\nb: 1\n", "a");
+    assert_eq!(plan.obstacle, Some(PromotionObstacle::Unwritable("a".into())));
+}
+
+#[test]
 fn new_default_does_not_override_profile() {
     let target = "spring.profiles: x\nb: 9\n---\na: 1\n";
     check(Yaml, &[["a: 1\nb: 1\n", target, "b", &format!("b: 1\n---\n{target}")]]);
@@ -85,6 +91,12 @@ fn new_keys_keep_order_of_source() {
                 "m:\n  /a/**: 1\n  # c\n  /**: 9\n",
             ],
             ["a: 1\nb: 1\nc: 1\n", "b: 9\na: 9\nz: 9\n", "", "b: 9\na: 9\nc: 1\nz: 9\n"],
+            [
+                "myMap:\n  /a: 1\n  /**: 1\n",
+                "my-map:\n  /**: 9\n",
+                "",
+                "my-map:\n  /a: 1\n  /**: 9\n",
+            ],
             ["m: {a: 1, b: 1, c: 1}", "m: {b: 9}", "", "m: {a: 1, b: 9, c: 1}"],
         ],
     );

@@ -11,9 +11,11 @@
 //! - [`store`]: the in-memory state, its on-disk copy and snapshot files.
 //! - [`naming`]: ephemeral service instances, replicated without Raft.
 //! - [`watch`], [`long_poll`], [`subscribe`]: the listener index, long polls and gRPC subscribers.
+//! - [`capacity`]: the rule by which namespaces share a bounded resource.
 //! - [`encryption`]: the interface to encryption at rest.
 //! - [`file_io`], [`failpoint`]: file I/O helpers and test failpoints.
 
+pub mod capacity;
 pub mod codec;
 pub mod command;
 pub mod content;

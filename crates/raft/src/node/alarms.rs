@@ -53,6 +53,8 @@ pub enum AlarmKind {
     Store,
     /// The data is near or over its quota.
     DataQuota,
+    /// The resource with this name, which all namespaces share, is nearly full.
+    Capacity(&'static str),
     /// Snapshots keep failing.
     Snapshot,
     /// An encryption key is missing, or files cannot be rewritten with the active one.

@@ -145,6 +145,11 @@ impl Node {
         self.inner.context.alarms.set(AlarmKind::Rollout, alarm, Duration::ZERO);
     }
 
+    /// Raises the alarm for a shared resource, or clears it if `alarm` is `None`.
+    pub fn set_capacity_alarm(&self, resource: &'static str, alarm: Option<Alarm>) {
+        self.inner.context.alarms.set(AlarmKind::Capacity(resource), alarm, Duration::ZERO);
+    }
+
     /// Raises the alarm for failing webhooks, or clears it if `alarm` is `None`.
     pub fn set_webhook_alarm(&self, alarm: Option<Alarm>) {
         self.inner.context.alarms.set(AlarmKind::Webhook, alarm, Duration::ZERO);

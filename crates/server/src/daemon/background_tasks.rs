@@ -9,7 +9,9 @@ use super::sd_notify;
 use crate::api::state::App;
 use crate::domain::access::{audit, maintenance, oidc_refresh};
 use crate::domain::ai::mcp::direct_sync;
-use crate::domain::cluster::{after_restore, backup, invalidation, traffic_history};
+use crate::domain::cluster::{
+    after_restore, backup, capacity_alarms, invalidation, traffic_history,
+};
 use crate::domain::discovery::timeline::ServiceTimeline;
 use crate::domain::discovery::{
     health_check, metadata_gc, notify, outage_monitor, state as naming_state, udp_push,
@@ -51,6 +53,9 @@ fn spawn_maintenance(tasks: &Supervisor, app: &App) {
     tasks.restartable("console updates", invalidations, invalidation::run_polling);
     tasks.restartable("lock expiry", app.node.clone(), lock::run_sweeper);
     tasks.restartable("restore alarm", app.node.clone(), after_restore::run_alarm);
+    tasks.restartable("capacity alarms", app.clone(), |app| {
+        capacity_alarms::run(app.node.clone(), Vec::new())
+    });
     if app.ai_settings.is_enabled {
         tasks.restartable("MCP endpoint sync", app.node.clone(), direct_sync::run);
     }

@@ -3,11 +3,13 @@
 //! - [`backup`], [`encryption`]: scheduled backups and encryption at rest.
 //! - [`after_restore`]: the work that a restored cluster suspends.
 //! - [`health`], [`problems`]: the quorum, and the problems on Overview and in `quorate doctor`.
+//! - [`capacity_alarms`]: the alarms for resources that all namespaces share.
 //! - [`invalidation`], [`resource_counts`], [`traffic_history`]: the console's reloads, totals and
 //!   the last hour's traffic.
 
 pub mod after_restore;
 pub mod backup;
+pub(crate) mod capacity_alarms;
 pub(crate) mod encryption;
 pub(crate) mod health;
 pub(crate) mod invalidation;

@@ -92,6 +92,7 @@ export const PROBLEMS = {
   ],
   remedy_membership_change_failing: ["Check the members' network and disk space.", "检查各成员的网络和磁盘空间。"],
   remedy_task_failing: ["Report this bug with the node's log.", "请附上节点日志报告此缺陷。"],
+  remedy_shared_capacity: ["Stop the application whose usage keeps growing.", "请停止用量持续增长的应用。"],
   remedy_connection_limit: ["Raise the open file limit, or add nodes.", "提高文件句柄上限，或增加节点。"],
   remedy_webhook_failing: ["Repair the receiver, or skip the event.", "修复接收端，或跳过该事件。"],
   remedy_webhook_disabled: ["Repair the receiver, then resume the webhook.", "修复接收端，然后恢复该 Webhook。"],

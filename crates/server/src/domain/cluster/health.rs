@@ -74,6 +74,7 @@ pub(crate) enum AlarmCode {
     RolloutStalled,
     RestoreUnfinished,
     TaskFailing,
+    SharedCapacity,
 }
 
 impl AlarmCode {
@@ -90,6 +91,7 @@ impl AlarmCode {
             AlarmKind::BrokenLink(_) => Self::BrokenLink,
             AlarmKind::Store => Self::StoreFailing,
             AlarmKind::DataQuota => Self::DataQuota,
+            AlarmKind::Capacity(_) => Self::SharedCapacity,
             AlarmKind::Snapshot => Self::SnapshotFailing,
             AlarmKind::Encryption => Self::Encryption,
             AlarmKind::Latency => Self::HighLatency,

@@ -69,6 +69,7 @@ export const ALARM_CODES = [
   "membership_change_failing",
   "connection_limit",
   "task_failing",
+  "shared_capacity",
   "webhook_failing",
   "backup_overdue",
   "encryption",

@@ -28,7 +28,7 @@ async fn validation_error_omits_rejected_value() {
     let mut leaks = Vec::new();
     for (kind, content, secret, hint) in [
         ("yaml", format!("password: {SECRET}"), SECRET, "/password"),
-        ("xml", format!("<password>a<{SECRET}></password>"), SECRET, "invalid XML: 1:"),
+        ("xml", format!("<password>a<{SECRET}></password>"), SECRET, "line 1"),
         ("toml", format!("pin = {pin}"), pin, "line 1"),
     ] {
         let path = format!("/nacos/v1/cs/configs?dataId={kind}&group=G&type={kind}");

@@ -31,14 +31,18 @@ async fn promotion_warns_about_default_and_writes_file() {
     let target = format!("url: {long}/prod\n");
     cli.publish("a.yml", &format!("url: {long}/staging\npool: 1\n")).await;
     cli.publish("b.yml", &target).await;
-    let default = cli.run("config promote a.yml b.yml -o ~/b.yml", "").await;
+    let default = cli.run("config promote a.yml b.yml --output-file ~/b.yml", "").await;
     Cli::check(&default, 0, "--key or --all");
     assert!(
         default.stdout.contains("x/staging") && default.stdout.contains("x/prod"),
         "{default:?}"
     );
-    cli.fails("config promote a.yml b.yml --key url -o ~/b.yml", "differs from the target").await;
-    let chosen = cli.run("config promote a.yml b.yml --key pool -o -", "").await;
+    cli.fails(
+        "config promote a.yml b.yml --key url --output-file ~/b.yml",
+        "differs from the target",
+    )
+    .await;
+    let chosen = cli.run("config promote a.yml b.yml --key pool --output-file -", "").await;
     assert_eq!([&*chosen.stdout, &chosen.stderr], [&format!("{target}pool: 1\n"), ""]);
     assert_eq!(std::fs::read_to_string(cli.home.path().join("b.yml")).unwrap(), chosen.stdout);
     assert_eq!(cli.ok("config get b.yml").await, target);
@@ -61,7 +65,7 @@ async fn type_text_skips_strict_check_only_once() {
         "skips the syntax check",
     );
     for line in
-        ["publish", "publish --rollout=none", "gray start --tag t", "gray start --label a=b"]
+        ["publish", "publish --rollout=none", "gray start --tag t", "gray start --labels a=b"]
     {
         Cli::check(
             &cli.run(&format!("config {line} G/a.yaml"), "[2").await,

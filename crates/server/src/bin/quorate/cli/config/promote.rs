@@ -131,7 +131,7 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
     }
     plan.warnings.iter().for_each(|it| print_error(&format!("warning: {it}")));
     let mut summary = report::changes(&plan.changes);
-    if let Some(file) = &args.output {
+    if let Some(file) = &args.output_file {
         let content = plan.content.as_deref().or(target.content());
         let content =
             content.with_context(|| format!("{to} does not exist, and no key is selected"))?;

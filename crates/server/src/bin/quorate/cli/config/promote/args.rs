@@ -102,8 +102,8 @@ pub(crate) struct PromoteKeysArgs {
     prune: bool,
     /// Write the result, including the target's secrets, to this file instead of publishing it; - is
     /// standard output
-    #[arg(long, short, value_name = "FILE", conflicts_with_all = ["dry_run", "RolloutFlags"])]
-    pub(super) output: Option<PathBuf>,
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["dry_run", "RolloutFlags"])]
+    pub(super) output_file: Option<PathBuf>,
 }
 
 impl PromoteKeysArgs {

@@ -1,5 +1,17 @@
 //! Failpoints that abort the process or panic in a task, so that tests can check the recovery.
-//! Release builds compile them out.
+//! Tests can also lower fixed limits. Release builds compile both out.
+
+/// Returns `default`, unless this is a debug build and `QUORATE_TEST_BOUNDS` has a value for `name`,
+/// as in `events=100,ended-rollouts=5`. Apply must not depend on the result.
+#[must_use]
+pub fn bound<T: std::str::FromStr>(name: &str, default: T) -> T {
+    if !cfg!(debug_assertions) {
+        return default;
+    }
+    let bounds = std::env::var("QUORATE_TEST_BOUNDS").unwrap_or_default();
+    let value = bounds.split(',').find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
+    value.and_then(|value| value.parse().ok()).unwrap_or(default)
+}
 
 /// Aborts the process if [`is_due`] returns true.
 pub fn point(name: &str) {

@@ -68,7 +68,7 @@ fn env_name(key: &str) -> String {
 }
 
 /// `QUORATE_` variables that the CLI or the tests use, and that are not settings.
-const NON_SETTING_VARIABLES: [&str; 11] = [
+const NON_SETTING_VARIABLES: [&str; 12] = [
     "QUORATE_CONFIG",
     "QUORATE_SERVER",
     "QUORATE_PROFILE",
@@ -80,6 +80,7 @@ const NON_SETTING_VARIABLES: [&str; 11] = [
     "QUORATE_CERTIFICATE_FILE",
     "QUORATE_KEY_FILE",
     "QUORATE_CRASH_AT",
+    "QUORATE_TEST_BOUNDS",
 ];
 
 /// Returns the unknown `QUORATE_` variables, each with the most similar setting's variable.

@@ -47,6 +47,7 @@ pub fn encode_command(command: &Command) -> Bytes {
         Command::SetNamespace(set) => Wire::SetNamespace(set.to_wire()),
         Command::RemoveNamespace(remove) => Wire::RemoveNamespace(remove.to_wire()),
         Command::TrimHistory(trim) => Wire::TrimHistory(trim.to_wire()),
+        Command::EvictHistory(ids) => Wire::EvictHistory(proto::EvictHistory { ids: ids.clone() }),
         Command::Changes(items) => {
             let changes = proto::Changes { items: items.iter().map(ChangeItem::to_wire).collect() };
             if items.iter().any(|item| item.source().has_note()) {
@@ -114,6 +115,7 @@ fn command_from_wire(command: proto::proposal::Command) -> Result<Command, Recor
             Command::RemoveNamespace(RemoveNamespace::from_wire(remove)?)
         }
         Wire::TrimHistory(trim) => Command::TrimHistory(TrimHistory::from_wire(trim)),
+        Wire::EvictHistory(evict) => Command::EvictHistory(evict.ids),
         Wire::Changes(changes) | Wire::ChangesWithNote(changes) => {
             let items = changes.items.into_iter().map(ChangeItem::from_wire);
             Command::Changes(items.collect::<Result<_, _>>()?)

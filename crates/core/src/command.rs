@@ -6,6 +6,7 @@ use crate::key::GroupKey;
 pub use crate::model::config::{ChangeItem, ConfigMetadata, Publish, Remove};
 use crate::model::gray::GrayRule;
 pub use crate::model::gray::{PublishGray, RemoveGray};
+use crate::model::history::NAMESPACE_FLOOR_LEVEL;
 pub use crate::model::history::TrimHistory;
 use crate::model::kv::{self, KvOp};
 pub use crate::model::namespace::{RemoveNamespace, SetNamespace};
@@ -57,6 +58,9 @@ pub enum Command {
     RemoveNamespace(RemoveNamespace),
     /// Removes old history entries. Requires feature level 3.
     TrimHistory(TrimHistory),
+    /// Removes the history entries with these IDs, each only if it is by then the oldest of its
+    /// config. Requires feature level 11.
+    EvictHistory(Vec<u64>),
     /// Publishes and removes several configs atomically. Requires feature level 3.
     Changes(Vec<ChangeItem>),
     /// Checks and writes several KV entries in one transaction. Requires feature level 4.
@@ -114,6 +118,7 @@ impl Command {
             Self::KvTransaction(writes) => {
                 writes.iter().map(|write| write.key.table.level()).max().unwrap_or(kv::LEVEL)
             }
+            Self::EvictHistory(_) => NAMESPACE_FLOOR_LEVEL,
             Self::Bootstrap { .. } => kv::AUTH_LEVEL,
         }
     }

@@ -12,6 +12,7 @@
 //! - [`naming`]: ephemeral service instances, replicated without Raft.
 //! - [`watch`], [`long_poll`], [`subscribe`]: the listener index, long polls and gRPC subscribers.
 //! - [`capacity`]: the rule by which namespaces share a bounded resource.
+//! - [`eviction`]: the order in which namespaces lose old records.
 //! - [`encryption`]: the interface to encryption at rest.
 //! - [`file_io`], [`failpoint`]: file I/O helpers and test failpoints.
 
@@ -20,6 +21,7 @@ pub mod codec;
 pub mod command;
 pub mod content;
 pub mod encryption;
+pub mod eviction;
 pub mod failpoint;
 pub mod file_io;
 pub mod ip;

@@ -27,7 +27,10 @@ use crate::time::{LogTime, Revision};
 
 pub use active_key::activate_key;
 pub use history_entry::{HistoryEntry, HistoryReadError};
-pub use state::{Applied, DataGrowth, KvSnapshot, RowChange, State, StateBuilder, StateHeader};
+pub use state::{
+    Applied, DataGrowth, HistoryLoss, HistoryMeasure, KvSnapshot, RowChange, State, StateBuilder,
+    StateHeader,
+};
 
 /// This node's replicated state, behind a read-write lock.
 #[derive(Debug, Default)]

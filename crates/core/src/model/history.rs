@@ -2,9 +2,9 @@
 //!
 //! As in Nacos, an entry stores the new content for a creation, the *previous* content for an
 //! update, and the deleted content for a removal. It shares the config's allocation until it is
-//! written to disk; see [`crate::store::HistoryEntry`]. Apply enforces [`MAX_VERSIONS`] per config and
-//! [`MAX_BYTES`] in total. The leader periodically proposes [`TrimHistory`] to enforce an age limit
-//! and a lower version limit.
+//! written to disk; see [`crate::store::HistoryEntry`]. Apply enforces [`MAX_VERSIONS`] per config.
+//! The leader periodically proposes [`TrimHistory`] to enforce an age limit and a lower version limit,
+//! and [`crate::command::Command::EvictHistory`] to enforce the size limits.
 
 mod summary;
 
@@ -25,10 +25,7 @@ use crate::time::{LogTime, Revision};
 
 /// Maximum history entries per config, including those of its gray releases. The oldest is evicted.
 pub const MAX_VERSIONS: usize = 100;
-/// Maximum total size of the history, counting each entry's payload plus [`OVERHEAD_BYTES`]. Apply
-/// evicts the oldest entries beyond it, but does not count the metadata of gray releases, because
-/// it must evict the same entries as earlier versions of Quorate. The leader proposes a
-/// [`TrimHistory`] when that metadata takes the history over the limit.
+/// Maximum total size of the history, counting each entry's payload plus [`OVERHEAD_BYTES`].
 pub const MAX_BYTES: u64 = 1024 * 1024 * 1024;
 /// Bytes that each history entry counts against `MAX_BYTES` in addition to its payload. The value
 /// exceeds the real disk overhead, in order to cap the history at about 500,000 entries: each also
@@ -36,13 +33,18 @@ pub const MAX_BYTES: u64 = 1024 * 1024 * 1024;
 pub const OVERHEAD_BYTES: u64 = 2048;
 /// Minimum feature level at which history is recorded.
 pub const LEVEL: u32 = 3;
+/// Minimum feature level at which size limits evict from the largest namespace, and each namespace
+/// has its own floor. Below it, they evict the oldest entries of the cluster.
+pub const NAMESPACE_FLOOR_LEVEL: u32 = 11;
+/// Maximum number of namespaces with their own floor, because clients choose the names. Beyond it,
+/// the oldest floor applies to all namespaces.
+pub const MAX_NAMESPACE_FLOORS: usize = 256;
 /// Maximum length of a write's note, in characters. That is at most 1 KiB, so [`OVERHEAD_BYTES`]
 /// accounts for the note's size.
 pub const MAX_NOTE_CHARS: usize = 256;
 
-/// The newest history entry that was trimmed by age or size. Above the floor, only the version limit
-/// removes entries, so the latest change of every config is still there.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+/// A removed history entry that limits how far back the history reaches. Floors are ordered by ID.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct HistoryFloor {
     /// The entry's ID.
     pub id: u64,

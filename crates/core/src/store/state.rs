@@ -19,6 +19,8 @@ pub use self::data_size::DataGrowth;
 use self::data_size::DataSize;
 pub use self::from_rows::StateBuilder;
 use self::history::HistoryIndex;
+pub use self::history::HistoryMeasure;
+pub use self::history::losses::HistoryLoss;
 use crate::command::{ChangeEvent, Command, Proposal, Reply};
 use crate::content::Md5;
 use crate::key::{Group, GroupKey, KeyBounds, NamespaceId};
@@ -429,6 +431,7 @@ impl State {
             history_floor_id: floor.id,
             history_floor_revision: floor.revision.0,
             history_floor_time_ms: floor.time.0,
+            history_losses: self.history_index.losses.to_wire(),
             applied_term: term,
             applied_index: index,
             has_applied: applied.is_some(),

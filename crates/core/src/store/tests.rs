@@ -3,6 +3,7 @@
 mod change_log;
 mod clock_skew;
 mod data_size;
+mod eviction;
 mod golden;
 mod history;
 mod kv;
@@ -182,6 +183,7 @@ fn model(proposals: &[Proposal]) -> BTreeMap<GroupKey, (Bytes, u64)> {
             | Command::SetNamespace(_)
             | Command::RemoveNamespace(_)
             | Command::TrimHistory(_)
+            | Command::EvictHistory(_)
             | Command::KvTransaction(_)
             | Command::Transaction(_) => {}
         }

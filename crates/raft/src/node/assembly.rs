@@ -132,7 +132,8 @@ impl NodeState {
         tasks.essential("log compaction", maintenance.run());
         let reconciler = Reconciler::new(&context, &handshaker, &changer, &proposer, settings);
         tasks.restartable("membership reconciliation", Arc::new(reconciler), Reconciler::run);
-        let (trimmer, retention) = (HistoryTrimmer::new(&context, &proposer), settings.history);
+        let (trimmer, retention) =
+            (HistoryTrimmer::new(&context, &proposer, &readiness), settings.history);
         tasks.restartable("history retention", trimmer, move |it| it.run(retention));
         tasks.restartable("snapshot check", Arc::clone(&snapshotter), Snapshotter::verify_snapshot);
         let dirs = ["", "snapshot", "backup", "sled"].map(|name| settings.data_dir.join(name));

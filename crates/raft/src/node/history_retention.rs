@@ -2,6 +2,8 @@
 //! count or size limits. It uses a replicated command, so that all replicas remove the same
 //! entries.
 
+mod size_limit;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,15 +12,15 @@ use quorate_core::model::history;
 use quorate_core::time::{LogTime, MAX_SKEW_MS};
 use tokio::time::Instant;
 
+use super::alarms::Alarms;
 use super::base_parts::NodeContext;
+use super::readiness::Readiness;
 use super::state_machine::Replica;
 use crate::membership::current_leader::Leadership;
+use crate::peer::pool::PeerPool;
 use crate::write::propose::Proposer;
-use crate::write::quota::DataQuota;
 
 const TRIM_INTERVAL: Duration = Duration::from_mins(1);
-/// Interval at which the leader compares the history's size with its limit.
-const SIZE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of history entries that one trim command removes.
 const TRIM_BATCH: u32 = 1000;
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,45 +50,30 @@ pub(crate) struct HistoryTrimmer {
     replica: Arc<Replica>,
     leadership: Arc<Leadership>,
     proposer: Arc<Proposer>,
-    quota: Arc<DataQuota>,
+    readiness: Arc<Readiness>,
+    peers: Arc<PeerPool>,
+    alarms: Arc<Alarms>,
 }
 
 impl HistoryTrimmer {
-    pub(crate) fn new(context: &NodeContext, proposer: &Arc<Proposer>) -> Self {
+    pub(crate) fn new(
+        context: &NodeContext,
+        proposer: &Arc<Proposer>,
+        readiness: &Arc<Readiness>,
+    ) -> Self {
         Self {
             replica: Arc::clone(&context.replica),
             leadership: Arc::clone(&context.leadership),
             proposer: Arc::clone(proposer),
-            quota: Arc::clone(&context.peers.local.quota),
+            readiness: Arc::clone(readiness),
+            peers: Arc::clone(&context.peers),
+            alarms: Arc::clone(&context.alarms),
         }
     }
 
     /// Enforces the retention limits whenever this node leads. Runs on every node.
     pub(crate) async fn run(self, retention: HistoryRetention) {
         tokio::join!(self.trim_by_age_and_count(retention), self.trim_by_size());
-    }
-
-    /// Trims the history to [`history::MAX_BYTES`]. Apply enforces that limit too, but does not
-    /// count the metadata of gray releases, and changing its formula would make a mixed-version
-    /// cluster diverge. The leader therefore removes the excess with a command that all releases
-    /// apply alike. It limits the history index to the voters' memory in the same way.
-    async fn trim_by_size(&self) {
-        loop {
-            tokio::time::sleep(SIZE_CHECK_INTERVAL).await;
-            let store = &self.replica.store;
-            let index_bytes = self.quota.limits().history_index_bytes;
-            let excess = || {
-                store.with_state(|state| {
-                    state
-                        .history_excess(history::MAX_BYTES, TRIM_BATCH)
-                        .or_else(|| state.history_index_excess(index_bytes, TRIM_BATCH))
-                })
-            };
-            while let Some(trim) = excess()
-                && self.leadership.is_leader()
-                && self.trim_once(trim).await
-            {}
-        }
     }
 
     async fn trim_by_age_and_count(&self, retention: HistoryRetention) {
@@ -107,18 +94,19 @@ impl HistoryTrimmer {
         if self.replica.feature_level() < history::LEVEL || !self.replica.store.would_trim(trim) {
             return false;
         }
-        match self
-            .proposer
-            .propose(Command::TrimHistory(trim), Instant::now() + PROPOSE_TIMEOUT)
-            .await
-        {
+        self.remove(Command::TrimHistory(trim)).await >= Some(u64::from(TRIM_BATCH))
+    }
+
+    /// Proposes a command, and returns the number of entries that it removed, or `None` on failure.
+    async fn remove(&self, command: Command) -> Option<u64> {
+        match self.proposer.propose(command, Instant::now() + PROPOSE_TIMEOUT).await {
             Ok(reply) => {
                 tracing::debug!(records = reply.version, "trimmed the history");
-                reply.version >= u64::from(TRIM_BATCH)
+                Some(reply.version)
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to trim the history");
-                false
+                None
             }
         }
     }

@@ -12,7 +12,8 @@
 /// - 8: notes on config changes
 /// - 9: transactions, rollouts, policies, label rules, events and cluster operations
 /// - 10: rollouts by application, probe gates, chat webhooks and endpoint headers
-pub const FEATURE_LEVEL: u32 = 10;
+/// - 11: eviction of history entries and events by namespace
+pub const FEATURE_LEVEL: u32 = 11;
 
 /// The version that this node reports to peers and operators.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");

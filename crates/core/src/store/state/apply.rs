@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::data_size::{config_size, gray_size, namespace_size};
+use super::history::losses::{ANY_NAMESPACE, HistoryLoss};
 use super::{Applied, RowChange, State};
 use crate::command::{
     Cause, ChangeEvent, ChangeItem, Command, Outcome, Publish, PublishGray, Remove, RemoveGray,
@@ -67,6 +68,7 @@ impl State {
             Command::SetNamespace(set) => self.set_namespace(revision, set),
             Command::RemoveNamespace(remove) => self.remove_namespace(revision, remove),
             Command::TrimHistory(trim) => self.trim_history(revision, *trim),
+            Command::EvictHistory(ids) => self.evict_history(revision, ids),
             Command::Changes(items) => self.apply_changes(revision, items, prepared_configs),
             Command::KvTransaction(writes) => self.apply_kv_transaction(revision, writes),
             Command::Transaction(transaction) => {
@@ -85,7 +87,13 @@ impl State {
         let initial =
             history::LowestVersionLimit { since: revision, versions: history::MAX_VERSIONS as u64 };
         self.history_index.lowest_limit = self.lowest_version_limit().unwrap_or(initial);
+        let had_namespace_floors = self.has_namespace_floors();
         update_cluster(&mut self.header.cluster);
+        let last_id = self.history_index.last_id();
+        if self.has_namespace_floors() && !had_namespace_floors && last_id > 0 {
+            // Lower levels do not record which namespaces lost entries to a version limit.
+            self.history_index.losses.record(ANY_NAMESPACE, HistoryLoss::up_to(last_id));
+        }
         Applied { reply: Reply { revision, ..Reply::default() }, ..Applied::default() }
     }
 
@@ -241,12 +249,12 @@ impl State {
         self.extra.add(record.digest());
         applied.changes.push(RowChange::History(record.id, Some(Arc::clone(&record))));
         let key = record.key.clone();
-        let has_too_many = self.history_index.add(record) > history::MAX_VERSIONS;
-        let key = has_too_many.then_some(&key);
-        while let Some(removed) = self.history_index.evict_one(key, history::MAX_BYTES) {
-            self.extra.subtract(removed.digest());
-            applied.changes.push(RowChange::History(removed.id, None));
+        let count = self.history_index.add(record);
+        for _ in history::MAX_VERSIONS..count {
+            let Some(oldest) = self.history_index.ids_for_key(&key).next() else { break };
+            self.remove_history(oldest, applied);
         }
+        self.limit_history_size(applied);
     }
 
     fn publish_gray(&mut self, revision: Revision, publish: &PublishGray) -> Applied {

@@ -3,9 +3,11 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::State;
+use prost::Message;
+
+use super::{HistoryLoss, HistoryMeasure, State};
 use crate::key::GroupKey;
-use crate::model::history::{HistoryFloor, LowestVersionLimit, TrimHistory};
+use crate::model::history::{HistoryFloor, LowestVersionLimit, NAMESPACE_FLOOR_LEVEL, TrimHistory};
 use crate::model::kv::{KvEntry, KvKey, OPERATIONS_LEVEL, Table};
 use crate::store::HistoryEntry;
 use crate::time::Revision;
@@ -44,24 +46,50 @@ impl State {
     /// Returns the total [`HistoryEntry::weight`] of the history, in bytes.
     #[must_use]
     pub fn history_bytes(&self) -> u64 {
-        self.history_index.bytes()
+        self.history_size(HistoryMeasure::Stored)
+    }
+
+    /// Returns the size of the history in bytes.
+    #[must_use]
+    pub const fn history_size(&self, measure: HistoryMeasure) -> u64 {
+        self.history_index.size(measure)
     }
 
     /// Returns the command that removes the oldest history records, at most `max_records` of them,
     /// until the history fits in `max_bytes`. Returns `None` if it already fits.
     #[must_use]
-    pub fn history_excess(&self, max_bytes: u64, max_records: u32) -> Option<TrimHistory> {
-        self.history_index.excess(max_bytes, max_records)
+    pub fn history_excess(
+        &self,
+        measure: HistoryMeasure,
+        max_bytes: u64,
+        max_records: u32,
+    ) -> Option<TrimHistory> {
+        self.history_index.excess(measure, max_bytes, max_records)
     }
 
-    /// Like [`Self::history_excess`], but `max_bytes` limits the memory of the history index.
+    /// Returns the IDs to evict, in order, to reduce the history to `target` bytes. They come from
+    /// the largest namespace, and within it from the configs with the most entries. O(n log n).
     #[must_use]
-    pub fn history_index_excess(&self, max_bytes: u64, max_records: u32) -> Option<TrimHistory> {
-        self.history_index.memory_excess(max_bytes, max_records)
+    pub fn select_history_evictions(&self, measure: HistoryMeasure, target: u64) -> Vec<u64> {
+        self.history_index.select_evictions(measure, target)
     }
 
-    /// Returns the history floor. Below feature level 9 no floor is recorded, so this assumes that
-    /// everything before the oldest entry was trimmed.
+    /// Returns whether the feature level allows eviction by namespace.
+    #[must_use]
+    pub const fn has_namespace_floors(&self) -> bool {
+        self.header.cluster.feature_level >= NAMESPACE_FLOOR_LEVEL
+    }
+
+    /// Returns the entries that the selected namespaces may have lost.
+    pub fn history_loss(&self, selects: impl Fn(&str) -> bool) -> HistoryLoss {
+        let (index, floor) = (&self.history_index, self.history_floor());
+        let removed_id = if self.has_namespace_floors() { floor.id } else { index.last_id() };
+        index.losses.merged(HistoryLoss { floor, ..HistoryLoss::up_to(removed_id) }, selects)
+    }
+
+    /// Returns the cluster's floor, up to which every entry has been removed. A namespace can have
+    /// a higher one: see [`Self::history_loss`]. Below feature level 9 no floor is recorded, so this
+    /// assumes that everything before the oldest entry was trimmed.
     #[must_use]
     pub fn history_floor(&self) -> HistoryFloor {
         self.replicated_history_floor().unwrap_or_else(|| match self.all_history().next() {
@@ -98,6 +126,9 @@ impl State {
             buffer.extend(
                 [id, revision.0, time.0, since.0, versions].into_iter().flat_map(u64::to_be_bytes),
             );
+        }
+        for loss in self.history_index.losses.to_wire() {
+            buffer.extend(loss.encode_length_delimited_to_vec());
         }
     }
 

@@ -165,6 +165,7 @@ impl State {
             | Command::RemoveGray(_)
             | Command::RemoveNamespace(_)
             | Command::TrimHistory(_)
+            | Command::EvictHistory(_)
             | Command::RaiseLevel { .. }
             | Command::Bootstrap { .. }
             | Command::RetireNodes { .. }

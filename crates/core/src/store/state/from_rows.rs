@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::data_size::{config_size, gray_size, namespace_size};
+use super::history::losses::NamespaceLosses;
 use super::{DigestSum, State, StateHeader};
 use crate::key::GroupKey;
 use crate::model::cluster::ClusterMetadata;
@@ -171,6 +172,7 @@ impl StateBuilder {
             since: Revision(header.lowest_version_limit_since),
             versions: header.lowest_version_limit,
         };
+        self.state.history_index.losses = NamespaceLosses::from_wire(header.history_losses);
         if self.state.configs.len() as u64 != header.config_count {
             return Err(RecordError::Field("config_count"));
         }

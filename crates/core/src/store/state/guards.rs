@@ -78,6 +78,7 @@ impl State {
             | Command::SetNamespace(_)
             | Command::RemoveNamespace(_)
             | Command::TrimHistory(_)
+            | Command::EvictHistory(_)
             | Command::KvTransaction(_) => None,
         }
     }

@@ -1,14 +1,17 @@
 //! The in-memory index of history entries.
 
 mod key_ids;
+pub(super) mod losses;
+mod selection;
 
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
 use self::key_ids::HistoryIds;
+use self::losses::NamespaceLosses;
 use crate::key::GroupKey;
-use crate::model::history::{HistoryFloor, LowestVersionLimit, MAX_VERSIONS, TrimHistory};
+use crate::model::history::{HistoryFloor, LowestVersionLimit, TrimHistory};
 use crate::store::HistoryEntry;
 use crate::time::LogTime;
 
@@ -19,6 +22,29 @@ const INDEX_ENTRY_BYTES: usize = 256;
 fn memory_size(entry: &HistoryEntry) -> u64 {
     let names = entry.key.as_str().len() + entry.gray_name.as_deref().map_or(0, str::len);
     (INDEX_ENTRY_BYTES + names) as u64
+}
+
+/// A way to measure the size of the history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HistoryMeasure {
+    /// The [`HistoryEntry::weight`] of the entries.
+    Stored,
+    /// Like `Stored`, without the metadata of gray releases, as apply counts it.
+    Applied,
+    /// The memory of the index.
+    Memory,
+}
+
+impl HistoryMeasure {
+    /// Returns the size of one entry in bytes.
+    #[must_use]
+    pub fn of(self, entry: &HistoryEntry) -> u64 {
+        match self {
+            Self::Stored => entry.weight(),
+            Self::Applied => entry.apply_weight(),
+            Self::Memory => memory_size(entry),
+        }
+    }
 }
 
 /// History entries by ID and by config. A clone is O(1) and independent.
@@ -33,6 +59,7 @@ pub(super) struct HistoryIndex {
     pub(super) floor: HistoryFloor,
     /// Meaningful only from feature level 9 on. See [`super::State::lowest_version_limit`].
     pub(super) lowest_limit: LowestVersionLimit,
+    pub(super) losses: NamespaceLosses,
     /// The size of all entries as counted against the history limit: the sum of
     /// `HistoryEntry::weight`.
     bytes: u64,
@@ -138,9 +165,13 @@ impl HistoryIndex {
         self.by_key.get(key).into_iter().flat_map(HistoryIds::iter)
     }
 
-    /// Returns the size of all entries as counted against the history limit.
-    pub(super) const fn bytes(&self) -> u64 {
-        self.bytes
+    /// Returns the size of all entries in bytes.
+    pub(super) const fn size(&self, measure: HistoryMeasure) -> u64 {
+        match measure {
+            HistoryMeasure::Stored => self.bytes,
+            HistoryMeasure::Applied => self.apply_bytes,
+            HistoryMeasure::Memory => self.memory_bytes,
+        }
     }
 
     /// Appends an entry. Its ID must be one more than [`Self::last_id`]. Returns the number of
@@ -162,27 +193,6 @@ impl HistoryIndex {
         count
     }
 
-    /// Evicts and returns one entry: the oldest of `key` if that config has too many, or else the
-    /// oldest overall if the history exceeds `max_bytes`. Call it repeatedly after adding an entry.
-    pub(super) fn evict_one(
-        &mut self,
-        key: Option<&GroupKey>,
-        max_bytes: u64,
-    ) -> Option<Arc<HistoryEntry>> {
-        let key_ids =
-            key.and_then(|key| self.by_key.get(key)).filter(|ids| ids.len() > MAX_VERSIONS);
-        if let Some(oldest) = key_ids.and_then(|ids| ids.iter().next()) {
-            return self.remove(oldest);
-        }
-        // Never evict the only remaining entry, however large it is.
-        if self.apply_bytes <= max_bytes || self.by_id.len() <= 1 {
-            return None;
-        }
-        let oldest = self.by_id.keys().next().copied()?;
-        self.raise_floor(oldest);
-        self.remove(oldest)
-    }
-
     /// Raises the floor to an entry that is about to be trimmed by age or size.
     pub(super) fn raise_floor(&mut self, id: u64) {
         if let Some(entry) = self.by_id.get(&id).filter(|_| id > self.floor.id) {
@@ -192,28 +202,20 @@ impl HistoryIndex {
 
     /// Returns the command that trims the history to `max_bytes`, or `None` if it already fits. See
     /// [`super::State::history_excess`].
-    pub(super) fn excess(&self, max_bytes: u64, max_records: u32) -> Option<TrimHistory> {
-        self.trim_oldest(self.bytes.saturating_sub(max_bytes), HistoryEntry::weight, max_records)
-    }
-
-    /// Like [`Self::excess`], for the memory of the index.
-    pub(super) fn memory_excess(&self, max_bytes: u64, max_records: u32) -> Option<TrimHistory> {
-        self.trim_oldest(self.memory_bytes.saturating_sub(max_bytes), memory_size, max_records)
-    }
-
-    fn trim_oldest(
+    pub(super) fn excess(
         &self,
-        mut excess: u64,
-        size: fn(&HistoryEntry) -> u64,
+        measure: HistoryMeasure,
+        max_bytes: u64,
         max_records: u32,
     ) -> Option<TrimHistory> {
+        let mut excess = self.size(measure).saturating_sub(max_bytes);
         let mut trim = TrimHistory { before: LogTime(0), versions: 0, limit: 0 };
         // Never trim the newest entry, however large it is.
         for record in self.all().take(self.len().saturating_sub(1)) {
             if excess == 0 || trim.limit == max_records {
                 break;
             }
-            excess = excess.saturating_sub(size(record));
+            excess = excess.saturating_sub(measure.of(record));
             trim.limit += 1;
             // Also limit the trim by date. If apply evicts these records before the command
             // commits, a count alone would remove newer records instead.

@@ -11,7 +11,7 @@ use crate::store::{State, StateBuilder, Store};
 use crate::time::{LogTime, Revision};
 
 /// Applies a command at the next revision, which is also its time, and returns that revision.
-fn apply(store: &Store, command: Command) -> u64 {
+pub(super) fn apply(store: &Store, command: Command) -> u64 {
     let revision = store.revision().0 + 1;
     let mut guard = store.apply();
     guard.proposal(Revision(revision), &proposal(revision, revision, command));
@@ -19,17 +19,17 @@ fn apply(store: &Store, command: Command) -> u64 {
     revision
 }
 
-fn store_at_level(level: u32) -> Store {
+pub(super) fn store_at_level(level: u32) -> Store {
     let store = Store::default();
     apply(&store, Command::RaiseLevel { level });
     store
 }
 
-fn trim(before: u64, versions: u32) -> Command {
+pub(super) fn trim(before: u64, versions: u32) -> Command {
     Command::TrimHistory(TrimHistory { before: LogTime(before), versions, limit: 1000 })
 }
 
-fn reloaded(state: &State) -> State {
+pub(super) fn reloaded(state: &State) -> State {
     let mut builder = StateBuilder::default();
     state.rows().for_each(|row| builder.row(row.unwrap()).unwrap());
     builder.finish(&state.header_record()).unwrap()

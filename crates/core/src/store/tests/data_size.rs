@@ -4,6 +4,7 @@ use proptest::prelude::*;
 
 use super::{proposals, publish, run, step};
 use crate::command::Command;
+use crate::store::HistoryMeasure;
 use crate::store::{State, StateBuilder};
 
 proptest! {
@@ -38,8 +39,8 @@ fn history_index_is_trimmed_to_its_memory_limit() {
     for number in 0..10 {
         state = state.dry_run(&publish(number, "a", None)).1;
     }
-    let trim = state.history_index_excess(1000, 100).unwrap();
+    let trim = state.history_excess(HistoryMeasure::Memory, 1000, 100).unwrap();
     let (_, state) = state.dry_run(&Command::TrimHistory(trim));
     assert_eq!(state.all_history().map(|it| it.id).collect::<Vec<_>>(), [8, 9, 10]);
-    assert_eq!(state.history_index_excess(1000, 100), None);
+    assert_eq!(state.history_excess(HistoryMeasure::Memory, 1000, 100), None);
 }

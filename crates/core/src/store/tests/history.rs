@@ -6,6 +6,7 @@ use crate::command::{PublishGray, RemoveGray, RemoveNamespace, SetNamespace};
 use crate::key::NamespaceId;
 use crate::model::gray::{ClientLabels, GrayRule, MAX_GRAY_RELEASES};
 use crate::model::history::{MAX_VERSIONS, Operation};
+use crate::store::HistoryMeasure;
 
 pub(super) fn rule(number: u8) -> GrayRule {
     match number % 4 {
@@ -200,10 +201,16 @@ fn history_size_counts_gray_address_lists() {
     }
     let each = 63_000 + 1 + crate::model::history::OVERHEAD_BYTES;
     assert_eq!(fixture.state.history_bytes(), 10 * each);
-    assert_eq!(fixture.state.history_excess(10 * each, 1000), None);
-    assert_eq!(fixture.state.history_excess(0, 3).map(|trim| trim.limit), Some(3));
-    assert_eq!(fixture.state.history_excess(0, 1000).map(|trim| trim.limit), Some(9));
-    let trim = fixture.state.history_excess(4 * each, 1000).unwrap();
+    assert_eq!(fixture.state.history_excess(HistoryMeasure::Stored, 10 * each, 1000), None);
+    assert_eq!(
+        fixture.state.history_excess(HistoryMeasure::Stored, 0, 3).map(|trim| trim.limit),
+        Some(3)
+    );
+    assert_eq!(
+        fixture.state.history_excess(HistoryMeasure::Stored, 0, 1000).map(|trim| trim.limit),
+        Some(9)
+    );
+    let trim = fixture.state.history_excess(HistoryMeasure::Stored, 4 * each, 1000).unwrap();
     // Apply the trim command twice. The second time, its target entries are already gone, and it
     // must not remove newer ones instead.
     for _ in 0..2 {
@@ -225,7 +232,7 @@ fn apply_evicts_no_history_for_gray_address_lists() {
         fixture.apply(command.clone());
     }
     assert_eq!(fixture.state.history_count(), 64);
-    let trim = fixture.state.history_excess(MAX_BYTES, 1000).unwrap();
+    let trim = fixture.state.history_excess(HistoryMeasure::Stored, MAX_BYTES, 1000).unwrap();
     fixture.apply(Command::TrimHistory(trim));
     assert_eq!(fixture.state.history_count(), 63);
 }

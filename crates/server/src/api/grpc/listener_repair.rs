@@ -26,8 +26,10 @@ const LOSES_LISTENERS: [&str; 2] = ["Nacos-Go-Client", "Nacos-Java-Client"];
 const CONNECTION_AGE: Range<Duration> = Duration::from_secs(2)..Duration::from_mins(5);
 /// Maximum age of a change. It covers the changes that a client missed on its previous node.
 const MAX_CHANGE_AGE_MS: u64 = 60_000;
-/// Maximum number of history entries that a round reads.
-const MAX_CHANGES: usize = 1024;
+/// Maximum number of new history entries that a round reads, and of remembered changes.
+const MAX_CHANGES: usize = 16_384;
+/// Maximum number of remembered changes of one namespace, so that it cannot displace the others.
+const MAX_NAMESPACE_CHANGES: usize = 1024;
 /// A connection gets one hint per round, because the Go SDK drops a hint while it acts on another.
 const ROUND_INTERVAL: Duration = Duration::from_millis(250);
 /// Pause after each connection with changes to check. It bounds the node's rate.
@@ -36,10 +38,27 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// Changed keys by namespace and by the ID of their latest history entry.
 type RecentChanges = HashMap<String, BTreeMap<u64, GroupKey>>;
 
+/// A history entry without its payload, which would keep a history file open.
+struct ChangedKey {
+    id: u64,
+    time_ms: u64,
+    key: GroupKey,
+}
+
 pub(super) async fn run(server: Server) {
+    let mut newest_first: Vec<ChangedKey> = Vec::new();
     loop {
         sleep(ROUND_INTERVAL).await;
-        let changes = recent_changes(&server);
+        let since = clock::unix_ms().saturating_sub(MAX_CHANGE_AGE_MS);
+        let last_id = newest_first.first().map_or(0, |change| change.id);
+        let added = history::recent_unchecked(&server.app.node, since, last_id, MAX_CHANGES);
+        let added = added.into_iter().map(|it| ChangedKey {
+            id: it.id,
+            time_ms: it.time.0,
+            key: it.key.clone(),
+        });
+        newest_first = added.chain(newest_first).filter(|it| it.time_ms >= since).collect();
+        let changes = retain_latest(&mut newest_first);
         if changes.is_empty() {
             continue;
         }
@@ -51,14 +70,18 @@ pub(super) async fn run(server: Server) {
     }
 }
 
-fn recent_changes(server: &Server) -> RecentChanges {
-    let since = clock::unix_ms().saturating_sub(MAX_CHANGE_AGE_MS);
-    let entries = history::recent_unchecked(&server.app.node, since, MAX_CHANGES);
+/// Keeps the latest change of each key, within the limits, and groups those changes.
+fn retain_latest(newest_first: &mut Vec<ChangedKey>) -> RecentChanges {
     let (mut changes, mut seen) = (RecentChanges::new(), HashSet::new());
-    for entry in entries.iter().filter(|entry| seen.insert(&entry.key)) {
-        let keys = changes.entry(entry.key.namespace().to_owned()).or_default();
-        keys.insert(entry.id, entry.key.clone());
-    }
+    newest_first.retain(|ChangedKey { id, key, .. }| {
+        let keys = changes.entry(key.namespace().to_owned()).or_default();
+        let has_room = keys.len() < MAX_NAMESPACE_CHANGES && seen.len() < MAX_CHANGES;
+        let is_kept = has_room && seen.insert(key.clone());
+        if is_kept {
+            keys.insert(*id, key.clone());
+        }
+        is_kept
+    });
     changes
 }
 
@@ -86,4 +109,19 @@ fn send_hint(server: &Server, connection: &Connection, changes: &RecentChanges) 
         connection.outbox.lock().hint(key, tag, server.push_id(), server.ip());
     }
     Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn busy_namespace_does_not_displace_changes_of_another() {
+        let change = |id: u64| {
+            let key = GroupKey::parse(if id == 0 { "pay" } else { "shop" }, "G", &id.to_string());
+            ChangedKey { id, time_ms: 0, key: key.unwrap() }
+        };
+        let changes = retain_latest(&mut (0..20_000).rev().map(change).collect());
+        assert_eq!(["pay", "shop"].map(|it| changes[it].len()), [1, MAX_NAMESPACE_CHANGES]);
+    }
 }

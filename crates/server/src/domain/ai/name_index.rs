@@ -109,7 +109,7 @@ struct IndexedNamespaces {
 
 impl IndexedNamespaces {
     fn catch_up(&mut self, state: &State) {
-        let floor = state.history_floor().id;
+        let floor = state.history_loss(|_| true).floor.id;
         let newest = state.all_history().next_back().map_or(floor, |entry| entry.id.max(floor));
         let has_history = state.header().cluster.feature_level >= history::LEVEL;
         let previous = std::mem::replace(&mut self.history_id, has_history.then_some(newest));

@@ -306,7 +306,10 @@ fn written_since(state: &State, revision: Revision) -> Option<BTreeMap<GroupKey,
     if state.header().revision <= revision {
         return Some(written);
     }
-    if state.header().cluster.feature_level < history::LEVEL {
+    let floor = state.history_loss(|_| true).floor;
+    if state.header().cluster.feature_level < history::LEVEL
+        || floor.id > 0 && revision < floor.revision
+    {
         return None;
     }
     let (mut oldest, mut is_complete) = (None, false);

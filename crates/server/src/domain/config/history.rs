@@ -218,11 +218,16 @@ fn current_content(state: &State, record: &HistoryEntry) -> Option<HistoryPayloa
     }
 }
 
-/// Returns up to `limit` entries written since `since_ms`, newest first. The caller must check the
-/// permission for each key that it reveals.
-pub(crate) fn recent_unchecked(node: &Node, since_ms: u64, limit: usize) -> Vec<Arc<HistoryEntry>> {
+/// Returns up to `limit` entries written since `since_ms` with an ID above `after_id`, newest first.
+/// The caller must check the permission for each key that it reveals.
+pub(crate) fn recent_unchecked(
+    node: &Node,
+    since_ms: u64,
+    after_id: u64,
+    limit: usize,
+) -> Vec<Arc<HistoryEntry>> {
     node.store().with_state(|state| {
         let newest = state.all_history().rev().take(limit);
-        newest.take_while(|entry| entry.time.0 >= since_ms).cloned().collect()
+        newest.take_while(|it| it.time.0 >= since_ms && it.id > after_id).cloned().collect()
     })
 }

@@ -3,8 +3,11 @@
 
 use std::process::{Command as Process, Stdio};
 
+use super::encryption::{load_with, with_keys};
+use super::history::wait_for_compaction;
 use super::*;
 use crate::command::TrimHistory;
+use crate::store::HistoryMeasure;
 use crate::time::LogTime;
 
 const CHILD: &str = "QUORATE_TEST_CLEANING_CHILD";
@@ -88,4 +91,57 @@ fn history_survives_crash_during_compaction() {
         assert_same(&state, &source.state());
     }
     assert!(!dir.join("history").exists() && !dir.join("history.new").exists());
+}
+
+/// Returns the next command of a publish loop that leaves a lasting entry in every history file.
+fn next_with_eviction(state: &State) -> Command {
+    let index = state.header().revision.0;
+    match index % 10 {
+        _ if index == 0 => Command::RaiseLevel { level: 11 },
+        0 => Command::EvictHistory(state.select_history_evictions(HistoryMeasure::Stored, 600_000)),
+        1 => publish(u32::try_from(index).unwrap(), noise(index, 10)),
+        _ => publish(0, noise(index, 16_000)),
+    }
+}
+
+#[test]
+fn files_with_lasting_entries_stay_bounded_across_crashes() {
+    const END: u64 = 800;
+    let masks = |dir: &Path| if dir.ends_with("encrypted") { vec![1] } else { Vec::new() };
+    let write_until = |dir: &Path, state: State, end: u64| {
+        run(async {
+            let options = DiskOptions { keys: with_keys(&masks(dir)).keys, ..small() };
+            let disk = DiskStore::open(dir, &options, &state).unwrap();
+            let mut source = BatchSource::from(state);
+            for index in source.state().header().revision.0..end {
+                disk.submit(source.step(next_with_eviction(&source.state()))).await;
+                if index % 100 == 99 {
+                    disk.sync().await.unwrap();
+                    wait_for_compaction(dir, 1).await;
+                }
+            }
+            disk.close().await;
+        });
+    };
+    let load = |dir: &Path| load_with(dir, &masks(dir));
+    if let Some(dir) = std::env::var_os(CHILD).map(PathBuf::from) {
+        return write_until(&dir, load(&dir), END);
+    }
+    let mut expected = BatchSource::default();
+    (0..END).for_each(|_| drop(expected.step(next_with_eviction(&expected.state()))));
+    assert_eq!(expected.state().all_history().filter(|it| it.key != key(0)).count(), 80);
+    let temp_dir = tempfile::tempdir().unwrap();
+    for dir in ["plain", "encrypted"].map(|name| temp_dir.path().join(name)) {
+        write_until(&dir, State::default(), 10);
+        for point in ["history-copied", "history-durable", "history-deleted"] {
+            let child = Process::new(std::env::current_exe().unwrap())
+                .arg("files_with_lasting_entries_stay_bounded_across_crashes")
+                .env(CHILD, &dir)
+                .env("QUORATE_CRASH_AT", point)
+                .output();
+            assert_eq!(child.unwrap().status.code(), None, "{point}");
+        }
+        write_until(&dir, load(&dir), END);
+        assert_same(&load(&dir), &expected.state());
+    }
 }

@@ -68,12 +68,12 @@ impl KeyProvider for ToyKeys {
     }
 }
 
-fn with_keys(masks: &[u8]) -> DiskOptions {
+pub(super) fn with_keys(masks: &[u8]) -> DiskOptions {
     let keys = Keys::new(Arc::new(ToyKeys(masks.to_vec())));
     DiskOptions { keys, history_file_bytes: 20_000, ..options() }
 }
 
-fn load_with(dir: &Path, masks: &[u8]) -> State {
+pub(super) fn load_with(dir: &Path, masks: &[u8]) -> State {
     let loaded = DiskStore::load(dir, &with_keys(masks));
     let LoadResult::Valid(state) = loaded else { panic!("{loaded:?}") };
     state

@@ -29,7 +29,7 @@ fn history_mib(dir: &Path) -> u64 {
 }
 
 /// Waits until idle compaction has reduced the history files to at most `max_mib`.
-async fn wait_for_compaction(dir: &Path, max_mib: u64) {
+pub(super) async fn wait_for_compaction(dir: &Path, max_mib: u64) {
     let shrunk = async {
         while history_mib(dir) > max_mib {
             // Poll the file sizes, because real disk usage is the property under test.

@@ -1,12 +1,17 @@
-//! Applies [`crate::command::Command::TrimHistory`], which removes old history entries.
+//! Removes history entries by age, count and size, and records the losses.
+
+use std::sync::Arc;
 
 use crate::command::{Outcome, Reply, TrimHistory};
-use crate::model::history;
-use crate::store::state::{Applied, RowChange, State};
+use crate::model::history::{self, HistoryFloor};
+use crate::store::HistoryEntry;
+use crate::store::state::{Applied, HistoryLoss, HistoryMeasure, RowChange, State};
 use crate::time::{LogTime, Revision};
 
 /// Maximum history entries that one command trims, regardless of its own limit.
 const MAX_TRIMMED: u32 = 10_000;
+/// The size at which apply evicts by itself, because writes have outrun the leader's evictions.
+const HARD_MAX_BYTES: u64 = history::MAX_BYTES + history::MAX_BYTES / 8;
 
 /// Returns the per-config version limit of `trim`, if it is stricter than the limit that apply
 /// always enforces.
@@ -80,13 +85,67 @@ impl State {
             *lowest = u64::from(trim.versions).min(*lowest);
         }
         for id in ids {
-            if let Some(record) = self.history_index.remove(id) {
-                self.extra.subtract(record.digest());
-                applied.changes.push(RowChange::History(id, None));
+            self.remove_history(id, &mut applied);
+        }
+        self.history_index.losses.forget_below(self.history_index.floor);
+        reply_with_count(revision, applied)
+    }
+
+    pub(super) fn evict_history(&mut self, revision: Revision, ids: &[u64]) -> Applied {
+        let mut applied = Applied::default();
+        let mut evicted = Vec::new();
+        for &id in ids {
+            // Readers rely on the newest entry, and on configs losing their oldest entries first.
+            let index = &self.history_index;
+            let oldest = index.get(id).and_then(|entry| index.ids_for_key(&entry.key).next());
+            if oldest == Some(id) && id != index.last_id() {
+                evicted.extend(self.remove_history(id, &mut applied));
             }
         }
-        let version = applied.changes.len() as u64;
-        applied.reply = Reply { revision, version, outcome: Outcome::Done };
-        applied
+        for entry in evicted {
+            let HistoryEntry { id, revision, time, .. } = *entry;
+            let mut loss = HistoryLoss::up_to(id);
+            match self.history_index.count_for_key(&entry.key) {
+                0 => loss.floor = HistoryFloor { id, revision, time },
+                kept => (loss.shortened, loss.fewest_kept) = (revision, Some(kept as u64)),
+            }
+            self.history_index.losses.record(entry.key.namespace(), loss);
+        }
+        reply_with_count(revision, applied)
     }
+
+    /// Enforces the size limit after an entry was added. The newest entry always stays.
+    pub(super) fn limit_history_size(&mut self, applied: &mut Applied) {
+        let measure = HistoryMeasure::Applied;
+        if !self.has_namespace_floors() {
+            while self.history_size(measure) > history::MAX_BYTES && self.history_count() > 1 {
+                let Some(oldest) = self.all_history().next().map(|entry| entry.id) else { break };
+                self.history_index.raise_floor(oldest);
+                self.remove_history(oldest, applied);
+            }
+        } else if self.history_size(measure) > HARD_MAX_BYTES {
+            let ids = self.select_history_evictions(measure, history::MAX_BYTES);
+            applied.changes.extend(self.evict_history(applied.reply.revision, &ids).changes);
+        }
+    }
+
+    pub(super) fn remove_history(
+        &mut self,
+        id: u64,
+        applied: &mut Applied,
+    ) -> Option<Arc<HistoryEntry>> {
+        let entry = self.history_index.remove(id)?;
+        self.extra.subtract(entry.digest());
+        applied.changes.push(RowChange::History(id, None));
+        if self.has_namespace_floors() && id > self.history_index.floor.id {
+            self.history_index.losses.record(entry.key.namespace(), HistoryLoss::up_to(id));
+        }
+        Some(entry)
+    }
+}
+
+/// Sets a reply whose version is the number of removed entries.
+fn reply_with_count(revision: Revision, applied: Applied) -> Applied {
+    let version = applied.changes.len() as u64;
+    Applied { reply: Reply { revision, version, outcome: Outcome::Done }, ..applied }
 }

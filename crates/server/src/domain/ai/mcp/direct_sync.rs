@@ -71,7 +71,8 @@ impl DirectSync {
     /// Reads the documents that have changed, or all of them after a gap in the history.
     fn catch_up(&mut self, state: &State) {
         let (newest, level) = (newest_history_id(state), state.header().cluster.feature_level);
-        let is_complete = |seen: &u64| (state.history_floor().id..=newest).contains(seen);
+        let floor = state.history_loss(|_| true).floor.id;
+        let is_complete = |seen: &u64| (floor..=newest).contains(seen);
         let seen = self.history_id.filter(is_complete).filter(|_| self.feature_level == level);
         (self.history_id, self.feature_level) = (Some(newest), level);
         let is_server = |key: &&GroupKey| key.group() == SERVER_GROUP;

@@ -1,6 +1,6 @@
 //! Reconstructs the configs at an earlier revision from the current state and its history.
 //!
-//! The history has holes. Age and size limits remove its oldest entries, and version limits remove
+//! The history has holes. The age limit removes its oldest entries, and version and size limits remove
 //! the oldest entries of one config, counting those of its gray releases. The entries that remain of
 //! a config are therefore always its newest ones. docs/decisions/point-in-time-restore.md has the
 //! argument for each rule.
@@ -138,12 +138,9 @@ impl<'a> PastState<'a> {
 
     /// Returns the first revision for which [`Self::keys`] misses nothing. A config that was deleted
     /// before it has left no trace.
-    pub fn complete_from(&self) -> Revision {
-        self.state.history_floor().revision.min(self.gapless_after)
-    }
-
-    pub fn is_complete(&self) -> bool {
-        self.revision >= self.complete_from()
+    pub fn complete_from(&self, within: Option<&NamespaceId>) -> Revision {
+        let loss = self.state.history_loss(|it| within.is_none_or(|id| id.as_str() == it));
+        loss.floor.revision.min(self.gapless_after)
     }
 
     /// Returns the keys that exist now or have a history entry after the target.
@@ -190,11 +187,15 @@ impl<'a> PastState<'a> {
     /// Returns whether the history has every write to a config after the target.
     fn has_all_later_entries(&self, key: &GroupKey) -> bool {
         let oldest = self.state.config_history(key).next_back();
-        // A config that lost entries to a version limit still has at least that many.
+        // A config that lost entries above the floor still has as many as the limit left it.
         let is_below_limits = || {
+            let loss = self.state.history_loss(|namespace| namespace == key.namespace());
+            let size_limit = loss.fewest_kept.filter(|_| self.revision < loss.shortened);
+            let count = self.state.config_history(key).count() as u64;
             self.state.lowest_version_limit().is_some_and(|lowest| {
-                self.revision >= self.state.history_floor().revision.max(lowest.since)
-                    && (self.state.config_history(key).count() as u64) < lowest.versions
+                self.revision >= loss.floor.revision.max(lowest.since)
+                    && count < lowest.versions
+                    && size_limit.is_none_or(|kept| count < kept)
             })
         };
         self.revision >= self.gapless_after

@@ -132,7 +132,7 @@ pub(crate) fn plan(
         revision: past.revision(),
         last_change: past.last_change(),
         current_revision: state.header().revision,
-        complete_from: past.complete_from(),
+        complete_from: past.complete_from(scope.namespace.as_ref()),
         ..RestorePlan::default()
     };
     let keys = cancellation.until_canceled(past.keys(scope.namespace.as_ref()));

@@ -9,8 +9,9 @@ use quorate_core::command::{
     Command, Proposal, ProposalId, PublishGray, RemoveGray, Transaction, TrimHistory,
 };
 use quorate_core::content::Md5;
+use quorate_core::key::NamespaceId;
 use quorate_core::model::gray::GrayRule;
-use quorate_core::store::{StateBuilder, Store};
+use quorate_core::store::{HistoryMeasure, StateBuilder, Store};
 use quorate_core::time::{LogTime, Timestamp};
 
 use super::plan::RestoreOperation;
@@ -18,13 +19,14 @@ use super::*;
 use crate::domain::operation::scan_cancellation::CancelGuard;
 
 const KEYS: u8 = 4;
+const NAMESPACES: [&str; 2] = ["pay", "shop"];
 /// The time between two revisions, which exceeds the tolerated clock skew.
 const TICK_MS: u64 = 60_000;
 
 type Configs = BTreeMap<GroupKey, RestoredVersion>;
 
 fn key(number: u8) -> GroupKey {
-    GroupKey::parse("public", "G", &format!("k{number}")).unwrap()
+    GroupKey::parse(NAMESPACES[usize::from(number >= 2)], "G", &format!("k{number}")).unwrap()
 }
 
 /// Returns one of a few versions, so that some publishes change nothing or only metadata.
@@ -93,8 +95,24 @@ impl RecordedStore {
         self.apply(Command::TrimHistory(TrimHistory { before: LogTime(before), versions, limit }))
     }
 
+    fn evict(&mut self, ids: Vec<u64>) {
+        let command = Command::EvictHistory(ids);
+        if self.store.feature_level() >= command.level() {
+            self.apply(command);
+        }
+    }
+
     fn plan(&self, target: RestoreTarget) -> Result<RestorePlan, InvalidTarget> {
-        let scope = RestoreScope { namespace: None, group: None, prunes: true };
+        self.plan_in(None, target)
+    }
+
+    fn plan_in(
+        &self,
+        namespace: Option<&str>,
+        target: RestoreTarget,
+    ) -> Result<RestorePlan, InvalidTarget> {
+        let namespace = namespace.map(|id| NamespaceId::parse_or_public(id).unwrap());
+        let scope = RestoreScope { namespace, group: None, prunes: true };
         let (state, guard) = (self.store.snapshot(), CancelGuard::default());
         let (caller, now) = (Caller::unrestricted(), LogTime(self.now));
         plan::plan(&state, &caller, &scope, target, now, &guard.cancellation())
@@ -149,6 +167,10 @@ enum HistoryStep {
         versions: u32,
         limit: u32,
     },
+    /// Evicts entries as the leader does, until this percentage of the size remains.
+    TrimBySize(u64),
+    /// Evicts the oldest entries of a config, because the proofs must hold for any selection.
+    Evict(u8, usize),
     Upgrade,
     /// Loads the state from its rows, as a restart or a backup does.
     Reload,
@@ -165,6 +187,8 @@ fn steps() -> impl Strategy<Value = Vec<HistoryStep>> {
         4 => (0..20_u64, 1..20_u32).prop_map(|(ticks, limit)| HistoryStep::TrimByAge { ticks, limit }),
         5 => (1..5_u32, 1..20_u32)
             .prop_map(|(versions, limit)| HistoryStep::TrimByVersions { versions, limit }),
+        5 => (30..100_u64).prop_map(HistoryStep::TrimBySize),
+        5 => (0..KEYS, 1..5_usize).prop_map(|(name, count)| HistoryStep::Evict(name, count)),
         4 => Just(HistoryStep::Upgrade),
         2 => Just(HistoryStep::Reload),
     ];
@@ -204,25 +228,39 @@ fn perform(recorded: &mut RecordedStore, step: &HistoryStep) {
             recorded.trim(recorded.now.saturating_sub(ticks * TICK_MS), 0, limit);
         }
         HistoryStep::TrimByVersions { versions, limit } => drop(recorded.trim(0, versions, limit)),
+        HistoryStep::TrimBySize(percent) => {
+            let state = recorded.store.snapshot();
+            let target = state.history_bytes() * percent / 100;
+            recorded.evict(state.select_history_evictions(HistoryMeasure::Stored, target));
+        }
+        HistoryStep::Evict(name, count) => {
+            let state = recorded.store.snapshot();
+            recorded.evict(
+                state.config_history(&key(name)).rev().take(count).map(|it| it.id).collect(),
+            );
+        }
         HistoryStep::Upgrade => {
-            let level = if recorded.store.feature_level() < 8 { 8 } else { 9 };
+            let current = recorded.store.feature_level();
+            let level = [8, 9].into_iter().find(|level| *level > current).unwrap_or(11);
             recorded.apply(Command::RaiseLevel { level });
         }
         HistoryStep::Reload => {
             let (state, mut builder) = (recorded.store.snapshot(), StateBuilder::default());
             state.rows().for_each(|row| builder.row(row.unwrap()).unwrap());
             recorded.store = Store::new(builder.finish(&state.header_record()).unwrap());
+            assert_eq!(recorded.store.snapshot().hash(), state.hash());
         }
     }
 }
 
-/// Feature level 2 records no history, and level 8 no floor.
+/// Feature level 2 records no history, level 8 no floor, and level 9 one floor for all namespaces.
 #[test]
 fn restore_matches_model_or_reports_unknown_for_random_histories() {
-    let config = ProptestConfig { cases: 400, failure_persistence: None, ..Default::default() };
+    let config = ProptestConfig { cases: 600, failure_persistence: None, ..Default::default() };
     let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
-    let inputs = (prop::sample::select(vec![2, 8, 9, 9]), steps());
-    let result = TestRunner::new_with_rng(config, rng).run(&inputs, |(level, steps)| {
+    let scopes = prop::option::of(prop::sample::select(NAMESPACES.to_vec()));
+    let inputs = (prop::sample::select(vec![2, 8, 9, 9, 11, 11]), scopes, steps());
+    let result = TestRunner::new_with_rng(config, rng).run(&inputs, |(level, namespace, steps)| {
         let mut recorded = RecordedStore::at_level(level);
         let mut targets = vec![Revision(1)];
         for step in &steps {
@@ -237,7 +275,7 @@ fn restore_matches_model_or_reports_unknown_for_random_histories() {
         for revision in targets {
             let time = LogTime(revision.0 * TICK_MS + TICK_MS / 2).min(LogTime(recorded.now));
             for target in [RestoreTarget::Revision(revision), RestoreTarget::Time(time)] {
-                let plan = match recorded.plan(target) {
+                let plan = match recorded.plan_in(namespace, target) {
                     Err(InvalidTarget::BeforeHistory { .. }) if level < 9 || !has_lost_nothing => {
                         continue;
                     }
@@ -252,7 +290,8 @@ fn restore_matches_model_or_reports_unknown_for_random_histories() {
                     target,
                     plan
                 );
-                for key in (0..KEYS).map(key) {
+                let is_selected = |key: &GroupKey| namespace.is_none_or(|id| id == key.namespace());
+                for key in (0..KEYS).map(key).filter(is_selected) {
                     let is_reported = plan.unknown.iter().any(|(unknown, _)| *unknown == key)
                         || !is_complete
                             && !restored.contains_key(&key)
@@ -276,6 +315,26 @@ fn recreated_config_is_unknown_after_version_limit_was_lowered() {
     recorded.trim(0, 1, 100);
     recorded.trim(0, 100, 100);
     assert_eq!(recorded.summary(target), "Unknown k0");
+}
+
+#[test]
+fn recreated_config_is_unknown_after_eviction_and_other_namespace_is_exact() {
+    for is_evicted_first in [true, false] {
+        let mut recorded = RecordedStore::at_level(11);
+        let target = recorded.publish(2, 0);
+        recorded.publish(0, 0);
+        recorded.remove(2);
+        recorded.publish(1, 0);
+        if is_evicted_first {
+            recorded.evict(vec![1, 3]);
+        }
+        recorded.publish(2, 2);
+        recorded.evict(vec![1, 3]);
+        assert_eq!(recorded.summary(target), "Remove k0, Remove k1, Unknown k2");
+        let plans =
+            NAMESPACES.map(|id| recorded.plan_in(Some(id), RestoreTarget::Revision(target)));
+        assert_eq!(plans.map(|it| it.unwrap().complete_from <= target), [true, !is_evicted_first]);
+    }
 }
 
 #[test]

@@ -99,6 +99,7 @@ fn parts(command: &Command) -> impl Iterator<Item = WrittenPart<'_>> {
         | Command::SetNamespace(_)
         | Command::RemoveNamespace(_)
         | Command::TrimHistory(_)
+        | Command::EvictHistory(_)
         | Command::KvTransaction(_) => {}
     }
     let single = single.map(|(key, kind)| WrittenPart { key, kind });
@@ -124,6 +125,7 @@ fn to_transaction(command: &Command) -> Transaction {
         | Command::SetNamespace(_)
         | Command::RemoveNamespace(_)
         | Command::TrimHistory(_)
+        | Command::EvictHistory(_)
         | Command::KvTransaction(_) => {}
     }
     transaction

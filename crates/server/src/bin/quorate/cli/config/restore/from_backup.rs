@@ -184,12 +184,13 @@ async fn compare(
         RestoreTarget::Revision(_) => state.header().time,
     };
     let past = PastState::new(state, target, now).context("cannot use the backup")?;
+    let complete_from = past.complete_from(scope.namespace.as_ref());
     let report = RestorePlanReport {
         revision: past.revision().0,
         time: past.last_change().map(|time| time.0),
         current_revision: present.current_revision,
-        is_complete: past.is_complete(),
-        complete_from: past.complete_from().0,
+        is_complete: past.revision() >= complete_from,
+        complete_from: complete_from.0,
         omissions: present.omissions,
         cluster_id: present.cluster_id,
         ..RestorePlanReport::default()

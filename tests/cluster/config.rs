@@ -1,6 +1,7 @@
 //! Tests of configuration history, restores, listeners and long polls.
 
 mod history;
+mod history_limits;
 mod kinds;
 mod listener_reconnect;
 mod listeners;

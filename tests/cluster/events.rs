@@ -4,7 +4,7 @@ mod chat;
 mod endpoints;
 mod operator;
 mod outbound;
-mod watch;
+pub(crate) mod watch;
 mod webhooks;
 
 use serde_json::{Value, json};

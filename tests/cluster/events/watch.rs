@@ -15,7 +15,7 @@ use crate::harness::{
 };
 
 /// An open watch. It uses HTTP/1.0, so that the body is not chunked.
-struct EventStream {
+pub(crate) struct EventStream {
     lines: Lines<BufReader<TcpStream>>,
     last_id: String,
     last_comment: String,
@@ -23,7 +23,7 @@ struct EventStream {
 
 impl EventStream {
     /// Opens a watch and reads its first heartbeat.
-    async fn open(client: &Client, query: &str, headers: &[(&str, &str)]) -> Self {
+    pub(crate) async fn open(client: &Client, query: &str, headers: &[(&str, &str)]) -> Self {
         let headers: String =
             headers.iter().map(|(name, it)| format!("{name}: {it}\r\n")).collect();
         let mut socket = TcpStream::connect(client.address()).await.unwrap();
@@ -50,7 +50,7 @@ impl EventStream {
     }
 
     /// Returns the next event, or `None` at the end of the stream.
-    async fn next(&mut self) -> Option<Value> {
+    pub(crate) async fn next(&mut self) -> Option<Value> {
         let data = within("an event", 3 * READY_TIMEOUT, async {
             loop {
                 if let Some(data) = self.line().await?.strip_prefix("data: ") {

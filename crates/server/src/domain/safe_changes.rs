@@ -4,9 +4,11 @@
 //! - [`strategy`]: the steps and gates that a policy requires and a rollout follows.
 //! - [`rollout`]: approved, scheduled and staged changes.
 //! - [`events`], [`integrations`]: the events of watches and webhooks, and outbound requests.
+//! - `retention`: selects the events and ended rollouts to remove.
 
 pub mod events;
 pub mod integrations;
 pub mod policy;
+mod retention;
 pub mod rollout;
 pub mod strategy;

@@ -129,6 +129,11 @@ impl FeedConsumer<'_> {
             && glob::matches(self.namespaces, namespace)
     }
 
+    /// Returns whether the consumer can receive any event of a namespace.
+    pub(super) fn follows(&self, namespace: &str) -> bool {
+        self.wants_namespace(namespace) && self.caller.can_access_namespace(namespace)
+    }
+
     /// Returns whether the consumer receives an event that is about a whole namespace.
     pub(super) fn receives_namespace(&self, namespace: &str) -> bool {
         self.wants_namespace(namespace) && self.caller.can_in_namespace(namespace, Action::Read)

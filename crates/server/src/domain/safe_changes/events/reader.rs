@@ -17,9 +17,22 @@ use crate::codec::date::iso8601;
 /// events that the consumer does not receive.
 const MAX_SCANNED: usize = 1000;
 
-/// Returns the highest revision whose event was removed by age or size. A lower cursor is expired.
-pub(crate) fn floor(state: &State) -> Revision {
+/// Returns the revision below which the cursor of every consumer is expired.
+pub(super) fn floor(state: &State) -> Revision {
     state.history_floor().revision.max(ring::floor(state))
+}
+
+/// Returns the highest floor of the consumer's namespaces, if its cursor is below it and so expired.
+pub(super) fn expired_until(
+    state: &State,
+    consumer: FeedConsumer<'_>,
+    after: Revision,
+) -> Option<Revision> {
+    let history = state.history_loss(|namespace| consumer.follows(namespace)).floor.revision;
+    let ring = ring::namespace_floors(state, after).into_iter();
+    let ring =
+        ring.filter(|(namespace, _)| consumer.follows(namespace)).map(|(_, it)| Revision(it));
+    ring.chain([history, floor(state)]).max().filter(|floor| after < *floor)
 }
 
 /// The next event for a consumer.
@@ -82,10 +95,10 @@ impl FeedReader {
     pub(crate) fn peek(&mut self, state: &State, consumer: FeedConsumer<'_>) -> FeedStep {
         let (after, floor) = (Revision(self.cursor.revision), floor(state));
         if after < floor {
-            let mut gap = self.gap(floor.0, state.history_floor().time.0);
-            gap.event.expired = true;
-            return FeedStep::Event(gap);
+            return self.expiry(floor, state.history_floor().time.0);
         }
+        let loss = state.history_loss(|namespace| consumer.follows(namespace));
+        let expired_until = expired_until(state, consumer, after);
         let mut history = state.history_after(after).peekable();
         let mut events = state.events_after(after).peekable();
         let before = history.peek().and_then(|first| state.history_before(first.id).next());
@@ -94,7 +107,12 @@ impl FeedReader {
         while scanned < MAX_SCANNED {
             let next_write = history.peek().map(|entry| entry.revision);
             let next_event = events.peek().map(|entry| entry.create_revision);
-            let Some(revision) = next_write.into_iter().chain(next_event).min() else {
+            let next = next_write.into_iter().chain(next_event).min();
+            // Other namespaces can have events below a namespace's floor, so those come first.
+            if let Some(floor) = expired_until.filter(|floor| next.is_none_or(|it| it >= *floor)) {
+                return self.expiry(floor, state.header().time.0);
+            }
+            let Some(revision) = next else {
                 self.is_gap_reported = false;
                 return FeedStep::CaughtUp(state.header().revision);
             };
@@ -103,11 +121,13 @@ impl FeedReader {
             let entry = events.next_if(|entry| entry.create_revision == revision);
             let stored: Option<StoredEvent> =
                 entry.and_then(|entry| serde_json::from_slice(&entry.value).ok());
-            // History IDs are consecutive, so a missing ID is an entry that the version limit
-            // removed. An unreadable ring entry is reported in the same way.
+            // History IDs are consecutive, so a missing ID is an entry that a limit removed. An
+            // unreadable ring entry is reported in the same way.
+            let may_be_own = loss.removed_id > last_id;
             let expected_id = last_id + writes.len() as u64;
             last_id = writes.last().map_or(last_id, |entry| entry.id);
-            let has_hole = last_id != expected_id || entry.is_some() != stored.is_some();
+            let has_hole =
+                may_be_own && last_id != expected_id || entry.is_some() != stored.is_some();
             let gap = FeedCursor { revision: revision.0.saturating_sub(1), is_after_gap: true };
             if has_hole && !self.is_gap_reported && self.cursor != gap {
                 let time = writes.first().map_or(state.header().time, |entry| entry.time);
@@ -135,6 +155,12 @@ impl FeedReader {
 
     fn gap(&self, revision: u64, time_ms: u64) -> Box<NextEvent> {
         self.event(GAP, FeedCursor { revision, is_after_gap: true }, time_ms)
+    }
+
+    fn expiry(&self, floor: Revision, time_ms: u64) -> FeedStep {
+        let mut gap = self.gap(floor.0, time_ms);
+        gap.event.expired = true;
+        FeedStep::Event(gap)
     }
 
     /// Builds the event of a revision from the parts that the consumer receives, if there are any.

@@ -1,9 +1,14 @@
 //! The ring of rollout, policy and service events: KV entries named after their revision. The leader
-//! removes the oldest, and records the highest removed revision as the ring's floor.
+//! removes the oldest of the largest namespace, and records the highest removed revision as that
+//! namespace's floor. Below feature level 11, all namespaces share one floor.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_core::failpoint;
 use quorate_core::key::GroupKey;
-use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
+use quorate_core::model::history::MAX_NAMESPACE_FLOORS;
+use quorate_core::model::kv::{KvEntry, KvKey, KvOp, Mutation, Precondition, Table};
 use quorate_core::naming::ServiceKey;
 use quorate_core::store::State;
 use quorate_core::time::Revision;
@@ -11,12 +16,15 @@ use serde::{Deserialize, Serialize};
 
 use super::event::{EventService, SERVICE_DOWN, SERVICE_RECOVERED};
 use crate::domain::operation::kv::put;
+use crate::domain::safe_changes::retention::{self, RetainedRecords};
 use crate::platform::clock;
 
 /// Maximum length of an event's reason, in characters.
 const MAX_REASON_CHARS: usize = 256;
 /// Maximum number of events that one transaction removes.
 const TRIM_BATCH: usize = 1000;
+/// A trim frees this fraction of the limits, because it scans the whole ring.
+const SLACK_DIVISOR: usize = 100;
 
 /// The size to which the ring is trimmed.
 #[derive(Debug, Clone, Copy)]
@@ -120,28 +128,65 @@ fn floor_key() -> KvKey {
     KvKey::new(Table::Operations, "event-floor")
 }
 
-/// Returns the revision of the newest event that was removed from the ring.
+fn namespace_floors_key() -> KvKey {
+    KvKey::new(Table::Operations, "event-floors")
+}
+
+/// Returns the revision of the newest removed event of each namespace. The result is empty if no
+/// event was removed after `since`.
+pub(super) fn namespace_floors(state: &State, since: Revision) -> BTreeMap<String, u64> {
+    let entry = state.kv_entry(&namespace_floors_key()).filter(|it| it.modify_revision > since);
+    entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default()
+}
+
+/// Returns the revision of the newest removed event that can belong to any namespace.
 pub(super) fn floor(state: &State) -> Revision {
     let entry = state.kv_entry(&floor_key());
     Revision(entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default())
 }
 
-/// Returns the writes that remove one batch of the events over the limits, and raise the floor.
+/// Returns the writes that remove one batch of the events over the limits, and raise the floors.
 pub(crate) fn trim_writes(state: &State, limits: RingLimits) -> Vec<KvOp> {
     let entries = || state.kv_entries_with_prefix(Table::Event, "");
-    let mut events = entries().count();
-    let mut bytes: usize = entries().map(|(_, entry)| entry.value.len()).sum();
-    let (mut writes, mut newest) = (Vec::new(), None);
-    for (key, entry) in entries().take(TRIM_BATCH) {
-        if events <= limits.events && bytes <= limits.bytes {
-            break;
+    let max_events = failpoint::bound("events", limits.events);
+    let bytes: usize = entries().map(|(_, entry)| entry.value.len()).sum();
+    if entries().count() <= max_events && bytes <= limits.bytes {
+        return Vec::new();
+    }
+    let namespace_of = |entry: &KvEntry| {
+        if state.has_namespace_floors() {
+            retention::namespace_of(&entry.value)
+        } else {
+            String::new()
         }
-        (events, bytes) = (events - 1, bytes - entry.value.len());
-        newest = Some(entry.create_revision);
+    };
+    let mut records = RetainedRecords::new();
+    for (key, entry) in entries() {
+        records.entry(namespace_of(entry)).or_default().push(((key, entry), entry.value.len()));
+    }
+    let [events, bytes] = [max_events, limits.bytes].map(|limit| limit - limit / SLACK_DIVISOR);
+    let (mut writes, mut floors) = (Vec::new(), namespace_floors(state, Revision(0)));
+    for (key, entry) in retention::excess(records, events, bytes).into_iter().take(TRIM_BATCH) {
+        // An emergency change can have keys in several namespaces.
+        let stored: StoredEvent = serde_json::from_slice(&entry.value).unwrap_or_default();
+        let keys = stored.keys.iter().filter_map(|key| GroupKey::from_record(key).ok());
+        for namespace in keys.map(|key| key.namespace().to_owned()).chain([namespace_of(entry)]) {
+            let floor = floors.entry(namespace).or_default();
+            *floor = entry.create_revision.0.max(*floor);
+        }
         let key = key.clone();
         writes.push(KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete });
     }
-    let written = state.kv_entry(&floor_key()).map(|entry| entry.modify_revision);
-    writes.extend(newest.map(|revision| put(floor_key(), &revision.0, written)));
+    let unnamed = floors.remove("");
+    let mut revisions: Vec<u64> = floors.values().copied().collect();
+    revisions.sort_unstable();
+    let overflow = revisions.into_iter().nth_back(MAX_NAMESPACE_FLOORS);
+    let shared = floor(state).0.max(unnamed.max(overflow).unwrap_or_default());
+    floors.retain(|_, revision| *revision > shared);
+    let written = |key| state.kv_entry(&key).map(|entry| entry.modify_revision);
+    writes.push(put(floor_key(), &shared, written(floor_key())));
+    if state.has_namespace_floors() {
+        writes.push(put(namespace_floors_key(), &floors, written(namespace_floors_key())));
+    }
     writes
 }

@@ -209,3 +209,51 @@ fn filter_rejects_unknown_type_and_empty_pattern() {
     let empty = FeedFilter::new(Vec::new(), [None, Some(String::new()), None]);
     assert_eq!(empty, Err(FilterError::Pattern("group")));
 }
+
+/// Returns the revisions and types that a consumer of some namespaces reads from the start.
+fn read_namespaces(feed: &FeedFixture, namespaces: &str) -> String {
+    let describe = |it: &FeedEvent| {
+        format!("{} {}", it.revision, if it.expired { "expired" } else { &it.kind })
+    };
+    let events = feed.read("1", &FeedFilter::default(), namespaces);
+    events.iter().map(describe).collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn history_losses_concern_only_consumers_of_their_namespace() {
+    let feed = FeedFixture::new();
+    feed.apply([Command::RaiseLevel { level: 11 }]);
+    let publish_in_shop = |name| {
+        let key = GroupKey::parse("shop", "G", name).unwrap();
+        feed.apply([Command::Publish(Publish { key, ..publish(name) })]);
+    };
+    feed.publish("a");
+    ["x", "x"].into_iter().for_each(publish_in_shop);
+    feed.publish("b");
+    feed.apply([Command::EvictHistory(vec![2])]);
+    assert_eq!(read_namespaces(&feed, "shop"), "4 gap, 5 config.changed");
+    feed.apply([Command::EvictHistory(vec![3])]);
+    assert_eq!(read_namespaces(&feed, "*"), "3 config.changed, 5 expired, 6 config.changed");
+    ["y"; 150].into_iter().for_each(publish_in_shop);
+    assert_eq!(read_namespaces(&feed, "public"), "3 config.changed, 6 config.changed");
+}
+
+#[test]
+fn ring_evicts_from_largest_namespace_from_level_11() {
+    for (level, pay, all) in [
+        (10, "11 expired", "11 expired, 12 policy.frozen, 13 policy.frozen"),
+        (11, "3 service.down", "3 service.down, 12 expired, 13 policy.frozen"),
+    ] {
+        let feed = FeedFixture::new();
+        feed.apply([Command::RaiseLevel { level }]);
+        let [namespace, group, name] = ["pay", "G", "orders"].map(str::to_owned);
+        let service = EventService { namespace, group, name, ..EventService::default() };
+        let key = service.key().unwrap();
+        feed.apply([Command::KvTransaction(vec![ring::append_service(service)])]);
+        (0..10).for_each(|_| feed.apply([ring_event("policy.frozen", &[])]));
+        let limits = RingLimits { events: 2, bytes: usize::MAX };
+        feed.apply([Command::KvTransaction(ring::trim_writes(&feed.0.snapshot(), limits))]);
+        assert_eq!(["pay", "*"].map(|it| read_namespaces(&feed, it)), [pay, all]);
+        assert_eq!(ring::service_events(&feed.0.snapshot(), &key).len(), usize::from(level == 11));
+    }
+}

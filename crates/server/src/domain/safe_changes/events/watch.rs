@@ -11,7 +11,7 @@ use super::authors::AuthorCache;
 use super::cursor::{EventId, FeedCursor};
 use super::event::FeedEvent;
 use super::filter::{FeedConsumer, FeedFilter};
-use super::reader::{FeedReader, FeedStep, floor};
+use super::reader::{FeedReader, FeedStep, expired_until};
 use super::wait::wait_for_write;
 use crate::auth::{Auth, Caller};
 use crate::domain::operation::error::OperationError;
@@ -73,15 +73,19 @@ pub(crate) struct FeedWatch {
 }
 
 /// Returns the cursor of an event ID once this node has applied its revision.
-async fn resume_at(node: &Node, id: EventId) -> Result<FeedCursor, WatchStartError> {
+async fn resume_at(
+    node: &Node,
+    id: EventId,
+    consumer: FeedConsumer<'_>,
+) -> Result<FeedCursor, WatchStartError> {
     if id.cluster.is_some() && id.cluster != node.cluster_id() {
         return Err(WatchStartError::OtherCluster(id));
     }
     let revision = Revision(id.cursor.revision);
     let reached = node.wait_revision(revision, Instant::now() + CATCH_UP_TIMEOUT).await;
     reached.map_err(|cause| WatchStartError::Behind(OperationError::Read(cause)))?;
-    let floor = node.store().with_state(floor);
-    if revision < floor { Err(WatchStartError::Expired { id, floor }) } else { Ok(id.cursor) }
+    let floor = expired_until(&node.store().snapshot(), consumer, revision);
+    floor.map_or(Ok(id.cursor), |floor| Err(WatchStartError::Expired { id, floor }))
 }
 
 impl FeedWatch {
@@ -98,8 +102,9 @@ impl FeedWatch {
         if !node.has_leader() {
             return Err(WatchStartError::NoLeader);
         }
+        let consumer = FeedConsumer { filter: &filter, namespaces: "*", caller: &caller };
         let cursor = match after {
-            Some(id) => resume_at(node, id).await?,
+            Some(id) => resume_at(node, id, consumer).await?,
             None => FeedCursor::at(node.store().revision()),
         };
         let reader = FeedReader::new(node.cluster_id().unwrap_or_default(), cursor);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_core::codec::{decode_proposal, encode_command};
 use quorate_core::command::{ChangeItem, Command};
+use quorate_core::failpoint;
 use quorate_core::model::kv::{KvEntry, KvKey, KvOp, Mutation, Precondition, Table};
 use quorate_core::store::State;
 use quorate_core::time::Revision;
@@ -14,11 +15,14 @@ use super::gates::baseline::StepBaseline;
 use super::progress::RolloutState;
 use super::record::{PlannedChange, PlannedOperation, Rollout};
 use crate::domain::operation::kv;
+use crate::domain::safe_changes::retention::{self, RetainedRecords};
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::rollout::storage";
-/// Maximum number of retained rollouts that have ended.
+/// Maximum number of retained rollouts that have ended, in one namespace.
 const MAX_ENDED: usize = 1000;
+/// The cluster retains as many ended rollouts as this number of full namespaces.
+const FULL_NAMESPACES: usize = 4;
 /// Maximum size of the records and contents of the pending rollouts, and of the ended ones.
 pub(super) const MAX_PHASE_BYTES: usize = 64 << 20;
 
@@ -157,17 +161,24 @@ pub(super) const fn delete(key: KvKey) -> KvOp {
     KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete }
 }
 
-/// Returns the writes that remove the rollouts that ended first, until the rest are within the
-/// limits.
+/// Returns the writes that remove the ended rollouts over a namespace's limit or the cluster's
+/// limits. A namespace loses those that ended first.
 pub(super) fn evictions(state: &State) -> Vec<KvOp> {
+    let max_ended = failpoint::bound("ended-rollouts", MAX_ENDED);
     let mut ended: Vec<_> = RolloutPhase::Ended.entries(state).collect();
-    ended.sort_unstable_by_key(|(_, entry)| std::cmp::Reverse(entry.create_revision));
-    let (mut writes, mut bytes) = (Vec::new(), 0);
-    for (newer, (id, entry)) in ended.into_iter().enumerate() {
-        bytes += size(state, id, entry);
-        if newer >= MAX_ENDED || bytes > MAX_PHASE_BYTES {
-            writes.extend([RolloutPhase::Ended.key(id), contents_key(id)].map(delete));
-        }
+    ended.sort_unstable_by_key(|(_, entry)| entry.create_revision);
+    let mut records = RetainedRecords::new();
+    for (id, entry) in ended {
+        let namespace = retention::namespace_of(&entry.value);
+        records.entry(namespace).or_default().push((id, size(state, id, entry)));
     }
-    writes
+    let mut ids = Vec::new();
+    for queue in records.values_mut() {
+        ids.extend(queue.drain(..queue.len().saturating_sub(max_ended)).map(|(id, _)| id));
+    }
+    ids.extend(retention::excess(records, FULL_NAMESPACES * max_ended, MAX_PHASE_BYTES));
+    ids.into_iter()
+        .flat_map(|id| [RolloutPhase::Ended.key(id), contents_key(id)])
+        .map(delete)
+        .collect()
 }

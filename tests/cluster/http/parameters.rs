@@ -65,6 +65,7 @@ async fn mistaken_publish_is_rejected_with_advice() {
         (vec![basic, token], "1", 200, "true"),
         (vec![token], "url: x?a=1&b=2\nc: 3", 400, "cut off"),
         (vec![token], "c: 3\nurl: x?a=1&b=2\n", 400, "cut off"),
+        (vec![token], "url: x?user=u&password=p\nc: 3", 400, "cut off"),
         (vec![token], "a: &anchor\n  b: 1", 400, "cut off"),
         (vec![token], "run: make && make install", 400, "cut off"),
         (vec![token], "a: 1\nb: 2&desc=two\nlines&unknown=1&type=yaml\n", 200, "true"),

@@ -166,19 +166,26 @@ impl<'a> FormParams<'a> {
         self.pairs.iter().any(|pair| pair.name == name && pair.value.as_bytes() == value.as_bytes())
     }
 
-    /// Returns whether the value of `name` evidently ended at an unencoded `&`: a later parameter is
-    /// not `known`, and has a raw line break, or several words as its name.
-    pub(crate) fn is_cut_off(&self, name: &str, known: impl Fn(&str) -> bool) -> bool {
+    /// Returns whether the value of `name` evidently ended at an unencoded `&`: a later parameter
+    /// has a raw line break, or several words as its name. Only the `free_text` parameters can contain
+    /// a line break, and the `known` ones can end with one.
+    pub(crate) fn is_cut_off(
+        &self,
+        name: &str,
+        free_text: &[&str],
+        known: impl Fn(&str) -> bool,
+    ) -> bool {
         let mut pairs = self.pairs.iter().skip_while(|pair| pair.name != name);
         let Some(SentValue::PercentEncoded(sent)) = pairs.next().map(|it| it.value) else {
             return false;
         };
-        pairs.filter(|pair| !known(pair.name.trim())).any(|Pair { name, value }| {
+        pairs.filter(|pair| !free_text.contains(&pair.name.trim())).any(|Pair { name, value }| {
             let has_break = |bytes: &[u8]| memchr2(b'\n', b'\r', bytes).is_some();
             // A correctly encoded form that is read from a file can end with a line break.
             has_break(value.as_bytes().trim_ascii_end())
                 || name.trim().contains(char::is_whitespace)
                 || (has_break(value.as_bytes()) || has_break(name.as_bytes()))
+                    && !known(name.trim())
                     && sent.iter().any(|byte| b" =\n".contains(byte))
         })
     }

@@ -68,7 +68,14 @@ fn parse(
     if profile.is_empty() && keyed.profiles.len() == 1 {
         keyed.ignore_profiles();
     }
-    Ok((keyed, ProfileKey { profile: profile.to_owned(), path: path.to_owned() }))
+    let is_quoted = |it: &NamedScalar<'_>| it.path.replace('"', "") == path;
+    if let Some(quoted) = scalars(&keyed).find(is_quoted)
+        && scalars(&keyed).all(|it| it.path != path)
+    {
+        return Err(LookupError::Similar(quoted.path));
+    }
+    let profiles: BTreeSet<_> = profile.split(',').map(str::trim).collect();
+    Ok((keyed, ProfileKey { profile: Vec::from_iter(profiles).join(","), path: path.to_owned() }))
 }
 
 /// Returns the value that Spring reads if the name's comma-separated profiles are active, without
@@ -211,7 +218,9 @@ fn literal(format: DocumentFormat, value: &str, old: &str) -> String {
         let inner = inner.strip_suffix(' ').map(|it| format!("{it}\\u0020")).unwrap_or(inner);
         return if value == " " { inner } else { format!("{start}{inner}") };
     }
-    let is_typed = matches!(serde_json::from_str(value), Ok(Value::Bool(_) | Value::Number(_)));
+    let is_typed = matches!(serde_json::from_str(value), Ok(Value::Bool(_) | Value::Number(_)))
+ // Quotes would turn a date or a number such as `1_000` into a string.
+|| format == DocumentFormat::Toml && !old.is_empty();
     let candidate = match old.chars().next() {
         Some('\'') => format!("'{value}'"),
         first if first != Some('"') && (is_typed || !needs_quotes(value)) => value.to_owned(),

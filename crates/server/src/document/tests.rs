@@ -87,6 +87,9 @@ fn set_keeps_comments_layout_and_quoting() {
         (Properties, "h[0]=a\nh[1]=b\n", "h[1]=c", "h[0]=a\nh[1]=c\n"),
         (Json, "{\n  \"a\": 1 // c\n}", "b=true", "{\n  \"a\": 1, // c\n  \"b\": true\n}"),
         (Json, r#"{"a.b": "1"}"#, r#""a.b"=2"#, r#"{"a.b": "2"}"#),
+        (Toml, "a = 1_000\n", "a=2_000", "a = 2_000\n"),
+        (Toml, "a = 2024-01-01\n", "a=2025-01-01", "a = 2025-01-01\n"),
+        (Yaml, "spring.profiles: q,p\na: 1\n", "a@q,p=2", "spring.profiles: q,p\na: 2\n"),
         (Toml, "[a] # c\nb = 1\n", "a.c=x", "[a] # c\nb = 1\nc = \"x\"\n"),
     ] {
         let (name, value) = assignment.split_once('=').unwrap();
@@ -122,4 +125,5 @@ fn set_refuses_to_change_other_keys() {
     ] {
         assert_eq!(set(Yaml, text, name, "2"), Err(error), "{name}");
     }
+    assert_eq!(set(Toml, "'a.b' = 1", "a.b", "2"), Err(LookupError::Similar("\"a.b\"".into())));
 }

@@ -113,9 +113,7 @@ pub(crate) struct PublishedType {
 impl PublishedType {
     /// Returns the format to check: that of the type, or else that of the data ID's extension.
     fn format(self, key: &GroupKey) -> Option<DocumentFormat> {
-        let implied =
-            || DocumentFormat::of(key.data_id(), self.kind).filter(|_| !self.skips_check(key));
-        DocumentFormat::named(self.kind).or_else(implied)
+        DocumentFormat::named(self.kind).or_else(|| DocumentFormat::of(key.data_id(), self.kind))
     }
 
     /// Returns whether the request says `text`, although the extension names a format.
@@ -248,7 +246,9 @@ impl ValidationRules {
     /// Returns whether any rule applies to a config.
     fn covers(&self, key: &GroupKey, published: PublishedType) -> bool {
         self.well_formed.contains(&published.kind)
-            || self.strict == Some(true) && published.format(key).is_some()
+            || self.strict == Some(true)
+                && published.format(key).is_some()
+                && !published.skips_check(key)
             || self.schemas_for(key).next().is_some()
     }
 

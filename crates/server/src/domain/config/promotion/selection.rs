@@ -80,12 +80,20 @@ fn exclusions(
         .flat_map(|(key, it)| exclusion_names(format, key, it.scalars().into_keys().collect()));
     let known = known.chain(changes.iter().map(|it| relaxed(format, &it.key))).collect();
     let excluded = KeyMatcher::new(list, &known, |it| relaxed(format, it))?;
+    let profiles: BTreeSet<_> = list.iter().filter_map(|it| Some(it.split_once('@')?.1)).collect();
     let is_excluded = |(group, change): (&KeyGroup<'_>, &KeyChange)| {
         let mut names = group.keys.iter().flat_map(|key| {
             let [new, old] =
                 sides.map(|it| it.values.get(key).map(KeyedValue::scalars).unwrap_or_default());
             let items = new.keys().chain(old.keys()).filter(|it| new.get(*it) != old.get(*it));
-            exclusion_names(format, key, items.copied().collect())
+            let items: Vec<_> = items.copied().collect();
+            // A document for several profiles changes the value in each of them.
+            let named =
+                key.profile.split([',', '|']).map(str::trim).filter(|it| profiles.contains(it));
+            named.chain([&*key.profile]).flat_map(move |profile| {
+                let key = ProfileKey { profile: profile.to_owned(), path: key.path.clone() };
+                exclusion_names(format, &key, items.clone())
+            })
         });
         excluded.names.contains(&relaxed(format, &change.key))
             || names.any(|name| {
@@ -125,8 +133,11 @@ pub(super) fn select(
     let excluded = exclusions(&selection.exclude, sides, groups, changes)?;
     for ((group, change), is_excluded) in groups.iter().zip(changes).zip(excluded) {
         let names = spellings(&group.name);
-        let is_allowed = (!change.is_secret || selection.include_secrets)
-            && (change.kind != KeyChangeKind::Removed || selection.prune);
+        // A value that replaces a mapping removes the keys in it.
+        let is_removal = change.kind == KeyChangeKind::Removed
+            || group.keys.iter().any(|it| **it != group.name && !source.values.contains_key(it));
+        let is_allowed =
+            (!change.is_secret || selection.include_secrets) && (!is_removal || selection.prune);
         let is_covered = match selection.keys {
             Some(_) => names.iter().any(|it| included.has_pattern(it)),
             None => {

@@ -155,6 +155,8 @@ fn schemas_apply_to_matching_configs() {
         ("limits.yaml", "yaml", "# nothing", false),
         ("limits.toml", "toml", "max = 3", true),
         ("limits.toml", "toml", "max = '3'", false),
+        ("limits.toml", "text", "max = 3", true),
+        ("limits.toml", "text", "max = '3'", false),
         ("limits", "text", "{\"max\": 3}", false),
         ("others", "json", "no json", true),
     ] {

@@ -99,7 +99,8 @@ impl From<FormError> for InvalidOption {
 
 impl PublishOptions {
     pub(crate) fn read(params: &FormParams<'_>) -> Result<Self, InvalidOption> {
-        if params.is_cut_off("content", |name| PUBLISH_PARAMETERS.split(' ').any(|it| it == name)) {
+        let is_known = |name: &str| PUBLISH_PARAMETERS.split(' ').any(|it| it == name);
+        if params.is_cut_off("content", &["desc", "effect", "note", "schema", "use"], is_known) {
             let text = "the content is cut off at an unencoded ampersand: URL-encode it, for \
                         example with curl --data-urlencode content@FILE";
             return Err(InvalidOption::Value(text.to_owned()));

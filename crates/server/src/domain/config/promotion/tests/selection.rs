@@ -153,3 +153,22 @@ fn placeholder_of_omitted_key_gets_warning() {
         assert_eq!((&*found, plan.warnings.len()), (expected, expected.len()), "{target} {keys}");
     }
 }
+
+#[test]
+fn value_replaces_a_mapping_only_if_named_or_pruned() {
+    let (source, target) = ("db:\n#  url: s\n", "db:\n  url: p\n");
+    assert_eq!(plan(Yaml, source, target, "*").content, None);
+    assert_eq!(plan(Yaml, source, target, "db").content.unwrap(), "db:\n");
+    assert_eq!(plan_all(Yaml, source, target, "").content.unwrap(), "db:\n");
+}
+
+#[test]
+fn exclusion_in_one_profile_covers_a_shared_document() {
+    let text = |values: [u8; 3]| {
+        let documents = ["prod", "prod,eu", "eu"].iter().zip(values);
+        Vec::from_iter(documents.map(|(name, u)| format!("{PROFILE}: {name}\nu: {u}\n")))
+            .join("---\n")
+    };
+    let plan = plan_all(Yaml, &text([1, 1, 1]), &text([9, 9, 9]), "u@prod");
+    assert_eq!(plan.content.unwrap(), text([9, 9, 1]));
+}

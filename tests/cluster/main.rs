@@ -2,7 +2,7 @@
 //! restart them.
 //!
 //! The tests are grouped by subject: [`ai`], [`raft`], [`storage`], [`auth`], [`config`], [`naming`], [`http`],
-//! [`events`], [`gates`], [`grpc`], [`cli`], [`client_failover`], [`clients`], [`node`], [`policy`] and [`released`].
+//! [`events`], [`gates`], [`grpc`], [`cli`], [`client_failover`], [`clients`], [`isolation`], [`node`], [`policy`] and [`released`].
 
 #![cfg(test)]
 
@@ -19,6 +19,7 @@ mod events;
 mod gates;
 mod grpc;
 mod http;
+mod isolation;
 mod naming;
 mod node;
 mod policy;

@@ -167,7 +167,7 @@ fn check_write_result(
             ProposeError::NoLeader
             | ProposeError::Overloaded { .. }
             | ProposeError::TooLarge { .. }
-            | ProposeError::OverQuota(_)
+            | ProposeError::OverQuota { .. }
             | ProposeError::DiskFull
             | ProposeError::TooManyOpenFiles,
         ) => Outcome::Rejected,

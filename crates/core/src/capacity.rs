@@ -12,6 +12,8 @@ mod usage;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 pub use self::pool::{CapacityPermit, CapacityPool, PoolExhausted};
 pub use self::usage::{Tenant, TenantUsage};
 
@@ -48,20 +50,20 @@ impl SharedCapacity {
 }
 
 /// The state of one resource's admission.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CapacityGuard {
     /// The usage when the shared capacity filled. `None` while there is room.
     levels: Option<TenantUsage>,
     rejected: BTreeSet<Tenant>,
     /// The time for which the shared capacity has had room again.
+    #[serde(skip)]
     calm_time: Duration,
 }
 
 impl CapacityGuard {
-    /// Creates the guard of a resource that filled at these levels.
-    #[must_use]
-    pub fn with_levels(levels: TenantUsage) -> Self {
-        Self { levels: Some(levels), ..Self::default() }
+    /// Replaces the levels, for a resource whose owner knows them better than [`Self::admit`].
+    pub fn set_levels(&mut self, levels: Option<TenantUsage>) {
+        self.levels = levels;
     }
 
     /// Returns the usage when the shared capacity filled, or `None` if it is not full.
@@ -81,15 +83,19 @@ impl CapacityGuard {
         let total = usage.total().saturating_add(amount);
         let has_room = total <= capacity.shared;
         if has_room && (self.levels.is_none() || capacity.retention.is_zero()) {
-            *self = Self::default();
+            self.levels = None;
             return true;
         }
         if !has_room {
             self.calm_time = Duration::ZERO;
         }
-        let level = self.levels.get_or_insert_with(|| usage.clone()).of(tenant);
-        let own = usage.of(tenant).saturating_add(amount);
-        if own <= level.saturating_add(capacity.reserve) && total <= capacity.total {
+        let levels = self.levels.get_or_insert_with(|| usage.clone());
+        let limit = |tenant: &Tenant| levels.of(tenant).saturating_add(capacity.reserve);
+        // Usage that was exempt, or that another node admitted, must not take the others' reserves.
+        let admitted = || usage.iter().map(|(it, used)| used.min(limit(it))).sum::<u64>() + amount;
+        if usage.of(tenant).saturating_add(amount) <= limit(tenant)
+            && (total <= capacity.total || admitted() <= capacity.total)
+        {
             return true;
         }
         // The room may be that of clients that are reconnecting, so a rejected tenant must wait.
@@ -115,11 +121,14 @@ impl CapacityGuard {
             self.levels.get_or_insert_with(|| usage.clone());
             self.calm_time = Duration::ZERO;
         } else if self.calm_time >= capacity.retention {
-            *self = Self::default();
+            self.levels = None;
         } else {
             self.calm_time += elapsed;
         }
         let percent = usage.total().saturating_mul(100) / capacity.shared.max(1);
+        if percent < ALARM_PERCENT && self.levels.is_none() {
+            self.rejected.clear();
+        }
         (percent >= ALARM_PERCENT).then(|| CapacityReport {
             percent,
             rejected: self.rejected.iter().take(REPORTED_TENANTS).cloned().collect(),
@@ -148,7 +157,7 @@ impl CapacityReport {
             format!("Largest: {}", self.largest.iter().map(share).collect::<Vec<_>>().join(", "))
         } else {
             let names: Vec<_> = self.rejected.iter().map(Tenant::to_string).collect();
-            format!("Further growth is rejected for {}", names.join(", "))
+            format!("Growth has been rejected for {}", names.join(", "))
         }
     }
 }

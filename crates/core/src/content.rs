@@ -20,12 +20,12 @@ impl Md5 {
         Self(Hasher::digest(bytes).into())
     }
 
-    /// Computes the digest of a whole file, whatever its read position. Blocks.
+    /// Computes the digest of a file from `offset` on, whatever its read position. Blocks.
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn compute_file(file: &std::fs::File) -> std::io::Result<Self> {
-        let (mut hasher, mut offset) = (Hasher::new(), 0);
+    pub fn compute_file(file: &std::fs::File, mut offset: u64) -> std::io::Result<Self> {
+        let mut hasher = Hasher::new();
         loop {
             let part = crate::file_io::read_range(file, offset, 1 << 20)?;
             if part.is_empty() {

@@ -28,7 +28,7 @@ use crate::time::{LogTime, Revision};
 pub use active_key::activate_key;
 pub use history_entry::{HistoryEntry, HistoryReadError};
 pub use state::{
-    Applied, DataGrowth, HistoryLoss, HistoryMeasure, KvSnapshot, RowChange, State, StateBuilder,
+    Applied, DataGrowth, GrowthKind, HistoryLoss, HistoryMeasure, KvSnapshot, RowChange, State, StateBuilder,
     StateHeader,
 };
 

@@ -50,8 +50,13 @@ pub enum ProposeError {
     #[error("too many open files")]
     TooManyOpenFiles,
     /// The write would take the data over its quota. Nothing was written: delete data first.
-    #[error("data quota exceeded ({0})")]
-    OverQuota(QuotaUsage),
+    #[error("data quota exceeded ({usage}{limit_source})")]
+    OverQuota {
+        /// The size of the data and the quota.
+        usage: QuotaUsage,
+        /// The clause that names the voter that sets the quota, if the voters' quotas differ.
+        limit_source: String,
+    },
     /// A leader accepted the write, but no majority confirmed it before the deadline. It may still
     /// commit: read before retrying.
     #[error("no majority confirmed the write within {waited:?}")]

@@ -57,7 +57,7 @@ async fn pending_and_ended_rollouts_are_limited_to_one_thousand() {
     let cluster = start_standalone("1s").await;
     let client = cluster.client(0);
     let scheduled = request(&[&Key::new("new")], json!({"notBefore": now_ms() + 3_600_000}));
-    for _ in 0..1000 {
+    for _ in 0..1020 {
         create(client, &scheduled).await;
     }
     let rejected = post(client, &scheduled).await;
@@ -69,7 +69,7 @@ async fn pending_and_ended_rollouts_are_limited_to_one_thousand() {
     assert_eq!(post(client, &elsewhere).await.status, 200, "another namespace has its reserve");
 
     act(client, 1, "abort").await;
-    assert_eq!(create(client, &scheduled).await, 1001);
+    assert_eq!(create(client, &scheduled).await, 1021);
     for id in 2..=1001 {
         act(client, id, "abort").await;
     }

@@ -110,7 +110,8 @@ async fn tiny_configs_count_with_their_overhead() {
     let mut cluster = Cluster::start_standalone(&options().with(FLAG, "1MiB")).await;
     let client = cluster.client(0).clone();
     for (batch, status) in [200, 200, 200, 429].into_iter().enumerate() {
-        let changes: Vec<_> = (0..1000).map(|at| publish(&format!("{batch}-{at}"), "x")).collect();
+        let changes: Vec<_> =
+            (0..1000).map(|at| publish(&format!("batch-{batch}-{at}"), "x")).collect();
         assert_eq!(post(&client, "changes", json!({"changes": changes})).await.status, status);
     }
     let used = gauge(&client, USED).await;
@@ -169,7 +170,7 @@ async fn growth_over_quota_is_rejected_on_every_protocol() {
     assert!(format!("{output:?}").contains(MESSAGE), "{output:?}");
     output.expect_failure();
     let file = home.path().join("file").display().to_string();
-    std::fs::write(&file, "x".repeat(1 << 20)).unwrap();
+    std::fs::write(&file, "x".repeat(1_100_000)).unwrap();
     assert!(config(&["publish", "G/a", &file]).await.expect_failure().contains(MESSAGE));
     let output = config(&["publish", "G/a", &file, "--dry-run"]).await;
     assert!(format!("{output:?}").contains(MESSAGE), "{output:?}");
@@ -191,7 +192,7 @@ async fn operations_without_growth_continue_over_quota() {
     exceed_quota(&mut cluster, &[]).await;
 
     assert_eq!(client.read(&Key::new("large")).await.unwrap().len(), 2 << 20);
-    assert_rejected(&client.try_publish(&key, "four").await.unwrap());
+    assert_rejected(&client.try_publish(&key, &"x".repeat(40_000)).await.unwrap());
     let poll =
         TaskTracker::new().spawn(client.poll(&[ListenEntry::new(&key, "one")], READY_TIMEOUT));
     wait_until_eq(1, || client.held_polls()).await;

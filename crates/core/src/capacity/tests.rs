@@ -22,7 +22,7 @@ fn growing_namespace_is_rejected_and_named_whatever_its_size() {
         assert_eq!(shop.len(), 330 - healthy);
         assert_eq!(take(&pool, "pay", 10).len(), 10);
         let report = pool.observe(Duration::from_hours(1)).unwrap();
-        assert_eq!(report.describe_tenants(), "Further growth is rejected for namespace \"shop\"");
+        assert_eq!(report.describe_tenants(), "Growth has been rejected for namespace \"shop\"");
         assert_eq!(take(&pool, "shop", 1).len(), 0);
     }
 }
@@ -76,4 +76,16 @@ fn alarm_names_the_largest_namespaces_from_80_percent() {
         pool.observe(Duration::ZERO).unwrap().describe_tenants(),
         "Largest: namespace \"shop\" (75%), namespace \"public\" (25%)"
     );
+}
+
+#[test]
+fn usage_that_was_not_admitted_leaves_the_reserves() {
+    let (capacity, mut guard) =
+        (SharedCapacity::new(320, Duration::ZERO), CapacityGuard::default());
+    let [shop, pay] = ["shop", "pay"].map(Tenant::namespace);
+    let mut usage = TenantUsage::from_iter([(shop.clone(), 320)]);
+    assert!(guard.admit(capacity, &usage, &shop, 1));
+    usage.add(&shop, 200);
+    assert!(!guard.admit(capacity, &usage, &shop, 1));
+    assert!(guard.admit(capacity, &usage, &pay, 10));
 }

@@ -5,10 +5,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The party to which the use of a resource is counted.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Tenant {
     /// A namespace, by its ID.
@@ -105,5 +105,17 @@ impl FromIterator<(Tenant, u64)> for TenantUsage {
             usage.add(&tenant, amount);
         }
         usage
+    }
+}
+
+impl Serialize for TenantUsage {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.iter())
+    }
+}
+
+impl<'de> Deserialize<'de> for TenantUsage {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Vec::<(Tenant, u64)>::deserialize(deserializer).map(Self::from_iter)
     }
 }

@@ -17,6 +17,8 @@ pub const LEVEL: u32 = 4;
 pub const AUTH_LEVEL: u32 = 7;
 /// Minimum feature level for the rollout, integration, event and operations tables.
 pub const OPERATIONS_LEVEL: u32 = 9;
+/// Minimum feature level for a lock value that names its user. See [`split_lock_value`].
+pub const LOCK_USER_LEVEL: u32 = 11;
 /// Separates the components of a KV entry's name, such as a service key and an instance address.
 pub const SEPARATOR: char = '\u{2}';
 /// Maximum number of KV entries across all tables.
@@ -116,6 +118,14 @@ impl Table {
             | Self::Operations => false,
         }
     }
+}
+
+/// Splits a lock's value into its holder and the user to which the data quota counts it. The user
+/// follows a [`SEPARATOR`], and is empty if there is none.
+#[must_use]
+pub fn split_lock_value(value: &[u8]) -> (&[u8], &[u8]) {
+    let mut parts = value.splitn(2, |byte| char::from(*byte) == SEPARATOR);
+    (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
 }
 
 /// The key of a KV entry.

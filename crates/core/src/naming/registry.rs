@@ -5,8 +5,9 @@
 //! ([`node_records`]). The view of a service merges all sets ([`view`]). The newest registration at
 //! each address wins, however often a client moved between nodes. [`liveness`] handles heartbeats
 //! and expiry, and [`orphans`] handles the records of unreachable nodes. [`journal`] records each
-//! change with its cause.
+//! change with its cause, and [`budget`] limits the memory.
 
+mod budget;
 mod codec;
 pub mod journal;
 pub mod liveness;
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use self::budget::RegistryBudget;
 use self::journal::{InstanceJournal, Suspicion};
 use self::node_records::{NodeRecords, SetId, SyncState};
 use self::orphans::SweepProgress;
@@ -38,7 +40,7 @@ use crate::time::WallClock;
 #[derive(Debug, Clone, PartialEq)]
 pub enum RecordData {
     /// The registered instances.
-    Live(Box<[Instance]>),
+    Live(Arc<[Instance]>),
     /// A tombstone that overrides older registrations at these addresses. It is retained for a
     /// while so that a stale replica cannot restore them.
     Tombstone(Box<[InstanceAddress]>),
@@ -138,6 +140,7 @@ struct RegistryState {
     dirty: ChangedServices,
     override_lookup: Option<OverrideLookup>,
     journal: InstanceJournal,
+    budget: RegistryBudget,
     /// The services that may have lost their last serving instance.
     suspects: HashMap<ServiceKey, Suspicion>,
 }
@@ -276,10 +279,12 @@ impl RegistryState {
         };
         let local_record = local_record.map(|local_record| Arc::clone(&local_record.record));
         let (is_serving, mut suspicion) = (record.data.is_serving(), Suspicion::Changed);
+        self.budget.add(&record, existing.records.len());
         if let Some(before) =
             existing.records.insert(record_key, RecordState { record, last_heartbeat })
         {
             set.remove(before.record.version);
+            self.budget.remove(&before.record, existing.records.len());
             if !before.record.data.instances().is_empty() {
                 suspicion = Suspicion::LostInstance;
             }
@@ -301,7 +306,9 @@ impl RegistryState {
         };
         let Registration { service, client, data, .. } = &*record;
         let Some(existing) = self.services.get_mut(service) else { return };
-        existing.records.remove(&(client.clone(), id));
+        if let Some(removed) = existing.records.remove(&(client.clone(), id)) {
+            self.budget.remove(&removed.record, existing.records.len());
+        }
         let is_empty = existing.records.is_empty();
         if is_empty {
             self.services.remove(service);
@@ -346,6 +353,7 @@ impl Registry {
             dirty: ChangedServices::default(),
             override_lookup: None,
             journal: InstanceJournal::default(),
+            budget: RegistryBudget::default(),
             suspects: HashMap::new(),
         };
         let expires = AtomicBool::new(true);

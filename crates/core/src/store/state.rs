@@ -15,8 +15,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::OrdMap;
 
-pub use self::data_size::DataGrowth;
 use self::data_size::DataSize;
+pub use self::data_size::{DataGrowth, GrowthKind};
 pub use self::from_rows::StateBuilder;
 use self::history::HistoryIndex;
 pub use self::history::HistoryMeasure;

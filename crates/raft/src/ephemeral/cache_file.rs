@@ -4,6 +4,10 @@
 //! removed it.
 
 use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +17,7 @@ use quorate_core::naming::registry::node_records::{Delta, SetId};
 use tokio::time::{Instant, sleep};
 
 use super::sync::InstanceSync;
-use crate::node::identity::write_durably;
+use crate::node::identity::sync_directory_of;
 
 /// Minimum interval between writes of the cache file. It is written only if the registry has
 /// changed.
@@ -26,6 +30,8 @@ const FILE_NAME: &str = "instances.known";
 /// write time in milliseconds since 1970, and then the deltas. Each delta is preceded by the
 /// milliseconds for which its owner node had been unreachable, and by its length.
 const HEADER_PREFIX: &str = "quorate instances 1";
+/// Length of the first line.
+const HEADER_BYTES: usize = HEADER_PREFIX.len() + 34;
 
 impl InstanceSync {
     /// Writes the cache file periodically, until the node stops.
@@ -50,7 +56,7 @@ impl InstanceSync {
         let registry = Arc::clone(&self.registry);
         let path = self.directory.join(FILE_NAME);
         let now_ms = self.clock.date().0;
-        let save = move || write_durably(&path, &encode_cache(&registry, now_ms));
+        let save = move || write_cache(&path, &registry, now_ms);
         match self.tasks.host().run_blocking(save).await {
             Ok(Ok(())) => true,
             Ok(Err(error)) => {
@@ -67,69 +73,82 @@ impl InstanceSync {
     /// ignored, because the clients register again.
     pub(super) async fn load(&self, max_age: Option<Duration>) {
         let path = self.directory.join(FILE_NAME);
-        let read =
-            self.tasks.host().run_blocking(move || decode_cache(&std::fs::read(path).ok()?)).await;
-        let Ok(Some((written_ms, sets))) = read else {
-            tracing::debug!("no cached ephemeral instances to load");
-            return;
-        };
-        let age = Duration::from_millis(self.clock.date().0.saturating_sub(written_ms));
-        if max_age.is_some_and(|max_age| age >= max_age) {
-            return;
+        let (registry, now, now_ms) =
+            (Arc::clone(&self.registry), Instant::now(), self.clock.date().0);
+        let load = move || read_cache(&path, &registry, max_age, now, now_ms);
+        match self.tasks.host().run_blocking(load).await {
+            Ok(Ok(true)) => tracing::info!(
+                records = self.registry.counts().orphaned,
+                "loaded cached ephemeral instances; serving them until their clients reconnect"
+            ),
+            Ok(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
+                tracing::warn!(%error, "ignoring the corrupt ephemeral instance cache file");
+            }
+            _ => tracing::debug!("no cached ephemeral instances to load"),
         }
-        let (now, registry) = (Instant::now(), &self.registry);
-        let age = max_age.map_or(Duration::ZERO, |_| age);
-        for (orphaned_for, delta) in sets {
-            // The subtraction fails if the result predates the monotonic clock's origin. Using
-            // `now` instead retains the instances longer, which is the safe direction.
-            let since = now.checked_sub(age + orphaned_for).unwrap_or(now);
-            registry.restore_orphaned(delta, since);
-        }
-        let records = registry.counts().orphaned;
-        tracing::info!(
-            records,
-            "loaded cached ephemeral instances; serving them until their clients reconnect"
-        );
     }
 }
 
-fn encode_cache(registry: &Registry, now_ms: u64) -> Vec<u8> {
-    let mut body = now_ms.to_le_bytes().to_vec();
+/// Returns the first line that belongs to the rest of a file.
+fn header(file: &File) -> io::Result<String> {
+    Ok(format!("{HEADER_PREFIX} {}\n", Md5::compute_file(file, HEADER_BYTES as u64)?))
+}
+
+/// Writes the cache file one delta at a time, because the registry can be large.
+fn write_cache(path: &Path, registry: &Registry, now_ms: u64) -> io::Result<()> {
+    let temp_path = path.with_extension("tmp");
+    let mut file =
+        File::options().create(true).read(true).write(true).truncate(true).open(&temp_path)?;
+    file.write_all(&[0; HEADER_BYTES])?;
+    file.write_all(&now_ms.to_le_bytes())?;
     let orphaned_for: BTreeMap<SetId, Instant> =
         registry.peer_sets().into_iter().filter_map(|(set, since)| Some((set, since?))).collect();
     for delta in registry.parts() {
         let orphaned_for =
             orphaned_for.get(&delta.set).map_or(0, |since| since.elapsed().as_millis());
-        body.extend_from_slice(&u64::try_from(orphaned_for).unwrap_or(u64::MAX).to_le_bytes());
+        file.write_all(&u64::try_from(orphaned_for).unwrap_or(u64::MAX).to_le_bytes())?;
         let delta = delta.encode();
-        body.extend_from_slice(&(delta.len() as u64).to_le_bytes());
-        body.extend_from_slice(&delta);
+        file.write_all(&(delta.len() as u64).to_le_bytes())?;
+        file.write_all(&delta)?;
     }
-    let mut file_bytes = format!("{HEADER_PREFIX} {}\n", Md5::compute(&body)).into_bytes();
-    file_bytes.append(&mut body);
-    file_bytes
+    file.write_all_at(header(&file)?.as_bytes(), 0)?;
+    file.sync_all()?;
+    fs::rename(temp_path, path)?;
+    sync_directory_of(path)
 }
 
-/// Parses the cache file into its write time and its deltas, each with the time for which its owner
-/// node had been unreachable. Returns `None` if the file is corrupt.
-fn decode_cache(text: &[u8]) -> Option<(u64, Vec<(Duration, Delta)>)> {
-    let end = text.iter().position(|byte| *byte == b'\n')?;
-    let (header, body) = (text.get(..end)?, text.get(end + 1..)?);
-    if header != format!("{HEADER_PREFIX} {}", Md5::compute(body)).as_bytes() {
-        tracing::warn!("ignoring the corrupt ephemeral instance cache file");
-        return None;
+fn read_number(mut file: &File) -> io::Result<u64> {
+    let mut bytes = [0; 8];
+    file.read_exact(&mut bytes).map(|()| u64::from_le_bytes(bytes))
+}
+
+/// Restores the deltas of the cache file one at a time. Returns false if the file is too old.
+fn read_cache(
+    path: &Path,
+    registry: &Registry,
+    max_age: Option<Duration>,
+    now: Instant,
+    now_ms: u64,
+) -> io::Result<bool> {
+    let (mut file, mut first_line) = (File::open(path)?, [0; HEADER_BYTES]);
+    file.read_exact(&mut first_line)?;
+    if header(&file)?.as_bytes() != first_line {
+        return Err(io::Error::other("checksum mismatch"));
     }
-    let (written_ms, mut body) = body.split_first_chunk()?;
-    let mut sets = Vec::new();
-    while let Some((orphaned_for, rest)) = body.split_first_chunk() {
-        let orphaned_for = Duration::from_millis(u64::from_le_bytes(*orphaned_for));
-        let (length, rest) = rest.split_first_chunk()?;
-        let length = usize::try_from(u64::from_le_bytes(*length)).ok()?;
-        let (delta, rest) = rest.split_at_checked(length)?;
-        sets.push((orphaned_for, Delta::decode(delta).ok()?));
-        body = rest;
+    let age = Duration::from_millis(now_ms.saturating_sub(read_number(&file)?));
+    if max_age.is_some_and(|max_age| age >= max_age) {
+        return Ok(false);
     }
-    Some((u64::from_le_bytes(*written_ms), sets))
+    let age = max_age.map_or(Duration::ZERO, |_| age);
+    while let Ok(orphaned_ms) = read_number(&file) {
+        let mut delta = Vec::new();
+        (&file).take(read_number(&file)?).read_to_end(&mut delta)?;
+        // The subtraction fails if the result predates the monotonic clock's origin. Using `now`
+        // instead retains the instances longer, which is the safe direction.
+        let since = now.checked_sub(age + Duration::from_millis(orphaned_ms)).unwrap_or(now);
+        registry.restore_orphaned(Delta::decode(&delta).map_err(io::Error::other)?, since);
+    }
+    Ok(true)
 }
 
 #[cfg(test)]
@@ -155,18 +174,27 @@ mod tests {
         };
         let client = ClientId::for_address("1.1.1.1", 80);
         before.register(&service, &client, [instance].into(), Instant::now());
-        let mut text = encode_cache(&before, 7);
-        let after = registry(2);
-        let (written_ms, read) = decode_cache(&text).unwrap();
-        assert_eq!(written_ms, 7);
-        for (orphaned_for, delta) in read {
-            assert_eq!(orphaned_for, Duration::ZERO);
-            after.restore_orphaned(delta, Instant::now());
-        }
+        let (directory, after) = (tempfile::tempdir().unwrap(), registry(2));
+        let path = directory.path().join(FILE_NAME);
+        write_cache(&path, &before, 7).unwrap();
+        let read = |now_ms| {
+            read_cache(&path, &after, Some(Duration::from_secs(1)), Instant::now(), now_ms).ok()
+        };
+        assert_eq!((read(1007), after.counts().records), (Some(false), 0));
+        assert_eq!((read(1006), after.counts().orphaned), (Some(true), 1));
         assert_eq!(after.view(&service).instances, before.view(&service).instances);
-        assert_eq!(after.counts().orphaned, 1);
+
+        // The released format.
+        let delta = before.parts()[0].encode();
+        let body = [[7, 0, delta.len() as u64].map(u64::to_le_bytes).concat(), delta].concat();
+        let first_line = format!("quorate instances 1 {}\n", Md5::compute(&body));
+        let mut text = [first_line.into_bytes(), body].concat();
+        assert_eq!(fs::read(&path).unwrap(), text);
+
         *text.last_mut().unwrap() = b'x';
-        assert_eq!(decode_cache(&text), None);
-        assert_eq!(decode_cache(b""), None);
+        for corrupt in [text, Vec::new()] {
+            fs::write(&path, corrupt).unwrap();
+            assert_eq!(read(7), None);
+        }
     }
 }

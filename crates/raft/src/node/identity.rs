@@ -473,7 +473,7 @@ fn overwrite_in_place(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.sync_all()
 }
 
-fn sync_directory_of(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_directory_of(path: &Path) -> io::Result<()> {
     let Some(directory) = path.parent() else { return Ok(()) };
     retry_on_fd_exhaustion(|| File::open(directory))?.sync_all()
 }

@@ -17,6 +17,7 @@ use crate::admin::backup::{Backup, BackupError, OpenBackup};
 use crate::admin::hash_check::{self, HashComparison};
 use crate::error::{ProposeError, QuotaUsage, ReadError};
 use crate::membership::change_request::{MembershipChange, MembershipError};
+use crate::write::quota::DataLimits;
 
 impl Node {
     /// Replicates a command. Returns after a majority has it on disk and this node has applied it.
@@ -64,7 +65,36 @@ impl Node {
     /// [`ProposeError::OverQuota`] if it does not fit.
     pub fn check_quota(&self, command: &Command) -> Result<(), ProposeError> {
         let NodeContext { peers, replica, .. } = &self.inner.context;
-        peers.local.quota.check(&replica.store.snapshot(), command).map_err(ProposeError::OverQuota)
+        let quota = &peers.local.quota;
+        quota.check(&replica.store.snapshot(), command).map_err(|usage| quota.error(usage))
+    }
+
+    /// Returns the lowest value of each memory limit among the voters.
+    #[must_use]
+    pub fn data_limits(&self) -> DataLimits {
+        self.inner.context.peers.local.quota.limits()
+    }
+
+    /// Returns a clause that names the voter that sets a limit. It starts with a comma, and is empty
+    /// if all voters have the same limit.
+    #[must_use]
+    pub fn limit_source(&self, limit: fn(&DataLimits) -> u64) -> String {
+        self.inner.context.peers.local.quota.limit_source(limit)
+    }
+
+    /// Replicates the tenants' levels in the data quota if this node leads and they have changed.
+    ///
+    /// # Errors
+    /// As [`Self::propose`].
+    pub async fn save_quota_levels(&self, deadline: Instant) -> Result<(), ProposeError> {
+        let NodeContext { peers, leadership, .. } = &self.inner.context;
+        if leadership.is_leader()
+            && let Some(command) = self.store().with_state(|it| peers.local.quota.level_update(it))
+            && command.level() <= self.feature_level()
+        {
+            self.propose(command, deadline).await?;
+        }
+        Ok(())
     }
 
     /// Returns the data size on this node, and the cluster's quota.

@@ -110,9 +110,10 @@ impl PeerPool {
 
     /// Recomputes the data quota for the current voters.
     pub(crate) fn update_quota(&self) {
-        self.local
-            .quota
-            .set_members(&self.members().iter().map(|it| (it.id, it.is_voter)).collect());
+        let members = self.members();
+        let ids: Vec<_> = members.iter().map(|it| it.id).collect();
+        let voters = members.into_iter().filter(|it| it.is_voter).map(|it| (it.id, it.member.http));
+        self.local.quota.set_members(&ids, voters.collect());
     }
 
     /// Returns [`Self::members`] without this node.

@@ -112,6 +112,7 @@ impl Proposer {
         let waited =
             tokio::time::timeout_at(deadline, self.attempt(&bytes, &mut proposal, &mut attempts));
         match waited.await {
+            Ok(Err(ProposeError::OverQuota { usage, .. })) => Err(self.quota.error(usage)),
             Ok(ended) => ended,
             Err(_) => Err(attempts.to_error(self.leadership.current().as_ref(), started.elapsed())),
         }
@@ -325,7 +326,9 @@ impl Attempts {
         }
         match self.last_error {
             Some(AttemptError::NoSpace(resource)) => resource.into(),
-            Some(AttemptError::OverQuota(usage)) => ProposeError::OverQuota(usage),
+            Some(AttemptError::OverQuota(usage)) => {
+                ProposeError::OverQuota { usage, limit_source: String::new() }
+            }
             Some(AttemptError::Overloaded) => {
                 ProposeError::Overloaded { limit: quorate_core::model::dedup::MAX_REPLIES }
             }

@@ -4,21 +4,22 @@
 //! leader checks every proposal before it enters the log, and reserves its growth until it is
 //! applied. See `docs/decisions/data-quota.md`.
 
+mod admission;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quorate_core::command::{ChangeItem, Command};
+use quorate_core::command::Command;
 use quorate_core::store::{DataGrowth, State};
 
+use self::admission::QuotaAdmission;
 use super::pending::AttemptError;
-use crate::error::QuotaUsage;
+use crate::error::{ProposeError, QuotaUsage};
 use crate::node::alarms::Alarm;
 use crate::peer::generated;
 use crate::types::NodeId;
 
-/// Share of the quota, in percent, from which the alarm is raised.
-const ALARM_PERCENT: u64 = 80;
 /// Locks, accounts and operators' settings can each use this fraction of the quota when it is full.
 const ALLOWANCE_DIVISOR: u64 = 32;
 
@@ -29,12 +30,14 @@ pub struct DataLimits {
     pub quota_bytes: u64,
     /// The size of the in-memory history index above which its oldest entries are removed.
     pub history_index_bytes: u64,
+    /// The size of the ephemeral instances that all namespaces share.
+    pub instance_bytes: u64,
 }
 
 impl Default for DataLimits {
     /// Returns limits that are never reached.
     fn default() -> Self {
-        Self { quota_bytes: u64::MAX, history_index_bytes: u64::MAX }
+        Self { quota_bytes: u64::MAX, history_index_bytes: u64::MAX, instance_bytes: u64::MAX }
     }
 }
 
@@ -44,6 +47,8 @@ struct KnownLimits {
     by_node: BTreeMap<NodeId, DataLimits>,
     /// The lowest limits among the voters.
     lowest: DataLimits,
+    /// The HTTP address of each voter.
+    voters: BTreeMap<NodeId, String>,
 }
 
 /// The members' data limits, and the growth of the proposals in flight.
@@ -51,68 +56,40 @@ struct KnownLimits {
 pub(crate) struct DataQuota {
     id: NodeId,
     known: Mutex<KnownLimits>,
-    reserved: Arc<Mutex<u64>>,
+    admission: Arc<Mutex<QuotaAdmission>>,
 }
 
 /// Room in the quota for one proposal. Drop it after the proposal is applied or discarded.
 #[derive(Debug)]
 pub(crate) struct QuotaReservation {
-    reserved: Arc<Mutex<u64>>,
-    bytes: u64,
+    admission: Arc<Mutex<QuotaAdmission>>,
+    growth: Vec<DataGrowth>,
 }
 
 impl Drop for QuotaReservation {
     fn drop(&mut self) {
-        *self.reserved.lock() -= self.bytes;
-    }
-}
-
-/// Checks that a write fits after the writes in flight have added `reserved` bytes.
-///
-/// The bytes that it frees are offset against those writes too. Otherwise, concurrent writes could
-/// each pay for a new config by deleting the same old one.
-fn check_room(usage: QuotaUsage, reserved: u64, growth: DataGrowth) -> Result<(), QuotaUsage> {
-    let needed = (reserved + growth.added).saturating_sub(growth.freed);
-    if growth.added == 0 || needed <= usage.quota_bytes.saturating_sub(usage.used_bytes) {
-        return Ok(());
-    }
-    Err(QuotaUsage { used_bytes: usage.used_bytes + reserved, ..usage })
-}
-
-/// Admits a write that does not fit if it promotes a gray release.
-///
-/// Clients promote in two writes: they publish the release's content, and then stop the release,
-/// which frees more than the publish added. The allowance bounds the excess if they never stop it.
-fn admit_promotion(state: &State, command: &Command, usage: QuotaUsage) -> Result<(), QuotaUsage> {
-    let publish = if let Command::Publish(publish) = command {
-        publish
-    } else if let Command::Changes(items) = command
-        && let [ChangeItem::Publish(publish)] = items.as_slice()
-    {
-        publish
-    } else if let Command::Transaction(transaction) = command
-        && transaction.grays.is_empty()
-        && let [ChangeItem::Publish(publish)] = transaction.changes.as_slice()
-    {
-        publish
-    } else {
-        return Err(usage);
-    };
-    let is_promotion = state
-        .gray_releases(&publish.key)
-        .is_some_and(|all| all.iter().any(|gray| gray.is_active() && gray.md5 == publish.md5));
-    let excess = usage.used_bytes.saturating_sub(usage.quota_bytes);
-    if is_promotion && excess <= usage.quota_bytes / ALLOWANCE_DIVISOR {
-        Ok(())
-    } else {
-        Err(usage)
+        self.admission.lock().release(&self.growth);
     }
 }
 
 impl DataQuota {
     pub(crate) fn new(id: NodeId, own: DataLimits) -> Self {
-        let known = KnownLimits { by_node: [(id, own)].into(), lowest: own };
-        Self { id, known: Mutex::new(known), reserved: Arc::default() }
+        let known =
+            KnownLimits { by_node: [(id, own)].into(), lowest: own, voters: BTreeMap::new() };
+        Self { id, known: Mutex::new(known), admission: Arc::default() }
+    }
+
+    /// Returns a clause that names the voter with the lowest value of a limit, starting with a
+    /// comma. It is empty if all voters have the same value.
+    pub(crate) fn limit_source(&self, limit: fn(&DataLimits) -> u64) -> String {
+        let KnownLimits { by_node, voters, .. } = &*self.known.lock();
+        let all = voters.iter().filter_map(|(id, http)| Some((limit(by_node.get(id)?), id, http)));
+        match all.clone().min().zip(all.max()) {
+            Some(((lowest, id, http), (highest, ..))) if lowest < highest => {
+                format!(", limited by voter {id:016x} at {http}")
+            }
+            _ => String::new(),
+        }
     }
 
     /// Returns the lowest limits among the voters.
@@ -121,7 +98,10 @@ impl DataQuota {
     }
 
     pub(crate) fn usage(&self, state: &State) -> QuotaUsage {
-        QuotaUsage { used_bytes: state.data_bytes(), quota_bytes: self.limits().quota_bytes }
+        QuotaUsage {
+            used_bytes: state.data_usage().total(),
+            quota_bytes: self.limits().quota_bytes,
+        }
     }
 
     /// Returns the limits of all members, for a hello response. A restarted node thus learns the
@@ -131,6 +111,7 @@ impl DataQuota {
             node_id: *id,
             quota_bytes: limits.quota_bytes,
             history_index_bytes: limits.history_index_bytes,
+            instance_bytes: Some(limits.instance_bytes),
         };
         self.known.lock().by_node.iter().map(to_wire).collect()
     }
@@ -139,31 +120,41 @@ impl DataQuota {
     /// for other nodes may be outdated, so they only fill gaps.
     pub(crate) fn observe(&self, peer: NodeId, report: &[generated::NodeLimits]) {
         let by_node = &mut self.known.lock().by_node;
-        for &generated::NodeLimits { node_id, quota_bytes, history_index_bytes } in report {
+        for &limits in report {
+            let generated::NodeLimits { node_id, quota_bytes, history_index_bytes, .. } = limits;
             if (node_id == peer && peer != self.id) || !by_node.contains_key(&node_id) {
-                by_node.insert(node_id, DataLimits { quota_bytes, history_index_bytes });
+                let instance_bytes = limits.instance_bytes.unwrap_or(u64::MAX);
+                let limits = DataLimits { quota_bytes, history_index_bytes, instance_bytes };
+                by_node.insert(node_id, limits);
             }
         }
     }
 
-    /// Recomputes the limits, and forgets former members. `is_voter` has an entry for each member.
-    pub(crate) fn set_members(&self, is_voter: &BTreeMap<NodeId, bool>) {
-        let KnownLimits { by_node, lowest } = &mut *self.known.lock();
+    /// Recomputes the limits, and forgets former members. `voters` has their HTTP addresses.
+    pub(crate) fn set_members(&self, members: &[NodeId], voters: BTreeMap<NodeId, String>) {
+        let known = &mut *self.known.lock();
+        known.voters = voters;
+        let KnownLimits { by_node, lowest, voters } = known;
         // A node that is still joining knows no members yet.
-        by_node.retain(|id, _| *id == self.id || is_voter.is_empty() || is_voter.contains_key(id));
-        let voters = by_node.iter().filter(|(id, _)| is_voter.get(id) == Some(&true));
+        by_node.retain(|id, _| *id == self.id || members.is_empty() || members.contains(id));
+        let voters = by_node.iter().filter(|(id, _)| voters.contains_key(id));
         let lower = |one: DataLimits, other: DataLimits| DataLimits {
             quota_bytes: one.quota_bytes.min(other.quota_bytes),
             history_index_bytes: one.history_index_bytes.min(other.history_index_bytes),
+            instance_bytes: one.instance_bytes.min(other.instance_bytes),
         };
         *lowest = voters.map(|(_, limits)| *limits).reduce(lower).unwrap_or(*lowest);
     }
 
+    pub(crate) fn error(&self, usage: QuotaUsage) -> ProposeError {
+        ProposeError::OverQuota { usage, limit_source: self.limit_source(|it| it.quota_bytes) }
+    }
+
     /// Checks whether a command would fit, without reserving room for it.
     pub(crate) fn check(&self, state: &State, command: &Command) -> Result<(), QuotaUsage> {
-        let usage = self.usage(state);
-        check_room(usage, 0, state.growth(command, usage.quota_bytes / ALLOWANCE_DIVISOR))
-            .or_else(|usage| admit_promotion(state, command, usage))
+        let quota = self.limits().quota_bytes;
+        let mut trial = self.admission.lock().without_reservations();
+        trial.reserve(state, quota, command, &state.growth(command, quota / ALLOWANCE_DIVISOR))
     }
 
     /// Reserves room for a command on the leader of `term`. Call it under the store's lock, so that
@@ -174,33 +165,38 @@ impl DataQuota {
         term: u64,
         command: &Command,
     ) -> Result<Option<QuotaReservation>, AttemptError> {
-        let usage = self.usage(state);
-        let growth = state.growth(command, usage.quota_bytes / ALLOWANCE_DIVISOR);
-        if growth.added == 0 || usage.quota_bytes == u64::MAX {
+        let quota = self.limits().quota_bytes;
+        let growth = state.growth(command, quota / ALLOWANCE_DIVISOR);
+        if growth.iter().all(|it| it.added == 0) || quota == u64::MAX {
             return Ok(None);
         }
         // Make the proposer retry until the entries that earlier leaders admitted are applied.
         if state.header().applied.is_none_or(|(applied, _)| applied < term) {
             return Err(AttemptError::NotLeader);
         }
-        let mut reserved = self.reserved.lock();
-        check_room(usage, *reserved, growth)
-            .or_else(|usage| admit_promotion(state, command, usage))
+        let admission = Arc::clone(&self.admission);
+        admission
+            .lock()
+            .reserve(state, quota, command, &growth)
             .map_err(AttemptError::OverQuota)?;
-        *reserved += growth.added;
-        Ok(Some(QuotaReservation { reserved: Arc::clone(&self.reserved), bytes: growth.added }))
+        Ok(Some(QuotaReservation { admission, growth }))
+    }
+
+    /// Returns the command with which the leader replicates the tenants' levels, if they changed.
+    pub(crate) fn level_update(&self, state: &State) -> Option<Command> {
+        let quota = self.limits().quota_bytes;
+        self.admission.lock().level_update(state, quota)
     }
 
     /// Returns the alarm for a nearly full quota.
     pub(crate) fn alarm(&self, state: &State) -> Option<Alarm> {
         let usage = self.usage(state);
-        let percent = usage.used_bytes.saturating_mul(100) / usage.quota_bytes.max(1);
-        (percent >= ALARM_PERCENT).then(|| {
-            Alarm::new(
-                format!("data quota is {percent}% full ({usage}). Writes that exceed it fail"),
-                "delete unused data, or raise the memory limit (or data_quota_bytes, if set) on \
-                 every voter",
-            )
-        })
+        let report = self.admission.lock().observe(state, usage.quota_bytes)?;
+        let (source, tenants) = (self.limit_source(|it| it.quota_bytes), report.describe_tenants());
+        Some(Alarm::new(
+            format!("data quota is {}% full ({usage}{source}). {tenants}", report.percent),
+            "delete unused data, or raise the memory limit (or data_quota_bytes, if set) on every \
+             voter",
+        ))
     }
 }

@@ -168,6 +168,7 @@ impl Role {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct ApiToken {
+    /// Must stay the first field, from which the data quota reads the user.
     pub(crate) user: String,
     /// SHA-256 of the token, in hexadecimal.
     pub(crate) digest: String,

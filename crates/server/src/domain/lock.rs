@@ -10,7 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::command::{Command, Reply};
 use quorate_core::key::PUBLIC_NAMESPACE;
-use quorate_core::model::kv::{KvEntry, KvKey, KvOp, Mutation, Precondition, Table};
+use quorate_core::model::kv::{
+    KvEntry, KvKey, KvOp, LOCK_USER_LEVEL, Mutation, Precondition, SEPARATOR, Table,
+    split_lock_value,
+};
 use quorate_core::store::State;
 use quorate_core::time::{MonotonicTime, Revision};
 use quorate_raft::node::Node;
@@ -20,7 +23,7 @@ use tokio::time::{Instant, sleep};
 use super::operation::error::{OperationError, Subject};
 use super::operation::propose::propose;
 use crate::auth::permissions::LOCK_GROUP;
-use crate::auth::{Allowed, Resource, ResourceKind, ResourcePath, Write};
+use crate::auth::{Allowed, Caller, Resource, ResourceKind, ResourcePath, Write};
 
 /// Maximum lease time of a lock. It corresponds to Nacos's `nacos.lock.max_expire_time` setting.
 pub(crate) const MAX_TTL: Duration = Duration::from_mins(30);
@@ -99,6 +102,19 @@ async fn write(
     propose(node, Subject::Lock(name.0.clone()), command, deadline).await
 }
 
+/// Returns the stored value of a lock: its holder, followed by the caller's user name.
+fn stored_value(node: &Node, holder: &str, caller: &Caller) -> Bytes {
+    match caller.user().filter(|_| node.feature_level() >= LOCK_USER_LEVEL) {
+        Some(user) => format!("{holder}{SEPARATOR}{user}").into(),
+        None => holder.to_owned().into(),
+    }
+}
+
+/// Returns the holder that was passed to [`stored_value`].
+fn stored_holder(entry: &KvEntry) -> String {
+    String::from_utf8_lossy(split_lock_value(&entry.value).0).into_owned()
+}
+
 fn put_with_ttl(value: Bytes, ttl: Duration) -> Mutation {
     let millis = u64::try_from(ttl.min(MAX_TTL).as_millis()).unwrap_or(u64::MAX);
     Mutation::Put { value, ttl_ms: Some(millis) }
@@ -111,18 +127,19 @@ fn put_with_ttl(value: Bytes, ttl: Duration) -> Mutation {
 pub(crate) async fn acquire(
     node: &Node,
     name: &Allowed<Write, LockName>,
+    caller: &Caller,
     owner: &Owner,
     ttl: Duration,
     deadline: Instant,
 ) -> Result<Revision, OperationError> {
-    let mutation = put_with_ttl(Bytes::copy_from_slice(owner.0.as_bytes()), ttl);
+    let mutation = put_with_ttl(stored_value(node, &owner.0, caller), ttl);
     Ok(write(node, name, Precondition::Absent, mutation, deadline).await?.revision)
 }
 
 /// Returns a lock's holder according to this node's state.
 pub(crate) fn owner(node: &Node, name: &LockName) -> Option<String> {
     let state = node.store().snapshot();
-    state.kv_entry(&name.kv_key()).map(|entry| String::from_utf8_lossy(&entry.value).into_owned())
+    state.kv_entry(&name.kv_key()).map(|entry| stored_holder(entry))
 }
 
 /// Sets the lease to `ttl` from now.

@@ -18,6 +18,8 @@ const MIN_QUOTA_DIVISOR: u64 = 16;
 /// The history index may use this fraction of the memory. With 2 GiB and keys of up to 85 bytes,
 /// the history's fixed size limit is reached first.
 const HISTORY_DIVISOR: u64 = 12;
+/// The ephemeral instances may use this fraction of the memory, without their leftovers.
+const INSTANCE_DIVISOR: u64 = 8;
 /// Resource limits apply to mapped memory, which with jemalloc is about twice the resident memory.
 const MAPPED_FACTOR: u64 = 2;
 
@@ -44,6 +46,7 @@ fn data_limits(memory: u64, configured_quota: Option<u64>) -> DataLimits {
     DataLimits {
         quota_bytes: configured_quota.unwrap_or(quota),
         history_index_bytes: memory / HISTORY_DIVISOR,
+        instance_bytes: memory / INSTANCE_DIVISOR,
     }
 }
 

@@ -134,7 +134,7 @@ impl RegistryState {
         if instances.iter().all(|instance| instance.healthy) {
             return;
         }
-        let revived: Box<[_]> =
+        let revived: Arc<[_]> =
             instances.iter().map(|it| Instance { healthy: true, ..it.clone() }).collect();
         let Registration { service, client, timestamp, .. } = &*record;
         self.journal_replacement(service, client, &revived, ChangeCause::HeartbeatResumed);
@@ -363,7 +363,7 @@ impl RegistryState {
     fn take_over(&mut self, service: &ServiceKey, client: &ClientId, now: Instant) {
         let Some((_, record)) = self.newest(service, client) else { return };
         let RecordData::Live(instances) = &record.data else { return };
-        let revived: Box<[_]> =
+        let revived: Arc<[_]> =
             instances.iter().map(|it| Instance { healthy: true, ..it.clone() }).collect();
         let timestamp = record.timestamp + 1;
         self.journal_replacement(service, client, &revived, ChangeCause::HeartbeatResumed);

@@ -23,7 +23,7 @@ impl Registry {
             let local = state.newest(service, client).filter(|(set, _)| *set == state.local_set);
             let before = match local {
                 Some((_, Registration { data: RecordData::Live(existing), version, .. })) => {
-                    Some((*version, *existing == instances))
+                    Some((*version, **existing == *instances))
                 }
                 _ => None,
             };
@@ -38,7 +38,7 @@ impl Registry {
                 state.journal_replacement(service, client, &instances, ChangeCause::ClientRequest);
             }
             let timestamp = state.timestamp();
-            state.write_own(service, client, RecordData::Live(instances), timestamp, now);
+            state.write_own(service, client, RecordData::Live(instances.into()), timestamp, now);
             before.is_none()
         })
     }

@@ -1,6 +1,7 @@
 //! Read-only views of services, merged from the record sets of all nodes.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 
 use super::node_records::SetId;
 use super::{RecordData, RecordState, Registration, Registry, RegistryState};
@@ -81,7 +82,7 @@ impl RegistryState {
         for ClientRecord { set, record, .. } in latest_records {
             let RecordData::Live(instances) = &record.data else { continue };
             let is_reachable = !self.is_orphaned(set);
-            for instance in instances {
+            for instance in instances.iter() {
                 let address = instance.instance_address();
                 if !is_reachable
                     && tombstones
@@ -225,14 +226,14 @@ impl Registry {
     pub fn published(
         &self,
         only: Option<&str>,
-    ) -> Vec<(ClientId, SetId, ServiceKey, Box<[Instance]>)> {
+    ) -> Vec<(ClientId, SetId, ServiceKey, Arc<[Instance]>)> {
         let contents = self.read();
         let mut published = Vec::new();
         for (key, service) in &contents.services {
             for ((client, set), RecordState { record, .. }) in &service.records {
                 let RecordData::Live(instances) = &record.data else { continue };
                 if only.is_none_or(|only| only == client.as_str()) {
-                    published.push((client.clone(), *set, key.clone(), instances.clone()));
+                    published.push((client.clone(), *set, key.clone(), Arc::clone(instances)));
                 }
             }
         }
@@ -243,11 +244,11 @@ impl Registry {
 
     /// Returns the clients that have registered instances of a service, with those instances.
     #[must_use]
-    pub fn publishers(&self, service: &ServiceKey) -> Vec<(ClientId, Box<[Instance]>)> {
+    pub fn publishers(&self, service: &ServiceKey) -> Vec<(ClientId, Arc<[Instance]>)> {
         let contents = self.read();
         let latest_records = contents.latest_records(service).into_iter();
         let live = latest_records.filter_map(|latest| match &latest.record.data {
-            RecordData::Live(instances) => Some((latest.client.clone(), instances.clone())),
+            RecordData::Live(instances) => Some((latest.client.clone(), Arc::clone(instances))),
             RecordData::Tombstone(_) => None,
         });
         live.collect()

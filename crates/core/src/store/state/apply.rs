@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::data_size::{config_size, gray_size, namespace_size};
+use super::data_size::{config_size, gray_size};
 use super::history::losses::{ANY_NAMESPACE, HistoryLoss};
 use super::{Applied, RowChange, State};
 use crate::command::{
@@ -132,8 +132,8 @@ impl State {
         };
         let changed = before.as_ref().map(ConfigEntry::md5) != Some(entry.md5());
         self.config_hash = self.config_hash.wrapping_add(entry.digest(&key));
-        self.size.add(config_size(&key, &entry));
-        self.size.subtract(before.as_ref().map_or(0, |before| config_size(&key, before)));
+        self.size.add(&key, config_size(&key, &entry));
+        self.size.subtract(&key, before.as_ref().map_or(0, |before| config_size(&key, before)));
         match &before {
             Some(before) => self.config_hash = self.config_hash.wrapping_sub(before.digest(&key)),
             None => self.index_policy(&key),
@@ -170,7 +170,7 @@ impl State {
             return rejection(revision, Outcome::Absent);
         };
         self.config_hash = self.config_hash.wrapping_sub(entry.digest(&remove.key));
-        self.size.subtract(config_size(&remove.key, &entry));
+        self.size.subtract(&remove.key, config_size(&remove.key, &entry));
         self.index_policy(&remove.key);
         let mut applied = Applied {
             reply: Reply { revision, version: entry.version(), outcome: Outcome::Done },
@@ -268,10 +268,10 @@ impl State {
         let before = releases.as_ref().and_then(|releases| releases.get(&gray.name)).cloned();
         if let Some(before) = &before {
             self.extra.subtract(before.digest(&key));
-            self.size.subtract(gray_size(&key, before));
+            self.size.subtract(&key, gray_size(&key, before));
         }
         self.extra.add(gray.digest(&key));
-        self.size.add(gray_size(&key, &gray));
+        self.size.add(&key, gray_size(&key, &gray));
         if let Some(releases) = GrayReleases::with(releases.as_ref(), &gray) {
             self.grays.insert(key.clone(), releases);
         }
@@ -302,7 +302,7 @@ impl State {
         let existing = releases.as_ref().and_then(|releases| releases.get(&remove.name)).cloned();
         let Some(gray) = existing else { return rejection(revision, Outcome::Absent) };
         self.extra.subtract(gray.digest(&key));
-        self.size.subtract(gray_size(&key, &gray));
+        self.size.subtract(&key, gray_size(&key, &gray));
         match GrayReleases::from_unsorted(GrayReleases::without(releases.as_ref(), &remove.name)) {
             Some(rest) => drop(self.grays.insert(key.clone(), rest)),
             None => drop(self.grays.remove(&key)),
@@ -349,10 +349,10 @@ impl State {
         let namespace = Namespace::next(before.as_deref(), set, revision, self.header.time);
         if let Some(before) = before {
             self.extra.subtract(before.digest());
-            self.size.subtract(namespace_size(&before.name, &before.description));
+            self.size.subtract_namespace(&before);
         }
         self.extra.add(namespace.digest());
-        self.size.add(namespace_size(&namespace.name, &namespace.description));
+        self.size.add_namespace(&namespace);
         self.namespaces.insert(set.id.clone(), Arc::clone(&namespace));
         Applied {
             reply: Reply { revision, ..Reply::default() },
@@ -370,7 +370,7 @@ impl State {
         }
         self.namespaces.remove(&remove.id);
         self.extra.subtract(namespace.digest());
-        self.size.subtract(namespace_size(&namespace.name, &namespace.description));
+        self.size.subtract_namespace(&namespace);
         Applied {
             reply: Reply { revision, ..Reply::default() },
             changes: vec![RowChange::Namespace(remove.id.clone(), None)],

@@ -5,12 +5,18 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+
 use super::State;
-use crate::command::{ChangeItem, Command, GrayChange, Publish, PublishGray, RemoveGray};
+use crate::capacity::{Tenant, TenantUsage};
+use crate::codec::decode_proposal;
+use crate::command::{Cause, ChangeItem, Command, GrayChange, Publish, PublishGray, RemoveGray};
 use crate::key::GroupKey;
 use crate::model::config::{self, ConfigEntry, TextLengths};
 use crate::model::gray::GrayRelease;
-use crate::model::kv::{KvKey, KvOp, Mutation, Table};
+use crate::model::kv::{self, KvKey, KvOp, Mutation, SEPARATOR, Table};
+use crate::model::namespace::Namespace;
+use crate::model::policy::{POLICY_GROUP, is_policy_key};
 use crate::time::{LogTime, Revision};
 
 /// Memory for an entry's fixed fields, allocations and map slot. A config needs about 205 bytes
@@ -22,9 +28,9 @@ const AUTHOR_BYTES: usize = 64;
 /// Growth of an existing KV entry that counts as a status change, such as a failed health check or
 /// a disabled user.
 const STATUS_CHANGE_BYTES: u64 = 128;
-/// Size up to which a rollout's contents are exempt. Under a policy, even a deletion needs a
-/// rollout. The number of rollouts is limited, and the server checks their changes at creation.
-const SMALL_ROLLOUT_BYTES: u64 = 64 * 1024;
+/// Size up to which a policy and a rollout's contents are exempt. A freeze is a policy, and under a
+/// policy, even a deletion needs a rollout. The server limits rollouts and checks their changes.
+const SMALL_RECORD_BYTES: u64 = 64 * 1024;
 
 fn config_text_size(key: &GroupKey, TextLengths { data, author }: TextLengths) -> u64 {
     (ENTRY_BYTES + key.as_str().len() + data + author.saturating_sub(AUTHOR_BYTES)) as u64
@@ -42,12 +48,45 @@ pub(super) fn gray_size(key: &GroupKey, gray: &GrayRelease) -> u64 {
     config_text_size(key, TextLengths { data, author })
 }
 
-pub(super) const fn namespace_size(name: &str, description: &str) -> u64 {
+const fn namespace_size(name: &str, description: &str) -> u64 {
     (ENTRY_BYTES + name.len() + description.len()) as u64
 }
 
 fn kv_size(key: &KvKey, value: &[u8]) -> u64 {
     (ENTRY_BYTES + key.name.len() + value.len()) as u64
+}
+
+/// Returns the namespace or user to which a KV entry counts.
+fn kv_tenant(key: &KvKey, value: &Bytes) -> Tenant {
+    let user = |name: &[u8]| Tenant::user(&String::from_utf8_lossy(name));
+    let tenant = match key.table {
+        Table::Service | Table::Instance | Table::Overlay => {
+            key.name.split(SEPARATOR).next().map(Tenant::namespace)
+        }
+        Table::Lock => Some(user(kv::split_lock_value(value).1)),
+        Table::Token => value
+            .strip_prefix(br#"{"user":""#)
+            .and_then(|rest| rest.split(|byte| *byte == b'"').next())
+            .map(user),
+        Table::RolloutContent => match decode_proposal(value.clone()).map(|it| it.command) {
+            Ok(Command::Changes(items)) => items.first().map(|item| key_tenant(item.key())),
+            _ => None,
+        },
+        Table::Switches
+        | Table::Access
+        | Table::User
+        | Table::Role
+        | Table::Audit
+        | Table::Rollout
+        | Table::Integration
+        | Table::Event
+        | Table::Operations => None,
+    };
+    tenant.unwrap_or(Tenant::Unassigned)
+}
+
+fn key_tenant(key: &GroupKey) -> Tenant {
+    Tenant::namespace(key.namespace())
 }
 
 /// How the data quota applies to a KV table.
@@ -74,31 +113,40 @@ const fn quota_rule(table: Table) -> QuotaRule {
 }
 
 /// The running size of a state's configs, gray releases, namespaces and KV entries.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct DataSize {
-    total: u64,
-    /// The parts of `total` that fall under each [`QuotaRule::Allowance`].
+    usage: TenantUsage,
+    /// The parts of `usage` that fall under each [`QuotaRule::Allowance`].
     allowances: [u64; 3],
 }
 
 impl DataSize {
-    pub(super) const fn add(&mut self, bytes: u64) {
-        self.total += bytes;
+    pub(super) fn add(&mut self, key: &GroupKey, bytes: u64) {
+        self.usage.add(&key_tenant(key), bytes);
     }
 
-    pub(super) const fn subtract(&mut self, bytes: u64) {
-        self.total = self.total.saturating_sub(bytes);
+    pub(super) fn subtract(&mut self, key: &GroupKey, bytes: u64) {
+        self.usage.subtract(&key_tenant(key), bytes);
     }
 
-    pub(super) fn add_kv(&mut self, key: &KvKey, value: &[u8]) {
-        self.add(kv_size(key, value));
+    /// Counts the record as unassigned, so that creating namespaces does not create reserves.
+    pub(super) fn add_namespace(&mut self, record: &Namespace) {
+        self.usage.add(&Tenant::Unassigned, namespace_size(&record.name, &record.description));
+    }
+
+    pub(super) fn subtract_namespace(&mut self, record: &Namespace) {
+        self.usage.subtract(&Tenant::Unassigned, namespace_size(&record.name, &record.description));
+    }
+
+    pub(super) fn add_kv(&mut self, key: &KvKey, value: &Bytes) {
+        self.usage.add(&kv_tenant(key, value), kv_size(key, value));
         if let Some(used) = self.allowance(key.table) {
             *used += kv_size(key, value);
         }
     }
 
-    pub(super) fn subtract_kv(&mut self, key: &KvKey, value: &[u8]) {
-        self.subtract(kv_size(key, value));
+    pub(super) fn subtract_kv(&mut self, key: &KvKey, value: &Bytes) {
+        self.usage.subtract(&kv_tenant(key, value), kv_size(key, value));
         if let Some(used) = self.allowance(key.table) {
             *used = used.saturating_sub(kv_size(key, value));
         }
@@ -110,34 +158,42 @@ impl DataSize {
     }
 }
 
-/// The change in data size for which a command needs room in the quota.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+/// The purpose of added data. A later variant can use more of the room above a full quota.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GrowthKind {
+    /// A new config, gray release or other entry.
+    Addition,
+    /// A change to an existing config, or a namespace's rules.
+    Correction,
+    /// A rollback or restore, or the contents of a rollout, whose result is checked separately.
+    Repair,
+}
+
+/// The change in one tenant's data size for which a command needs room in the quota.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DataGrowth {
+    /// The namespace or user whose data changes.
+    pub tenant: Tenant,
+    /// The lowest kind among the entries that grow.
+    pub kind: GrowthKind,
     /// Bytes by which entries are created or enlarged.
     pub added: u64,
     /// Bytes by which other entries are removed or reduced.
     pub freed: u64,
 }
 
-impl DataGrowth {
-    const fn record(&mut self, before: u64, after: u64) {
-        self.added += after.saturating_sub(before);
-        self.freed += before.saturating_sub(after);
-    }
-}
-
 impl State {
-    /// Returns the estimated memory of all replicated data except the history. O(1).
+    /// Returns the estimated memory of all replicated data except the history.
     #[must_use]
-    pub const fn data_bytes(&self) -> u64 {
-        self.size.total
+    pub const fn data_usage(&self) -> &TenantUsage {
+        &self.size.usage
     }
 
     /// Returns the growth that a command would cause, without the parts that are exempt from the
     /// quota. Locks, accounts and operators' settings are each exempt up to `allowance` bytes.
     #[must_use]
-    pub fn growth(&self, command: &Command, allowance: u64) -> DataGrowth {
-        let mut estimate = GrowthEstimate { state: self, growth: DataGrowth::default() };
+    pub fn growth(&self, command: &Command, allowance: u64) -> Vec<DataGrowth> {
+        let mut estimate = GrowthEstimate { state: self, growth: Vec::new() };
         match command {
             Command::Publish(publish) => estimate.publish(publish),
             Command::PublishGray(publish) => estimate.publish_gray(publish),
@@ -146,7 +202,8 @@ impl State {
             Command::SetNamespace(set) => {
                 let before = self.namespace(&set.id);
                 let before = before.map_or(0, |it| namespace_size(&it.name, &it.description));
-                estimate.growth.record(before, namespace_size(&set.name, &set.description));
+                let after = namespace_size(&set.name, &set.description);
+                estimate.record(Tenant::Unassigned, GrowthKind::Addition, before, after);
             }
             Command::Transaction(transaction) if transaction.rollout.is_none() => {
                 estimate.changes(&transaction.changes);
@@ -178,18 +235,41 @@ impl State {
 /// Adds up the growth of a command's parts.
 struct GrowthEstimate<'a> {
     state: &'a State,
-    growth: DataGrowth,
+    growth: Vec<DataGrowth>,
 }
 
 impl GrowthEstimate<'_> {
+    fn record(&mut self, tenant: Tenant, kind: GrowthKind, before: u64, after: u64) {
+        let (added, freed) = (after.saturating_sub(before), before.saturating_sub(after));
+        let kind = if added == 0 { GrowthKind::Repair } else { kind };
+        if let Some(sum) = self.growth.iter_mut().rfind(|it| it.tenant == tenant) {
+            sum.kind = sum.kind.min(kind);
+            sum.added += added;
+            sum.freed += freed;
+        } else {
+            self.growth.push(DataGrowth { tenant, kind, added, freed });
+        }
+    }
+
     fn stored_config(&self, key: &GroupKey) -> u64 {
         self.state.config(key).map_or(0, |entry| config_size(key, entry))
     }
 
     fn publish(&mut self, publish: &Publish) {
-        let before = self.state.config(&publish.key);
-        let after = config_text_size(&publish.key, config::text_lengths_after(before, publish));
-        self.growth.record(before.map_or(0, |entry| config_size(&publish.key, entry)), after);
+        let key = &publish.key;
+        let before = self.state.config(key);
+        let after = config_text_size(key, config::text_lengths_after(before, publish));
+        if after <= SMALL_RECORD_BYTES && is_policy_key(key) {
+            return;
+        }
+        let kind = if matches!(publish.cause, Cause::Rollback { .. } | Cause::Restore) {
+            GrowthKind::Repair
+        } else if before.is_some() || key.group() == POLICY_GROUP {
+            GrowthKind::Correction
+        } else {
+            GrowthKind::Addition
+        };
+        self.record(key_tenant(key), kind, before.map_or(0, |it| config_size(key, it)), after);
     }
 
     fn changes(&mut self, items: &[ChangeItem]) {
@@ -198,7 +278,9 @@ impl GrowthEstimate<'_> {
         for (key, item) in last {
             match item {
                 ChangeItem::Publish(publish) => self.publish(publish),
-                ChangeItem::Remove(_) => self.growth.record(self.stored_config(key), 0),
+                ChangeItem::Remove(_) => {
+                    self.record(key_tenant(key), GrowthKind::Repair, self.stored_config(key), 0);
+                }
             }
         }
     }
@@ -207,24 +289,28 @@ impl GrowthEstimate<'_> {
         let (key, name) = (&publish.key, publish.rule.release_name());
         let before = self.state.gray_releases(key).and_then(|all| all.get(&name)).map(|it| &**it);
         let after = GrayRelease::next(before, publish, Revision::default(), LogTime::default());
-        self.growth.record(before.map_or(0, |it| gray_size(key, it)), gray_size(key, &after));
+        let before = before.map_or(0, |it| gray_size(key, it));
+        self.record(key_tenant(key), GrowthKind::Addition, before, gray_size(key, &after));
     }
 
     fn remove_gray(&mut self, RemoveGray { key, name, .. }: &RemoveGray) {
         let before = self.state.gray_releases(key).and_then(|all| all.get(name));
-        self.growth.record(before.map_or(0, |it| gray_size(key, it)), 0);
+        let before = before.map_or(0, |it| gray_size(key, it));
+        self.record(key_tenant(key), GrowthKind::Repair, before, 0);
     }
 
     fn kv(&mut self, writes: &[KvOp], allowance: u64) {
         let writes = writes.iter().filter(|write| write.mutation != Mutation::Keep);
         let last: BTreeMap<_, _> = writes.map(|write| (&write.key, &write.mutation)).collect();
-        let mut size = self.state.size;
+        let (state, mut size) = (self.state, self.state.size.clone());
         for (key, mutation) in last {
-            let before = self.state.kv_entries.get(key).map_or(0, |it| kv_size(key, &it.value));
-            let after = match mutation {
-                Mutation::Put { value, .. } => kv_size(key, value),
-                Mutation::Delete | Mutation::Keep => 0,
+            let stored = state.kv_entries.get(key).map(|it| &it.value);
+            let written = match mutation {
+                Mutation::Put { value, .. } => Some(value),
+                Mutation::Delete | Mutation::Keep => None,
             };
+            let Some(value) = written.or(stored) else { continue };
+            let [before, after] = [stored, written].map(|it| it.map_or(0, |it| kv_size(key, it)));
             let is_exempt = match quota_rule(key.table) {
                 QuotaRule::Exempt => true,
                 QuotaRule::Allowance(_) => size.allowance(key.table).is_some_and(|used| {
@@ -232,12 +318,14 @@ impl GrowthEstimate<'_> {
                     *used <= allowance
                 }),
                 QuotaRule::Limited => {
-                    key.table == Table::RolloutContent && after <= SMALL_ROLLOUT_BYTES
+                    key.table == Table::RolloutContent && after <= SMALL_RECORD_BYTES
                 }
             };
             // A new entry is never a status change, because its overhead alone is larger.
             if !is_exempt && !(before..=before + STATUS_CHANGE_BYTES).contains(&after) {
-                self.growth.record(before, after);
+                let is_rollout = key.table == Table::RolloutContent;
+                let kind = if is_rollout { GrowthKind::Repair } else { GrowthKind::Addition };
+                self.record(kv_tenant(key, value), kind, before, after);
             }
         }
     }

@@ -7,7 +7,7 @@ use prost::Message;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::data_size::{config_size, gray_size, namespace_size};
+use super::data_size::{config_size, gray_size};
 use super::history::losses::NamespaceLosses;
 use super::{DigestSum, State, StateHeader};
 use crate::key::GroupKey;
@@ -74,7 +74,7 @@ impl StateBuilder {
 
     fn config(&mut self, (key, entry): (GroupKey, ConfigEntry)) {
         self.state.config_hash = self.state.config_hash.wrapping_add(entry.digest(&key));
-        self.state.size.add(config_size(&key, &entry));
+        self.state.size.add(&key, config_size(&key, &entry));
         self.configs.push((key, entry));
     }
 
@@ -107,7 +107,7 @@ impl StateBuilder {
             proto::row::Row::Gray(row) => {
                 let (key, gray) = gray::from_row(row)?;
                 self.state.extra.add(gray.digest(&key));
-                self.state.size.add(gray_size(&key, &gray));
+                self.state.size.add(&key, gray_size(&key, &gray));
                 let existing = self.state.grays.get(&key);
                 if let Some(releases) = GrayReleases::with(existing, &Arc::new(gray)) {
                     self.state.grays.insert(key, releases);
@@ -116,7 +116,7 @@ impl StateBuilder {
             proto::row::Row::Namespace(row) => {
                 let namespace = namespace::from_row(row)?;
                 self.state.extra.add(namespace.digest());
-                self.state.size.add(namespace_size(&namespace.name, &namespace.description));
+                self.state.size.add_namespace(&namespace);
                 self.state.namespaces.insert(namespace.id.clone(), Arc::new(namespace));
             }
             proto::row::Row::Cell(row) => {

@@ -16,7 +16,7 @@ proptest! {
             builder.row(row.unwrap()).unwrap();
         }
         let reloaded = builder.finish(&state.header_record()).unwrap();
-        prop_assert_eq!(reloaded.data_bytes(), state.data_bytes());
+        prop_assert_eq!(reloaded.data_usage(), state.data_usage());
     }
 
     #[test]
@@ -26,7 +26,12 @@ proptest! {
             let (growth, (applied, after)) = (state.growth(&command, 0), state.dry_run(&command));
             let is_publish = matches!(command, Command::Publish(_) | Command::PublishGray(_) | Command::Changes(_));
             if is_publish && !applied.changes.is_empty() {
-                prop_assert_eq!(state.data_bytes() + growth.added - growth.freed, after.data_bytes());
+                let mut expected = state.data_usage().clone();
+                for part in growth {
+                    expected.add(&part.tenant, part.added);
+                    expected.subtract(&part.tenant, part.freed);
+                }
+                prop_assert_eq!(&expected, after.data_usage());
             }
             state = after;
         }

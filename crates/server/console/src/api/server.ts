@@ -54,7 +54,7 @@ export interface Counts {
   services: number;
   instances: number;
   healthyInstances: number;
-  namespaces: { id: string; configs: number; services: number }[];
+  namespaces: { id: string; configs: number; services: number; bytes?: number | null }[];
 }
 
 export const getCounts = async (signal?: AbortSignal): Promise<Counts> =>

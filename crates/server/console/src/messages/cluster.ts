@@ -71,6 +71,7 @@ export const CLUSTER = {
   ],
   alarm_rollout_stalled: ["A rollout is stalled and needs attention.", "有发布单停滞，需要处理。"],
   alarm_task_failing: ["A background task has failed and restarts.", "后台任务出错，正在重启。"],
+  dataSize: ["Size", "大小"],
   alarm_shared_capacity: ["A resource that all namespaces share is nearly full.", "各命名空间共享的某项资源即将用尽。"],
   alarm_connection_limit: ["This node has reached its connection limit.", "当前节点的连接数已达上限。"],
 

@@ -16,7 +16,7 @@ use super::Server;
 use super::connection::Connection;
 use super::handler_context::{HandlerOutput, RequestContext};
 use super::payload::{GrpcError, JsonObject};
-use crate::auth::{Allowed, Write};
+use crate::auth::{Allowed, Caller, Write};
 use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::domain::lock::owned::{self, LockKind, OwnedLock};
 use crate::domain::lock::{self, LockName, MAX_TTL, Owner};
@@ -93,11 +93,12 @@ pub(super) async fn operate(
             let owner = owner.ok_or_else(|| {
                 lock_error("owner must be 1 to 512 bytes long and contain no control characters")
             })?;
-            let request = OwnedLockRequest { server, connection, name: &name, kind, owner: &owner };
+            let request =
+                OwnedLockRequest { server, connection, caller, name: &name, kind, owner: &owner };
             return request.operate(&operation, ttl, wait).await;
         }
         match operation.as_str() {
-            "ACQUIRE" => acquire(server, connection, &name, ttl).await.map(LockOutcome::plain),
+            "ACQUIRE" => acquire(context, &name, ttl).await.map(LockOutcome::plain),
             "RELEASE" => {
                 let freed =
                     lock::force_release(&server.app.node, &name, server.app.deadline()).await;
@@ -120,15 +121,13 @@ pub(super) async fn operate(
 }
 
 async fn acquire(
-    server: &Server,
-    connection: &Connection,
+    RequestContext { server, connection, caller }: RequestContext<'_>,
     name: &Allowed<Write, LockName>,
     ttl: Option<String>,
 ) -> Result<bool, GrpcError> {
     let owner = Owner::parse(&connection.id).ok_or_else(|| lock_error("tryLock error."))?;
-    match lock::acquire(&server.app.node, name, &owner, parse_ttl(ttl)?, server.app.deadline())
-        .await
-    {
+    let app = &server.app;
+    match lock::acquire(&app.node, name, caller, &owner, parse_ttl(ttl)?, app.deadline()).await {
         Ok(_) => Ok(true),
         Err(OperationError::Exists { .. }) => Ok(false),
         Err(failure) => Err(failed("tryLock error.", &failure)),
@@ -148,6 +147,7 @@ fn parse_ttl(ttl: Option<String>) -> Result<Duration, GrpcError> {
 struct OwnedLockRequest<'a> {
     server: &'a Server,
     connection: &'a Arc<Connection>,
+    caller: &'a Caller,
     name: &'a Allowed<Write, LockName>,
     kind: LockKind,
     owner: &'a Owner,
@@ -161,7 +161,7 @@ impl OwnedLockRequest<'_> {
         wait: Option<String>,
     ) -> Result<LockOutcome, GrpcError> {
         let (node, deadline) = (&self.server.app.node, self.server.app.deadline());
-        let lock = OwnedLock { name: self.name, kind: self.kind };
+        let lock = OwnedLock { name: self.name, kind: self.kind, caller: self.caller };
         let detailed = |detail| LockOutcome {
             result: matches!(detail, LockDetail::Count(_)),
             extra: Some(detail),

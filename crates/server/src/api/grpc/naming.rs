@@ -74,6 +74,8 @@ fn exception(message: impl Into<String>) -> GrpcError {
 impl From<NamingError> for GrpcError {
     fn from(error: NamingError) -> Self {
         match error {
+            // Nacos's code for an exceeded threshold.
+            NamingError::Rejected { status, text, .. } if status == 429 => Self::new(503, text),
             NamingError::Rejected { text, .. } => exception(text),
             NamingError::Failed(failure) => {
                 Self::new(500, failure.client_message().unwrap_or_else(|| failure.to_string()))
@@ -202,11 +204,6 @@ pub(super) async fn publish(
     let (node, deadline) = (&server.app.node, server.app.deadline());
     let left_out = StaleOverrides::dropped_by(node, key, &connection.client, &published);
     let result = connection.with_services(|services| {
-        if services.published.len() >= MAX_SERVICES {
-            let message =
-                format!("too many services on this connection: the limit is {MAX_SERVICES}");
-            return Err(GrpcError::new(503, message));
-        }
         if instances::register(node, key, &connection.client, published)? {
             services.published.insert(ServiceKey::clone(key));
         }

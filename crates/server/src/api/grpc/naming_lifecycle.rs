@@ -2,6 +2,7 @@
 //! a permission is revoked or the client disconnects.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::naming::{ChangeCause, ClientId, Instance, ServiceKey};
@@ -89,12 +90,12 @@ pub(super) fn deregister_expired(server: &Server, now: Instant) {
 
 /// Returns the superseded clients that share an instance address with a current registration.
 fn with_live_successor(
-    publishers: &[(ClientId, Box<[Instance]>)],
+    publishers: &[(ClientId, Arc<[Instance]>)],
     superseded: &HashSet<ClientId>,
 ) -> HashSet<ClientId> {
     let current = publishers.iter().filter(|(client, _)| !superseded.contains(client));
     let addresses: BTreeSet<_> =
-        current.flat_map(|(_, instances)| instances).map(Instance::instance_address).collect();
+        current.flat_map(|(_, it)| it.iter()).map(Instance::instance_address).collect();
     let is_current = |instance: &Instance| addresses.contains(&instance.instance_address());
     publishers
         .iter()

@@ -109,7 +109,7 @@ impl ApiErrorCode {
             ProposeError::Overloaded { .. } | ProposeError::TooManyOpenFiles => Self::Overloaded,
             ProposeError::TooLarge { .. } => Self::TooLarge,
             ProposeError::DiskFull => Self::DiskFull,
-            ProposeError::OverQuota(_) => Self::QuotaExceeded,
+            ProposeError::OverQuota { .. } => Self::QuotaExceeded,
             ProposeError::OutcomeUnknown { .. } | ProposeError::Stopped => Self::OutcomeUnknown,
         }
     }

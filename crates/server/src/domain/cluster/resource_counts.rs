@@ -2,21 +2,25 @@
 
 use std::collections::BTreeMap;
 
+use quorate_core::capacity::Tenant;
 use quorate_raft::node::Node;
+use serde::Serialize;
 
-use crate::auth::Caller;
+use crate::auth::{Action, Caller, ResourceKind, ResourcePath};
 use crate::domain::discovery::state::Naming;
 use crate::domain::discovery::{records, search};
 use crate::domain::namespace;
 use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// The counts for one namespace.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct NamespaceCounts {
     pub(crate) id: String,
     pub(crate) name: String,
     pub(crate) configs: usize,
     pub(crate) services: usize,
+    /// The size that counts against the data quota, if the caller may read all of its configs.
+    pub(crate) bytes: Option<u64>,
 }
 
 /// The counts across all namespaces.
@@ -53,9 +57,13 @@ pub(crate) fn count(
     let count_in = |count_in: &BTreeMap<String, usize>, id: &str| {
         count_in.get(id).copied().unwrap_or_default()
     };
+    let usage = node.store().with_state(|state| state.data_usage().clone());
     let row = |(id, name): (String, String)| {
         let (configs, services) = (count_in(&configs, &id), count_in(&services_in, &id));
-        NamespaceCounts { id, name, configs, services }
+        let all =
+            ResourcePath { namespace: &id, group: "*", kind: ResourceKind::Config, name: "*" };
+        let bytes = caller.can(&all, Action::Read).then(|| usage.of(&Tenant::namespace(&id)));
+        NamespaceCounts { id, name, configs, services, bytes }
     };
     counts.namespaces = names.into_iter().map(row).collect();
     counts

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use hyper::StatusCode;
 use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
 use quorate_core::naming::registry::liveness::HeartbeatResult;
 use quorate_core::naming::{
@@ -91,6 +92,15 @@ pub(crate) fn register(
     let is_one = client.uses_heartbeats() || instances.len() == 1;
     let verb = if is_one { "register" } else { "batch register" };
     check_kind(node, key, true, verb)?;
+    if !node.naming().admit(node.data_limits().instance_bytes, key, client, &instances) {
+        let (source, namespace) = (node.limit_source(|it| it.instance_bytes), key.namespace());
+        let text = format!(
+            "the capacity for ephemeral instances is full{source}, and no reserve is left for \
+             namespace {namespace:?}; deregister instances, or raise the memory limit on every voter"
+        );
+        let status = StatusCode::TOO_MANY_REQUESTS;
+        return Err(NamingError::Rejected { status, code: NamingCode::Server, text });
+    }
     Ok(node.naming().register(key, client, instances, Instant::now()))
 }
 
@@ -211,12 +221,13 @@ impl StaleOverrides {
             return Self(Vec::new());
         }
         let next: BTreeSet<InstanceAddress> = next.iter().map(Instance::instance_address).collect();
-        let publishers = node.naming().publishers(key).into_iter();
+        let publishers = node.naming().publishers(key);
         let existing = publishers
+            .iter()
             .filter(|(existing, _)| existing == client)
-            .flat_map(|(_, existing)| existing);
+            .flat_map(|(_, existing)| existing.iter());
         let delete: Vec<InstanceAddress> = existing
-            .map(|it| it.instance_address())
+            .map(Instance::instance_address)
             .filter(|address| !next.contains(address))
             .collect();
         Self::for_addresses(node, key, &delete)

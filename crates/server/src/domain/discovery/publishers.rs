@@ -1,6 +1,7 @@
 //! Lists the clients that have registered instances, across all nodes.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use quorate_core::model::kv::Table;
 use quorate_core::naming::registry::node_records::SetId;
@@ -17,16 +18,16 @@ pub(crate) struct Publisher {
     /// The client ID. For a persistent instance it is derived from the address.
     pub(crate) client: String,
     pub(crate) service: ServiceKey,
-    pub(crate) instances: Vec<Instance>,
+    pub(crate) instances: Arc<[Instance]>,
 }
 
 /// A client's ephemeral instances in a service. The [`SetId`] identifies the node process that owns
 /// the registration.
-type Publication = (ClientId, SetId, ServiceKey, Box<[Instance]>);
+type Publication = (ClientId, SetId, ServiceKey, Arc<[Instance]>);
 
 fn persistent(service: &ServiceKey, instance: Instance) -> Publisher {
     let client = format!("{}:{}#false", instance.ip, instance.port);
-    Publisher { client, service: service.clone(), instances: vec![instance] }
+    Publisher { client, service: service.clone(), instances: [instance].into() }
 }
 
 /// Returns the registrations on all nodes. If `only` is set, returns only those of the client with
@@ -53,7 +54,7 @@ fn with_persistent(
         // it over from the other. List it once.
         if seen.insert((client.clone(), service.clone())) {
             let client = client.as_str().to_owned();
-            all.push(Publisher { client, service, instances: instances.into_vec() });
+            all.push(Publisher { client, service, instances });
         }
     }
     let state = node.store().snapshot();
@@ -74,7 +75,7 @@ pub(crate) fn publishers_of(node: &Node, key: &Allowed<Read, ServiceKey>) -> Vec
     let service: &ServiceKey = key;
     let ephemeral = node.naming().publishers(service).into_iter().map(|(client, instances)| {
         let client = client.as_str().to_owned();
-        Publisher { client, service: service.clone(), instances: instances.into_vec() }
+        Publisher { client, service: service.clone(), instances }
     });
     let mut all: Vec<Publisher> = ephemeral.collect();
     let existing = records::instances(&node.store().snapshot(), service).into_iter();

@@ -4,8 +4,8 @@ use quorate_core::model::kv::{KvEntry, KvKey, SEPARATOR, Table};
 use quorate_core::time::{MonotonicTime, Revision};
 use quorate_raft::node::Node;
 
-use super::LockName;
 use super::owned::{LockKind, Ownership};
+use super::{LockName, stored_holder};
 use crate::auth::Caller;
 use crate::codec::name_filter;
 use crate::domain::operation::scan_cancellation::Cancellation;
@@ -28,9 +28,10 @@ pub(crate) struct HeldLock {
 impl HeldLock {
     fn read(key: &KvKey, entry: &KvEntry, now: MonotonicTime) -> Option<Self> {
         let (name, kind, owner, holds) = match key.name.split_once(SEPARATOR) {
-            None => (&*key.name, None, String::from_utf8_lossy(&entry.value).into_owned(), 1),
+            None => (&*key.name, None, stored_holder(entry), 1),
             Some((kind, name)) => {
-                let Ownership { owner, count } = serde_json::from_slice(&entry.value).ok()?;
+                let Ownership { owner, count } =
+                    serde_json::from_str(&stored_holder(entry)).ok()?;
                 (name, Some(LockKind::parse(kind)?), owner.into_string(), count)
             }
         };

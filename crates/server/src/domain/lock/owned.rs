@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
 use quorate_core::store::State;
 use quorate_core::time::{MonotonicTime, Revision};
@@ -13,8 +12,8 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{LockName, Owner, put_with_ttl};
-use crate::auth::{Allowed, Write};
+use super::{LockName, Owner, put_with_ttl, stored_holder, stored_value};
+use crate::auth::{Allowed, Caller, Write};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::update_kv;
 
@@ -23,6 +22,7 @@ use crate::domain::operation::propose::update_kv;
 pub(crate) struct OwnedLock<'a> {
     pub(crate) name: &'a Allowed<Write, LockName>,
     pub(crate) kind: LockKind,
+    pub(crate) caller: &'a Caller,
 }
 
 /// Whether the current holder of an owner-based lock may acquire it again.
@@ -62,9 +62,10 @@ pub(super) struct Ownership {
 }
 
 impl Ownership {
-    fn put_for(&self, ttl: Duration) -> Mutation {
+    fn put_for(&self, node: &Node, caller: &Caller, ttl: Duration) -> Mutation {
         // Serializing a string and an integer cannot fail.
-        put_with_ttl(serde_json::to_vec(self).map(Bytes::from).unwrap_or_default(), ttl)
+        let holder = serde_json::to_string(self).unwrap_or_default();
+        put_with_ttl(stored_value(node, &holder, caller), ttl)
     }
 }
 
@@ -76,7 +77,7 @@ fn read_ownership(
 ) -> Option<(Ownership, Revision, Duration)> {
     let current = state.kv_entry(key).filter(|current| current.is_live(now))?;
     let left = current.expires.map_or(0, |expires| expires.0.saturating_sub(now.0));
-    let read = serde_json::from_slice(&current.value).ok()?;
+    let read = serde_json::from_str(&stored_holder(current)).ok()?;
     Some((read, current.modify_revision, Duration::from_millis(left)))
 }
 
@@ -90,7 +91,7 @@ pub(crate) fn is_free(node: &Node, key: &KvKey) -> bool {
 /// or if it is already held and not reentrant.
 pub(crate) async fn acquire(
     node: &Node,
-    OwnedLock { name, kind }: OwnedLock<'_>,
+    OwnedLock { name, kind, caller }: OwnedLock<'_>,
     owner: &Owner,
     ttl: Duration,
     deadline: Instant,
@@ -112,7 +113,7 @@ pub(crate) async fn acquire(
             None if is_taken => return Ok((Vec::new(), None)),
             None => (1, Precondition::Absent, ttl),
         };
-        let mutation = Ownership { owner: owner.0.clone(), count }.put_for(ttl);
+        let mutation = Ownership { owner: owner.0.clone(), count }.put_for(node, caller, ttl);
         Ok((vec![KvOp { key: key.clone(), precondition: expected, mutation }], Some(count)))
     });
     match taken.await {
@@ -126,7 +127,7 @@ pub(crate) async fn acquire(
 /// hold it.
 async fn change(
     node: &Node,
-    OwnedLock { name, kind }: OwnedLock<'_>,
+    OwnedLock { name, kind, .. }: OwnedLock<'_>,
     owner: &Owner,
     deadline: Instant,
     change: impl Fn(Ownership, Duration) -> (u32, Mutation),
@@ -158,8 +159,9 @@ pub(crate) async fn renew(
     ttl: Duration,
     deadline: Instant,
 ) -> Result<bool, OperationError> {
-    let renewed =
-        change(node, lock, owner, deadline, |current, _| (current.count, current.put_for(ttl)));
+    let renewed = change(node, lock, owner, deadline, |current, _| {
+        (current.count, current.put_for(node, lock.caller, ttl))
+    });
     Ok(renewed.await?.is_some())
 }
 
@@ -173,7 +175,8 @@ pub(crate) async fn release(
     change(node, lock, owner, deadline, |current, left| match current.count.saturating_sub(1) {
         0 => (0, Mutation::Delete),
         count => {
-            (count, Ownership { count, ..current }.put_for(left.max(Duration::from_millis(1))))
+            let left = left.max(Duration::from_millis(1));
+            (count, Ownership { count, ..current }.put_for(node, lock.caller, left))
         }
     })
     .await

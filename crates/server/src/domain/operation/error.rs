@@ -228,7 +228,7 @@ impl OperationError {
 
     /// Returns whether the data quota rejected the write.
     pub(crate) const fn is_over_quota(&self) -> bool {
-        matches!(self, Self::Propose { cause: ProposeError::OverQuota(_), .. })
+        matches!(self, Self::Propose { cause: ProposeError::OverQuota { .. }, .. })
     }
 
     /// Returns the HTTP status.
@@ -243,7 +243,8 @@ impl OperationError {
             | Self::TooManyGrayReleases
             | Self::InUse
             | Self::Invalid { .. } => StatusCode::BAD_REQUEST,
-            Self::OverCapacity { .. } | Self::Propose { cause: ProposeError::OverQuota(_), .. } => {
+            Self::OverCapacity { .. }
+            | Self::Propose { cause: ProposeError::OverQuota { .. }, .. } => {
                 StatusCode::TOO_MANY_REQUESTS
             }
             Self::Exists { .. } => StatusCode::GONE,
@@ -337,7 +338,7 @@ fn propose_message(subject: &Subject, cause: &ProposeError) -> String {
             format!("too many writes in progress, data not published, {field}")
         }
         ProposeError::TooLarge { .. } => format!("{cause}, nothing was written, {field}"),
-        ProposeError::OverQuota(_) => format!(
+        ProposeError::OverQuota { .. } => format!(
             "{cause}, nothing was written, {field}; delete unused data, or raise the memory \
              limit or data_quota_bytes on every voter"
         ),

@@ -13,7 +13,7 @@
 //! - [`status`]: gate results, metrics and the alarm.
 
 pub mod actions;
-mod admission;
+pub(crate) mod admission;
 pub(crate) mod controller;
 pub(crate) mod create;
 pub(crate) mod decision;

@@ -32,7 +32,7 @@ impl UploadSource {
 
     pub(super) async fn md5(&self) -> io::Result<Md5> {
         let file = Arc::clone(&self.file);
-        spawn_blocking(move || Md5::compute_file(&file)).await?
+        spawn_blocking(move || Md5::compute_file(&file, 0)).await?
     }
 }
 

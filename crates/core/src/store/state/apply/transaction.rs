@@ -73,8 +73,8 @@ impl State {
         });
         self.extra.subtract(before.digest(&key));
         self.extra.add(gray.digest(&key));
-        self.size.subtract(gray_size(&key, before));
-        self.size.add(gray_size(&key, &gray));
+        self.size.subtract(&key, gray_size(&key, before));
+        self.size.add(&key, gray_size(&key, &gray));
         if let Some(releases) = GrayReleases::with(releases.as_ref(), &gray) {
             self.grays.insert(key.clone(), releases);
         }

@@ -6,7 +6,14 @@ import { useState } from "preact/hooks";
 import { isConflict } from "../../api/client.ts";
 import { applyChanges, findConfigs, findAllConfigs, MAX_PAGE_SIZE } from "../../api/configs.ts";
 import { getGrayReleases, stopGrayRelease } from "../../api/gray.ts";
-import { createNamespace, editNamespace, type Namespace, listNamespaces, removeNamespace } from "../../api/server.ts";
+import {
+  createNamespace,
+  editNamespace,
+  getCounts,
+  type Namespace,
+  listNamespaces,
+  removeNamespace,
+} from "../../api/server.ts";
 import { findServices } from "../../api/services.ts";
 import { useQuery, useServerEvents } from "../../hooks/query.ts";
 import { Badge } from "../../components/badge.tsx";
@@ -25,7 +32,7 @@ import { formatNumber, t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
 import { FreezeDialog } from "../policy/freeze.tsx";
 import { MaskingDialog, MaskingSwitch, useMaskedNamespaces } from "./masking.tsx";
-import { UncreatedNamespaces } from "./uncreated_namespaces.tsx";
+import { SizeCell, UncreatedNamespaces } from "./uncreated_namespaces.tsx";
 
 interface NamespaceDialogProps {
   /** Absent when creating a namespace. */
@@ -142,12 +149,13 @@ type OpenDialog =
 
 interface NamespaceRowProps {
   item: Namespace;
+  bytes: number | null | undefined;
   /** `undefined` until it is loaded. */
   isMasked: boolean | undefined;
   onOpen: (dialog: OpenDialog) => void;
 }
 
-function NamespaceRow({ item, isMasked, onOpen }: NamespaceRowProps): JSX.Element {
+function NamespaceRow({ item, bytes, isMasked, onOpen }: NamespaceRowProps): JSX.Element {
   const { id, name, configs, description } = item;
   const isPublic = id === PUBLIC;
   const actions: RowAction[] = [
@@ -199,6 +207,7 @@ function NamespaceRow({ item, isMasked, onOpen }: NamespaceRowProps): JSX.Elemen
       <td data-label={t("overviewConfigs")}>
         {can("m", { namespace: id, kind: "configs" }) ? formatNumber(configs) : "–"}
       </td>
+      <SizeCell bytes={bytes} />
       <td data-label={t("masking")}>
         {isMasked !== undefined && (
           <MaskingSwitch
@@ -220,9 +229,13 @@ function NamespaceRow({ item, isMasked, onOpen }: NamespaceRowProps): JSX.Elemen
   );
 }
 
+const COLUMNS = ["name", "namespaceId", "overviewConfigs", "dataSize", "masking", "description", "actions"] as const;
+
 export function NamespacesPage(): JSX.Element {
   const query = useQuery(listNamespaces, []);
   useServerEvents(query.refetch, ({ configs, again }) => configs.length > 0 || again.length > 0);
+  const counts = useQuery(getCounts, [query.data]).data?.namespaces ?? [];
+  const sizes = new Map(counts.map((it) => [it.id, it.bytes]));
   const masked = useMaskedNamespaces();
   const [dialog, setDialog] = useState<OpenDialog | undefined>(undefined);
   const close = () => setDialog(undefined);
@@ -250,22 +263,26 @@ export function NamespacesPage(): JSX.Element {
           <table aria-label={t("navNamespaces")}>
             <thead>
               <tr>
-                {(["name", "namespaceId", "overviewConfigs", "masking", "description", "actions"] as const).map(
-                  (it) => (
-                    <th key={it}>{t(it)}</th>
-                  ),
-                )}
+                {COLUMNS.map((it) => (
+                  <th key={it}>{t(it)}</th>
+                ))}
               </tr>
             </thead>
             <tbody>
               {all.map((it) => (
-                <NamespaceRow key={it.id} item={it} isMasked={masked?.includes(it.id)} onOpen={setDialog} />
+                <NamespaceRow
+                  key={it.id}
+                  item={it}
+                  bytes={sizes.get(it.id)}
+                  isMasked={masked?.includes(it.id)}
+                  onOpen={setDialog}
+                />
               ))}
             </tbody>
           </table>
         )}
       </LoadState>
-      <UncreatedNamespaces />
+      <UncreatedNamespaces counts={counts} />
       {dialog?.kind === "new" && <NamespaceDialog onDone={done} onClose={close} />}
       {dialog?.kind === "edit" && <NamespaceDialog target={dialog.target} onDone={done} onClose={close} />}
       {dialog?.kind === "freeze" && <FreezeDialog namespace={dialog.target.id} onClose={close} />}

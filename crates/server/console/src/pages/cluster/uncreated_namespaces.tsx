@@ -3,11 +3,11 @@
 import type { JSX } from "preact";
 
 import { findClients } from "../../api/clients.ts";
-import { getCounts } from "../../api/server.ts";
+import type { Counts } from "../../api/server.ts";
 import { isUncreated, NamespaceLabel, uncreatedHint } from "../../components/namespace.tsx";
 import { Card } from "../../components/page.tsx";
 import { useQuery } from "../../hooks/query.ts";
-import { formatNumber, t } from "../../i18n.ts";
+import { formatNumber, formatSize, t } from "../../i18n.ts";
 import { canAnywhere } from "../../permissions.ts";
 import { href } from "../../router.ts";
 
@@ -18,25 +18,30 @@ async function requestedNamespaces(signal: AbortSignal): Promise<Set<string>> {
   return new Set(clients.flatMap((it) => it.findings).flatMap((it) => (it.kind === "missing" ? it.item.namespace : [])));
 }
 
-export function UncreatedNamespaces(): JSX.Element | null {
-  const counts = useQuery(getCounts, []);
+/** The size that counts against the data quota, if the user may see it. */
+export function SizeCell({ bytes }: { bytes: number | null | undefined }): JSX.Element {
+  return <td data-label={t("dataSize")}>{typeof bytes === "number" ? formatSize(bytes) : "–"}</td>;
+}
+
+export function UncreatedNamespaces({ counts }: { counts: Counts["namespaces"] }): JSX.Element | null {
   const requested = useQuery(requestedNamespaces, []);
-  const used = counts.data?.namespaces.filter((it) => it.configs + it.services > 0) ?? [];
+  const used = counts.filter((it) => it.configs + it.services > 0);
   const empty = [...(requested.data ?? [])].filter((id) => !used.some((it) => it.id === id));
-  const rows = [...used, ...empty.map((id) => ({ id, configs: 0, services: 0 }))].filter((it) => isUncreated(it.id));
+  const all = [...used, ...empty.map((id) => ({ id, configs: 0, services: 0, bytes: 0 }))];
+  const rows = all.filter((it) => isUncreated(it.id));
   if (rows.length === 0) return null;
   return (
     <Card title={t("uncreatedNamespaces")} isFlush>
       <table>
         <thead>
           <tr>
-            {(["namespaceId", "clientConfigs", "clientServices", "description"] as const).map((it) => (
+            {(["namespaceId", "clientConfigs", "clientServices", "dataSize", "description"] as const).map((it) => (
               <th key={it}>{t(it)}</th>
             ))}
           </tr>
         </thead>
         <tbody>
-          {rows.map(({ id, configs, services }) => (
+          {rows.map(({ id, configs, services, bytes }) => (
             <tr key={id}>
               <td>
                 <a class="link" href={href(configs > 0 ? "configs" : services > 0 ? "services" : "clients", { ns: id })}>
@@ -45,6 +50,7 @@ export function UncreatedNamespaces(): JSX.Element | null {
               </td>
               <td data-label={t("clientConfigs")}>{formatNumber(configs)}</td>
               <td data-label={t("clientServices")}>{formatNumber(services)}</td>
+              <SizeCell bytes={bytes} />
               <td class="grow muted">{uncreatedHint(id)}</td>
             </tr>
           ))}

@@ -142,7 +142,7 @@ async fn acquire(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, Lock
     let owner = Owner::parse(&owner).ok_or_else(|| {
         bad_request("owner must be 1 to 512 bytes long and contain no control characters")
     })?;
-    match lock::acquire(&app.node, &name, &owner, ttl, app.deadline()).await {
+    match lock::acquire(&app.node, &name, caller, &owner, ttl, app.deadline()).await {
         Ok(token) => Ok(json!({"name": text, "token": token, "ttlMs": ttl_ms})),
         Err(OperationError::Exists { .. }) => {
             let owner = lock::owner(&app.node, &name);

@@ -10,6 +10,7 @@ use anyhow::{Result, bail};
 use quorate::api::native_types::config::{ConfigList, ConfigSummary};
 use quorate::codec::form::encoded;
 use quorate::domain::config::kind::ConfigKind;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use self::args::NamespaceTask;
@@ -24,10 +25,12 @@ const PATH: &str = "/v3/console/core/namespace";
 impl NamespaceTask {
     pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
         match self {
-            Self::List => Ok(ctx.format_rows(&all(ctx).await?, format_table)),
+            Self::List => {
+                Ok(ctx.format_rows(&with_sizes(ctx, all(ctx).await?).await, format_table))
+            }
             Self::Get { id } => {
-                let namespace = existing(ctx, &id).await?;
-                Ok(ctx.format_result(&namespace, format_table(std::slice::from_ref(&namespace))))
+                let rows = with_sizes(ctx, vec![existing(ctx, &id).await?]).await;
+                Ok(ctx.format_result(&rows.first(), format_table(&rows)))
             }
             Self::Create { id, name, description } => {
                 let name = encoded(name.as_deref().unwrap_or(&id));
@@ -142,10 +145,43 @@ async fn ensure_exists(ctx: &CommandContext, id: &str) -> Result<()> {
     existing(ctx, id).await.map(drop)
 }
 
-fn format_table(rows: &[Received<NamespaceRow>]) -> String {
-    let mut lines = vec![row(["ID", "NAME", "CONFIGURATIONS", "DESCRIPTION"])];
-    lines.extend(rows.iter().map(|it| {
-        row([&it.id, &it.display_name, &plain_text(&it.config_count), &plain_text(&it.description)])
+/// A namespace with the size that counts against the data quota.
+#[derive(Serialize)]
+struct SizedNamespace {
+    #[serde(flatten)]
+    row: Received<NamespaceRow>,
+    bytes: Option<u64>,
+}
+
+#[derive(Default, Deserialize)]
+struct NamespaceSizes {
+    namespaces: Vec<NamespaceSize>,
+}
+
+#[derive(Deserialize)]
+struct NamespaceSize {
+    id: String,
+    bytes: Option<u64>,
+}
+
+/// Adds the sizes that the server reports. The list also works for a caller who may not read them.
+async fn with_sizes(
+    ctx: &CommandContext,
+    rows: Vec<Received<NamespaceRow>>,
+) -> Vec<SizedNamespace> {
+    let sizes: NamespaceSizes = ctx.server.get_json("/quorate/v1/counts").await.unwrap_or_default();
+    let sizes: BTreeMap<_, _> =
+        sizes.namespaces.into_iter().filter_map(|it| Some((it.id, it.bytes?))).collect();
+    rows.into_iter().map(|row| SizedNamespace { bytes: sizes.get(&row.id).copied(), row }).collect()
+}
+
+fn format_table(rows: &[SizedNamespace]) -> String {
+    let mut lines = vec![row(["ID", "NAME", "CONFIGURATIONS", "SIZE", "DESCRIPTION"])];
+    lines.extend(rows.iter().map(|SizedNamespace { row: it, bytes }| {
+        let size =
+            bytes.map_or_else(|| "-".to_owned(), |bytes| format!("{}KiB", bytes.div_ceil(1024)));
+        let (configs, description) = (plain_text(&it.config_count), plain_text(&it.description));
+        row([&it.id, &it.display_name, &configs, &size, &description])
     }));
     table(&lines)
 }

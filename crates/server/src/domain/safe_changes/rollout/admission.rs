@@ -1,82 +1,123 @@
 //! The limits on pending rollouts.
 
-use quorate_core::model::kv::KvEntry;
+use std::time::Duration;
+
+use quorate_core::capacity::{CapacityGuard, CapacityReport, SharedCapacity, Tenant, TenantUsage};
+use quorate_core::command::ChangeItem;
 use quorate_core::store::State;
+use quorate_raft::error::{ProposeError, QuotaUsage};
+use quorate_raft::node::Node;
+use serde::Deserialize;
 
 use super::error::RolloutError;
-use super::storage::{self, MAX_PHASE_BYTES, RolloutPhase, StoredRollout};
+use super::storage::{self, MAX_PHASE_BYTES, RolloutPhase};
+use crate::domain::operation::error::{OperationError, Subject};
 
-/// The number and size of some pending rollouts, or a limit on them.
-#[derive(Debug, Clone, Copy, Default)]
-struct PendingUsage {
-    count: usize,
-    bytes: usize,
+const fn capacity(shared: u64, reserve: u64) -> SharedCapacity {
+    SharedCapacity { shared, reserve, total: 4 * shared, retention: Duration::ZERO }
 }
 
-/// The capacity that all namespaces share.
-const SHARED: PendingUsage = PendingUsage { count: 1000, bytes: MAX_PHASE_BYTES };
-/// The capacity that a namespace can use even if others have exhausted the shared one. It fits the
-/// largest rollout.
-const RESERVE: PendingUsage = PendingUsage { count: 20, bytes: 8 << 20 };
-/// The limit including the reserves, because the number of namespaces is not bounded.
-const TOTAL: PendingUsage = PendingUsage { count: 4 * SHARED.count, bytes: 4 * SHARED.bytes };
+const COUNT: SharedCapacity = capacity(1000, 20);
+/// The reserve fits the largest rollout.
+const BYTES: SharedCapacity = capacity(MAX_PHASE_BYTES as u64, 8 << 20);
+/// A namespace's pending rollouts can use this fraction of the data quota when it is full.
+const QUOTA_DIVISOR: u64 = 32;
+
+/// The number or the size of the pending rollouts.
+struct PendingUsage {
+    capacity: SharedCapacity,
+    usage: TenantUsage,
+    guard: CapacityGuard,
+}
 
 impl PendingUsage {
-    const fn with(self, bytes: usize) -> Self {
-        Self { count: self.count + 1, bytes: self.bytes + bytes }
+    /// Returns the number and the size. It admits the rollouts again in their order, so that every
+    /// node finds the same levels.
+    fn read(state: &State) -> [Self; 2] {
+        #[derive(Deserialize)]
+        struct RecordNamespace {
+            namespace: String,
+        }
+        let [mut count, mut bytes] = [COUNT, BYTES].map(|capacity| Self {
+            capacity,
+            usage: TenantUsage::default(),
+            guard: CapacityGuard::default(),
+        });
+        for (id, entry) in RolloutPhase::Pending.entries(state) {
+            let record = serde_json::from_slice::<RecordNamespace>(&entry.value);
+            let tenant = record.map_or(Tenant::Unassigned, |it| Tenant::namespace(&it.namespace));
+            count.add(&tenant, 1);
+            bytes.add(&tenant, storage::size(state, id, entry) as u64);
+        }
+        [count, bytes]
     }
 
-    const fn fits(self, limit: Self) -> bool {
-        self.count <= limit.count && self.bytes <= limit.bytes
+    /// Adds to the usage, and returns whether the amount fits.
+    fn add(&mut self, tenant: &Tenant, amount: u64) -> bool {
+        let fits = self.guard.admit(self.capacity, &self.usage, tenant, amount);
+        self.usage.add(tenant, amount);
+        fits
     }
+
+    fn report(mut self) -> Option<CapacityReport> {
+        for (tenant, _) in self.usage.iter() {
+            self.guard.admit(self.capacity, &self.usage, tenant, 1);
+        }
+        self.guard.observe(self.capacity, &self.usage, Duration::ZERO)
+    }
+}
+
+/// Returns whether the pending rollouts use less than half of each capacity, which leaves room for
+/// any other. It decodes no record.
+fn is_far_below_limits(state: &State) -> bool {
+    (RolloutPhase::Pending.entries(state).count() as u64) < COUNT.shared / 2
+        && (RolloutPhase::Pending.bytes(state) as u64) < BYTES.shared / 2
+}
+
+/// Returns a report if the pending rollouts are near a limit.
+pub(crate) fn report(state: &State) -> Option<CapacityReport> {
+    if is_far_below_limits(state) {
+        return None;
+    }
+    PendingUsage::read(state).into_iter().find_map(PendingUsage::report)
 }
 
 /// Checks that a namespace can have another pending rollout, whose contents have this size.
 ///
 /// # Errors
-/// [`RolloutError::Limit`].
-pub(super) fn check(state: &State, namespace: &str, bytes: usize) -> Result<(), RolloutError> {
-    let usage = |is_counted: &dyn Fn(&KvEntry) -> bool| {
-        let entries = RolloutPhase::Pending.entries(state).filter(|(_, entry)| is_counted(entry));
-        let sizes = entries.map(|(id, entry)| storage::size(state, id, entry));
-        sizes.fold(PendingUsage::default().with(bytes), PendingUsage::with)
-    };
-    let is_own = |entry: &KvEntry| {
-        StoredRollout::decode(entry).is_some_and(|it| it.rollout.namespace == namespace)
-    };
-    admit(usage(&|_| true), || usage(&is_own))
-}
-
-/// Decides from the usage of the cluster and of the namespace, both including the new rollout.
-fn admit(all: PendingUsage, own: impl FnOnce() -> PendingUsage) -> Result<(), RolloutError> {
-    if all.fits(SHARED) || all.fits(TOTAL) && own().fits(RESERVE) {
+/// [`RolloutError::Limit`], or the error of a full data quota.
+pub(super) fn check(
+    node: &Node,
+    state: &State,
+    namespace: &str,
+    items: &[ChangeItem],
+    size: usize,
+) -> Result<(), RolloutError> {
+    let usage @ QuotaUsage { used_bytes, quota_bytes } = node.quota_usage();
+    if used_bytes <= quota_bytes && is_far_below_limits(state) {
         return Ok(());
     }
-    Err(RolloutError::Limit(if all.count > SHARED.count {
-        format!("the cluster has at least {} pending rollouts", SHARED.count)
-    } else {
-        format!("the pending rollouts would exceed {} MiB", SHARED.bytes >> 20)
-    }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn namespace_keeps_its_reserve_when_others_fill_the_cluster() {
-        let usage = |(count, mib): (usize, usize)| PendingUsage { count, bytes: mib << 20 };
-        for (all, own, is_admitted) in [
-            ((1000, 64), (1000, 64), true),
-            ((1001, 1), (1001, 1), false),
-            ((9, 65), (9, 65), false),
-            ((1020, 72), (20, 8), true),
-            ((1021, 1), (21, 1), false),
-            ((10, 73), (2, 9), false),
-            ((4001, 1), (1, 0), false),
-            ((40, 257), (1, 1), false),
-        ] {
-            assert_eq!(admit(usage(all), || usage(own)).is_ok(), is_admitted, "{all:?} {own:?}");
-        }
+    let (tenant, [mut count, mut bytes]) =
+        (Tenant::namespace(namespace), PendingUsage::read(state));
+    // Small rollouts are exempt from the data quota, so limit them here. Deletions always pass,
+    // because under a policy they are the only way to make room.
+    if used_bytes > quota_bytes
+        && (bytes.usage.of(&tenant) > quota_bytes / QUOTA_DIVISOR
+            || bytes.usage.total() > SharedCapacity::new(quota_bytes, Duration::ZERO).total)
+        && !items.iter().all(|item| matches!(item, ChangeItem::Remove(_)))
+    {
+        let limit_source = node.limit_source(|it| it.quota_bytes);
+        let cause = ProposeError::OverQuota { usage, limit_source };
+        return Err(
+            OperationError::Propose { subject: Subject::Changes(items.len()), cause }.into()
+        );
     }
+    let limit = if !count.add(&tenant, 1) {
+        format!("the cluster has at least {} pending rollouts", COUNT.shared)
+    } else if !bytes.add(&tenant, size as u64) {
+        format!("the pending rollouts would exceed {} MiB", BYTES.shared >> 20)
+    } else {
+        return Ok(());
+    };
+    Err(RolloutError::Limit(format!("{limit}, and no reserve is left for {tenant}")))
 }

@@ -40,8 +40,6 @@ use crate::domain::safe_changes::strategy::{STANDARD, Strategy};
 const MAX_CONTENT_BYTES: usize = 8 << 20;
 /// Maximum number of updates in a rollout with steps.
 const MAX_STAGED_KEYS: usize = 20;
-/// The pending rollouts can use this fraction of the data quota when it is full.
-const QUOTA_DIVISOR: u64 = 32;
 const MAX_REQUEST_ID_BYTES: usize = 128;
 const HOUR_MS: u64 = 60 * 60 * 1000;
 /// The time for which a scheduled rollout may start, unless the request sets `notAfter`.
@@ -146,8 +144,7 @@ pub(crate) async fn create(
         check_delivery_level(node, &rollout)?;
         check_freeze(state, &rollout)?;
         rollout.ends_freeze = check_policy_change(state, &rollout, &items, request.ends_freeze)?;
-        admission::check(state, &rollout.namespace, contents.len())?;
-        check_allowance(node, state, &items)?;
+        admission::check(node, state, &rollout.namespace, &items, contents.len())?;
         // The steps of a rollout are exempt from the data quota, so check its result now.
         check_quota(node, Subject::Changes(items.len()), &Command::Changes(items.clone()))?;
         let command = (!request.is_dry_run).then(|| store(state, &mut rollout, contents.clone()));
@@ -399,20 +396,6 @@ fn check_policy_change(
         None => return Ok(false),
     };
     freeze_end::check(state, &rollout.namespace, next, rollout.created, is_intended)
-}
-
-/// Limits the pending rollouts at a full quota, from which small ones are exempt. Deletions always
-/// pass, because under a policy they are the only way to make room.
-fn check_allowance(node: &Node, state: &State, items: &[ChangeItem]) -> Result<(), OperationError> {
-    let usage = node.quota_usage();
-    if usage.used_bytes <= usage.quota_bytes
-        || RolloutPhase::Pending.bytes(state) as u64 <= usage.quota_bytes / QUOTA_DIVISOR
-        || items.iter().all(|item| matches!(item, ChangeItem::Remove(_)))
-    {
-        return Ok(());
-    }
-    let (subject, cause) = (Subject::Changes(items.len()), ProposeError::OverQuota(usage));
-    Err(OperationError::Propose { subject, cause })
 }
 
 /// Assigns the rollout's ID, and returns the command that stores it.

@@ -11,7 +11,7 @@ use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::access::{CallerInfo, NamespacePermissions};
 use crate::api::state::App;
 use crate::auth::{Action, Area, AuthState, Caller, Resource, ResourceKind, ResourcePath};
-use crate::domain::cluster::resource_counts::{self, Counts, NamespaceCounts};
+use crate::domain::cluster::resource_counts::{self, Counts};
 use crate::domain::namespace;
 
 /// The actions that apply to every kind of resource.
@@ -126,7 +126,6 @@ pub(super) async fn counts(app: &App, principal: Caller) -> Result<Value, EarlyR
     })
     .await?;
     let Counts { namespaces, configs, services, instances, healthy_instances } = counts;
-    let row = |NamespaceCounts { id, name, configs, services }: &NamespaceCounts| json!({"id": id, "name": name, "configs": configs, "services": services});
     Ok(json!({
         "configs": configs,
         "services": services,
@@ -134,6 +133,6 @@ pub(super) async fn counts(app: &App, principal: Caller) -> Result<Value, EarlyR
         "healthyInstances": healthy_instances,
         "nodes": may_read.then_some(status.members.len()),
         "reachableNodes": may_read.then_some(reachable),
-        "namespaces": namespaces.iter().map(row).collect::<Vec<_>>(),
+        "namespaces": namespaces,
     }))
 }

@@ -47,7 +47,7 @@ const ROUNDS: usize = 10;
 struct Resource {
     /// The memory limit of each node.
     memory_mib: u64,
-    /// The flags that lower the bound.
+    /// The flags and environment variables that lower the bound.
     flags: &'static [(&'static str, &'static str)],
     /// The approximate number of units that fill the resource.
     bound: usize,
@@ -57,18 +57,22 @@ struct Resource {
     ends_with_connection: bool,
     /// A part of the error at the limit. `None` if the server drops old units or makes callers wait.
     rejection: Option<&'static str>,
-    /// A part of the alarm that names `shop`.
+    /// A part of the alarm that names `shop` first.
     alarm: Option<&'static str>,
 }
 
 async fn start_cluster(resource: &Resource) -> AuthCluster {
     let home = tempfile::tempdir().unwrap();
     let options = Options::default().stable_leader().long_write_deadline();
-    let options = resource.flags.iter().fold(options, |all, (flag, value)| all.with(flag, *value));
+    let (flags, variables): (Vec<_>, Vec<_>) =
+        resource.flags.iter().copied().partition(|(name, _)| name.starts_with("--"));
+    let options = flags.iter().fold(options, |all, (flag, value)| all.with(flag, *value));
     let mut cluster = Cluster::prepare(3, &AuthCluster::options(&home, options)).await;
     // The kernel limits mapped memory, of which a node plans to use half.
     let limit = format!("--data={}", resource.memory_mib << 21);
-    (0..3).for_each(|at| cluster.node(at).set_wrapper(vec!["prlimit".to_owned(), limit.clone()]));
+    let mut wrapper = vec!["prlimit".to_owned(), limit, "env".to_owned()];
+    wrapper.extend(variables.iter().map(|(name, value)| format!("{name}={value}")));
+    (0..3).for_each(|at| cluster.node(at).set_wrapper(wrapper.clone()));
     cluster.start_all();
     cluster.wait_ready().await;
     AuthCluster::from_cluster(cluster, home).await
@@ -135,7 +139,7 @@ async fn run(name: &str, resource: &Resource, percent: usize) {
         if let Some(alarm) = resource.alarm {
             wait_until("an alarm that names shop", READY_TIMEOUT, async || {
                 let report = admin_command(&auth.cluster, &["doctor", "--json"]).await.stdout;
-                let names_shop = |it: &str| it.contains("shop") && !it.contains("pay");
+                let names_shop = |it: &str| it.split("pay").next().unwrap().contains("shop");
                 report.lines().any(|it| it.contains(alarm) && names_shop(it)).then_some(())
             })
             .await;

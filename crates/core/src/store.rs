@@ -28,8 +28,8 @@ use crate::time::{LogTime, Revision};
 pub use active_key::activate_key;
 pub use history_entry::{HistoryEntry, HistoryReadError};
 pub use state::{
-    Applied, DataGrowth, GrowthKind, HistoryLoss, HistoryMeasure, KvSnapshot, RowChange, State, StateBuilder,
-    StateHeader,
+    Applied, DataGrowth, GrowthKind, HistoryLoss, HistoryMeasure, KvSnapshot, RowChange, State,
+    StateBuilder, StateHeader,
 };
 
 /// This node's replicated state, behind a read-write lock.

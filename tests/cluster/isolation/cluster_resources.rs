@@ -82,6 +82,35 @@ const INSTANCES: Resource = Resource {
     alarm: Some("ephemeral instances"),
 };
 
+/// A loop rewrites five configs of 20 kB.
+const HISTORY: Resource = Resource {
+    flags: &[("QUORATE_TEST_BOUNDS", "history-bytes=2000000")],
+    bound: 100,
+    take: |team, n| {
+        async move { team.publish(n, &format!("k{}", n % 5), &format!("{n:020000}")).await.map(drop) }.boxed_local()
+    },
+    rejection: None,
+    alarm: Some("the history is full"),
+    ..DATA
+};
+
+/// Rollouts without steps end at once, and leave their records and events.
+const EVENTS: Resource = Resource {
+    flags: &[("QUORATE_TEST_BOUNDS", "events=100,ended-rollouts=50")],
+    bound: 50,
+    take: |team, n| {
+        async move {
+            let body = json!({"changes": [team.change(&format!("k{n}"), "x")]});
+            team.post(n, "rollouts", &body).await.map(drop)
+        }
+        .boxed_local()
+    },
+    alarm: None,
+    ..HISTORY
+};
+
+isolation_row!(history, HISTORY);
+isolation_row!(events, EVENTS);
 isolation_row!(data, DATA);
 isolation_row!(locks, LOCKS);
 isolation_row!(tokens, TOKENS);

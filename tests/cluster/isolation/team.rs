@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::auth::fixture::{AuthCluster, PASSWORD, admin_ok, log_in};
@@ -70,8 +71,11 @@ impl Team {
         self.connections.clear();
         for at in 0..self.nodes.len() {
             self.nodes[at].0.close_idle_connections();
-            let connection = self.connect(at).await?;
-            self.connections.push(connection);
+            let (mut stream, mut task) = (self.connect(at).await?, JoinSet::new());
+            self.connections.push(stream.share_connection());
+            // The server closes an idle connection that does not acknowledge its probes.
+            task.spawn(async move { drop(stream.next_push("").await) });
+            self.held.push(Box::new(task));
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::json;
 
 use super::operator::{Operator, assert_contains};
+use crate::auth::fixture::config_path;
 use crate::harness::{
     RECEIVER_BODY, ReceivedEvent, ReceiverMode, WebhookReceiver, assert_holds, wait_until_eq,
 };
@@ -17,7 +18,7 @@ const TOKEN: &str = "private-bot-token";
 const SECRET: &str = "SECprivate-bot-secret";
 
 /// The documented properties of a chat service.
-struct ChatApi {
+pub(super) struct ChatApi {
     format: &'static str,
     /// The part of the URL that precedes the token.
     path: &'static str,
@@ -27,7 +28,7 @@ struct ChatApi {
     is_signed: bool,
 }
 
-const SLACK: ChatApi = ChatApi {
+pub(super) const SLACK: ChatApi = ChatApi {
     format: "slack",
     path: "/services/T01/B02/",
     confirmation: "ok",
@@ -52,13 +53,13 @@ const WECOM: ChatApi =
     ChatApi { format: "wecom", path: "/cgi-bin/webhook/send?key=", is_signed: false, ..DINGTALK };
 
 /// A stand-in with an endpoint and a webhook that are named after its format.
-struct Bot {
+pub(super) struct Bot {
     api: ChatApi,
     receiver: WebhookReceiver,
 }
 
 impl Bot {
-    async fn add(operator: &Operator, api: ChatApi, flags: &str) -> Self {
+    pub(super) async fn add(operator: &Operator, api: ChatApi, flags: &str) -> Self {
         let bot = Self { api, receiver: WebhookReceiver::start().await };
         bot.respond(200, bot.api.confirmation);
         let (name, path, address) = (bot.api.format, bot.api.path, bot.receiver.address);
@@ -90,11 +91,11 @@ impl Bot {
         request.event().pointer(self.api.text).unwrap().as_str().unwrap().to_owned()
     }
 
-    fn count(&self, part: &str) -> usize {
+    pub(super) fn count(&self, part: &str) -> usize {
         self.receiver.requests().iter().filter(|it| self.text(it).contains(part)).count()
     }
 
-    async fn wait_for(&self, part: &str) -> ReceivedEvent {
+    pub(super) async fn wait_for(&self, part: &str) -> ReceivedEvent {
         self.receiver.wait_for(|it| self.text(it).contains(part)).await
     }
 
@@ -239,4 +240,49 @@ async fn chat_errors_disable_discard_or_retry_and_messages_are_paced() {
     assert_eq!(bot.count("kept"), attempts);
     wait_for_error("null").await;
     operator.assert_hidden(&[TOKEN, SECRET, RECEIVER_BODY]).await;
+}
+
+#[tokio::test]
+async fn flood_behind_rate_limit_survives_restart_and_does_not_delay_another_team() {
+    let mut operator = Operator::start().await;
+    let bot = Bot::add(&operator, FEISHU, " --types config.changed").await;
+    bot.fail(9499);
+    for (user, namespace, count) in [("dev", "dev", 50), ("nacos", "prod", 1)] {
+        for number in 0..count {
+            let path = format!("{}&content=x", config_path(namespace, &format!("c{number}")));
+            assert_eq!(operator.auth.request_as(user, "POST", &path).await.0, 200);
+        }
+    }
+    wait_for_state(&operator, "webhooks/feishu", "failing").await;
+    assert_contains(&operator.ok("webhook ls").await, &["rate limit"]);
+    operator.auth.cluster.kill_all();
+    let rejected = bot.receiver.requests().len();
+    bot.respond(200, FEISHU.confirmation);
+    operator.auth.cluster.start_all();
+    operator.auth.cluster.wait_ready().await;
+
+    bot.wait_for("summary of 41 events\nNamespace: dev\n").await;
+    let texts: Vec<_> = bot.receiver.requests()[rejected..].iter().map(|it| bot.text(it)).collect();
+    assert!(texts.len() == 11 && texts[1].contains("prod/orders/c0"), "{texts:#?}");
+}
+
+#[tokio::test]
+async fn skip_and_narrowed_endpoint_drop_waiting_messages() {
+    let operator = Operator::start().await;
+    let bot = Bot::add(&operator, SLACK, " --types config.changed").await;
+    let publish = async |name: &str| {
+        operator.run(&format!("config publish {name}"), "x").await.expect_success();
+    };
+    bot.respond(400, "unknown");
+    for name in ["dev/g/skipped", "prod/g/private", "dev/g/kept"] {
+        publish(name).await;
+    }
+    bot.wait_for("private").await;
+    operator.ok("webhook skip slack").await;
+    let moved = Bot { api: SLACK, receiver: WebhookReceiver::start().await };
+    moved.respond(200, SLACK.confirmation);
+    operator.ok(&format!("endpoint set slack {} --namespaces dev", moved.receiver.url())).await;
+    publish("dev/g/last").await;
+    moved.wait_for("last").await;
+    assert_eq!(["skipped", "private", "kept"].map(|it| moved.count(it)), [0, 0, 1]);
 }

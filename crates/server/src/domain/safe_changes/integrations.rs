@@ -2,17 +2,20 @@
 //!
 //! - [`endpoint`], [`webhook`]: the stored definitions and their administration.
 //! - [`outbound`], [`instance_probe`]: requests to an endpoint or an instance, restricted to the allowed networks.
-//! - [`delivery`], [`signature`]: send events to a webhook and sign them.
+//! - [`delivery`], [`delivery_error`], [`signature`]: send events to a webhook, retry and sign them.
 //! - [`chat`], [`chat_message`], [`chat_response`]: the requests, texts and errors of chat services.
+//! - [`chat_backlog`]: combines and orders the messages that wait for a chat's rate limit.
 //! - [`pacing`]: retry delays and rate limits.
 //! - [`headers`], [`masked_url`]: an endpoint's extra headers, and its URL without tokens.
 //! - [`supervisor`]: the background task that runs deliveries and maintenance.
 //! - [`records`], [`secrets`], [`error`]: KV access, encryption and errors.
 
 pub mod chat;
+mod chat_backlog;
 mod chat_message;
 mod chat_response;
 pub mod delivery;
+mod delivery_error;
 pub mod endpoint;
 pub(crate) mod error;
 mod headers;

@@ -3,6 +3,8 @@
 //! The limits below keep a message within 2,048 bytes, which is WeCom's limit and the lowest of the
 //! four services. The fixed text has no `&`, `<` or `>`, which Slack would need escaped.
 
+use std::cmp::Reverse;
+
 use quorate_core::key::GroupKey;
 use quorate_core::store::State;
 
@@ -20,6 +22,7 @@ const PENDING: &str = "rollout.pending";
 pub(super) const DEFAULT_CHAT_TYPES: [&str; 5] =
     [PENDING, "rollout.paused", "rollout.rolled_back", SERVICE_DOWN, SERVICE_RECOVERED];
 
+const MAX_SUMMARY_LINES: usize = 7;
 const MAX_CONFIGS: usize = 3;
 const MAX_CONFIG_BYTES: usize = 200;
 const MAX_NAME_BYTES: usize = 100;
@@ -65,6 +68,82 @@ pub(super) fn chat_text(event: &FeedEvent) -> String {
     lines.push(format!("Time: {}", event.time));
     lines.extend(next_commands(event));
     lines.join("\n")
+}
+
+/// The message for several events of one namespace, of which all or none are service events.
+#[derive(Default)]
+pub(super) struct ChatSummary {
+    pub(super) events: usize,
+    outages: usize,
+    recoveries: usize,
+    lines: Vec<SummaryLine>,
+}
+
+/// The latest event of a service, a rollout or a config.
+struct SummaryLine {
+    subject: String,
+    text: String,
+    importance: usize,
+}
+
+impl SummaryLine {
+    fn new(event: &FeedEvent) -> Self {
+        if let Some(service) = &event.service {
+            let (subject, count) = (service.full_name(), service.subscribers);
+            let name = inert(&subject, MAX_CONFIG_BYTES);
+            let (text, importance) = if event.kind == SERVICE_DOWN {
+                (format!("Down: {name} (subscribers: {count})"), count.saturating_add(1))
+            } else {
+                (format!("Recovered: {name}"), 0)
+            };
+            return Self { subject, text, importance };
+        }
+        let key = event.configs.first().or(event.changes.first().map(|it| &it.key));
+        let name = key.map(|it| inert(&format!("{}/{}", it.group, it.data_id), MAX_NAME_BYTES));
+        let text = headline(event) + &name.map(|it| format!(": {it}")).unwrap_or_default();
+        let subject = event.rollout.map_or_else(|| text.clone(), |id| id.to_string());
+        Self { subject, text, importance: DEFAULT_CHAT_TYPES.contains(&&*event.kind).into() }
+    }
+}
+
+impl ChatSummary {
+    pub(super) fn add(&mut self, event: &FeedEvent) {
+        self.events += 1;
+        self.outages += usize::from(event.kind == SERVICE_DOWN);
+        self.recoveries += usize::from(event.kind == SERVICE_RECOVERED);
+        let line = SummaryLine::new(event);
+        self.lines.retain(|it| it.subject != line.subject);
+        self.lines.push(line);
+        self.lines.sort_by_key(|it| Reverse(it.importance));
+        self.lines.truncate(MAX_SUMMARY_LINES);
+    }
+
+    pub(super) const fn is_about_services(&self) -> bool {
+        self.outages + self.recoveries > 0
+    }
+
+    pub(super) fn text(&self, namespace: &str) -> String {
+        let mut lines = vec![match (self.outages, self.recoveries) {
+            (0, 0) => format!("Quorate: summary of {} events", self.events),
+            (down, 0) => format!("Quorate: {down} services are down"),
+            (0, up) => format!("Quorate: {up} services have recovered"),
+            (down, up) => format!("Quorate: services went down ({down}) and recovered ({up})"),
+        }];
+        if !namespace.is_empty() {
+            lines.push(format!("Namespace: {}", inert(namespace, MAX_NAME_BYTES)));
+        }
+        lines.extend(self.lines.iter().map(|it| it.text.clone()));
+        if self.events > self.lines.len() {
+            lines.push(format!("Other events: {}", self.events - self.lines.len()));
+        }
+        let commands: &[_] = if self.is_about_services() {
+            &["service list"]
+        } else {
+            &["rollout ls", "config history"]
+        };
+        lines.extend(commands.iter().map(|it| format!("Inspect: quorate {it} -n NAMESPACE")));
+        lines.join("\n")
+    }
 }
 
 fn headline(event: &FeedEvent) -> String {

@@ -64,7 +64,7 @@ const fn known_errors(service: ChatService) -> &'static [KnownChatError] {
         ],
         ChatService::DingTalk => &[
             KnownChatError("-1", Temporary, BUSY),
-            KnownChatError("130101 410100", RateLimit, TOO_FAST),
+            KnownChatError("90030 130101 410100 660026", RateLimit, TOO_FAST),
             KnownChatError(
                 "430101 430102 430103 430104",
                 Message,
@@ -79,7 +79,7 @@ const fn known_errors(service: ChatService) -> &'static [KnownChatError] {
             ),
         ],
         ChatService::Feishu => &[
-            KnownChatError("11232", RateLimit, TOO_FAST),
+            KnownChatError("9499 11232", RateLimit, TOO_FAST),
             KnownChatError("19001", Bot, WRONG_URL),
             KnownChatError("19021", Bot, "the signing secret or the node's clock is wrong"),
             KnownChatError("19022", Bot, "the node's address is not in the bot's IP allowlist"),
@@ -122,8 +122,8 @@ pub(super) fn check_chat_response(
     let reported = number.as_deref().unwrap_or(&text);
     let known = known_errors(service).iter().find(|it| it.0.split(' ').any(|it| it == reported));
     let (kind, meaning) = match (known, status.as_u16()) {
+        (_, 429) => (RateLimit, TOO_FAST),
         (Some(KnownChatError(_, kind, meaning)), _) => (*kind, *meaning),
-        (None, 429) => (RateLimit, TOO_FAST),
         (None, 408 | 500..) => (Temporary, BUSY),
         (None, 410) => (Bot, WRONG_URL),
         (None, _) => (ChatErrorKind::Unknown, UNEXPECTED),
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn chat_errors_are_classified_by_code_before_status() {
+    fn chat_errors_are_classified_by_code_and_status() {
         for (service, status, body, expected) in [
             (Slack, 200, "ok", None),
             (Slack, 400, "invalid_payload", Some(Message)),
@@ -162,13 +162,16 @@ mod tests {
             (DingTalk, 200, r#"{"errcode":0,"errmsg":"ok"}"#, None),
             (DingTalk, 200, r#"{"errcode":310000}"#, Some(Bot)),
             (DingTalk, 200, r#"{"errcode":410100}"#, Some(RateLimit)),
+            (DingTalk, 200, r#"{"errcode":660026}"#, Some(RateLimit)),
+            (DingTalk, 200, r#"{"errcode":90030}"#, Some(RateLimit)),
             (DingTalk, 200, r#"{"errcode":430102}"#, Some(Message)),
             (DingTalk, 200, r#"{"code":0}"#, Some(Unknown)),
             (DingTalk, 502, r#"{"errcode":0}"#, Some(Temporary)),
             (Feishu, 200, r#"{"StatusCode":0,"code":0,"data":{},"msg":"success"}"#, None),
             (Feishu, 200, r#"{"code":19021}"#, Some(Bot)),
             (Feishu, 400, r#"{"code":11232}"#, Some(RateLimit)),
-            (Feishu, 400, r#"{"code":9499}"#, Some(Unknown)),
+            (Feishu, 400, r#"{"code":9499}"#, Some(RateLimit)),
+            (Feishu, 429, r#"{"code":19001}"#, Some(RateLimit)),
             (WeCom, 200, r#"{"errcode":0,"errmsg":"ok"}"#, None),
             (WeCom, 200, r#"{"errcode":-1}"#, Some(Temporary)),
             (WeCom, 200, r#"{"errcode":93000}"#, Some(Bot)),

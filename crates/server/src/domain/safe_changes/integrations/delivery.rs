@@ -1,20 +1,22 @@
-//! Delivers events to one webhook, in order and one at a time. The cursor is saved only after the
-//! receiver's confirmation, so a new leader may repeat an event but never misses one. The exception
-//! is a message that a chat service will never accept, which is discarded.
+//! Delivers events to one webhook: in order and one at a time, or through a chat's backlog. The cursor
+//! is saved only after the receiver's confirmation, so a new leader may repeat an event but never
+//! misses one. The exception is a message that a chat service will never accept, which is discarded.
 
 use std::time::Duration;
 
 use aws_lc_rs::{hmac, rand};
 use bytes::Bytes;
-use hyper::{Method, StatusCode};
+use hyper::Method;
 use quorate_core::store::State;
 use quorate_core::time::Revision;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::chat::{ChatRequest, ChatService};
+use super::chat_backlog::ChatBacklog;
 use super::chat_message::{TEST_EVENT, chat_text, has_chat_message};
-use super::chat_response::{ChatError, ChatErrorKind, check_chat_response};
+use super::chat_response::check_chat_response;
+use super::delivery_error::{DeliveryError, DeliveryRecovery};
 use super::endpoint::OutboundEndpoint;
 use super::error::{IntegrationError, OutboundError};
 use super::outbound::OutboundRequest;
@@ -28,84 +30,19 @@ use crate::codec::date::iso8601;
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::update_kv;
 use crate::domain::safe_changes::events::event::FeedEvent;
-use crate::domain::safe_changes::events::reader::{FeedReader, FeedStep, NextEvent};
+use crate::domain::safe_changes::events::filter::FeedFilter;
+use crate::domain::safe_changes::events::reader::{FeedReader, FeedStep};
 use crate::domain::safe_changes::events::wait::wait_for_write;
 use crate::platform::clock;
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::integrations::delivery";
-/// The delay after a chat service's rate limit error without `Retry-After`. The limits are per minute.
-const RATE_LIMIT_DELAY: Duration = Duration::from_mins(1);
-/// The number of consecutive failures, which take 4 to 9 minutes, from which a chat service's
-/// unknown error is considered permanent.
-const MAX_UNKNOWN_FAILURES: u32 = 10;
 /// Minimum time between two writes of a webhook's progress while deliveries succeed.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which a delivery that waits for a retry checks for administrative changes.
 const CHANGE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeout for a write or a read barrier.
 pub(super) const RAFT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The reason an event was not delivered.
-#[derive(Debug, thiserror::Error)]
-enum DeliveryError {
-    #[error(transparent)]
-    Outbound(#[from] OutboundError),
-    #[error("the receiver responded with status {}", .status.as_u16())]
-    Status { status: StatusCode, retry_after: Option<Duration> },
-    #[error("{error}")]
-    Chat { error: ChatError, retry_after: Option<Duration> },
-}
-
-/// The reaction to a failed delivery.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum DeliveryRecovery {
-    /// Sends the event again, after the backoff and at least this delay.
-    Retry(Duration),
-    /// Continues with the next event.
-    Discard,
-    /// Keeps the event until the webhook is resumed.
-    Disable,
-}
-
-impl DeliveryError {
-    fn to_cause(&self) -> DeliveryCause {
-        let (code, response) = match self {
-            Self::Outbound(error) => (error.code(), None),
-            Self::Status { status, .. } => ("status", Some(status.as_u16().to_string())),
-            Self::Chat { error, .. } => {
-                let code = match error.kind {
-                    ChatErrorKind::Temporary => "chat_unavailable",
-                    ChatErrorKind::RateLimit => "chat_rate_limit",
-                    ChatErrorKind::Message => "chat_message",
-                    ChatErrorKind::Bot => "chat_bot",
-                    ChatErrorKind::Unknown => "chat_unexpected",
-                };
-                (code, Some(error.response.clone()))
-            }
-        };
-        DeliveryCause { code: code.to_owned(), response }
-    }
-
-    /// Returns the reaction to this error, if it is the last of `failures` consecutive ones.
-    fn recovery(&self, failures: u32) -> DeliveryRecovery {
-        use DeliveryRecovery::{Disable, Discard, Retry};
-        match self {
-            Self::Outbound(_) => Retry(Duration::ZERO),
-            Self::Status { status: StatusCode::GONE, .. } => Disable,
-            Self::Status { retry_after, .. } => Retry(retry_after.unwrap_or_default()),
-            Self::Chat { error, retry_after } => match error.kind {
-                ChatErrorKind::Message => Discard,
-                ChatErrorKind::Bot => Disable,
-                ChatErrorKind::Unknown if failures >= MAX_UNKNOWN_FAILURES => Disable,
-                ChatErrorKind::RateLimit => Retry(retry_after.unwrap_or(RATE_LIMIT_DELAY)),
-                ChatErrorKind::Temporary | ChatErrorKind::Unknown => {
-                    Retry(retry_after.unwrap_or_default())
-                }
-            },
-        }
-    }
-}
 
 /// The result of `POST /quorate/v1/webhooks/{name}/test`.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -230,6 +167,11 @@ struct DeliveryWorker<'a> {
     /// The revision that created the webhook, to distinguish it from a later one of that name.
     created: Revision,
     reader: FeedReader,
+    backlog: ChatBacklog,
+    /// The filter and the endpoint's namespaces that selected the backlog.
+    selection: Option<(FeedFilter, String)>,
+    /// Whether the last step waited for its turn at the endpoint.
+    has_turn: bool,
     delivered_ms: Option<u64>,
     failure: Option<DeliveryFailure>,
     discarded: Option<String>,
@@ -252,6 +194,9 @@ pub(super) async fn run(integrations: &Integrations, name: &str) {
         name,
         created: hook.created,
         reader: FeedReader::new(integrations.cluster(), cursor),
+        backlog: ChatBacklog::default(),
+        selection: None,
+        has_turn: false,
         delivered_ms,
         failure,
         discarded,
@@ -268,9 +213,9 @@ impl DeliveryWorker<'_> {
     }
 
     fn progress(&self) -> DeliveryProgress {
-        let (cursor, failure) = (self.reader.cursor(), self.failure.clone());
+        let cursor = self.backlog.start().unwrap_or(self.reader.cursor());
         let (delivered_ms, discarded) = (self.delivered_ms, self.discarded.clone());
-        DeliveryProgress { cursor, delivered_ms, failure, discarded }
+        DeliveryProgress { cursor, delivered_ms, failure: self.failure.clone(), discarded }
     }
 
     /// Delivers or waits for one event. Returns false if the webhook is no longer active.
@@ -281,65 +226,111 @@ impl DeliveryWorker<'_> {
         let hook = self.find(&state).filter(|it| it.record.state(cluster).is_delivering());
         let Some(hook) = hook else { return false };
         let stored = &hook.record.progress;
-        if stored.cursor > self.reader.cursor() {
+        if stored.cursor > self.progress().cursor {
             // An operator skipped events.
-            self.reader = FeedReader::new(cluster, stored.cursor);
+            self.backlog.remove(|start| start < stored.cursor);
+            self.reader = FeedReader::new(cluster, stored.cursor.max(self.reader.cursor()));
             (self.failure, self.failures) = (None, 0);
         }
-        let step = hook.record.peek(&state, &mut self.reader);
-        let service = hook.record.format.chat_service();
-        let is_omitted = service.is_some()
-            && matches!(&step, FeedStep::Event(next) if !has_chat_message(&state, &next.event));
+        let step = self.read(&state, &hook.record).await;
         drop(state);
-        match step {
-            FeedStep::Event(next) if is_omitted => {
-                self.reader.consume(next.cursor);
-                tokio::task::yield_now().await;
+        let (has_turn, mut retry) = (std::mem::take(&mut self.has_turn), None);
+        match (step, hook.record.format.chat_service().filter(|_| self.backlog.start().is_some())) {
+            (_, Some(_)) if !self.backlog.has_due_message() => sleep(CHANGE_CHECK_INTERVAL).await,
+            (_, Some(service)) if has_turn => retry = self.send_message(&hook, service).await,
+            (_, Some(service)) => {
+                // The next step reads the webhook and the feed again, which may change meanwhile.
+                let pacer = &self.integrations.pacer;
+                sleep_until(pacer.reserve(&hook.record.endpoint, service.interval())).await;
+                self.has_turn = true;
+                return true;
             }
-            FeedStep::Event(next) => {
-                let (pacer, endpoint) = (&self.integrations.pacer, &hook.record.endpoint);
-                if let Some(Err(until)) = service.map(|it| pacer.reserve(endpoint, it.interval())) {
-                    // The next step reads the webhook again, because it may change meanwhile.
-                    sleep_until(until).await;
-                } else if let Some(min_delay) = self.deliver(&hook, *next).await {
-                    self.save().await;
-                    self.wait_for_retry(version, min_delay).await;
-                    return true;
+            (FeedStep::Event(next), None) => {
+                let (cursor, event) =
+                    (next.cursor, self.integrations.authors.complete(*next).await);
+                let result = self.integrations.post_standard(&hook, &event).await;
+                retry = self.record(&hook, &event.id, result);
+                if retry.is_none() {
+                    self.reader.consume(cursor);
                 }
             }
-            FeedStep::Scanning => tokio::task::yield_now().await,
-            FeedStep::CaughtUp(revision) => {
+            (FeedStep::Scanning, None) => tokio::task::yield_now().await,
+            (FeedStep::CaughtUp(revision), None) => {
                 // The failed event no longer matches, because the filter or the endpoint changed.
                 (self.failure, self.failures) = (None, 0);
                 wait_for_write(node, revision).await;
             }
         }
-        if Instant::now() >= self.next_save && self.progress() != *stored {
+        if let Some(min_delay) = retry {
+            self.save().await;
+            self.wait_for_retry(version, min_delay).await;
+        } else if Instant::now() >= self.next_save && self.progress() != *stored {
             self.save().await;
         }
         true
     }
 
-    /// Sends an event. If it remains undelivered, returns the minimum delay before a retry.
-    async fn deliver(&mut self, hook: &NamedRecord<Webhook>, next: NextEvent) -> Option<Duration> {
-        let (webhook, cursor) = (self.name, next.cursor);
-        let event = self.integrations.authors.complete(next).await;
-        let Err(error) = self.integrations.post_event(hook, &event).await else {
+    /// Returns the next step of the feed, after moving a chat's events to its backlog.
+    async fn read(&mut self, state: &State, hook: &Webhook) -> FeedStep {
+        let namespaces = || endpoint::find(state, &hook.endpoint).unwrap_or_default().namespaces;
+        let selection = hook.format.chat_service().map(|_| (hook.filter.clone(), namespaces()));
+        if self.selection != selection {
+            self.reader = FeedReader::new(self.integrations.cluster(), self.progress().cursor);
+            (self.selection, self.backlog) = (selection, ChatBacklog::default());
+        }
+        loop {
+            match hook.peek(state, &mut self.reader) {
+                step if hook.format.is_standard() || self.backlog.is_full() => return step,
+                step @ FeedStep::CaughtUp(_) => return step,
+                FeedStep::Scanning => tokio::task::yield_now().await,
+                FeedStep::Event(next) => {
+                    let start = self.reader.cursor();
+                    self.reader.consume(next.cursor);
+                    if has_chat_message(state, &next.event) && !self.backlog.combine(&next.event) {
+                        self.backlog.push(start, &self.integrations.authors.complete(*next).await);
+                    }
+                    // Yielding after each event would let a busy node write faster than this reads.
+                    tokio::task::consume_budget().await;
+                }
+            }
+        }
+    }
+
+    async fn send_message(
+        &mut self,
+        hook: &NamedRecord<Webhook>,
+        service: ChatService,
+    ) -> Option<Duration> {
+        let message = self.backlog.take_turn()?;
+        let (start, id) = (message.start, message.first_id.clone());
+        let result = self.integrations.post_chat(hook, service, &message.text()).await;
+        let retry = self.record(hook, &id, result);
+        self.backlog.remove(|it| it == start && retry.is_none());
+        retry
+    }
+
+    /// Records the result of a request. If it must be repeated, returns the minimum delay.
+    fn record(
+        &mut self,
+        hook: &NamedRecord<Webhook>,
+        event: &str,
+        result: Result<(), DeliveryError>,
+    ) -> Option<Duration> {
+        let webhook = self.name;
+        let Err(error) = result else {
             if self.failure.take().is_some() {
                 tracing::info!(target: LOG_TARGET, webhook, "webhook delivery recovered");
             }
-            self.reader.consume(cursor);
             (self.delivered_ms, self.discarded, self.failures) = (Some(clock::unix_ms()), None, 0);
             return None;
         };
         self.failures = self.failures.saturating_add(1);
-        let (event, mut message) = (event.id.as_str(), error.to_string());
-        let min_delay = match error.recovery(self.failures) {
+        let mut message = error.to_string();
+        let min_delay = match error.recovery() {
             DeliveryRecovery::Discard => {
                 tracing::warn!(
                     target: LOG_TARGET, webhook, event, %error, "chat message discarded"
                 );
-                self.reader.consume(cursor);
                 self.discarded = Some(format!("discarded event {event}: {error}"));
                 (self.failure, self.failures) = (None, 0);
                 return None;
@@ -418,35 +409,5 @@ impl DeliveryWorker<'_> {
             );
         }
         self.next_save = Instant::now() + SAVE_INTERVAL;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn chat_error(status: StatusCode, body: &str, retry_after: Option<Duration>) -> DeliveryError {
-        let error = check_chat_response(ChatService::WeCom, status, body.as_bytes()).unwrap_err();
-        DeliveryError::Chat { error, retry_after }
-    }
-
-    #[test]
-    fn only_unknown_chat_errors_become_permanent() {
-        let (retry, last) = (DeliveryRecovery::Retry(Duration::ZERO), MAX_UNKNOWN_FAILURES);
-        let unknown = chat_error(StatusCode::OK, r#"{"errcode":7}"#, None);
-        assert_eq!(unknown.recovery(last - 1), retry);
-        assert_eq!(unknown.recovery(last), DeliveryRecovery::Disable);
-        assert_eq!(chat_error(StatusCode::BAD_GATEWAY, "", None).recovery(last), retry);
-        let standard = DeliveryError::Status { status: StatusCode::BAD_REQUEST, retry_after: None };
-        assert_eq!(standard.recovery(last), retry);
-    }
-
-    #[test]
-    fn rate_limit_waits_a_minute_unless_retry_after_is_set() {
-        let (body, requested) = (r#"{"errcode":45009}"#, Duration::from_secs(7));
-        for (header, delay) in [(None, RATE_LIMIT_DELAY), (Some(requested), requested)] {
-            let recovery = chat_error(StatusCode::OK, body, header).recovery(1);
-            assert_eq!(recovery, DeliveryRecovery::Retry(delay));
-        }
     }
 }

@@ -42,16 +42,12 @@ pub(super) fn parse_retry_after(value: &str, now_ms: u64) -> Option<Duration> {
 pub(super) struct EndpointPacer(Mutex<HashMap<String, Instant>>);
 
 impl EndpointPacer {
-    /// Reserves an endpoint for `interval`. If it is already reserved, returns the time at which to
-    /// try again.
-    pub(super) fn reserve(&self, name: &str, interval: Duration) -> Result<(), Instant> {
+    /// Reserves an endpoint's next free `interval`, and returns its start. Webhooks thus take turns.
+    pub(super) fn reserve(&self, name: &str, interval: Duration) -> Instant {
         let (now, mut reserved) = (Instant::now(), self.0.lock());
         reserved.retain(|_, until| *until > now);
-        if let Some(until) = reserved.get(name) {
-            return Err(*until);
-        }
-        reserved.insert(name.to_owned(), now + interval);
-        Ok(())
+        let until = reserved.entry(name.to_owned()).or_insert(now);
+        std::mem::replace(until, *until + interval)
     }
 }
 
@@ -91,10 +87,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn pacer_spaces_messages_per_endpoint() {
         let (pacer, interval) = (EndpointPacer::default(), Duration::from_secs(3));
-        assert_eq!(pacer.reserve("a", interval), Ok(()));
-        assert_eq!(pacer.reserve("b", interval), Ok(()));
-        assert_eq!(pacer.reserve("a", interval), Err(Instant::now() + interval));
-        tokio::time::advance(interval).await;
-        assert_eq!(pacer.reserve("a", interval), Ok(()));
+        let wait = |name| (pacer.reserve(name, interval) - Instant::now()).as_secs();
+        assert_eq!(["a", "b", "a", "a"].map(wait), [0, 0, 3, 6]);
+        tokio::time::advance(4 * interval).await;
+        assert_eq!(wait("a"), 0);
     }
 }

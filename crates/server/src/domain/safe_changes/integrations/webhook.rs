@@ -30,7 +30,7 @@ const ROTATION_OVERLAP: Duration = Duration::from_hours(24);
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Webhook {
     pub(super) endpoint: String,
-    filter: FeedFilter,
+    pub(super) filter: FeedFilter,
     /// A chat format requires [`DELIVERY_LEVEL`].
     #[serde(skip_serializing_if = "WebhookFormat::is_standard")]
     pub(super) format: WebhookFormat,

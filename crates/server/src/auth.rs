@@ -34,6 +34,7 @@ pub(crate) mod encryption;
 mod last_used;
 mod ldap;
 mod login;
+mod login_queue;
 mod masked_read;
 mod mode;
 mod nacos_token_key;

@@ -11,7 +11,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use super::fixture::{AuthCluster, PASSWORD, UNAUTHENTICATED, admin_ok, config_path};
-use crate::harness::{Client, READY_TIMEOUT, TestResponse, wait_until, within};
+use crate::harness::{Client, READY_TIMEOUT, TestResponse, quorate_with, wait_until, within};
 
 #[tokio::test]
 async fn unauthenticated_callers_use_bounded_resources() {
@@ -19,6 +19,50 @@ async fn unauthenticated_callers_use_bounded_resources() {
     check_login_responses_match_nacos(&auth_cluster).await;
     check_repeated_failures_skip_verification(&auth_cluster).await;
     check_unauthenticated_uploads_share_budget(&auth_cluster).await;
+}
+
+async fn set_password(auth: &AuthCluster, verb: &str, user: &str, password: &str) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, password).unwrap();
+    admin_ok(
+        &auth.cluster,
+        &["user", verb, user, "--password-file", file.path().to_str().unwrap()],
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn block_is_explained_for_any_name_and_ends_with_password_reset() {
+    let auth = AuthCluster::start(1).await;
+    let client = auth.cluster.client(0);
+    for guess in 1..=11 {
+        let mut seen = Vec::new();
+        for name in ["nacos", "nobody"] {
+            let response = log_in(client, name, &format!("guess{guess}")).await;
+            let reason = response.header("quorate-denied").map(str::to_owned);
+            assert_eq!(reason.is_some(), guess >= 10, "{response:?}");
+            seen.push((response.status, reason, response.body));
+        }
+        assert_eq!(seen[0], seen[1]);
+    }
+    let server = format!("http://{}", client.address());
+    let command = ["namespace", "list", "--server", &server, "-u", "nacos", "--password-stdin"];
+    let error = quorate_with(&command, &[], "forgotten").await.expect_failure();
+    assert!(error.contains("too many failed logins"), "{error}");
+    set_password(&auth, "password", "nacos", "N3w-secret!").await;
+    assert_eq!(log_in(client, "nacos", "N3w-secret!").await.status, 200);
+}
+
+#[tokio::test]
+#[ignore = "long-faults: verifies a hundred passwords"]
+async fn failed_logins_do_not_block_another_user_at_same_address() {
+    let auth = AuthCluster::start(1).await;
+    let client = auth.cluster.client(0);
+    set_password(&auth, "add", "pay", PASSWORD).await;
+    for number in 0..101 {
+        assert_eq!(log_in(client, &format!("shop-{number}"), "x").await.status, 403);
+    }
+    assert_eq!(log_in(client, "pay", PASSWORD).await.status, 200);
 }
 
 async fn log_in(client: &Client, name: &str, password: &str) -> TestResponse {
@@ -129,7 +173,7 @@ async fn wrong_password_is_verified_once_a_minute() {
 }
 
 /// Sends a login for an unknown user without waiting for the response. Each login uses its own
-/// source address, because an address with many failures is rejected without a password check.
+/// source address, because one address cannot fill the queue.
 async fn guess(client: &Client, number: u32) -> TcpStream {
     let socket = TcpSocket::new_v4().unwrap();
     let from = Ipv4Addr::from(0x7f0a_0001 + number);
@@ -153,14 +197,7 @@ async fn login_returns_503_when_queue_is_full() {
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
     let auth_cluster = AuthCluster::start(1).await;
     let client = auth_cluster.cluster.client(0);
-    let home = tempfile::tempdir().unwrap();
-    let file = home.path().join("password");
-    std::fs::write(&file, PASSWORD).unwrap();
-    admin_ok(
-        &auth_cluster.cluster,
-        &["user", "add", "late", "--password-file", file.to_str().unwrap()],
-    )
-    .await;
+    set_password(&auth_cluster, "add", "late", PASSWORD).await;
     let (mut pending_logins, mut numbers) = (Vec::new(), 0_u32..);
     // The queue holds 1,000 logins, and each completed check frees one slot.
     for number in numbers.by_ref().take(1000) {

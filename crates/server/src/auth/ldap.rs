@@ -24,6 +24,7 @@ use self::account_status::AccountStatus;
 use self::search::{LdapRequestError, Membership, Searcher};
 use self::token_revocation::{LdapTokens, TokenSubject};
 use super::dn::{is_dn, normalize};
+use super::login_queue::LoginQueue;
 use super::passwords::{LoginAttempt, PasswordTag};
 use super::role_mapping::{GROUPS, LDAP_ISSUER};
 use super::{Auth, AuthUnavailable, records};
@@ -70,12 +71,14 @@ pub(super) struct LdapClient {
     cache: Mutex<HashMap<PasswordTag, (Instant, LoginResult)>>,
     tokens: LdapTokens,
     logins: Semaphore,
+    queue: LoginQueue,
 }
 
 impl LdapClient {
     pub(super) fn new(settings: LdapSettings) -> Self {
         let (tokens, logins) = (LdapTokens::default(), Semaphore::new(MAX_CONCURRENT_LOGINS));
-        Self { settings, cache: Mutex::default(), tokens, logins }
+        let queue = LoginQueue::new(MAX_CONCURRENT_LOGINS / 2);
+        Self { settings, cache: Mutex::default(), tokens, logins, queue }
     }
 
     fn cached(&self, tag: &PasswordTag) -> Option<LoginResult> {
@@ -291,7 +294,7 @@ impl Auth {
     pub(super) async fn authenticate_ldap(
         &self,
         ldap: &LdapClient,
-        LoginAttempt { name: login, from }: LoginAttempt<'_>,
+        attempt @ LoginAttempt { name: login, from, .. }: LoginAttempt<'_>,
         password: &str,
     ) -> Result<(), AuthUnavailable> {
         let tag = self.passwords.tag(login, password, "");
@@ -299,10 +302,14 @@ impl Auth {
         if password.is_empty() || ldap.cached(&tag).is_some() {
             return Ok(());
         }
-        // LDAP ignores case and extra spaces in a login name, so normalize the name before applying
-        // the limit on failed logins.
-        let folded = login.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase();
-        if self.passwords.is_blocked(&folded, from) {
+        let turn = timeout(TIMEOUT, ldap.queue.enter(login, from)).await;
+        let turn = turn.ok().flatten().ok_or(AuthUnavailable)?;
+        // A request ahead in the queue may have had the same password.
+        if ldap.cached(&tag).is_some() {
+            return Ok(());
+        }
+        if self.passwords.is_blocked(attempt) {
+            drop(turn);
             sleep(Duration::from_secs(1)).await;
             return Ok(());
         }
@@ -312,7 +319,7 @@ impl Auth {
             self.warn_about_ambiguous_groups(user);
             ldap.settings.revalidation_interval
         } else {
-            self.passwords.record_failure(&folded, from, tag);
+            self.passwords.record_failure(attempt, password);
             REJECTION_TTL
         };
         let mut cache = ldap.cache.lock();

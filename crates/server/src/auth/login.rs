@@ -118,16 +118,26 @@ impl Auth {
         if tokens::api_token_id(password).is_some() {
             return Ok(());
         }
-        let user: Option<User> =
-            self.node.store().with_state(|state| records::read(state, &records::user_key(name)));
-        if let (None, Some(directory)) = (&user, &self.ldap) {
-            return self.authenticate_ldap(directory, LoginAttempt { name, from }, password).await;
+        let hashes = self.valid_hashes(name);
+        let attempt = LoginAttempt { name, from, hashes: hashes.as_deref().unwrap_or_default() };
+        if let (None, Some(directory)) = (&hashes, &self.ldap) {
+            return self.authenticate_ldap(directory, attempt, password).await;
         }
-        let now = clock::unix_ms();
-        let credentials = user.map(|user| user.credentials).unwrap_or_default();
-        let valid = credentials.iter().filter(|it| it.is_valid_at(now));
-        let hashes: Vec<_> = valid.map(|it| &*it.hash).collect();
-        self.passwords.check(LoginAttempt { name, from }, password, &hashes).await.map(drop)
+        self.passwords.check(attempt, password).await.map(drop)
+    }
+
+    /// Returns the hashes of a user's valid passwords, or `None` if there is no such local user.
+    fn valid_hashes(&self, name: &str) -> Option<Vec<String>> {
+        let user: User =
+            self.node.store().with_state(|state| records::read(state, &records::user_key(name)))?;
+        let valid = user.credentials.into_iter().filter(|it| it.is_valid_at(clock::unix_ms()));
+        Some(valid.map(|it| it.hash).collect())
+    }
+
+    /// Returns whether a name has too many failed logins from an address, whether or not it exists.
+    pub(crate) fn is_login_blocked(&self, name: &str, from: IpAddr) -> bool {
+        let hashes = &self.valid_hashes(name).unwrap_or_default();
+        self.passwords.is_blocked(LoginAttempt { name, from, hashes })
     }
 
     /// Logs a user in and returns the user name, which for an LDAP user can differ from `name`. Returns `None`

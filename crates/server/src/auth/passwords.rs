@@ -2,7 +2,7 @@
 //! are cached, concurrency is limited, and repeated failures from an address are rejected without a
 //! check.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -15,6 +15,7 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
+use super::login_queue::{LoginQueue, folded_name};
 use crate::platform::fd_limit::network;
 
 /// The bcrypt cost that Nacos uses, so that hashes are interchangeable.
@@ -24,15 +25,18 @@ const COST: u32 = 10;
 const COSTS: RangeInclusive<u32> = 4..=12;
 /// Maximum length of a password, because bcrypt ignores any further bytes.
 pub(crate) const MAX_PASSWORD_BYTES: usize = 72;
-/// Maximum number of password checks that wait to run bcrypt. Further ones get a retryable error.
-const MAX_QUEUED_CHECKS: usize = 1000;
+/// Maximum number of new passwords that wait to be hashed. Further ones get a retryable error.
+const MAX_QUEUED_HASHES: usize = 1000;
 /// Maximum number of cached results, and of tracked failure counts.
 const MAX_CACHED: usize = 100_000;
 const SUCCESS_TTL: Duration = Duration::from_hours(1);
 const FAILURE_TTL: Duration = Duration::from_mins(1);
-/// The number of distinct wrong passwords at which a client address is blocked: for one user name,
-/// and for all user names together.
-const MAX_FAILED_LOGINS: (usize, usize) = (10, 100);
+/// The number of distinct wrong passwords at which a user name is blocked for a client address.
+const MAX_FAILURES: usize = 10;
+/// The number of an address's wrong passwords, for all names, from which the strict limit applies to
+/// each name. The address is never blocked as a whole, because teams share hosts and gateways.
+const MAX_ADDRESS_FAILURES: usize = 100;
+const STRICT_MAX_FAILURES: usize = 2;
 /// The window in which wrong passwords are counted.
 const FAILED_LOGIN_WINDOW: Duration = Duration::from_mins(10);
 /// The hash against which an unknown user's password is checked, so that the rejection takes as
@@ -76,7 +80,20 @@ type FailedLoginKey = (IpAddr, Option<Box<str>>);
 #[derive(Debug)]
 struct FailedLogins {
     since: Instant,
-    tags: HashSet<PasswordTag>,
+    tags: HashMap<PasswordTag, AccountVersion>,
+}
+
+/// The tags of an exact user name and of its password hashes.
+#[derive(Debug, Clone, Copy)]
+struct AccountVersion {
+    name: u64,
+    hashes: u64,
+}
+
+impl AccountVersion {
+    const fn is_replaced_by(self, other: Self) -> bool {
+        self.name == other.name && self.hashes != other.hashes
+    }
 }
 
 /// The password verifier, with its result cache and failed-login limits.
@@ -85,7 +102,8 @@ pub(super) struct Passwords {
     cached: Mutex<HashMap<PasswordTag, (Instant, bool)>>,
     failed_logins: Mutex<HashMap<FailedLoginKey, FailedLogins>>,
     permits: Arc<Semaphore>,
-    queue_slots: Semaphore,
+    queue: LoginQueue,
+    hash_slots: Semaphore,
     checks: Counter,
 }
 
@@ -94,6 +112,8 @@ pub(super) struct Passwords {
 pub(super) struct LoginAttempt<'a> {
     pub(super) name: &'a str,
     pub(super) from: IpAddr,
+    /// The hashes of the valid passwords, if the name is that of a local user.
+    pub(super) hashes: &'a [String],
 }
 
 impl Passwords {
@@ -105,12 +125,14 @@ impl Passwords {
         // runs.
         let is_random = rand::fill(&mut key).is_ok();
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let concurrency = (processors / 2).max(1);
         Self {
             key: hmac::Key::new(hmac::HMAC_SHA256, &key),
             cached: Mutex::default(),
             failed_logins: Mutex::default(),
-            permits: Arc::new(Semaphore::new(if is_random { (processors / 2).max(1) } else { 0 })),
-            queue_slots: Semaphore::new(MAX_QUEUED_CHECKS),
+            permits: Arc::new(Semaphore::new(if is_random { concurrency } else { 0 })),
+            queue: LoginQueue::new(concurrency),
+            hash_slots: Semaphore::new(MAX_QUEUED_HASHES),
             checks,
         }
     }
@@ -131,55 +153,57 @@ impl Passwords {
         (Instant::now() < until).then_some(is_valid)
     }
 
-    /// Returns whether a password matches one of `hashes`, which is empty for an unknown user.
+    /// Returns whether a password matches one of the attempt's hashes.
     ///
     /// # Errors
     /// [`AuthUnavailable`].
     pub(super) async fn check(
         &self,
-        LoginAttempt { name, from }: LoginAttempt<'_>,
+        attempt: LoginAttempt<'_>,
         password: &str,
-        hashes: &[&str],
     ) -> Result<bool, AuthUnavailable> {
         if password.is_empty() {
             return Ok(false);
         }
-        let hashes = if hashes.is_empty() { &[DUMMY_HASH] } else { hashes };
+        let LoginAttempt { name, from, hashes } = attempt;
+        let dummy = [DUMMY_HASH.to_owned()];
+        let hashes = if hashes.is_empty() { &dummy } else { hashes };
+        let mut turn = None;
+        // Requests ahead in the queue may cache the result or reach the failure limit, so look again
+        // after the wait.
+        loop {
+            let results: Vec<_> = hashes.iter().map(|it| self.cached(name, password, it)).collect();
+            if results.contains(&Some(true)) || !results.contains(&None) {
+                return Ok(results.contains(&Some(true)));
+            }
+            if self.is_blocked(attempt) {
+                drop(turn);
+                sleep(Duration::from_secs(1)).await;
+                return Ok(false);
+            }
+            if turn.is_some() {
+                break;
+            }
+            turn = Some(self.queue.enter(name, from).await.ok_or(AuthUnavailable)?);
+        }
         for hash in hashes {
-            match self.check_one(LoginAttempt { name, from }, password, hash).await? {
-                Some(true) => return Ok(true),
-                Some(false) => {}
-                None => {
-                    sleep(Duration::from_secs(1)).await;
-                    return Ok(false);
-                }
+            if self.verify(name, password, hash).await? {
+                return Ok(true);
             }
         }
         // Count one failure, however many passwords the user has.
-        self.record_failure(name, from, self.tag(name, password, ""));
+        self.record_failure(attempt, password);
         Ok(false)
     }
 
-    /// Checks one hash. Returns `None` if the check was skipped after too many failed logins.
-    async fn check_one(
+    /// Runs bcrypt, and caches the result.
+    async fn verify(
         &self,
-        LoginAttempt { name, from }: LoginAttempt<'_>,
+        name: &str,
         password: &str,
         hash: &str,
-    ) -> Result<Option<bool>, AuthUnavailable> {
-        let cached_result = || match self.cached(name, password, hash) {
-            None if self.is_blocked(name, from) => Some(None),
-            None => None,
-            cached_result => Some(cached_result),
-        };
-        if let Some(cached_result) = cached_result() {
-            return Ok(cached_result);
-        }
+    ) -> Result<bool, AuthUnavailable> {
         let permit = self.acquire_permit().await?;
-        // Requests ahead in the queue may have cached this result or reached the failure limit.
-        if let Some(cached_result) = cached_result() {
-            return Ok(cached_result);
-        }
         self.checks.inc();
         let (text, hashed) = (password.to_owned(), hash.to_owned());
         let is_valid =
@@ -190,7 +214,7 @@ impl Passwords {
             cached.clear();
         }
         cached.insert(self.tag(name, password, hash), (until, is_valid));
-        Ok(Some(is_valid))
+        Ok(is_valid)
     }
 
     /// Hashes a new password.
@@ -198,6 +222,7 @@ impl Passwords {
     /// # Errors
     /// [`AuthUnavailable`].
     pub(super) async fn hash(&self, password: &str) -> Result<String, AuthUnavailable> {
+        let _slot = self.hash_slots.try_acquire().map_err(|_| AuthUnavailable)?;
         let text = password.to_owned();
         let hashed = compute(self.acquire_permit().await?, move || {
             let parts = bcrypt::hash_with_result(text, COST).ok()?;
@@ -206,23 +231,35 @@ impl Passwords {
         hashed.await?.ok_or(AuthUnavailable)
     }
 
-    /// Waits for a permit to run bcrypt, or fails if the queue is full.
+    /// Waits for a permit to run bcrypt.
     async fn acquire_permit(&self) -> Result<OwnedSemaphorePermit, AuthUnavailable> {
-        let _slot = self.queue_slots.try_acquire().map_err(|_| AuthUnavailable)?;
         Arc::clone(&self.permits).acquire_owned().await.map_err(|_| AuthUnavailable)
     }
 
-    pub(super) fn is_blocked(&self, name: &str, from: IpAddr) -> bool {
-        let failed_logins = self.failed_logins.lock();
-        let (per_name, per_address) = MAX_FAILED_LOGINS;
-        [(Some(name.into()), per_name), (None, per_address)].into_iter().any(|(name, max)| {
-            let failures = failed_logins.get(&(network(from), name));
-            failures
-                .is_some_and(|it| it.since.elapsed() < FAILED_LOGIN_WINDOW && it.tags.len() >= max)
-        })
+    fn version(&self, attempt: LoginAttempt<'_>) -> AccountVersion {
+        let [name, hashes] = [attempt.name, &attempt.hashes.concat()].map(|text| {
+            self.tag(text, "", "").first_chunk().copied().map_or(0, u64::from_be_bytes)
+        });
+        AccountVersion { name, hashes }
     }
 
-    pub(super) fn record_failure(&self, name: &str, from: IpAddr, tag: PasswordTag) {
+    /// Returns whether a name has failed too often at an address since its password last changed.
+    pub(super) fn is_blocked(&self, attempt: LoginAttempt<'_>) -> bool {
+        let (version, name) = (self.version(attempt), folded_name(attempt.name));
+        let failed_logins = self.failed_logins.lock();
+        let [of_name, of_address] = [Some(name), None].map(|name| {
+            let failures = failed_logins.get(&(network(attempt.from), name));
+            let recent = failures.filter(|it| it.since.elapsed() < FAILED_LOGIN_WINDOW);
+            recent.map_or(0, |it| it.tags.values().filter(|it| !it.is_replaced_by(version)).count())
+        });
+        of_name
+            >= if of_address < MAX_ADDRESS_FAILURES { MAX_FAILURES } else { STRICT_MAX_FAILURES }
+    }
+
+    pub(super) fn record_failure(&self, attempt: LoginAttempt<'_>, password: &str) {
+        let LoginAttempt { name, from, .. } = attempt;
+        let (version, tag, name) =
+            (self.version(attempt), self.tag(name, password, ""), folded_name(name));
         let mut failed_logins = self.failed_logins.lock();
         if failed_logins.len() >= MAX_CACHED {
             failed_logins.retain(|_, failures| failures.since.elapsed() < FAILED_LOGIN_WINDOW);
@@ -230,14 +267,16 @@ impl Passwords {
         if failed_logins.len() >= MAX_CACHED {
             failed_logins.clear();
         }
-        for (name, max) in [(Some(name.into()), MAX_FAILED_LOGINS.0), (None, MAX_FAILED_LOGINS.1)] {
-            let now = || FailedLogins { since: Instant::now(), tags: HashSet::new() };
+        for (name, max) in [(Some(name), MAX_FAILURES), (None, MAX_ADDRESS_FAILURES)] {
+            let now = || FailedLogins { since: Instant::now(), tags: HashMap::new() };
             let failures = failed_logins.entry((network(from), name)).or_insert_with(now);
             if failures.since.elapsed() >= FAILED_LOGIN_WINDOW {
                 *failures = now();
             }
+            let tags = &mut failures.tags;
+            tags.retain(|_, it| !it.is_replaced_by(version));
             // Do not log the user name: it may be a password typed into the wrong field.
-            if failures.tags.insert(tag) && failures.tags.len() == max {
+            if tags.len() < max && tags.insert(tag, version).is_none() && tags.len() == max {
                 tracing::warn!(
                     %from,
                     window = ?FAILED_LOGIN_WINDOW,
@@ -267,8 +306,8 @@ mod tests {
 
     const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-    const fn attempt(name: &str) -> LoginAttempt<'_> {
-        LoginAttempt { name, from: LOCALHOST }
+    const fn attempt<'a>(name: &'a str, hashes: &'a [String]) -> LoginAttempt<'a> {
+        LoginAttempt { name, from: LOCALHOST, hashes }
     }
 
     #[tokio::test]
@@ -277,7 +316,8 @@ mod tests {
         let hash = passwords.hash("right").await.unwrap();
         assert!(hash.starts_with("$2a$10$") && hash.len() == 60, "{hash}");
         let check = async |password, hashes: &[&str]| {
-            passwords.check(attempt("me"), password, hashes).await
+            let hashes: Vec<_> = hashes.iter().map(ToString::to_string).collect();
+            passwords.check(attempt("me", &hashes), password).await
         };
         assert_eq!(passwords.cached("me", "right", &hash), None);
         assert_eq!(check("right", &[&hash]).await, Ok(true));
@@ -296,10 +336,10 @@ mod tests {
         let passwords = Passwords::new(Counter::default());
         let (old, new) =
             (passwords.hash("old").await.unwrap(), passwords.hash("new").await.unwrap());
-        let hashes = [&*old, &*new];
-        assert_eq!(passwords.check(attempt("me"), "new", &hashes).await, Ok(true));
+        let hashes = [old, new];
+        assert_eq!(passwords.check(attempt("me", &hashes), "new").await, Ok(true));
         assert!(passwords.failed_logins.lock().is_empty());
-        assert_eq!(passwords.check(attempt("me"), "other", &hashes).await, Ok(false));
+        assert_eq!(passwords.check(attempt("me", &hashes), "other").await, Ok(false));
         let counts: Vec<_> =
             passwords.failed_logins.lock().values().map(|it| it.tags.len()).collect();
         assert_eq!(counts, [1, 1], "one count per user name and one per address");
@@ -311,27 +351,12 @@ mod tests {
         let hash = passwords.hash("right").await.unwrap();
         let failed_logins: Vec<_> = (0..40).map(|guess| guess.to_string()).collect();
         tokio::time::pause();
-        let check = async |guess: &String| passwords.check(attempt("me"), guess, &[&hash]).await;
+        let check = async |guess: &String| {
+            passwords.check(attempt("me", std::slice::from_ref(&hash)), guess).await
+        };
         let all = futures_util::future::join_all(failed_logins.iter().map(check)).await;
         assert!(all.iter().all(|it| *it == Ok(false)));
-        let checked = passwords.cached.lock().len();
-        let concurrency = std::thread::available_parallelism().map_or(1, usize::from);
-        assert!(
-            (MAX_FAILED_LOGINS.0..=MAX_FAILED_LOGINS.0 + concurrency).contains(&checked),
-            "{checked}"
-        );
-    }
-
-    #[tokio::test]
-    async fn check_is_rejected_when_queue_is_full() {
-        let passwords = Passwords::new(Counter::default());
-        let crowd = passwords
-            .queue_slots
-            .try_acquire_many(u32::try_from(MAX_QUEUED_CHECKS).unwrap())
-            .unwrap();
-        assert_eq!(passwords.check(attempt("me"), "wrong", &[]).await, Err(AuthUnavailable));
-        drop(crowd);
-        assert_eq!(passwords.check(attempt("me"), "wrong", &[]).await, Ok(false));
+        assert_eq!(passwords.cached.lock().len(), MAX_FAILURES);
     }
 
     /// Hashes imported from other programs can have any of these bcrypt version prefixes.
@@ -342,7 +367,7 @@ mod tests {
         let passwords = Passwords::new(Counter::default());
         for version in ["$2a$", "$2b$", "$2y$"] {
             let hash = hash.replacen("$2a$", version, 1);
-            assert_eq!(passwords.check(attempt("nacos"), "nacos", &[&hash]).await, Ok(true));
+            assert_eq!(passwords.check(attempt("nacos", &[hash]), "nacos").await, Ok(true));
         }
     }
 
@@ -369,20 +394,34 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn repeated_failures_block_name_and_address() {
+    async fn block_ends_with_window_or_password_change() {
         let passwords = Passwords::new(Counter::default());
-        let there = IpAddr::from([10, 0, 0, 1]);
-        for guess in 0..MAX_FAILED_LOGINS.0 {
-            passwords.record_failure("me", LOCALHOST, [u8::try_from(guess).unwrap(); 32]);
+        let (old, new) = (["old".to_owned()], ["new".to_owned()]);
+        let (me, other) = (attempt("me", &old), attempt("other", &[]));
+        for guess in 0..MAX_FAILURES {
+            passwords.record_failure(me, &guess.to_string());
+            // Repeating the same wrong password counts once.
+            passwords.record_failure(other, "same");
         }
-        // Repeating the same wrong password counts once.
-        (0..100).for_each(|_| passwords.record_failure("other", there, [1; 32]));
-        let too_much = |name, from| passwords.is_blocked(name, from);
-        assert!(
-            too_much("me", LOCALHOST) && !too_much("me", there) && !too_much("other", LOCALHOST)
-        );
-        assert!(!too_much("other", there));
+        // Another spelling neither lifts the block nor reveals a local user.
+        passwords.record_failure(attempt("ME", &[]), "x");
+        assert!(passwords.is_blocked(me) && passwords.is_blocked(attempt("ME", &[])));
+        for free in [other, attempt("me", &new), LoginAttempt { from: [10, 0, 0, 1].into(), ..me }]
+        {
+            assert!(!passwords.is_blocked(free));
+        }
         tokio::time::advance(FAILED_LOGIN_WINDOW).await;
-        assert!(!too_much("me", LOCALHOST));
+        assert!(!passwords.is_blocked(me));
+    }
+
+    #[test]
+    fn failures_of_other_names_only_lower_the_limit() {
+        let passwords = Passwords::new(Counter::default());
+        (0..1000).for_each(|name| passwords.record_failure(attempt(&name.to_string(), &[]), "x"));
+        for guess in ["a", "b"] {
+            assert!(!passwords.is_blocked(attempt("pay", &[])));
+            passwords.record_failure(attempt("pay", &[]), guess);
+        }
+        assert!(passwords.is_blocked(attempt("pay", &[])));
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn with_reason(response: Response, reason: &str) -> Response {
     with_denied_header(response, reason).with_code(ApiErrorCode::LocalOnly)
 }
 
-fn with_denied_header(mut response: Response, reason: &str) -> Response {
+pub(super) fn with_denied_header(mut response: Response, reason: &str) -> Response {
     let mut header = String::new();
     for (_, character) in reason.char_indices().take_while(|(at, _)| *at < MAX_REASON_BYTES) {
         // Printable ASCII stays readable. `+` is encoded so that a form decoder gives the same result.

@@ -22,6 +22,7 @@ use super::discovery::Discovery;
 use super::http_client::{self, ProviderError, ProviderRequest, ProviderUrl};
 use super::{IssuerClaims, KEY_NOT_FOUND, OidcKeyCache};
 use crate::auth::login::LoggedIn;
+use crate::auth::passwords::LoginAttempt;
 use crate::auth::records::{self, Issuer};
 use crate::auth::tokens::{Claims, random_string};
 use crate::auth::{Auth, AuthUnavailable};
@@ -257,7 +258,8 @@ impl Auth {
         // Failed code exchanges share the limit on failed logins. Local user names cannot contain a
         // space, so this key never collides with one.
         let limit_key = format!("issuer {}", ticket.issuer);
-        if self.passwords.is_blocked(&limit_key, from) {
+        let attempt = LoginAttempt { name: &limit_key, from, hashes: &[] };
+        if self.passwords.is_blocked(attempt) {
             return Err(denied(
                 "too many invalid authorization codes from this address; try again later",
             ));
@@ -293,8 +295,7 @@ impl Auth {
                 )
                 .await;
             if tokens.as_ref().is_err_and(ProviderError::is_invalid_grant) {
-                let tag = self.passwords.tag(&limit_key, code, "");
-                self.passwords.record_failure(&limit_key, from, tag);
+                self.passwords.record_failure(attempt, code);
             }
             let tokens = tokens.map_err(failed)?;
             let read = self.read_id_token(&tokens.id_token, &issuer).await;

@@ -69,6 +69,8 @@ pub(crate) struct ApiResponse {
     pub(crate) revision: Option<u64>,
     /// The `quorate-error` header: the stable code of an error.
     pub(crate) error_code: Option<String>,
+    /// The `quorate-denied` header, percent-encoded.
+    pub(crate) denied: Option<String>,
     /// For a 403 response from Quorate, a JSON object whose `message` explains the denial.
     pub(crate) body: Bytes,
 }
@@ -304,7 +306,8 @@ impl ApiClient {
         let revision = revision.and_then(|it| it.to_str().ok()?.parse().ok());
         let error_code = response.headers().get("quorate-error");
         let error_code = error_code.and_then(|it| it.to_str().ok()).map(str::to_owned);
-        let denied = response.headers().get("quorate-denied").cloned();
+        let denied = response.headers().get("quorate-denied");
+        let denied = denied.and_then(|it| it.to_str().ok()).map(str::to_owned);
         // No size limit, because backups and exports are as large as the cluster's data.
         let body = response.body(usize::MAX).await?;
         let denial = (status == 403 && self.context.is_some()).then(|| Denial {
@@ -315,7 +318,7 @@ impl ApiClient {
         });
         let message = denial.and_then(|denial| denial.explain());
         let body = message.map_or(body, |message| json!({"message": message}).to_string().into());
-        Ok(ApiResponse { status, revision, error_code, body })
+        Ok(ApiResponse { status, revision, error_code, denied, body })
     }
 }
 

@@ -18,7 +18,7 @@ use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, STARTING, TEXT, json, malformed, missing, respond,
     unavailable,
 };
-use crate::api::http::{body, client_address, credentials};
+use crate::api::http::{body, client_address, credentials, denial};
 use crate::api::state::App;
 use crate::audit::{AuditEvent, Outcome};
 use crate::auth::{AuthState, Caller, Credentials, LoggedIn, PLACEHOLDER_TOKEN};
@@ -109,7 +109,7 @@ async fn log_in(
             let name = if name.is_empty() { "nacos" } else { &name };
             login_response(name, PLACEHOLDER_TOKEN, PLACEHOLDER_TTL, true)
         }
-        None => rejection(app),
+        None => rejection(app, peer, parts, &name),
     })
 }
 
@@ -152,13 +152,25 @@ pub(in crate::api::http) async fn verify(
 }
 
 /// Returns the response to wrong credentials.
-pub(in crate::api::http) fn rejection(app: &App) -> Response {
+pub(in crate::api::http) fn rejection(
+    app: &App,
+    peer: IpAddr,
+    parts: &Parts,
+    name: &str,
+) -> Response {
     // Return 503 while the node is starting, because it may not have replicated the users yet.
     if !app.node.has_started() || app.auth.auth_state() == AuthState::Pending {
         return unavailable(STARTING);
     }
     let text = "User not found! Please check user exist or password is right!";
-    respond(StatusCode::FORBIDDEN, &TEXT, text).with_code(ApiErrorCode::InvalidCredentials)
+    let mut response = respond(StatusCode::FORBIDDEN, &TEXT, text);
+    if app.auth.is_login_blocked(name, client_address::verified_address(app, &parts.headers, peer))
+    {
+        let reason = "too many failed logins for this user name from this address; wait up to 10 \
+                      minutes, or reset the password";
+        response = denial::with_denied_header(response, reason);
+    }
+    response.with_code(ApiErrorCode::InvalidCredentials)
 }
 
 /// Returns the `tokenTtl` for a login response: see [`MAX_JAVA_TTL`].

@@ -94,7 +94,9 @@ impl ApiClient {
         }
         let text = String::from_utf8_lossy(&response.body);
         // Nacos responds with this text to every failed login, so name all possible causes.
-        let reason = if text.starts_with("User not found!") {
+        let reason = if let Some(reason) = response.denied {
+            reason
+        } else if text.starts_with("User not found!") {
             "incorrect user name or password, or the user is disabled".to_owned()
         } else {
             format!("the server responded with status {}: {}", response.status, text.trim())

@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     fn response(status: u16, body: &'static str) -> ApiResponse {
-        ApiResponse { status, revision: None, error_code: None, body: body.into() }
+        ApiResponse { status, revision: None, error_code: None, denied: None, body: body.into() }
     }
 
     #[test]

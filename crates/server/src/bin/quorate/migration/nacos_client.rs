@@ -391,8 +391,13 @@ mod tests {
             ("<html>404 Not Found</html>", false),
             ("", false),
         ] {
-            let response =
-                ApiResponse { status: 404, revision: None, error_code: None, body: body.into() };
+            let response = ApiResponse {
+                status: 404,
+                revision: None,
+                error_code: None,
+                denied: None,
+                body: body.into(),
+            };
             assert_eq!(is_not_found(&response), expected, "{body}");
         }
     }

@@ -150,7 +150,49 @@ async fn server_with_taken_name_is_rejected_or_reported() {
         assert!(node.run(&format!("{import} {flag}")).await.expect_failure().contains(CLASH));
     }
     assert!(node.ok(&format!("{import} --skip-invalid")).await.contains("made 1 change"));
-    assert!(clone(&node, "namespace=mcp&kind=mcp", "copy").await.contains(CLASH));
+    node.create_namespace("copy").await;
+    let zip = std::fs::read(&archive).unwrap();
+    let head = b"--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a.zip\"\r\n\r\n";
+    let upload = async |namespace: &str, policy: &str| {
+        let path =
+            format!("/nacos/v1/cs/configs?import=true&namespace={namespace}&policy={policy}");
+        let body = [&head[..], &zip, b"\r\n--b--\r\n"].concat();
+        node.client()
+            .send_bytes(
+                "POST",
+                &path,
+                &[("Content-Type", "multipart/form-data; boundary=b")],
+                body.into(),
+            )
+            .await
+            .unwrap()
+    };
+    let rows = node.get("/quorate/v1/configs?namespace=mcp&kind=mcp").await;
+    let items = json!(
+        rows["configs"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| json!({"cfgId": it["number"]}))
+            .collect::<Vec<_>>()
+    );
+    let before = node.revision().await;
+    for response in [
+        upload("copy", "SKIP").await,
+        upload("copy", "OVERWRITE").await,
+        node.client()
+            .post_json("/nacos/v1/cs/configs?clone=true&tenant=copy", &items.to_string())
+            .await
+            .unwrap(),
+    ] {
+        assert!(response.status == 400 && response.text().contains(CLASH), "{response:?}");
+    }
+    assert_eq!(node.revision().await, before);
+    // Only a direct write can add the duplicate. An import that keeps its name is then accepted.
+    let index = format!("mcp-server-versions/{MCP_ID}-mcp-versions.json");
+    node.publish(&format!("copy/{index}"), &node.ok(&format!("config get mcp/{index}")).await)
+        .await;
+    assert!(upload("copy", "OVERWRITE").await.text().contains("succCount"));
     // This archive has both servers, whether or not the target has one of them.
     let both = node.path("both.zip");
     node.ok(&format!("config export {both} -n copy")).await;

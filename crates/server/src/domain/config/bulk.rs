@@ -12,6 +12,7 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::atomic_changes::{self, MAX_PARTS};
+use super::registry_check;
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::safe_changes::policy::enforce::{check_changes, propose_config_write};
@@ -126,7 +127,9 @@ pub(crate) async fn change_all(
     let checked = async {
         let items = items.make_contiguous();
         atomic_changes::check(node, items).await?;
-        check_changes(node, items, next().ok_or(OperationError::Read(ReadError::Stopped))?).await
+        let deadline = || next().ok_or(OperationError::Read(ReadError::Stopped));
+        registry_check::check_server_names(node, items, deadline()?).await?;
+        check_changes(node, items, deadline()?).await
     };
     checked.await.map_err(|failure| BulkError { failure, done: 0 })?;
     loop {

@@ -1,23 +1,28 @@
-//! Keeps an ordinary config write from storing an AI registry document that queries cannot read.
+//! Keeps an ordinary config write from storing an AI registry document that queries cannot read, and
+//! an import or clone from displacing an MCP server.
 //!
 //! This is weaker than the validation of a release, because documents from Nacos must stay valid.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::command::ChangeItem;
 use quorate_core::key::GroupKey;
+use quorate_core::model::config::ConfigEntry;
 use quorate_raft::node::Node;
 use serde_json::Value;
 use tokio::time::Instant;
 
 use self::DocumentShape::{Flag, List, Matching, Object, Required, Text};
+use super::registry_gaps::{duplicates, server_name};
 use crate::codec::bounded_json::{self, MAX_GROWTH};
 use crate::domain::config::kind::registry_document::{
     MAX_ADDRESSES, MAX_NAME_CHARS, RegistryDocument, SPECIFICATION_MEMORY, STORED_MEMORY,
     is_endpoint_host,
 };
 use crate::domain::operation::error::OperationError;
-use crate::platform::work_queue::{WORK_QUEUE, WorkClass};
+use crate::platform::work_queue::{SMALL_MEMORY, WORK_QUEUE, WorkClass};
 
 /// Maximum size of a document that is checked without the work queue. A wait there would make
 /// concurrent releases conflict more often.
@@ -256,6 +261,47 @@ pub(super) async fn check(
          `quorate agent-card` to change the registry",
         key.group(),
         key.data_id()
+    );
+    Err(OperationError::Invalid { part: 0, text })
+}
+
+/// Checks that changes give no MCP server the name of another, because clients get only one of them.
+/// An agent needs no check: its name is its key.
+///
+/// # Errors
+/// [`OperationError::Invalid`], [`OperationError::Work`] or [`OperationError::Read`].
+pub(super) async fn check_server_names(
+    node: &Node,
+    items: &[ChangeItem],
+    deadline: Instant,
+) -> Result<(), OperationError> {
+    let mut planned = BTreeMap::new();
+    for item in items.iter().filter(|it| it.key().group() == RegistryDocument::McpIndex.group()) {
+        if let ChangeItem::Publish(publish) = item {
+            planned.insert(item.key().clone(), publish.content.clone());
+        }
+    }
+    if planned.is_empty() {
+        return Ok(());
+    }
+    node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+    let state = node.store().snapshot();
+    let find = move || {
+        let stored = |key: &GroupKey| state.config(key).map(ConfigEntry::content);
+        let result = |key: &GroupKey| planned.get(key).cloned().or_else(|| stored(key));
+        let name = |key: &GroupKey, content: Option<Bytes>| server_name(key.parts(), &content?);
+        let renamed = planned.keys().filter(|key| name(key, result(key)) != name(key, stored(key)));
+        let clash = duplicates(&state, renamed, &|key| result(key).into()).into_iter().next()?;
+        let key = GroupKey::parse(&clash.namespace, &clash.group, &clash.data_id).ok()?;
+        name(&key, result(&key))
+    };
+    let Some(name) = WORK_QUEUE.run(WorkClass::Write, 0, SMALL_MEMORY, find).await? else {
+        return Ok(());
+    };
+    // The caller may not be allowed to read the other server, so its ID is omitted.
+    let text = format!(
+        "cannot add MCP server {name:?}: a server with another ID has the same name. Add the version \
+         with `quorate mcp publish`, or delete that server first"
     );
     Err(OperationError::Invalid { part: 0, text })
 }

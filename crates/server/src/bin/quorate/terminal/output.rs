@@ -15,11 +15,13 @@ pub(crate) fn print_error(text: &str) {
     drop(writeln!(std::io::stderr().lock(), "quorate: {}", escape_control_chars(text)));
 }
 
-/// Escapes control characters other than newline and tab, so that text cannot control the terminal.
+/// Escapes control characters other than newline and tab, so that text cannot control the terminal
+/// or reverse the text that follows it.
 pub(crate) fn escape_control_chars(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for character in text.chars() {
-        if character.is_control() && !matches!(character, '\n' | '\t') {
+        let sets_direction = matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        if sets_direction || character.is_control() && !matches!(character, '\n' | '\t') {
             out.extend(character.escape_default());
         } else {
             out.push(character);
@@ -100,6 +102,7 @@ mod tests {
         assert_eq!(table(&rows), "a    bb\nccc  d\n");
         let wide = [["开发", "x"], ["dev", "y"]].map(row);
         assert_eq!(table(&wide), "开发  x\ndev   y\n");
+        assert_eq!(table(&[row(["a\u{202e}b\u{2067}"])]), "a\\u{202e}b\\u{2067}\n");
         let combining = [["e\u{301}", "x"], ["ab", "y"]].map(row);
         assert_eq!(table(&combining), "e\u{301}   x\nab  y\n");
         assert_eq!(table(&[vec!["a\nb\u{1b}[2J".to_owned()]]), "a\\nb\\u{1b}[2J\n");

@@ -70,7 +70,10 @@ async fn encrypted_cluster_writes_no_plaintext_to_any_file() {
     for command in [&restore[..], &["backup", "verify", file]] {
         let error = quorate(command).await.expect_failure();
         assert!(error.contains("encryption key \"k1\" is missing"), "{error}");
-        quorate(&[command, &["--encryption-key-file", &key_file]].concat()).await.expect_success();
+        let text = quorate(&[command, &["--encryption-key-file", &key_file]].concat())
+            .await
+            .expect_success();
+        assert_eq!(text.contains("key k1. If you replaced it"), command == restore, "{text}");
     }
     restored.node(0).set_flag("--encryption-key-file", &key_file);
     restored.start_all();

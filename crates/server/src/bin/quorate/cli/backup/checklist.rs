@@ -58,6 +58,14 @@ pub(super) fn checklist(restored: &Restored, origin: RestoreOrigin<'_>) -> Vec<C
     };
     let revoked = format!("users, passwords and tokens that were revoked after {since}");
     add("revocations", format!("Repeat later changes: {revoked} are valid again."));
+    if let Some(key) = restored.state.active_key() {
+        let task =
+            format!("If you replaced it after {since}, run `quorate encryption rotate ID` again.");
+        add(
+            "encryptionKey",
+            format!("New data and backups use the encryption key {}. {task}", key.id),
+        );
+    }
     add("backups", "Check that the new cluster is backed up, with `quorate backup ls`.".to_owned());
     match origin {
         RestoreOrigin::Backup => {

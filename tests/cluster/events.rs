@@ -3,6 +3,7 @@
 mod chat;
 mod endpoints;
 mod operator;
+mod outages;
 mod outbound;
 pub(crate) mod watch;
 mod webhooks;

@@ -11,7 +11,10 @@ after(() => world?.end());
 test("a service that lost its instances is down, and its events outlive it", async () => {
   const service = { groupName: "DEFAULT_GROUP", serviceName: "vets" };
   const instance = { ...service, ip: "127.0.0.1", port: 8080 };
-  for (const method of ["POST", "DELETE"]) await world.server.request(method, "/nacos/v3/client/ns/instance", instance);
+  await world.server.request("POST", "/nacos/v3/client/ns/instance", instance);
+  // Without a caller, a clean shutdown is not an outage.
+  await world.server.request("GET", "/nacos/v3/client/ns/instance/list", service);
+  await world.server.request("DELETE", "/nacos/v3/client/ns/instance", instance);
   const { page, close } = await world.enter("/console/services");
   const row = page.getByRole("row", { name: /Down.*Deregistered/ });
   await row.getByRole("link", { name: "vets" }).click();

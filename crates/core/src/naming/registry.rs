@@ -28,7 +28,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use self::budget::RegistryBudget;
-use self::journal::{InstanceJournal, Suspicion};
+use self::journal::{InstanceJournal, SuspectQueue, Suspicion};
 use self::node_records::{NodeRecords, SetId, SyncState};
 use self::orphans::SweepProgress;
 pub use self::view::{ServiceCounts, ServiceView};
@@ -142,7 +142,7 @@ struct RegistryState {
     journal: InstanceJournal,
     budget: RegistryBudget,
     /// The services that may have lost their last serving instance.
-    suspects: HashMap<ServiceKey, Suspicion>,
+    suspects: SuspectQueue,
 }
 
 /// Returns an instance's metadata merged with the operator's override, or `None` if there is no
@@ -354,7 +354,7 @@ impl Registry {
             override_lookup: None,
             journal: InstanceJournal::default(),
             budget: RegistryBudget::default(),
-            suspects: HashMap::new(),
+            suspects: SuspectQueue::default(),
         };
         let expires = AtomicBool::new(true);
         Self {

@@ -5,6 +5,7 @@
 //! - [`query_snapshot`], [`scan_cancellation`]: the state that one query reads, and the cancellation
 //!   of scans.
 //! - [`peer_query`]: queries to other nodes.
+//! - [`turns`]: the order in which namespaces share a limited list.
 
 pub(crate) mod error;
 pub(crate) mod kv;
@@ -12,3 +13,4 @@ pub(crate) mod peer_query;
 pub(crate) mod propose;
 pub(crate) mod query_snapshot;
 pub(crate) mod scan_cancellation;
+pub(crate) mod turns;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
-use quorate_core::naming::{ChangeEffect, ServiceKey};
+use quorate_core::naming::{ChangeCause, ChangeEffect, ServiceKey};
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -39,6 +39,18 @@ impl ServiceActivity {
         self.last_change.as_ref().is_some_and(|it| it.kind == ServiceEventKind::Deleted)
     }
 
+    /// Drops a last change before `earliest_ms`. It is not the cause of an outage: that event was
+    /// dropped, or its node did not respond.
+    pub(super) fn forget_before(&mut self, earliest_ms: u64) {
+        self.last_change.take_if(|it| it.time_ms < earliest_ms);
+    }
+
+    /// Returns whether the last instance deregistered itself, and no caller misses it.
+    pub(super) fn is_clean_shutdown(&self) -> bool {
+        let cause = self.last_change.as_ref().and_then(|it| it.cause);
+        cause == Some(ChangeCause::Deregistered) && self.callers() == 0
+    }
+
     pub(super) fn has_recent_removal(&self, now_ms: u64) -> bool {
         self.last_change.as_ref().is_some_and(|it| {
             it.kind == ServiceEventKind::Instance(ChangeEffect::Removed)
@@ -53,10 +65,9 @@ impl ServiceActivity {
             && self.callers() == 0
     }
 
-    /// Returns the outage that the last change began. A change before `earliest_ms` is not the
-    /// cause: that event was dropped, or its node did not respond.
-    pub(super) fn outage(&self, earliest_ms: u64, now_ms: u64) -> Outage {
-        let change = self.last_change.as_ref().filter(|it| it.time_ms >= earliest_ms);
+    /// Returns the outage that the last change began.
+    pub(super) fn outage(&self, now_ms: u64) -> Outage {
+        let change = self.last_change.as_ref();
         let (since_ms, cause) = change.map_or((now_ms, None), |it| (it.time_ms, it.cause));
         Outage { since_ms, cause, subscribers: self.callers() }
     }

@@ -7,21 +7,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use quorate_core::model::kv::{KvOp, Mutation, Precondition};
 use quorate_core::naming::ServiceKey;
 use quorate_core::naming::registry::journal::Suspicion;
 use quorate_core::time::Revision;
+use quorate_raft::node::alarms::Alarm;
 use tokio::time::{Instant, sleep};
 
 use super::activity::{self, ServiceActivity};
 use super::outage_record::{self, Outage};
-use super::outages::{self, is_serving};
+use super::outages::{self, OutageCounts, is_serving};
 use super::state::Naming;
 use super::{records, services, write_kv};
 use crate::domain::cluster::invalidation::InvalidationSubject;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::kv;
 use crate::domain::operation::propose::DELIVERY_LEVEL;
+use crate::domain::operation::turns::in_turns;
 use crate::domain::safe_changes::events::event::EventService;
 use crate::domain::safe_changes::events::ring;
 use crate::platform::blocking;
@@ -32,13 +35,17 @@ const LOG_TARGET: &str = "quorate::domain::naming::outage_monitor";
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for which a service must stay down or up before that is announced. It spans two heartbeats.
 const DEBOUNCE: Duration = Duration::from_secs(10);
-/// Maximum time between a change and the detection of the outage that it caused.
+/// Maximum time between a change and its arrival on this node.
 const DETECTION_MS: u64 = 10_000;
-/// Maximum number of services that one check examines, and of its announcements.
-const MAX_SUSPECTS: usize = 300;
-const MAX_ANNOUNCEMENTS: usize = 10;
-/// The number of outages beyond which only services with callers are added, up to twice as many.
-const MAX_OUTAGES: usize = 2000;
+/// Maximum number of new suspects that one check examines, and of its announcements.
+const MAX_PER_CHECK: usize = 300;
+/// A namespace's announcements: a burst for all services of a process, and then a rate per check
+/// that a webhook's receiver can follow, because other namespaces' events wait behind them.
+const ANNOUNCEMENT_BURST: usize = 200;
+const ANNOUNCEMENT_RATE: usize = 10;
+/// The interval at which undecided services are examined again, and their maximum number.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
+const MAX_UNDECIDED: usize = 1000;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 /// Time for which an abandoned outage is kept, because callers are briefly absent after a restart.
 const ABANDONED_GRACE: Duration = Duration::from_mins(3);
@@ -49,15 +56,21 @@ struct OutageMonitor {
     /// its record (true).
     unannounced: BTreeMap<(ServiceKey, bool), Instant>,
     abandoned: BTreeMap<ServiceKey, Instant>,
-    /// The number of outages beyond the limit since the last warning.
-    untracked: usize,
+    /// The services without a serving instance or a record, whose callers may still come or go. Each
+    /// has the earliest time of a change that can be the cause.
+    undecided: BTreeMap<ServiceKey, u64>,
+    rechecked_at: Instant,
+    /// The part of its burst that each namespace has used.
+    announced: BTreeMap<String, usize>,
 }
 
 /// Runs until it is dropped.
 pub(crate) async fn run(naming: Arc<Naming>) {
     let node = naming.node.clone();
-    let (unannounced, abandoned) = Default::default();
-    let mut monitor = OutageMonitor { naming, unannounced, abandoned, untracked: 0 };
+    let (unannounced, abandoned, undecided, announced) = Default::default();
+    let rechecked_at = Instant::now();
+    let mut monitor =
+        OutageMonitor { naming, unannounced, abandoned, undecided, rechecked_at, announced };
     let (mut was_leader, mut expired_at) = (None, Instant::now());
     loop {
         sleep(CHECK_INTERVAL).await;
@@ -76,8 +89,9 @@ pub(crate) async fn run(naming: Arc<Naming>) {
         let due = monitor.debounce();
         // An older release would show the event to viewers who may not read the service.
         let may_announce = is_leader && node.feature_level() >= DELIVERY_LEVEL;
-        if may_announce
-            && !due.is_empty()
+        if !may_announce {
+            monitor.announced.clear();
+        } else if !due.is_empty()
             && let Err(error) = monitor.announce(due).await
         {
             tracing::debug!(
@@ -94,6 +108,18 @@ pub(crate) async fn run(naming: Arc<Naming>) {
 fn delete_record(service: &ServiceKey, revision: Revision) -> KvOp {
     let (key, precondition) = (outage_record::key(service), Precondition::Written(revision));
     KvOp { key, precondition, mutation: Mutation::Delete }
+}
+
+fn limit_alarm(counts: &OutageCounts) -> Option<Alarm> {
+    let names: Vec<_> = counts.full_namespaces().take(3).map(ToString::to_string).collect();
+    (!names.is_empty()).then(|| Alarm {
+        condition: format!(
+            "too many services are down in {}. Further outages there may not be reported",
+            names.join(", ")
+        ),
+        remedy: "start the applications, or remove retired services with `quorate service delete`"
+            .to_owned(),
+    })
 }
 
 impl OutageMonitor {
@@ -120,22 +146,41 @@ impl OutageMonitor {
         self.naming.invalidations.record(InvalidationSubject::Service(service.clone()));
     }
 
-    /// Adds a pending outage for each suspect that is down.
+    /// Returns the services to examine, each with the time at which it was seen to lose an instance.
+    fn take_suspects(&mut self) -> BTreeMap<ServiceKey, Option<u64>> {
+        let (node, mut suspects) = (&self.naming.node, BTreeMap::new());
+        if self.rechecked_at.elapsed() >= RECHECK_INTERVAL {
+            self.rechecked_at = Instant::now();
+            let (state, mut all) =
+                (node.store().snapshot(), Vec::from_iter(std::mem::take(&mut self.undecided)));
+            all.retain(|(it, _)| !is_serving(node, it) && outage_record::get(&state, it).is_none());
+            all.sort_by_key(|(_, earliest_ms)| Reverse(*earliest_ms));
+            self.undecided =
+                in_turns(all, |(it, _)| it.namespace().to_owned()).take(MAX_UNDECIDED).collect();
+            suspects.extend(self.undecided.keys().map(|service| (service.clone(), None)));
+        }
+        let new = node.naming().take_suspects(MAX_PER_CHECK).into_iter();
+        suspects.extend(new.filter(|(service, _)| !is_serving(node, service)));
+        suspects
+    }
+
+    /// Adds a pending outage for each suspect that is down, and removes that of a clean shutdown.
     async fn detect(&mut self) {
-        let node = &self.naming.node;
-        let mut suspects = node.naming().take_suspects(MAX_SUSPECTS);
-        suspects.retain(|(service, _)| !is_serving(node, service));
+        let (suspects, node) = (self.take_suspects(), &self.naming.node);
         if suspects.is_empty() {
             return;
         }
-        let services = suspects.iter().map(|(service, _)| service.clone()).collect();
-        let (activities, _) = activity::gather(node, services).await;
-        let (mut tracked, now_ms) = (outages::tracked_services(&self.naming), clock::unix_ms());
-        for (service, suspicion) in suspects {
-            let Some(activity) = activities.get(&service) else {
+        let (mut activities, silent_nodes) =
+            activity::gather(node, suspects.keys().cloned().collect()).await;
+        let (tracked, now_ms) = (outages::tracked_services(&self.naming), clock::unix_ms());
+        let mut counts = OutageCounts::new(&tracked);
+        for (service, lost_ms) in suspects {
+            let Some(activity) = activities.get_mut(&service) else {
+                let suspicion = lost_ms.map_or(Suspicion::Changed, |_| Suspicion::LostInstance);
                 node.naming().suspect(&service, suspicion);
                 continue;
             };
+            let known_ms = self.undecided.remove(&service);
             let is_empty = self.is_empty(&service);
             if is_empty && activity.is_deleted() {
                 // After a restart, its tombstones would list the service again.
@@ -143,18 +188,28 @@ impl OutageMonitor {
                 self.set_pending(&service, None);
                 continue;
             }
-            let is_witnessed = suspicion == Suspicion::LostInstance;
-            let is_down = !is_empty || is_witnessed || activity.has_recent_removal(now_ms);
-            if !is_down || tracked.contains(&service) {
-                continue;
+            let pending = self.naming.pending_outages.lock().get(&service).copied();
+            let known_ms = pending
+                .filter(|it| it.cause.is_some() || known_ms.is_none())
+                .map(|it| it.since_ms)
+                .or(known_ms);
+            let earliest_ms =
+                lost_ms.map(|it| it.saturating_sub(DETECTION_MS)).or(known_ms).unwrap_or_default();
+            activity.forget_before(earliest_ms);
+            let is_down = !is_empty || lost_ms.is_some() || activity.has_recent_removal(now_ms);
+            if is_empty && activity.is_clean_shutdown() {
+                if pending.is_some() {
+                    self.set_pending(&service, None);
+                }
+            } else if is_down
+                && !tracked.contains(&service)
+                && counts.admit(&service, activity.callers())
+            {
+                self.set_pending(&service, Some(activity.outage(now_ms)));
             }
-            if tracked.len() >= if activity.callers() > 0 { 2 * MAX_OUTAGES } else { MAX_OUTAGES } {
-                self.untracked += 1;
-                continue;
+            if is_down || known_ms.is_some() && silent_nodes > 0 {
+                self.undecided.insert(service, earliest_ms);
             }
-            let earliest_ms = if is_witnessed { now_ms.saturating_sub(DETECTION_MS) } else { 0 };
-            self.set_pending(&service, Some(activity.outage(earliest_ms, now_ms)));
-            tracked.insert(service);
         }
     }
 
@@ -163,7 +218,9 @@ impl OutageMonitor {
         let (node, now) = (&self.naming.node, Instant::now());
         let (before, state) = (std::mem::take(&mut self.unannounced), node.store().snapshot());
         let (mut due, mut down) = (Vec::new(), 0);
-        for service in outages::tracked_services(&self.naming) {
+        let tracked = outages::tracked_services(&self.naming);
+        node.set_capacity_alarm("outages", limit_alarm(&OutageCounts::new(&tracked)));
+        for service in tracked {
             let is_up = is_serving(node, &service);
             let has_record = state.kv_entry(&outage_record::key(&service)).is_some();
             let pending = self.naming.pending_outages.lock().get(&service).copied();
@@ -183,23 +240,41 @@ impl OutageMonitor {
         self.naming.metrics.events.services_down.set(down);
         // Recoveries come first, and then the outages with the most callers.
         due.sort_unstable();
-        due.into_iter().take(MAX_ANNOUNCEMENTS).map(|(_, service)| service).collect()
+        self.announced.retain(|_, used| {
+            *used = used.saturating_sub(ANNOUNCEMENT_RATE);
+            *used > 0
+        });
+        let due = in_turns(due, |(_, it)| it.namespace().to_owned()).map(|(_, service)| service);
+        let within_rate = |service: &ServiceKey| {
+            let used = self.announced.entry(service.namespace().to_owned()).or_default();
+            (*used < ANNOUNCEMENT_BURST).then(|| *used += 1).is_some()
+        };
+        due.filter(within_rate).take(MAX_PER_CHECK).collect()
     }
 
     async fn announce(&self, due: Vec<ServiceKey>) -> Result<(), OperationError> {
-        let (naming, node) = (&self.naming, &self.naming.node);
-        node.read_barrier(naming.deadline()).await.map_err(OperationError::Read)?;
+        let node = &self.naming.node;
+        node.read_barrier(self.naming.deadline()).await.map_err(OperationError::Read)?;
         node.catch_up_with_instances().await;
-        for (service, activity) in activity::gather(node, due).await.0 {
-            let Some((write, event)) = self.announcement(&service, &activity) else { continue };
-            let (is_down, subscribers) = (event.recovered_ms.is_none(), event.subscribers);
-            let writes = vec![write, ring::append_service(event)];
-            write_kv(node, &service, writes, naming.deadline()).await?;
-            if is_down {
-                tracing::warn!(target: LOG_TARGET, %service, subscribers, "service down");
-            } else {
-                tracing::info!(target: LOG_TARGET, %service, "service recovered");
-            }
+        let (activities, _) = activity::gather(node, due.clone()).await;
+        // Concurrent writes share their fsyncs.
+        let writes = due.iter().filter_map(|it| Some(self.announce_one(it, activities.get(it)?)));
+        join_all(writes).await.into_iter().collect()
+    }
+
+    async fn announce_one(
+        &self,
+        service: &ServiceKey,
+        activity: &ServiceActivity,
+    ) -> Result<(), OperationError> {
+        let Some((write, event)) = self.announcement(service, activity) else { return Ok(()) };
+        let (is_down, subscribers) = (event.recovered_ms.is_none(), event.subscribers);
+        let writes = vec![write, ring::append_service(event)];
+        write_kv(&self.naming.node, service, writes, self.naming.deadline()).await?;
+        if is_down {
+            tracing::warn!(target: LOG_TARGET, %service, subscribers, "service down");
+        } else {
+            tracing::info!(target: LOG_TARGET, %service, "service recovered");
         }
         Ok(())
     }
@@ -230,13 +305,6 @@ impl OutageMonitor {
 
     /// Ends the abandoned outages, without an event.
     async fn expire(&mut self) {
-        let count = std::mem::take(&mut self.untracked);
-        if count > 0 {
-            tracing::warn!(
-                target: LOG_TARGET, count,
-                "too many services are down; further outages are not reported"
-            );
-        }
         let (naming, node) = (&self.naming, &self.naming.node);
         let empty = outages::tracked_services(naming).into_iter().filter(|it| self.is_empty(it));
         let empty: Vec<_> = empty.collect();

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_core::capacity::{Tenant, TenantUsage};
 use quorate_core::model::kv::{SEPARATOR, Table};
 use quorate_core::naming::{ChangeCause, Instance, ServiceKey};
 use quorate_raft::node::Node;
@@ -11,6 +12,38 @@ pub use super::outage_record::Outage;
 use super::state::Naming;
 use super::{activity, outage_record, records};
 use crate::auth::Caller;
+
+/// Maximum number of outages in all namespaces.
+const MAX_OUTAGES: u64 = 8000;
+
+/// The number of tracked outages by namespace.
+pub(super) struct OutageCounts(TenantUsage);
+
+impl OutageCounts {
+    pub(super) fn new(tracked: &BTreeSet<ServiceKey>) -> Self {
+        Self(tracked.iter().map(|it| (Tenant::namespace(it.namespace()), 1)).collect())
+    }
+
+    /// A namespace gets half of the room that the others leave, or a quarter for services without
+    /// callers. A small reserve would not do, because a healthy namespace starts from zero.
+    fn has_room(&self, tenant: &Tenant, callers: usize) -> bool {
+        let own = self.0.of(tenant);
+        own * if callers > 0 { 2 } else { 4 } < MAX_OUTAGES.saturating_sub(self.0.total() - own)
+    }
+
+    /// Counts a new outage, unless its namespace is at the limit.
+    pub(super) fn admit(&mut self, service: &ServiceKey, callers: usize) -> bool {
+        let tenant = Tenant::namespace(service.namespace());
+        let has_room = self.has_room(&tenant, callers);
+        self.0.add(&tenant, has_room.into());
+        has_room
+    }
+
+    /// Returns the namespaces in which outages may be missing.
+    pub(super) fn full_namespaces(&self) -> impl Iterator<Item = &Tenant> {
+        self.0.iter().map(|(tenant, _)| tenant).filter(|it| !self.has_room(it, 0))
+    }
+}
 
 /// A service that is down, with its current counts.
 #[derive(Debug, Clone)]
@@ -27,12 +60,17 @@ pub(crate) struct DownService {
 pub(crate) struct DownServices {
     pub(crate) services: Vec<DownService>,
     pub(crate) silent_nodes: usize,
+    /// Whether the namespace of one of the services has reached its limit.
+    pub(crate) is_truncated: bool,
 }
 
 /// Returns the services that are down and that the caller may read.
 pub(crate) async fn down_services(naming: &Naming, caller: &Caller) -> DownServices {
-    let keys: Vec<_> =
-        tracked_services(naming).into_iter().filter(|it| caller.can_list(it)).collect();
+    let tracked = tracked_services(naming);
+    let counts = OutageCounts::new(&tracked);
+    let keys: Vec<_> = tracked.into_iter().filter(|it| caller.can_list(it)).collect();
+    let is_truncated =
+        keys.iter().any(|it| !counts.has_room(&Tenant::namespace(it.namespace()), 0));
     let (activities, silent_nodes) = activity::gather(&naming.node, keys.clone()).await;
     let services = keys.into_iter().filter_map(|key| {
         let Outage { since_ms, cause, subscribers } = find(naming, &key)?;
@@ -40,7 +78,7 @@ pub(crate) async fn down_services(naming: &Naming, caller: &Caller) -> DownServi
         let instances = records::snapshot(&naming.node, &key).instances.len();
         Some(DownService { key, since_ms, cause, instances, subscribers })
     });
-    DownServices { services: services.collect(), silent_nodes }
+    DownServices { services: services.collect(), silent_nodes, is_truncated }
 }
 
 /// Returns the outage of a service that is down now.
@@ -67,4 +105,20 @@ pub(super) fn is_serving(node: &Node, key: &ServiceKey) -> bool {
     let entries = state.kv_entries_with_prefix(Table::Instance, &prefix);
     let mut persistent = entries.filter_map(|(_, entry)| records::read::<Instance>(entry));
     node.naming().has_serving_record(key) || persistent.any(|it| it.value.is_serving())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn full_namespace_leaves_room_for_others() {
+        let mut counts = OutageCounts::new(&BTreeSet::new());
+        let fill = |(namespace, callers)| {
+            let service = ServiceKey::new(namespace, "G", "s").unwrap();
+            (0..9000).filter(|_| counts.admit(&service, callers)).count()
+        };
+        let admitted = [("shop", 0), ("shop", 1), ("pay", 0), ("pay", 1), ("ads", 0)].map(fill);
+        assert_eq!(admitted, [2000, 2000, 1000, 1000, 500]);
+    }
 }

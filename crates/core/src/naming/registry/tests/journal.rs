@@ -41,7 +41,9 @@ async fn heartbeat_changes_are_recorded_once_and_suspected_everywhere() {
     let late = (80, Unhealthy, HeartbeatExpired);
     let expected = [late, (80, Healthy, HeartbeatResumed), late, (80, Removed, HeartbeatExpired)];
     assert_eq!(cluster.changes(), expected);
-    assert_eq!(cluster.nodes[1].take_suspects(9), [(service("s"), Suspicion::LostInstance)]);
+    assert!(
+        matches!(&cluster.nodes[1].take_suspects(9)[..], [(key, Some(_))] if *key == service("s"))
+    );
 }
 
 #[tokio::test]

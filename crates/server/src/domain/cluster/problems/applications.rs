@@ -13,6 +13,9 @@ pub(super) fn add_services(report: &mut ProblemReport, found: &DownServices) {
     if found.silent_nodes > 0 {
         report.add_gap(GapReason::NoResponse, &[ProblemCheck::Services]);
     }
+    if found.is_truncated {
+        report.add_gap(GapReason::Truncated, &[ProblemCheck::Services]);
+    }
     report.problems.extend(found.services.iter().map(service_problem));
 }
 

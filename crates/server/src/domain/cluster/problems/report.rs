@@ -7,6 +7,7 @@ use quorate_core::naming::ChangeCause;
 use serde::Serialize;
 
 use crate::domain::applications::clients::ClientCause;
+use crate::domain::operation::turns::in_turns;
 use crate::domain::safe_changes::integrations::webhook::DeliveryCause;
 use crate::domain::safe_changes::rollout::record::RolloutCause;
 
@@ -36,6 +37,28 @@ pub(crate) struct Problem {
     /// The time of the failure in Unix milliseconds, if it is known.
     pub(super) time: Option<u64>,
     pub(super) subject: ProblemSubject,
+}
+
+impl Problem {
+    /// Orders by severity, subscribers and then newest first. Alarms lead, because they can cause
+    /// the other problems.
+    fn impact(&self) -> impl Ord + use<> {
+        let is_alarm = matches!(self.subject, ProblemSubject::Cluster { .. });
+        let subscribers = if let ProblemSubject::Service { subscribers, .. } = self.subject {
+            subscribers
+        } else {
+            0
+        };
+        (self.severity, Reverse((is_alarm, subscribers, self.time)))
+    }
+
+    fn namespace(&self) -> Option<String> {
+        use ProblemSubject::{Rollout, Service};
+        let (Service { namespace, .. } | Rollout { namespace, .. }) = &self.subject else {
+            return None;
+        };
+        Some(namespace.clone())
+    }
 }
 
 /// The facts from which the console builds a problem's link and translated text.
@@ -135,17 +158,20 @@ impl ProblemReport {
         }
     }
 
-    /// Sorts by severity, then newest first. Alarms lead, because they can cause the other problems.
+    /// Sorts by impact. Namespaces share each code's limit equally.
     pub(super) fn sorted_and_limited(mut self) -> Self {
-        self.problems.sort_by_key(|it| {
-            (it.severity, !matches!(it.subject, ProblemSubject::Cluster { .. }), Reverse(it.time))
-        });
-        let (total, mut counts) = (self.problems.len(), BTreeMap::<String, usize>::new());
-        self.problems.retain(|problem| {
+        self.problems.sort_by_key(Problem::impact);
+        let ranked = self.problems.into_iter().enumerate().collect();
+        let mut ranked: Vec<_> =
+            in_turns(ranked, |(_, it): &(_, Problem)| (it.code.clone(), it.namespace())).collect();
+        let (total, mut counts) = (ranked.len(), BTreeMap::<String, usize>::new());
+        ranked.retain(|(_, problem)| {
             let count = counts.entry(problem.code.clone()).or_default();
             *count += 1;
             *count <= MAX_PROBLEMS_PER_CODE
         });
+        ranked.sort_by_key(|(rank, _)| *rank);
+        self.problems = ranked.into_iter().map(|(_, problem)| problem).collect();
         self.omitted = total - self.problems.len();
         self
     }

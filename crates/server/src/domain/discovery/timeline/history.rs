@@ -1,6 +1,7 @@
 //! This node's events, limited in size. They are kept as the JSON lines of the file, so that an
 //! event is serialized only once.
 
+use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 
 use quorate_core::naming::{ChangeEffect, ServiceKey};
@@ -129,22 +130,35 @@ impl EventHistory {
         }
     }
 
-    /// Shortens the longest histories. If that is not enough, removes the least recently changed
-    /// services, starting with those that have only registrations.
+    /// Trims the largest namespaces to an equal size. In each, it shortens the longest histories. If
+    /// that is not enough, it removes the least recently changed services, starting with those that
+    /// have only registrations.
     fn trim(&mut self) {
-        let mut count = MAX_EVENTS_PER_SERVICE / 2;
-        while self.bytes > TRIMMED_BYTES && count >= MIN_EVENTS_PER_SERVICE {
-            self.bytes -= self.services.values_mut().map(|it| it.keep_newest(count)).sum::<usize>();
-            count /= 2;
+        let mut namespaces = HashMap::<&str, (usize, Vec<&mut ServiceHistory>)>::new();
+        for (service, history) in &mut self.services {
+            let (bytes, all) = namespaces.entry(service.namespace()).or_default();
+            *bytes += history.events.iter().map(|it| it.line.len()).sum::<usize>();
+            all.push(history);
         }
-        let mut all: Vec<_> = self.services.values_mut().collect();
-        all.sort_by_cached_key(|it| (it.has_incident(), it.events.back().map(|it| it.time_ms)));
-        for history in all {
-            if self.bytes <= TRIMMED_BYTES {
-                break;
+        let mut namespaces: Vec<_> = namespaces.into_values().collect();
+        namespaces.sort_by_key(|(bytes, _)| Reverse(*bytes));
+        self.bytes = 0;
+        while let Some((mut bytes, mut all)) = namespaces.pop() {
+            let share = (TRIMMED_BYTES - self.bytes) / (namespaces.len() + 1);
+            let mut count = MAX_EVENTS_PER_SERVICE / 2;
+            while bytes > share && count >= MIN_EVENTS_PER_SERVICE {
+                bytes -= all.iter_mut().map(|it| it.keep_newest(count)).sum::<usize>();
+                count /= 2;
             }
-            self.bytes -= history.keep_newest(0);
-            self.gaps.trimmed_ms = self.gaps.trimmed_ms.max(history.trimmed_ms);
+            all.sort_by_cached_key(|it| (it.has_incident(), it.events.back().map(|it| it.time_ms)));
+            for history in all {
+                if bytes <= share {
+                    break;
+                }
+                bytes -= history.keep_newest(0);
+                self.gaps.trimmed_ms = self.gaps.trimmed_ms.max(history.trimmed_ms);
+            }
+            self.bytes += bytes;
         }
         self.services.retain(|_, history| !history.events.is_empty());
     }
@@ -253,5 +267,17 @@ mod tests {
             assert_eq!(history.load(&text), 2);
             assert_eq!(history.events(&service("s")).events.len(), 2);
         }
+    }
+
+    #[test]
+    fn retired_services_do_not_trim_another_namespace() {
+        let (mut history, other) =
+            (EventHistory::default(), ServiceKey::new("pay", "G", "s").unwrap());
+        (0..100).for_each(|time| history.push(other.clone(), event(ChangeEffect::Removed, time)));
+        for time in 100..3000 {
+            history.push(service(&time.to_string()), event(ChangeEffect::Removed, time));
+        }
+        assert!(history.bytes <= MAX_BYTES && history.events(&service("100")).events.is_empty());
+        assert_eq!(history.events(&other).events.len(), 100);
     }
 }

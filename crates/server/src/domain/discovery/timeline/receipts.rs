@@ -22,6 +22,7 @@ use super::pairing::{ChangeRecipient, ConfigConnection, ConnectionPairing, Regis
 use crate::domain::applications::client_identity::ClientIdentity;
 use crate::domain::applications::usage::{ClientRead, ReadProtocol, Usage};
 use crate::domain::operation::peer_query::{PeerQuery, TimelineQuery, query_all_counting_failures};
+use crate::domain::operation::turns::in_turns;
 use crate::domain::safe_changes::events::event::EventKey;
 use crate::platform::clock;
 
@@ -328,7 +329,9 @@ fn match_receipts(
             found.insert((recipient, read, &incident.service), it);
         }
     }
-    let events = found.into_iter().take(MAX_RECEIPTS).map(|((recipient, _, service), receipt)| {
+    let found =
+        in_turns(Vec::from_iter(found), |((.., service), _)| service.namespace().to_owned());
+    let events = found.take(MAX_RECEIPTS).map(|((recipient, _, service), receipt)| {
         let is_ambiguous = recipient == ChangeRecipient::Ambiguous;
         (ServiceKey::clone(service), ServiceEvent { is_ambiguous, ..ServiceEvent::from(receipt) })
     });

@@ -46,7 +46,7 @@ async fn block_is_explained_for_any_name_and_ends_with_password_reset() {
         assert_eq!(seen[0], seen[1]);
     }
     let server = format!("http://{}", client.address());
-    let command = ["namespace", "list", "--server", &server, "-u", "nacos", "--password-stdin"];
+    let command = ["namespace", "list", "--server", &server, "-u", "nacos"];
     let error = quorate_with(&command, &[], "forgotten").await.expect_failure();
     assert!(error.contains("too many failed logins"), "{error}");
     set_password(&auth, "password", "nacos", "N3w-secret!").await;

@@ -79,7 +79,6 @@ async fn crashed_process_is_one_chat_message_and_clean_shutdown_none() {
 #[ignore = "long-faults: stops thousands of services on three nodes"]
 async fn thousands_of_stopped_services_do_not_hide_another_outage() {
     let mut operator = Operator { auth: AuthCluster::start(3).await };
-    operator.auth.cluster.wait_for_feature_level().await;
     let bot = Bot::add(&operator, SLACK, "").await;
     operator.auth.wait_applied().await;
     let mut retired = TeamProcess::start(&operator, "dev", 0..2100).await;

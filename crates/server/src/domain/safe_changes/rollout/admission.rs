@@ -7,11 +7,11 @@ use quorate_core::command::ChangeItem;
 use quorate_core::store::State;
 use quorate_raft::error::{ProposeError, QuotaUsage};
 use quorate_raft::node::Node;
-use serde::Deserialize;
 
 use super::error::RolloutError;
 use super::storage::{self, MAX_PHASE_BYTES, RolloutPhase};
 use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::safe_changes::retention::namespace_of;
 
 const fn capacity(shared: u64, reserve: u64) -> SharedCapacity {
     SharedCapacity { shared, reserve, total: 4 * shared, retention: Duration::ZERO }
@@ -34,18 +34,13 @@ impl PendingUsage {
     /// Returns the number and the size. It admits the rollouts again in their order, so that every
     /// node finds the same levels.
     fn read(state: &State) -> [Self; 2] {
-        #[derive(Deserialize)]
-        struct RecordNamespace {
-            namespace: String,
-        }
         let [mut count, mut bytes] = [COUNT, BYTES].map(|capacity| Self {
             capacity,
             usage: TenantUsage::default(),
             guard: CapacityGuard::default(),
         });
         for (id, entry) in RolloutPhase::Pending.entries(state) {
-            let record = serde_json::from_slice::<RecordNamespace>(&entry.value);
-            let tenant = record.map_or(Tenant::Unassigned, |it| Tenant::namespace(&it.namespace));
+            let tenant = Tenant::namespace(&namespace_of(&entry.value));
             count.add(&tenant, 1);
             bytes.add(&tenant, storage::size(state, id, entry) as u64);
         }
@@ -67,18 +62,8 @@ impl PendingUsage {
     }
 }
 
-/// Returns whether the pending rollouts use less than half of each capacity, which leaves room for
-/// any other. It decodes no record.
-fn is_far_below_limits(state: &State) -> bool {
-    (RolloutPhase::Pending.entries(state).count() as u64) < COUNT.shared / 2
-        && (RolloutPhase::Pending.bytes(state) as u64) < BYTES.shared / 2
-}
-
 /// Returns a report if the pending rollouts are near a limit.
 pub(crate) fn report(state: &State) -> Option<CapacityReport> {
-    if is_far_below_limits(state) {
-        return None;
-    }
     PendingUsage::read(state).into_iter().find_map(PendingUsage::report)
 }
 
@@ -94,9 +79,6 @@ pub(super) fn check(
     size: usize,
 ) -> Result<(), RolloutError> {
     let usage @ QuotaUsage { used_bytes, quota_bytes } = node.quota_usage();
-    if used_bytes <= quota_bytes && is_far_below_limits(state) {
-        return Ok(());
-    }
     let (tenant, [mut count, mut bytes]) =
         (Tenant::namespace(namespace), PendingUsage::read(state));
     // Small rollouts are exempt from the data quota, so limit them here. Deletions always pass,

@@ -35,6 +35,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         &[
             "domain::access",
             "domain::cluster::after_restore",
+            "domain::cluster::capacity_alarms",
             "domain::ai",
             "domain::applications::clients",
             "domain::cluster::resource_counts",

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_core::key::{DataId, Group, GroupKey, NamespaceId};
-use quorate_core::long_poll::PollLimits;
 use quorate_core::time::WallClock;
 use quorate_raft::encryption::keyring::{EncryptionKey, Keyring};
 use quorate_raft::host::{Host, Simulation};
@@ -255,7 +254,6 @@ impl World {
             snapshot_interval: Duration::from_secs(3600),
             log_keep_bytes: LOG_KEEP_BYTES,
             segment_bytes: SEGMENT_BYTES,
-            poll_limits: PollLimits { polls: 1000, keys: 10_000 },
             wall_clock: WallClock::new(now),
             orphan_protect_percent: 50,
             data_limits: Default::default(),

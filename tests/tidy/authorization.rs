@@ -19,7 +19,6 @@ const BY_SERVER: &[(&str, usize, &str)] = &[
         3,
         "instances and subscriptions that are removed with their connection",
     ),
-    ("api/http/nacos/config/v1/listen.rs", 1, "the request has no key"),
     ("domain/ai/catalog.rs", 1, "the namespaces that an operator has published to everyone"),
     ("domain/ai/changes.rs", 2, "the documents of an authorized MCP server or agent"),
     (

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use quorate_core::content::Md5;
 use quorate_core::key::{DataId, Group, GroupKey, NamespaceId};
-use quorate_core::long_poll::{PollLimits, PollResult, PollService, PolledKey};
+use quorate_core::long_poll::{PollResult, PollService, PolledKey};
 use quorate_core::model::gray::{ClientLabels, PublishedVersions};
 use quorate_core::watch::{ClientMd5, NotifyQueue, WaiterId, WatchIndex};
 use tokio::runtime::{Builder, Runtime};
@@ -67,10 +67,9 @@ struct Node {
 impl Node {
     fn new() -> Arc<Self> {
         let index = Arc::new(WatchIndex::new());
-        let capacity = PollLimits { polls: usize::MAX, keys: usize::MAX };
         Arc::new(Self {
             queue: NotifyQueue::new(Arc::clone(&index)),
-            polls: PollService::new(Arc::clone(&index), capacity, Instant::now()),
+            polls: PollService::new(Arc::clone(&index), Instant::now()),
             index,
         })
     }

@@ -59,30 +59,12 @@ pub struct PolledKey {
     pub tag: u8,
 }
 
-/// The limits of a [`PollService`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PollLimits {
-    /// Maximum number of concurrent polls.
-    pub polls: usize,
-    /// Maximum number of keys across all polls.
-    pub keys: usize,
-}
-
 /// The reason that a long poll was rejected. A rejected poll holds no resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PollRejected {
-    /// The node has reached its limit of concurrent polls.
-    #[error("too many long polls: the limit is {limit}")]
-    Polls {
-        /// The poll limit.
-        limit: usize,
-    },
-    /// The poll would exceed the node's total key limit.
-    #[error("too many keys in long polls: the limit is {limit}")]
-    Keys {
-        /// The key limit.
-        limit: usize,
-    },
+    /// The node has run out of IDs for polls or listeners.
+    #[error("too many long polls")]
+    Full,
     /// The server is stopping.
     #[error("the server is stopping")]
     Closed,
@@ -104,11 +86,10 @@ pub enum PollResult {
     Closed,
 }
 
-/// All open long polls of a node, with their deadlines and limits.
+/// All open long polls of a node, with their deadlines. The caller limits their number.
 #[derive(Debug)]
 pub struct PollService {
     index: Arc<WatchIndex>,
-    capacity: PollLimits,
     /// The instant from which deadline ticks are counted.
     start: Instant,
     shards: [Mutex<Slots>; SHARDS as usize],
@@ -126,10 +107,9 @@ pub struct PollService {
 impl PollService {
     /// Creates a service without polls. `start` is the current time, from which ticks are counted.
     #[must_use]
-    pub fn new(index: Arc<WatchIndex>, capacity: PollLimits, start: Instant) -> Arc<Self> {
+    pub fn new(index: Arc<WatchIndex>, start: Instant) -> Arc<Self> {
         Arc::new(Self {
             index,
-            capacity,
             start,
             shards: std::array::from_fn(|_| Mutex::new(Slots::new(1 << SLOT_BITS))),
             next_shard: AtomicU32::new(0),
@@ -145,20 +125,12 @@ impl PollService {
     /// before.
     ///
     /// # Errors
-    /// Returns [`PollRejected`] if a limit is reached or the server is stopping.
+    /// Returns [`PollRejected`] if no ID is free or the server is stopping.
     pub fn open(
         self: &Arc<Self>,
         keys: Vec<PolledKey>,
         labels: ClientLabels,
     ) -> Result<LongPoll, PollRejected> {
-        let PollLimits { polls, keys: limit } = self.capacity;
-        if !reserve(&self.open_polls, 1, polls) {
-            return Err(PollRejected::Polls { limit: polls });
-        }
-        if !reserve(&self.key_count, keys.len(), limit) {
-            self.open_polls.fetch_sub(1, Ordering::Relaxed);
-            return Err(PollRejected::Keys { limit });
-        }
         let shard = self.next_shard.fetch_add(1, Ordering::Relaxed) % SHARDS;
         let slot = {
             let mut slots = self.shard(shard).lock();
@@ -167,14 +139,12 @@ impl PollService {
             if self.closed.load(Ordering::SeqCst) {
                 Err(PollRejected::Closed)
             } else {
-                slots.open(labels).ok_or(PollRejected::Polls { limit: polls })
+                slots.open(labels).ok_or(PollRejected::Full)
             }
-        };
-        let slot = slot.inspect_err(|_| {
-            self.open_polls.fetch_sub(1, Ordering::Relaxed);
-            self.key_count.fetch_sub(keys.len(), Ordering::Relaxed);
-        })?;
-        // From here on, dropping the poll releases its slot, listeners and reserved capacity.
+        }?;
+        self.open_polls.fetch_add(1, Ordering::Relaxed);
+        self.key_count.fetch_add(keys.len(), Ordering::Relaxed);
+        // From here on, dropping the poll releases its slot and listeners.
         let mut poll = LongPoll {
             service: Arc::clone(self),
             number: (shard << SLOT_BITS) | slot,
@@ -255,12 +225,6 @@ impl PollService {
         self.key_count.load(Ordering::Relaxed)
     }
 
-    /// Returns the configured limits.
-    #[must_use]
-    pub const fn capacity(&self) -> PollLimits {
-        self.capacity
-    }
-
     /// Calls `read` with the labels of the poll's client.
     pub(crate) fn with_labels<T>(
         &self,
@@ -293,12 +257,6 @@ impl PollService {
 /// Returns a poll's index within its shard.
 const fn slot(number: u32) -> u32 {
     number & ((1 << SLOT_BITS) - 1)
-}
-
-/// Adds `more` to a counter. Returns false and changes nothing if the sum would exceed `limit`.
-fn reserve(counter: &AtomicUsize, more: usize, limit: usize) -> bool {
-    let add = |now: usize| now.checked_add(more).filter(|sum| *sum <= limit);
-    counter.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
 }
 
 impl Waiters for PollService {
@@ -358,7 +316,7 @@ impl LongPoll {
                 Listeners::Many(ids.into_boxed_slice())
             }
         };
-        if full { Err(PollRejected::Keys { limit: self.service.capacity.keys }) } else { Ok(()) }
+        if full { Err(PollRejected::Full) } else { Ok(()) }
     }
 
     /// Returns the keys passed to [`PollService::open`].

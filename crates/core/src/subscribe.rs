@@ -192,7 +192,6 @@ mod tests {
 
     use super::*;
     use crate::key::{DataId, Group, GroupKey, NamespaceId};
-    use crate::long_poll::PollLimits;
     use crate::model::gray::PublishedVersions;
     use crate::watch::WatchIndex;
 
@@ -232,8 +231,7 @@ mod tests {
         assert_ne!(again, second);
 
         let index = Arc::new(WatchIndex::new());
-        let capacity = PollLimits { polls: 1, keys: 1 };
-        let polls = PollService::new(Arc::clone(&index), capacity, Instant::now());
+        let polls = PollService::new(Arc::clone(&index), Instant::now());
         let waiters = AllWaiters { polls: &polls, subscribers: &subscribers };
         let key = GroupKey::new(
             &NamespaceId::public(),

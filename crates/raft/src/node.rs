@@ -181,9 +181,9 @@ impl Node {
             Alarm::new(
                 format!(
                     "connection limit reached: all {count} client connections are in use, so new \
-                     connections are rejected"
+                     connections replace those without an authorized request"
                 ),
-                "raise the open file limit (ulimit -n), or add a node",
+                "raise the open file limit (ulimit -n) or the memory limit, or add a node",
             )
         });
         self.inner.context.alarms.set(AlarmKind::Connections, alarm, CONNECTION_ALARM_DELAY);

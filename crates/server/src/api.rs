@@ -2,10 +2,12 @@
 //!
 //! - [`http`], [`grpc`], [`dns`]: one module for each protocol.
 //! - [`state`]: the state that all handlers share.
+//! - [`client_connections`]: shares the connection limit among namespaces and users.
 //! - [`http_failover`]: moves HTTP clients away from a stale node.
 //! - [`native_types`]: the JSON bodies that the server shares with the CLI.
 //! - [`params`], [`rate_limit`]: parameter checks and rate limits.
 
+mod client_connections;
 pub(crate) mod dns;
 pub(crate) mod grpc;
 pub(crate) mod http;

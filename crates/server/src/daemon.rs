@@ -2,6 +2,7 @@
 //!
 //! - [`startup`]: builds the node and its servers. [`shutdown`] stops them.
 //! - [`prepare_data_dir`], [`bind`]: prepare the data directory and the listening sockets.
+//! - [`client_limits`]: derives the limits on connections and listeners.
 //! - [`auth_bootstrap`]: creates the first administrator of a new cluster.
 //! - [`nacos_container`]: warns about the variables and the volume of a Nacos container.
 //! - [`background_tasks`]: starts the maintenance and notification tasks.
@@ -12,6 +13,7 @@
 mod auth_bootstrap;
 mod background_tasks;
 mod bind;
+mod client_limits;
 mod nacos_container;
 mod peer_query_handler;
 pub mod prepare_data_dir;

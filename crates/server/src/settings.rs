@@ -53,6 +53,7 @@ use crate::audit::AuditRetention;
 use crate::auth::records::AuthMode;
 use crate::auth::{IssuerFiles, LdapSettings, NacosTokenKey};
 use crate::platform::key_file::KeyFile;
+use crate::platform::memory_limit::memory_limit;
 use crate::platform::tls::Tls;
 use crate::platform::tls::peers::PeerTls;
 use crate::telemetry::logging::LogFormat;
@@ -352,6 +353,7 @@ fn audit_retention(reader: &mut SettingsReader) -> AuditRetention {
 
 impl LimitSettings {
     fn read(reader: &mut SettingsReader) -> Self {
+        let body_bytes = reader.size("form_body_max_bytes", 1024..=1024 * MIB, 32 * MIB);
         let limits = Self {
             max_held_polls: reader.optional_limit("max_held_polls"),
             max_grpc_connections: reader.optional_limit("max_grpc_connections"),
@@ -362,15 +364,11 @@ impl LimitSettings {
             max_keys_per_poll: reader
                 .value("max_keys_per_poll", |text| units::count(text, &(1..=1_000_000)))
                 .unwrap_or(10_000),
-            form_body_max_bytes: to_usize(reader.size(
-                "form_body_max_bytes",
-                1024..=1024 * MIB,
-                32 * MIB,
-            )),
+            form_body_max_bytes: to_usize(body_bytes),
             body_in_flight_max_bytes: to_usize(reader.size(
                 "body_in_flight_max_bytes",
                 1024..=64 * 1024 * MIB,
-                256 * MIB,
+                (memory_limit() / 8).max(2 * body_bytes).min(256 * MIB),
             )),
             proposal_deadline: reader.duration("proposal_deadline", 100..=60_000, 5000),
             poll_hold_min: reader.duration("poll_hold_min", 1..=60_000, 10_000),

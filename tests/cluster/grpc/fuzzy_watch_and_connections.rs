@@ -114,15 +114,13 @@ async fn fuzzy_watch_syncs_in_batches_then_pushes_changes() {
 async fn fuzzy_watch_patterns_are_limited_and_validated() {
     let cluster = Cluster::start(1).await;
     let mut grpc = client(&cluster, 0).await;
-    for number in 0..20 {
+    for number in 0..25 {
         let response = watch(&mut grpc, &format!("public>>G>>p{number}*"), true, &[]).await;
         assert!(response.is_success(), "{response:?}");
     }
     let response = watch(&mut grpc, "public>>G>>one-more", true, &[]).await;
-    assert_eq!(
-        (response.error_code(), &response.body["message"]),
-        (50310, &json!("fuzzy watch pattern over limit"))
-    );
+    assert_eq!(response.error_code(), 50310);
+    assert!(response.text.contains("fuzzy watch pattern over limit"), "{response:?}");
     // Closing a connection releases its patterns.
     drop(grpc);
     let mut grpc = client(&cluster, 0).await;
@@ -271,11 +269,11 @@ async fn connections_are_listed_and_rebalanced() {
 #[tokio::test]
 async fn connections_are_closed_when_over_limit() {
     let options = Options::default()
-        .with("--max-grpc-connections", "4")
+        .with("--max-grpc-connections", "1")
         .with("--max-grpc-connections-per-ip", "2");
     let cluster = Cluster::start_standalone(&options).await;
     let address = cluster.nodes()[0].grpc();
-    let (first, second) = (client(&cluster, 0).await, client(&cluster, 0).await);
+    let (first, mut second) = (client(&cluster, 0).await, client(&cluster, 0).await);
     // The third connection from one address is closed during setup.
     assert!(GrpcClient::set_up(address).await.is_err());
     let rejected_connections =
@@ -285,15 +283,10 @@ async fn connections_are_closed_when_over_limit() {
     let third = wait_until("a free connection slot", NOTIFY_TIMEOUT, async || {
         GrpcClient::set_up(address).await.ok()
     });
-    let third = third.await;
-    let mut all = vec![second, third];
-    // Open one more connection than the total limit allows.
-    for _ in 0..3 {
-        let Ok(mut extra) = GrpcClient::connect(address).await else { break };
-        if extra.request("ServerCheckRequest", &json!({})).await.is_ok() {
-            all.push(extra);
-        }
-    }
-    assert_eq!(all.len(), 4, "expected the total connection limit");
-    assert!(all[0].request("HealthCheckRequest", &json!({})).await.unwrap().is_success());
+    let mut third = third.await;
+    // A connection counts toward the total limit from its first request.
+    assert!(second.publish(&Key::new("k"), "1").await.unwrap().is_success());
+    assert_eq!(third.publish(&Key::new("k"), "2").await.unwrap().error_code(), 503);
+    assert!(!matches!(third.next().await, Ok(Some(_))), "expected a closed connection");
+    assert_eq!(second.query(&Key::new("k")).await.unwrap().as_deref(), Some("1"));
 }

@@ -429,9 +429,9 @@ async fn fuzzy_watch_reports_added_and_deleted_services() {
     assert_eq!(next().await, "DELETE_SERVICE public@@DEFAULT_GROUP@@s2");
     drop(first);
     assert_eq!(next().await, "DELETE_SERVICE public@@DEFAULT_GROUP@@s1");
-    for number in 0..20 {
+    for number in 0..25 {
         let body = watch(&format!("a>>b>>{number}"));
         let code = watcher.0.request("NamingFuzzyWatchRequest", &body).await.unwrap().error_code();
-        assert_eq!(code, if number < 19 { 0 } else { 50310 }, "pattern {number}");
+        assert_eq!(code, if number < 24 { 0 } else { 50310 }, "pattern {number}");
     }
 }

@@ -71,16 +71,11 @@ async fn connection_limit_reserves_descriptors_for_log() {
     node.client().publish(&Key::new("k"), "1").await.acknowledged();
     let mut open = Vec::new();
     for to in [node.client().address(), node.grpc(), node.peer_address()] {
-        open.extend(connect(to, FD_LIMIT).await);
+        open.extend(connect(to, FD_LIMIT / 2).await);
     }
-    // Once a new connection gets a 503 response, the node has processed all the idle connections.
+    // A new connection replaces one of the idle ones, after the node has accepted all of them.
     let late = Client::new(node.client().address());
-    let overloaded = wait_until("the connection limit", READY_TIMEOUT, async || {
-        late.get_path("/nacos/v1/cs/configs?dataId=k&group=G").await.ok()
-    })
-    .await;
-    assert_eq!((overloaded.status, overloaded.text()), (503, "caused: too many connections;"));
-    assert_eq!(overloaded.header("Retry-After"), Some("1"));
+    assert_eq!(late.read(&Key::new("k")).await.as_deref(), Some("1"));
     let used = open_files(node);
     assert!((FD_LIMIT / 2..FD_LIMIT - FD_LIMIT / 8).contains(&used), "{used} files are open");
 
@@ -94,11 +89,6 @@ async fn connection_limit_reserves_descriptors_for_log() {
     })
     .await;
     drop(open);
-    wait_until("a free connection slot", READY_TIMEOUT, async || {
-        let response = late.get_path("/nacos/v1/cs/configs?dataId=k&group=G").await.ok()?;
-        (response.status == 200).then_some(())
-    })
-    .await;
     assert_eq!(node.log().matches("---- start").count(), 1);
 }
 

@@ -45,13 +45,9 @@ struct Node {
 
 impl Node {
     fn new(keys: usize) -> Arc<Self> {
-        Self::with(keys, PollLimits { polls: usize::MAX, keys: usize::MAX })
-    }
-
-    fn with(keys: usize, capacity: PollLimits) -> Arc<Self> {
         let index = Arc::new(WatchIndex::new());
         Arc::new(Self {
-            polls: PollService::new(Arc::clone(&index), capacity, Instant::now()),
+            polls: PollService::new(Arc::clone(&index), Instant::now()),
             queue: Arc::new(NotifyQueue::new(Arc::clone(&index))),
             index,
             versions: (0..keys).map(|number| (key(number), AtomicU64::new(0))).collect(),
@@ -311,26 +307,6 @@ fn first_result_wins_and_wakes_latest_waker() {
             assert_eq!(format!("{:?}", end.expect("ended")), want);
         }
     }
-}
-
-#[test]
-fn open_is_rejected_until_capacity_is_released() {
-    let node = Node::with(1, PollLimits { polls: 3, keys: 10 });
-    let open = |count: usize| {
-        let keys = (0..count).map(|number| polled(number, ClientMd5::Empty)).collect();
-        node.polls.open(keys, ClientLabels::default())
-    };
-    let first = open(4).expect("has capacity");
-    let second = open(6).expect("has capacity");
-    assert_eq!(open(1).err(), Some(PollRejected::Keys { limit: 10 }));
-    let third = open(0).expect("has capacity");
-    assert_eq!(open(0).err(), Some(PollRejected::Polls { limit: 3 }));
-    assert_eq!((node.polls.open_polls(), node.index.listeners()), (3, 10));
-    drop((first, third));
-    assert_eq!(open(5).err(), Some(PollRejected::Keys { limit: 10 }));
-    drop(open(4).expect("has capacity"));
-    drop(second);
-    node.assert_empty();
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_core::long_poll::{PollLimits, PollService};
+use quorate_core::long_poll::PollService;
 use quorate_core::subscribe::{AllWaiters, Subscribers};
 use quorate_core::watch::WatchIndex;
 use tokio::time::Instant;
@@ -17,8 +17,8 @@ pub(super) struct Notifications {
 }
 
 impl Notifications {
-    pub(super) fn new(index: Arc<WatchIndex>, limits: PollLimits) -> Self {
-        let polls = PollService::new(Arc::clone(&index), limits, Instant::now());
+    pub(super) fn new(index: Arc<WatchIndex>) -> Self {
+        let polls = PollService::new(Arc::clone(&index), Instant::now());
         Self { index, polls, subscribers: Subscribers::default() }
     }
 

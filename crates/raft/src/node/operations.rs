@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::codec::encode_command;
 use quorate_core::command::{Command, Reply};
 use quorate_core::time::{LogTime, MonotonicTime, Revision, WallClock};
 use tokio::time::Instant;
@@ -33,18 +32,17 @@ impl Node {
         self.inner.proposer.propose(command, deadline).await
     }
 
-    /// Like [`Self::propose`], but the caller keeps the command, so that it can retry a rejected
-    /// write without a copy.
+    /// Like [`Self::propose`], for the result of [`quorate_core::codec::encode_command`].
     ///
     /// # Errors
     /// As [`Self::propose`].
-    pub async fn propose_borrowed(
+    pub async fn propose_encoded(
         &self,
-        command: &Command,
+        command: Bytes,
         deadline: Instant,
     ) -> Result<Reply, ProposeError> {
         self.wait_for_first_level(deadline).await?;
-        self.inner.proposer.propose_encoded(encode_command(command), deadline).await
+        self.inner.proposer.propose_encoded(command, deadline).await
     }
 
     /// Commits an entry that changes nothing, and returns the monotonic cluster time at it.

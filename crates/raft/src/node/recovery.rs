@@ -355,7 +355,6 @@ mod tests {
     use openraft::storage::{IOFlushed, RaftLogStorage};
     use prometheus_client::registry::Registry;
     use quorate_core::command::{Command, Proposal, ProposalId};
-    use quorate_core::long_poll::PollLimits;
     use quorate_core::store::Store;
     use quorate_core::time::{Revision, Timestamp, WallClock};
 
@@ -389,7 +388,6 @@ mod tests {
             snapshot_interval: Duration::ZERO,
             log_keep_bytes: 0,
             segment_bytes: 65_536,
-            poll_limits: PollLimits { polls: 0, keys: 0 },
             wall_clock: WallClock::new(|| 0),
             orphan_protect_percent: 50,
             data_limits: Default::default(),

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::long_poll::PollLimits;
 use quorate_core::time::WallClock;
 
 use super::history_retention::HistoryRetention;
@@ -63,8 +62,6 @@ pub struct NodeSettings {
     pub log_keep_bytes: u64,
     /// Size of one log segment.
     pub segment_bytes: u32,
-    /// Limits on pending long polls and their keys.
-    pub poll_limits: PollLimits,
     /// The wall clock.
     pub wall_clock: WallClock,
     /// Threshold, in percent of a service's instances, above which the ephemeral instances of an

@@ -269,7 +269,7 @@ async fn assemble(
         raft,
         peers,
     };
-    let notifications = Notifications::new(index, settings.poll_limits);
+    let notifications = Notifications::new(index);
     let (state, cluster_tasks) =
         NodeState::new(context, network, notifications, &settings, &runtime, &caller_runtime).await;
     Ok((Node { inner: Arc::new(state) }, cluster_tasks))

@@ -91,7 +91,6 @@ mod tests {
     use std::time::Duration;
 
     use prometheus_client::registry::Registry;
-    use quorate_core::long_poll::PollLimits;
 
     use crate::host::Host;
     use crate::node::Node;
@@ -130,7 +129,6 @@ mod tests {
             snapshot_interval: Duration::from_hours(1),
             log_keep_bytes: 0,
             segment_bytes: 65_536,
-            poll_limits: PollLimits { polls: 1, keys: 1 },
             wall_clock: WallClock::new(|| 1),
             orphan_protect_percent: 50,
             data_limits: Default::default(),

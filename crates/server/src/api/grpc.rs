@@ -36,14 +36,17 @@ mod stream;
 mod unary;
 
 use std::collections::{BTreeMap, HashMap};
+use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_raft::node::connection_limit::{ConnectionClass, ConnectionPermit, accept};
+use quorate_core::capacity::CapacityPool;
+use quorate_raft::node::connection_limit::accept;
 use quorate_raft::node::supervisor::Supervisor;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -74,24 +77,12 @@ const RENOTIFY_INTERVAL: Duration = Duration::from_millis(50);
 const RESET_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a new connection to send its setup request.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
-/// Age at which a connection that has made no authorized request is closed. It applies only while
-/// the node is near its connection limit.
-const UNAUTHORIZED_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for receiving a complete message, and for a client to make progress reading a response.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A handle to the state shared by all connections.
 #[derive(Clone)]
 pub(crate) struct Server(Arc<GrpcState>);
-
-/// The limits on gRPC connections.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ConnectionLimits {
-    /// Maximum number of gRPC connections on this node.
-    pub(crate) connections: usize,
-    /// Maximum number of connections that report the same client IP in their setup request.
-    pub(crate) per_ip: usize,
-}
 
 /// The state behind [`Server`].
 pub(crate) struct GrpcState {
@@ -108,7 +99,8 @@ pub(crate) struct GrpcState {
     lock_waiters: LockWaitQueue,
     disconnected: Mutex<DisconnectedClients>,
     failover: Mutex<GrpcFailover>,
-    limits: ConnectionLimits,
+    /// Maximum number of connections that report the same client IP in their setup request.
+    max_per_ip: usize,
     connection_numbers: AtomicU64,
     push_ids: AtomicU64,
     push_scheduler: PushScheduler,
@@ -151,10 +143,10 @@ impl GrpcState {
             *count += 1;
             *count
         };
-        let is_over_limit = connection.setup().is_none() && count > self.limits.per_ip;
+        let is_over_limit = connection.setup().is_none() && count > self.max_per_ip;
         let set_up = if is_over_limit { SetupResult::Rejected } else { connection.set_up(setup) };
         if is_over_limit {
-            let limit = self.limits.per_ip;
+            let limit = self.max_per_ip;
             tracing::info!(
                 ip,
                 limit,
@@ -206,7 +198,13 @@ impl Server {
         &self.app
     }
 
-    pub(crate) fn new(app: App, limits: ConnectionLimits) -> Self {
+    /// Returns the resources of all protocols that have an alarm.
+    pub(crate) fn capacity_pools(&self) -> Vec<Arc<CapacityPool>> {
+        let own = self.patterns.pools.iter().chain([&self.lock_waiters.pool]);
+        own.cloned().chain(self.app.capacity_pools()).collect()
+    }
+
+    pub(crate) fn new(app: App, max_per_ip: usize) -> Self {
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
         Self(Arc::new(GrpcState {
             app,
@@ -217,7 +215,7 @@ impl Server {
             lock_waiters: LockWaitQueue::default(),
             disconnected: Mutex::default(),
             failover: Mutex::default(),
-            limits,
+            max_per_ip,
             connection_numbers: AtomicU64::new(0),
             push_ids: AtomicU64::new(0),
             push_scheduler: PushScheduler::new(workers),
@@ -240,7 +238,7 @@ pub(crate) fn spawn(tasks: &Supervisor, listener: TcpListener, server: Server) {
     tasks.essential("gRPC listener", serve(listener, server, tasks.stop_token().clone()));
 }
 
-/// Serves until `stop` is canceled. Connections beyond the limits are closed immediately.
+/// Serves until `stop` is canceled.
 async fn serve(listener: TcpListener, server: Server, stop: CancellationToken) {
     let tasks = TaskTracker::new();
     let local_port = listener.local_addr().map_or(0, |address| address.port());
@@ -248,26 +246,22 @@ async fn serve(listener: TcpListener, server: Server, stop: CancellationToken) {
     loop {
         let next = async {
             pacer.wait(&server.admission, &listener).await;
-            accept(&listener).await
+            (accept(&listener).await, server.app.connections.make_room().await)
         };
-        let (stream, peer) = tokio::select! {
+        let ((stream, peer), permit) = tokio::select! {
             accepted = next => accepted,
             () = stop.cancelled() => break,
         };
-        let is_free = server.connections.lock().len() < server.limits.connections;
-        let permit = is_free
-            .then(|| server.app.connection_limiter().try_acquire(ConnectionClass::Client))
-            .flatten();
         let Some(permit) = permit else {
             server.app.metrics.grpc_rejected.inc();
             continue;
         };
         // Convert an IPv4-mapped IPv6 address to plain IPv4, the form that gray release rules use.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        let connection = Connection::new(server.app.node.clone(), peer, local_port);
-        // Register the connection before spawning its task, so that the next limit check counts it.
-        let guard = ConnectionGuard::new(server.clone(), Arc::new(connection), permit);
-        tasks.spawn(run_connection(guard, stream, stop.clone()));
+        let connection = Arc::new(Connection::new(&server.app, peer, local_port));
+        let guard = ConnectionGuard::new(server.clone(), Arc::clone(&connection));
+        let served = server.app.connections.add(permit, Box::new(move || connection.close()));
+        tasks.spawn(served.serve(run_connection(guard, stream)));
     }
     // Close the listener first, so that new clients fail over to another node immediately.
     drop(listener);
@@ -277,7 +271,7 @@ async fn serve(listener: TcpListener, server: Server, stop: CancellationToken) {
 }
 
 /// Runs one connection, from the TLS handshake until it closes.
-async fn run_connection(guard: ConnectionGuard, stream: TcpStream, stop: CancellationToken) {
+async fn run_connection(guard: ConnectionGuard, stream: TcpStream) {
     // Disable Nagle's algorithm, which would delay pushes until earlier packets are acknowledged.
     drop(stream.set_nodelay(true));
     let Some(tls) = &guard.server.app.http.tls else { return serve_stream(guard, stream).await };
@@ -285,14 +279,20 @@ async fn run_connection(guard: ConnectionGuard, stream: TcpStream, stop: Cancell
     let on_handshake = || guard.server.admission.add(&guard.connection);
     let peer = guard.connection.peer.ip();
     let received = tls.accept(stream, peer, Protocol::Grpc, metrics, on_handshake);
-    match stop.run_until_cancelled(received).await {
-        Some(Ok(AcceptedStream::Plain(stream))) => serve_stream(guard, stream).await,
-        Some(Ok(AcceptedStream::Tls(stream))) => Box::pin(serve_stream(guard, stream)).await,
-        Some(Ok(AcceptedStream::PlaintextRejected(_))) => {
+    let closing = poll_fn(|context| {
+        if guard.connection.poll_closing(context) { Poll::Ready(()) } else { Poll::Pending }
+    });
+    let received = tokio::select! {
+        received = received => received,
+        () = closing => return,
+    };
+    match received {
+        Ok(AcceptedStream::Plain(stream)) => serve_stream(guard, stream).await,
+        Ok(AcceptedStream::Tls(stream)) => Box::pin(serve_stream(guard, stream)).await,
+        Ok(AcceptedStream::PlaintextRejected(_)) => {
             tracing::debug!("plaintext gRPC connection rejected: TLS is required")
         }
-        Some(Err(error)) => tracing::debug!(%error, "failed to accept gRPC connection"),
-        None => {}
+        Err(error) => tracing::debug!(%error, "failed to accept gRPC connection"),
     }
 }
 
@@ -309,12 +309,10 @@ struct ConnectionGuard {
     server: Server,
     connection: Arc<Connection>,
     number: u64,
-    /// The connection's slot in the node's connection limit, released on drop.
-    _permit: ConnectionPermit,
 }
 
 impl ConnectionGuard {
-    fn new(server: Server, connection: Arc<Connection>, permit: ConnectionPermit) -> Self {
+    fn new(server: Server, connection: Arc<Connection>) -> Self {
         let number = server.connection_numbers.fetch_add(1, Ordering::Relaxed);
         let mut connections = server.connections.lock();
         connections.insert(number, Arc::clone(&connection));
@@ -322,13 +320,13 @@ impl ConnectionGuard {
             connection.close();
         }
         drop(connections);
-        Self { server, connection, number, _permit: permit }
+        Self { server, connection, number }
     }
 }
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        let Self { server, connection, number, _permit } = self;
+        let Self { server, connection, number } = self;
         connection.record_disconnect(&server.app.client_activity);
         if let Some(closed) = connection.config_connection() {
             server.app.timeline.registrants.note_closed(closed);
@@ -368,7 +366,8 @@ async fn run_maintenance(server: Server) {
         server.app.metrics.sample_grpc(all.len(), watches, pending);
         let (open, limit) =
             (server.app.metrics.open_connections(), server.app.connection_limiter().client_limit());
-        server.app.node.set_connection_alarm((open >= limit).then_some(limit));
+        // A short request replaces a connection and leaves its slot free, which must not end the alarm.
+        server.app.node.set_connection_alarm((open >= limit - limit / 64).then_some(limit));
         naming_lifecycle::deregister_expired(&server, now);
         inactive = all;
         inactive.retain(|connection| connection.outbox.lock().renotify(now));
@@ -385,11 +384,6 @@ fn check_connection(server: &Server, connection: &Connection, now: Instant) -> u
             "closing gRPC connection: client is too slow to send or receive a message"
         );
         server.app.metrics.connections_timed_out.inc();
-        connection.close();
-        return 0;
-    }
-    if connection.is_unauthorized_for(UNAUTHORIZED_TIMEOUT) && server.app.is_near_connection_limit()
-    {
         connection.close();
         return 0;
     }

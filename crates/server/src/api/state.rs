@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use prometheus_client::registry::Registry;
+use quorate_core::capacity::CapacityPool;
 use quorate_raft::node::Node;
 use quorate_raft::node::connection_limit::ConnectionLimiter;
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
+use super::client_connections::ClientConnections;
 use super::http_failover::HttpFailover;
 use super::rate_limit::RateLimiters;
 use crate::audit::{Actor, AuditLog};
@@ -21,21 +22,25 @@ use crate::domain::ai::registry::AiRegistry;
 use crate::domain::applications::clients::activity::ClientActivity;
 use crate::domain::applications::usage::Usage;
 use crate::domain::cluster::traffic_history::TrafficSeries;
+use crate::domain::config::long_poll::ListenerCapacity;
 use crate::domain::config::poll_switches::SwitchCache;
 use crate::domain::config::read_tracker::ReadTracker;
 use crate::domain::discovery::state::{Naming, NamingSettings};
 use crate::domain::discovery::timeline::ServiceTimeline;
+use crate::domain::operation::propose::WRITE_QUEUE;
 use crate::domain::operation::scan_cancellation::{CancelGuard, Cancellation};
 use crate::domain::safe_changes::integrations::Integrations;
 use crate::domain::safe_changes::rollout::status::RolloutStatus;
+use crate::platform::fair_queue::{FairQueue, QueueSize};
 use crate::platform::memory_budget::Budget;
+use crate::platform::request_tenant;
 use crate::platform::tls::Tls;
 use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass, WorkError};
 use crate::settings::{AiSettings, BackupSettings, ProxyHeader};
 use crate::telemetry::metrics::Metrics;
 
-/// Maximum number of concurrent searches, as in Nacos (`nacos.config.search.max_capacity`).
-const MAX_SEARCHES: usize = 4;
+/// Four scans run at once, as in Nacos (`nacos.config.search.max_capacity`).
+const SCANS: QueueSize = QueueSize { slots: 4, places: 10_000 };
 /// Maximum time that a scan waits to start while the limit on concurrent scans is reached.
 const SCAN_PERMIT_TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -66,6 +71,9 @@ pub(crate) struct Limits {
     /// The connection limit, shared by the HTTP, gRPC and DNS ports. Clients beyond it get an
     /// error.
     pub(crate) connection_limiter: ConnectionLimiter,
+    /// The limit of `max_grpc_connections`, if it is set.
+    pub(crate) grpc_connections: Option<Arc<CapacityPool>>,
+    pub(crate) listeners: ListenerCapacity,
     /// Timeout for request headers, and for an idle connection between requests.
     pub(crate) header_timeout: Duration,
     /// Maximum pause while a request body is received.
@@ -107,6 +115,7 @@ pub(crate) struct AppState {
     pub(crate) http: HttpSettings,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) registry: Arc<Registry>,
+    pub(super) connections: Arc<ClientConnections>,
     pub(crate) bodies: Budget,
     /// The memory budget for uploaded archives, separate so that imports cannot starve other
     /// requests.
@@ -135,10 +144,10 @@ pub(crate) struct AppState {
     /// The secrets that authenticate operators on other hosts.
     pub(crate) cluster_secrets: Vec<String>,
     /// Limits concurrent searches, each of which scans all configs.
-    pub(crate) searches: Arc<Semaphore>,
+    pub(crate) searches: FairQueue,
     /// Limits concurrent scans of all services. It is separate from `searches`, so that config
     /// searches cannot block the service lists that clients depend on.
-    pub(crate) service_lists: Arc<Semaphore>,
+    pub(crate) service_lists: FairQueue,
     /// Records which clients have read a config, while a publish of it waits for its listeners.
     pub(crate) read_tracker: ReadTracker,
     /// The readers of each config and the callers of each service.
@@ -206,20 +215,16 @@ impl App {
         let integrations =
             Integrations::new(node.clone(), &auth, &naming.health_check_filter, outbound_networks);
         let auth = Auth::new(node.clone(), auth, Arc::clone(&audit));
-        let naming = Arc::new(Naming::new(node.clone(), Arc::clone(&metrics), naming));
-        let (bodies, responses) = (
-            Budget::new(limits.bodies_in_flight_bytes),
-            Budget::new(limits.bodies_in_flight_bytes),
-        );
-        let imports = Budget::new((limits.bodies_in_flight_bytes / 4).max(2 * limits.body_bytes));
-        let unauthenticated_bodies =
-            Budget::new((limits.bodies_in_flight_bytes / 16).max(2 * limits.body_bytes));
+        let memory = Arc::clone(&limits.listeners.memory);
+        let naming = Arc::new(Naming::new(node.clone(), Arc::clone(&metrics), naming, memory));
+        let (bytes, min) = (limits.bodies_in_flight_bytes, 2 * limits.body_bytes);
         let rate_limiter = RateLimiters::new(limits.requests_per_user, limits.requests_per_address);
         let switches = SwitchCache::new(limits.poll_hold_min);
 
         Self {
             shared: Arc::new(AppState {
                 timeline: Arc::new(ServiceTimeline::new(Arc::clone(&naming))),
+                connections: ClientConnections::new(limits.connection_limiter.clone()),
                 ai: AiRegistry::new(node.clone()),
                 node,
                 backup,
@@ -228,10 +233,13 @@ impl App {
                 http,
                 metrics,
                 registry,
-                bodies,
-                imports,
-                unauthenticated_bodies,
-                responses,
+                bodies: Budget::new("request bodies", bytes),
+                imports: Budget::new("imports", (bytes / 4).max(min)),
+                unauthenticated_bodies: Budget::new(
+                    "request bodies with credentials",
+                    (bytes / 16).max(min),
+                ),
+                responses: Budget::new("responses", bytes),
                 rate_limiter,
                 http_failover: Arc::default(),
                 switches,
@@ -243,8 +251,8 @@ impl App {
                 integrations: Arc::new(integrations),
                 rollouts,
                 cluster_secrets,
-                searches: Arc::new(Semaphore::new(MAX_SEARCHES)),
-                service_lists: Arc::new(Semaphore::new(MAX_SEARCHES)),
+                searches: FairQueue::new("searches", SCANS),
+                service_lists: FairQueue::new("service lists", SCANS),
                 read_tracker: ReadTracker::new(),
                 usage: Arc::default(),
                 traffic: Arc::default(),
@@ -258,12 +266,20 @@ impl App {
         &self.limits.connection_limiter
     }
 
-    /// Returns whether access control is enforced and 90% of the client connections are in use. If
-    /// so, connections without an authorized request are closed first.
-    pub(crate) fn is_near_connection_limit(&self) -> bool {
-        let (open, limit) =
-            (self.metrics.open_connections(), self.connection_limiter().client_limit());
-        open >= limit - limit / 10 && self.auth.auth_state() == AuthState::Enforcing
+    /// Returns the resources that have an alarm. Imports have none, because one may fill its budget.
+    pub(crate) fn capacity_pools(&self) -> Vec<Arc<CapacityPool>> {
+        let Limits { listeners, grpc_connections, .. } = &self.limits;
+        let budgets =
+            [&self.bodies, &self.unauthenticated_bodies, &self.responses, &self.ai.pending];
+        [&self.connections.pool, &listeners.memory]
+            .into_iter()
+            .chain(grpc_connections)
+            .chain(&listeners.polls)
+            .chain(budgets.map(Budget::pool))
+            .chain([&self.searches, &self.service_lists, &*WRITE_QUEUE].map(FairQueue::pool))
+            .chain(WORK_QUEUE.pools())
+            .cloned()
+            .collect()
     }
 
     /// Returns the context for an access control change by `actor`.
@@ -271,22 +287,24 @@ impl App {
         AccessTransaction { node: &self.node, access: &self.auth, actor, deadline: self.deadline() }
     }
 
-    /// Runs a long scan on a blocking thread once `permits` has a permit. The connection limit bounds
-    /// the number of waiters. The scan is canceled when the returned future is dropped.
+    /// Runs a long scan on a blocking thread once it has a slot of `queue`. The scan is canceled when
+    /// the returned future is dropped.
     pub(crate) async fn scan_blocking<T: Send + 'static>(
         &self,
-        permits: &Arc<Semaphore>,
+        queue: &FairQueue,
         scan: impl FnOnce(&Self, &Cancellation) -> T + Send + 'static,
     ) -> Result<T, ScanError> {
-        let permit = timeout(SCAN_PERMIT_TIMEOUT, Arc::clone(permits).acquire_owned()).await;
-        let permit = permit.ok().and_then(Result::ok).ok_or(ScanError::Overloaded)?;
+        let (job, deadline) =
+            (QueueSize { slots: 1, places: 1 }, Instant::now() + SCAN_PERMIT_TIMEOUT);
+        let permit = queue.enter(request_tenant::current, job, deadline).await;
+        let permit = permit.ok_or(ScanError::Overloaded)?;
         // Dropping this guard with the request cancels the scan.
         let cancel_guard = CancelGuard::default();
         let (app, cancellation) = (self.clone(), cancel_guard.cancellation());
-        let scanned = tokio::task::spawn_blocking(move || {
+        let scanned = tokio::task::spawn_blocking(request_tenant::in_thread(move || {
             let _turn = permit;
             scan(&app, &cancellation)
-        });
+        }));
         scanned.await.map_err(|_| ScanError::Internal)
     }
 

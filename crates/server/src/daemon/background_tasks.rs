@@ -6,6 +6,7 @@ use quorate_raft::node::supervisor::Supervisor;
 
 use super::auth_bootstrap::{self, AuthBootstrapSettings};
 use super::sd_notify;
+use crate::api::grpc::Server;
 use crate::api::state::App;
 use crate::domain::access::{audit, maintenance, oidc_refresh};
 use crate::domain::ai::mcp::direct_sync;
@@ -26,10 +27,14 @@ use crate::settings::Settings;
 /// Starts the tasks of all features.
 pub(super) fn spawn(
     tasks: &Supervisor,
-    app: &App,
+    server: &Server,
     settings: &Settings,
     expiry: Arc<ExpiryMonitor>,
 ) {
+    let app = server.app();
+    tasks.restartable("capacity alarms", server.clone(), |server| {
+        capacity_alarms::run(server.app().node.clone(), server.capacity_pools())
+    });
     spawn_discovery(tasks, app);
     spawn_maintenance(tasks, app);
     spawn_access_control(tasks, app, settings);
@@ -53,9 +58,6 @@ fn spawn_maintenance(tasks: &Supervisor, app: &App) {
     tasks.restartable("console updates", invalidations, invalidation::run_polling);
     tasks.restartable("lock expiry", app.node.clone(), lock::run_sweeper);
     tasks.restartable("restore alarm", app.node.clone(), after_restore::run_alarm);
-    tasks.restartable("capacity alarms", app.clone(), |app| {
-        capacity_alarms::run(app.node.clone(), Vec::new())
-    });
     if app.ai_settings.is_enabled {
         tasks.restartable("MCP endpoint sync", app.node.clone(), direct_sync::run);
     }

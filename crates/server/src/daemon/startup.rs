@@ -8,7 +8,6 @@ use std::time::Duration;
 use anyhow::Context;
 use futures_util::FutureExt;
 use prometheus_client::registry::Registry;
-use quorate_core::long_poll::PollLimits;
 use quorate_core::time::WallClock;
 use quorate_raft::admin::peer_probe::PeerProbe;
 use quorate_raft::host::Host;
@@ -22,7 +21,9 @@ use tokio::net::TcpListener;
 use super::bind::{self, Listeners};
 use super::peer_query_handler::ServerQueryHandler;
 use super::shutdown_signals::ShutdownSignals;
-use super::{background_tasks, nacos_container, prepare_data_dir, sd_notify, shutdown};
+use super::{
+    background_tasks, client_limits, nacos_container, prepare_data_dir, sd_notify, shutdown,
+};
 use crate::api::state::{self, App, AppParts};
 use crate::api::{dns, grpc, http};
 use crate::audit::{AuditEvent, AuditLog};
@@ -44,9 +45,6 @@ use crate::telemetry::metrics::Metrics;
 
 /// Maximum time without new data while a request body is being received.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum number of config keys in all held long polls together. At 64 bytes each, they take 256
-/// MiB.
-const MAX_WATCHED_KEYS: usize = 4 << 20;
 
 impl Listeners {
     fn ports(&self) -> std::io::Result<Ports> {
@@ -92,8 +90,11 @@ struct Ports {
 pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     crate::api::params::set_ascii_names_only(settings.limits.param_check);
     RolloutTiming { interval: settings.limits.rollout_check_interval }.install();
-    let limiter =
-        fd_limit::connection_limiter(fd_limit::raise_file_limit(), segments(&settings.raft));
+    let limiter = fd_limit::connection_limiter(
+        fd_limit::raise_file_limit(),
+        segments(&settings.raft),
+        client_limits::max_connections(&settings),
+    );
     let connections = limiter.client_limit();
     prepare_data_dir::prepare(&settings)?;
     let listeners = Listeners::bind(&settings).await?;
@@ -106,7 +107,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     let max_polls = settings.limits.max_held_polls.unwrap_or(connections).min(connections);
     let local_member = member(&settings, &ports);
     let raft_settings =
-        node_settings(&settings, local_member.clone(), command(&ports.http_address), max_polls)?;
+        node_settings(&settings, local_member.clone(), command(&ports.http_address))?;
     let Listeners { http, grpc, peer, dns, mcp_registry } = listeners;
     let at = (http.local_addr()?, grpc.local_addr()?, peer.local_addr()?);
     let node = Node::start(raft_settings, peer.into_std()?, limiter.clone(), &mut registry).await?;
@@ -140,11 +141,12 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         outbound_networks: settings.outbound_networks.clone(),
     });
     let usage = UsageFile::open(&settings.data_dir, &node, &app.naming, &app.usage);
-    let server = grpc::Server::new(app.clone(), grpc_limits(&settings, connections));
+    let per_ip = settings.limits.max_grpc_connections_per_ip.unwrap_or(connections);
+    let server = grpc::Server::new(app.clone(), per_ip);
     let query_handler = ServerQueryHandler { node: node.clone(), server: server.clone() };
     node.set_query_handler(Arc::new(query_handler));
     let tasks = node.task_group();
-    background_tasks::spawn(&tasks, &app, &settings, expiry);
+    background_tasks::spawn(&tasks, &server, &settings, expiry);
     tasks.restartable("usage records", Arc::clone(&usage), UsageFile::run);
     if let Some(sockets) = dns {
         dns::spawn(&tasks, sockets, &app);
@@ -203,14 +205,13 @@ fn started() -> AuditEvent {
 /// The credentials are unusable.
 pub fn peer_probe(settings: &Settings) -> anyhow::Result<PeerProbe> {
     let member = Member { peer: settings.advertise.to_string(), ..Member::default() };
-    Ok(PeerProbe::new(&node_settings(settings, member, String::new(), 0)?)?)
+    Ok(PeerProbe::new(&node_settings(settings, member, String::new())?)?)
 }
 
 fn node_settings(
     settings: &Settings,
     local_member: Member,
     command: String,
-    max_polls: usize,
 ) -> anyhow::Result<NodeSettings> {
     let raft = settings.raft.clone();
     Ok(NodeSettings {
@@ -235,7 +236,6 @@ fn node_settings(
         snapshot_interval: raft.snapshot_every,
         log_keep_bytes: raft.log_keep_bytes,
         segment_bytes: u32::try_from(raft.segment_bytes).context("segment_bytes is too large")?,
-        poll_limits: PollLimits { polls: max_polls, keys: MAX_WATCHED_KEYS },
         wall_clock: WallClock::new(clock::system_ms),
         orphan_protect_percent: settings.limits.held_back_percent,
         host: Host::default(),
@@ -277,6 +277,11 @@ fn limits(settings: &Settings, limiter: ConnectionLimiter) -> state::Limits {
     let limits = &settings.limits;
     state::Limits {
         connection_limiter: limiter,
+        grpc_connections: client_limits::configured_pool(
+            "gRPC connections",
+            limits.max_grpc_connections,
+        ),
+        listeners: client_limits::listener_capacity(settings),
         header_timeout: settings.http_idle_timeout,
         body_timeout: BODY_TIMEOUT,
         body_bytes: limits.form_body_max_bytes,
@@ -317,14 +322,6 @@ fn naming_settings(settings: &Settings, ports: &Ports) -> naming_state::NamingSe
                 .chain(ports.mcp_registry)
                 .collect(),
         },
-    }
-}
-
-fn grpc_limits(settings: &Settings, connections: usize) -> grpc::ConnectionLimits {
-    let limits = &settings.limits;
-    grpc::ConnectionLimits {
-        connections: limits.max_grpc_connections.unwrap_or(connections).min(connections),
-        per_ip: limits.max_grpc_connections_per_ip.unwrap_or(connections),
     }
 }
 

@@ -24,8 +24,13 @@ pub(crate) fn raise_file_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// Creates the connection limiter for an open file limit and a number of log segments.
-pub(crate) fn connection_limiter(files: u64, segments: u64) -> ConnectionLimiter {
+/// Creates the connection limiter for an open file limit and a number of log segments. It admits at
+/// most `max_clients` clients.
+pub(crate) fn connection_limiter(
+    files: u64,
+    segments: u64,
+    max_clients: usize,
+) -> ConnectionLimiter {
     let own = RESERVED_FILES.saturating_add(segments);
     // Allow connections at least half of the file limit, even if that leaves fewer files than are
     // reserved.
@@ -39,7 +44,8 @@ pub(crate) fn connection_limiter(files: u64, segments: u64) -> ConnectionLimiter
         );
     }
     let connections = usize::try_from(connections).unwrap_or(usize::MAX);
-    ConnectionLimiter::new(connections, PEER_CONNECTIONS.min(connections / 2))
+    let peers = PEER_CONNECTIONS.min(connections / 2);
+    ConnectionLimiter::new(connections.min(max_clients.saturating_add(peers)), peers)
 }
 
 /// Returns whether an address is 127.0.0.1 or ::1. The rest of 127/8 is excluded because service
@@ -72,7 +78,7 @@ mod tests {
             (64, 8, 16),
         ] {
             assert_eq!(
-                connection_limiter(files, segments).client_limit(),
+                connection_limiter(files, segments, usize::MAX).client_limit(),
                 clients,
                 "{files} {segments}"
             );

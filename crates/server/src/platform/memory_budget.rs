@@ -1,10 +1,15 @@
-//! A memory budget shared by requests, with a part reserved for small requests.
+//! A memory budget shared by requests, with a part reserved for small requests. Tenants share the
+//! rest as a [`CapacityPool`].
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_core::capacity::{CapacityPermit, CapacityPool};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
+
+use super::fair_queue::{TenantTurns, request_capacity};
+use super::request_tenant;
 
 /// Requests up to this size, such as heartbeats, polls and typical configs, can use the reserved
 /// part of the budget.
@@ -18,7 +23,8 @@ const SMALL_PART: usize = 8;
 #[derive(Debug)]
 pub(crate) struct Budget {
     small: Arc<Semaphore>,
-    large: Arc<Semaphore>,
+    large: Arc<CapacityPool>,
+    turns: TenantTurns,
     total: usize,
 }
 
@@ -26,7 +32,7 @@ pub(crate) struct Budget {
 #[derive(Debug, Default)]
 pub(crate) struct BudgetPermit {
     small: Option<OwnedSemaphorePermit>,
-    large: Option<OwnedSemaphorePermit>,
+    large: Option<Box<CapacityPermit>>,
 }
 
 /// A buffer that owns its reservation.
@@ -54,19 +60,26 @@ impl BudgetPermit {
 
     /// Shrinks the reservation to `bytes`.
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
-        for part in [&mut self.small, &mut self.large].into_iter().flatten() {
-            drop(part.split(part.num_permits().saturating_sub(bytes)));
+        if let Some(small) = &mut self.small {
+            drop(small.split(small.num_permits().saturating_sub(bytes)));
+        }
+        if let Some(large) = &mut self.large {
+            drop(large.resize(large.amount().min(bytes as u64)));
         }
     }
 }
 
 impl Budget {
-    /// Creates a budget of `total` bytes.
-    pub(crate) fn new(total: usize) -> Self {
+    /// Creates a budget of `total` bytes. `resource` names it in the alarm.
+    pub(crate) fn new(resource: &'static str, total: usize) -> Self {
         let total = total.min(Semaphore::MAX_PERMITS);
         let small = total / SMALL_PART;
-        let semaphore = |permits| Arc::new(Semaphore::new(permits));
-        Self { small: semaphore(small), large: semaphore(total - small), total }
+        let large = CapacityPool::new(resource, request_capacity((total - small) as u64));
+        Self { small: Arc::new(Semaphore::new(small)), large, turns: TenantTurns::default(), total }
+    }
+
+    pub(crate) const fn pool(&self) -> &Arc<CapacityPool> {
+        &self.large
     }
 
     /// Returns the most bytes that one large request can hold when no other request holds any.
@@ -76,37 +89,40 @@ impl Budget {
 
     /// Returns the number of reserved bytes.
     pub(crate) fn used(&self) -> usize {
-        self.total - self.small.available_permits() - self.large.available_permits()
+        let large = usize::try_from(self.large.used()).unwrap_or_default();
+        self.total / SMALL_PART - self.small.available_permits() + large
     }
 
-    /// Grows a reservation by `bytes`. Returns false if the budget is exhausted.
+    /// Grows a reservation by `bytes`. Returns false if the budget is exhausted for the tenant.
     pub(crate) fn try_reserve(&self, permit: &mut BudgetPermit, bytes: usize) -> bool {
-        let held = |part: &Option<OwnedSemaphorePermit>| {
-            part.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
-        };
-        let (in_large, all) =
-            (held(&permit.large), held(&permit.small) + held(&permit.large) + bytes);
-        if in_large == 0 && all <= SMALL_BYTES && add(&self.small, &mut permit.small, bytes) {
+        let max = self.large_capacity() as u64;
+        if let Some(large) = &mut permit.large {
+            let all = large.amount().saturating_add(bytes as u64);
+            return all <= max && large.resize(all).is_ok();
+        }
+        let all = permit.small.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) + bytes;
+        if all <= SMALL_BYTES && add(&self.small, &mut permit.small, bytes) {
             return true;
         }
-        let is_reserved = add(&self.large, &mut permit.large, all - in_large);
-        if is_reserved {
-            permit.small = None;
+        if all as u64 <= max
+            && let Ok(large) = self.large.acquire(request_tenant::current(), all as u64)
+        {
+            *permit = BudgetPermit { small: None, large: Some(Box::new(large)) };
         }
-        is_reserved
+        permit.large.is_some()
     }
-}
 
-impl Budget {
-    /// Waits in FIFO order to reserve `bytes`. Returns `None` at the deadline.
+    /// Waits behind the tenant's earlier requests to reserve `bytes`. Returns `None` at the deadline.
     pub(crate) async fn reserve(&self, bytes: usize, deadline: Instant) -> Option<BudgetPermit> {
         let mut permit = BudgetPermit::default();
-        if self.try_reserve(&mut permit, bytes) {
+        if bytes <= SMALL_BYTES && add(&self.small, &mut permit.small, bytes) {
             return Some(permit);
         }
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let more = timeout_at(deadline, Arc::clone(&self.large).acquire_many_owned(bytes)).await;
-        Some(BudgetPermit { small: None, large: Some(more.ok()?.ok()?) })
+        let tenant = request_tenant::current();
+        let turn =
+            self.turns.run(tenant.clone(), self.large.acquire_when_free(tenant, bytes as u64));
+        permit.large = Some(Box::new(Box::pin(timeout_at(deadline, turn)).await.ok()?));
+        Some(permit)
     }
 }
 
@@ -128,7 +144,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn waiter_gets_released_bytes() {
-        let budget = Budget::new(800_000);
+        let budget = Budget::new("bytes", 800_000);
         let at = |seconds| Instant::now() + Duration::from_secs(seconds);
         let held = budget.reserve(600_000, at(0)).await.unwrap();
         assert!(budget.reserve(600_000, at(5)).await.is_none());
@@ -142,10 +158,12 @@ mod tests {
 
     #[test]
     fn small_requests_fit_when_large_part_is_exhausted() {
-        let budget = Budget::new(32 << 20);
+        let budget = Budget::new("bytes", 32 << 20);
         let mut large = BudgetPermit::default();
         while budget.try_reserve(&mut large, 1 << 20) {}
         assert_eq!(budget.used(), 28 << 20);
+        let mut reserve = BudgetPermit::default();
+        assert!(budget.try_reserve(&mut reserve, 4 << 20));
         let mut small: Vec<BudgetPermit> = Vec::new();
         for _ in 0..64 {
             let mut permit = BudgetPermit::default();
@@ -157,7 +175,7 @@ mod tests {
         // A reservation that grows beyond `SMALL_BYTES` needs capacity in the budget's large part,
         // which is full.
         assert!(!budget.try_reserve(&mut small[0], 1000));
-        drop(large);
+        drop((large, reserve));
         assert!(budget.try_reserve(&mut small[0], 1000));
         assert_eq!(budget.used(), 64 * 65_000 + 1000);
         small.truncate(1);

@@ -32,7 +32,7 @@ pub(crate) fn local_data_limits(configured_quota: Option<u64>) -> DataLimits {
 }
 
 /// Returns the lowest of the cgroup limits, the resource limits and the physical memory.
-fn memory_limit() -> u64 {
+pub(crate) fn memory_limit() -> u64 {
     let rlimits = [Resource::As, Resource::Data].map(|resource| getrlimit(resource).current);
     let system = os::memory_limit().unwrap_or(FALLBACK_BYTES);
     rlimits.into_iter().flatten().map(|mapped| mapped / MAPPED_FACTOR).fold(system, u64::min)

@@ -2,14 +2,19 @@
 //!
 //! A job runs on a blocking thread, in a slot that allows it a fixed amount of memory. Writes and
 //! drafts have separate small slots, so ordinary publishes never wait for another [`WorkClass`]. The
-//! classes take turns in the one large slot. All slots together have 256 MiB.
+//! classes take turns in the one large slot, and tenants within a class. All slots together have
+//! 256 MiB.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use quorate_core::capacity::CapacityPool;
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::timeout;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout_at};
+
+use super::fair_queue::{FairQueue, QueueSize};
+use super::request_tenant;
 
 /// The memory of each of the four small slots.
 pub(crate) const SMALL_MEMORY: usize = 16 << 20;
@@ -22,7 +27,7 @@ const PLACE_BYTES: usize = 1 << 20;
 const MAX_WAIT: Duration = Duration::from_secs(8);
 
 /// The queue is global because the memory that it protects belongs to the process.
-pub(crate) static WORK_QUEUE: WorkQueue = WorkQueue::new();
+pub(crate) static WORK_QUEUE: LazyLock<WorkQueue> = LazyLock::new(WorkQueue::new);
 
 /// The kind of request that a job serves.
 #[derive(Debug, Clone, Copy)]
@@ -46,16 +51,11 @@ pub enum WorkError {
 }
 
 /// The queue of one class for one size of slot.
-struct WorkLane {
-    places: Semaphore,
-    capacity: u32,
-    running: Semaphore,
-}
+struct WorkLane(FairQueue);
 
 impl WorkLane {
-    const fn new(capacity: u32, running: usize) -> Self {
-        let places = Semaphore::const_new(capacity as usize);
-        Self { places, capacity, running: Semaphore::const_new(running) }
+    fn new(resource: &'static str, places: u64, slots: u32) -> Self {
+        Self(FairQueue::new(resource, QueueSize { slots, places }))
     }
 
     async fn enter(
@@ -63,11 +63,11 @@ impl WorkLane {
         input_bytes: usize,
         shared: Option<&'static LargeSlot>,
     ) -> Result<WorkSlot, WorkError> {
-        let places = u32::try_from(1 + input_bytes / PLACE_BYTES).unwrap_or(u32::MAX);
-        let places = self.places.try_acquire_many(places.min(self.capacity));
-        let _places = places.map_err(|_| WorkError::Overloaded)?;
+        let job = QueueSize { slots: 1, places: (1 + input_bytes / PLACE_BYTES) as u64 };
+        let deadline = Instant::now() + MAX_WAIT;
+        let lane = self.0.enter(request_tenant::current, job, deadline).await;
         let acquire = async {
-            let _lane = self.running.acquire().await.ok()?;
+            let _lane = lane?;
             let _shared = match shared {
                 Some(shared) => Some(shared.turn.acquire().await.ok()?),
                 None => None,
@@ -75,7 +75,7 @@ impl WorkLane {
             let pool = shared.and_then(|shared| shared.pool.as_ref());
             Some(WorkSlot { _lane, _shared, pool })
         };
-        timeout(MAX_WAIT, acquire).await.ok().flatten().ok_or(WorkError::Overloaded)
+        timeout_at(deadline, acquire).await.ok().flatten().ok_or(WorkError::Overloaded)
     }
 }
 
@@ -104,7 +104,7 @@ fn single_thread_pool() -> Option<Runtime> {
 
 /// The right to run one job.
 pub(crate) struct WorkSlot {
-    _lane: SemaphorePermit<'static>,
+    _lane: OwnedSemaphorePermit,
     _shared: Option<SemaphorePermit<'static>>,
     pool: Option<&'static Runtime>,
 }
@@ -115,7 +115,7 @@ impl WorkSlot {
         self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, WorkError> {
-        let caller = Handle::current();
+        let (caller, work) = (Handle::current(), request_tenant::in_thread(work));
         let pool = self.pool.map_or(&caller, Runtime::handle).clone();
         let job = pool.spawn_blocking(move || {
             let (_slot, _context) = (self, caller.enter());
@@ -134,16 +134,27 @@ pub(crate) struct WorkQueue {
 }
 
 impl WorkQueue {
-    const fn new() -> Self {
+    fn new() -> Self {
         Self {
-            write: ClassLanes { small: WorkLane::new(10_000, 3), large: WorkLane::new(256, 1) },
-            query: WorkLane::new(256, 1),
-            draft: ClassLanes { small: WorkLane::new(64, 1), large: WorkLane::new(64, 1) },
+            write: ClassLanes {
+                small: WorkLane::new("checks of writes", 10_000, 3),
+                large: WorkLane::new("checks of large writes", 256, 1),
+            },
+            query: WorkLane::new("document queries", 256, 1),
+            draft: ClassLanes {
+                small: WorkLane::new("checks of drafts", 64, 1),
+                large: WorkLane::new("checks of large drafts", 64, 1),
+            },
             large: LargeSlot {
                 turn: Semaphore::const_new(1),
                 pool: LazyLock::new(single_thread_pool),
             },
         }
+    }
+
+    pub(crate) fn pools(&self) -> [&Arc<CapacityPool>; 5] {
+        let Self { write, query, draft, large: _ } = self;
+        [&write.small, &write.large, query, &draft.small, &draft.large].map(|lane| lane.0.pool())
     }
 
     /// Waits for a slot that has `memory`.
@@ -205,7 +216,7 @@ mod tests {
 
     #[tokio::test]
     async fn slot_is_held_until_abandoned_job_ends() {
-        static QUEUE: WorkQueue = WorkQueue::new();
+        static QUEUE: LazyLock<WorkQueue> = LazyLock::new(WorkQueue::new);
         let (finish, finished) = std::sync::mpsc::channel::<()>();
         let job = QUEUE.run(Draft, 0, LARGE_MEMORY, move || finished.recv());
         assert!(job.now_or_never().is_none());
@@ -216,7 +227,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn full_draft_queue_does_not_starve_writes() {
-        static QUEUE: WorkQueue = WorkQueue::new();
+        static QUEUE: LazyLock<WorkQueue> = LazyLock::new(WorkQueue::new);
         let draft = || Box::pin(QUEUE.acquire(Draft, 15 << 20, LARGE_MEMORY));
         let _small = QUEUE.acquire(Draft, 0, 0).await.unwrap();
         let running = draft().await.unwrap();

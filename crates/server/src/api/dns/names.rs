@@ -21,13 +21,13 @@ use parking_lot::Mutex;
 use quorate_core::key::PUBLIC_NAMESPACE;
 use quorate_core::model::kv::SEPARATOR;
 use quorate_core::naming::ServiceKey;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::api::state::{App, ScanError};
 use crate::auth::{Action, Caller, Resource, ResourceKind, ResourcePath};
 use crate::domain::discovery::services;
 use crate::domain::operation::scan_cancellation::Cancellation;
+use crate::platform::fair_queue::{FairQueue, QueueSize};
 
 /// Minimum age of the name index before a name that is not in it causes a rebuild. A new service
 /// resolves immediately with its exact spelling, and after this time in any letter case.
@@ -106,12 +106,18 @@ pub(super) struct StaleIndex;
 pub(super) struct NameResolver {
     index: Arc<Mutex<NameIndex>>,
     /// Serializes rebuilds, so that one rebuild serves all waiting queries.
-    rebuild_permit: Arc<Semaphore>,
+    rebuilds: Arc<FairQueue>,
 }
 
 impl NameResolver {
     pub(super) fn new() -> Self {
-        Self { index: Arc::default(), rebuild_permit: Arc::new(Semaphore::new(1)) }
+        Self {
+            index: Arc::default(),
+            rebuilds: Arc::new(FairQueue::new(
+                "DNS index rebuilds",
+                QueueSize { slots: 1, places: 1024 },
+            )),
+        }
     }
 
     /// Rebuilds the index on a blocking thread.
@@ -136,7 +142,7 @@ impl NameResolver {
                 let _before = std::mem::replace(&mut *index.lock(), rebuilt);
             }
         };
-        app.scan_blocking(&self.rebuild_permit, rebuild).await
+        app.scan_blocking(&self.rebuilds, rebuild).await
     }
 
     /// Resolves a queried DNS name, or returns `StaleIndex` if the index must be rebuilt first.

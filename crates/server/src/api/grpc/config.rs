@@ -394,9 +394,8 @@ pub(super) fn listen(
         }
         let tenant = sent_key.tenant.as_deref().unwrap_or_default();
         let tag = if tenant.trim().is_empty() { TENANT_ABSENT } else { TENANT_NAMED };
-        if !connection.listen(&key, md5, tag) {
-            let message = "too many listened configs on this connection or node";
-            return Ok(empty_output(Err(GrpcError::new(503, message))));
+        if let Err(rejection) = connection.listen(&key, md5, tag) {
+            return Ok(empty_output(Err(rejection)));
         }
         server.app.usage.record_listener(&server.app.node, &key);
         // Compare the client's MD5 with the config's only after registering the listener, so that
@@ -407,7 +406,7 @@ pub(super) fn listen(
             // The client will read the config, but may not send its new MD5 in another listen
             // request. Mark the listener as outdated, so that the client is notified even if the
             // config returns to the old MD5.
-            connection.listen(&key, ClientMd5::Outdated, tag);
+            drop(connection.listen(&key, ClientMd5::Outdated, tag));
             let object =
                 JsonObject::new().text("group", &sent_key.group).text("dataId", &sent_key.data_id);
             let list =

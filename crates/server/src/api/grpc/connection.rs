@@ -13,6 +13,7 @@ use std::task::{Context, Waker};
 
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
+use quorate_core::capacity::{CapacityPool, Tenant};
 use quorate_core::content::Md5;
 use quorate_core::key::GroupKey;
 use quorate_core::model::gray::ClientLabels;
@@ -27,13 +28,11 @@ use self::auth::ConnectionAuth;
 pub(super) use self::auth::RevokedResource;
 use super::connection_services::ConnectionServices;
 use super::outbox::Outbox;
-use super::payload::truncate;
+use super::payload::{GrpcError, truncate};
+use crate::api::state::App;
 use crate::auth::{LastCaller, RequestOrigin};
+use crate::domain::config::long_poll::listener_bytes;
 use crate::platform::clock;
-
-/// Maximum number of configs that one connection may listen to. SDKs stay below it, because they
-/// open another connection for every 3000 configs.
-pub(super) const MAX_WATCHES: usize = 10_000;
 
 /// SDKs that sometimes acknowledge a change notification but discard it. They are notified again if
 /// they do not act on it.
@@ -97,6 +96,7 @@ pub(super) struct Connection {
     /// The time at which the connection was accepted, in Unix milliseconds.
     pub(super) created_ms: u64,
     node: Node,
+    listener_memory: Arc<CapacityPool>,
     setup: OnceLock<Setup>,
     /// The application name from a request header. Some SDKs omit it from a naming setup.
     header_application: OnceLock<String>,
@@ -139,15 +139,12 @@ pub(super) struct Connection {
     is_reconnect_forced: AtomicBool,
     /// Whether a `HealthCheckRequest` arrived before the client's setup request.
     had_early_health_check: AtomicBool,
-    /// Whether the client has made an authorized request. Requests that need no permission, such as
-    /// health checks, do not count.
-    was_authorized: AtomicBool,
     /// Wakes the task that serves the connection.
     task: AtomicWaker,
 }
 
 impl Connection {
-    pub(super) fn new(node: Node, peer: SocketAddr, local_port: u16) -> Self {
+    pub(super) fn new(app: &App, peer: SocketAddr, local_port: u16) -> Self {
         let created_ms = clock::unix_ms();
         let id = format!("{created_ms}_{}_{}", peer.ip(), peer.port());
         Self {
@@ -156,7 +153,8 @@ impl Connection {
             peer,
             local_port,
             created_ms,
-            node,
+            node: app.node.clone(),
+            listener_memory: Arc::clone(&app.limits.listeners.memory),
             setup: OnceLock::new(),
             header_application: OnceLock::new(),
             no_labels: ClientLabels::default(),
@@ -179,7 +177,6 @@ impl Connection {
             is_closing: AtomicBool::new(false),
             is_reconnect_forced: AtomicBool::new(false),
             had_early_health_check: AtomicBool::new(false),
-            was_authorized: AtomicBool::new(false),
             task: AtomicWaker::new(),
         }
     }
@@ -359,35 +356,35 @@ impl Connection {
         }
     }
 
-    /// Records that the client has made an authorized request.
-    pub(super) fn mark_authorized(&self) {
-        self.was_authorized.store(true, Ordering::Relaxed);
-    }
-
-    /// Returns whether the connection has been open for `time` without an authorized request.
-    pub(super) fn is_unauthorized_for(&self, time: Duration) -> bool {
-        !self.was_authorized.load(Ordering::Relaxed) && self.opened_at.elapsed() >= time
-    }
-
-    /// Adds a listener for a key, or updates the client's MD5 in an existing one. Returns false if
-    /// a listener limit is reached. Compare the client's MD5 with the config's only after this
-    /// call, so that no change is missed.
-    pub(super) fn listen(&self, key: &GroupKey, md5: ClientMd5, tag: u8) -> bool {
-        let Some(waiter) = self.waiter.get() else { return false };
+    /// Adds a listener for a key, or updates the client's MD5 in an existing one. Compare the
+    /// client's MD5 with the config's only after this call, so that no change is missed.
+    ///
+    /// # Errors
+    /// The key's namespace has no capacity for another listener, or the connection has closed.
+    pub(super) fn listen(&self, key: &GroupKey, md5: ClientMd5, tag: u8) -> Result<(), GrpcError> {
         let index = self.node.watch_index();
         let mut watches = self.watches.lock();
-        let Some(watches) = watches.as_mut() else { return false };
+        let (Some(waiter), Some(watches)) = (self.waiter.get(), watches.as_mut()) else {
+            return Err(GrpcError::new(301, "Connection is unregistered."));
+        };
         if let Some(listener) = watches.get(key) {
             index.update_md5(listener, md5, tag);
             self.outbox.lock().acted(key);
-            return true;
+            return Ok(());
         }
-        if watches.len() >= MAX_WATCHES {
-            return false;
-        }
-        let Some(listener) = index.listen(key.clone(), md5, tag, *waiter) else { return false };
+        let charged =
+            self.listener_memory.charge(&Tenant::namespace(key.namespace()), listener_bytes(key));
+        charged.map_err(|reason| GrpcError::new(503, reason.to_string()))?;
+        let Some(listener) = index.listen(key.clone(), md5, tag, *waiter) else {
+            self.release_listener_memory(key);
+            return Err(GrpcError::new(503, "too many listened configs on this node"));
+        };
         watches.insert(key.clone(), listener);
-        true
+        Ok(())
+    }
+
+    fn release_listener_memory(&self, key: &GroupKey) {
+        self.listener_memory.release(&Tenant::namespace(key.namespace()), listener_bytes(key));
     }
 
     /// Records the version of a config that the client has read, if it listens to that config.
@@ -403,6 +400,7 @@ impl Connection {
         let old = self.watches.lock().as_mut().and_then(|watches| watches.remove(key));
         if let Some(old) = old {
             self.node.watch_index().unlisten(old);
+            self.release_listener_memory(key);
             self.outbox.lock().forget(key);
         }
     }
@@ -433,7 +431,8 @@ impl Connection {
     /// Releases the listeners and other resources of a closed connection.
     pub(super) fn end(&self) {
         let watches = self.watches.lock().take();
-        for listener in watches.into_iter().flat_map(HashMap::into_values) {
+        for (key, listener) in watches.into_iter().flatten() {
+            self.release_listener_memory(&key);
             self.node.watch_index().unlisten(listener);
         }
         if let Some(waiter) = self.waiter.get() {

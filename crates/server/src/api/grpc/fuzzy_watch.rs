@@ -4,10 +4,14 @@
 //! ([`FuzzySync`](super::outbox::fuzzy_sync::FuzzySync)).
 
 use std::cell::LazyCell;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quorate_core::capacity::{
+    CapacityPermit, CapacityPool, PoolExhausted, RECONNECT_TIME, SharedCapacity,
+};
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::watch::ChangedKeys;
 use quorate_raft::node::Node;
@@ -26,10 +30,12 @@ use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::domain::config::{self, search};
 use crate::domain::discovery::services;
 use crate::domain::discovery::state::Naming;
+use crate::platform::request_tenant;
 
-/// Maximum number of watched patterns on this node, counted separately for configs and services.
-/// Nacos's setting is `nacos.config.fuzzy.watch.max.pattern.count`.
-const MAX_PATTERNS: usize = 20;
+/// The watched patterns on this node, counted separately for configs and services. The shared
+/// capacity is Nacos's limit (`nacos.config.fuzzy.watch.max.pattern.count`).
+const PATTERNS: SharedCapacity =
+    SharedCapacity { shared: 20, reserve: 5, total: 60, retention: RECONNECT_TIME };
 /// Maximum length of a pattern in bytes, enough for a namespace, a group and a data ID or service
 /// name.
 const MAX_PATTERN_BYTES: usize = 1024;
@@ -140,33 +146,47 @@ struct PatternWatchers {
     pattern: WatchPattern,
     /// The watchers, by connection ID.
     watchers: BTreeMap<String, Arc<Connection>>,
+    _permit: CapacityPermit,
 }
 
 /// The patterns watched on this node, keyed by the text that the clients sent.
-#[derive(Debug, Default)]
-pub(super) struct FuzzyPatterns(Mutex<BTreeMap<PatternKey, PatternWatchers>>);
+#[derive(Debug)]
+pub(super) struct FuzzyPatterns {
+    watched: Mutex<BTreeMap<PatternKey, PatternWatchers>>,
+    /// The capacities for config patterns and for service patterns.
+    pub(super) pools: [Arc<CapacityPool>; 2],
+}
+
+impl Default for FuzzyPatterns {
+    fn default() -> Self {
+        let names = ["config fuzzy watch patterns", "service fuzzy watch patterns"];
+        Self { watched: Mutex::default(), pools: names.map(|it| CapacityPool::new(it, PATTERNS)) }
+    }
+}
 
 impl FuzzyPatterns {
-    /// Registers a watcher. Returns false if the pattern limit is reached.
+    /// Registers a watcher, unless its pattern is new and its tenant has no capacity for it.
     fn register(
         &self,
         watched: &PatternKey,
         pattern: &WatchPattern,
         connection: &Arc<Connection>,
         feed: &Feed<'_>,
-    ) -> bool {
-        let mut patterns = self.0.lock();
-        let count = patterns.keys().filter(|(module, _)| *module == watched.0).count();
-        if !patterns.contains_key(watched) && count >= MAX_PATTERNS {
-            return false;
-        }
+    ) -> Result<(), PoolExhausted> {
+        let mut patterns = self.watched.lock();
+        let [configs, services] = &self.pools;
+        let pool = if watched.0 == Module::Config { configs } else { services };
+        let watching = match patterns.entry(watched.clone()) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(PatternWatchers {
+                pattern: pattern.clone(),
+                watchers: BTreeMap::new(),
+                _permit: pool.acquire(request_tenant::current(), 1)?,
+            }),
+        };
         feed.set_enabled(true);
-        let watching = patterns.entry(watched.clone()).or_insert_with(|| PatternWatchers {
-            pattern: pattern.clone(),
-            watchers: BTreeMap::new(),
-        });
         watching.watchers.insert(connection.id.clone(), Arc::clone(connection));
-        true
+        Ok(())
     }
 
     /// Stops a connection's fuzzy watch of one pattern, or of all patterns if none is given.
@@ -176,7 +196,7 @@ impl FuzzyPatterns {
         connection: &Connection,
         only: Option<&PatternKey>,
     ) {
-        let mut patterns = self.0.lock();
+        let mut patterns = self.watched.lock();
         patterns.retain(|watched, watching| {
             if only.is_none_or(|only| only == watched) {
                 watching.watchers.remove(&connection.id);
@@ -199,7 +219,7 @@ impl FuzzyPatterns {
         topics: Option<&BTreeSet<Topic>>,
     ) -> Vec<(PatternKey, WatchPattern)> {
         let mut to_compare = Vec::new();
-        for (watched, watching) in &*self.0.lock() {
+        for (watched, watching) in &*self.watched.lock() {
             if watched.0 != module {
                 continue;
             }
@@ -226,7 +246,7 @@ impl FuzzyPatterns {
     /// keys that match now. Blocks while it scans all names of the namespace. If access control is
     /// enforced for a watcher, that watcher needs its own scan; the others share one.
     fn compare(&self, node: &Node, watched: &PatternKey, pattern: &WatchPattern) {
-        let watchers: Vec<_> = match self.0.lock().get(watched) {
+        let watchers: Vec<_> = match self.watched.lock().get(watched) {
             Some(watching) => watching.watchers.values().cloned().collect(),
             None => return,
         };
@@ -344,9 +364,11 @@ async fn start_watch(
     // The order matters: set up the outbox, register the watcher, then compare. Later writes are
     // queued, and the comparison sees earlier ones.
     connection.outbox.lock().watch(&watched, known, is_first);
-    if !server.patterns.register(&watched, &pattern, connection, &Feed::new(server, module)) {
+    if let Err(reason) =
+        server.patterns.register(&watched, &pattern, connection, &Feed::new(server, module))
+    {
         drop(connection.outbox.lock().unwatch(&watched));
-        return Err(GrpcError::new(50310, "fuzzy watch pattern over limit"));
+        return Err(GrpcError::new(50310, format!("fuzzy watch pattern over limit: {reason}")));
     }
     if connection.is_closing() {
         // The connection's cleanup may have run before the registration above, so undo it here.

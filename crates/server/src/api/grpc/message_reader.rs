@@ -175,7 +175,7 @@ mod tests {
     use crate::api::grpc::payload::{JsonObject, encode_response};
 
     fn budget() -> Budget {
-        Budget::new(1 << 20)
+        Budget::new("bytes", 1 << 20)
     }
 
     fn kinds(reader: &mut MessageReader, budget: &Budget) -> Vec<String> {

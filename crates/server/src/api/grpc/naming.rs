@@ -24,8 +24,6 @@ use crate::domain::discovery::service_info::ListFormat;
 use crate::domain::discovery::subscribe::Subscriber;
 use crate::domain::discovery::{NamingError, services};
 
-/// Maximum number of services that one connection may register with, or subscribe to.
-const MAX_SERVICES: usize = 100_000;
 /// Maximum number of instances in a batch registration.
 const MAX_BATCH_INSTANCES: usize = 10_000;
 
@@ -298,31 +296,22 @@ pub(super) async fn subscribe(context: RequestContext<'_>, fields: &JsonFields) 
                 services.subscribed.remove(&*key);
                 services.fresh.retain(|(_, fresh)| *fresh != *key);
                 naming.subscriptions.unsubscribe(&key, &connection.id);
-                return true;
-            }
-            if services.subscribed.len() >= MAX_SERVICES && !services.subscribed.contains_key(&*key)
-            {
-                return false;
+                return Ok(());
             }
             let listener = Arc::<Connection>::clone(connection);
             let subscriber = subscriber(connection, &clusters);
-            let has_room = naming.subscriptions.subscribe(&key, subscriber, listener);
-            let service = ServiceKey::clone(&key);
-            let before =
-                if has_room { services.subscribed.insert(service, filter.clone()) } else { None };
-            if has_room && before.is_none() {
+            naming
+                .subscriptions
+                .subscribe(&key, subscriber, listener)
+                .map_err(|reason| GrpcError::new(503, reason.to_string()))?;
+            if services.subscribed.insert(ServiceKey::clone(&key), filter.clone()).is_none() {
                 services.fresh.push((Instant::now(), ServiceKey::clone(&key)));
             }
-            has_room
+            Ok(())
         });
-        match registered {
-            None => Err(GrpcError::new(301, "Connection is unregistered.")),
-            Some(false) => {
-                Err(GrpcError::new(503, "too many subscriptions on this connection or node"))
-            }
-            // Read the instance list after subscribing, so that no change is missed.
-            Some(true) => Ok(naming.info(&key, ListFormat::Grpc, &filter)),
-        }
+        registered.unwrap_or_else(|| Err(GrpcError::new(301, "Connection is unregistered.")))?;
+        // Read the instance list after subscribing, so that no change is missed.
+        Ok(naming.info(&key, ListFormat::Grpc, &filter))
     };
     Ok(match result() {
         Ok(info) => output(Ok(()), |it| it.text("message", "success").shared("serviceInfo", &info)),

@@ -1,4 +1,4 @@
-//! Finds the keys in a request that is denied before its handler runs, so that the denial names them.
+//! Finds the keys in a request before its handler runs, to name them in a denial or to find its tenant.
 
 use bytes::Bytes;
 
@@ -12,6 +12,18 @@ pub(super) fn find(body: &Bytes) -> Vec<RequestedKey> {
     let Some(Ok(fields)) = parsed else { return Vec::new() };
     let listened = fields.objects("configListenContexts").unwrap_or_default();
     listened.iter().chain([&fields]).filter_map(key).collect()
+}
+
+/// Returns the first namespace that a request names, or `public`.
+pub(super) fn namespace(fields: &JsonFields) -> String {
+    let listened = fields.objects("configListenContexts").unwrap_or_default();
+    let fields = listened.first().unwrap_or(fields);
+    let named =
+        ["tenant", "namespace", "namespaceId", "groupKeyPattern"].into_iter().find_map(|name| {
+            let text = fields.borrowed(name).ok()??;
+            text.split(">>").next().filter(|id| !id.trim().is_empty()).map(str::to_owned)
+        });
+    named.unwrap_or_else(|| "public".to_owned())
 }
 
 fn key(fields: &JsonFields) -> Option<RequestedKey> {

@@ -14,6 +14,7 @@ use super::http2::Message;
 use super::outbox::topic::Module;
 use super::payload::{GrpcError, JsonObject, Payload, encode_response, parts};
 use super::{Server, ai_support, fuzzy_watch, lock, naming, requested_keys};
+use crate::api::client_connections;
 use crate::api::rate_limit::RATE_LIMITED;
 use crate::auth::{Action, AuthState, AuthUnavailable, Caller, Credentials, RequiredAccess};
 use crate::codec::json_size::escaped_bytes;
@@ -218,12 +219,7 @@ pub(super) async fn handle_unary(
         return reject(error_output(kind, denied.into())).await;
     }
     let caller = match caller.authorize_route(kind.required_access()) {
-        Ok(caller) => {
-            if is_counted {
-                connection.mark_authorized();
-            }
-            caller
-        }
+        Ok(caller) => caller,
         Err(denied) => {
             return reject(error_output(kind, denied.into())).await;
         }
@@ -236,6 +232,9 @@ pub(super) async fn handle_unary(
     match parsed.unwrap_or(Err(JsonError::Malformed)) {
         Ok(fields) => {
             connection.touch();
+            if is_counted && let Err(rejection) = identify(context, kind, &fields) {
+                return rejection.error_response();
+            }
             handle(context, kind, fields).await
         }
         Err(_) if kind.required_access().is_ai() => {
@@ -244,6 +243,26 @@ pub(super) async fn handle_unary(
         }
         Err(reason) => serialize_response(server, kind, Err(reason), BudgetPermit::default()).await,
     }
+}
+
+/// Counts the connection and all its requests to the tenant of its first request, because an SDK's
+/// connection serves one namespace. Closes a rejected connection, so that its client tries another node.
+fn identify(
+    context: RequestContext<'_>,
+    kind: RequestKind,
+    fields: &JsonFields,
+) -> Result<(), GrpcError> {
+    if client_connections::is_identified() {
+        return Ok(());
+    }
+    let RequestContext { server, connection, caller } = context;
+    let namespace = (kind != RequestKind::Lock).then(|| requested_keys::namespace(fields));
+    client_connections::set_tenant(caller, namespace.as_deref());
+    client_connections::identify(server.app.limits.grpc_connections.as_ref()).map_err(|reason| {
+        server.app.metrics.grpc_rejected.inc();
+        connection.close();
+        GrpcError::new(OVER_THRESHOLD, reason.to_string())
+    })
 }
 
 /// Responds with a large config. Each reader has its own copy in memory until it is sent, so

@@ -10,18 +10,22 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::{Body, Frame, SizeHint};
-use hyper::header::{CONNECTION, HeaderMap, HeaderValue, USER_AGENT};
+use hyper::header::{HeaderMap, USER_AGENT};
 use hyper::{Request, StatusCode};
+use quorate_core::capacity::{PoolExhausted, Tenant};
 
 use super::audit_hook::{AuditGuard, is_audited, is_replicated};
 use super::error_code::{ApiErrorCode, WithErrorCode};
 use super::request_sender::Client;
 use super::response::{
-    EarlyResponse, Response, STARTING, set_retry_after, unavailable, with_cause,
+    EarlyResponse, Response, STARTING, connection_rejected, set_retry_after, unavailable,
+    with_cause,
 };
 use super::response_future::ResponseFuture;
 use super::routes::RouteSpec;
+use super::routes::handler_id::HandlerId;
 use super::{body, client_address, credentials, denial, dispatch, requested_keys};
+use crate::api::client_connections;
 use crate::api::rate_limit::RATE_LIMITED;
 use crate::api::state::App;
 use crate::auth::{
@@ -279,9 +283,11 @@ where
             future.map_in_place(app, &uri, render);
             future
         }
-        Err(denied) => {
-            dispatch::respond_now(app, route_spec, route_denial(app, denied, is_basic, uri.path()))
-        }
+        Err(denied) => dispatch::respond_now(
+            app,
+            route_spec,
+            denial_response(app, denied, is_basic, uri.path()),
+        ),
     }
 }
 
@@ -305,7 +311,7 @@ where
     let keys = requested_keys::find(&parts, &form.map(|it| it.bytes.clone()).unwrap_or_default());
     let denied = caller.deny_all_keys(route_spec.required_access, &keys);
     let is_basic = ignores_basic(&parts.headers, route_spec.required_access);
-    dispatch::finish(&app, route_spec, route_denial(&app, denied, is_basic, parts.uri.path()))
+    dispatch::finish(&app, route_spec, denial_response(&app, denied, is_basic, parts.uri.path()))
 }
 
 /// Records the sender of a request to the Nacos API, other than a login.
@@ -324,13 +330,32 @@ fn record_request<B>(
     }
 }
 
-/// Returns the response to a caller without the route's permission.
-fn route_denial(app: &App, denied: Denied, is_basic: bool, path: &str) -> Response {
-    let mut rejection = denial_response(app, denied, is_basic, path);
-    if app.is_near_connection_limit() {
-        rejection.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+/// Counts a request and its connection to the namespace in its query, or else to its user.
+#[inline]
+fn count_to_tenant(
+    caller: &Caller,
+    route_spec: &RouteSpec,
+    query: &str,
+) -> Result<(), PoolExhausted> {
+    let namespace = query.split('&').find_map(|pair| {
+        let names = ["tenant=", "namespaceId=", "namespace="];
+        names.into_iter().find_map(|name| pair.strip_prefix(name)).filter(|id| !id.is_empty())
+    });
+    client_connections::set_tenant(caller, namespace);
+    // The handler of a poll identifies the connection, because the namespace is in the body.
+    if route_spec.required_access == RequiredAccess::Public || route_spec.route == HandlerId::Listen
+    {
+        return Ok(());
     }
-    rejection
+    // Operators must reach a full node, and a request without a tenant may be that of any team.
+    let is_admin = matches!(
+        route_spec.route,
+        HandlerId::Cluster(_) | HandlerId::RaftState | HandlerId::Metrics
+    );
+    match client_connections::identify(None) {
+        Err(reason) if is_admin || reason.tenant == Tenant::Unassigned => Ok(()),
+        result => result,
+    }
 }
 
 /// Dispatches the request, and records it in the audit log if it is administrative.
@@ -347,6 +372,12 @@ where
 {
     let address = client_address::verified_address(app, request.headers(), peer);
     record_request(app, address, &caller, route_spec, &request);
+    if let Err(reason) =
+        count_to_tenant(&caller, route_spec, request.uri().query().unwrap_or_default())
+    {
+        app.metrics.connections_rejected.inc();
+        return dispatch::respond_now(app, route_spec, connection_rejected(&reason));
+    }
     let client = Client { peer, address, caller, is_audited: is_audited(route_spec) };
     let Some(audit_guard) = AuditGuard::start(app, &client, &request) else {
         return dispatch::serve(app, client, route_spec, request);

@@ -271,7 +271,7 @@ mod tests {
     #[tokio::test]
     async fn bodies_are_joined_and_bounded() {
         // Two bytes of this budget are reserved for small bodies.
-        let budget = Budget::new(22);
+        let budget = Budget::new("bytes", 22);
         for (frames, expected) in [
             (&[][..], Ok("")),
             (&["abc"], Ok("abc")),
@@ -314,7 +314,7 @@ mod tests {
                 Poll::Ready(Some(Ok(Frame::data("x".into()))))
             }
         }
-        let budget = Budget::new(1 << 20);
+        let budget = Budget::new("bytes", 1 << 20);
         let reader =
             BodyReader { budget: &budget, max_bytes: 1000, idle_timeout: Duration::from_secs(30) };
         for (bytes, pause, seconds) in [(0, 1, 30), (4, 29, 4 * 29 + 30), (100, 29, 600)] {

@@ -13,7 +13,7 @@ use hyper::header::{HOST, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::Service;
 use hyper_util::rt::TokioIo;
-use quorate_raft::node::connection_limit::{ConnectionClass, ConnectionPermit, accept};
+use quorate_raft::node::connection_limit::{ConnectionClass, accept};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -49,9 +49,6 @@ const SEND_TIMEOUT_MS: u32 = 60_000;
 /// the client connection limit was reached.
 const OVERFLOW_HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Idle timeout of a connection that was accepted near the connection limit.
-const NEAR_LIMIT_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// The response to a new connection when all client and overflow connection slots are in use.
 const TOO_MANY_CONNECTIONS: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain;charset=UTF-8\r\n\
@@ -81,13 +78,8 @@ pub(crate) async fn serve(listener: TcpListener, app: App, stop: CancellationTok
 
 /// Returns the HTTP settings of one connection.
 fn builder(Handler { app, is_overflow, .. }: &Handler) -> http1::Builder {
-    let header_timeout = if *is_overflow {
-        OVERFLOW_HEADER_TIMEOUT
-    } else if app.is_near_connection_limit() {
-        app.limits.header_timeout.min(NEAR_LIMIT_IDLE_TIMEOUT)
-    } else {
-        app.limits.header_timeout
-    };
+    let header_timeout =
+        if *is_overflow { OVERFLOW_HEADER_TIMEOUT } else { app.limits.header_timeout };
     let mut http = http1::Builder::new();
     // Close an overflow connection after one response, to free its slot.
     http.keep_alive(!is_overflow);
@@ -110,10 +102,8 @@ async fn accept_all(
     loop {
         let (stream, peer) = accept(listener).await;
         let limiter = &app.limits.connection_limiter;
-        let Some(permit) = limiter
-            .try_acquire(ConnectionClass::Client)
-            .or_else(|| limiter.try_acquire(ConnectionClass::Overflow))
-        else {
+        let permit = app.connections.make_room().await;
+        let Some(permit) = permit.or_else(|| limiter.try_acquire(ConnectionClass::Overflow)) else {
             app.metrics.connections_rejected.inc();
             write_now(&stream, TOO_MANY_CONNECTIONS);
             continue;
@@ -135,9 +125,10 @@ async fn accept_all(
         let http = builder(&handler);
         // Every request polls the token, which takes its lock, so connections do not share one.
         let stop = stop.child_token();
-        let open = OpenConnection::new(&app.metrics, permit);
+        let (open, close) = (OpenConnection::new(&app.metrics), stop.clone());
+        let served = app.connections.add(permit, Box::new(move || close.cancel()));
         match &app.http.tls {
-            None => drop(connections.spawn(run(http, stream, handler, stop, open))),
+            None => drop(connections.spawn(served.serve(run(http, stream, handler, stop, open)))),
             Some(tls) => {
                 let tracker = connections;
                 let (tls, connections) = (Arc::clone(tls), connections.clone());
@@ -148,10 +139,10 @@ async fn accept_all(
                     // handshake is freed.
                     match stop.run_until_cancelled(received).await {
                         Some(Ok(AcceptedStream::Plain(stream))) => {
-                            connections.spawn(run(http, stream, handler, stop, open));
+                            connections.spawn(served.serve(run(http, stream, handler, stop, open)));
                         }
                         Some(Ok(AcceptedStream::Tls(stream))) => {
-                            connections.spawn(run(http, stream, handler, stop, open));
+                            connections.spawn(served.serve(run(http, stream, handler, stop, open)));
                         }
                         Some(Ok(AcceptedStream::PlaintextRejected(stream))) => {
                             // Read the pending request first. Closing with unread data resets the
@@ -211,14 +202,12 @@ async fn run<S: AsyncRead + AsyncWrite + Unpin>(
 /// it counts that too.
 struct OpenConnection {
     metrics: Arc<Metrics>,
-    /// The connection's slot in the node's connection limit, released on drop.
-    _permit: ConnectionPermit,
 }
 
 impl OpenConnection {
-    fn new(metrics: &Arc<Metrics>, permit: ConnectionPermit) -> Self {
+    fn new(metrics: &Arc<Metrics>) -> Self {
         metrics.connections.inc();
-        Self { metrics: Arc::clone(metrics), _permit: permit }
+        Self { metrics: Arc::clone(metrics) }
     }
 }
 

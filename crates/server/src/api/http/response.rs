@@ -14,6 +14,7 @@ use hyper::header::{
     CACHE_CONTROL, CONNECTION, CONTENT_TYPE, EXPIRES, HeaderMap, HeaderName, HeaderValue, PRAGMA,
     RETRY_AFTER, X_CONTENT_TYPE_OPTIONS,
 };
+use quorate_core::capacity::PoolExhausted;
 use quorate_core::time::Revision;
 use serde::Serialize;
 
@@ -274,6 +275,12 @@ pub(super) fn unavailable(text: &str) -> Response {
     with_cause(StatusCode::SERVICE_UNAVAILABLE, text).with_code(code)
 }
 
+/// Returns the 503 response that closes a connection for which its tenant has no capacity.
+pub(super) fn connection_rejected(reason: &PoolExhausted) -> Response {
+    with_cause(StatusCode::SERVICE_UNAVAILABLE, &format!("too many connections: {reason}"))
+        .with_code(ApiErrorCode::Overloaded)
+}
+
 /// Adds `Retry-After: 1`, which every 503 response has.
 pub(crate) fn set_retry_after(response: &mut Response) {
     response.headers_mut().insert(RETRY_AFTER, ONE_SECOND.clone());
@@ -315,7 +322,7 @@ pub(crate) mod tests {
 
     #[test]
     fn response_holds_permit_until_sent() {
-        let (all, mut permit) = (Budget::new(5), BudgetPermit::default());
+        let (all, mut permit) = (Budget::new("bytes", 5), BudgetPermit::default());
         assert!(all.try_reserve(&mut permit, 5));
         let response = attach_permit(respond(StatusCode::OK, &TEXT, "large"), permit);
         assert_eq!((all.used(), response.body().size_hint().exact()), (5, Some(5)));

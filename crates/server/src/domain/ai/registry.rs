@@ -35,7 +35,7 @@ pub(crate) struct AiRegistry {
     /// of them could commit in each round.
     write_queues: Box<[Semaphore]>,
     hasher: RandomState,
-    pending: Budget,
+    pub(crate) pending: Budget,
 }
 
 impl AiRegistry {
@@ -46,7 +46,7 @@ impl AiRegistry {
             mcp_names: McpNameIndex::default(),
             write_queues,
             hasher: RandomState::new(),
-            pending: Budget::new(PENDING_MEMORY),
+            pending: Budget::new("pending AI registry writes", PENDING_MEMORY),
         }
     }
 

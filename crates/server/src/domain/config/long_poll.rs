@@ -1,11 +1,72 @@
 //! Config long polling: compares a client's MD5s with the store, and registers the poll if none
 //! differs.
 
-use quorate_core::long_poll::{LongPoll, PollLimits, PollRejected, PolledKey};
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use quorate_core::capacity::{CapacityPermit, CapacityPool, PoolExhausted};
+use quorate_core::key::GroupKey;
+use quorate_core::long_poll::{LongPoll, PollRejected, PollResult, PolledKey};
 use quorate_core::model::gray::ClientLabels;
 use quorate_raft::node::Node;
+use tokio::time::Instant;
 
 use crate::auth::{Allowed, Read};
+use crate::platform::request_tenant;
+
+/// Returns the memory of a listener whose key has no other listener.
+pub(crate) fn listener_bytes(key: &GroupKey) -> u64 {
+    128 + key.as_str().len() as u64
+}
+
+/// The limits on what waits for changes.
+#[derive(Debug, Clone)]
+pub(crate) struct ListenerCapacity {
+    /// The limit of `max_held_polls`, if it is set. Otherwise the connection limit bounds the polls.
+    pub(crate) polls: Option<Arc<CapacityPool>>,
+    /// The memory of all config listeners and service subscriptions.
+    pub(crate) memory: Arc<CapacityPool>,
+}
+
+type PollPermits = Box<(Option<CapacityPermit>, CapacityPermit)>;
+
+impl ListenerCapacity {
+    fn acquire(&self, keys: &[PolledKey]) -> Result<PollPermits, PoolExhausted> {
+        let tenant = request_tenant::current();
+        let poll = self.polls.as_ref().map(|it| it.acquire(tenant.clone(), 1)).transpose()?;
+        let bytes = keys.iter().map(|polled| listener_bytes(&polled.key)).sum();
+        Ok(Box::new((poll, self.memory.acquire(tenant, bytes)?)))
+    }
+}
+
+/// A long poll that counts against its tenant's capacity.
+pub(crate) struct CountedPoll(LongPoll, PollPermits);
+
+impl CountedPoll {
+    /// See [`LongPoll::wait`].
+    pub(crate) fn wait(self, deadline: Instant) -> impl Future<Output = PollResult> {
+        let Self(poll, permits) = self;
+        poll.wait(deadline).inspect(move |_| drop(permits))
+    }
+}
+
+/// The reason a poll cannot wait.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HoldError {
+    #[error(transparent)]
+    Capacity(#[from] PoolExhausted),
+    #[error(transparent)]
+    Service(#[from] PollRejected),
+}
+
+/// Opens a poll without keys, which no change ends.
+///
+/// # Errors
+/// [`HoldError`].
+pub(crate) fn hold(node: &Node, capacity: &ListenerCapacity) -> Result<CountedPoll, HoldError> {
+    let permits = capacity.acquire(&[])?;
+    Ok(CountedPoll(node.polls().open(Vec::new(), ClientLabels::default())?, permits))
+}
 
 /// Returns the indexes of the keys to report as changed.
 pub(crate) fn compare(
@@ -19,41 +80,41 @@ pub(crate) fn compare(
 /// The result of registering a long poll.
 pub(crate) enum RegisteredPoll {
     /// No key has changed, so the poll is held.
-    Held(LongPoll),
+    Held(CountedPoll),
     /// These keys have changed.
     Changed(Vec<PolledKey>),
-    /// No key has changed, but the limit of held polls is reached.
-    Full,
-    /// The server is shutting down.
-    Closed,
+    /// No key has changed, but the poll cannot wait.
+    Rejected(HoldError),
 }
 
 /// Registers a poll and then compares its keys. In the reverse order, a change between the two
 /// steps would be missed.
 pub(crate) fn register(
     node: &Node,
+    capacity: &ListenerCapacity,
     keys: Allowed<Read, Vec<PolledKey>>,
     labels: &ClientLabels,
 ) -> RegisteredPoll {
-    let polls = node.polls();
-    let PollLimits { polls: max, keys: max_keys } = polls.capacity();
-    if polls.open_polls() >= max || polls.total_keys() + keys.len() > max_keys {
-        // The limit on held polls or keys is reached. Still report changed keys, and reject only a
-        // poll that would have to wait.
-        let changed = compare(node, &keys, labels);
-        return if changed.is_empty() { RegisteredPoll::Full } else { differs(&keys, &changed) };
-    }
-    match polls.open(keys.into_key(), labels.clone()) {
+    let permits = match capacity.acquire(&keys) {
+        Ok(permits) => permits,
+        // Still report changed keys, and reject only a poll that would have to wait.
+        Err(reason) => {
+            return match &*compare(node, &keys, labels) {
+                [] => RegisteredPoll::Rejected(reason.into()),
+                changed => differs(&keys, changed),
+            };
+        }
+    };
+    match node.polls().open(keys.into_key(), labels.clone()) {
         Ok(poll) => {
             let changed = poll.changed(|key| node.store().md5_for(key, labels));
             if changed.is_empty() {
-                RegisteredPoll::Held(poll)
+                RegisteredPoll::Held(CountedPoll(poll, permits))
             } else {
                 differs(poll.keys(), &changed)
             }
         }
-        Err(PollRejected::Polls { .. } | PollRejected::Keys { .. }) => RegisteredPoll::Full,
-        Err(PollRejected::Closed) => RegisteredPoll::Closed,
+        Err(reason) => RegisteredPoll::Rejected(reason.into()),
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_core::capacity::CapacityPool;
 use quorate_core::naming::ServiceKey;
 use quorate_core::time::Revision;
 use quorate_core::watch::KeyFeed;
@@ -65,7 +66,12 @@ pub(crate) struct Naming {
 }
 
 impl Naming {
-    pub(crate) fn new(node: Node, metrics: Arc<Metrics>, settings: NamingSettings) -> Self {
+    pub(crate) fn new(
+        node: Node,
+        metrics: Arc<Metrics>,
+        settings: NamingSettings,
+        subscription_memory: Arc<CapacityPool>,
+    ) -> Self {
         let invalidations = Arc::new(InvalidationLog::new(node.clone()));
         // Capture only the store. The node owns this closure, so capturing the node would form a
         // reference cycle.
@@ -79,7 +85,7 @@ impl Naming {
             settings,
             bodies: InstanceListCache::default(),
             list_changes: ListChanges::default(),
-            subscriptions: Subscriptions::default(),
+            subscriptions: Subscriptions::new(subscription_memory),
             udp: Arc::default(),
             cpu: CpuUsage::default(),
             feed: KeyFeed::default(),

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quorate_core::capacity::{CapacityPool, PoolExhausted, Tenant};
 use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
@@ -12,8 +13,10 @@ use tokio::time::Instant;
 use crate::auth::{Allowed, Read};
 use crate::domain::operation::peer_query::{PeerQuery, query_all_counting_failures};
 
-/// Maximum number of subscriptions on one node.
-const MAX_SUBSCRIPTIONS: usize = 4_000_000;
+/// Returns the memory of a subscription to a service that has no other subscriber.
+fn subscription_bytes(service: &ServiceKey) -> u64 {
+    1024 + service.as_str().len() as u64
+}
 
 /// A receiver of service changes. It must not block: it only notes that the service has changed,
 /// and sends the instance list later.
@@ -48,70 +51,86 @@ impl fmt::Debug for SubscriberEntry {
 }
 
 /// The subscribers of this node, by service and client.
-#[derive(Debug, Default)]
-pub(crate) struct Subscriptions(Mutex<SubscriptionIndex>);
+#[derive(Debug)]
+pub(crate) struct Subscriptions {
+    index: Mutex<SubscriptionIndex>,
+    memory: Arc<CapacityPool>,
+}
 
 #[derive(Debug, Default)]
 struct SubscriptionIndex {
-    services: HashMap<ServiceKey, BTreeMap<String, SubscriberEntry>>,
+    /// The entries are boxed because a B-tree allocates room for eleven of them at once.
+    services: HashMap<ServiceKey, BTreeMap<String, Box<SubscriberEntry>>>,
     /// Total number of subscriptions.
     subscribers: usize,
 }
 
 impl Subscriptions {
-    /// Subscribes a client to all later changes. Returns false if the limit is reached.
+    pub(super) fn new(memory: Arc<CapacityPool>) -> Self {
+        Self { index: Mutex::default(), memory }
+    }
+
+    /// Subscribes a client to all later changes.
+    ///
+    /// # Errors
+    /// The subscription is new, and its namespace has no capacity for it.
     pub(crate) fn subscribe(
         &self,
         service: &ServiceKey,
         subscriber: Subscriber,
         listener: Arc<dyn ServiceListener>,
-    ) -> bool {
-        let mut all = self.0.lock();
-        if all.subscribers >= MAX_SUBSCRIPTIONS {
-            return false;
+    ) -> Result<(), PoolExhausted> {
+        let client = subscriber.client.clone();
+        let mut all = self.index.lock();
+        if !all.services.get(service).is_some_and(|entries| entries.contains_key(&client)) {
+            self.memory
+                .charge(&Tenant::namespace(service.namespace()), subscription_bytes(service))?;
+            all.subscribers += 1;
         }
         let entries = all.services.entry(service.clone()).or_default();
-        let client = subscriber.client.clone();
-        let is_new = entries.insert(client, SubscriberEntry { subscriber, listener }).is_none();
-        all.subscribers += usize::from(is_new);
-        true
+        entries.insert(client, Box::new(SubscriberEntry { subscriber, listener }));
+        Ok(())
     }
 
     /// Unsubscribes a client.
     pub(crate) fn unsubscribe(&self, service: &ServiceKey, client: &str) {
-        let mut all = self.0.lock();
+        let mut all = self.index.lock();
         let Some(entries) = all.services.get_mut(service) else { return };
         let was_there = entries.remove(client).is_some();
         if entries.is_empty() {
             all.services.remove(service);
         }
-        all.subscribers -= usize::from(was_there);
+        if was_there {
+            all.subscribers -= 1;
+            self.memory
+                .release(&Tenant::namespace(service.namespace()), subscription_bytes(service));
+        }
     }
 
     /// Returns the subscribers of a service.
     pub(crate) fn subscribers_of(&self, service: &ServiceKey) -> Vec<Subscriber> {
-        let all = self.0.lock();
+        let all = self.index.lock();
         let entries = all.services.get(service).into_iter().flat_map(BTreeMap::values);
         entries.map(|entry| entry.subscriber.clone()).collect()
     }
 
     /// Returns the services that have subscribers.
     pub(crate) fn services(&self) -> Vec<ServiceKey> {
-        self.0.lock().services.keys().cloned().collect()
+        self.index.lock().services.keys().cloned().collect()
     }
 
     /// Returns the number of subscriptions.
     pub(crate) fn count(&self) -> usize {
-        self.0.lock().subscribers
+        self.index.lock().subscribers
     }
 
     pub(super) fn has(&self, service: &ServiceKey) -> bool {
-        self.0.lock().services.contains_key(service)
+        self.index.lock().services.contains_key(service)
     }
 
     pub(super) fn notify(&self, service: &ServiceKey) {
         let listeners: Vec<_> = {
-            let all = self.0.lock();
+            let all = self.index.lock();
             let entries = all.services.get(service).into_iter().flat_map(BTreeMap::values);
             entries.map(|entry| Arc::clone(&entry.listener)).collect()
         };
@@ -143,7 +162,13 @@ pub(crate) async fn list_subscribers(
 
 #[cfg(test)]
 mod tests {
+    use quorate_core::capacity::{RECONNECT_TIME, SharedCapacity};
+
     use super::*;
+
+    fn subscriptions() -> Subscriptions {
+        Subscriptions::new(CapacityPool::new("bytes", SharedCapacity::new(3500, RECONNECT_TIME)))
+    }
 
     struct NoopListener;
 
@@ -163,29 +188,30 @@ mod tests {
         struct LockProbe(Arc<Subscriptions>, Mutex<Vec<bool>>);
         impl ServiceListener for LockProbe {
             fn service_changed(&self, _: &ServiceKey) {
-                self.1.lock().push(self.0.0.is_locked());
+                self.1.lock().push(self.0.index.is_locked());
             }
         }
         let (all, service) =
-            (Arc::<Subscriptions>::default(), ServiceKey::new("public", "G", "s").unwrap());
+            (Arc::new(subscriptions()), ServiceKey::new("public", "G", "s").unwrap());
         let listener = Arc::new(LockProbe(Arc::clone(&all), Mutex::default()));
-        assert!(all.subscribe(&service, subscriber("x"), Arc::<LockProbe>::clone(&listener)));
+        all.subscribe(&service, subscriber("x"), Arc::<LockProbe>::clone(&listener)).unwrap();
         all.notify(&service);
         assert_eq!(*listener.1.lock(), [false]);
     }
 
     #[test]
     fn subscriber_counts_once_per_service() {
-        let all = Subscriptions::default();
+        let all = subscriptions();
         let services = ["a", "b"].map(|name| ServiceKey::new("public", "G", name).unwrap());
-        for (service, client) in [(0, "x"), (0, "x"), (0, "y"), (1, "x")] {
-            assert!(all.subscribe(&services[service], subscriber(client), Arc::new(NoopListener)));
+        for (service, client) in [(0, "x"), (0, "x"), (0, "y"), (1, "x"), (1, "x")] {
+            all.subscribe(&services[service], subscriber(client), Arc::new(NoopListener)).unwrap();
         }
         assert_eq!(all.count(), 3);
         for (client, left) in [("x", 2), ("x", 2), ("y", 1)] {
             all.unsubscribe(&services[0], client);
             assert_eq!(all.count(), left);
         }
+        assert_eq!(all.memory.used(), subscription_bytes(&services[1]));
         assert_eq!(all.services(), [services[1].clone()]);
     }
 }

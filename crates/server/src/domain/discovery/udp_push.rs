@@ -111,10 +111,6 @@ impl Naming {
         let lease_key = LeaseKey { address, service: ServiceKey::clone(key) };
         let form = if udp_client.is_legacy { ListFormat::LegacyUdp } else { ListFormat::Udp };
         let list = LeasedList { clusters: clusters.into(), form };
-        if !self.udp.leases.lock().renew(&lease_key, list, Instant::now()) {
-            return false;
-        }
-        self.udp.rescheduled.notify_one();
         let subscriber = Subscriber {
             client: client(address),
             ip: address.ip().to_string(),
@@ -123,8 +119,14 @@ impl Naming {
             app: udp_client.app.to_owned(),
             clusters: clusters.to_owned(),
         };
-        let listener = Arc::new(UdpListener { udp: Arc::clone(&self.udp), lease_key });
-        self.subscriptions.subscribe(key, subscriber, listener)
+        let listener =
+            Arc::new(UdpListener { udp: Arc::clone(&self.udp), lease_key: lease_key.clone() });
+        if self.subscriptions.subscribe(key, subscriber, listener).is_err() {
+            return false;
+        }
+        self.udp.leases.lock().renew(&lease_key, list, Instant::now());
+        self.udp.rescheduled.notify_one();
+        true
     }
 }
 

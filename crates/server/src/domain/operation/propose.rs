@@ -1,18 +1,36 @@
 //! Proposes writes to the replicated state. On a conflict, an optimistic read-modify-write reads
 //! the state again and retries until the deadline.
 
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use quorate_core::capacity::Tenant;
+use quorate_core::codec::encode_command;
 use quorate_core::command::{Command, Outcome, Reply};
+use quorate_core::model::dedup::MAX_REPLIES;
 use quorate_core::model::kv::KvOp;
 use quorate_core::store::State;
 use quorate_core::time::Revision;
+use quorate_raft::error::ProposeError;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::error::{OperationError, Subject};
+use crate::platform::fair_queue::{FairQueue, QueueSize};
+use crate::platform::request_tenant;
 
 /// The feature level from which the records of rollouts, webhooks and endpoints may have fields that
 /// release 0.3 ignores or cannot decode.
 pub(crate) const DELIVERY_LEVEL: u32 = 10;
+
+/// A write takes one slot, and one more for each time that it has this size. All slots together hold
+/// 32 MiB, a quarter of what the leader accepts from all nodes.
+const SLOT_BYTES: usize = 16 << 10;
+
+/// The writes of this process. Raft's queues are first in, first out, so tenants take turns before
+/// them. The slots are half of the proposals that Raft allows a node.
+pub(crate) static WRITE_QUEUE: LazyLock<FairQueue> =
+    LazyLock::new(|| FairQueue::new("pending writes", QueueSize { slots: 2048, places: 2048 }));
 
 /// Atomically commits the writes that `decide` derives from the state, and returns its result with
 /// the revision. If there are no writes, nothing is proposed.
@@ -77,10 +95,35 @@ pub(crate) async fn propose(
     deadline: Instant,
 ) -> Result<Reply, OperationError> {
     check_level(node, &command, deadline).await?;
-    match node.propose(command, deadline).await {
-        Ok(reply) => reply_to_result(reply, subject),
-        Err(cause) => Err(OperationError::Propose { subject, cause }),
-    }
+    let encoded = encode_command(&command);
+    drop(command);
+    let reply = propose_in_turn(node, &subject, encoded, deadline).await?;
+    reply_to_result(reply, subject)
+}
+
+/// Proposes an encoded command when its tenant has its turn.
+///
+/// # Errors
+/// [`OperationError::Propose`].
+pub(crate) async fn propose_in_turn(
+    node: &Node,
+    subject: &Subject,
+    command: Bytes,
+    deadline: Instant,
+) -> Result<Reply, OperationError> {
+    let failed = |cause| OperationError::Propose { subject: subject.clone(), cause };
+    // The request's tenant lacks a namespace that was sent in a form.
+    let tenant = || {
+        if let Subject::Config(key) = subject {
+            Tenant::namespace(key.namespace())
+        } else {
+            request_tenant::current()
+        }
+    };
+    let slots = u32::try_from(1 + command.len() / SLOT_BYTES).unwrap_or(u32::MAX);
+    let turn = WRITE_QUEUE.enter(tenant, QueueSize { slots, places: 1 }, deadline).await;
+    let _turn = turn.ok_or_else(|| failed(ProposeError::Overloaded { limit: MAX_REPLIES }))?;
+    node.propose_encoded(command, deadline).await.map_err(failed)
 }
 
 /// Checks a command against the data quota without proposing it.

@@ -340,11 +340,13 @@ settings! {
     }
     Limits {
         "max_held_polls" "max-held-polls" "QUORATE_MAX_HELD_POLLS" "COUNT" "0"
-            "Maximum number of concurrent long polls. Further polls get status 503. With 0, the \
-             limit follows from the hard open-file limit.";
+            "Maximum number of concurrent long polls. Further polls of the namespace that reaches it \
+             get status 503, and other namespaces can add up to a quarter more. With 0, the limit \
+             follows from the hard open-file limit and the memory limit.";
         "max_grpc_connections" "max-grpc-connections" "QUORATE_MAX_GRPC_CONNECTIONS" "COUNT" "0"
-            "Maximum number of gRPC connections. Further connections are closed. With 0, the \
-             limit follows from the hard open-file limit.";
+            "Maximum number of gRPC connections. Further connections of the namespace that reaches \
+             it are closed at their first request, and other namespaces can add up to a quarter \
+             more. With 0, the limit follows from the hard open-file limit and the memory limit.";
         "max_grpc_connections_per_ip" "max-grpc-connections-per-ip" "QUORATE_MAX_GRPC_CONNECTIONS_PER_IP" "COUNT"
             "0"
             "Maximum number of gRPC connections from clients that report the same IP address. \
@@ -368,7 +370,9 @@ settings! {
         "body_in_flight_max_bytes" "body-in-flight-max-bytes" "QUORATE_BODY_IN_FLIGHT_MAX_BYTES" "SIZE"
             "256MiB"
             "Maximum total size of the request bodies in memory. Large responses have a separate \
-             budget of the same size. Further requests get status 503. It must be at least \
+             budget of the same size. Beyond it, each namespace has a reserve of one eighth, and \
+             then gets status 503. It must be at least form_body_max_bytes. With a memory limit \
+             below 2GiB, the default is one eighth of that limit, and at least twice \
              form_body_max_bytes.";
         "proposal_deadline" "proposal-deadline" "QUORATE_PROPOSAL_DEADLINE" "DURATION" "5s"
             "Timeout for a write to reach a quorum, including any leader election, 100ms to 1m. \

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_core::capacity::{CapacityPermit, CapacityPool, RECONNECT_TIME, SharedCapacity};
 use quorate_core::model::kv::KvKey;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -14,6 +15,7 @@ use super::super::Server;
 use super::super::connection::Connection;
 use super::super::payload::{JsonObject, push};
 use crate::domain::lock::owned::is_free;
+use crate::platform::request_tenant;
 
 /// Interval at which the locks that have waiters are checked. Polling is needed because the expiry
 /// of a lock produces no event.
@@ -21,8 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time after which a notified client that has not retried is notified again, together with the
 /// next waiter. Clients drop notifications that arrive before the response to their request.
 const RENOTIFY_AFTER: Duration = Duration::from_millis(500);
-/// Maximum number of waiters on this node, across all locks. Further clients have to poll.
-const MAX_WAITERS: usize = 10_000;
+/// The waiters on this node, across all locks. Further clients have to poll.
+const WAITERS: SharedCapacity = SharedCapacity::new(10_000, RECONNECT_TIME);
 
 /// A client that waits for a lock.
 #[derive(Debug)]
@@ -43,28 +45,34 @@ impl Waiter {
 }
 
 /// This node's waiters, in arrival order.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(in crate::api::grpc) struct LockWaitQueue {
-    all: Mutex<Vec<Waiter>>,
+    all: Mutex<Vec<(Waiter, CapacityPermit)>>,
+    pub(in crate::api::grpc) pool: Arc<CapacityPool>,
     waiter_added: Notify,
+}
+
+impl Default for LockWaitQueue {
+    fn default() -> Self {
+        let pool = CapacityPool::new("lock waiters", WAITERS);
+        Self { all: Mutex::default(), pool, waiter_added: Notify::new() }
+    }
 }
 
 impl LockWaitQueue {
     /// Adds a waiter, keeping its position if it is already queued. Returns the number of earlier
-    /// waiters for the same lock, or `None` if the queue is full.
+    /// waiters for the same lock, or `None` if the queue is full for its tenant.
     pub(super) fn enqueue(&self, waiter: Waiter) -> Option<usize> {
         let mut all = self.all.lock();
         let connection = waiter.connection.upgrade()?;
         let [_, _, owner] = &waiter.names;
-        let index = all.iter().position(|it| it.is(&waiter.key, owner, &connection));
-        let before = |index| all.iter().take(index).filter(|it| it.key == waiter.key).count();
+        let index = all.iter().position(|(it, _)| it.is(&waiter.key, owner, &connection));
+        let before = |index| all.iter().take(index).filter(|(it, _)| it.key == waiter.key).count();
         let position = before(index.unwrap_or(all.len()));
-        if let Some(held) = index.and_then(|index| all.get_mut(index)) {
+        if let Some((held, _)) = index.and_then(|index| all.get_mut(index)) {
             *held = waiter;
-        } else if all.len() < MAX_WAITERS {
-            all.push(waiter);
         } else {
-            return None;
+            all.push((waiter, self.pool.acquire(request_tenant::current(), 1).ok()?));
         }
         drop(all);
         self.waiter_added.notify_one();
@@ -75,7 +83,7 @@ impl LockWaitQueue {
     pub(super) fn remove(&self, key: &KvKey, owner: &str, connection: &Arc<Connection>) -> bool {
         let mut all = self.all.lock();
         let before = all.len();
-        all.retain(|it| !it.is(key, owner, connection));
+        all.retain(|(it, _)| !it.is(key, owner, connection));
         all.len() < before
     }
 
@@ -87,11 +95,11 @@ impl LockWaitQueue {
         is_free: impl Fn(&KvKey) -> bool,
     ) -> Vec<(Arc<Connection>, [String; 3])> {
         let mut all = self.all.lock();
-        all.retain(|it| now < it.until && it.connection.strong_count() > 0);
+        all.retain(|(it, _)| now < it.until && it.connection.strong_count() > 0);
         // The locks for which no further waiter is notified in this pass.
         let mut settled: BTreeSet<KvKey> = BTreeSet::new();
         let mut due = Vec::new();
-        for waiter in all.iter_mut() {
+        for (waiter, _) in all.iter_mut() {
             if settled.contains(&waiter.key) {
                 continue;
             }

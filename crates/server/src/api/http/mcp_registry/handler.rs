@@ -12,7 +12,6 @@ use hyper::{Method, Request, StatusCode};
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use serde_json::value::RawValue;
-use tokio::sync::Semaphore;
 
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{PLAIN_JSON, Response, STARTING, json, respond, set_retry_after};
@@ -25,15 +24,16 @@ use crate::domain::ai::catalog::{
     CatalogError, CatalogQuery, McpCatalog, McpCatalogCursor, McpCatalogPage,
 };
 use crate::domain::operation::scan_cancellation::Cancellation;
+use crate::platform::fair_queue::{FairQueue, QueueSize};
 use crate::telemetry::metrics::Operation;
 
 /// The default page size of the official registry.
 const DEFAULT_LIMIT: usize = 30;
 /// The maximum page size of the official registry.
 const MAX_LIMIT: usize = 100;
-/// Maximum number of concurrent reads of the catalog. They have their own limit, so that
+/// The concurrent and waiting reads of the catalog. They have their own limit, so that
 /// unauthenticated callers cannot delay the searches of authenticated ones.
-const MAX_CONCURRENT_READS: usize = 2;
+const READS: QueueSize = QueueSize { slots: 2, places: 256 };
 
 #[derive(Debug, thiserror::Error)]
 enum McpRegistryError {
@@ -191,12 +191,12 @@ struct McpRegistryListMetadata {
 #[derive(Clone)]
 pub(super) struct McpRegistryHandler {
     app: App,
-    reads: Arc<Semaphore>,
+    reads: Arc<FairQueue>,
 }
 
 impl McpRegistryHandler {
     pub(super) fn new(app: App) -> Self {
-        Self { app, reads: Arc::new(Semaphore::new(MAX_CONCURRENT_READS)) }
+        Self { app, reads: Arc::new(FairQueue::new("catalog reads", READS)) }
     }
 
     pub(super) async fn handle(&self, peer: IpAddr, request: Request<()>) -> Response {

@@ -8,7 +8,6 @@ use futures_util::{StreamExt as _, stream};
 use hyper::StatusCode;
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::http::request::Parts;
-use quorate_core::model::gray::ClientLabels;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -20,6 +19,7 @@ use crate::api::http::response_body::attach_stream;
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::codec::form::{Form, FormParams};
+use crate::domain::config::long_poll;
 use crate::domain::operation::error::OperationError;
 use crate::domain::safe_changes::events::cursor::EventId;
 use crate::domain::safe_changes::events::filter::FeedFilter;
@@ -102,7 +102,7 @@ impl WatchRequest {
 async fn open(app: &App, caller: Caller, parts: &Parts) -> Result<Response, EarlyResponse> {
     let WatchRequest { filter, after } = WatchRequest::parse(parts)?;
     app.integrations.require_level(app.deadline()).await.map_err(|failure| failed(&failure))?;
-    let poll = app.node.polls().open(Vec::new(), ClientLabels::default()).map_err(|reason| {
+    let poll = long_poll::hold(&app.node, &app.limits.listeners).map_err(|reason| {
         rejection(StatusCode::SERVICE_UNAVAILABLE, ApiErrorCode::Unavailable, &reason.to_string())
     })?;
     let watch = FeedWatch::start(&app.node, caller, filter, after).await;

@@ -13,8 +13,6 @@ use tokio::time::Instant;
 use crate::domain::discovery::service_info::ListFormat;
 use crate::platform::clock;
 
-/// Maximum number of UDP subscriptions (leases) on one node.
-const MAX_LEASES: usize = 100_000;
 /// A UDP subscription expires if its client does not request the instance list for this long.
 const LEASE_TTL: Duration = Duration::from_secs(30);
 /// Delay between the first request and the first push.
@@ -86,20 +84,16 @@ impl Default for Leases {
 }
 
 impl Leases {
-    /// Creates or renews a lease. Returns false if the limit is reached.
-    pub(super) fn renew(&mut self, key: &LeaseKey, list: LeasedList, now: Instant) -> bool {
+    /// Creates or renews a lease. The capacity for subscriptions bounds their number.
+    pub(super) fn renew(&mut self, key: &LeaseKey, list: LeasedList, now: Instant) {
         if let Some(lease) = self.leases.get_mut(key) {
             (lease.list, lease.renewed_at) = (list, now);
-            return true;
-        }
-        if self.leases.len() >= MAX_LEASES {
-            return false;
+            return;
         }
         let next = now + FIRST_PUSH_DELAY;
         let lease = Lease { list, renewed_at: now, stage: LeaseStage::Due, next };
         self.leases.insert(key.clone(), lease);
         self.times.insert((next, key.clone()));
-        true
     }
 
     /// Schedules a push after a change to the service.
@@ -218,7 +212,7 @@ mod tests {
     #[test]
     fn push_follows_subscription_and_change_with_one_retry() {
         let mut bench = LeaseFixture::new();
-        assert!(bench.leases.renew(&key(1), all(), bench.at(0)));
+        bench.leases.renew(&key(1), all(), bench.at(0));
         assert_eq!((bench.steps(499), bench.steps(500).len()), (vec![], 1));
         let id = bench.leases.last_id;
         assert!(
@@ -228,7 +222,7 @@ mod tests {
         assert!(bench.leases.acknowledged(key(1).address, id));
         assert!(!bench.leases.acknowledged(key(1).address, id), "twice");
         assert_eq!(bench.steps(15_000), []);
-        assert!(bench.leases.renew(&key(1), all(), bench.at(15_000)));
+        bench.leases.renew(&key(1), all(), bench.at(15_000));
         bench.leases.changed(&key(1), bench.at(16_000));
         assert_eq!(bench.steps(16_000), [Ok(id + 1)]);
         assert_eq!((bench.steps(25_999), bench.steps(26_000)), (vec![], vec![Ok(id + 2)]));
@@ -242,22 +236,15 @@ mod tests {
     }
 
     #[test]
-    fn leases_are_renewed_and_limited() {
+    fn lease_expires_after_its_last_renewal() {
         let mut bench = LeaseFixture::new();
-        assert!(bench.leases.renew(&key(1), all(), bench.at(0)));
+        bench.leases.renew(&key(1), all(), bench.at(0));
         assert_eq!(bench.steps(500).len(), 1);
         assert!(bench.leases.acknowledged(key(1).address, bench.leases.last_id));
-        assert!(bench.leases.renew(&key(1), all(), bench.at(29_000)));
+        bench.leases.renew(&key(1), all(), bench.at(29_000));
         assert_eq!(
             (bench.steps(58_999), bench.steps(59_000)),
             (vec![], vec![Err(LeaseStep::Expire)])
         );
-        let many = (0..=u16::MAX).flat_map(|port| {
-            [[127, 0, 0, 1], [127, 0, 0, 2]]
-                .map(|ip| LeaseKey { address: SocketAddr::from((ip, port)), ..key(1) })
-        });
-        let now = bench.at(60_000);
-        let taken = many.filter(|key| bench.leases.renew(key, all(), now)).count();
-        assert_eq!(taken, MAX_LEASES);
     }
 }

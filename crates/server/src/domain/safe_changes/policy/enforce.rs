@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_core::codec::encode_command;
 use quorate_core::command::{
     Cause, ChangeItem, Command, ExpectedPolicy, GrayChange, Outcome, Reply, Transaction,
 };
@@ -22,7 +23,7 @@ use super::stored::NamespacePolicy;
 use super::violation::{DirectWrite, PolicyViolation};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::{
-    DELIVERY_LEVEL, check_level, check_quota, is_conflict, reply_to_result,
+    DELIVERY_LEVEL, check_level, check_quota, is_conflict, propose_in_turn, reply_to_result,
 };
 use crate::domain::safe_changes::events::ring::{self, NewEvent};
 use crate::domain::safe_changes::strategy::Strategy;
@@ -342,10 +343,9 @@ pub(crate) async fn propose_config_write(
 ) -> Result<Reply, OperationError> {
     if !node.store().with_state(|state| involves_policy(state, &command)) {
         check_level(node, &command, deadline).await?;
-        match node.propose_borrowed(&command, deadline).await {
-            Ok(Reply { outcome: Outcome::PolicyChanged, .. }) => {}
-            Ok(reply) => return reply_to_result(reply, subject),
-            Err(cause) => return Err(OperationError::Propose { subject, cause }),
+        let reply = propose_in_turn(node, &subject, encode_command(&command), deadline).await?;
+        if reply.outcome != Outcome::PolicyChanged {
+            return reply_to_result(reply, subject);
         }
     }
     // Boxed, so that this path does not enlarge the future of every plain write.
@@ -406,9 +406,9 @@ async fn propose_transaction(
         }
         let transaction = Command::Transaction(Box::new(transaction));
         check_level(node, &transaction, deadline).await?;
-        let reply = node.propose(transaction, deadline).await;
-        let reply =
-            reply.map_err(|cause| OperationError::Propose { subject: subject.clone(), cause })?;
+        let encoded = encode_command(&transaction);
+        drop(transaction);
+        let reply = propose_in_turn(node, &subject, encoded, deadline).await?;
         match reply_to_result(reply, subject.clone()) {
             Err(OperationError::PolicyChanged) => attempts += 1,
             // Another write has advanced the audit log. Only one of several concurrent emergencies

@@ -29,6 +29,7 @@ use crate::domain::config::{
 use crate::domain::namespace;
 use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::platform::memory_budget::BudgetPermit;
+use crate::platform::request_tenant;
 
 /// The result code and message of a clone or import, in v1 and v3. The HTTP status is always 200.
 #[derive(Debug, Clone, Copy)]
@@ -141,12 +142,12 @@ pub(super) async fn change_all(
     permit: BudgetPermit,
 ) -> Result<Result<BulkOutcome, BulkError>, ApiError> {
     let app = request.app.clone();
-    let changing = request.app.detached_writes.spawn(async move {
+    let changing = request.app.detached_writes.spawn(request_tenant::in_task(async move {
         let next = || (!app.detached_writes.is_closed()).then(|| app.deadline());
         let changed = bulk::change_all(&app.node, policy, items, next).await;
         drop(permit);
         changed
-    });
+    }));
     let stopped = |_| {
         let text =
             "internal error: the bulk change was interrupted and may be partly applied".to_owned();

@@ -8,7 +8,6 @@ use hyper::StatusCode;
 use hyper::http::request::Parts;
 use quorate_core::key::GroupKey;
 use quorate_core::long_poll::PollRejected;
-use quorate_core::model::gray::ClientLabels;
 use quorate_core::naming::registry::node_records::SetId;
 use quorate_core::time::Revision;
 use tokio::time::{Instant, sleep};
@@ -24,6 +23,7 @@ use crate::auth::Caller;
 use crate::domain::cluster::invalidation::{
     InvalidationBatch, InvalidationCursor, POLL_INTERVAL, StaleList,
 };
+use crate::domain::config::long_poll::{self, HoldError};
 
 /// Default and maximum wait, in milliseconds.
 const WAIT_LIMITS_MS: (usize, usize) = (30_000, 60_000);
@@ -67,10 +67,12 @@ async fn wait(
     hold: Duration,
 ) -> Result<InvalidationBatch, EarlyResponse> {
     let deadline = Instant::now() + hold;
-    let poll = match app.node.polls().open(Vec::new(), ClientLabels::default()) {
+    let poll = match long_poll::hold(&app.node, &app.limits.listeners) {
         Ok(poll) => poll,
-        Err(PollRejected::Closed) => return Ok(InvalidationBatch::empty(cursor)),
-        Err(full @ (PollRejected::Polls { .. } | PollRejected::Keys { .. })) => {
+        Err(HoldError::Service(PollRejected::Closed)) => {
+            return Ok(InvalidationBatch::empty(cursor));
+        }
+        Err(full) => {
             return Err(error_response(StatusCode::SERVICE_UNAVAILABLE, &full.to_string()));
         }
     };

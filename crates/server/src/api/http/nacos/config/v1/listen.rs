@@ -16,24 +16,25 @@ use hyper::header::{HeaderMap, HeaderName};
 use hyper::http::request::Parts;
 use hyper::{Request, StatusCode};
 use quorate_core::key::GroupKey;
-use quorate_core::long_poll::{LongPoll, PollResult, PolledKey};
+use quorate_core::long_poll::{PollRejected, PollResult, PolledKey};
 use quorate_core::model::gray::ClientLabels;
 use quorate_core::watch::{ClientMd5, Notification};
 use tokio::time::{Instant, sleep};
 
 use super::super::listening_configs::{self, ListenLine, write_changed};
+use crate::api::client_connections;
 use crate::api::http::nacos::param_check;
 use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
-    EarlyResponse, JSON, Response, error_page, forbid_caching, invalid, malformed, respond,
-    set_revision, unavailable, value,
+    EarlyResponse, JSON, Response, connection_rejected, error_page, forbid_caching, invalid,
+    malformed, respond, set_revision, unavailable, value,
 };
 use crate::api::http::{body, client_address};
 use crate::api::http_failover::STALE;
 use crate::api::state::App;
 use crate::auth::{Action, Allowed, Caller, Read, Resource};
 use crate::codec::form::{Form, FormParams};
-use crate::domain::config::long_poll::{self, RegisteredPoll};
+use crate::domain::config::long_poll::{self, CountedPoll, HoldError, RegisteredPoll};
 use crate::telemetry::client_log::{self, PollLine};
 use crate::telemetry::metrics::PollOutcome;
 
@@ -78,7 +79,7 @@ struct PollForm {
 enum PollStep {
     Respond(Box<Response>),
     Hold(HeldPoll),
-    Deny,
+    Deny(HoldError),
 }
 
 /// Handles a long or short poll. Responds immediately if possible, and otherwise waits for a
@@ -98,7 +99,7 @@ where
         match next {
             PollStep::Respond(response) => *response,
             PollStep::Hold(existing) => existing.wait(&app).await,
-            PollStep::Deny => Box::pin(deny(app)).await,
+            PollStep::Deny(reason) => Box::pin(deny(app, reason)).await,
         }
     }
 }
@@ -255,6 +256,11 @@ fn decide(
         Ok(keys) => keys,
         Err(denied) => return PollStep::Respond(denied.into()),
     };
+    client_connections::set_tenant(caller, keys.first().map(|polled| polled.key.namespace()));
+    if let Err(reason) = client_connections::identify(None) {
+        app.metrics.connections_rejected.inc();
+        return PollStep::Respond(Box::new(connection_rejected(&reason)));
+    }
     keys.iter().for_each(|polled| app.usage.record_listener(&app.node, &polled.key));
     let Some(timeout) = timeout else {
         app.metrics.record_poll(PollOutcome::Short);
@@ -276,10 +282,6 @@ fn decide(
         }
         PollStep::Respond(Box::new(changed_keys(app, changed, invalid_keys)))
     };
-    let empty_now = |outcome| {
-        app.metrics.record_poll(outcome);
-        PollStep::Respond(Box::new(unchanged(app)))
-    };
     if !invalid_keys.is_empty() || no_hang_up {
         let changed = long_poll::compare(&app.node, &keys, labels);
         let changed: Vec<_> =
@@ -290,12 +292,12 @@ fn decide(
         if let Some(log_line) = &log_line {
             log_line.line.no_hang_up(log_line.start.elapsed());
         }
-        return empty_now(PollOutcome::NoHangup);
+        app.metrics.record_poll(PollOutcome::NoHangup);
+        return PollStep::Respond(Box::new(unchanged(app)));
     }
-    match long_poll::register(&app.node, keys, labels) {
+    match long_poll::register(&app.node, &app.limits.listeners, keys, labels) {
         RegisteredPoll::Changed(changed) => instant(&changed, invalid_keys),
-        RegisteredPoll::Full => PollStep::Deny,
-        RegisteredPoll::Closed => empty_now(PollOutcome::Closed),
+        RegisteredPoll::Rejected(reason) => PollStep::Deny(reason),
         RegisteredPoll::Held(poll) => {
             // Parse the timeout as late as Nacos does: an invalid value is an error only if the
             // poll has to wait.
@@ -319,19 +321,14 @@ fn hold_fixed(
 ) -> PollStep {
     // Register the poll without keys. It must count against the limit of held polls, but no change
     // may end it before the fixed interval does.
-    let none = Allowed::unchecked(Vec::new());
-    match long_poll::register(&app.node, none, &ClientLabels::default()) {
-        RegisteredPoll::Held(poll) => {
+    match long_poll::hold(&app.node, &app.limits.listeners) {
+        Ok(poll) => {
             let fixed = Some(Box::new(fixed));
             let deadline = Instant::now() + interval.min(MAX_HOLD);
             let caller = caller.clone();
             PollStep::Hold(HeldPoll { poll, deadline, fixed, log_line, caller })
         }
-        RegisteredPoll::Changed(_) | RegisteredPoll::Full => PollStep::Deny,
-        RegisteredPoll::Closed => {
-            app.metrics.record_poll(PollOutcome::Closed);
-            PollStep::Respond(Box::new(unchanged(app)))
-        }
+        Err(reason) => PollStep::Deny(reason),
     }
 }
 
@@ -345,7 +342,7 @@ struct FixedPoll {
 
 /// A waiting long poll.
 struct HeldPoll {
-    poll: LongPoll,
+    poll: CountedPoll,
     deadline: Instant,
     fixed: Option<Box<FixedPoll>>,
     log_line: Option<Box<PollLogLine>>,
@@ -466,14 +463,19 @@ fn short(app: &App, changed: &[&PolledKey], invalid_keys: String, version: u64) 
     response
 }
 
-/// Rejects a poll because too many are waiting. Like Nacos, it responds after 1 to 3 seconds, so
+/// Responds to a poll that cannot wait. At a limit, it does so after 1 to 3 seconds like Nacos, so
 /// that the client does not retry immediately.
-async fn deny(app: App) -> Response {
+async fn deny(app: App, reason: HoldError) -> Response {
+    if matches!(reason, HoldError::Service(PollRejected::Closed)) {
+        app.metrics.record_poll(PollOutcome::Closed);
+        return unchanged(&app);
+    }
     let random = RandomState::new().build_hasher().finish() % 2000;
     sleep(Duration::from_millis(1000 + random)).await;
     app.metrics.record_poll(PollOutcome::Refused);
     let status = StatusCode::SERVICE_UNAVAILABLE;
-    let mut response = respond(status, &JSON, "too many long polls in progress, try again later\n");
+    let text = format!("too many long polls in progress, try again later: {reason}\n");
+    let mut response = respond(status, &JSON, text);
     forbid_caching(response.headers_mut());
     response
 }

@@ -36,7 +36,7 @@ pub(super) async fn poll(
     let response = match decide(form) {
         PollStep::Respond(response) => *response,
         PollStep::Hold(held) => held.wait(app).await,
-        PollStep::Deny => deny(app.clone()).await,
+        PollStep::Deny(reason) => deny(app.clone(), reason).await,
     };
     failover.end_poll(id);
     response

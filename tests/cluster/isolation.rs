@@ -27,6 +27,7 @@ macro_rules! isolation_row {
 
 mod cluster_resources;
 mod full_quota;
+mod node_resources;
 mod team;
 
 use std::cell::Cell;

@@ -125,18 +125,16 @@ const HTTP_CONNECTIONS: Resource = Resource {
     alarm: Some("capacity for connections"),
 };
 
-/// Clients with 2,500 listeners each fill a fifth of the memory.
+/// Each client has listeners of 15 kB.
 const LISTENERS: Resource = Resource {
-    memory_mib: 256,
-    flags: &[],
+    memory_mib: 512,
+    flags: &[("QUORATE_TEST_BOUNDS", "listener-bytes=615000")],
     bound: 41,
     take: |team, n| {
-        let (name, group) = (team.name, format!("{n:0128}"));
-        let batches = (0..25).map(move |batch| {
-            let key = |at| json!({"tenant": name, "group": group, "dataId": format!("{batch}-{at:0253}"), "md5": ""});
-            json!({"configListenContexts": (0..100).map(key).collect::<Vec<_>>()})
-        });
-        hold_grpc(team, "ConfigBatchListenRequest", batches).boxed_local()
+        let name = team.name;
+        let key = |at| json!({"tenant": name, "group": "G", "dataId": format!("{n}-{at:0237}")});
+        let listen = json!({"configListenContexts": (0..40).map(key).collect::<Vec<_>>()});
+        hold_grpc(team, "ConfigBatchListenRequest", [listen]).boxed_local()
     },
     ends_with_connection: true,
     rejection: Some("capacity for listeners and subscriptions"),
@@ -146,7 +144,9 @@ const LISTENERS: Resource = Resource {
 const SUBSCRIPTIONS: Resource = Resource {
     take: |team, n| {
         let name = team.name;
-        let requests = (0..850).map(move |at| json!({"namespace": name, "serviceName": format!("{n}-{at:0490}"), "subscribe": true}));
+        let requests = (0..10).map(move |at| {
+            json!({"namespace": name, "serviceName": format!("{n}-{at:0455}"), "subscribe": true})
+        });
         hold_grpc(team, "SubscribeServiceRequest", requests).boxed_local()
     },
     ..LISTENERS

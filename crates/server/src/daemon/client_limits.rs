@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_core::capacity::{CapacityPool, RECONNECT_TIME, SharedCapacity};
+use quorate_core::failpoint;
 
 use crate::domain::config::long_poll::ListenerCapacity;
 use crate::platform::memory_limit::memory_limit;
@@ -36,7 +37,8 @@ pub(super) fn configured_pool(
 }
 
 pub(super) fn listener_capacity(settings: &Settings) -> ListenerCapacity {
-    let bytes = SharedCapacity::new(memory_limit() / LISTENER_DIVISOR, RECONNECT_TIME);
+    let bytes = failpoint::bound("listener-bytes", memory_limit() / LISTENER_DIVISOR);
+    let bytes = SharedCapacity::new(bytes, RECONNECT_TIME);
     ListenerCapacity {
         polls: configured_pool("long polls", settings.limits.max_held_polls),
         memory: CapacityPool::new("listeners and subscriptions", bytes),

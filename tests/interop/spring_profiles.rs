@@ -247,6 +247,9 @@ async fn promotion_changes_exactly_the_selected_values_in_spring() {
             }
         }
         println!("{format:?}: {} of {CASES} promotions were refused", refusals.len());
+        assert!(exclusions.len() > CASES / 3);
+        // Changing or pruning the keys of an anchor would change its aliases too.
+        refusals.retain(|it| !it[1][1].as_str().unwrap().contains("&base"));
         assert!(refusals.len() < CASES / 3, "{}", json!(refusals));
     }
 }

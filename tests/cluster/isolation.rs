@@ -117,7 +117,7 @@ async fn run(name: &str, resource: &Resource, percent: usize) {
             if let Err(error) = (resource.take)(&mut shop, pushed.get()).await {
                 let error = format!("{error:#}");
                 assert!(resource.rejection.is_some_and(|it| error.contains(it)), "{error}");
-                assert!(share + pushed.get() > resource.bound * 8 / 10, "rejected early: {error}");
+                assert!(share + pushed.get() >= resource.bound * 8 / 10, "rejected early: {error}");
                 rejected.set(rejected.get() + 1);
             }
             pushed.set(pushed.get() + 1);

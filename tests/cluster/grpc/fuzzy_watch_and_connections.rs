@@ -120,7 +120,7 @@ async fn fuzzy_watch_patterns_are_limited_and_validated() {
     }
     let response = watch(&mut grpc, "public>>G>>one-more", true, &[]).await;
     assert_eq!(response.error_code(), 50310);
-    assert!(response.text.contains("fuzzy watch pattern over limit"), "{response:?}");
+    assert_eq!(response.body["message"], "fuzzy watch pattern over limit");
     // Closing a connection releases its patterns.
     drop(grpc);
     let mut grpc = client(&cluster, 0).await;

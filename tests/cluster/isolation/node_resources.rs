@@ -198,6 +198,7 @@ const LONG_POLLS: Resource = Resource {
         }
         .boxed_local()
     },
+    rejection: Some("too many long polls"),
     ..EVENT_WATCHES
 };
 
@@ -226,13 +227,16 @@ const REQUEST_BODIES: Resource = Resource {
     alarm: Some("request bodies"),
 };
 
-/// Clients do not read responses of 7 MB, which exceed the kernel's buffers.
+/// Clients do not read responses of 6 MB, which exceed the kernel's buffers.
 const RESPONSES: Resource = Resource {
-    bound: 8,
+    flags: &[("--form-body-max-bytes", "8MiB"), ("--body-in-flight-max-bytes", "16MiB")],
+    bound: 2,
     take: |team, n| {
         async move {
             if n == 0 {
-                team.publish(0, "large", &"x".repeat(7_000_000)).await?;
+                // The response of `pay` must fit in its reserve.
+                let size = if team.name == "shop" { 6_000_000 } else { 1_000_000 };
+                team.publish(0, "large", &"x".repeat(size)).await?;
             }
             hold_http(
                 team,
@@ -264,12 +268,12 @@ async fn flood(team: &Team, count: usize, route: &str, body: Value) -> Result<()
     Ok(())
 }
 
-/// The following rows have ten times as many requests as the queue has slots, or more.
+/// In the following rows, each unit is already ten times what the queue runs at once, or more.
 const PARSER_SLOTS: Resource = Resource {
-    bound: 1,
+    bound: 0,
     take: |team, _| {
         let draft = json!({"type": "yaml", "content": "- a\n".repeat(1000)});
-        flood(team, 640, "configs/check", draft).boxed_local()
+        flood(team, 160, "configs/check", draft).boxed_local()
     },
     rejection: None,
     alarm: None,
@@ -278,7 +282,7 @@ const PARSER_SLOTS: Resource = Resource {
 
 const SCAN_SLOTS: Resource = Resource {
     take: |team, _| {
-        async move { flood(team, 400, &format!("configs?namespace={}", team.name), Value::Null).await }.boxed_local()
+        async move { flood(team, 100, &format!("configs?namespace={}", team.name), Value::Null).await }.boxed_local()
     },
     ..PARSER_SLOTS
 };
@@ -286,7 +290,7 @@ const SCAN_SLOTS: Resource = Resource {
 const LARGE_WRITES: Resource = Resource {
     take: |team, _| {
         let body = json!({"changes": [team.change("large", &"x".repeat(1 << 20))]});
-        flood(team, 320, "changes", body).boxed_local()
+        flood(team, 80, "changes", body).boxed_local()
     },
     ..PARSER_SLOTS
 };

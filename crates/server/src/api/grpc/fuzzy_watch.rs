@@ -364,11 +364,10 @@ async fn start_watch(
     // The order matters: set up the outbox, register the watcher, then compare. Later writes are
     // queued, and the comparison sees earlier ones.
     connection.outbox.lock().watch(&watched, known, is_first);
-    if let Err(reason) =
-        server.patterns.register(&watched, &pattern, connection, &Feed::new(server, module))
+    if server.patterns.register(&watched, &pattern, connection, &Feed::new(server, module)).is_err()
     {
         drop(connection.outbox.lock().unwatch(&watched));
-        return Err(GrpcError::new(50310, format!("fuzzy watch pattern over limit: {reason}")));
+        return Err(GrpcError::new(50310, "fuzzy watch pattern over limit"));
     }
     if connection.is_closing() {
         // The connection's cleanup may have run before the registration above, so undo it here.

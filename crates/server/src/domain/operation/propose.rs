@@ -24,8 +24,8 @@ use crate::platform::request_tenant;
 pub(crate) const DELIVERY_LEVEL: u32 = 10;
 
 /// A write takes one slot, and one more for each time that it has this size. All slots together hold
-/// 32 MiB, a quarter of what the leader accepts from all nodes.
-const SLOT_BYTES: usize = 16 << 10;
+/// 8 MiB, which is what another tenant's write can have ahead of it.
+const SLOT_BYTES: usize = 4 << 10;
 
 /// The writes of this process. Raft's queues are first in, first out, so tenants take turns before
 /// them. The slots are half of the proposals that Raft allows a node.

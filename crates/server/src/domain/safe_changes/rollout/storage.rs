@@ -70,11 +70,6 @@ impl RolloutPhase {
     pub(crate) fn rollouts(self, state: &State) -> impl Iterator<Item = StoredRollout> {
         self.entries(state).filter_map(|(_, entry)| StoredRollout::decode(entry))
     }
-
-    /// Returns the size of the records and contents in this phase.
-    pub(super) fn bytes(self, state: &State) -> usize {
-        self.entries(state).map(|(id, entry)| size(state, id, entry)).sum()
-    }
 }
 
 /// A rollout as read from the state.

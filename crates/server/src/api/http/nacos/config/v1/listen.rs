@@ -474,8 +474,8 @@ async fn deny(app: App, reason: HoldError) -> Response {
     sleep(Duration::from_millis(1000 + random)).await;
     app.metrics.record_poll(PollOutcome::Refused);
     let status = StatusCode::SERVICE_UNAVAILABLE;
-    let text = format!("too many long polls in progress, try again later: {reason}\n");
-    let mut response = respond(status, &JSON, text);
+    tracing::debug!(%reason, "rejected a long poll");
+    let mut response = respond(status, &JSON, "too many long polls in progress, try again later\n");
     forbid_caching(response.headers_mut());
     response
 }

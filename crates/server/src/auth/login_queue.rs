@@ -47,7 +47,7 @@ impl LoginQueue {
             sources.retain(|_, it| it.strong_count() > 0);
         }
         let known = sources.entry(source).or_default();
-        if known.strong_count() >= self.slots.available_permits() {
+        if known.strong_count() >= self.slots.available_permits().max(1) {
             return None;
         }
         let semaphore = known.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(permits)));
@@ -63,9 +63,11 @@ impl LoginQueue {
         from: IpAddr,
     ) -> Option<[OwnedSemaphorePermit; 3]> {
         let name = self.join(LoginSource::Name(folded_name(name)), 1)?;
-        let address = self.join(LoginSource::Address(network(from)), self.per_address)?;
         let slot = Arc::clone(&self.slots).try_acquire_owned().ok()?;
-        Some([slot, name.acquire_owned().await.ok()?, address.acquire_owned().await.ok()?])
+        let name = name.acquire_owned().await.ok()?;
+        // One name's backlog must not count against the other users of its address.
+        let address = self.join(LoginSource::Address(network(from)), self.per_address)?;
+        Some([slot, name, address.acquire_owned().await.ok()?])
     }
 }
 

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::{JoinHandle, JoinSet};
+use tokio_util::task::TaskTracker;
 
 use super::Resource;
 use super::team::Team;
@@ -28,7 +29,7 @@ async fn overlapping(
     let unit = match team.held.iter_mut().find_map(|it| it.downcast_mut::<PendingUnits>()) {
         None => take.await.inspect_err(|_| team.held.push(Box::new(PendingUnits::new())))?,
         Some(pending) => {
-            pending.push_back(tokio::spawn(take));
+            pending.push_back(TaskTracker::new().spawn(take));
             if pending.len() < 32 {
                 return Ok(());
             }

@@ -9,7 +9,6 @@ mod pool;
 mod tests;
 mod usage;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -22,7 +21,7 @@ const ALARM_PERCENT: u64 = 80;
 /// Time for which clients that lost their connections can still claim their level.
 pub const RECONNECT_TIME: Duration = Duration::from_mins(1);
 /// Maximum number of rejected tenants that are remembered. Clients choose the names.
-const MAX_REJECTED: usize = 10_000;
+const MAX_REJECTED: usize = 100;
 /// Number of tenants that a report names in each list.
 const REPORTED_TENANTS: usize = 3;
 
@@ -54,7 +53,8 @@ impl SharedCapacity {
 pub struct CapacityGuard {
     /// The usage when the shared capacity filled. `None` while there is room.
     levels: Option<TenantUsage>,
-    rejected: BTreeSet<Tenant>,
+    /// In the order of their first rejection, so the first one has filled the resource.
+    rejected: Vec<Tenant>,
     /// The time for which the shared capacity has had room again.
     #[serde(skip)]
     calm_time: Duration,
@@ -98,13 +98,18 @@ impl CapacityGuard {
         {
             return true;
         }
-        // The room may be that of clients that are reconnecting, so a rejected tenant must wait.
-        if has_room && !self.rejected.contains(tenant) {
+        // Free room may be that of clients that are reconnecting, which a rejected tenant must leave.
+        let is_rejected = self.rejected.contains(tenant);
+        let absent = || -> u64 {
+            let others = levels.iter().filter(|(it, _)| Some(*it) != self.rejected.first());
+            others.map(|(it, level)| level.saturating_sub(usage.of(it))).sum()
+        };
+        if has_room && (!is_rejected || total + absent() <= capacity.shared) {
             *self = Self::default();
             return true;
         }
-        if self.rejected.len() < MAX_REJECTED {
-            self.rejected.insert(tenant.clone());
+        if !is_rejected && self.rejected.len() < MAX_REJECTED {
+            self.rejected.push(tenant.clone());
         }
         false
     }

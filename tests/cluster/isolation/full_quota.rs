@@ -53,7 +53,7 @@ async fn both_teams_can_repair_and_a_restart_adds_no_reserve() {
     pay.publish(1, "new", "x").await.unwrap();
     // This rejection reaches all nodes together with the final levels.
     pay.publish(1, "too-large", &"x".repeat(20_000)).await.unwrap_err();
-    wait_for_alarm(&auth, r#"rejected for namespace \"pay\""#).await;
+    wait_for_alarm(&auth, r#", namespace \"pay\":"#).await;
 
     auth.cluster.kill_all();
     (0..2).for_each(|at| auth.cluster.node(at).set_flag(FLAG, "1GiB"));
@@ -69,6 +69,7 @@ async fn both_teams_can_repair_and_a_restart_adds_no_reserve() {
         team.publish(0, "app", &"corrected ".repeat(1000)).await.unwrap();
         team.publish(0, "app", &"x".repeat(40_000)).await.unwrap_err();
         team.roll_back(0, mistake).await.unwrap();
+        team.publish(0, "db", &"x".repeat(50_001)).await.unwrap();
         team.post(0, "rollouts", &json!({"changes": [team.change("app", "x")]})).await.unwrap();
     }
     admin_ok(&auth.cluster, &["namespace", "freeze", "shop", "--for", "1h", "--reason", "leak"])

@@ -45,7 +45,9 @@ fn level_outlasts_a_reconnect_but_not_a_departure() {
 #[test]
 fn room_of_a_stopped_leak_is_available_at_once() {
     let pool = pool(RECONNECT_TIME);
-    drop(take(&pool, "shop", 3200));
+    let shop = take(&pool, "shop", 3200);
+    assert_eq!(take(&pool, "pay", 20).len(), 10);
+    drop(shop);
     assert_eq!(pool.observe(Duration::ZERO), None);
     assert_eq!(take(&pool, "pay", 3200).len(), 330);
 }

@@ -10,6 +10,9 @@ use quorate_core::store::{DataGrowth, GrowthKind, State};
 
 use crate::error::QuotaUsage;
 
+/// Growth up to which a correction has more room, so that larger ones cannot block it.
+const SMALL_CORRECTION_BYTES: u64 = 1024;
+
 /// Returns the key of the replicated [`CapacityGuard`]. Without it, each restart would give the
 /// tenant that keeps growing another reserve.
 fn guard_key() -> KvKey {
@@ -32,11 +35,14 @@ impl QuotaAdmission {
     }
 
     /// Returns the bounds for a kind of growth. Each kind has room that the lower kinds cannot use.
-    fn capacity(&self, quota: u64, kind: GrowthKind) -> SharedCapacity {
+    fn capacity(&self, quota: u64, kind: GrowthKind, bytes: u64) -> SharedCapacity {
         // The data exceeds a quota that was lowered, and must remain repairable.
         let filled = self.guard.levels().map_or(0, TenantUsage::total).max(quota);
         let (reserve, total) = match kind {
             GrowthKind::Addition => (quota / 64, quota.saturating_add(quota / 32 * 3)),
+            GrowthKind::Correction if bytes <= SMALL_CORRECTION_BYTES => {
+                (quota / 32 * 3, filled.saturating_add(quota / 16 * 3))
+            }
             GrowthKind::Correction => (quota / 32, filled.saturating_add(quota / 8)),
             GrowthKind::Repair => (quota / 8, filled.saturating_add(quota / 4)),
         };
@@ -107,7 +113,7 @@ impl QuotaAdmission {
             } else {
                 (part.kind, part.added.saturating_sub(part.freed))
             };
-            let capacity = self.capacity(quota, kind);
+            let capacity = self.capacity(quota, kind, bytes);
             let is_admitted = self.guard.admit(capacity, &usage, &part.tenant, bytes);
             if self.guard.levels().is_none() {
                 self.guard.set_levels(Some(usage.clone()));
@@ -120,7 +126,7 @@ impl QuotaAdmission {
     /// Returns a report if the quota is nearly full.
     pub(super) fn observe(&mut self, state: &State, quota: u64) -> Option<CapacityReport> {
         let (usage, capacity) =
-            (self.refresh(state, quota), self.capacity(quota, GrowthKind::Addition));
+            (self.refresh(state, quota), self.capacity(quota, GrowthKind::Addition, 0));
         self.guard.observe(capacity, &usage, Duration::ZERO)
     }
 

@@ -128,7 +128,7 @@ test("the syntax check names a comment in JSON", async () => {
 });
 
 test("a review warns about a schema that matches no config", async () => {
-  await server.publish("validation.json", "{}", { type: "json", group: "QUORATE" });
+  await server.publish("validation.json", "{}", { type: "json", groupName: "QUORATE" });
   const { page, close } = await world.enter(configUrl("validation.json").replace("DEFAULT_GROUP", "QUORATE"));
   const dialog = await reviewEdit(page, "validation.json", '{"schemas": [{"dataId": "typo", "schema": true}]}');
   await dialog.getByText(/"typo"\) matches no existing configuration/).waitFor();

@@ -7,4 +7,7 @@
 pub(crate) mod application;
 pub mod client_identity;
 pub mod clients;
+pub mod config_client;
+pub(crate) mod model;
+pub(crate) mod runs;
 pub mod usage;

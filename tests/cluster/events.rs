@@ -5,6 +5,9 @@ mod endpoints;
 mod operator;
 mod outages;
 mod outbound;
+mod team;
+mod undo;
+mod verdicts;
 pub(crate) mod watch;
 mod webhooks;
 

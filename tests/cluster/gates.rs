@@ -1,7 +1,7 @@
 //! Label rules, and the gates of staged rollouts. `tests/interop/rollouts.rs` repeats the main cases
 //! with real SDKs and the default timing.
 
-mod apps;
+pub(crate) mod apps;
 mod churn;
 mod external;
 mod labels;

@@ -178,6 +178,15 @@ async fn roll_out(node: &Client, content: &str, bake: &str) -> StagedChange {
     StagedChange::start(node, &key(), content, &strategy).await
 }
 
+/// Waits until a rollout lists these clients as unrecovered, and returns it.
+async fn wait_for_recovery(node: &Client, id: u64, unrecovered: &Value) -> Value {
+    wait_until("the probes after the rollback", ROLLOUT_TIMEOUT, async || {
+        let rollout = get_json(node, &format!("/quorate/v1/rollouts/{id}")).await;
+        rollout.filter(|it| it["unrecovered"] == *unrecovered)
+    })
+    .await
+}
+
 /// Rolls out unhealthy content, waits for the `probe` gate to roll it back, and returns the cause.
 async fn check_rollback(node: &Client, content: &str) -> Value {
     let change = roll_out(node, content, "1h").await;
@@ -206,9 +215,24 @@ async fn probe_gate_rolls_back_unhealthy_spring_boot_application() {
     wait_until_healthy(node, &apps, "hello 3").await;
 
     let cause = check_rollback(node, "greeting: hello\nlimits:\n  max: 0\n").await;
-    assert!(cause["restartAddresses"].as_array().is_none_or(Vec::is_empty), "{cause:#}");
+    assert_eq!(cause["restartAddresses"].as_array().map(Vec::len), Some(1), "{cause:#}");
     wait_until_healthy(node, &apps, "hello 3").await;
+    wait_for_recovery(node, 1, &json!([])).await;
     println!("spring: recovered after a rollback: ok");
+
+    // After a value that cannot be bound, the SDK takes the restored content for delivered.
+    let cause = check_rollback(node, "greeting: hello\nlimits:\n  max: ten\n").await;
+    let rollout = wait_for_recovery(node, 2, &cause["restartAddresses"]).await;
+    let server = format!("http://{}", node.address());
+    let report = quorate(&["doctor", "-s", &server]).await.stdout;
+    assert!(report.contains("[rollout_unrecovered]"), "{report}");
+    let revision = rollout["redelivery"]["revision"].to_string();
+    quorate(&["config", "rollback", "--redeliver", &revision, "-s", &server])
+        .await
+        .expect_success();
+    wait_until_healthy(node, &apps, "hello 3").await;
+    wait_for_recovery(node, 2, &json!([])).await;
+    println!("spring: recovered after a redelivery: ok");
 
     let change = roll_out(node, "greeting: hi\nlimits:\n  max: 4\n", "6s").await;
     change.wait_for_state("completed", ROLLOUT_TIMEOUT).await;

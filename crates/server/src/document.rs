@@ -8,7 +8,7 @@
 //! - [`flat`] lists a tree's scalars, [`outline`] its positions, and [`keys`] the values that apply
 //!   in each of its [`profiles`].
 //! - [`merge`] copies keys between texts with [`edit`], and verifies the result. [`lookup`] reads
-//!   and sets one key.
+//!   and sets one key. [`padding`] changes the text but no value.
 
 mod edit;
 pub mod error;
@@ -20,6 +20,7 @@ pub(crate) mod keys;
 pub mod lookup;
 pub(crate) mod merge;
 mod outline;
+pub(crate) mod padding;
 pub mod pitfall;
 pub(crate) mod profiles;
 mod properties;

@@ -55,17 +55,17 @@ async fn doctor_lists_visible_problems_until_they_are_fixed() {
     admin_ok(cluster, &["webhook", "set", "chat", "--endpoint", "chat"]).await;
     let publish = format!("{}&content=y", config_path("dev", "a"));
     assert_eq!(auth.request_as("nacos", "POST", &publish).await.0, 200);
-    let set_enabled = async |is_enabled: bool| {
+    let set_weight = async |weight: u8| {
         let instance = "namespaceId=prod&serviceName=ledger&ephemeral=false&ip=127.0.0.1";
         let port = node.client().address().port();
-        let path = format!("/nacos/v1/ns/instance?{instance}&port={port}&enabled={is_enabled}");
+        let path = format!("/nacos/v1/ns/instance?{instance}&port={port}&weight={weight}");
         assert_eq!(auth.request_as("nacos", "POST", &path).await.0, 200);
     };
-    set_enabled(false).await;
+    set_weight(0).await;
 
     let text =
         wait_for_problems(node, &["service_down", "backup_failing", "webhook_failing"]).await;
-    assert!(text.starts_with("CRITICAL  Service prod/DEFAULT_GROUP/ledger is down"), "{text}");
+    assert!(text.contains("WARNING   Service prod/DEFAULT_GROUP/ledger is down"), "{text}");
     let commands: Vec<_> =
         text.lines().filter_map(|it| it.strip_prefix("  see     quorate ")).collect();
     assert_eq!(commands.len(), 3, "{text}");
@@ -84,7 +84,7 @@ async fn doctor_lists_visible_problems_until_they_are_fixed() {
     admin_ok(cluster, &["backup", "now"]).await;
     receiver.set_mode(ReceiverMode::Status(200));
     admin_ok(cluster, &["webhook", "resume", "chat"]).await;
-    set_enabled(true).await;
+    set_weight(1).await;
     assert_eq!(wait_for_problems(node, &[]).await, "No problems found.\n");
     for command in commands {
         quorate(&command.split(' ').collect::<Vec<_>>()).await.expect_success();

@@ -65,7 +65,7 @@ pub(super) fn poll_until(
 }
 
 /// Opens a gRPC connection that reports the address `ip` and these labels.
-pub(super) async fn connect(node: SocketAddr, ip: &str, labels: Value) -> GrpcClient {
+pub(crate) async fn connect(node: SocketAddr, ip: &str, labels: Value) -> GrpcClient {
     let mut client = GrpcClient::connect(node).await.unwrap();
     let body = json!({"clientVersion": "Test:v1", "abilityTable": {}, "labels": labels});
     let mut setup = payload("ConnectionSetupRequest", body.to_string());

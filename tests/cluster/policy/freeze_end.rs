@@ -39,9 +39,15 @@ async fn outdated_policy_does_not_end_freeze() {
     std::fs::write(&file, POLICY).unwrap();
     let apply = ["apply", "-g", "QUORATE", "-f", file.to_str().unwrap()];
     for flags in [&[][..], &["--emergency", "INC-1"], &["--rollout"]] {
-        let error = admin.cli(&[&apply[..], flags].concat(), "").await.expect_failure();
+        let error = admin.cli(&[&publish[..], flags].concat(), POLICY).await.expect_failure();
         assert!(error.contains("quorate namespace unfreeze dev"), "{flags:?}: {error}");
     }
+    let team = admin.with_token(auth.token("dev"));
+    assert_eq!(team.cli(&apply, "").await.expect_success(), "no changes\n");
+    std::fs::write(&file, POLICY.replace("[{", r#"[{"group": "new"}, {"#)).unwrap();
+    team.cli(&apply, "").await.expect_failure();
+    let changed = admin.cli(&apply, "").await;
+    assert!(changed.success && changed.stderr.contains("keeps its freeze"), "{changed:?}");
     let stored = admin.read("QUORATE", "policy.json").await.unwrap();
     let narrowed = admin.publish_policy(&stored.replace("db*", "app")).await;
     assert_error(&narrowed, 409, "frozen", "would end a freeze");
@@ -59,6 +65,10 @@ async fn outdated_policy_does_not_end_freeze() {
     events.expect(r#""reason":"sale is over""#).await;
     ok(&admin.publish("app", "new").await);
     admin.cli(&apply, "").await.expect_success();
+    let expired = r#"{"freezes": [{"until": "2020-01-01T00:00:00Z"}], "rules""#;
+    ok(&admin.publish_policy(&POLICY.replace(r#"{"rules""#, expired)).await);
+    std::fs::write(&file, POLICY).unwrap();
+    assert_eq!(team.cli(&apply, "").await.expect_success(), "no changes\n");
 }
 
 /// Schedules changes in a freeze of three days.

@@ -229,6 +229,7 @@ async fn report_timeline(server: Server, query: TimelineQuery) -> Result<Vec<u8>
             TimelineQuery::ServiceEvents(service) => {
                 serde_json::to_vec(&app.timeline.local_events(&service))
             }
+            TimelineQuery::Turnover => serde_json::to_vec(&app.timeline.local_turnover()),
             TimelineQuery::ServiceActivity(services) => serde_json::to_vec(
                 &activity::local_activity(&app.naming, &app.timeline, &app.usage, services),
             ),

@@ -19,6 +19,7 @@ pub mod omissions;
 pub(crate) mod poll_switches;
 pub mod promotion;
 pub(crate) mod read_tracker;
+pub mod redelivery;
 pub mod registry_check;
 pub mod registry_gaps;
 pub(crate) mod request;

@@ -7,6 +7,7 @@
 //! - [`records`]: the replicated records. [`checker`]: the health checkers in them.
 //! - [`timeline`]: the changes of each service's instances, with their causes.
 //! - [`outages`], [`outage_record`], [`outage_monitor`], [`activity`]: the services that are down.
+//! - [`verdict`]: whether a service has a problem. [`failed_starts`], [`suspect_change`]: its cause.
 //! - [`subscribe`]: the subscribers of each service. [`list_changes`]: whether they need a push.
 //! - [`state`]: the state of the background tasks, which are [`notify`], [`udp_push`],
 //!   [`health_check`] and [`metadata_gc`].
@@ -14,6 +15,7 @@
 pub(crate) mod activity;
 pub(crate) mod batch_update;
 pub mod checker;
+pub(crate) mod failed_starts;
 pub(crate) mod health_check;
 pub(crate) mod health_update;
 mod instance_list;
@@ -32,10 +34,12 @@ pub(crate) mod service_info;
 pub(crate) mod services;
 pub(crate) mod state;
 pub(crate) mod subscribe;
+pub mod suspect_change;
 pub mod switches;
 pub mod timeline;
 pub(crate) mod udp_push;
 pub(crate) mod unhealthy_cause;
+pub(crate) mod verdict;
 
 use hyper::StatusCode;
 use quorate_core::command::{Command, Reply};

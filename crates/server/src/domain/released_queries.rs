@@ -90,6 +90,9 @@ fn assert_response(query: &PeerQuery, json: &Value) {
         PeerQuery::Timeline(TimelineQuery::ServiceEvents(service)) => {
             check_for_result(|timeline: &ServiceTimeline| timeline.local_events(service))
         }
+        PeerQuery::Timeline(TimelineQuery::Turnover) => {
+            check_for_result(ServiceTimeline::local_turnover)
+        }
         PeerQuery::Timeline(TimelineQuery::ServiceActivity(_)) => {
             assert_round_trip::<BTreeMap<ServiceKey, ServiceActivity>>
         }

@@ -11,6 +11,7 @@ use crate::domain::config::listeners::DeliveryReport;
 use crate::domain::config::masking::rules::SecretPatterns;
 use crate::domain::config::masking::versions::VersionView;
 use crate::domain::config::omissions::Omission;
+use crate::domain::config::redelivery::RedeliveryOffer;
 
 /// The fields that identify a config.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -358,6 +359,11 @@ pub struct ChangesResult {
     pub listeners: Option<DeliveryReport>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omissions: Vec<Omission>,
+    /// After a rollback, the clients that had received the change.
+    #[serde(default, rename = "restartAddresses", skip_serializing_if = "Vec::is_empty")]
+    pub restart_addresses: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub redelivery: Option<RedeliveryOffer>,
 }
 
 /// The response of `GET /quorate/v1/events`.

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::config::ConfigName;
 use crate::domain::config::masking::ContentDiff;
+use crate::domain::config::redelivery::RedeliveryOffer;
 use crate::domain::safe_changes::rollout::actions::RolloutAction;
 use crate::domain::safe_changes::rollout::decision::WaitReason;
 use crate::domain::safe_changes::rollout::gates::report::{ClientsByVersion, GateResult};
@@ -58,6 +59,13 @@ pub struct RolloutView {
     /// The revision that published the changes.
     pub completed_revision: Option<u64>,
     pub reverted: Option<UserAndTime>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rolled_back_before: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unrecovered: Option<Vec<String>>,
+    /// Absent in a list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub redelivery: Option<RedeliveryOffer>,
     /// The actions that the caller may take now.
     pub(crate) actions: Vec<RolloutAction>,
     pub gates: Vec<GateResult>,

@@ -51,6 +51,7 @@ mod output_args;
 mod paging;
 mod policy_check;
 mod profile;
+mod redelivery;
 #[cfg(test)]
 mod reference_page;
 mod registry_masking;
@@ -88,7 +89,7 @@ use self::data_command::DataTask;
 use self::data_command::args::{
     self as data, ClientArgs, NamespaceArgs, RevealArgs, RolloutArgs, ScopedArgs,
 };
-use self::doctor::DoctorCommand;
+use self::doctor::{DoctorArgs, DoctorCommand};
 use self::encryption::EncryptionTask;
 use self::encryption::args::EncryptionAction;
 use self::health::HealthCheck;
@@ -172,7 +173,7 @@ enum RootCommand {
     Status(RemoteArgs<()>),
     /// List current problems with their causes and next steps; exit with 1 if there are any
     #[command(alias = "problems")]
-    Doctor(RemoteArgs<()>),
+    Doctor(RemoteArgs<DoctorArgs>),
     /// Inspect the cluster and manage its members
     #[command(visible_alias = "member", aliases = ["members", "node", "nodes"])]
     Cluster(RemoteArgs<Nested<ClusterSubcommand>>),

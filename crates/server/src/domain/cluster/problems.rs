@@ -1,14 +1,15 @@
 //! The list of problems that Overview and `quorate doctor` show. It is computed for each request
 //! without a leader, so it works during an outage, and a problem disappears when its cause does.
 //!
-//! [`report`] defines the result. The checks are in [`alarms`], [`applications`], [`rollouts`] and
-//! [`deliveries`].
+//! [`report`] defines the result. The checks are in [`alarms`], [`services`], [`applications`],
+//! [`rollouts`] and [`deliveries`].
 
 mod alarms;
 mod applications;
 mod deliveries;
 mod report;
 mod rollouts;
+mod services;
 
 use std::time::Duration;
 
@@ -20,7 +21,6 @@ use self::report::{GapReason, ProblemCheck, ProblemReport};
 use super::health::{self, AlarmDetail, Quorum};
 use crate::auth::{Action, Area, Caller};
 use crate::domain::applications::clients;
-use crate::domain::discovery::outages;
 use crate::domain::discovery::state::Naming;
 use crate::domain::safe_changes::integrations::Integrations;
 use crate::platform::clock;
@@ -34,11 +34,19 @@ pub(crate) struct ProblemQuery<'a> {
     pub(crate) naming: &'a Naming,
     pub(crate) integrations: &'a Integrations,
     pub(crate) viewer: &'a Caller,
+    /// Limits services, clients and rollouts. The cluster's own problems affect every namespace.
+    pub(crate) namespace: Option<&'a str>,
     /// Whether the viewer's permissions in cluster areas apply. While access control is not
     /// enforced, anyone has them, so the viewer must also be local or an administrator.
     pub(crate) is_trusted: bool,
     pub(crate) serves_data: bool,
     pub(crate) has_scheduled_backups: bool,
+}
+
+impl ProblemQuery<'_> {
+    fn covers(&self, namespace: &str) -> bool {
+        self.namespace.is_none_or(|it| it == namespace)
+    }
 }
 
 /// Runs all checks.
@@ -65,18 +73,24 @@ async fn check_data(query: &ProblemQuery<'_>) -> ProblemReport {
     let (state, owned_viewer) = (node.store().snapshot(), viewer.clone());
     let check_rollouts = move || rollouts::check(&state, &owned_viewer, clock::unix_ms());
     let (services, findings, rollouts) = tokio::join!(
-        timeout(CHECK_TIMEOUT, outages::down_services(query.naming, viewer)),
+        timeout(CHECK_TIMEOUT, Box::pin(services::check(query))),
         timeout(CHECK_TIMEOUT, clients::findings(node, viewer)),
         timeout(CHECK_TIMEOUT, spawn_blocking(check_rollouts))
     );
     match services {
-        Ok(services) => applications::add_services(&mut report, &services),
+        Ok((problems, gaps)) => {
+            report.problems.extend(problems);
+            for gap in gaps {
+                report.add_gap(gap, &[Services]);
+            }
+        }
         Err(_) => report.add_gap(GapReason::TimedOut, &[Services]),
     }
     match rollouts {
         Ok(Ok(problems)) => report.problems.extend(problems),
         Ok(Err(_)) | Err(_) => report.add_gap(GapReason::TimedOut, &[Rollouts]),
     }
+    report.problems.retain(|it| it.namespace().is_none_or(|it| query.covers(&it)));
     match findings {
         Ok(findings) => applications::add_clients(&mut report, findings),
         Err(_) => report.add_gap(GapReason::TimedOut, &[Clients]),

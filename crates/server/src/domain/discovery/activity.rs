@@ -3,15 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
-use quorate_core::naming::{ChangeCause, ChangeEffect, ServiceKey};
+use quorate_core::naming::{ChangeEffect, ServiceKey};
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::outage_record::Outage;
+use super::records::Service;
 use super::state::Naming;
 use super::timeline::event::{ServiceEvent, ServiceEventKind};
 use super::timeline::{QUERY_TIMEOUT, ServiceTimeline};
+use super::verdict::{ServiceFacts, Turnover};
 use crate::domain::applications::usage::{ClientRead, ReadProtocol, Usage};
 use crate::domain::operation::peer_query::{PeerQuery, TimelineQuery, query_all_counting_failures};
 use crate::platform::clock;
@@ -20,11 +22,16 @@ use crate::platform::clock;
 const POLL_WINDOW_MS: u64 = 60_000;
 /// Time for which a service without instances or callers stays down.
 const RETENTION_MS: u64 = 3_600_000;
+/// Maximum time from a config change to a failure that it may have caused.
+const RECEIPT_WINDOW_MS: u64 = 6 * 60_000;
 
 /// The last change and the callers of a service.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ServiceActivity {
     last_change: Option<ServiceEvent>,
+    /// The last config change that a client received before its instance failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_receipt: Option<ServiceEvent>,
     grpc_subscribers: usize,
     /// The hashed identities of the polling callers, which may use several nodes.
     pollers: BTreeSet<u64>,
@@ -35,8 +42,21 @@ impl ServiceActivity {
         self.grpc_subscribers + self.pollers.len()
     }
 
-    pub(super) fn is_deleted(&self) -> bool {
-        self.last_change.as_ref().is_some_and(|it| it.kind == ServiceEventKind::Deleted)
+    /// Returns whether the service was deleted, and has not been created again.
+    pub(super) fn is_deleted(&self, service: &Service) -> bool {
+        service.instances.is_empty()
+            && service.settings.is_none()
+            && self.last_change.as_ref().is_some_and(|it| it.kind == ServiceEventKind::Deleted)
+    }
+
+    pub(crate) fn last_ip(&self) -> Option<&str> {
+        self.last_change.as_ref()?.ip.as_deref()
+    }
+
+    /// Returns the receipt of a config change that preceded the last change of an instance.
+    pub(crate) fn preceding_receipt(&self) -> Option<&ServiceEvent> {
+        let since_ms = self.last_change.as_ref()?.time_ms.saturating_sub(RECEIPT_WINDOW_MS);
+        self.last_receipt.as_ref().filter(|it| it.time_ms >= since_ms && !it.is_ambiguous)
     }
 
     /// Drops a last change before `earliest_ms`. It is not the cause of an outage: that event was
@@ -45,10 +65,23 @@ impl ServiceActivity {
         self.last_change.take_if(|it| it.time_ms < earliest_ms);
     }
 
-    /// Returns whether the last instance deregistered itself, and no caller misses it.
-    pub(super) fn is_clean_shutdown(&self) -> bool {
-        let cause = self.last_change.as_ref().and_then(|it| it.cause);
-        cause == Some(ChangeCause::Deregistered) && self.callers() == 0
+    /// Returns the facts of a service. Its outage has the cause if no node reports a later change.
+    pub(crate) fn facts<'a>(
+        &self,
+        service: &'a Service,
+        outage: Option<Outage>,
+    ) -> ServiceFacts<'a> {
+        let (since_ms, cause) = outage.map_or((0, None), |it| (it.since_ms, it.cause));
+        let change = self.last_change.as_ref().filter(|it| it.time_ms >= since_ms);
+        ServiceFacts {
+            instances: &service.instances,
+            is_persistent: !service.is_ephemeral,
+            is_created: service.settings.is_some(),
+            callers: self.callers(),
+            last_cause: change.map_or(cause, |it| it.cause),
+            now_ms: clock::unix_ms(),
+            ..ServiceFacts::default()
+        }
     }
 
     pub(super) fn has_recent_removal(&self, now_ms: u64) -> bool {
@@ -67,15 +100,17 @@ impl ServiceActivity {
 
     /// Returns the outage that the last change began.
     pub(super) fn outage(&self, now_ms: u64) -> Outage {
-        let change = self.last_change.as_ref();
+        let change = self.last_change.as_ref().filter(|it| it.cause.is_some());
         let (since_ms, cause) = change.map_or((now_ms, None), |it| (it.time_ms, it.cause));
-        Outage { since_ms, cause, subscribers: self.callers() }
+        Outage { since_ms, cause, subscribers: self.callers(), has_failed_starts: false }
     }
 
     fn merge(&mut self, other: Self) {
         let changes = self.last_change.take().into_iter().chain(other.last_change);
         self.last_change =
             changes.max_by_key(|it| (it.time_ms, it.kind == ServiceEventKind::Deleted));
+        let receipts = self.last_receipt.take().into_iter().chain(other.last_receipt);
+        self.last_receipt = receipts.max_by_key(|it| it.time_ms);
         self.grpc_subscribers += other.grpc_subscribers;
         self.pollers.extend(other.pollers);
     }
@@ -94,7 +129,11 @@ pub(crate) fn local_activity(
         let subscribers = naming.subscriptions.subscribers_of(&service);
         let grpc_subscribers = subscribers.iter().filter(|it| it.port == 0).count();
         let (last_change, pollers) = (timeline.last_change(&service), BTreeSet::new());
-        all.insert(service, ServiceActivity { last_change, grpc_subscribers, pollers });
+        let last_receipt = timeline.last_receipt(&service);
+        all.insert(
+            service,
+            ServiceActivity { last_change, last_receipt, grpc_subscribers, pollers },
+        );
     }
     let since_ms = clock::unix_ms().saturating_sub(POLL_WINDOW_MS);
     usage.services.visit(since_ms, |service: &ServiceKey, read: &ClientRead| {
@@ -110,7 +149,7 @@ pub(crate) fn local_activity(
 }
 
 /// Returns the activity on the nodes that respond, and the number of the other nodes.
-pub(super) async fn gather(
+pub(crate) async fn gather(
     node: &Node,
     services: Vec<ServiceKey>,
 ) -> (BTreeMap<ServiceKey, ServiceActivity>, usize) {
@@ -130,6 +169,20 @@ pub(super) async fn gather(
     (all, silent_nodes)
 }
 
+/// Returns the recent turnover of each service, oldest first. It is empty unless all nodes respond,
+/// because a replacement can register on any of them.
+pub(crate) async fn turnover(node: &Node) -> BTreeMap<ServiceKey, Vec<(u64, Turnover)>> {
+    let (query, mut all) = (PeerQuery::Timeline(TimelineQuery::Turnover), BTreeMap::new());
+    let (responses, silent_nodes): (Vec<BTreeMap<ServiceKey, Vec<(u64, Turnover)>>>, _) =
+        query_all_counting_failures(node, query, Some(Instant::now() + QUERY_TIMEOUT)).await;
+    for (service, changes) in responses.into_iter().flatten().filter(|_| silent_nodes == 0) {
+        let merged: &mut Vec<_> = all.entry(service).or_default();
+        merged.extend(changes);
+        merged.sort_by_key(|(time_ms, _)| *time_ms);
+    }
+    all
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -138,7 +191,7 @@ mod tests {
 
     #[test]
     fn outage_is_abandoned_an_hour_after_last_removal_without_callers() {
-        let outage = Outage { since_ms: 0, cause: None, subscribers: 1 };
+        let outage = Outage { since_ms: 0, cause: None, subscribers: 1, has_failed_starts: false };
         let last_change = serde_json::from_value(json!({"timeMs": 9, "type": "removed"})).unwrap();
         let mut activity = ServiceActivity { last_change, ..ServiceActivity::default() };
         assert!(!activity.is_abandoned(&outage, RETENTION_MS + 8));

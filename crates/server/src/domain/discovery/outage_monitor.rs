@@ -16,9 +16,12 @@ use quorate_raft::node::alarms::Alarm;
 use tokio::time::{Instant, sleep};
 
 use super::activity::{self, ServiceActivity};
+use super::failed_starts::{self, FailingProgram};
 use super::outage_record::{self, Outage};
-use super::outages::{self, OutageCounts, is_serving};
+use super::outages::{self, OutageCounts, has_serving_instance, is_serving};
+use super::records::Service;
 use super::state::Naming;
+use super::verdict::ServiceFacts;
 use super::{records, services, write_kv};
 use crate::domain::cluster::invalidation::InvalidationSubject;
 use crate::domain::operation::error::OperationError;
@@ -60,6 +63,8 @@ struct OutageMonitor {
     /// has the earliest time of a change that can be the cause.
     undecided: BTreeMap<ServiceKey, u64>,
     rechecked_at: Instant,
+    /// Empty unless this node is the leader.
+    failing: Vec<FailingProgram>,
     /// The part of its burst that each namespace has used.
     announced: BTreeMap<String, usize>,
 }
@@ -67,10 +72,17 @@ struct OutageMonitor {
 /// Runs until it is dropped.
 pub(crate) async fn run(naming: Arc<Naming>) {
     let node = naming.node.clone();
-    let (unannounced, abandoned, undecided, announced) = Default::default();
+    let (unannounced, abandoned, undecided, failing, announced) = Default::default();
     let rechecked_at = Instant::now();
-    let mut monitor =
-        OutageMonitor { naming, unannounced, abandoned, undecided, rechecked_at, announced };
+    let mut monitor = OutageMonitor {
+        naming,
+        unannounced,
+        abandoned,
+        undecided,
+        rechecked_at,
+        failing,
+        announced,
+    };
     let (mut was_leader, mut expired_at) = (None, Instant::now());
     loop {
         sleep(CHECK_INTERVAL).await;
@@ -85,8 +97,9 @@ pub(crate) async fn run(naming: Arc<Naming>) {
         if was_leader.replace(is_leader) != Some(is_leader) {
             monitor.suspect_all().await;
         }
+        let explained = monitor.find_failed_starts().await;
         monitor.detect().await;
-        let due = monitor.debounce();
+        let due = monitor.debounce(&explained);
         // An older release would show the event to viewers who may not read the service.
         let may_announce = is_leader && node.feature_level() >= DELIVERY_LEVEL;
         if !may_announce {
@@ -134,8 +147,43 @@ impl OutageMonitor {
         scan.await;
     }
 
-    fn is_empty(&self, service: &ServiceKey) -> bool {
-        records::snapshot(&self.naming.node, service).instances.is_empty()
+    /// Updates the failed starts once per recheck. Returns the services whose outages they explain,
+    /// but were announced without them.
+    async fn find_failed_starts(&mut self) -> Vec<ServiceKey> {
+        if self.rechecked_at.elapsed() < RECHECK_INTERVAL {
+            return Vec::new();
+        }
+        let (node, tracked) = (&self.naming.node, outages::tracked_services(&self.naming));
+        self.failing.clear();
+        if node.is_leader() && tracked.len() + self.undecided.len() > 0 {
+            self.failing = failed_starts::find(&self.naming, |_| true).await;
+        }
+        let unexplained = tracked.into_iter().filter(|service| {
+            !self.failing.is_empty()
+                && outages::find(&self.naming, service).is_some_and(|it| !it.has_failed_starts)
+        });
+        let (mut all, _) = activity::gather(node, unexplained.collect()).await;
+        all.retain(|service, activity| self.failing_program(service, activity).is_some());
+        all.into_keys().collect()
+    }
+
+    fn failing_program(
+        &self,
+        key: &ServiceKey,
+        activity: &ServiceActivity,
+    ) -> Option<&FailingProgram> {
+        self.failing.iter().find(|it| it.provides(key, activity.last_ip()))
+    }
+
+    fn is_down(
+        &self,
+        service: &Service,
+        activity: &ServiceActivity,
+        outage: Option<Outage>,
+    ) -> bool {
+        let has_failed_starts = self.failing_program(&service.key, activity).is_some();
+        ServiceFacts { has_failed_starts, ..activity.facts(service, outage) }.verdict().is_some()
+            && !is_serving(&self.naming.node, &service.key)
     }
 
     fn set_pending(&self, service: &ServiceKey, outage: Option<Outage>) {
@@ -153,18 +201,20 @@ impl OutageMonitor {
             self.rechecked_at = Instant::now();
             let (state, mut all) =
                 (node.store().snapshot(), Vec::from_iter(std::mem::take(&mut self.undecided)));
-            all.retain(|(it, _)| !is_serving(node, it) && outage_record::get(&state, it).is_none());
+            all.retain(|(it, _)| {
+                !has_serving_instance(node, it) && outage_record::get(&state, it).is_none()
+            });
             all.sort_by_key(|(_, earliest_ms)| Reverse(*earliest_ms));
             self.undecided =
                 in_turns(all, |(it, _)| it.namespace().to_owned()).take(MAX_UNDECIDED).collect();
             suspects.extend(self.undecided.keys().map(|service| (service.clone(), None)));
         }
         let new = node.naming().take_suspects(MAX_PER_CHECK).into_iter();
-        suspects.extend(new.filter(|(service, _)| !is_serving(node, service)));
+        suspects.extend(new.filter(|(service, _)| !has_serving_instance(node, service)));
         suspects
     }
 
-    /// Adds a pending outage for each suspect that is down, and removes that of a clean shutdown.
+    /// Adds a pending outage for each suspect that is down, and removes that of a stopped one.
     async fn detect(&mut self) {
         let (suspects, node) = (self.take_suspects(), &self.naming.node);
         if suspects.is_empty() {
@@ -181,8 +231,8 @@ impl OutageMonitor {
                 continue;
             };
             let known_ms = self.undecided.remove(&service);
-            let is_empty = self.is_empty(&service);
-            if is_empty && activity.is_deleted() {
+            let current = records::snapshot(node, &service);
+            if activity.is_deleted(&current) {
                 // After a restart, its tombstones would list the service again.
                 node.naming().remove_service(&service);
                 self.set_pending(&service, None);
@@ -196,25 +246,29 @@ impl OutageMonitor {
             let earliest_ms =
                 lost_ms.map(|it| it.saturating_sub(DETECTION_MS)).or(known_ms).unwrap_or_default();
             activity.forget_before(earliest_ms);
-            let is_down = !is_empty || lost_ms.is_some() || activity.has_recent_removal(now_ms);
-            if is_empty && activity.is_clean_shutdown() {
+            let is_created = current.settings.is_some();
+            let is_expected = !current.instances.is_empty()
+                || is_created && activity.callers() > 0
+                || lost_ms.is_some()
+                || activity.has_recent_removal(now_ms);
+            if !self.is_down(&current, activity, pending.filter(|it| it.cause.is_some())) {
                 if pending.is_some() {
                     self.set_pending(&service, None);
                 }
-            } else if is_down
+            } else if is_expected
                 && !tracked.contains(&service)
                 && counts.admit(&service, activity.callers())
             {
                 self.set_pending(&service, Some(activity.outage(now_ms)));
             }
-            if is_down || known_ms.is_some() && silent_nodes > 0 {
+            if is_expected || is_created || known_ms.is_some() && silent_nodes > 0 {
                 self.undecided.insert(service, earliest_ms);
             }
         }
     }
 
     /// Compares the tracked services with their records, and returns those to announce now.
-    fn debounce(&mut self) -> Vec<ServiceKey> {
+    fn debounce(&mut self, explained: &[ServiceKey]) -> Vec<ServiceKey> {
         let (node, now) = (&self.naming.node, Instant::now());
         let (before, state) = (std::mem::take(&mut self.unannounced), node.store().snapshot());
         let (mut due, mut down) = (Vec::new(), 0);
@@ -235,6 +289,8 @@ impl OutageMonitor {
                 if now >= since + DEBOUNCE {
                     due.push((pending.map(|it| Reverse((it.subscribers, it.since_ms))), service));
                 }
+            } else if explained.contains(&service) {
+                due.push((None, service));
             }
         }
         self.naming.metrics.events.services_down.set(down);
@@ -269,7 +325,9 @@ impl OutageMonitor {
     ) -> Result<(), OperationError> {
         let Some((write, event)) = self.announcement(service, activity) else { return Ok(()) };
         let (is_down, subscribers) = (event.recovered_ms.is_none(), event.subscribers);
-        let writes = vec![write, ring::append_service(event)];
+        let failing = self.failing_program(service, activity).filter(|_| is_down);
+        let change = failing.map(|it| (&it.key, it.change.summary()));
+        let writes = vec![write, ring::append_service(event, change)];
         write_kv(&self.naming.node, service, writes, self.naming.deadline()).await?;
         if is_down {
             tracing::warn!(target: LOG_TARGET, %service, subscribers, "service down");
@@ -286,38 +344,49 @@ impl OutageMonitor {
         activity: &ServiceActivity,
     ) -> Option<(KvOp, EventService)> {
         let node = &self.naming.node;
-        let is_up = is_serving(node, service);
-        let since = self.unannounced.get(&(service.clone(), is_up))?;
-        if is_up {
-            let record = outage_record::get(&node.store().snapshot(), service)?;
+        let record = outage_record::get(&node.store().snapshot(), service);
+        if is_serving(node, service) {
+            let (record, since) = (record?, self.unannounced.get(&(service.clone(), true))?);
             let elapsed_ms = u64::try_from(since.elapsed().as_millis()).ok()?;
             let recovered_ms = Some(clock::unix_ms().saturating_sub(elapsed_ms));
             let event = EventService { recovered_ms, ..record.value.to_event(service) };
             return Some((delete_record(service, record.revision), event));
         }
-        if activity.is_deleted() && self.is_empty(service) {
+        if activity.is_deleted(&records::snapshot(node, service)) {
             self.set_pending(service, None);
         }
-        let mut outage = self.naming.pending_outages.lock().get(service).copied()?;
+        let mut outage = outages::find(&self.naming, service)?;
+        let has_failed_starts = self.failing_program(service, activity).is_some();
+        let is_news = match record {
+            Some(_) => has_failed_starts && !outage.has_failed_starts,
+            None => self.unannounced.contains_key(&(service.clone(), false)),
+        };
         outage.subscribers = outage.subscribers.max(activity.callers());
-        Some((kv::put(outage_record::key(service), &outage, None), outage.to_event(service)))
+        outage.has_failed_starts = has_failed_starts;
+        let write = kv::put(outage_record::key(service), &outage, record.map(|it| it.revision));
+        is_news.then(|| (write, outage.to_event(service)))
     }
 
     /// Ends the abandoned outages, without an event.
     async fn expire(&mut self) {
         let (naming, node) = (&self.naming, &self.naming.node);
-        let empty = outages::tracked_services(naming).into_iter().filter(|it| self.is_empty(it));
-        let empty: Vec<_> = empty.collect();
+        let tracked = Vec::from_iter(outages::tracked_services(naming));
         let before = std::mem::take(&mut self.abandoned);
         let mut writes = Vec::new();
-        for (service, activity) in activity::gather(node, empty).await.0 {
-            let is_over =
-                |it: Outage| activity.is_deleted() || activity.is_abandoned(&it, clock::unix_ms());
+        for (service, activity) in activity::gather(node, tracked).await.0 {
+            let current = records::snapshot(node, &service);
+            let is_over = |it: Outage| {
+                activity.is_deleted(&current)
+                    || !self.is_down(&current, &activity, Some(it))
+                    || current.instances.is_empty() && activity.is_abandoned(&it, clock::unix_ms())
+            };
             if !outages::find(naming, &service).is_some_and(is_over) {
                 continue;
             }
             let since = before.get(&service).copied().unwrap_or_else(Instant::now);
             if since.elapsed() >= ABANDONED_GRACE {
+                // Its callers may return.
+                node.naming().suspect(&service, Suspicion::Changed);
                 self.set_pending(&service, None);
                 let record = outage_record::get(&node.store().snapshot(), &service);
                 writes.extend(record.map(|it| delete_record(&service, it.revision)));

@@ -19,6 +19,9 @@ pub struct Outage {
     pub cause: Option<ChangeCause>,
     /// The number of subscribers and polling callers when the outage began.
     pub(crate) subscribers: usize,
+    /// Whether the announcement has named a change on which starts fail.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_failed_starts: bool,
 }
 
 impl Outage {

@@ -4,29 +4,29 @@
 use std::collections::BTreeSet;
 
 use quorate_core::capacity::{Tenant, TenantUsage};
+use quorate_core::key::GroupKey;
 use quorate_core::model::kv::{SEPARATOR, Table};
-use quorate_core::naming::{ChangeCause, Instance, ServiceKey};
+use quorate_core::naming::{Instance, ServiceKey};
 use quorate_raft::node::Node;
 
 pub use super::outage_record::Outage;
 use super::state::Naming;
-use super::{activity, outage_record, records};
-use crate::auth::Caller;
+use super::{outage_record, records};
 
 /// Maximum number of outages in all namespaces.
 const MAX_OUTAGES: u64 = 8000;
 
 /// The number of tracked outages by namespace.
-pub(super) struct OutageCounts(TenantUsage);
+pub(crate) struct OutageCounts(TenantUsage);
 
 impl OutageCounts {
-    pub(super) fn new(tracked: &BTreeSet<ServiceKey>) -> Self {
+    pub(crate) fn new(tracked: &BTreeSet<ServiceKey>) -> Self {
         Self(tracked.iter().map(|it| (Tenant::namespace(it.namespace()), 1)).collect())
     }
 
     /// A namespace gets half of the room that the others leave, or a quarter for services without
     /// callers. A small reserve would not do, because a healthy namespace starts from zero.
-    fn has_room(&self, tenant: &Tenant, callers: usize) -> bool {
+    pub(crate) fn has_room(&self, tenant: &Tenant, callers: usize) -> bool {
         let own = self.0.of(tenant);
         own * if callers > 0 { 2 } else { 4 } < MAX_OUTAGES.saturating_sub(self.0.total() - own)
     }
@@ -45,42 +45,6 @@ impl OutageCounts {
     }
 }
 
-/// A service that is down, with its current counts.
-#[derive(Debug, Clone)]
-pub(crate) struct DownService {
-    pub(crate) key: ServiceKey,
-    pub(crate) since_ms: u64,
-    pub(crate) cause: Option<ChangeCause>,
-    pub(crate) instances: usize,
-    pub(crate) subscribers: usize,
-}
-
-/// The services that are down, and the number of nodes whose subscribers are not counted.
-#[derive(Debug, Clone)]
-pub(crate) struct DownServices {
-    pub(crate) services: Vec<DownService>,
-    pub(crate) silent_nodes: usize,
-    /// Whether the namespace of one of the services has reached its limit.
-    pub(crate) is_truncated: bool,
-}
-
-/// Returns the services that are down and that the caller may read.
-pub(crate) async fn down_services(naming: &Naming, caller: &Caller) -> DownServices {
-    let tracked = tracked_services(naming);
-    let counts = OutageCounts::new(&tracked);
-    let keys: Vec<_> = tracked.into_iter().filter(|it| caller.can_list(it)).collect();
-    let is_truncated =
-        keys.iter().any(|it| !counts.has_room(&Tenant::namespace(it.namespace()), 0));
-    let (activities, silent_nodes) = activity::gather(&naming.node, keys.clone()).await;
-    let services = keys.into_iter().filter_map(|key| {
-        let Outage { since_ms, cause, subscribers } = find(naming, &key)?;
-        let subscribers = activities.get(&key).map_or(subscribers, |it| it.callers());
-        let instances = records::snapshot(&naming.node, &key).instances.len();
-        Some(DownService { key, since_ms, cause, instances, subscribers })
-    });
-    DownServices { services: services.collect(), silent_nodes, is_truncated }
-}
-
 /// Returns the outage of a service that is down now.
 pub(crate) fn find(naming: &Naming, key: &ServiceKey) -> Option<Outage> {
     let pending = naming.pending_outages.lock().get(key).copied();
@@ -95,9 +59,28 @@ pub(crate) fn tracked_services(naming: &Naming) -> BTreeSet<ServiceKey> {
     all
 }
 
+/// Returns whether the callers of a service find an instance.
+pub(super) fn is_serving(node: &Node, key: &ServiceKey) -> bool {
+    has_serving_instance(node, key) || is_served_by_application(node, key) == Some(true)
+}
+
+/// Dubbo 3 subscribes both to an interface and to the applications that its mapping lists. With
+/// `register-mode=instance`, only the applications have instances.
+fn is_served_by_application(node: &Node, key: &ServiceKey) -> Option<bool> {
+    const MAX_APPLICATIONS: usize = 16;
+    let interface = key.name().strip_prefix("providers:")?.split(':').next()?;
+    let mapping = GroupKey::parse(key.namespace(), "mapping", interface).ok()?;
+    let content = node.store().config(&mapping).0?.content();
+    let names = str::from_utf8(&content).ok()?.split(',').take(MAX_APPLICATIONS);
+    let mut services =
+        names.flat_map(|it| ServiceKey::new(key.namespace(), key.group(), it.trim()));
+    let is_empty = records::snapshot(node, key).instances.is_empty();
+    Some(is_empty && services.any(|it| has_serving_instance(node, &it)))
+}
+
 /// Returns whether a service has a serving instance. Unless the service has overrides, this stops
 /// at the first one.
-pub(super) fn is_serving(node: &Node, key: &ServiceKey) -> bool {
+pub(super) fn has_serving_instance(node: &Node, key: &ServiceKey) -> bool {
     let (state, prefix) = (node.store().snapshot(), format!("{}{SEPARATOR}", key.as_str()));
     if state.kv_entries_with_prefix(Table::Overlay, &prefix).next().is_some() {
         return records::snapshot(node, key).instances.iter().any(Instance::is_serving);

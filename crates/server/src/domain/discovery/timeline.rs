@@ -14,6 +14,7 @@ pub mod query;
 pub(crate) mod receipts;
 mod unconfirmed;
 
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +32,7 @@ use self::receipts::RecentRegistrants;
 use super::records;
 use super::state::Naming;
 use super::unhealthy_cause::UnhealthyCause;
+use super::verdict::{LOSS_WINDOW_MS, Turnover};
 use crate::platform::{blocking, clock};
 
 /// The released log target, which operators' filters name.
@@ -49,12 +51,17 @@ const PROCESS_PAUSE: Duration = Duration::from_secs(10);
 /// Maximum number of removals that are logged per `LOG_INTERVAL`.
 const MAX_LOGGED_REMOVALS: u64 = 100;
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+const MAX_OPERATOR_REQUESTS: usize = 256;
+/// Time within which the requests of two operators cannot be told apart.
+const CONCURRENT_MS: u64 = 1000;
 
 /// This node's part of the timelines.
 pub(crate) struct ServiceTimeline {
     naming: Arc<Naming>,
     pub(crate) registrants: RecentRegistrants,
     history: Mutex<EventHistory>,
+    /// The service, time and user of the latest requests by operators, newest first.
+    operators: Mutex<VecDeque<(ServiceKey, u64, String)>>,
     loaded: Once,
     flush_requested: Notify,
     /// The time up to which changes are in the history.
@@ -67,6 +74,7 @@ impl ServiceTimeline {
             naming,
             registrants: RecentRegistrants::default(),
             history: Mutex::default(),
+            operators: Mutex::default(),
             loaded: Once::new(),
             flush_requested: Notify::new(),
             recorded_until: watch::Sender::new(None),
@@ -88,6 +96,29 @@ impl ServiceTimeline {
     /// Returns this node's last event that changed an instance of the service or deleted it.
     pub(super) fn last_change(&self, service: &ServiceKey) -> Option<ServiceEvent> {
         self.history.lock().last_change(service)
+    }
+
+    pub(super) fn last_receipt(&self, service: &ServiceKey) -> Option<ServiceEvent> {
+        self.history.lock().last_receipt(service)
+    }
+
+    pub(crate) fn local_turnover(&self) -> BTreeMap<ServiceKey, Vec<(u64, Turnover)>> {
+        self.history.lock().turnover(clock::unix_ms().saturating_sub(LOSS_WINDOW_MS))
+    }
+
+    /// Notes the user who is about to change a service's instances. The journal has no users.
+    pub(crate) fn note_operator(&self, service: &ServiceKey, user: String) {
+        let mut operators = self.operators.lock();
+        operators.push_front((service.clone(), clock::unix_ms(), user));
+        operators.truncate(MAX_OPERATOR_REQUESTS);
+    }
+
+    fn operator(&self, service: &ServiceKey, entry: &JournalEntry) -> Option<String> {
+        let operators = (entry.cause == ChangeCause::Operator).then(|| self.operators.lock())?;
+        let earlier = operators.iter().filter(|it| it.0 == *service && it.1 <= entry.time_ms);
+        let (_, time_ms, user) = earlier.clone().next()?;
+        let mut concurrent = earlier.take_while(|it| it.1 + CONCURRENT_MS > *time_ms);
+        (!user.is_empty() && concurrent.all(|it| it.2 == *user)).then(|| user.clone())
     }
 
     /// Drops a deleted service from this node's lists. The event keeps its last removal from being
@@ -146,7 +177,11 @@ impl ServiceTimeline {
                 count += 1;
                 incidents.extend(self.registrants.incident(&service, &entry));
                 let check = self.failed_check(&service, &entry);
-                events.push((service.clone(), ServiceEvent { check, ..ServiceEvent::from(entry) }));
+                let user = self.operator(&service, &entry);
+                events.push((
+                    service.clone(),
+                    ServiceEvent { check, user, ..ServiceEvent::from(entry) },
+                ));
             }
             if changes.dropped > 0 {
                 dropped += changes.dropped;

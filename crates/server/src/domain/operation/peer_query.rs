@@ -143,6 +143,8 @@ pub(crate) enum TimelineQuery {
     ServiceEvents(ServiceKey),
     /// Returns the [`crate::domain::discovery::activity::ServiceActivity`] of each service.
     ServiceActivity(Vec<ServiceKey>),
+    /// Returns the recent [`crate::domain::discovery::verdict::Turnover`] of all services.
+    Turnover,
     /// Returns the [`crate::domain::discovery::timeline::receipts::HostReceipts`] of these client addresses.
     ConfigReceipts(BTreeSet<String>),
 }

@@ -10,6 +10,7 @@
 //! - [`create`], [`actions`], [`query`], [`error`]: the operations for users.
 //! - [`admission`], [`open`], [`warnings`]: the limits, duplicates and warnings of a new rollout.
 //! - [`controller`], [`starter`], [`driver`], [`decision_context`]: the leader's background task.
+//! - [`recovery`]: the clients after a rollback.
 //! - [`status`]: gate results, metrics and the alarm.
 
 pub mod actions;
@@ -28,6 +29,7 @@ pub(crate) mod open;
 pub mod progress;
 pub mod query;
 pub mod record;
+pub(crate) mod recovery;
 mod selection;
 mod starter;
 pub(crate) mod status;

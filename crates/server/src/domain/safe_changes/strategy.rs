@@ -81,7 +81,9 @@ impl Strategy {
         min_bake: Duration,
     ) -> Result<Self, InvalidStrategy> {
         let strategy = Self::parse(value, min_bake)?;
-        for (index, step) in strategy.steps.iter().enumerate() {
+        for (index, step) in
+            strategy.steps.iter().enumerate().filter(|_| value.get("steps").is_some())
+        {
             let written = value.pointer(&format!("/steps/{index}/bake")).and_then(Value::as_str);
             if !written.is_some_and(units::has_single_unit) {
                 let bake = units::format_duration(Duration::from_millis(step.bake_ms));
@@ -98,16 +100,10 @@ impl Strategy {
     /// Returns the first invalid field.
     pub(crate) fn parse(value: &Value, min_bake: Duration) -> Result<Self, InvalidStrategy> {
         let fields = object(value, "", &["steps", "gates", "onUnknown"])?;
-        let steps = fields.get("steps").and_then(Value::as_array);
-        let steps =
-            steps.filter(|steps| (1..=MAX_STEPS).contains(&steps.len())).ok_or_else(|| {
-                invalid("steps", format!("must be an array of 1 to {MAX_STEPS} steps"))
-            })?;
-        let steps = steps.iter().enumerate();
-        let steps =
-            steps.map(|(index, step)| parse_step(step, &format!("steps[{index}]"), min_bake));
-        let steps: Vec<RolloutStep> = steps.collect::<Result<_, _>>()?;
-        check_sequence(&steps)?;
+        let steps = match fields.get("steps") {
+            Some(steps) => parse_steps(steps, min_bake)?,
+            None => Self::standard().steps,
+        };
         let gates = fields.get("gates").map(parse_gates).transpose()?.unwrap_or_default();
         let on_unknown = match fields.get("onUnknown").map(Value::as_str) {
             None | Some(Some("pause")) => OnUnknown::Pause,
@@ -130,6 +126,15 @@ fn object<'a>(
     };
     let field = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
     Err(invalid(field, format!("unknown field; expected {}", known.join(", "))))
+}
+
+fn parse_steps(steps: &Value, min_bake: Duration) -> Result<Vec<RolloutStep>, InvalidStrategy> {
+    let steps = steps.as_array().filter(|steps| (1..=MAX_STEPS).contains(&steps.len()));
+    let steps = steps
+        .ok_or_else(|| invalid("steps", format!("must be an array of 1 to {MAX_STEPS} steps")))?;
+    let parse = |(index, step)| parse_step(step, &format!("steps[{index}]"), min_bake);
+    let steps: Vec<_> = steps.iter().enumerate().map(parse).collect::<Result<_, _>>()?;
+    check_sequence(&steps).map(|()| steps)
 }
 
 fn parse_step(
@@ -264,7 +269,7 @@ mod tests {
         let twice = |step: Value| json!({"steps": [step, step, all]});
         for (strategy, field) in [
             (json!([]), ""),
-            (json!({}), "steps"),
+            (json!({"steps": null}), "steps"),
             (json!({"steps": []}), "steps"),
             (json!({"steps": vec![&all; 11]}), "steps"),
             (json!({"steps": [all], "step": 1}), "step"),

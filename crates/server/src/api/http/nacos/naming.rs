@@ -128,6 +128,10 @@ impl NamingRequest {
         None
     }
 
+    fn note_operator<A>(&self, key: &Allowed<A, ServiceKey>) {
+        self.app.timeline.note_operator(key, self.client.caller.author_name(None));
+    }
+
     /// Runs a scan over all services on a blocking thread, so that it does not delay other
     /// requests.
     async fn scan<T: Send + 'static>(

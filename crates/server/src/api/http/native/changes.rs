@@ -36,7 +36,7 @@ use crate::codec::excerpt::excerpt;
 use crate::domain::config::atomic_changes::{self, ChangeOptions, MAX_PARTS, RollbackTarget};
 use crate::domain::config::listeners::{DeliveryReport, ListenerPercent, Wait};
 use crate::domain::config::masking::write_check::authorize_comparisons;
-use crate::domain::config::{check_author, check_fields, read_note, write_report};
+use crate::domain::config::{check_author, check_fields, read_note, redelivery, write_report};
 use crate::domain::operation::error::OperationError;
 
 /// The routes of this module.
@@ -124,6 +124,10 @@ enum Existence {
 struct RollbackRequest {
     revision: Option<u64>,
     history: Option<u64>,
+    /// The revision of a rollback whose content to redeliver.
+    redeliver: Option<u64>,
+    #[serde(default)]
+    dry_run: bool,
     #[serde(default)]
     force: bool,
     /// The config's current revision, or 0 if it must not exist.
@@ -222,7 +226,8 @@ async fn apply(
     let request =
         atomic_changes::change_and_wait(&app.node, items, options, wait, app.deadline()).await;
     let (reply, delivery) = request.map_err(|it| failed(&it))?;
-    Ok(done(app, caller, reply.revision, written, delivery).await)
+    let result = done(app, caller, reply.revision, written, delivery).await;
+    Ok(answer_json(StatusCode::OK, &PLAIN_JSON, &result))
 }
 
 async fn done(
@@ -231,11 +236,16 @@ async fn done(
     revision: Revision,
     written: Vec<GroupKey>,
     listeners: Option<DeliveryReport>,
-) -> Response {
+) -> ChangesResult {
     let changes = written.len();
     let omissions = write_report::after_write(&app.node, caller, written).await;
-    let body = ChangesResult { revision: Some(revision.0), changes, listeners, omissions };
-    answer_json(StatusCode::OK, &PLAIN_JSON, &body)
+    ChangesResult {
+        revision: Some(revision.0),
+        changes,
+        listeners,
+        omissions,
+        ..Default::default()
+    }
 }
 
 /// The reason a field of a change request is invalid.
@@ -397,10 +407,12 @@ async fn rollback(
     let bad = |text: &str| error_response(StatusCode::BAD_REQUEST, 0, text);
     let request: RollbackRequest =
         parse_measured(bytes).map_err(|error| bad(&error.to_string()))?;
-    let undo = match (request.revision, request.history) {
-        (Some(revision), None) => RollbackTarget::Revision(Revision(revision)),
-        (None, Some(id)) => RollbackTarget::Record(id),
-        _ => return Err(bad("specify exactly one of revision and history")),
+    let undo = match (request.revision, request.history, request.redeliver) {
+        (Some(revision), None, None) | (None, None, Some(revision)) => {
+            RollbackTarget::Revision(Revision(revision))
+        }
+        (None, Some(id), None) => RollbackTarget::Record(id),
+        _ => return Err(bad("specify exactly one of revision and history, or only redeliver")),
     };
     if request.expected_revision.is_some() && !(request.force && request.history.is_some()) {
         return Err(bad("expectedRevision requires history and force"));
@@ -436,8 +448,33 @@ async fn rollback(
     let (node, deadline) = (&app.node, app.deadline());
     let records = atomic_changes::find(node, undo, deadline).await.map_err(to_response)?;
     let records = caller.authorize_all(records).map_err(Denied::redacted)?;
-    let undone = atomic_changes::build_rollback(node, undo, records, request.force, &write_source);
-    let mut items = undone.await.map_err(to_response)?;
+    if request.dry_run {
+        let revision = request.redeliver.ok_or_else(|| bad("dryRun requires redeliver"))?;
+        let (restart_addresses, redelivery) =
+            redelivery::advice(node, caller, Revision(revision)).await;
+        let result = ChangesResult {
+            restart_addresses,
+            redelivery,
+            revision: Some(revision),
+            ..Default::default()
+        };
+        return Ok(answer_json(StatusCode::OK, &PLAIN_JSON, &result));
+    }
+    check_author(&write_source).map_err(to_response)?;
+    let items = match request.redeliver {
+        Some(revision) => redelivery::plan(node, caller, Revision(revision), &write_source).await,
+        None => {
+            atomic_changes::build_rollback(node, undo, records, request.force, &write_source).await
+        }
+    };
+    let mut items = items.map_err(to_response)?;
+    if items.is_empty() {
+        let text = format!(
+            "cannot redeliver {target}: its configs must be unchanged since, be unencrypted, and \
+             keep their values with a newline appended. Restart the clients instead"
+        );
+        return Err(error_response(StatusCode::CONFLICT, 0, &text));
+    }
     if let Some(expected) = request.expected_revision {
         let expected = (expected > 0).then_some(Revision(expected));
         atomic_changes::require_revision(node, &mut items, expected).map_err(to_response)?;
@@ -449,5 +486,10 @@ async fn rollback(
     let options = ChangeOptions { emergency, ..ChangeOptions::default() };
     let reply = atomic_changes::change_with(node, items, options, deadline).await;
     let reply = reply.map_err(to_response)?;
-    Ok(done(app, caller, reply.revision, written, None).await)
+    let mut result = done(app, caller, reply.revision, written, None).await;
+    if request.redeliver.is_none() {
+        (result.restart_addresses, result.redelivery) =
+            redelivery::advice(node, caller, reply.revision).await;
+    }
+    Ok(answer_json(StatusCode::OK, &PLAIN_JSON, &result))
 }

@@ -192,7 +192,9 @@ where
             ViewRoute::Listeners => listeners::at_address(&app, &client.caller, &parameters).await,
             ViewRoute::Locks => locks::handle(&app, client.caller, &parameters).await,
             ViewRoute::Status => Ok(status::handle(&app, &client, &parts)),
-            ViewRoute::Problems => Ok(status::list_problems(&app, &client, &parts).await),
+            ViewRoute::Problems => {
+                Ok(status::list_problems(&app, &client, &parts, parameters.namespace()?).await)
+            }
             ViewRoute::Replication => Ok(status::replication(&app).await),
             ViewRoute::Series => Ok(status::series(&app)),
             ViewRoute::Search => {

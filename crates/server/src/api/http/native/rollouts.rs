@@ -33,8 +33,8 @@ use crate::domain::safe_changes::rollout::actions::{ActionContext, RolloutAction
 use crate::domain::safe_changes::rollout::create::{self, Created};
 use crate::domain::safe_changes::rollout::error::RolloutError;
 use crate::domain::safe_changes::rollout::open::{self, OpenChange};
-use crate::domain::safe_changes::rollout::query;
 use crate::domain::safe_changes::rollout::storage::StoredRollout;
+use crate::domain::safe_changes::rollout::{query, recovery};
 
 /// The rollout routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -153,15 +153,19 @@ fn reject_dry_run(parts: &Parts) -> Result<(), RolloutError> {
 }
 
 /// Returns the response to a write, with the rollout as this node has it now.
-fn written(
+async fn written(
     app: &App,
     client: &Client,
     status: StatusCode,
     id: u64,
     warnings: Vec<String>,
 ) -> Result<Response, RolloutError> {
+    let redelivery = recovery::redelivery(&app.node, &client.caller, id).await;
     ActionContext::with_current(&app.node, &client.caller, |context| {
-        Ok(respond(status, &RolloutView { warnings, ..view::detail(context, &context.find(id)?) }))
+        Ok(respond(
+            status,
+            &RolloutView { redelivery, warnings, ..view::detail(context, &context.find(id)?) },
+        ))
     })
 }
 
@@ -192,7 +196,7 @@ async fn create(
         respond(StatusCode::OK, &RolloutView { actions: Vec::new(), warnings, ..view })
     } else {
         let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-        written(app, client, status, rollout.id, warnings)?
+        written(app, client, status, rollout.id, warnings).await?
     };
     let subject = AuditSubject::from_body(client, subject.to_string().as_bytes());
     AuditSubject::attach(subject, &mut response);
@@ -211,7 +215,7 @@ async fn act(
     let ip = client_address::author_address(client, &parts.headers);
     let request = request::action(id, action, bytes, caller, ip)?;
     take_action(&app.node, &app.rollouts, &request, app.deadline()).await?;
-    let mut response = written(app, client, StatusCode::OK, id, Vec::new())?;
+    let mut response = written(app, client, StatusCode::OK, id, Vec::new()).await?;
     AuditSubject::attach(AuditSubject::from_body(client, bytes), &mut response);
     Ok(response)
 }
@@ -274,12 +278,13 @@ async fn show(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     let caller = client.caller.clone();
     let rollout = query::find_visible(&app.node, &caller, id, app.deadline()).await?;
     let live = app.rollouts.gates(&app.node, &rollout).await;
+    let redelivery = recovery::redelivery(&app.node, &caller, id).await;
     let actor = client_address::actor(app, client, &parts.headers);
     let render = move |app: &App| {
         ActionContext::with_current(&app.node, &caller, |context| -> Result<_, RolloutError> {
             // The rollout may have advanced while the leader was queried.
             let stored = context.find(id)?;
-            let mut view = view::detail(context, &stored);
+            let mut view = RolloutView { redelivery, ..view::detail(context, &stored) };
             if live.step == stored.rollout.progress.step && !view.state.has_ended() {
                 (view.gates, view.clients) = (live.gates, live.clients);
             }

@@ -73,7 +73,7 @@ pub(crate) enum ConfigTask {
     Publish(Box<PublishTask>),
     Promote(Box<PromoteKeysArgs>),
     Copy(Box<CopyConfigArgs>),
-    Delete { names: Vec<String>, rollout: RolloutFlags },
+    Delete { names: Vec<String>, rollout: RolloutFlags, is_dry_run: bool },
     Edit { name: String, is_confirmed: bool },
     Diff { name: String, target: DiffTarget, namespaces: NamespacePair },
     History { name: Option<String>, group: Option<String>, only_deleted: bool, limit: usize },
@@ -226,7 +226,9 @@ impl ConfigTask {
             Self::View { name, id } => masked_diff::view(ctx, &ctx.name(&name)?, id).await?,
             Self::Publish(task) if task.assignments.is_empty() => return task.perform(ctx).await,
             Self::Publish(task) => return correct_advice(task.perform(ctx).await),
-            Self::Delete { names, rollout } => return delete(ctx, &names, &rollout).await,
+            Self::Delete { names, rollout, is_dry_run } => {
+                return delete(ctx, &names, &rollout, is_dry_run).await;
+            }
             Self::Edit { name, is_confirmed } => {
                 publishing::edit_and_publish(ctx, &ctx.name(&name)?, is_confirmed).await?
             }
@@ -312,6 +314,7 @@ async fn delete(
     ctx: &CommandContext,
     names: &[String],
     rollout: &RolloutFlags,
+    is_dry_run: bool,
 ) -> Result<CommandOutput> {
     let names = names.iter().map(|name| ctx.name(name)).collect::<Result<Vec<_>, _>>()?;
     let mut changes = Vec::with_capacity(names.len());
@@ -320,6 +323,11 @@ async fn delete(
         changes.push(ConfigChange::remove(name, current.reported_md5.clone()));
     }
     usage::note_use(ctx, &names).await;
+    let listed: Vec<_> = names.iter().map(ResourceName::to_string).collect();
+    if is_dry_run {
+        let text = format!("dry run: would delete {}\n", listed.join(", "));
+        return Ok(ctx.format_result(&serde_json::json!({"removed": listed}), text).into());
+    }
     if rollout.abort_rollouts {
         let open = OpenRollouts::load(ctx).await?.within(|name, _| names.contains(name));
         rollout.settle(ctx, open, &changes, false).await?;
@@ -336,8 +344,7 @@ async fn delete(
             "to undo, run: quorate config revert --revision {revision} -n {namespace}"
         ));
     }
-    let names: Vec<_> = names.iter().map(ResourceName::to_string).collect();
-    let text = format!("deleted {} at revision {revision}\n", names.join(", "));
+    let text = format!("deleted {} at revision {revision}\n", listed.join(", "));
     Ok(ctx.format_result(&response, text).into())
 }
 

@@ -3,10 +3,14 @@
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
+use clap::Args;
+use parking_lot::Mutex;
 use quorate::codec::date;
 use serde::Deserialize;
 
+use super::command_context::CommandContext;
 use super::connection_args::ClientFlags;
+use super::{namespace_check, seen_namespaces};
 use crate::client::response::{Received, error_status};
 use crate::client::{ApiClient, ConnectOptions};
 use crate::terminal::exit_code::{CommandOutput, run_command};
@@ -65,20 +69,30 @@ impl DoctorReport {
     }
 }
 
+#[derive(Debug, Clone, Args)]
+pub(crate) struct DoctorArgs {
+    /// Check only this namespace and the cluster itself [default: all, even if QUORATE_NAMESPACE or
+    /// a profile sets one]
+    #[arg(long, short, value_name = "ID")]
+    namespace: Option<String>,
+}
+
 /// A `quorate doctor` command.
 #[derive(Debug)]
 pub(crate) struct DoctorCommand {
     connect_options: ConnectOptions,
     /// The connection flags of this command, which the suggested commands repeat.
     connection_flags: String,
+    namespace: Option<String>,
     is_json: bool,
 }
 
 impl DoctorCommand {
-    pub(super) fn new((): (), flags: &ClientFlags<'_>) -> Self {
+    pub(super) fn new(args: DoctorArgs, flags: &ClientFlags<'_>) -> Self {
         Self {
             connect_options: flags.connect_options(),
             connection_flags: flags.connection.to_shell_words(),
+            namespace: args.namespace.filter(|id| !id.is_empty()),
             is_json: flags.is_json,
         }
     }
@@ -89,8 +103,20 @@ impl DoctorCommand {
     }
 
     async fn perform(&self) -> Result<CommandOutput> {
-        let server = ApiClient::open(&self.connect_options)?;
-        let report: Received<DoctorReport> = match server.get_json("/quorate/v1/problems").await {
+        let ctx = CommandContext {
+            server: ApiClient::open(&self.connect_options)?,
+            is_json: self.is_json,
+            namespace: self.namespace.clone(),
+            note: None,
+            emergency: None,
+            is_revealed: false,
+            secrets: Mutex::default(),
+        };
+        // A mistyped namespace would look healthy.
+        let note = async { self.namespace.iter().for_each(|id| seen_namespaces::note(id)) };
+        namespace_check::scope(&ctx, note).await;
+        let path = format!("/quorate/v1/problems?{}", ctx.namespace_query());
+        let report: Received<DoctorReport> = match ctx.server.get_json(&path).await {
             Err(error) if error_status(&error) == Some(404) => {
                 bail!(
                     "the server does not list problems: upgrade it, or run `quorate cluster status`"

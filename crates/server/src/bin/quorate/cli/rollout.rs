@@ -18,6 +18,7 @@ use super::command_context::CommandContext;
 use super::config::masked_diff;
 use super::data_args::parameter;
 use super::paging::{ListRow, RowList};
+use super::redelivery;
 use crate::client::response::Received;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{
@@ -64,7 +65,8 @@ impl RolloutCommand {
         };
         let rollout: Received<RolloutView> = ctx.server.post_json(&path, &body).await?;
         let done = if action == RolloutAction::Approve { "approved; " } else { "" };
-        let text = format!("{done}rollout {id} {}\n", format::status(&rollout));
+        let advice = redelivery::advice(rollout.redelivery);
+        let text = format!("{done}rollout {id} {}\n{advice}", format::status(&rollout));
         Ok(ctx.format_result(&rollout, text).into())
     }
 }

@@ -18,6 +18,13 @@ fn advice(command: &str, unknown: &str) -> Option<&'static str> {
             "to start a rollout, run `quorate config publish NAME FILE --rollout [STRATEGY]`, or \
              `quorate apply -f DIRECTORY --rollout [STRATEGY]`"
         }
+        ("serve", "--port" | "-p" | "--listen" | "--bind" | "--host") => {
+            "to set the address and port, pass `--http-listen 127.0.0.1:8848`"
+        }
+        ("events" | "event", _) => {
+            "to list past events, run `quorate service events NAME --since 1h` or `quorate config \
+             history`; to follow new ones, run `quorate watch`"
+        }
         ("instance" | "instances", _) => {
             "to list instances, run `quorate service instances [NAME]`; to change them, see \
              `quorate service --help`"

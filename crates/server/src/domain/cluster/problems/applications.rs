@@ -1,50 +1,10 @@
-//! Turns services that are down and the findings about clients into problems.
-
-use quorate_core::naming::ChangeCause;
+//! Turns the findings about clients into problems.
 
 use super::report::{
     GapReason, Problem, ProblemCheck, ProblemReport, ProblemSeverity, ProblemSubject,
 };
 use crate::codec::shell;
 use crate::domain::applications::clients::{ClientCause, ClientFindings};
-use crate::domain::discovery::outages::{DownService, DownServices};
-
-pub(super) fn add_services(report: &mut ProblemReport, found: &DownServices) {
-    if found.silent_nodes > 0 {
-        report.add_gap(GapReason::NoResponse, &[ProblemCheck::Services]);
-    }
-    if found.is_truncated {
-        report.add_gap(GapReason::Truncated, &[ProblemCheck::Services]);
-    }
-    report.problems.extend(found.services.iter().map(service_problem));
-}
-
-fn service_problem(service: &DownService) -> Problem {
-    let DownService { ref key, since_ms, cause, instances, subscribers } = *service;
-    let [namespace, group, name] = [key.namespace(), key.group(), key.name()].map(str::to_owned);
-    let path = format!("{namespace}/{group}/{name}");
-    let (state, next_step, subcommand) = if instances == 0 {
-        let next_step = if cause == Some(ChangeCause::PermissionRevoked) {
-            "Restore the permission of the application's user."
-        } else {
-            "Check the application's log and start it again. If the service is retired, delete it."
-        };
-        ("No instance is left", next_step, "events")
-    } else {
-        ("No instance is healthy and enabled", "Repair or enable an instance.", "get")
-    };
-    let last_change = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
-    Problem {
-        code: "service_down".to_owned(),
-        severity: ProblemSeverity::Critical,
-        summary: format!("Service {path} is down"),
-        cause: format!("{state}{last_change}. Subscribers: {subscribers}."),
-        next_step: next_step.to_owned(),
-        command: Some(format!("quorate service {subcommand} {}", shell::quote(&path))),
-        time: Some(since_ms),
-        subject: ProblemSubject::Service { namespace, group, name, instances, subscribers, cause },
-    }
-}
 
 pub(super) fn add_clients(report: &mut ProblemReport, found: ClientFindings) {
     if found.silent_nodes > 0 {

@@ -7,8 +7,10 @@ use quorate_core::naming::ChangeCause;
 use serde::Serialize;
 
 use crate::domain::applications::clients::ClientCause;
+use crate::domain::discovery::suspect_change::SuspectChange;
 use crate::domain::operation::turns::in_turns;
 use crate::domain::safe_changes::integrations::webhook::DeliveryCause;
+use crate::domain::safe_changes::rollout::progress::RolloutState;
 use crate::domain::safe_changes::rollout::record::RolloutCause;
 
 /// The limit applies to each code, so that one kind of problem cannot hide the others.
@@ -17,7 +19,7 @@ const MAX_PROBLEMS_PER_CODE: usize = 50;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum ProblemSeverity {
-    /// The cluster, a node or a service is unavailable.
+    /// The cluster or a node is unavailable, or callers get no usable instance.
     Critical,
     Warning,
 }
@@ -52,8 +54,11 @@ impl Problem {
         (self.severity, Reverse((is_alarm, subscribers, self.time)))
     }
 
-    fn namespace(&self) -> Option<String> {
-        use ProblemSubject::{Rollout, Service};
+    pub(super) fn namespace(&self) -> Option<String> {
+        use ProblemSubject::{Rollout, Service, Starts};
+        if let Starts { change, .. } = &self.subject {
+            return Some(change.config.namespace.clone());
+        }
         let (Service { namespace, .. } | Rollout { namespace, .. }) = &self.subject else {
             return None;
         };
@@ -74,8 +79,15 @@ pub(super) enum ProblemSubject {
         group: String,
         name: String,
         instances: usize,
+        zero_weight: usize,
+        lost: usize,
         subscribers: usize,
         cause: Option<ChangeCause>,
+        change: Option<Box<SuspectChange>>,
+    },
+    Starts {
+        change: Box<SuspectChange>,
+        addresses: Vec<String>,
     },
     Clients(Box<ClientCause>),
     Rollout {
@@ -83,6 +95,8 @@ pub(super) enum ProblemSubject {
         namespace: String,
         data_id: String,
         cause: Box<RolloutCause>,
+        state: RolloutState,
+        unrecovered: Vec<String>,
     },
     Backup {
         failures: u32,

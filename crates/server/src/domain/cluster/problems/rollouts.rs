@@ -1,6 +1,4 @@
-//! Finds recent automatic rollbacks, and paused rollouts that need a decision.
-
-use std::cmp::Reverse;
+//! Finds recent automatic rollbacks, their unrecovered clients, and rollouts that need a decision.
 
 use quorate_core::store::State;
 
@@ -8,7 +6,7 @@ use super::report::{Problem, ProblemSeverity, ProblemSubject};
 use crate::auth::Caller;
 use crate::domain::safe_changes::rollout::progress::{PauseReason, RolloutState};
 use crate::domain::safe_changes::rollout::record::Rollout;
-use crate::domain::safe_changes::rollout::storage::{RolloutPhase, StoredRollout};
+use crate::domain::safe_changes::rollout::storage::{self, RolloutPhase, StoredRollout};
 
 /// Time for which a rollback is listed, unless its configs change earlier.
 const ROLLBACK_WINDOW_MS: u64 = 3_600_000;
@@ -17,15 +15,10 @@ const LONG_PAUSE_MS: u64 = 3_600_000;
 
 /// Returns the problems of the rollouts that the viewer may see. Blocking.
 pub(super) fn check(state: &State, viewer: &Caller, now: u64) -> Vec<Problem> {
-    // Sort before decoding, so that old records cost nothing.
-    let mut ended: Vec<_> = RolloutPhase::Ended.entries(state).map(|(_, entry)| entry).collect();
-    ended.sort_unstable_by_key(|entry| Reverse(entry.create_revision));
-    let is_recent = |time: u64| now.saturating_sub(time) < ROLLBACK_WINDOW_MS;
-    ended
+    storage::recent_or_unrecovered(state, now.saturating_sub(ROLLBACK_WINDOW_MS))
         .into_iter()
-        .filter_map(|entry| StoredRollout::decode(entry))
-        .take_while(|stored| stored.rollout.ended.is_none_or(is_recent))
-        .filter(|stored| !is_superseded(state, stored))
+        .filter(|stored| stored.rollout.has_unrecovered() || !is_superseded(state, stored))
+        .chain(RolloutPhase::Pending.rollouts(state))
         .chain(RolloutPhase::Active.rollouts(state))
         .filter(|stored| stored.rollout.is_listed_for(viewer))
         .filter_map(|stored| problem(stored.rollout, now))
@@ -40,16 +33,27 @@ fn is_superseded(state: &State, stored: &StoredRollout) -> bool {
 }
 
 fn problem(rollout: Rollout, now: u64) -> Option<Problem> {
-    let Rollout { id, namespace, changes, progress, cause, updated, .. } = rollout;
+    let Rollout { id, namespace, changes, progress, cause, updated, unrecovered, .. } = rollout;
+    let (state, unrecovered) = (progress.state, unrecovered.unwrap_or_default());
     let (cause, change) = (cause?, changes.into_iter().next()?);
     let is_paused = progress.state == RolloutState::Paused;
     let decide = format!(
         "Run `quorate rollout resume {id}` or `quorate rollout abort {id}`. Until the rollout ends, \
          its configurations are locked."
     );
-    let (code, condition, next_step) = if progress.state == RolloutState::RolledBack
-        && cause.gate.is_some()
-    {
+    let (code, condition, next_step) = if !unrecovered.is_empty() {
+        let next_step = format!(
+            "Restart these clients, or redeliver the content if `rollout show` offers it: {}.",
+            unrecovered.join(", ")
+        );
+        ("rollout_unrecovered", "was rolled back, but clients have not recovered", next_step)
+    } else if state == RolloutState::Pending && cause.gate.is_some() {
+        let next_step = format!(
+            "Repair the gate's target, or run `quorate rollout abort {id}`. If the change is the \
+             repair, an administrator can run `quorate rollout resume {id}`."
+        );
+        ("rollout_stalled", "cannot start", next_step)
+    } else if progress.state == RolloutState::RolledBack && cause.gate.is_some() {
         let next_step = "Check that the clients have recovered, then publish a corrected change.";
         ("rollout_rolled_back", "was rolled back", next_step.to_owned())
     } else if is_paused && progress.pause == Some(PauseReason::GateUnknown) {
@@ -71,7 +75,14 @@ fn problem(rollout: Rollout, now: u64) -> Option<Problem> {
         next_step,
         command: Some(format!("quorate rollout show {id}")),
         time: Some(updated),
-        subject: ProblemSubject::Rollout { id, namespace, data_id, cause: Box::new(cause) },
+        subject: ProblemSubject::Rollout {
+            id,
+            namespace,
+            data_id,
+            cause: Box::new(cause),
+            state,
+            unrecovered,
+        },
     })
 }
 

@@ -4,7 +4,9 @@ use quorate_core::naming::change::JournalEntry;
 use quorate_core::naming::{ChangeCause, ChangeEffect};
 use serde::{Deserialize, Serialize};
 
+use crate::domain::discovery::suspect_change::SuspectChange;
 use crate::domain::discovery::unhealthy_cause::UnhealthyCause;
+use crate::domain::discovery::verdict::Turnover;
 use crate::domain::safe_changes::events::event::EventKey;
 
 /// The type of an event.
@@ -41,6 +43,12 @@ pub struct ServiceEvent {
     pub(crate) client: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<ChangeCause>,
+    /// The operator who made the change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// The received change, if starts fail on it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub change: Option<Box<SuspectChange>>,
     /// The reason that a health check failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub check: Option<UnhealthyCause>,
@@ -75,6 +83,8 @@ impl ServiceEvent {
             cluster: None,
             client: None,
             cause: None,
+            user: None,
+            change: None,
             check: None,
             config: None,
             revision: None,
@@ -83,6 +93,20 @@ impl ServiceEvent {
             is_ambiguous: false,
             is_replaced: false,
             is_unconfirmed: false,
+        }
+    }
+
+    /// Returns the effect on the number of instances. Removals that Quorate causes have none.
+    pub(super) fn turnover(&self) -> Option<Turnover> {
+        use ChangeCause::{Deregistered, NodeLost, Operator, Replaced};
+        let ServiceEventKind::Instance(effect) = self.kind else { return None };
+        match (effect, self.cause?) {
+            (ChangeEffect::Registered, _) => Some(Turnover::Joined),
+            (ChangeEffect::Removed, Deregistered | Replaced | Operator) => Some(Turnover::Left),
+            (ChangeEffect::Removed, cause) if cause != NodeLost && !self.is_unconfirmed => {
+                Some(Turnover::Failed)
+            }
+            _ => None,
         }
     }
 }

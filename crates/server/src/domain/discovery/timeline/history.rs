@@ -2,12 +2,13 @@
 //! event is serialized only once.
 
 use std::cmp::Reverse;
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use quorate_core::naming::{ChangeEffect, ServiceKey};
 use serde::{Deserialize, Serialize};
 
 use super::event::{ServiceEvent, ServiceEventKind};
+use crate::domain::discovery::verdict::Turnover;
 
 /// Maximum size of all events. Exceeding it trims them to `TRIMMED_BYTES`.
 pub(super) const MAX_BYTES: usize = 8 << 20;
@@ -60,6 +61,7 @@ impl TimelineLine {
 struct EncodedEvent {
     time_ms: u64,
     kind: ServiceEventKind,
+    turnover: Option<Turnover>,
     line: Box<str>,
 }
 
@@ -107,10 +109,10 @@ pub(super) struct EventHistory {
 
 impl EventHistory {
     pub(super) fn push(&mut self, service: ServiceKey, event: ServiceEvent) {
-        let (time_ms, kind) = (event.time_ms, event.kind);
+        let (time_ms, kind, turnover) = (event.time_ms, event.kind, event.turnover());
         let line = TimelineLine::Event(service.clone(), Box::new(event)).encode();
         self.unsaved.push_str(&line);
-        self.insert(service, EncodedEvent { time_ms, kind, line: line.into() });
+        self.insert(service, EncodedEvent { time_ms, kind, turnover, line: line.into() });
     }
 
     pub(super) fn mark_dropped(&mut self, time_ms: u64) {
@@ -177,6 +179,24 @@ impl EventHistory {
         changes.max_by_key(|it| (it.time_ms, it.kind == ServiceEventKind::Deleted))?.decode()
     }
 
+    pub(super) fn last_receipt(&self, service: &ServiceKey) -> Option<ServiceEvent> {
+        let events = self.services.get(service)?.events.iter();
+        let receipts = events.filter(|it| it.kind == ServiceEventKind::ConfigReceived);
+        receipts.max_by_key(|it| it.time_ms)?.decode()
+    }
+
+    /// Returns each service's turnover since a time, and its last deregistration before that.
+    pub(super) fn turnover(&self, since_ms: u64) -> BTreeMap<ServiceKey, Vec<(u64, Turnover)>> {
+        let services = self.services.iter().filter_map(|(service, history)| {
+            let all = history.events.iter().filter_map(|it| Some((it.time_ms, it.turnover?)));
+            let left = all.clone().rfind(|it| it.0 < since_ms && it.1 == Turnover::Left);
+            let changes: Vec<_> =
+                left.into_iter().chain(all.filter(|it| it.0 >= since_ms)).collect();
+            (!changes.is_empty()).then(|| (service.clone(), changes))
+        });
+        services.collect()
+    }
+
     pub(super) fn services_with_incidents(&self) -> impl Iterator<Item = &ServiceKey> {
         self.services.iter().filter(|(_, it)| it.has_incident()).map(|(service, _)| service)
     }
@@ -204,8 +224,11 @@ impl EventHistory {
         for line in text.split_inclusive('\n') {
             match serde_json::from_str(line).ok().filter(|_| line.ends_with('\n')) {
                 Some(TimelineLine::Event(service, event)) => {
-                    let (time_ms, kind) = (event.time_ms, event.kind);
-                    self.insert(service, EncodedEvent { time_ms, kind, line: line.into() });
+                    let (time_ms, kind, turnover) = (event.time_ms, event.kind, event.turnover());
+                    self.insert(
+                        service,
+                        EncodedEvent { time_ms, kind, turnover, line: line.into() },
+                    );
                 }
                 Some(TimelineLine::Trimmed(service, time_ms)) => {
                     self.services.entry(service).and_modify(|it| it.trimmed_ms = time_ms);

@@ -14,7 +14,7 @@ use super::history::{NodeEvents, TimelineGaps};
 use super::unconfirmed::remove_refuted;
 use crate::auth::{Action, Allowed, Caller, Read};
 use crate::domain::discovery::state::Naming;
-use crate::domain::discovery::{outages, services};
+use crate::domain::discovery::{failed_starts, outages, services};
 use crate::domain::operation::peer_query::{PeerQuery, TimelineQuery, query_all_counting_failures};
 use crate::domain::safe_changes::events::event::{EventKey, EventService};
 use crate::domain::safe_changes::events::ring;
@@ -45,9 +45,11 @@ pub(crate) async fn list(
     limit: usize,
 ) -> Option<ServiceEventList> {
     let query = PeerQuery::Timeline(TimelineQuery::ServiceEvents(ServiceKey::clone(key)));
-    let (responses, silent_nodes): (Vec<NodeEvents>, _) =
-        query_all_counting_failures(&naming.node, query, Some(Instant::now() + QUERY_TIMEOUT))
-            .await;
+    let deadline = Some(Instant::now() + QUERY_TIMEOUT);
+    let ((responses, silent_nodes), failing) = tokio::join!(
+        query_all_counting_failures::<NodeEvents>(&naming.node, query, deadline),
+        failed_starts::find(naming, |it| caller.can(it, Action::Read))
+    );
     let (mut events, mut gaps) = (Vec::new(), TimelineGaps::default());
     for response in responses {
         events.extend(response.events);
@@ -58,6 +60,16 @@ pub(crate) async fn list(
     if events.is_empty() && is_complete && !services::is_known(&naming.node, key) {
         return None;
     }
+    let last = events.iter().filter(|it| it.port.is_some()).max_by_key(|it| it.time_ms);
+    let last_ip = last.and_then(|it| it.ip.clone());
+    // Release 0.4's CLI rejects an unknown type, so failed starts are listed as a received change.
+    let failing = failing.into_iter().filter(|it| it.provides(key, last_ip.as_deref()));
+    events.extend(failing.map(|it| ServiceEvent {
+        config: Some(it.change.config.clone()),
+        revision: it.change.revision,
+        change: Some(Box::new(it.change)),
+        ..ServiceEvent::new(ServiceEventKind::ConfigReceived, it.since_ms)
+    }));
     events.sort_by_key(|event| event.time_ms);
     if events.iter().any(|it| it.is_unconfirmed) {
         let instances = naming.node.naming().view(key).instances;

@@ -14,7 +14,7 @@ pub(crate) const MAX_PATTERN_BYTES: usize = 512;
 /// Maximum number of type patterns in a filter.
 const MAX_TYPES: usize = 32;
 
-const EVENT_TYPES: [&str; 19] = [
+const EVENT_TYPES: [&str; 22] = [
     CONFIG_CHANGED,
     GAP,
     "policy.emergency",
@@ -27,11 +27,14 @@ const EVENT_TYPES: [&str; 19] = [
     "rollout.expired",
     "rollout.paused",
     "rollout.pending",
+    "rollout.recovered",
     "rollout.rejected",
     "rollout.reverted",
     "rollout.rolled_back",
     "rollout.running",
+    "rollout.stalled",
     "rollout.step",
+    "rollout.unrecovered",
     SERVICE_DOWN,
     SERVICE_RECOVERED,
 ];

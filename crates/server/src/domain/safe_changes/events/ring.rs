@@ -88,17 +88,41 @@ pub(crate) fn append(event: NewEvent) -> KvOp {
     })
 }
 
-/// Like [`append`], for the beginning or the end of an outage.
-pub(crate) fn append_service(service: EventService) -> KvOp {
+/// Like [`append`], for the beginning or the end of an outage. `change` is the config that may have
+/// caused it, with an explanation.
+pub(crate) fn append_service(service: EventService, change: Option<(&GroupKey, String)>) -> KvOp {
     let is_down = service.recovered_ms.is_none();
+    let (key, explanation) = change.unzip();
+    let cause = service.cause.filter(|_| is_down).map(|cause| cause.to_string());
     append_stored(&StoredEvent {
         kind: if is_down { SERVICE_DOWN } else { SERVICE_RECOVERED }.to_owned(),
         time_ms: clock::unix_ms(),
         namespace: service.namespace.clone(),
-        reason: service.cause.filter(|_| is_down).map(|cause| cause.to_string()),
+        keys: key.iter().map(|key| key.as_str().to_owned()).collect(),
+        reason: cause
+            .into_iter()
+            .chain(explanation)
+            .reduce(|cause, more| format!("{cause}; {more}")),
         service: Some(service),
         ..StoredEvent::default()
     })
+}
+
+fn event_at(state: &State, revision: Revision, kind: &str) -> Option<StoredEvent> {
+    let entry = state.events_after(Revision(revision.0.checked_sub(1)?)).next()?;
+    let event: StoredEvent = serde_json::from_slice(&entry.value).ok()?;
+    (entry.create_revision == revision && event.kind == kind).then_some(event)
+}
+
+/// Returns the rollout that completed at a revision.
+pub(crate) fn completed_rollout(state: &State, revision: Revision) -> Option<u64> {
+    event_at(state, revision, "rollout.completed")?.rollout
+}
+
+/// Returns the configs of the rollout that was rolled back at a revision, which the history lacks.
+pub(crate) fn rolled_back_keys(state: &State, revision: Revision) -> Vec<GroupKey> {
+    let keys = event_at(state, revision, "rollout.rolled_back").unwrap_or_default().keys;
+    keys.iter().filter_map(|key| GroupKey::from_record(key).ok()).collect()
 }
 
 /// Returns the events of one service, oldest first. Blocks, because it scans the ring.

@@ -107,7 +107,7 @@ fn service_event_matches_type_name_and_namespace_filters() {
     let feed = FeedFixture::new();
     let [namespace, group, name] = ["prod", "G", "orders"].map(str::to_owned);
     let service = EventService { namespace, group, name, ..EventService::default() };
-    feed.apply([Command::KvTransaction(vec![ring::append_service(service)])]);
+    feed.apply([Command::KvTransaction(vec![ring::append_service(service, None)])]);
     assert_eq!(feed.summary("1", &filter(&["service.*"], "ord*")), ["2 service.down"]);
     for (kind, name, namespaces) in
         [("config.changed", "*", "*"), ("*", "a.yml", "*"), ("*", "*", "dev")]
@@ -249,7 +249,7 @@ fn ring_evicts_from_largest_namespace_from_level_11() {
         let [namespace, group, name] = ["pay", "G", "orders"].map(str::to_owned);
         let service = EventService { namespace, group, name, ..EventService::default() };
         let key = service.key().unwrap();
-        feed.apply([Command::KvTransaction(vec![ring::append_service(service)])]);
+        feed.apply([Command::KvTransaction(vec![ring::append_service(service, None)])]);
         (0..10).for_each(|_| feed.apply([ring_event("policy.frozen", &[])]));
         let limits = RingLimits { events: 2, bytes: usize::MAX };
         feed.apply([Command::KvTransaction(ring::trim_writes(&feed.0.snapshot(), limits))]);

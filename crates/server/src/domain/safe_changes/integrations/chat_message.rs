@@ -4,6 +4,7 @@
 //! four services. The fixed text has no `&`, `<` or `>`, which Slack would need escaped.
 
 use std::cmp::Reverse;
+use std::net::{IpAddr, SocketAddrV4};
 
 use quorate_core::key::GroupKey;
 use quorate_core::store::State;
@@ -19,8 +20,15 @@ use crate::platform::clock;
 pub(super) const TEST_EVENT: &str = "webhook.test";
 const PENDING: &str = "rollout.pending";
 /// The events of a chat webhook that selects no types.
-pub(super) const DEFAULT_CHAT_TYPES: [&str; 5] =
-    [PENDING, "rollout.paused", "rollout.rolled_back", SERVICE_DOWN, SERVICE_RECOVERED];
+pub(super) const DEFAULT_CHAT_TYPES: [&str; 7] = [
+    PENDING,
+    "rollout.paused",
+    "rollout.rolled_back",
+    "rollout.stalled",
+    "rollout.unrecovered",
+    SERVICE_DOWN,
+    SERVICE_RECOVERED,
+];
 
 const MAX_SUMMARY_LINES: usize = 7;
 const MAX_CONFIGS: usize = 3;
@@ -141,7 +149,8 @@ impl ChatSummary {
         } else {
             &["rollout ls", "config history"]
         };
-        lines.extend(commands.iter().map(|it| format!("Inspect: quorate {it} -n NAMESPACE")));
+        let scope = namespace_flag(namespace);
+        lines.extend(commands.iter().map(|it| format!("Inspect: quorate {it}{scope}")));
         lines.join("\n")
     }
 }
@@ -167,6 +176,9 @@ fn headline(event: &FeedEvent) -> String {
         "approved" => "received an approval".to_owned(),
         "running" | "step" => "is running".to_owned(),
         "paused" => "is paused".to_owned(),
+        "stalled" => "cannot start".to_owned(),
+        "unrecovered" => "has unhealthy clients after its rollback".to_owned(),
+        "recovered" => "has no unhealthy client after its rollback".to_owned(),
         "conflicted" => "conflicts with another change".to_owned(),
         "rolled_back" | "rejected" | "cancelled" | "reverted" => {
             format!("was {}", state.replace('_', " "))
@@ -177,8 +189,24 @@ fn headline(event: &FeedEvent) -> String {
     format!("rollout {id} {what}{step}")
 }
 
-/// Returns the lines with commands. People paste them into a shell, so they contain no user's text.
+/// Returns whether a name means nothing special to a shell or a chat client.
+fn is_pasteable(name: &str) -> bool {
+    name.len() <= MAX_CONFIG_BYTES
+        && name.starts_with(char::is_alphanumeric)
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_/".contains(it))
+}
+
+fn namespace_flag(namespace: &str) -> String {
+    let fits = namespace.len() <= MAX_NAME_BYTES / 2 && is_pasteable(namespace);
+    if fits { format!(" -n {namespace}") } else { String::new() }
+}
+
+/// Returns the lines with commands, which people paste into a shell.
 fn next_commands(event: &FeedEvent) -> Vec<String> {
+    let changed = event.changes.first().map(|it| &it.key.namespace);
+    let scope =
+        event.namespace.as_ref().or(changed).map(|it| namespace_flag(it)).unwrap_or_default();
+    let service = event.service.as_ref().map(|it| it.full_name()).filter(|it| is_pasteable(it));
     let command = match (event.kind.as_str(), event.rollout) {
         (kind, Some(id)) => {
             let actions: &[_] = match kind {
@@ -192,10 +220,12 @@ fn next_commands(event: &FeedEvent) -> Vec<String> {
                 |(label, verb): &(&str, &str)| format!("{label}: quorate rollout {verb} {id}");
             return actions.iter().map(line).collect();
         }
-        (TEST_EVENT, None) => "webhook ls",
-        (SERVICE_DOWN | SERVICE_RECOVERED, None) => "service events SERVICE",
-        (GAP, None) => "rollout ls",
-        (_, None) => "config history -n NAMESPACE",
+        (TEST_EVENT, None) => "webhook ls".to_owned(),
+        (SERVICE_DOWN | SERVICE_RECOVERED, None) => {
+            service.map_or_else(|| format!("doctor{scope}"), |it| format!("service events {it}"))
+        }
+        (GAP, None) => "rollout ls".to_owned(),
+        (_, None) => format!("config history{scope}"),
     };
     vec![format!("Inspect: quorate {command}")]
 }
@@ -205,9 +235,14 @@ fn next_commands(event: &FeedEvent) -> Vec<String> {
 /// a host name, so the characters with a special meaning are replaced with similar ones.
 fn inert(text: &str, max_bytes: usize) -> String {
     let (mut result, mut characters) = (String::new(), text.chars());
+    let mut is_in_address = starts_with_address(text);
     while let Some(character) = characters.next() {
         let rest = characters.as_str();
+        if character == ' ' {
+            is_in_address = starts_with_address(rest);
+        }
         result.push(match character {
+            other if is_in_address => other,
             '@' => '＠',
             '<' => '＜',
             '>' => '＞',
@@ -232,6 +267,12 @@ fn inert(text: &str, max_bytes: usize) -> String {
         result = format!("{}…", stem.unwrap_or(&result));
     }
     result
+}
+
+/// Returns whether the first word is only an IP address, which people need to copy.
+fn starts_with_address(text: &str) -> bool {
+    let word = text.split(' ').next().unwrap_or_default().trim_matches(['"', '(', ')', ',', '.']);
+    word.parse::<IpAddr>().is_ok() || word.parse::<SocketAddrV4>().is_ok()
 }
 
 /// Returns whether the text after a dot can continue a host name or an IP address. The end of a
@@ -303,11 +344,14 @@ mod tests {
         let text = chat_text(&FeedEvent { rollout: None, service, ..event(SERVICE_DOWN, "a", 0) });
         let start = "Quorate: a service is down\nService: prod/G/＜＠all＞\n";
         assert!(text.starts_with(start) && text.contains("Subscribers: 5\n"), "{text}");
+        assert!(text.ends_with("Inspect: quorate doctor -n a"), "{text}");
     }
 
     #[test]
     fn ordinary_text_is_unchanged() {
         let text = "Paused by ada: app.yaml in DEFAULT_GROUP is 0.25 at 10:30, not 1.5s. 已回滚。";
+        assert_eq!(inert(text, 200), text);
+        let text = r#"Instance "10.0.0.1" failed: 10.0.0.2:80, fd00::a, 10.0.0.3."#;
         assert_eq!(inert(text, 200), text);
     }
 

@@ -17,6 +17,7 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::emergency::Emergency;
+use super::fields::parse_json;
 use super::freeze_end;
 use super::parser::parse_stored;
 use super::stored::NamespacePolicy;
@@ -205,15 +206,21 @@ pub(crate) fn check_policy_level(
     key: &GroupKey,
     content: &[u8],
 ) -> Result<(), OperationError> {
-    let (required, has) = (DELIVERY_LEVEL, node.feature_level());
-    let has_probe = || {
-        parse_stored(content)
-            .is_ok_and(|policy| policy.strategies.values().any(Strategy::has_probe))
+    /// The level from which a strategy may omit `steps`.
+    const DEFAULT_STEPS_LEVEL: u32 = 11;
+    let has = node.feature_level();
+    let policy = (has < DEFAULT_STEPS_LEVEL && is_policy_key(key)).then(|| parse_stored(content));
+    let Some(Ok(policy)) = policy else { return Ok(()) };
+    let json = parse_json(content).unwrap_or_default();
+    let written = json.get("strategies").and_then(|it| it.as_object());
+    let required = if written.is_some_and(|all| all.values().any(|it| it.get("steps").is_none())) {
+        DEFAULT_STEPS_LEVEL
+    } else if policy.strategies.values().any(Strategy::has_probe) {
+        DELIVERY_LEVEL
+    } else {
+        0
     };
-    if has < required && is_policy_key(key) && has_probe() {
-        return Err(OperationError::FeatureLevel { required, has });
-    }
-    Ok(())
+    if has < required { Err(OperationError::FeatureLevel { required, has }) } else { Ok(()) }
 }
 
 /// Checks the parts against the policies that this node has applied.

@@ -21,15 +21,15 @@ use super::storage::{self, StoredRollout};
 use super::update::{MAX_REACHED, RolloutUpdate, expected_policy};
 use crate::auth::{Action, Administer, Allowed, Caller, Review, Write};
 use crate::domain::config::atomic_changes::{self, RollbackTarget};
+use crate::domain::config::redelivery::listening_addresses;
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::{
     DELIVERY_LEVEL, check_level, compare_and_set, require_level,
 };
 use crate::domain::safe_changes::policy::stored::NamespacePolicy;
 use crate::domain::safe_changes::strategy::gate_spec::GateSpec;
+use crate::domain::safe_changes::strategy::timing::REVERT_WINDOW_HOURS;
 
-/// The time after its completion for which a rollout can be reverted.
-const REVERT_WINDOW_HOURS: u64 = 72;
 /// Maximum number of approvals that a record stores.
 const MAX_APPROVALS: usize = 100;
 
@@ -200,11 +200,18 @@ impl ActionContext<'_> {
                     .map_or(Ok(()), Err)?;
                 let (user, time) = (source.user.clone(), context.date);
                 update.after.reverted = Some(UserAndTime { user, time });
-                update.record_transition("reverted", "reverted", revert_note(rollout, source));
+                let mut note = if reached.is_empty() {
+                    source.note.clone()
+                } else {
+                    describe("Reverted", source)
+                };
+                update.advise_restart(&mut note);
+                update.record_transition("reverted", "reverted", note);
                 return Ok(Some(update));
             }
             RolloutAction::Resume if self.awaits_first_check(rollout) => {
                 update.after.waivers.insert(RolloutWaiver::FirstCheck);
+                update.after.cause = None;
                 update.note("resumed", describe("The gates' first check was waived", source));
                 return Ok(Some(update));
             }
@@ -242,19 +249,13 @@ fn describe(verb: &str, WriteSource { user, note, .. }: &WriteSource) -> String 
     if note.is_empty() { format!("{verb} by {user}.") } else { format!("{verb} by {user}: {note}") }
 }
 
-fn revert_note(rollout: &Rollout, source: &WriteSource) -> String {
-    if rollout.added_keys == 0 {
-        return source.note.clone();
-    }
-    let advice = "The revert removes keys, so all clients may need a restart.";
-    format!("{} {advice}", describe("Reverted", source))
-}
-
-/// Returns the clients to which a rollout has sent keys that an abort removes.
+/// Returns the clients to which a rollout has sent its content.
 async fn reached_clients(node: &Node, status: &RolloutStatus, id: u64) -> Vec<String> {
     let state = node.store().snapshot();
-    let stored = StoredRollout::find(&state, id).filter(|it| it.rollout.added_keys > 0);
-    let Some(stored) = stored else { return Vec::new() };
+    let Some(stored) = StoredRollout::find(&state, id) else { return Vec::new() };
+    if stored.completed_revision().is_some() {
+        return listening_addresses(node, stored.rollout.updated_keys()).await;
+    }
     let live = status.gates(node, &stored.rollout).await;
     if live.clients.is_some() {
         return live.cohort;
@@ -329,8 +330,11 @@ pub(crate) async fn take_action(
         | RolloutAction::Abort
         | RolloutAction::Promote => Vec::new(),
     };
-    let is_abort = action == RolloutAction::Abort;
-    let reached = if is_abort { reached_clients(node, status, id).await } else { Vec::new() };
+    let (is_undo, started) =
+        (matches!(action, RolloutAction::Abort | RolloutAction::Revert), Instant::now());
+    let reached = if is_undo { reached_clients(node, status, id).await } else { Vec::new() };
+    // A silent node must not use up the time for the write.
+    let deadline = deadline + started.elapsed();
     let decide = |state: &State| -> Result<_, RolloutError> {
         let context = ActionContext { node, state, caller };
         let stored = context.find(id)?;

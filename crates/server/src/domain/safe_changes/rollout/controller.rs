@@ -16,11 +16,11 @@ use super::error::RolloutError;
 use super::gates::report::GateReport;
 use super::gates::runner::GateRunner;
 use super::record::Rollout;
-use super::starter;
 use super::status::{LiveGates, RolloutStatus};
 use super::storage::{self, RolloutPhase, StoredRollout};
 use super::update::{DecidedTransition, MAX_REACHED};
 use super::watch::{StepWatch, WatchAction};
+use super::{recovery, starter};
 use crate::domain::safe_changes::integrations::Integrations;
 use crate::domain::safe_changes::strategy::timing::RolloutTiming;
 
@@ -32,10 +32,11 @@ struct BaselineWatch {
 
 /// Runs the controller.
 pub(crate) async fn run(node: Node, integrations: Arc<Integrations>, status: Arc<RolloutStatus>) {
+    let probes = Arc::clone(&integrations);
     let runner = GateRunner::new(node.clone(), integrations, RolloutTiming::current().interval);
     let driver = RolloutDriver { node, runner, status };
     // Separate loops, so that starting many rollouts never delays a rollback.
-    tokio::join!(starter::run(&driver), run_steps(&driver));
+    tokio::join!(starter::run(&driver), run_steps(&driver), recovery::run(&driver, &probes));
 }
 
 async fn run_steps(driver: &RolloutDriver) {

@@ -124,8 +124,9 @@ pub(crate) async fn create(
         return Err(OperationError::Propose { subject, cause }.into());
     }
     atomic_changes::check(node, &items).await?;
+    let rolled_back_before = warnings::rolled_back_before(node, caller, &items).await;
     let decide = |state: &State| -> Result<_, RolloutError> {
-        let mut rollout = draft(node, state, &request, &items)?;
+        let mut rollout = Rollout { rolled_back_before, ..draft(node, state, &request, &items)? };
         if let Some(earlier) = find_earlier(state, &rollout)? {
             return Ok((None, (earlier, false)));
         }
@@ -403,12 +404,13 @@ fn store(state: &State, rollout: &mut Rollout, contents: Bytes) -> Command {
     let (id, id_write) = storage::take_next_id(state);
     rollout.id = id;
     let name = rollout.progress.state.as_str();
+    let warning = rollout.resubmission().map(|it| format!("Warning: {it}. ")).unwrap_or_default();
     let entry = TimelineEntry {
         time: rollout.created,
         event: name.to_owned(),
         user: rollout.author.clone(),
         step: None,
-        message: rollout.reason.clone(),
+        message: (warning + &rollout.reason).trim_end().to_owned(),
     };
     let event = record_event(rollout, entry, name);
     let contents = KvOp {

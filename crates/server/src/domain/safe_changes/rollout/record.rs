@@ -69,6 +69,12 @@ pub(crate) struct Rollout {
     /// The number of keys that the updates add to their configs. Set at the start.
     #[serde(default)]
     pub(crate) added_keys: usize,
+    /// The last rollout that had one of the same contents and was rolled back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rolled_back_before: Option<u64>,
+    /// The clients that still fail their probes after a rollback, once that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unrecovered: Option<Vec<String>>,
     pub(crate) timeline: Vec<TimelineEntry>,
 }
 
@@ -145,7 +151,7 @@ pub struct RolloutCause {
     pub message: String,
     /// The gate that failed or could not decide.
     pub gate: Option<GateResult>,
-    /// The clients that received keys which the rollback removed.
+    /// The clients that received a change which was rolled back.
     #[serde(default, rename = "restartAddresses", skip_serializing_if = "Vec::is_empty")]
     pub(crate) restart_addresses: Vec<String>,
 }
@@ -160,7 +166,8 @@ impl RolloutCause {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimelineEntry {
     pub time: u64,
-    /// The new state, or `approved`, `step`, `reselected`, `measurement`, `resumed` or `reverted`.
+    /// The new state, or `approved`, `step`, `reselected`, `measurement`, `resumed`, `reverted`,
+    /// `stalled`, `unrecovered` or `recovered`.
     pub event: String,
     /// Empty for an action of the controller.
     pub user: String,
@@ -169,6 +176,16 @@ pub struct TimelineEntry {
 }
 
 impl Rollout {
+    pub(crate) fn has_unrecovered(&self) -> bool {
+        self.unrecovered.as_ref().is_some_and(|it| !it.is_empty())
+    }
+
+    /// Returns the warning about content that is submitted again.
+    pub(super) fn resubmission(&self) -> Option<String> {
+        let id = self.rolled_back_before?;
+        Some(format!("rollout {id} had the same content and was rolled back"))
+    }
+
     /// Returns the keys of the changes, in their order.
     pub(crate) fn keys(&self) -> Vec<GroupKey> {
         self.base_revisions().into_iter().map(|base| base.key).collect()

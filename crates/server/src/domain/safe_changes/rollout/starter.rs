@@ -14,7 +14,7 @@ use super::error::RolloutError;
 use super::gates::baseline::StepBaseline;
 use super::gates::external::CountingMode;
 use super::gates::monitor::GateMonitor;
-use super::gates::report::GateStatus;
+use super::gates::report::{GateResult, GateStatus};
 use super::progress::{RolloutState, Transition};
 use super::record::{CauseCode, Rollout, RolloutCause, RolloutWaiver};
 use super::status::LiveGates;
@@ -37,6 +37,8 @@ struct PendingRollout {
     stored: StoredRollout,
     /// The external gates, while the rollout waits only for them.
     preflight: Option<GateMonitor>,
+    /// The time at which that wait began.
+    waiting_since: Option<Instant>,
 }
 
 /// Checks the pending rollouts while this node is the leader.
@@ -67,10 +69,16 @@ fn reload(
     mut known: BTreeMap<u64, PendingRollout>,
 ) -> BTreeMap<u64, PendingRollout> {
     let entries = RolloutPhase::Pending.entries(state).filter_map(|(id, entry)| {
-        let unchanged = known.remove(&id).filter(|it| it.stored.revision == entry.modify_revision);
-        let decode =
-            || Some(PendingRollout { stored: StoredRollout::decode(entry)?, preflight: None });
-        Some((id, unchanged.or_else(decode)?))
+        let pending = match known.remove(&id) {
+            Some(old) if old.stored.revision == entry.modify_revision => old,
+            Some(old) => PendingRollout { stored: StoredRollout::decode(entry)?, ..old },
+            None => PendingRollout {
+                stored: StoredRollout::decode(entry)?,
+                preflight: None,
+                waiting_since: None,
+            },
+        };
+        Some((id, pending))
     });
     entries.collect()
 }
@@ -86,7 +94,7 @@ async fn decide(
     match start_decision(&driver.node, state, rollout) {
         StartDecision::Start => {}
         StartDecision::Wait(_) => {
-            pending.preflight = None;
+            (pending.preflight, pending.waiting_since) = (None, None);
             return Ok(None);
         }
         StartDecision::Expire => {
@@ -101,9 +109,21 @@ async fn decide(
         return end(RolloutState::Conflicted, Some(cause));
     }
     if rollout.strategy.is_staged() {
-        let has_passed = rollout.waivers.contains(&RolloutWaiver::FirstCheck)
-            || preflight(driver, state, rollout, &mut pending.preflight).await?;
-        if !has_passed || !is_warm {
+        if !rollout.waivers.contains(&RolloutWaiver::FirstCheck)
+            && let Some(gate) = preflight(driver, state, rollout, &mut pending.preflight).await?
+        {
+            let waited = pending.waiting_since.get_or_insert_with(Instant::now).elapsed();
+            let is_stalled = gate.status == GateStatus::Fail
+                || waited >= RolloutTiming::current().unknown_timeout();
+            let message = format!("The {} gate has not passed yet. {}", gate.kind, gate.message);
+            let cause = RolloutCause {
+                gate: Some(gate),
+                ..RolloutCause::new(CauseCode::GateUnknown, message)
+            };
+            let stalled = DecidedTransition { cause: Some(cause), ..DecidedTransition::default() };
+            return Ok((is_stalled && rollout.cause.is_none()).then_some(stalled));
+        }
+        if !is_warm {
             return Ok(None);
         }
     }
@@ -131,14 +151,14 @@ async fn decide(
     Ok(decided.map(|decided| DecidedTransition { added_keys, ..decided }))
 }
 
-/// Measures the external gates on the clients that the first step would select. Returns whether
-/// all of them pass.
+/// Measures the external gates on the clients that the first step would select. Returns the first
+/// one that does not pass.
 async fn preflight(
     driver: &RolloutDriver,
     state: &State,
     rollout: &Rollout,
     monitor: &mut Option<GateMonitor>,
-) -> Result<bool, RolloutError> {
+) -> Result<Option<GateResult>, RolloutError> {
     let Rollout { id, namespace, strategy, .. } = rollout;
     let monitor = monitor.get_or_insert_with(|| {
         GateMonitor::new(
@@ -156,9 +176,9 @@ async fn preflight(
         monitor.listening = sample;
         driver.runner.start_external(monitor, &rule);
     }
-    let has_passed = gates.iter().all(|gate| gate.status == GateStatus::Pass);
+    let blocking = gates.iter().find(|gate| gate.status != GateStatus::Pass).cloned();
     driver.status.set_gates(*id, LiveGates { gates, ..LiveGates::default() });
-    Ok(has_passed)
+    Ok(blocking)
 }
 
 /// Counts the keys that the updates add to their configs, which a rollback removes again.

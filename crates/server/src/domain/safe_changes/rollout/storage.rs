@@ -112,6 +112,21 @@ impl StoredRollout {
     }
 }
 
+/// Returns the rollouts that have ended since a time or have unrecovered clients, newest first.
+pub(crate) fn recent_or_unrecovered(state: &State, since_ms: u64) -> Vec<StoredRollout> {
+    let mut ended: Vec<_> = RolloutPhase::Ended.entries(state).map(|(_, entry)| entry).collect();
+    ended.sort_unstable_by_key(|entry| std::cmp::Reverse(entry.create_revision));
+    // Searching an old record is much faster than decoding it.
+    let (finder, mut is_recent) = (memchr::memmem::Finder::new(r#""unrecovered":[""#), true);
+    let found = ended.into_iter().filter_map(|entry| {
+        let is_wanted = is_recent || finder.find(&entry.value).is_some();
+        let stored = is_wanted.then(|| StoredRollout::decode(entry))??;
+        is_recent &= stored.rollout.ended >= Some(since_ms);
+        (is_recent || stored.rollout.has_unrecovered()).then_some(stored)
+    });
+    found.collect()
+}
+
 /// Returns the size of a rollout's record and contents.
 pub(super) fn size(state: &State, id: u64, record: &KvEntry) -> usize {
     record.value.len() + state.kv_entry(&contents_key(id)).map_or(0, |entry| entry.value.len())

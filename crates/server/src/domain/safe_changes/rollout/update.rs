@@ -32,13 +32,15 @@ pub(super) struct DecidedTransition {
     pub(super) baseline: Option<StepBaseline>,
     /// The new value of [`Rollout::selected`].
     pub(super) selected: Option<Vec<String>>,
-    /// The timeline's text about the selection.
+    /// The timeline's text about the selection or the completion.
     pub(super) detail: String,
     /// The bad measurements to add to the timeline.
     pub(super) notes: Vec<String>,
     /// See [`RolloutUpdate::reached`].
     pub(super) reached: Vec<String>,
     pub(super) added_keys: Option<usize>,
+    /// The new value of [`Rollout::unrecovered`].
+    pub(super) unrecovered: Option<Vec<String>>,
 }
 
 impl DecidedTransition {
@@ -133,10 +135,23 @@ impl<'a> RolloutUpdate<'a> {
         if let Some(selected) = decided.selected {
             self.after.selected = selected;
         }
-        match decided.transition {
-            Some(transition) => self.transition(transition, decided.cause),
-            None => Some(self),
+        if let Some(transition) = decided.transition {
+            return self.transition(transition, decided.cause);
         }
+        if let Some(clients) = decided.unrecovered {
+            let (name, message) = if clients.is_empty() {
+                ("recovered", "The reached clients are healthy or have stopped.".to_owned())
+            } else {
+                let clients = list_addresses(&clients);
+                ("unrecovered", format!("These clients are still unhealthy: {clients}."))
+            };
+            self.record_transition(name, name, message);
+            self.after.unrecovered = Some(clients);
+        } else if let Some(cause) = decided.cause {
+            self.record_transition("stalled", "stalled", cause.message.clone());
+            self.after.cause = Some(cause);
+        }
+        Some(self)
     }
 
     fn entry(&self, name: &str, message: String) -> TimelineEntry {
@@ -156,20 +171,20 @@ impl<'a> RolloutUpdate<'a> {
         self.event = Some(record_event(&mut self.after, entry, kind));
     }
 
-    /// Adds the clients that may need a restart to the cause of a rollback.
-    fn advise_restart(&mut self, cause: &mut RolloutCause) {
-        let count = self.after.added_keys;
-        if count == 0 || self.reached.is_empty() {
-            return;
-        }
-        let keys = if count == 1 { "1 key".to_owned() } else { format!("{count} keys") };
-        let period = if cause.message.ends_with('.') { "" } else { "." };
-        cause.message += &format!(
-            "{period} The rollback removes {keys}. Spring and other frameworks can keep a removed \
-             value, so these clients may need a restart: {}.",
-            list_addresses(&self.reached)
-        );
-        cause.restart_addresses = std::mem::take(&mut self.reached);
+    /// Appends the clients that may need a restart to the message of a rollback or revert.
+    pub(super) fn advise_restart(&self, message: &mut String) {
+        let reason = match self.after.added_keys {
+            _ if self.reached.is_empty() => return,
+            0 => "These clients received the change and".to_owned(),
+            count => format!(
+                "The rollback removes {count} key{}. Spring and other frameworks can keep a removed \
+                 value, so these clients",
+                if count == 1 { "" } else { "s" }
+            ),
+        };
+        let period = if message.ends_with('.') { "" } else { "." };
+        let clients = list_addresses(&self.reached);
+        *message += &format!("{period} {reason} may need a restart: {clients}.");
     }
 
     /// Records the check that a person overrules by resuming a paused rollout.
@@ -201,10 +216,11 @@ impl<'a> RolloutUpdate<'a> {
             self.after.waivers.remove(&RolloutWaiver::NoListeners);
         }
         if let Some(cause) = cause.as_mut().filter(|_| progress.state == RolloutState::RolledBack) {
-            self.advise_restart(cause);
+            self.advise_restart(&mut cause.message);
+            cause.restart_addresses = std::mem::take(&mut self.reached);
         }
         let detail = std::mem::take(&mut self.detail);
-        let message = cause.as_ref().map(|cause| cause.message.clone()).unwrap_or_default();
+        let message = cause.as_ref().map_or(&detail, |cause| &cause.message).clone();
         self.after.cause = cause;
         let state = progress.state.as_str();
         match transition {

@@ -1,18 +1,24 @@
 //! The warnings that the author of a new rollout receives.
 
+use std::collections::BTreeMap;
+
 use futures_util::future::join_all;
+use quorate_core::command::ChangeItem;
 use quorate_core::key::GroupKey;
 use quorate_raft::node::Node;
 
 use super::progress::RolloutState;
 use super::record::Rollout;
+use super::storage::{self, RolloutPhase};
 use crate::auth::{Action, Caller, Read};
 use crate::codec::date::iso8601;
 use crate::domain::config::listener_clients;
 use crate::domain::safe_changes::policy::stored::NamespacePolicy;
+use crate::domain::safe_changes::retention::namespace_of;
 use crate::domain::safe_changes::strategy::gate_spec::GateSpec;
 use crate::domain::safe_changes::strategy::step::OnUnknown;
 use crate::domain::safe_changes::strategy::timing::RolloutTiming;
+use crate::platform::blocking;
 use crate::settings::units::format_duration;
 
 /// Returns the reasons a pending rollout may not behave as its author expects.
@@ -21,8 +27,38 @@ pub(super) async fn collect(node: &Node, caller: &Caller, rollout: &Rollout) -> 
         return Vec::new();
     }
     let listeners = missing_listeners(node, caller, rollout).await;
-    let warnings = listeners.into_iter().chain(delayed_by_freeze(node, rollout));
+    let warnings =
+        listeners.into_iter().chain(delayed_by_freeze(node, rollout)).chain(rollout.resubmission());
     warnings.chain(rollout.strategy.gates.iter().filter_map(mistyped_placeholder)).collect()
+}
+
+/// Returns the last rollout that was rolled back with one of these contents.
+pub(super) async fn rolled_back_before(
+    node: &Node,
+    caller: &Caller,
+    items: &[ChangeItem],
+) -> Option<u64> {
+    let version = |item: &ChangeItem| match item {
+        ChangeItem::Publish(publish) => Some((publish.key.clone(), publish.md5)),
+        ChangeItem::Remove(_) => None,
+    };
+    let state = node.store().snapshot();
+    let mut new: BTreeMap<_, _> = items.iter().filter_map(version).collect();
+    // A match confirms a guess of the content, so it needs permission to read.
+    new.retain(|key, md5| {
+        caller.can(key, Action::Read) && state.config(key).is_none_or(|it| it.md5() != *md5)
+    });
+    let namespace = new.keys().next()?.namespace().to_owned();
+    let find = move || {
+        let own =
+            RolloutPhase::Ended.entries(&state).filter(|it| namespace_of(&it.1.value) == namespace);
+        // Of the ended rollouts, only those that were rolled back keep their contents.
+        own.map(|(id, _)| id).collect::<Vec<_>>().into_iter().rfind(|id| {
+            let old = storage::contents(&state, *id).unwrap_or_default();
+            old.iter().filter_map(version).any(|(key, md5)| new.get(&key) == Some(&md5))
+        })
+    };
+    blocking::run(find).await
 }
 
 /// Warns about a query that would match no series, which `or vector(0)` turns into a pass.

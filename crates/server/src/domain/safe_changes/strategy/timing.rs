@@ -10,6 +10,9 @@ static CURRENT: OnceLock<RolloutTiming> = OnceLock::new();
 /// The number of consecutive passing samples that a leader needs before it ends a step.
 pub(crate) const PASSING_SAMPLES: u32 = 6;
 
+/// The time after its completion for which a rollout can be reverted.
+pub(crate) const REVERT_WINDOW_HOURS: u64 = 72;
+
 /// The timing of rollouts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RolloutTiming {

@@ -56,6 +56,7 @@ pub(super) async fn register(request: &NamingRequest) -> Result<Response, ApiErr
         instances::register(node, &key, &client, Box::new([instance]))?;
     } else {
         let cause = cause(request, ChangeCause::ClientRequest);
+        request.note_operator(&key);
         instances::register_persistent(node, &key, &instance, cause, request.app.deadline())
             .await?;
     }
@@ -94,6 +95,9 @@ pub(super) async fn deregister(request: &NamingRequest) -> Result<Response, ApiE
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
     let cause = cause(request, ChangeCause::Deregistered);
+    if cause == ChangeCause::Operator {
+        request.note_operator(&key);
+    }
     instances::deregister_at(node, &key, &address, is_ephemeral, cause, deadline).await?;
     Ok(request.done())
 }
@@ -105,6 +109,7 @@ pub(super) async fn update(request: &NamingRequest) -> Result<Response, ApiError
     let (node, deadline) = (&request.app.node, request.app.deadline());
     let address = InstanceLocation::from(&instance);
     instances::catch_up(node, &key, address, deadline).await?;
+    request.note_operator(&key);
     instances::update(node, &key, &instance, is_ephemeral, deadline).await?;
     Ok(request.done())
 }
@@ -136,6 +141,7 @@ pub(super) async fn patch(request: &NamingRequest) -> Result<Response, ApiError>
         metadata: metadata.clone().unwrap_or(before.metadata),
     };
     let deadline = request.app.deadline();
+    request.note_operator(&key);
     instances::update_override(node, &key, address, &default_override, deadline, change).await?;
     if request.route.version == ApiVersion::V2 {
         return Ok(respond(StatusCode::OK, &TEXT, "ok"));
@@ -247,6 +253,7 @@ pub(super) async fn edit_metadata(request: &NamingRequest) -> Result<Response, A
         InstanceOverride::neutral_for
     };
 
+    request.note_operator(&key);
     let edited = metadata_edit::edit_metadata(
         node,
         &key,

@@ -49,6 +49,7 @@ pub(super) async fn set_health(request: &NamingRequest) -> Result<Response, ApiE
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
     let address = InstanceLocation { ip: &ip, port, cluster: &cluster };
+    request.note_operator(&key);
     health_update::set_health(node, &key, address, is_healthy, deadline).await?;
     Ok(request.done())
 }

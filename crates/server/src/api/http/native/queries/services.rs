@@ -241,7 +241,11 @@ pub(super) async fn change(
         parse_measured(bytes).map_err(|error| bad_request(&error.to_string()))?;
     let InstancesForm { namespace, group, service, instances, weight, is_enabled, metadata } =
         update;
-    let key = caller.authorize(super::service(query.namespace(&namespace), &group, &service)?)?;
+    let key = caller.authorize::<_, ServiceKey>(super::service(
+        query.namespace(&namespace),
+        &group,
+        &service,
+    )?)?;
     if !(1..=MAX_UPDATED_INSTANCES).contains(&instances.len()) {
         return Err(bad_request(&format!(
             "instances must have between 1 and {MAX_UPDATED_INSTANCES} entries"
@@ -261,6 +265,7 @@ pub(super) async fn change(
     let (put, removed): (Metadata, Metadata) = (some.collect(), none.collect());
     let max = app.limits.metadata.unwrap_or(check::METADATA_OVER_HTTP);
     let update = InstanceUpdate { weight, enabled: is_enabled, put, removed };
+    app.timeline.note_operator(&key, caller.author_name(None));
     let changed =
         batch_update::change(&app.node, &key, &addresses, &update, max, app.deadline()).await;
     let revision = changed.map_err(|invalid| match invalid {

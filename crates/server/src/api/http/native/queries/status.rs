@@ -1,6 +1,7 @@
 //! Reports the cluster's quorum, alarms and problems, the replication lag, and this node's traffic.
 
 use hyper::http::request::Parts;
+use quorate_core::key::NamespaceId;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -24,12 +25,18 @@ pub(super) fn handle(app: &App, client: &Client, parts: &Parts) -> Value {
     json!(health::health(&app.node, detail))
 }
 
-pub(super) async fn list_problems(app: &App, client: &Client, parts: &Parts) -> Value {
+pub(super) async fn list_problems(
+    app: &App,
+    client: &Client,
+    parts: &Parts,
+    namespace: Option<NamespaceId>,
+) -> Value {
     let query = ProblemQuery {
         node: &app.node,
         naming: &app.naming,
         integrations: &app.integrations,
         viewer: &client.caller,
+        namespace: namespace.as_ref().map(NamespaceId::as_str),
         is_trusted: is_trusted(client, parts),
         serves_data: app.node.may_serve() && app.auth.auth_state() != AuthState::Pending,
         has_scheduled_backups: app.backup.is_some(),

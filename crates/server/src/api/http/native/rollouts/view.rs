@@ -63,6 +63,8 @@ pub(super) fn summary(context: ActionContext<'_>, stored: &StoredRollout) -> Rol
         waiting: is_pending.then(|| waiting(context, rollout, required_approvals)),
         completed_revision: stored.completed_revision().map(|revision| revision.0),
         reverted: rollout.reverted.clone(),
+        rolled_back_before: rollout.rolled_back_before,
+        unrecovered: rollout.unrecovered.clone(),
         actions: context.available(stored),
         ..RolloutView::default()
     }

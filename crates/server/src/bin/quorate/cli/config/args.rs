@@ -71,6 +71,9 @@ pub(in crate::cli) enum ConfigCommand {
         /// Accepted for consistency with other commands; this one never asks for confirmation
         #[arg(long, short)]
         yes: bool,
+        /// List the configurations and their use without deleting them
+        #[arg(long, conflicts_with = "RolloutFlags")]
+        dry_run: bool,
         #[command(flatten)]
         rollout: RolloutFlags,
         #[command(flatten)]
@@ -343,7 +346,7 @@ impl DiffArgs {
 }
 
 #[derive(Debug, Clone, Args)]
-#[command(group = ArgGroup::new("target").args(["name", "id", "revision"]).required(true))]
+#[command(group = ArgGroup::new("target").args(["name", "id", "revision", "redeliver"]).required(true))]
 pub(in crate::cli) struct RollbackArgs {
     #[command(flatten)]
     config: OptionalConfigNameArg,
@@ -356,6 +359,10 @@ pub(in crate::cli) struct RollbackArgs {
     /// ID of a history entry
     #[arg(long)]
     id: Option<u64>,
+    /// Send the content that revision N restored again, with a newline appended, for clients whose
+    /// refresh had failed
+    #[arg(long, value_name = "N", conflicts_with_all = ["force", "dry_run", "to_revision"])]
+    redeliver: Option<u64>,
     /// Overwrite later changes. With --id, restore the content stored in the entry
     #[arg(long)]
     force: bool,
@@ -380,6 +387,7 @@ pub(in crate::cli) fn rollback_task(args: &RollbackArgs, group: &GroupFlag) -> R
     RollbackTask {
         target,
         group: group.selected(),
+        redeliver: args.redeliver,
         is_forced: args.force,
         is_dry_run: args.dry_run,
         is_confirmed: args.yes,

@@ -17,7 +17,7 @@ use super::explain_note;
 use super::history::{StoredVersion, config_of};
 use crate::cli::command_context::CommandContext;
 use crate::cli::open_rollouts::OpenRollouts;
-use crate::cli::{omissions, seen_namespaces};
+use crate::cli::{omissions, redelivery, seen_namespaces};
 use crate::client::ApiResponse;
 use crate::client::change_request::{ConfigChange, ConfigPublish};
 use crate::client::config_metadata::FileMetadata;
@@ -26,6 +26,8 @@ use crate::client::response::{ErrorDetails, Received, error_status, parse_respon
 use crate::terminal::output::{
     escape_control_chars, plain_text, pluralize, print_error, row, table,
 };
+
+const PATH: &str = "/quorate/v1/changes/rollback";
 
 /// The change to revert, or the version to restore.
 #[derive(Debug, Clone)]
@@ -46,6 +48,8 @@ pub(crate) struct RollbackTask {
     pub(crate) target: RollbackSelector,
     /// With an entry ID or a revision as the target, rolls back only the changes in this group.
     pub(crate) group: Option<String>,
+    /// The revision to redeliver. If it is set, `target` is ignored.
+    pub(crate) redeliver: Option<u64>,
     /// Overwrite later changes.
     pub(crate) is_forced: bool,
     pub(crate) is_dry_run: bool,
@@ -72,7 +76,6 @@ struct RollbackBody<'a> {
 
 impl RollbackBody<'_> {
     async fn send(mut self, ctx: &CommandContext) -> Result<ApiResponse> {
-        const PATH: &str = "/quorate/v1/changes/rollback";
         let response = ctx.server.post(PATH, &self).await?;
         let message = ErrorDetails::parse(&response.body).into_message().unwrap_or_default();
         if response.status != 400 || !message.starts_with("unknown field `expectedRevision`") {
@@ -100,6 +103,12 @@ impl RollbackTask {
     }
 
     pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        if let Some(revision) = self.redeliver {
+            let body = json!({"redeliver": revision, "note": ctx.note, "emergency": ctx.emergency});
+            let result: Received<ChangesResult> = ctx.server.post_json(PATH, &body).await?;
+            let text = format!("redelivered at revision {}\n", plain_text(&result.revision));
+            return Ok(ctx.format_result(&result, text));
+        }
         let should_prompt =
             !self.is_confirmed && !self.is_dry_run && std::io::stdin().is_terminal();
         let plan = RollbackPlan::build(ctx, &self).await?;
@@ -124,6 +133,12 @@ impl RollbackTask {
             }
             result = self.commit(ctx, &plan).await?;
             omissions::warn(&result.omissions);
+            if !result.restart_addresses.is_empty() {
+                let clients = escape_control_chars(&result.restart_addresses.join(", "));
+                let advice = redelivery::advice(result.redelivery);
+                let text = format!("These clients may need a restart: {clients}.\n{advice}");
+                print_error(text.trim_end());
+            }
             let verb = if self.restores() { "rolled back to" } else { "reverted" };
             let listed = if should_prompt { String::new() } else { listing(&plan) };
             let revision = plain_text(&result.revision);

@@ -2,6 +2,7 @@
 
 pub(in crate::cli) mod apply;
 pub(in crate::cli) mod args;
+mod content;
 mod export;
 pub(super) mod input;
 mod registry;

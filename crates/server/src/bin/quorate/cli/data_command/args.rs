@@ -109,9 +109,9 @@ fn config_command(command: ConfigCommand, group: &GroupFlag) -> DataCommand {
             must_be_new: true,
             ..publish_task(args, group)
         })),
-        ConfigCommand::Delete { names, rollout, .. } => {
+        ConfigCommand::Delete { names, rollout, dry_run, .. } => {
             let names = names.iter().map(|name| group.qualify(name)).collect();
-            ConfigTask::Delete { names, rollout }
+            ConfigTask::Delete { names, rollout, is_dry_run: dry_run }
         }
         ConfigCommand::Edit { config, yes, .. } => {
             ConfigTask::Edit { name: config.qualified(group), is_confirmed: yes }

@@ -9,6 +9,7 @@ use quorate::domain::safe_changes::rollout::record::TimelineEntry;
 use quorate::domain::safe_changes::strategy::step::{RolloutStep, StepSelector};
 use quorate::settings::units::format_duration;
 
+use crate::cli::redelivery;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::{escape_control_chars, or_dash, plain_text, pluralize, row, table};
 
@@ -57,10 +58,12 @@ pub(super) fn position(rollout: &RolloutView) -> String {
 pub(super) fn status(rollout: &RolloutView) -> String {
     let detail = match (&rollout.waiting, &rollout.cause, rollout.completed_revision) {
         (Some(waiting), ..) => waiting.message.clone(),
-        (_, _, Some(revision)) => match &rollout.reverted {
-            Some(it) => format!("Published at revision {revision}, reverted {}.", iso8601(it.time)),
-            None => format!("Published at revision {revision}."),
-        },
+        (_, _, Some(revision)) => {
+            let reverted =
+                rollout.reverted.as_ref().map(|it| format!(", reverted {}", iso8601(it.time)));
+            let note = rollout.timeline.last().map_or("", |it| &it.message);
+            format!("Published at revision {revision}{}. {note}", reverted.unwrap_or_default())
+        }
         (_, Some(cause), _) => {
             let lost = cause.gate.as_ref().map(|gate| gate.lost_addresses.join(", "));
             let lost = lost.filter(|lost| !lost.is_empty()).map(|lost| format!(" Lost: {lost}."));
@@ -68,7 +71,7 @@ pub(super) fn status(rollout: &RolloutView) -> String {
         }
         (None, None, None) => step_status(rollout),
     };
-    escape_control_chars(&format!("{}: {detail}", state_name(rollout.state)))
+    escape_control_chars(&format!("{}: {}", state_name(rollout.state), detail.trim_end()))
 }
 
 fn state_name(state: RolloutState) -> String {
@@ -125,10 +128,20 @@ pub(super) fn details(rollout: &RolloutView) -> String {
     if rollout.state == RolloutState::Pending {
         fields.push(row(["Expires", &iso8601(rollout.not_after)]));
     }
+    if let Some(id) = rollout.rolled_back_before {
+        fields.push(row([
+            "Warning",
+            &format!("Rollout {id} had the same content and was rolled back."),
+        ]));
+    }
+    if let Some(clients) = rollout.unrecovered.as_ref().filter(|it| !it.is_empty()) {
+        fields.push(row(["Not recovered", &clients.join(", ")]));
+    }
     for gate in &rollout.gates {
         let result = format!("{} {}: {}", gate.kind, plain_text(&gate.status), gate.message);
         fields.push(row(["Gate", &result]));
     }
     let timeline = rollout.timeline.iter().map(|entry| timeline_line(rollout, entry) + "\n");
-    format!("{}\n{}", table(&fields), timeline.collect::<String>())
+    let advice = redelivery::advice(rollout.redelivery);
+    format!("{}{advice}\n{}", table(&fields), timeline.collect::<String>())
 }

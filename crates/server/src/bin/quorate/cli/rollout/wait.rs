@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::format;
 use crate::cli::command_context::CommandContext;
+use crate::cli::redelivery;
 use crate::client::response::{Received, error_status};
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pretty_json, print, print_error};
@@ -122,7 +123,8 @@ fn outcome(ctx: &CommandContext, rollout: &Received<RolloutView>) -> CommandOutp
     let text = if ctx.is_json {
         pretty_json(rollout)
     } else {
-        format!("{prefix}rollout {} {}\n", rollout.id, format::status(rollout))
+        let advice = redelivery::advice(rollout.redelivery);
+        format!("{advice}{prefix}rollout {} {}\n", rollout.id, format::status(rollout))
     };
     CommandOutput { text, is_success: rollout.state == RolloutState::Completed }
 }

@@ -23,6 +23,9 @@ pub(in crate::cli) enum ServiceCommand {
         /// List services with unhealthy instances first
         #[arg(long)]
         unhealthy_first: bool,
+        /// List only services that are down
+        #[arg(long)]
+        down: bool,
         #[command(flatten)]
         limit: LimitFlag,
     },
@@ -168,9 +171,11 @@ impl ServiceCommand {
             change,
         };
         match self {
-            Self::List { text, address, unhealthy_first, limit } => {
+            Self::List { text, address, unhealthy_first, down, limit } => {
+                let status = if down { "status=down&" } else { "" };
                 let sort = if unhealthy_first { "sort=health&" } else { "" };
-                let query = parameter("name", text) + &parameter("address", address) + sort;
+                let query =
+                    parameter("name", text) + &parameter("address", address) + sort + status;
                 ServiceTask::List { query, group: group.selected(), limit: limit.rows }
             }
             Self::Get(service) => ServiceTask::Get { name: name(service) },

@@ -72,6 +72,7 @@ fn cells(event: &ServiceEvent) -> Vec<String> {
             _ if event.is_replaced => ChangeCause::Replaced.to_string(),
             _ => cause.to_string(),
         }),
+        event.user.clone(),
         event.check.as_ref().map(ToString::to_string),
         event.config.as_ref().map(|it| {
             let version =
@@ -81,6 +82,7 @@ fn cells(event: &ServiceEvent) -> Vec<String> {
         event
             .is_ambiguous
             .then(|| "ambiguous, possibly another process at this address".to_owned()),
+        event.change.as_ref().map(|it| it.summary()),
         event.subscribers.map(|count| pluralize(count, "subscriber")),
         event.count.map(|count| format!("{} over the rate limit", pluralize(count, "change"))),
     ];

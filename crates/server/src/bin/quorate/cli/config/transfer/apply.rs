@@ -14,6 +14,7 @@ use quorate::domain::config::masking::{NamespaceSecrets, is_rules_key};
 use quorate::domain::config::omissions::{Omission, OmissionReason, STAYS_ACTIVE, mark_withdrawn};
 use serde::Serialize;
 
+use super::content::content_for;
 use super::input::{InputConfig, Layout, TransferInput};
 use super::registry::{self, listed_documents};
 use crate::cli::command_context::CommandContext;
@@ -31,7 +32,6 @@ use crate::client::resource_name::ResourceName;
 use crate::client::response::error_status;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{escape_control_chars, pluralize, pretty_json, print_error};
-use crate::terminal::text_file;
 
 /// The arguments of `quorate apply` or `quorate config import`.
 #[derive(Debug, Clone)]
@@ -408,7 +408,7 @@ impl ApplyTask {
         }
         let existing: BTreeSet<ResourceName> = rows.keys().cloned().collect();
         for (name, config) in &input.configs {
-            let content = content_for(&input.layout, config, None);
+            let content = content_for(&input.layout, name, config, None);
             if !rows.remove(name).is_some_and(|row| {
                 row.is_readable() && row_matches(&row, &content, &config.metadata)
             }) {
@@ -450,7 +450,7 @@ impl ApplyTask {
         config: &InputConfig,
     ) -> Result<()> {
         let live = ctx.fetch_latest(name).await?;
-        let content = content_for(layout, config, live.content());
+        let content = content_for(layout, name, config, live.content());
         if is_up_to_date(&content, &config.metadata, &live) {
             return Ok(());
         }
@@ -484,15 +484,5 @@ impl ApplyTask {
         plan.unlisted.extend(&before - &after);
         plan.changes.push(change.into());
         Ok(())
-    }
-}
-
-/// Returns the content to publish. A file gets the line endings of the stored content, because
-/// editors and Git convert line endings.
-fn content_for(layout: &Layout, config: &InputConfig, stored: Option<&str>) -> String {
-    if *layout == Layout::Export {
-        config.content.clone()
-    } else {
-        text_file::match_line_endings(&config.content, stored)
     }
 }

@@ -1,0 +1,171 @@
+//! Finds the services that are down or degraded, and the applications that fail to start.
+
+use quorate_core::capacity::Tenant;
+use quorate_core::key::GroupKey;
+use quorate_core::naming::{ChangeCause, Instance, ServiceKey};
+
+use super::ProblemQuery;
+use super::report::{GapReason, Problem, ProblemSeverity, ProblemSubject};
+use crate::auth::Action;
+use crate::codec::shell;
+use crate::domain::discovery::activity::{self, ServiceActivity};
+use crate::domain::discovery::failed_starts::{self, FailingProgram};
+use crate::domain::discovery::outages::{self, OutageCounts};
+use crate::domain::discovery::suspect_change::SuspectChange;
+use crate::domain::discovery::verdict::{ServiceFacts, ServiceVerdict, Turnover};
+use crate::domain::discovery::{records, services};
+use crate::platform::blocking;
+
+/// Returns the problems that the viewer may see, and the reasons why some may be missing.
+pub(super) async fn check(query: &ProblemQuery<'_>) -> (Vec<Problem>, Vec<GapReason>) {
+    let ProblemQuery { node, naming, viewer, namespace, .. } = *query;
+    let is_listed = |key: &ServiceKey| query.covers(key.namespace()) && viewer.can_list(key);
+    let tracked = outages::tracked_services(naming);
+    let counts = OutageCounts::new(&tracked);
+    let down: Vec<_> = tracked.into_iter().filter(is_listed).collect();
+    let is_cut = down.iter().any(|it| !counts.has_room(&Tenant::namespace(it.namespace()), 0));
+    let (owned_node, namespace) = (node.clone(), namespace.map(str::to_owned));
+    // Each query can wait for a silent node, so they run together.
+    let find_unhealthy = async {
+        let scan = blocking::run(move || {
+            let all = services::all_unchecked(&owned_node, namespace.as_deref()).into_iter();
+            let is_ailing = |all: &[Instance]| {
+                all.iter().any(|it| !it.healthy) && all.iter().any(Instance::is_serving)
+            };
+            Vec::from_iter(
+                all.filter(|it| is_ailing(&records::snapshot(&owned_node, it).instances)),
+            )
+        });
+        let mut keys = scan.await;
+        keys.retain(is_listed);
+        keys.extend_from_slice(&down);
+        activity::gather(node, keys).await
+    };
+    let may_read = |key: &GroupKey| viewer.can(key, Action::Read);
+    let find_starts = failed_starts::find(naming, |key| query.covers(key.namespace()));
+    let ((mut activities, silent_nodes), mut turnover, failing) = tokio::join!(
+        find_unhealthy,
+        activity::turnover(node),
+        tokio::time::timeout(super::CHECK_TIMEOUT * 3 / 4, find_starts)
+    );
+    let gaps = [
+        (silent_nodes > 0 || failing.is_err()).then_some(GapReason::NoResponse),
+        is_cut.then_some(GapReason::Truncated),
+    ];
+    turnover.retain(|key, _| is_listed(key));
+    let shrunk = turnover
+        .iter()
+        .filter(|(key, all)| {
+            !activities.contains_key(*key) && all.iter().any(|it| it.1 == Turnover::Failed)
+        })
+        .map(|(key, _)| key.clone())
+        .collect();
+    activities.extend(activity::gather(node, shrunk).await.0);
+    for key in down {
+        activities.entry(key).or_default();
+    }
+    let (state, failing) = (node.store().snapshot(), failing.unwrap_or_default());
+    let received = |activity: &ServiceActivity| {
+        let receipt = activity.preceding_receipt()?;
+        let name = receipt.config.as_ref()?;
+        let key = GroupKey::parse(&name.namespace, &name.group, &name.data_id).ok();
+        Some(SuspectChange::new(&state, &key.filter(may_read)?, receipt.revision, 0))
+    };
+    let problems = activities.iter().filter_map(|(key, activity)| {
+        let (service, outage) = (records::snapshot(node, key), outages::find(naming, key));
+        if outage.is_none() && !service.instances.iter().any(Instance::is_serving) {
+            return None;
+        }
+        let starts = failing.iter().find(|it| it.provides(key, activity.last_ip()));
+        let mut facts = activity.facts(&service, outage);
+        facts.turnover = turnover.get(key).map_or(&[], Vec::as_slice);
+        facts.has_failed_starts = starts.is_some();
+        if let Some(outage) = outage.filter(|_| silent_nodes > 0) {
+            facts.callers = facts.callers.max(outage.subscribers);
+        }
+        let change = starts.filter(|it| may_read(&it.key)).map(|it| it.change.clone());
+        let problem = service_problem(key, &facts, change.or_else(|| received(activity)))?;
+        Some(Problem { time: outage.map(|it| it.since_ms), ..problem })
+    });
+    let starts = failing.iter().filter(|it| may_read(&it.key)).map(start_problem);
+    (problems.chain(starts).collect(), gaps.into_iter().flatten().collect())
+}
+
+fn service_problem(
+    key: &ServiceKey,
+    facts: &ServiceFacts<'_>,
+    change: Option<SuspectChange>,
+) -> Option<Problem> {
+    const RESTART: &str =
+        "Check the application's log and start it again. If the service is retired, delete it.";
+    let (verdict, cause, subscribers) = (facts.verdict()?, facts.last_cause, facts.callers);
+    let [namespace, group, name] = [key.namespace(), key.group(), key.name()].map(str::to_owned);
+    let path = format!("{namespace}/{group}/{name}");
+    let zero_weight =
+        facts.instances.iter().filter(|it| it.healthy && it.enabled && !it.is_serving()).count();
+    let (code, condition, lost, instances) = match verdict {
+        ServiceVerdict::Degraded { lost, remaining } => {
+            ("service_degraded", "has lost most of its instances", lost, remaining)
+        }
+        ServiceVerdict::Unavailable | ServiceVerdict::Down => {
+            ("service_down", "is down", 0, facts.instances.len())
+        }
+    };
+    let loss = format!("{lost} of {} instances failed and were not replaced", lost + instances);
+    let (state, next_step) = match (instances, cause) {
+        _ if lost > 0 => (&*loss, "Check the application's log, and replace the instances."),
+        (0, Some(ChangeCause::PermissionRevoked)) => {
+            ("No instance is left", "Restore the permission of the application's user.")
+        }
+        (0, Some(_)) => ("No instance is left", RESTART),
+        (0, None) => ("No instance is registered", RESTART),
+        _ if zero_weight > 0 => {
+            ("Every healthy and enabled instance has weight 0", "Set a weight above 0.")
+        }
+        _ => ("No instance is healthy and enabled", "Repair or enable an instance."),
+    };
+    let last_change = cause.filter(|_| lost == 0).map(|it| format!(" ({it})")).unwrap_or_default();
+    let suspect = change.as_ref().map(|it| format!(" {}", it.cause())).unwrap_or_default();
+    let subcommand = if instances == 0 || lost > 0 { "events" } else { "get" };
+    let is_critical = verdict == ServiceVerdict::Unavailable;
+    let undo = change.as_ref().and_then(SuspectChange::next_step);
+    Some(Problem {
+        code: code.to_owned(),
+        severity: if is_critical { ProblemSeverity::Critical } else { ProblemSeverity::Warning },
+        summary: format!("Service {path} {condition}"),
+        cause: format!("{state}{last_change}. Subscribers: {subscribers}.{suspect}"),
+        next_step: undo.unwrap_or_else(|| next_step.to_owned()),
+        command: Some(format!("quorate service {subcommand} {}", shell::quote(&path))),
+        time: None,
+        subject: ProblemSubject::Service {
+            namespace,
+            group,
+            name,
+            instances,
+            zero_weight,
+            lost,
+            subscribers,
+            cause,
+            change: change.map(Box::new),
+        },
+    })
+}
+
+fn start_problem(failing: &FailingProgram) -> Problem {
+    let (path, change) = (failing.key.parts().join("/"), Box::new(failing.change.clone()));
+    let addresses = Vec::from_iter(failing.addresses.clone());
+    Problem {
+        code: "start_failing".to_owned(),
+        severity: ProblemSeverity::Warning,
+        summary: format!("Clients fail to start since {path} changed"),
+        cause: format!(
+            "{} None has succeeded. Addresses: {}.",
+            change.cause(),
+            addresses.join(", ")
+        ),
+        next_step: change.next_step().unwrap_or_default(),
+        command: Some(format!("quorate config diff {}", shell::quote(&path))),
+        time: Some(failing.since_ms),
+        subject: ProblemSubject::Starts { change, addresses },
+    }
+}

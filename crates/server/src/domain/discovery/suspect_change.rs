@@ -1,0 +1,68 @@
+//! A config change that preceded a failure, and the command that undoes it.
+
+use quorate_core::key::GroupKey;
+use quorate_core::store::State;
+use serde::{Deserialize, Serialize};
+
+use crate::codec::shell;
+use crate::domain::safe_changes::events::event::EventKey;
+use crate::domain::safe_changes::events::ring;
+use crate::domain::safe_changes::strategy::timing::REVERT_WINDOW_HOURS;
+use crate::platform::clock;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SuspectChange {
+    #[serde(flatten)]
+    pub(crate) config: EventKey,
+    /// `None` if the change deleted the config.
+    pub(crate) revision: Option<u64>,
+    /// The rollout that published the change, if it can be reverted.
+    rollout: Option<u64>,
+    /// 0 if a running client received the change before it failed.
+    pub(crate) failed_starts: usize,
+    /// `None` unless the revision is the config's current one.
+    undo: Option<String>,
+}
+
+impl SuspectChange {
+    pub(crate) fn new(
+        state: &State,
+        key: &GroupKey,
+        revision: Option<u64>,
+        failed_starts: usize,
+    ) -> Self {
+        let current = state.config(key).filter(|it| Some(it.modify_revision().0) == revision);
+        let oldest_ms = clock::unix_ms().saturating_sub(REVERT_WINDOW_HOURS * 3_600_000);
+        let recent = current.filter(|it| it.modified().0 > oldest_ms);
+        let rollout = recent.and_then(|it| ring::completed_rollout(state, it.modify_revision()));
+        let namespace = shell::quote(key.namespace());
+        let undo = current.and(revision).map(|revision| match rollout {
+            Some(id) => format!("quorate rollout revert {id}"),
+            None => format!("quorate config revert --revision {revision} -n {namespace}"),
+        });
+        Self { config: key.into(), revision, rollout, failed_starts, undo }
+    }
+
+    /// Describes the failed starts and their remedy, for readers who see the config's name nearby.
+    pub fn summary(&self) -> String {
+        let undo = self.undo.as_ref().map(|undo| format!("; to undo, run: {undo}"));
+        format!("{} starts failed on this content{}", self.failed_starts, undo.unwrap_or_default())
+    }
+
+    pub(crate) fn cause(&self) -> String {
+        let EventKey { namespace, group, data_id } = &self.config;
+        let version =
+            self.revision.map_or("the deletion".to_owned(), |it| format!("revision {it}"));
+        let change = format!("{version} of {namespace}/{group}/{data_id}");
+        match self.failed_starts {
+            0 => format!("Before that, an instance received {change}."),
+            count => format!("{count} starts failed on {change}."),
+        }
+    }
+
+    pub(crate) fn next_step(&self) -> Option<String> {
+        let undo = self.undo.as_ref()?;
+        Some(format!("Check the application's log. To undo the change, run `{undo}`."))
+    }
+}

@@ -1,0 +1,140 @@
+//! Clients after a rollback: their recovery, and the redelivery of restored content.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use serde_json::json;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+
+use super::chat::{Bot, SLACK};
+use super::operator::{Operator, assert_contains};
+use super::team::{DevProcess, suggested};
+use crate::auth::fixture::AuthCluster;
+use crate::harness::Options;
+
+const REDELIVER: &str = "config rollback --redeliver";
+
+/// Starts an application that, like the Java SDK, ignores the content that it last accepted.
+async fn start_app(operator: &Operator, is_healthy: &Arc<AtomicBool>) -> JoinSet<()> {
+    let (listener, mut tasks) = (TcpListener::bind("127.0.9.1:0").await.unwrap(), JoinSet::new());
+    let mut app = DevProcess::start(operator, listener.local_addr().unwrap()).await;
+    let mut accepted = app.listen("web.yaml").await;
+    app.send("register", "web").await;
+    let (written, read) = (Arc::clone(is_healthy), Arc::clone(is_healthy));
+    tasks.spawn(async move {
+        loop {
+            app.client.next_push("ConfigChangeNotifyRequest").await.unwrap();
+            let content = app.listen("web.yaml").await;
+            if content.contains("ten") {
+                written.store(false, Ordering::Relaxed);
+            } else if content != accepted {
+                written.store(true, Ordering::Relaxed);
+                accepted = content;
+            }
+        }
+    });
+    tasks.spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut lines = BufReader::new(&mut stream).lines();
+            while lines.next_line().await.ok().flatten().is_some_and(|it| !it.is_empty()) {}
+            let status = if read.load(Ordering::Relaxed) { 200 } else { 503 };
+            drop(stream.write_all(format!("HTTP/1.1 {status} X\r\n\r\n").as_bytes()).await);
+        }
+    });
+    tasks
+}
+
+async fn check_recovery(nodes: usize) {
+    let options = Options::default().stable_leader().with("--rollout-check-interval", "250ms");
+    let operator = Operator { auth: AuthCluster::start_with(nodes, options).await };
+    let bot = Bot::add(&operator, SLACK, "").await;
+    let policy = json!({"rules": [], "strategies": {"probed": {"gates": [{"type": "probe", "path": "/h"}]}}});
+    operator
+        .run("config publish dev/QUORATE/policy.json", &policy.to_string())
+        .await
+        .expect_success();
+    operator.as_dev("config publish dev/g/web.yaml", "max: 1").await;
+    let is_healthy = Arc::new(AtomicBool::new(false));
+    let _app = start_app(&operator, &is_healthy).await;
+    let submit = "config publish dev/g/web.yaml --rollout probed";
+    assert!(!operator.as_dev(submit, "max: ten").await.contains("same content"));
+    bot.wait_for("rollout 1 cannot start").await;
+    operator.expect("doctor", &["cannot start [rollout_stalled]", "503"]).await;
+
+    is_healthy.store(true, Ordering::Relaxed);
+    operator.expect("rollout show 1", &["25% for 5m", "may need a restart: 127.0.9.1."]).await;
+    if nodes > 1 {
+        operator.ok("cluster transfer-leader").await;
+    }
+    bot.wait_for("These clients are still unhealthy: 127.0.9.1.").await;
+    operator.expect("doctor", &["[rollout_unrecovered]"]).await;
+    operator.run_as("one", "doctor", "").await.expect_success();
+    let shown = operator.expect("rollout show 1", &["Not recovered"]).await;
+    assert_eq!(operator.ok("config get dev/g/web.yaml").await, "max: 1");
+    operator.run_as("one", suggested(&shown, REDELIVER), "").await.expect_failure();
+    operator.as_dev(suggested(&shown, REDELIVER), "").await;
+    let shown = operator.expect("rollout show 1", &["are healthy or have stopped"]).await;
+    assert!(!shown.contains(REDELIVER), "{shown}");
+    operator.expect("doctor", &["No problems found"]).await;
+
+    assert_contains(
+        &operator.as_dev(submit, "max: ten").await,
+        &["rollout 1 had the same content"],
+    );
+    operator
+        .expect("rollout show 2", &["Rollout 1 had the same content and was rolled back"])
+        .await;
+}
+
+#[tokio::test]
+async fn unrecovered_client_is_reported_until_redelivery() {
+    check_recovery(1).await;
+}
+
+#[tokio::test]
+#[ignore = "long-faults: changes the leader after a rollback"]
+async fn new_leader_reports_unrecovered_client() {
+    check_recovery(3).await;
+}
+
+#[tokio::test]
+async fn undo_restores_exact_bytes_and_offers_only_harmless_redelivery() {
+    let operator = Operator::start().await;
+    let mut app = DevProcess::start(&operator, ([127, 0, 9, 1], 80)).await;
+    let mut text = String::new();
+    for (name, content) in [
+        ("token", "a"),
+        ("kept.yaml", "a: |+\n  x\n"),
+        ("cipher-a.yaml", "a: 1"),
+        ("web.yaml", "a: 1"),
+    ] {
+        for content in [content, "a: 2"] {
+            operator.as_dev(&format!("config publish dev/g/{name}"), content).await;
+        }
+        app.listen(name).await;
+        text = operator.as_dev(&format!("config rollback dev/g/{name}"), "").await;
+        assert_eq!(app.listen(name).await, content);
+        assert_contains(&text, &["may need a restart: 127.0.9.1."]);
+        assert_eq!(text.contains(REDELIVER), name == "web.yaml", "{text}");
+    }
+    operator.as_dev(suggested(&text, REDELIVER), "").await;
+    let repeated = operator.run(suggested(&text, REDELIVER), "").await.expect_failure();
+    assert_contains(&repeated, &["cannot redeliver"]);
+    assert_contains(
+        &operator.ok("config delete dev/g/web.yaml --dry-run").await,
+        &["would delete"],
+    );
+    assert_eq!(app.listen("web.yaml").await, "a: 1\n");
+
+    operator.as_dev("config publish dev/g/web.yaml --rollout none --wait", "a: 3").await;
+    let text = operator.as_dev("rollout revert 1", "").await;
+    assert_contains(&text, &["may need a restart: 127.0.9.1."]);
+    operator.ok("namespace freeze dev --for 1h").await;
+    let frozen = operator.run_as("dev", suggested(&text, REDELIVER), "").await.expect_failure();
+    assert_contains(&frozen, &["frozen"]);
+    assert!(!operator.as_dev("rollout show 1", "").await.contains(REDELIVER));
+    operator.ok(suggested(&operator.ok("rollout show 1").await, REDELIVER)).await;
+    assert_eq!(app.listen("web.yaml").await, "a: 1\n\n");
+}

@@ -169,6 +169,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="QuorateRolloutPaused"}', value: 1}
 
+  - name: a rate limit rejects one burst, and later keeps rejecting requests
+    interval: 1m
+    input_series:
+      - {series: 'quorate_requests_over_rate_total{job="q", instance="a"}', values: 0 9x9 9+9x10}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 7m
+        exp_samples: []
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 19m
+        exp_samples:
+          - {labels: '{alertname="QuorateRateLimited"}', value: 1}
+
   - name: a service is down on a majority of the nodes
     interval: 1m
     input_series:

@@ -1,6 +1,7 @@
 //! Tests of the client list and its diagnoses.
 
 mod diagnosis;
+mod facts;
 mod fixture;
 mod scale;
 mod shared_host;

@@ -24,6 +24,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "domain::lock",
             "domain::namespace",
             "domain::discovery",
+            "domain::applications::model",
             "domain::applications::usage::attribution",
             "domain::applications::usage::callers",
             "domain::applications::usage::maintenance",

@@ -9,7 +9,7 @@ use crate::auth::fixture::{AuthCluster, PASSWORD, admin_command, admin_ok, confi
 use crate::harness::wait_until_eq;
 
 /// Waits until `viewer` sees these clients, each as its name followed by the kinds of its findings.
-async fn expect_clients(auth: &AuthCluster, viewer: &str, query: &str, expected: &str) {
+pub(super) async fn expect_clients(auth: &AuthCluster, viewer: &str, query: &str, expected: &str) {
     wait_until_eq(expected.to_owned(), async || {
         let (_, text) =
             auth.request_as(viewer, "GET", &format!("/quorate/v1/clients?{query}")).await;
@@ -25,7 +25,7 @@ async fn expect_clients(auth: &AuthCluster, viewer: &str, query: &str, expected:
 }
 
 #[track_caller]
-fn assert_contains(text: &str, parts: &[&str]) {
+pub(super) fn assert_contains(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "{part:?} is not in:\n{text}");
     }
@@ -55,7 +55,7 @@ async fn connections_on_all_nodes_form_diagnosed_clients() {
     expect_clients(&auth, "nacos", "q=WE&sdk=java+2.5&user=nacos&address=127.0.3.", web).await;
     expect_clients(&auth, "nacos", "address=127.0.3.70", "").await;
     // `dev` may not read the closest match, and `one` may not read the service that names `app`.
-    expect_clients(&auth, "dev", "", "web").await;
+    expect_clients(&auth, "dev", "", "web missing").await;
     expect_clients(&auth, "one", "", "nacos").await;
 
     let list = admin_ok(&auth.cluster, &["client", "list", "--problems"]).await;
@@ -75,7 +75,7 @@ async fn connections_on_all_nodes_form_diagnosed_clients() {
 
     drop((config, naming, stray));
     // A crashed client keeps its problems until it runs with corrected settings.
-    expect_clients(&auth, "nacos", "q=stray", "").await;
+    expect_clients(&auth, "nacos", "q=stray", "stray\u{1b}[2J").await;
     wait_until_eq(true, async || {
         let (_, text) = auth.request_as("nacos", "GET", "/quorate/v1/clients?client=web").await;
         text.contains(r#""isConnected":false"#) && text.contains(r#""status":"missing""#)
@@ -83,7 +83,7 @@ async fn connections_on_all_nodes_form_diagnosed_clients() {
     .await;
     let mut corrected = open(0, "web").await;
     corrected.listen(&["prod/orders/app.yml"]).await;
-    expect_clients(&auth, "nacos", "", "app, web").await;
+    expect_clients(&auth, "nacos", "", "app, stray\u{1b}[2J, web").await;
     auth.cluster.node(2).stop().await;
     assert_contains(
         &admin_ok(&auth.cluster, &["client", "list"]).await,

@@ -39,6 +39,15 @@ impl SdkConnection {
         self.grpc.request_as(&self.token, kind, body).await.unwrap()
     }
 
+    pub(super) async fn read(&mut self, name: &str) {
+        let [tenant, group, data_id] = parts(name);
+        self.request(
+            "ConfigQueryRequest",
+            &json!({"tenant": tenant, "group": group, "dataId": data_id}),
+        )
+        .await;
+    }
+
     /// Reads configs and then listens to them, as SDKs do.
     pub(super) async fn listen(&mut self, names: &[&str]) {
         let mut contexts = Vec::new();
@@ -53,9 +62,13 @@ impl SdkConnection {
     }
 
     pub(super) async fn register(&mut self, name: &str) -> GrpcMessage {
+        self.instance_request(name, "registerInstance").await
+    }
+
+    pub(super) async fn instance_request(&mut self, name: &str, kind: &str) -> GrpcMessage {
         let [namespace, group, service] = parts(name);
         let body = json!({"namespace": namespace, "groupName": group, "serviceName": service,
-            "type": "registerInstance", "instance": {"ip": "127.0.0.1", "port": 80}});
+            "type": kind, "instance": {"ip": "127.0.0.1", "port": 80}});
         self.request("InstanceRequest", &body).await
     }
 

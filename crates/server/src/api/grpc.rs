@@ -327,9 +327,13 @@ impl ConnectionGuard {
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         let Self { server, connection, number } = self;
-        connection.record_disconnect(&server.app.client_activity);
-        if let Some(closed) = connection.config_connection() {
-            server.app.timeline.registrants.note_closed(closed);
+        if let Some(mut facts) = connection.facts() {
+            // A client also leaves by itself if this node rejects its requests or was paused.
+            let node = &server.app.node;
+            facts.channel.is_moved |= server.is_stopping.load(Ordering::Relaxed)
+                || !node.may_serve()
+                || !node.disconnect_grace().is_zero();
+            server.app.client_activity.record_disconnect(facts);
         }
         server.connections.lock().remove(number);
         connection.end();

@@ -15,6 +15,10 @@ use crate::platform::fd_limit::network;
 pub(crate) const RATE_LIMITED: &str =
     "rate limit exceeded: too many requests per second, try again later";
 
+/// The names of the settings, for the diagnosis of a rejected client.
+pub(crate) const ADDRESS_LIMIT: &str = "max_requests_per_address";
+pub(crate) const USER_LIMIT: &str = "max_requests_per_user";
+
 /// Maximum number of distinct callers that are counted in a one-second window. Further callers are
 /// not limited. A node serves fewer requests per second than this, so it is not reached in
 /// practice.

@@ -19,9 +19,10 @@ use crate::audit::{Actor, AuditLog};
 use crate::auth::{self, Auth, AuthState};
 use crate::domain::access::transaction::AccessTransaction;
 use crate::domain::ai::registry::AiRegistry;
-use crate::domain::applications::clients::activity::ClientActivity;
-use crate::domain::applications::usage::Usage;
+use crate::domain::applications::model::activity::ClientActivity;
+use crate::domain::applications::usage::{ReadSource, Usage};
 use crate::domain::cluster::traffic_history::TrafficSeries;
+use crate::domain::config::client_read::ConfigReader;
 use crate::domain::config::long_poll::ListenerCapacity;
 use crate::domain::config::poll_switches::SwitchCache;
 use crate::domain::config::read_tracker::ReadTracker;
@@ -259,6 +260,11 @@ impl App {
                 detached_writes: TaskTracker::new(),
             }),
         }
+    }
+
+    pub(crate) fn config_reader<'a>(&'a self, source: Option<ReadSource<'a>>) -> ConfigReader<'a> {
+        let (node, usage, tracker) = (&self.node, &*self.usage, &self.read_tracker);
+        ConfigReader { node, usage, tracker, source, connection: None }
     }
 
     /// Returns the connection limiter.

@@ -15,14 +15,17 @@ use crate::api::grpc::Server;
 use crate::api::http::native::cluster::describe;
 use crate::api::state::App;
 use crate::domain::access::audit;
-use crate::domain::applications::clients::local::{self, ClientSources};
+use crate::domain::applications::model::local::{self, ClientSources};
+use crate::domain::applications::usage::attribution;
 use crate::domain::applications::usage::callers::local_callers;
 use crate::domain::applications::usage::readers::{local_last_uses, local_readers};
 use crate::domain::cluster::health;
 use crate::domain::config::{listener_clients, listeners};
-use crate::domain::discovery::timeline::receipts::local_receipts;
-use crate::domain::discovery::{activity, unhealthy_cause};
-use crate::domain::operation::peer_query::{Load, PeerQuery, TimelineQuery, UsageQuery};
+use crate::domain::discovery::timeline::event::ServiceEventKind;
+use crate::domain::discovery::{activity, outages, unhealthy_cause};
+use crate::domain::operation::peer_query::{
+    ClientScope, Load, PeerQuery, TimelineQuery, UsageQuery,
+};
 use crate::domain::safe_changes::rollout::gates::instances::count_by_connection;
 use crate::domain::safe_changes::rollout::gates::listeners::local_listeners;
 use crate::domain::safe_changes::rollout::gates::sample::SampleScope;
@@ -77,23 +80,31 @@ async fn count_listeners_at(
 async fn report_clients(
     server: &Server,
     address_hash: Option<String>,
+    scope: Option<ClientScope>,
 ) -> Result<serde_json::Result<Vec<u8>>, QueryFailure> {
     let (app, server) = (server.app(), server.clone());
-    let report = app.scan_blocking(&app.searches, move |app, _| {
+    let is_list = matches!(scope, None | Some(ClientScope::All));
+    let report = move || {
+        let app = server.app();
         let sources = ClientSources {
             node: &app.node,
             auth: &app.auth,
-            naming: &app.naming,
             usage: &app.usage,
             activity: &app.client_activity,
+            registrants: &app.timeline.registrants,
+            connections: &|select| server.connection_facts(select),
+            down_since: &|key| outages::find(&app.naming, key).map(|it| it.since_ms),
+            is_deleted: &|key| {
+                app.timeline.last_change(key).is_some_and(|it| it.kind == ServiceEventKind::Deleted)
+            },
         };
-        serde_json::to_vec(&local::report(
-            sources,
-            server.connected_clients(),
-            address_hash.as_deref(),
-        ))
-    });
-    Ok(report.await?)
+        serde_json::to_vec(&local::report(sources, scope.as_ref(), address_hash.as_deref()))
+    };
+    if is_list {
+        return Ok(app.scan_blocking(&app.searches, move |_, _| report()).await?);
+    }
+    // Gates and timelines must not wait behind the scans of users.
+    Ok(tokio::task::spawn_blocking(report).await?)
 }
 
 async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, QueryFailure> {
@@ -132,7 +143,9 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
             });
             serde_json::to_vec(&found.await?)
         }
-        PeerQuery::Clients { address_hash } => report_clients(server, address_hash).await?,
+        PeerQuery::Clients { address_hash, scope } => {
+            report_clients(server, address_hash, scope).await?
+        }
         PeerQuery::RolloutListeners { keys, labels } => {
             let scope = SampleScope { keys: parse_versions(keys)?, labels, updates: 0 };
             sample_listeners(node, server, scope).await?
@@ -173,7 +186,7 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
         PeerQuery::Subscribers(service) => {
             serde_json::to_vec(&server.app().naming.subscriptions.subscribers_of(&service))
         }
-        PeerQuery::Usage(query) => Ok(report_usage(server.app(), query).await?),
+        PeerQuery::Usage(query) => Ok(report_usage(server, query).await?),
         PeerQuery::RemoveService(service) => {
             server.app().timeline.record_deletion(&service).await;
             serde_json::to_vec(&())
@@ -195,7 +208,11 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
     Ok(response?)
 }
 
-async fn report_usage(app: &App, query: UsageQuery) -> Result<Vec<u8>, QueryFailure> {
+async fn report_usage(server: &Server, query: UsageQuery) -> Result<Vec<u8>, QueryFailure> {
+    let (app, server) = (server.app(), server.clone());
+    if !matches!(query, UsageQuery::LastUses { .. }) {
+        attribution::update(&app.node, &app.usage, 0).await;
+    }
     let report = app.scan_blocking(&app.searches, move |app, _| -> Result<_, QueryFailure> {
         let (node, usage) = (&app.node, &app.usage);
         Ok(match query {
@@ -210,9 +227,12 @@ async fn report_usage(app: &App, query: UsageQuery) -> Result<Vec<u8>, QueryFail
                     keys.iter().map(|key| GroupKey::from_record(key)).collect();
                 serde_json::to_vec(&local_readers(node, usage, &keys?, limit))?
             }
-            UsageQuery::LastUses { namespace } => {
-                serde_json::to_vec(&local_last_uses(node, usage, namespace.as_deref()))?
-            }
+            UsageQuery::LastUses { namespace } => serde_json::to_vec(&local_last_uses(
+                node,
+                usage,
+                &server.held_configs(),
+                namespace.as_deref(),
+            ))?,
         })
     });
     report.await?
@@ -233,10 +253,7 @@ async fn report_timeline(server: Server, query: TimelineQuery) -> Result<Vec<u8>
             TimelineQuery::ServiceActivity(services) => serde_json::to_vec(
                 &activity::local_activity(&app.naming, &app.timeline, &app.usage, services),
             ),
-            TimelineQuery::ConfigReceipts(addresses) => {
-                let connections = server.config_connections(&addresses);
-                serde_json::to_vec(&local_receipts(&app.node, &app.usage, &addresses, connections))
-            }
+            TimelineQuery::ConfigReceipts(_) => Ok(b"{}".to_vec()),
         };
     Ok(tokio::task::spawn_blocking(report).await??)
 }

@@ -3,6 +3,7 @@
 pub mod atomic_changes;
 pub(crate) mod bulk;
 pub(crate) mod capacity;
+pub(crate) mod client_read;
 mod content_check;
 pub(crate) mod content_search;
 pub(crate) mod dry_run;

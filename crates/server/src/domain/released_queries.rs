@@ -17,7 +17,7 @@ use crate::audit::AuditRecord;
 use crate::auth::DenialSummary;
 use crate::codec::golden::assert_round_trip;
 use crate::domain::access::audit::NodeAuditCheck;
-use crate::domain::applications::clients::local;
+use crate::domain::applications::model::report::NodeClients;
 use crate::domain::applications::usage::callers::NodeCallers;
 use crate::domain::applications::usage::readers::{NodeLastUses, NodeReaders};
 use crate::domain::cluster::health::{NodeAlarms, NodeProgress};
@@ -26,7 +26,6 @@ use crate::domain::config::listeners::{ClientHashes, ListenerCounts};
 use crate::domain::discovery::activity::ServiceActivity;
 use crate::domain::discovery::subscribe::Subscriber;
 use crate::domain::discovery::timeline::ServiceTimeline;
-use crate::domain::discovery::timeline::receipts::HostReceipts;
 use crate::domain::discovery::unhealthy_cause::UnhealthyCause;
 use crate::domain::operation::peer_query::{
     ConnectionShare, Load, PeerQuery, TimelineQuery, UsageQuery,
@@ -68,9 +67,7 @@ fn assert_response(query: &PeerQuery, json: &Value) {
         PeerQuery::AffectedListeners { .. } => assert_round_trip::<ListenerCounts>,
         PeerQuery::ClientsOfKey { .. } => assert_round_trip::<ListenerList>,
         PeerQuery::ClientsAtAddress { .. } => assert_round_trip::<NodeListeners>,
-        PeerQuery::Clients { .. } => {
-            check_for_result(|(sources, clients)| local::report(sources, clients, None))
-        }
+        PeerQuery::Clients { .. } => assert_round_trip::<NodeClients>,
         // These have no type. Clients choose their metrics, and `tests/cluster/released` compares
         // a real connection with the fixture.
         PeerQuery::ClientMetrics { .. } | PeerQuery::Connections => {
@@ -97,7 +94,7 @@ fn assert_response(query: &PeerQuery, json: &Value) {
             assert_round_trip::<BTreeMap<ServiceKey, ServiceActivity>>
         }
         PeerQuery::Timeline(TimelineQuery::ConfigReceipts(_)) => {
-            assert_round_trip::<BTreeMap<String, HostReceipts>>
+            assert_round_trip::<Map<String, Value>>
         }
         PeerQuery::RemoveService(_) | PeerQuery::ReloadTo { .. } => assert_round_trip::<()>,
         PeerQuery::Refusals => assert_round_trip::<Vec<DenialSummary>>,

@@ -194,6 +194,14 @@ groups:
           summary: "{{ $labels.job }}: webhook {{ $labels.webhook }} is {{ $value | humanizeDuration }} behind"
           description: Run `quorate webhook ls` to see its state and last error.
 
+      - alert: QuorateRateLimited
+        expr: sum by (job) (increase(quorate_requests_over_rate_total[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: a rate limit keeps rejecting requests"
+          description: Run `quorate client list --problems` to see the clients and the setting.
+
       - alert: QuorateWrongSecret
         expr: increase(quorate_peer_calls_refused_total[5m]) > 0
         labels: {severity: warning}

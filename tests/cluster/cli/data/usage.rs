@@ -54,13 +54,13 @@ async fn unused_list_omits_read_listened_new_and_internal_configs() {
     assert_eq!(cli.unused("30d").await, ["idle"]);
     let text = cli.ok("config list --unused 30d").await;
     assert!(text.contains("observation began at 20") && text.contains("less than 30d"), "{text}");
-    wait_until_eq("grpc idle v1 v3".to_owned(), async || cli.unused("2s").await.join(" ")).await;
+    wait_until_eq("idle v1 v3".to_owned(), async || cli.unused("2s").await.join(" ")).await;
     let started = Instant::now();
     drop(grpc);
     client.publish(&key("new"), "x").await.acknowledged();
     wait_until_eq(6, async || {
         let unused = cli.unused("2s").await;
-        assert!(unused.len() == 4 || started.elapsed().as_secs() >= 2, "too early: {unused:?}");
+        assert!(unused.len() == 3 || started.elapsed().as_secs() >= 2, "too early: {unused:?}");
         unused.len()
     })
     .await;
@@ -140,7 +140,7 @@ async fn callers_include_every_protocol_and_outlive_their_connection() {
             "type": "registerInstance", "instance": {"ip": "127.0.0.7", "port": 80}})
     };
     assert!(web.request("InstanceRequest", &body("web")).await.unwrap().is_success());
-    for service in ["orders", "ledger"] {
+    for service in ["orders", "ledger", "Dubbo-Nacos-Test"] {
         assert!(web.request("SubscribeServiceRequest", &body(service)).await.unwrap().is_success());
     }
     for service in ["orders", "cart"] {
@@ -178,9 +178,13 @@ async fn usage_hides_what_viewer_may_not_read() {
     let [admin, dev] = ["nacos", "dev"].map(|user| Cli::logged_in(&auth, user));
     admin.ok("service register dev/g/web 127.0.0.8:80 --ephemeral").await;
     admin.ok("service register prod/g/hidden 127.0.0.9:80 --ephemeral").await;
-    for query in
-        ["web&namespaceId=dev&clientIP=127.0.0.9", "hidden&namespaceId=prod&clientIP=127.0.0.8"]
-    {
+    for query in [
+        "web&namespaceId=dev&clientIP=127.0.0.9",
+        "hidden&namespaceId=prod&clientIP=127.0.0.8",
+        // An address alone does not assign a client to a service in another namespace.
+        "web&namespaceId=dev&clientIP=127.0.0.8",
+        "db&namespaceId=prod&clientIP=127.0.0.9",
+    ] {
         let path = format!("/nacos/v1/ns/instance/list?serviceName=g@@{query}");
         assert_eq!(auth.request_as("nacos", "GET", &path).await.0, 200);
     }

@@ -95,6 +95,7 @@ pub(super) async fn deregister_endpoints(
             let cause = Some(ChangeCause::Deregistered);
             instances::deregister(node, &service, &connection.client, None, cause);
             services.published.remove(&key);
+            connection.history.lock().deregister(&key);
             removed.push((service, overrides));
         }
         removed

@@ -1,11 +1,12 @@
 //! Administration of gRPC clients: listing connections, querying client metrics, and redirecting
 //! clients to other nodes.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::key::GroupKey;
 use quorate_core::naming::ClientId;
 use serde_json::{Map, Value, json};
 use tokio::sync::oneshot;
@@ -16,8 +17,8 @@ use super::Server;
 use super::connection::Connection;
 use super::payload::{JsonObject, push};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
-use crate::domain::applications::clients::local::ConnectedClient;
-use crate::domain::discovery::timeline::pairing::ConfigConnection;
+use crate::domain::applications::model::facts::{ChannelFacts, connection_id};
+use crate::domain::applications::model::local::ChannelSelector;
 
 /// Timeout for a client to respond to a metrics query.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,17 +31,25 @@ impl Server {
         all.values().filter(|connection| connection.setup().is_some()).cloned().collect()
     }
 
-    pub(crate) fn connected_clients(&self) -> Vec<ConnectedClient> {
-        self.registered_connections().iter().filter_map(|it| it.connected_client()).collect()
+    pub(crate) fn connection_facts(&self, select: ChannelSelector<'_>) -> Vec<ChannelFacts> {
+        let mut all = self.registered_connections();
+        all.retain(|it| {
+            select(
+                connection_id(&it.id),
+                [&it.reported_address(), &it.peer.ip().to_string()],
+                &it.history.lock(),
+            )
+        });
+        all.iter().filter_map(|it| it.facts()).collect()
     }
 
-    /// Returns the open and the recently closed config connections of the clients at these addresses.
-    pub(crate) fn config_connections(&self, addresses: &BTreeSet<String>) -> Vec<ConfigConnection> {
-        let all = self.registered_connections();
-        let selected = all.iter().filter(|it| addresses.contains(&*it.reported_address()));
-        let mut found: Vec<_> = selected.filter_map(|it| it.config_connection()).collect();
-        found.extend(self.app.timeline.registrants.closed_at(addresses));
-        found
+    /// Returns the configs that the open connections have used.
+    pub(crate) fn held_configs(&self) -> HashSet<GroupKey> {
+        let mut all = HashSet::new();
+        for connection in self.registered_connections() {
+            all.extend(connection.history.lock().configs.keys().cloned());
+        }
+        all
     }
 
     /// Returns the number of open connections.

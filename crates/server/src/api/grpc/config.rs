@@ -20,7 +20,6 @@ use super::outbox::{TENANT_ABSENT, TENANT_NAMED};
 use super::payload::{GrpcError, JsonObject};
 use super::read_source;
 use crate::api::params;
-use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read, Resource as _};
 use crate::codec::form::encoded;
 use crate::codec::lenient_json::{JsonError, JsonFields};
@@ -110,13 +109,6 @@ impl ConfigQuery {
         resolved.ok_or_else(|| GrpcError::new(NOT_FOUND, "config data not exist"))
     }
 
-    /// Records the client as a reader of the config, unless the request was invalid or denied.
-    pub(super) fn record(&self, context: RequestContext<'_>, found: Option<&ResolvedConfig>) {
-        if let Ok(key) = &self.key {
-            context.server.app.usage.record_read(key, &read_source::identify(context), found);
-        }
-    }
-
     /// Returns the size of the content in the response.
     pub(super) fn content_bytes(&self, resolved: &ResolvedConfig) -> usize {
         if self.is_unmodified(resolved) { 0 } else { resolved.content_bytes() }
@@ -130,10 +122,10 @@ impl ConfigQuery {
     /// has acted on any pending change notification for the key.
     pub(super) fn respond(
         &self,
-        app: &App,
-        connection: &Connection,
+        context: RequestContext<'_>,
         found: Result<ResolvedConfig, GrpcError>,
     ) -> HandlerOutput {
+        let (app, connection) = (&context.server.app, &**context.connection);
         let was_notified = self.key.as_ref().is_ok_and(|key| connection.outbox.lock().acted(key));
         // The pending notification may be for a change made after `found` was read, so read the
         // config again.
@@ -146,6 +138,11 @@ impl ConfigQuery {
         {
             let lifetime = Arc::downgrade(connection.lifetime.get_or_init(Arc::default));
             app.rollouts.failed_starts.record(key, connection, rule.id(), lifetime);
+        }
+        if let Ok(key) = &self.key {
+            let mut reader = app.config_reader(Some(read_source::identify(context)));
+            reader.connection = self.tag.is_none().then_some(&connection.history);
+            reader.record(key, found.as_ref().ok());
         }
         let with_tag = |body: JsonObject, tag: Option<&str>| match tag {
             Some(tag) if !connection.is_client(&TAG_IS_FLAG) => body.text("tag", tag),
@@ -402,6 +399,7 @@ pub(super) fn listen(
         // no change is missed.
         let key = Allowed::unchecked(key);
         let current_md5 = config::md5_for(&server.app.node, &key, connection.labels());
+        connection.history.lock().listen(&key, md5.digest(), current_md5);
         if server.app.node.watch_index().report_or_defer(&key, md5, current_md5) {
             // The client will read the config, but may not send its new MD5 in another listen
             // request. Mark the listener as outdated, so that the client is notified even if the

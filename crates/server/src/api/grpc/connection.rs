@@ -31,6 +31,7 @@ use super::outbox::Outbox;
 use super::payload::{GrpcError, truncate};
 use crate::api::state::App;
 use crate::auth::{LastCaller, RequestOrigin};
+use crate::domain::applications::model::facts::ChannelHistory;
 use crate::domain::config::long_poll::listener_bytes;
 use crate::platform::clock;
 
@@ -104,6 +105,10 @@ pub(super) struct Connection {
     waiter: OnceLock<WaiterId>,
     /// Signaled when the setup completes.
     registered: Notify,
+    /// A leaf lock.
+    pub(super) history: Mutex<ChannelHistory>,
+    /// Whether the server closed the connection because its credential was revoked.
+    is_revoked: AtomicBool,
     auth: Mutex<ConnectionAuth>,
     pub(super) last_caller: LastCaller,
     /// Lets the rollout gates see through a weak reference whether the connection is open.
@@ -162,6 +167,8 @@ impl Connection {
             waiter: OnceLock::new(),
             registered: Notify::new(),
             auth: Mutex::default(),
+            history: Mutex::default(),
+            is_revoked: AtomicBool::new(false),
             last_caller: LastCaller::default(),
             watches: Mutex::new(Some(HashMap::new())),
             services: Mutex::new(Some(ConnectionServices::default())),
@@ -402,6 +409,7 @@ impl Connection {
             self.node.watch_index().unlisten(old);
             self.release_listener_memory(key);
             self.outbox.lock().forget(key);
+            self.history.lock().unlisten(key);
         }
     }
 

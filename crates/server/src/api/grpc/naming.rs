@@ -176,10 +176,13 @@ async fn deregister(
     let (node, deadline) = (&server.app.node, server.app.deadline());
     let last = StaleOverrides::for_addresses(node, key, std::slice::from_ref(address));
     let cause = ChangeCause::Deregistered;
-    server.app.timeline.registrants.note(&connection.client, || connection.registrant());
     let was_published = connection.with_services(|services| {
         instances::deregister(node, key, &connection.client, Some(address), Some(cause));
-        services.published.remove(&**key)
+        services
+            .published
+            .take(&**key)
+            .inspect(|it| connection.history.lock().deregister(it))
+            .is_some()
     });
     match was_published {
         Some(true) => last.remove(node, key, deadline).await,
@@ -202,7 +205,13 @@ pub(super) async fn publish(
     let (node, deadline) = (&server.app.node, server.app.deadline());
     let left_out = StaleOverrides::dropped_by(node, key, &connection.client, &published);
     let result = connection.with_services(|services| {
-        if instances::register(node, key, &connection.client, published)? {
+        // The Java SDK deregisters a batch by registering the rest of it.
+        let is_empty = published.is_empty();
+        let is_recorded = instances::register(node, key, &connection.client, published)?;
+        if is_empty && services.published.contains(&**key) {
+            connection.history.lock().deregister(key);
+        } else if is_recorded {
+            connection.history.lock().deregistered.retain(|it| *it != **key);
             services.published.insert(ServiceKey::clone(key));
         }
         Ok(())
@@ -289,7 +298,7 @@ pub(super) async fn subscribe(context: RequestContext<'_>, fields: &JsonFields) 
         let key = caller.authorize(sent_service.key()?)?;
         if subscribes {
             naming.prepare_subscription(&key);
-            read_source::record_service(context, &key);
+            read_source::record_service(context, &key, &clusters);
         }
         let registered = connection.with_services(|services| {
             if !subscribes {
@@ -344,7 +353,7 @@ pub(super) async fn query(context: RequestContext<'_>, fields: &JsonFields) -> H
     let found = found.and_then(|key| Ok(caller.authorize(key)?));
     Ok(match found {
         Ok(key) => {
-            read_source::record_service(context, &key);
+            read_source::record_service(context, &key, &clusters);
             let filter = InstanceFilter { clusters: clusters.into(), healthy_only };
             let info = server.app.naming.info(&key, ListFormat::Grpc, &filter);
             output(Ok(()), |object| object.shared("serviceInfo", &info))

@@ -171,9 +171,6 @@ pub(super) fn clean_up(server: &Server, connection: &Connection) {
     let is_revoked = !is_moving && connection.is_reconnect_forced();
     let cause =
         if is_revoked { ChangeCause::PermissionRevoked } else { ChangeCause::ConnectionClosed };
-    if !services.published.is_empty() {
-        server.app.timeline.registrants.note(client, || connection.registrant());
-    }
     // If this node is shutting down, leave the instances registered. The other nodes remove them.
     for service in services.published.iter().filter(|_| !server.app.naming.is_stopping()) {
         if grace.is_zero() {

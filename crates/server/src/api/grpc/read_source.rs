@@ -19,8 +19,9 @@ pub(super) fn identify(context: RequestContext<'_>) -> ReadSource<'_> {
 }
 
 /// Records a query of a service or a subscription to it.
-pub(super) fn record_service(context: RequestContext<'_>, key: &ServiceKey) {
+pub(super) fn record_service(context: RequestContext<'_>, key: &ServiceKey, clusters: &str) {
+    context.connection.history.lock().has_looked_up = true;
     let app = &context.server.app;
-    let source = ReadSource { connection: &context.connection.id, ..identify(context) };
+    let source = ReadSource { connection: &context.connection.id, clusters, ..identify(context) };
     app.usage.record_query(key, &source, || services::is_known(&app.node, key));
 }

@@ -15,10 +15,11 @@ use super::outbox::topic::Module;
 use super::payload::{GrpcError, JsonObject, Payload, encode_response, parts};
 use super::{Server, ai_support, fuzzy_watch, lock, naming, requested_keys};
 use crate::api::client_connections;
-use crate::api::rate_limit::RATE_LIMITED;
+use crate::api::rate_limit::{ADDRESS_LIMIT, RATE_LIMITED, USER_LIMIT};
 use crate::auth::{Action, AuthState, AuthUnavailable, Caller, Credentials, RequiredAccess};
 use crate::codec::json_size::escaped_bytes;
 use crate::codec::lenient_json::{JsonError, JsonFields};
+use crate::domain::applications::model::report::ChannelKind;
 use crate::platform::blocking::{LARGE_BYTES, off_thread};
 use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
 
@@ -142,7 +143,17 @@ async fn authenticate(
     Ok(caller)
 }
 
-fn rate_limited(server: &Server, kind: RequestKind) -> HandlerOutput {
+fn rate_limited(
+    server: &Server,
+    connection: &Connection,
+    kind: RequestKind,
+    setting: &'static str,
+) -> HandlerOutput {
+    server.app.client_activity.record_rate_limit(
+        connection.identity(),
+        ChannelKind::GrpcRequests,
+        setting,
+    );
     server.app.metrics.rate_limited.inc();
     error_output(kind, GrpcError::new(OVER_THRESHOLD, RATE_LIMITED))
 }
@@ -204,7 +215,7 @@ pub(super) async fn handle_unary(
     let (rates, is_counted) =
         (&server.app.rate_limiter, kind.required_access() != RequiredAccess::Public);
     if is_counted && !rates.allows_address(connection.peer.ip()) {
-        return reject(rate_limited(server, kind)).await;
+        return reject(rate_limited(server, connection, kind, ADDRESS_LIMIT)).await;
     }
     connection.record_application(&metadata.headers);
     let caller =
@@ -225,7 +236,7 @@ pub(super) async fn handle_unary(
         }
     };
     if is_counted && !rates.allows_user(&caller) {
-        return reject(rate_limited(server, kind)).await;
+        return reject(rate_limited(server, connection, kind, USER_LIMIT)).await;
     }
     let context = RequestContext { server, connection, caller: &caller };
     let parsed = off_thread(body.len() > LARGE_BYTES, move || JsonFields::parse(&body)).await;
@@ -268,15 +279,15 @@ fn identify(
 /// Responds with a large config. Each reader has its own copy in memory until it is sent, so
 /// readers wait when the budget is exhausted. The config is read again after the wait.
 async fn respond_large(context: RequestContext<'_>, query: ConfigQuery, bytes: usize) -> Message {
-    let RequestContext { server, connection, caller: _ } = context;
+    let RequestContext { server, connection, caller } = context;
     let bytes = bytes.min(server.app.responses.large_capacity());
     let Some(permit) = server.app.responses.reserve(bytes, server.app.deadline()).await else {
         return overloaded(RequestKind::ConfigQuery);
     };
-    let (server_handle, connection) = (server.clone(), Arc::clone(connection));
+    let (handle, connection, caller) = (server.clone(), Arc::clone(connection), caller.clone());
     let respond = move || {
-        let app = &server_handle.app;
-        query.respond(app, &connection, query.find(&app.node, &connection))
+        let context = RequestContext { server: &handle, connection: &connection, caller: &caller };
+        query.respond(context, query.find(&handle.app.node, &connection))
     };
     let output = off_thread(bytes > LARGE_BYTES, respond).await.map_err(|_| JsonError::Malformed);
     serialize_response(server, RequestKind::ConfigQuery, output, permit).await
@@ -343,13 +354,12 @@ async fn handle(context: RequestContext<'_>, kind: RequestKind, fields: JsonFiel
         RequestKind::ConfigQuery => match ConfigQuery::read(caller, &fields) {
             Ok(query) => {
                 let found = query.find(&server.app.node, connection);
-                query.record(context, found.as_ref().ok());
                 let bytes = found.as_ref().map_or(0, |seen| query.content_bytes(seen));
                 if bytes > COUNTED_BYTES {
                     let bytes = found.map_or(0, |seen| escaped_bytes(&seen.content()));
                     return Box::pin(respond_large(context, query, bytes)).await;
                 }
-                Ok(query.respond(&server.app, connection, found))
+                Ok(query.respond(context, found))
             }
             Err(reason) => Err(reason),
         },

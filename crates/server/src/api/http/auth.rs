@@ -26,13 +26,15 @@ use super::routes::RouteSpec;
 use super::routes::handler_id::HandlerId;
 use super::{body, client_address, credentials, denial, dispatch, requested_keys};
 use crate::api::client_connections;
-use crate::api::rate_limit::RATE_LIMITED;
+use crate::api::rate_limit::{ADDRESS_LIMIT, RATE_LIMITED, USER_LIMIT};
 use crate::api::state::App;
 use crate::auth::{
     AuthState, AuthUnavailable, Caller, Credentials, Denied, LastCaller, MAX_DENIED_BODY_BYTES,
     RequestOrigin, RequiredAccess, request_signing,
 };
 use crate::codec::form::FormParams;
+use crate::domain::applications::client_identity::ClientIdentity;
+use crate::domain::applications::model::report::ChannelKind;
 use crate::platform::memory_budget::BudgetPermit;
 
 /// A request body that is still streaming, or that was buffered to find the credentials in it.
@@ -88,7 +90,8 @@ where
     if route_spec.required_access != RequiredAccess::Public
         && !app.rate_limiter.allows_address(address)
     {
-        return dispatch::respond_now(app, route_spec, rate_limited(app));
+        let client = client_address::identity(request.headers(), peer, &Caller::unrestricted());
+        return dispatch::respond_now(app, route_spec, rate_limited(app, client, ADDRESS_LIMIT));
     }
     let auth_state = app.auth.auth_state();
     if auth_state == AuthState::Off {
@@ -137,7 +140,8 @@ where
     }
 }
 
-fn rate_limited(app: &App) -> Response {
+fn rate_limited(app: &App, client: ClientIdentity, setting: &'static str) -> Response {
+    app.client_activity.record_rate_limit(client, ChannelKind::HttpRequests, setting);
     app.metrics.rate_limited.inc();
     let mut response = with_cause(StatusCode::TOO_MANY_REQUESTS, RATE_LIMITED);
     set_retry_after(&mut response);
@@ -275,7 +279,8 @@ where
         Ok(caller)
             if required != RequiredAccess::Public && !app.rate_limiter.allows_user(&caller) =>
         {
-            dispatch::respond_now(app, route_spec, rate_limited(app))
+            let client = client_address::identity(request.headers(), peer, &caller);
+            dispatch::respond_now(app, route_spec, rate_limited(app, client, USER_LIMIT))
         }
         Ok(caller) => {
             let mut future = serve(app, peer, caller, route_spec, request);

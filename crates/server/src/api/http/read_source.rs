@@ -1,13 +1,10 @@
 //! Identifies the application behind an HTTP read, for the usage records.
 
 use hyper::header::HeaderMap;
-use quorate_core::key::GroupKey;
-use quorate_core::store::ResolvedConfig;
 
 use super::client_address;
 use super::console_request::CONSOLE;
 use super::request_sender::Client;
-use crate::api::state::App;
 use crate::domain::applications::usage::{ReadProtocol, ReadSource};
 
 /// Returns the sender of a read, or `None` for the console and Quorate's own commands. `address` is
@@ -28,17 +25,4 @@ pub(super) fn identify<'a>(
         sdk,
         ..ReadSource::new(ReadProtocol::Http, address, client.peer)
     })
-}
-
-/// Records a read of a config through one of the client routes.
-pub(super) fn record_config(
-    app: &App,
-    client: &Client,
-    headers: &HeaderMap,
-    key: &GroupKey,
-    found: Option<&ResolvedConfig>,
-) {
-    if let Some(source) = identify(client, headers, None) {
-        app.usage.record_read(key, &source, found);
-    }
 }

@@ -7,6 +7,7 @@ use super::service::ServiceName;
 use crate::domain::applications::clients::ItemSuggestion;
 use crate::domain::applications::usage::observation::Observation;
 use crate::domain::config::kind::ConfigKind;
+use crate::domain::config::listener_clients::ListenerFacts;
 use crate::domain::config::listeners::DeliveryReport;
 use crate::domain::config::masking::rules::SecretPatterns;
 use crate::domain::config::masking::versions::VersionView;
@@ -263,6 +264,8 @@ pub struct ConfigClient {
     pub node: String,
     pub(crate) md5: Option<String>,
     pub is_current: bool,
+    #[serde(flatten)]
+    pub facts: ListenerFacts,
 }
 
 /// The response of `GET /quorate/v1/gray`.

@@ -27,6 +27,10 @@ impl ClientIdentity {
         Self { address, application, user, sdk }
     }
 
+    pub(crate) const fn bytes(&self) -> usize {
+        self.address.len() + self.application.len() + self.user.len() + self.sdk.len()
+    }
+
     /// Returns the name to show: the one that the client sent, or else the first of the services
     /// that it registers, or else its user. Pass only services that the viewer may read.
     pub(crate) fn name<'a>(

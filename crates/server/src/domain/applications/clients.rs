@@ -1,24 +1,15 @@
 //! Lists the clients of the whole cluster, and diagnoses them.
 //!
-//! 1. Each node builds a [`report`] of its channels: its connections, long polls and recent
-//!    requests. [`local`] collects them, with the help of [`activity`].
-//! 2. The node that serves the query checks each [`item`] in them ([`diagnosis`], with [`suggest`],
-//!    [`spelling`] and [`frameworks`]) and the [`logins`]. Each problem is a [`finding`].
-//! 3. [`grouping`] joins the channels of a process into one [`row`], which a [`filter`] selects.
+//! [`grouping`] turns the model's processes into [`row`]s, which a [`filter`] selects. [`diagnosis`]
+//! checks their items, with [`suggest`] and [`changes`], and [`logins`] adds the clients that did
+//! not get past their login.
 
-pub(crate) mod activity;
+mod changes;
 mod diagnosis;
 mod filter;
-mod finding;
-mod frameworks;
 mod grouping;
-mod item;
-pub(crate) mod local;
 mod logins;
-mod report;
 mod row;
-mod sdk;
-mod spelling;
 mod suggest;
 
 use std::cmp::Reverse;
@@ -30,17 +21,20 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use self::changes::HarmfulChanges;
 pub(crate) use self::filter::ClientFilter;
-pub use self::finding::ClientFinding;
 use self::grouping::ClientGroup;
-pub use self::item::ItemStatus;
-pub(crate) use self::item::{ItemName, ItemSuggestion};
-use self::report::NodeClients;
+use self::row::ApplicationRow;
 pub use self::row::{ClientItem, ClientRow};
+use self::suggest::Suggester;
 pub(crate) use self::suggest::closest_match;
+pub use super::finding::ClientFinding;
+pub(crate) use super::item::{ItemName, ItemSuggestion};
+pub use super::item::{ItemRelation, ItemStatus};
+use super::model;
 use crate::auth::{Action, Area, Caller};
 use crate::domain::ListSlice;
-use crate::domain::operation::peer_query::{PeerQuery, query_all_counting_failures};
+use crate::domain::operation::peer_query::ClientScope;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_CAUSES: usize = 100;
@@ -62,6 +56,10 @@ pub struct ClientPage {
     pub silent_nodes: usize,
     /// Whether a limit left out clients or suggestions.
     pub is_cut: bool,
+    /// Number of the `total` clients with each SDK version.
+    pub sdks: BTreeMap<String, usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub applications: Option<Vec<ApplicationRow>>,
 }
 
 /// The problems of all clients, the most widespread first.
@@ -105,21 +103,61 @@ async fn list_at(
     let paginate = move |mut groups: Vec<ClientGroup>| {
         groups.retain(|group| filter.matches(group));
         let with_problems = groups.iter().filter(|group| group.has_problems()).count();
+        let mut sdks = BTreeMap::new();
+        for sdk in groups.iter().map(ClientGroup::sdk).filter(|it| !it.is_empty()) {
+            *sdks.entry(sdk).or_default() += 1;
+        }
+        let applications = filter.has_summary.then(|| applications(&groups));
         let row = if filter.client.is_empty() { ClientGroup::row } else { ClientGroup::detail };
         let ListSlice { total, items, next } = ListSlice::select(groups, filter.skip, filter.limit);
         let (clients, next) = (items.iter().map(row).collect(), next.map(|it| it.to_string()));
-        ClientPage { total, with_problems, clients, next, ..ClientPage::default() }
+        ClientPage {
+            total,
+            with_problems,
+            clients,
+            next,
+            sdks,
+            applications,
+            ..ClientPage::default()
+        }
     };
     let Surveyed { summary, silent_nodes, is_cut } =
         survey(node, viewer, address_hash, paginate).await;
     ClientPage { silent_nodes, is_cut, ..summary }
 }
 
+/// Sums up the clients by name, the applications with problems first.
+fn applications(groups: &[ClientGroup]) -> Vec<ApplicationRow> {
+    let mut all = BTreeMap::<String, ApplicationRow>::new();
+    for row in groups.iter().map(ClientGroup::row) {
+        let sum = all.entry(row.application.clone()).or_default();
+        (sum.name, sum.name_source) = (row.application, row.name_source.min(sum.name_source));
+        sum.namespaces.extend(row.namespaces);
+        sum.sdks.extend(Some(row.sdk).filter(|it| !it.is_empty()));
+        sum.clients += 1;
+        sum.connected += usize::from(row.is_connected);
+        sum.with_problems += usize::from(row.problems > 0);
+        sum.crashes += row.crashes;
+    }
+    let mut all: Vec<_> = all.into_values().collect();
+    all.sort_by_key(|it| (it.with_problems == 0, it.name.is_empty()));
+    all
+}
+
 /// Returns the problems of the clients that the viewer may see. A service that is down is left out,
 /// because it is not a problem of its callers.
-pub(crate) async fn findings(node: &Node, viewer: &Caller) -> ClientFindings {
+pub(crate) async fn findings(
+    node: &Node,
+    viewer: &Caller,
+    namespace: Option<&str>,
+) -> ClientFindings {
+    let namespace = namespace.map(str::to_owned);
+    let summarize = move |mut groups: Vec<ClientGroup>| {
+        groups.retain(|it| namespace.as_ref().is_none_or(|id| filter::belongs_to(it, id)));
+        group_by_cause(&groups)
+    };
     let Surveyed { summary: mut causes, silent_nodes, is_cut } =
-        survey(node, viewer, None, |groups| group_by_cause(&groups)).await;
+        survey(node, viewer, None, summarize).await;
     let is_cut = is_cut || causes.len() > MAX_CAUSES;
     causes.truncate(MAX_CAUSES);
     ClientFindings { causes, silent_nodes, is_cut }
@@ -135,7 +173,7 @@ fn group_by_cause(groups: &[ClientGroup]) -> Vec<ClientCause> {
     affected.retain(|finding, _| !matches!(finding, ClientFinding::Down { .. }));
     let example = |group: &ClientGroup| ClientExample {
         id: group.id.clone(),
-        application: group.name().0.to_owned(),
+        application: group.name.clone(),
         address: group.identity.address.clone(),
     };
     let causes = affected.into_iter().map(|(finding, groups)| ClientCause {
@@ -162,18 +200,32 @@ async fn survey<T: Default + Send + 'static>(
     summarize: impl FnOnce(Vec<ClientGroup>) -> T + Send + 'static,
 ) -> Surveyed<T> {
     let permit = QUERIES.acquire().await;
-    let (query, deadline) = (PeerQuery::Clients { address_hash }, Instant::now() + PEER_TIMEOUT);
-    let (reports, silent_nodes) =
-        query_all_counting_failures::<NodeClients>(node, query, Some(deadline)).await;
+    let deadline = Some(Instant::now() + PEER_TIMEOUT);
+    let (mut reports, silent_nodes) =
+        model::reports(node, ClientScope::All, address_hash, deadline).await;
+    let mut changes = HarmfulChanges::default();
+    changes.find_syntax_errors(node, &reports).await;
     let (node, viewer) = (node.clone(), viewer.clone());
     let work = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let (channels, is_cut) = diagnosis::diagnose(&node, &viewer, reports, silent_nodes);
-        let mut groups = grouping::group(channels);
-        if !viewer.can_in_area(Area::Clients, Action::Read) {
-            groups.retain(|group| group.items().next().is_some());
+        let is_cut = reports.iter().any(|it| it.is_cut);
+        if viewer.can_in_area(Area::Clients, Action::Read) {
+            logins::add_failed(&mut reports, !is_cut && silent_nodes == 0);
         }
-        (summarize(groups), is_cut)
+        changes.find_deletions(&node, &reports);
+        let missing_kinds = reports.iter().flat_map(|report| {
+            let uses = report.item_lists.iter().flatten();
+            let missing =
+                uses.filter(|it| matches!(it.status, ItemStatus::Absent | ItemStatus::Denied));
+            missing.filter_map(|used| Some(report.items.get(used.item)?.name.kind))
+        });
+        let mut suggester = Suggester::load(&node, &viewer, &missing_kinds.collect());
+        let mut groups =
+            grouping::group(model::processes(&node, reports), &viewer, &changes, &mut suggester);
+        if !viewer.can_in_area(Area::Clients, Action::Read) {
+            groups.retain(|group| !group.items.is_empty());
+        }
+        (summarize(groups), is_cut || suggester.is_cut)
     });
     let (summary, is_cut) = work.await.unwrap_or_else(|_| (T::default(), true));
     Surveyed { summary, silent_nodes, is_cut }

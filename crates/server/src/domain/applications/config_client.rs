@@ -71,4 +71,6 @@ pub(crate) struct ConfigClients {
     pub(crate) silent_nodes: usize,
     /// Whether a limit left out running clients.
     pub(crate) is_cut: bool,
+    /// The latest start of a node. Clients that ended earlier can be missing.
+    pub(crate) observed_since_ms: u64,
 }

@@ -21,13 +21,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
-use quorate_core::store::ResolvedConfig;
 use quorate_raft::node::Node;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use self::observation::Observation;
-pub(crate) use self::record::{ClientRead, ReadProtocol, ReadSource};
+pub(crate) use self::record::{ClientRead, ReadProtocol, ReadSource, ReadVersion};
 use self::table::UsageTable;
 use crate::domain::operation::peer_query::{PeerQuery, UsageQuery, query_all_counting_failures};
 use crate::platform::clock;
@@ -57,13 +56,9 @@ impl Usage {
         &self,
         key: &GroupKey,
         source: &ReadSource<'_>,
-        found: Option<&ResolvedConfig>,
+        found: Option<ReadVersion>,
     ) {
-        let revision = found.map(|found| match found {
-            ResolvedConfig::Formal(entry) => entry.modify_revision().0,
-            ResolvedConfig::Gray(release, _) => release.modify_revision.0,
-        });
-        self.configs.record(key, source, revision, clock::unix_ms(), || found.is_some());
+        self.configs.record(key, source, found, clock::unix_ms(), || found.is_some());
     }
 
     /// Records a client's request for the instances of a service.

@@ -74,7 +74,7 @@ async fn check_data(query: &ProblemQuery<'_>) -> ProblemReport {
     let check_rollouts = move || rollouts::check(&state, &owned_viewer, clock::unix_ms());
     let (services, findings, rollouts) = tokio::join!(
         timeout(CHECK_TIMEOUT, Box::pin(services::check(query))),
-        timeout(CHECK_TIMEOUT, clients::findings(node, viewer)),
+        timeout(CHECK_TIMEOUT, clients::findings(node, viewer, query.namespace)),
         timeout(CHECK_TIMEOUT, spawn_blocking(check_rollouts))
     );
     match services {

@@ -3,15 +3,13 @@
 //!
 //! - [`event`]: an event. [`history`], [`file`]: this node's events in memory and on disk.
 //! - [`receipts`]: the config changes that a client received before its instance failed.
-//! - [`pairing`]: the config connections of that client.
 //! - [`query`]: the merged timeline of one service, without the refuted [`unconfirmed`] events.
 
 pub mod event;
 mod file;
 mod history;
-pub(crate) mod pairing;
 pub mod query;
-pub(crate) mod receipts;
+mod receipts;
 mod unconfirmed;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -28,11 +26,11 @@ use tokio::time::{Instant, sleep, timeout};
 use self::event::{ServiceEvent, ServiceEventKind};
 use self::file::TimelineFile;
 use self::history::{EventHistory, NodeEvents};
-use self::receipts::RecentRegistrants;
 use super::records;
 use super::state::Naming;
 use super::unhealthy_cause::UnhealthyCause;
 use super::verdict::{LOSS_WINDOW_MS, Turnover};
+use crate::domain::applications::model::activity::HttpRegistrants;
 use crate::platform::{blocking, clock};
 
 /// The released log target, which operators' filters name.
@@ -58,7 +56,7 @@ const CONCURRENT_MS: u64 = 1000;
 /// This node's part of the timelines.
 pub(crate) struct ServiceTimeline {
     naming: Arc<Naming>,
-    pub(crate) registrants: RecentRegistrants,
+    pub(crate) registrants: HttpRegistrants,
     history: Mutex<EventHistory>,
     /// The service, time and user of the latest requests by operators, newest first.
     operators: Mutex<VecDeque<(ServiceKey, u64, String)>>,
@@ -72,7 +70,7 @@ impl ServiceTimeline {
     pub(crate) fn new(naming: Arc<Naming>) -> Self {
         Self {
             naming,
-            registrants: RecentRegistrants::default(),
+            registrants: HttpRegistrants::default(),
             history: Mutex::default(),
             operators: Mutex::default(),
             loaded: Once::new(),
@@ -94,7 +92,7 @@ impl ServiceTimeline {
     }
 
     /// Returns this node's last event that changed an instance of the service or deleted it.
-    pub(super) fn last_change(&self, service: &ServiceKey) -> Option<ServiceEvent> {
+    pub(crate) fn last_change(&self, service: &ServiceKey) -> Option<ServiceEvent> {
         self.history.lock().last_change(service)
     }
 
@@ -175,7 +173,7 @@ impl ServiceTimeline {
         for (service, changes) in journal.services {
             for entry in changes.entries {
                 count += 1;
-                incidents.extend(self.registrants.incident(&service, &entry));
+                incidents.extend(receipts::incident(&self.registrants, &service, &entry));
                 let check = self.failed_check(&service, &entry);
                 let user = self.operator(&service, &entry);
                 events.push((
@@ -189,7 +187,6 @@ impl ServiceTimeline {
                 events.push((service, ServiceEvent { count: Some(changes.dropped), ..event }));
             }
         }
-        self.registrants.renew_budget();
         self.naming.metrics.events.timeline_dropped.inc_by(dropped);
         let received = receipts::find(&self.naming.node, incidents).await;
         let is_out_of_touch = was_paused || received.is_isolated;

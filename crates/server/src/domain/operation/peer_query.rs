@@ -59,7 +59,7 @@ pub(crate) enum PeerQuery {
     /// [`crate::domain::config::listener_clients::NodeListeners`].
     ClientsAtAddress { address: String, namespace: Option<String> },
     /// Returns the node's report of all clients, or of those whose address has this hash.
-    Clients { address_hash: Option<String> },
+    Clients { address_hash: Option<String>, scope: Option<ClientScope> },
     /// Returns a map of the metrics that the clients at an address report.
     ClientMetrics {
         ip: String,
@@ -125,6 +125,21 @@ pub(crate) enum PeerQuery {
     },
 }
 
+/// The part of its clients that a node reports. Release 0.4 ignores it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ClientScope {
+    /// The channels, denials and logins.
+    All,
+    /// The channels at these addresses.
+    At(BTreeSet<String>),
+    /// The addresses of the channels that have used one of these configs.
+    UsersOf(Vec<String>),
+    /// The addresses of the closed connections that used a config and had no instance.
+    ClosedReaders,
+    /// The addresses of the channels with these IDs.
+    Channels(BTreeSet<u64>),
+}
+
 /// A query about a node's usage records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum UsageQuery {
@@ -145,7 +160,7 @@ pub(crate) enum TimelineQuery {
     ServiceActivity(Vec<ServiceKey>),
     /// Returns the recent [`crate::domain::discovery::verdict::Turnover`] of all services.
     Turnover,
-    /// Returns the [`crate::domain::discovery::timeline::receipts::HostReceipts`] of these client addresses.
+    /// Returns an empty map. Only release 0.4 sends it.
     ConfigReceipts(BTreeSet<String>),
 }
 

@@ -1,6 +1,7 @@
 //! The authentication state of a connection, and its reauthorization when permissions change.
 
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 
 use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
@@ -107,6 +108,7 @@ impl Connection {
             // it authenticates again.
             self.force_reconnect();
         } else {
+            self.is_revoked.store(true, Ordering::Relaxed);
             self.close();
         }
     }

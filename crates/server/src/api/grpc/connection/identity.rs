@@ -1,16 +1,12 @@
-//! The client behind a connection, as the client list and the timeline show it.
+//! The client behind a connection, as the model of applications needs it.
 
 use std::borrow::Cow;
-use std::collections::{BTreeSet, HashMap};
+use std::sync::atomic::Ordering;
 
 use super::Connection;
 use crate::domain::applications::client_identity::ClientIdentity;
-use crate::domain::applications::clients::activity::ClientActivity;
-use crate::domain::applications::clients::local::ConnectedClient;
-use crate::domain::discovery::timeline::pairing::{
-    ConfigConnection, MAX_DATA_IDS, Registrant, RegistrantTimes,
-};
-use crate::platform::clock;
+use crate::domain::applications::model::facts::{ChannelFacts, connection_id};
+use crate::domain::applications::model::report::{ChannelKind, ClientChannel};
 
 impl Connection {
     /// Returns the address that the client sent, or else that of its socket.
@@ -25,59 +21,33 @@ impl Connection {
         ClientIdentity::new(&self.reported_address(), application, caller.identity().0, sdk)
     }
 
-    /// Describes the client at the moment when it deregisters or disconnects.
-    pub(in crate::api::grpc) fn registrant(&self) -> Registrant {
-        let (opened, active, ended) = (self.created_ms, self.active_ms(), clock::unix_ms());
-        Registrant {
-            client: self.identity(),
-            times: Some(RegistrantTimes { opened, active, ended }),
-        }
-    }
-
-    /// Describes the connection, unless it is only used for naming.
-    pub(in crate::api::grpc) fn config_connection(&self) -> Option<ConfigConnection> {
-        let labels = &self.setup()?.labels;
-        let is_naming = labels.iter().any(|(name, value)| name == "module" && value == "naming")
-            || self.with_services(|it| !it.is_empty())?;
-        let watches = self.watches.lock();
-        let keys = watches.iter().flat_map(HashMap::keys).take(MAX_DATA_IDS);
-        let data_ids: BTreeSet<_> = keys.map(|key| key.data_id().to_owned()).collect();
-        drop(watches);
-        (!is_naming || !data_ids.is_empty()).then(|| ConfigConnection {
-            id: self.id.clone(),
-            client: self.identity(),
-            opened_ms: self.created_ms,
-            closed_ms: None,
-            data_ids,
-        })
-    }
-
-    /// Describes the connection, unless it is not set up or has closed.
-    pub(in crate::api::grpc) fn connected_client(&self) -> Option<ConnectedClient> {
+    /// Describes the connection, unless it is not set up or its services have been removed.
+    pub(in crate::api::grpc) fn facts(&self) -> Option<ChannelFacts> {
+        let labels = Some(self.setup()?.gray.clone());
         let (subscribed, registered) = self.with_services(|it| {
-            (it.subscribed.keys().cloned().collect(), it.published.iter().cloned().collect())
+            let subscribed =
+                it.subscribed.iter().map(|(key, it)| (key.clone(), it.clusters.clone()));
+            (subscribed.collect(), it.published.iter().cloned().collect())
         })?;
-        Some(ConnectedClient {
-            identity: self.identity(),
+        let channel = ClientChannel {
+            id: connection_id(&self.id),
             omits_name: self.application().is_none(),
-            peer: self.peer,
-            waiter: *self.waiter.get()?,
+            source: Some(self.peer.ip().to_string()),
             opened_ms: self.created_ms,
-            last_ms: self.active_ms(),
-            subscribed,
+            active_ms: self.is_closing().then(|| self.active_ms()),
+            is_moved: self.moving_since.get().is_some()
+                || self.is_reconnect_forced()
+                || self.is_revoked.load(Ordering::Relaxed),
+            ..ClientChannel::new(ChannelKind::Connection, self.identity(), self.active_ms())
+        };
+        let history = self.history.lock().clone();
+        Some(ChannelFacts {
+            channel,
+            history,
             registered,
+            subscribed,
+            socket: Some(self.peer),
+            labels,
         })
-    }
-
-    /// Records the end of the connection. Call it before its listeners and services are removed.
-    pub(in crate::api::grpc) fn record_disconnect(&self, activity: &ClientActivity) {
-        if self.setup().is_none() {
-            return;
-        }
-        let identity = self.identity();
-        activity.record_disconnect(&identity, self.peer.ip());
-        if self.watches() > 0 || self.with_services(|it| !it.is_empty()) == Some(true) {
-            activity.record_departure(identity);
-        }
     }
 }

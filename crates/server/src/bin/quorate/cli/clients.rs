@@ -7,8 +7,9 @@ use quorate::codec::date::iso8601_seconds;
 use quorate::codec::form::encoded;
 use quorate::domain::applications::client_identity::NameSource;
 use quorate::domain::applications::clients::{
-    ClientFinding, ClientItem, ClientPage, ClientRow, ItemStatus,
+    ClientFinding, ClientItem, ClientPage, ClientRow, ItemRelation, ItemStatus,
 };
+use quorate::domain::applications::config_client::{ClientEnd, EndKind};
 
 use super::command_context::CommandContext;
 use super::data_args::{LimitFlag, parameter};
@@ -46,7 +47,7 @@ pub(crate) struct ClientListArgs {
     /// Text in the name of the client's user
     #[arg(long = "user", value_name = "TEXT")]
     client_user: Option<String>,
-    /// Text in the SDK and its version, such as "Java 1."
+    /// SDK, version prefix or both, such as "Java 1.4"
     #[arg(long, aliases = ["sdk-version", "version"], value_name = "TEXT")]
     sdk: Option<String>,
     /// List only clients with problems
@@ -99,8 +100,11 @@ fn format_list(page: &ClientPage) -> String {
                 format!("{} (+{} more)", first.cause(), it.problems - 1)
             }
             Some(only) => only.cause(),
-            None if it.is_connected => "OK".to_owned(),
-            None => format!("OK, last seen {}", iso8601_seconds(it.last_seen_ms)),
+            None => match it.end {
+                Some(end) => format_end(end),
+                None if it.is_connected => "connected".to_owned(),
+                None => format!("last seen {}", iso8601_seconds(it.last_seen_ms)),
+            },
         };
         let [configs, services] = [it.configs, it.services].map(|count| count.to_string());
         let cells =
@@ -111,7 +115,23 @@ fn format_list(page: &ClientPage) -> String {
     if page.with_problems > 0 {
         text += &format!(", {} with problems; see `quorate client show ID`", page.with_problems);
     }
+    if !page.sdks.is_empty() {
+        let counts: Vec<_> =
+            page.sdks.iter().map(|(sdk, count)| format!("{sdk} ({count})")).collect();
+        text = format!("{text}\n{}", table(&[row(["SDKs:", &counts.join(", ")])]).trim_end());
+    }
     format!("{text}\n{}{}", truncation_note(page.next.is_some()), gaps(page))
+}
+
+fn format_end(end: ClientEnd) -> String {
+    let kind = match end.kind {
+        EndKind::Deregistered => "deregistered",
+        EndKind::ConnectionLost => "connection lost",
+        EndKind::NeverRegistered | EndKind::Unknown => "disconnected",
+        EndKind::Replaced => "reconnected",
+        EndKind::Moved => "moved by Quorate",
+    };
+    format!("{kind} at {}", iso8601_seconds(end.time_ms))
 }
 
 /// Returns a line for each reason why the result may be incomplete.
@@ -134,7 +154,8 @@ async fn show(ctx: &CommandContext, client: &str) -> Result<String> {
     if page.clients.is_empty() {
         let text = format!(
             "client {client:?} not found. Search with `quorate client list TEXT`. If the application \
-             is running, check its server address and the gRPC port (by default, 9848)\n{}",
+             is running, check its server address and the gRPC port (by default, 9848). You see \
+             only the clients that use a configuration or service that you may read\n{}",
             gaps(&page)
         );
         bail!("{}", text.trim_end());
@@ -168,7 +189,13 @@ fn format_client(client: &ClientRow) -> String {
         ["Nodes:", &format!("{nodes} ({protocols})")],
         ["Last seen:", &iso8601_seconds(client.last_seen_ms)],
     ];
-    let facts: Vec<_> = facts.into_iter().filter(|[_, value]| !value.is_empty()).map(row).collect();
+    let mut facts: Vec<_> =
+        facts.into_iter().filter(|[_, value]| !value.is_empty()).map(row).collect();
+    for process in &client.processes {
+        let start = process.started_ms.map(|ms| format!("seen since {}", iso8601_seconds(ms)));
+        let times: Vec<_> = start.into_iter().chain(process.end.map(format_end)).collect();
+        facts.push(row(["Process:", or_dash(&times.join(", "))]));
+    }
     let mut blocks = vec![table(&facts)];
     if let Some(items) = client.items.as_ref().filter(|items| !items.is_empty()) {
         let mut lines = vec![row(["KIND", "NAME", "USE", "STATUS", "DETAIL"])];
@@ -187,19 +214,35 @@ fn format_client(client: &ClientRow) -> String {
     blocks.join("\n")
 }
 
+fn item_facts(it: &ClientItem) -> Vec<String> {
+    let state = match (it.revision, it.current_revision) {
+        _ if it.is_deleted => Some("deleted".to_owned()),
+        (Some(held), Some(current)) if held != current => {
+            Some(format!("holds revision {held}, current {current}"))
+        }
+        (Some(held), _) => Some(format!("revision {held}")),
+        (None, Some(current)) => Some(format!("does not hold revision {current}")),
+        (None, None) => matches!(it.status, ItemStatus::Absent | ItemStatus::Missing)
+            .then(|| "does not exist".to_owned()),
+    };
+    let reads_once = it.current_revision.is_some() && it.relation == ItemRelation::Reads;
+    let facts = [
+        state,
+        reads_once.then(|| "does not listen".to_owned()),
+        it.gray_release.as_ref().map(|name| format!("gray release {name}")),
+        it.is_routine.then(|| "routine lookup of a framework".to_owned()),
+        it.suggestion.as_ref().map(|it| format!("the closest match is {}", it.item)),
+    ];
+    facts.into_iter().flatten().collect()
+}
+
 fn item_row(it: &ClientItem) -> Vec<String> {
     let detail = match (it.finding.as_deref(), &it.suggestion) {
         (Some(ClientFinding::Denied { action, resource, .. }), _) => {
             format!("needs {action} on {resource}")
         }
         (Some(_), Some(suggestion)) => suggestion.hint(&it.item.name),
-        (None, Some(suggestion)) => {
-            format!("probably optional; the closest match is {}", suggestion.item)
-        }
-        (None, None) if it.status == ItemStatus::Absent => {
-            "does not exist; probably optional".into()
-        }
-        (_, None) => String::new(),
+        _ => item_facts(it).join("; "),
     };
     let status = plain_text(&it.status).to_uppercase();
     row([plain_text(&it.item.kind), it.item.to_string(), plain_text(&it.relation), status, detail])

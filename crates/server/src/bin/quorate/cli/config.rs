@@ -398,7 +398,16 @@ async fn listeners(ctx: &CommandContext, name: &ResourceName) -> Result<String> 
     let mut lines = vec![row(["ADDRESS", "APPLICATION", "PROTOCOL", "NODE", "CURRENT"])];
     for it in &response.clients {
         let current = if response.is_missing { "-" } else { yes_or_no(it.is_current) };
-        lines.push(row([&*it.address, &it.app, &it.protocol, &it.node, current]));
+        let gray =
+            it.facts.gray_release.as_ref().map(|it| format!("{current} (gray release {it})"));
+        let name = if it.facts.application.is_empty() { &it.app } else { &it.facts.application };
+        lines.push(row([
+            &*it.address,
+            name,
+            &it.protocol,
+            &it.node,
+            gray.as_deref().unwrap_or(current),
+        ]));
     }
     let unresponsive_note = match response.silent_nodes {
         0 => String::new(),

@@ -1,141 +1,163 @@
-//! Turns the nodes' reports into channels with their items and findings.
+//! Finds the facts and the problems in a client's use of each item.
 
+use std::cmp::Reverse;
 use std::collections::HashSet;
-use std::rc::Rc;
 
-use quorate_raft::node::Node;
+use quorate_core::key::PUBLIC_NAMESPACE;
 
-use super::finding::ClientFinding;
-use super::frameworks::{is_dubbo, spring_data_ids};
-use super::item::{
+use super::changes::HarmfulChanges;
+use super::row::ClientItem;
+use super::suggest::Suggester;
+use crate::domain::applications::finding::ClientFinding;
+use crate::domain::applications::frameworks::{is_dubbo, is_library_config, spring_data_ids};
+use crate::domain::applications::item::{
     ClientItemKind, ItemName, ItemRelation, ItemStatus, ItemSuggestion, NameDifference,
 };
-use super::logins::LoginEvidence;
-use super::report::{ChannelKind, ClientChannel, ItemUse, NodeClients, ReportedItem};
-use super::row::ClientItem;
-use super::spelling::stem;
-use super::suggest::Suggester;
-use crate::auth::{Action, Area, Caller};
-use crate::platform::clock;
+use crate::domain::applications::model::report::{ItemUse, ReportedItem};
+use crate::domain::applications::spelling::stem;
 
-/// A channel with its items.
-#[derive(Debug, Default)]
-pub(super) struct DiagnosedChannel {
-    pub(super) channel: ClientChannel,
-    pub(super) node: Rc<str>,
-    /// The items that the viewer may read.
-    pub(super) items: Rc<[ClientItem]>,
-    /// Only for grouping, which must be the same for every viewer.
-    pub(super) all_items: Rc<[ClientItem]>,
-    pub(super) login: Option<ClientFinding>,
+/// The state of a client, which decides the problems that it can have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum ClientPhase {
+    Running,
+    /// It has just ended without deregistering. A denial or a wrong name can be the reason.
+    Stopped,
+    /// It has deregistered, has been restarted, or ended a while ago.
+    Finished,
 }
 
-/// Returns the channels, and whether a limit was reached. Blocking.
-pub(super) fn diagnose(
-    node: &Node,
-    viewer: &Caller,
-    reports: Vec<NodeClients>,
-    silent_nodes: usize,
-) -> (Vec<DiagnosedChannel>, bool) {
-    let sees_all = viewer.can_in_area(Area::Clients, Action::Read);
-    let is_cut = reports.iter().any(|report| report.is_cut);
-    let mut channels = if sees_all { failed_logins(&reports) } else { Vec::new() };
-    if is_cut || silent_nodes > 0 {
-        // The connection may be in the missing part.
-        channels.retain(|it| !matches!(it.login, Some(ClientFinding::NeverConnected { .. })));
-    }
-    let absent_kinds = reports.iter().flat_map(|report| {
-        let absent =
-            report.item_lists.iter().flatten().filter(|it| it.status == ItemStatus::Absent);
-        absent.filter_map(|used| Some(report.items.get(used.item)?.name.kind))
-    });
-    let mut suggester = Suggester::load(node, viewer, &absent_kinds.collect());
-    for report in reports {
-        let lists = report.item_lists.iter().map(|uses| {
-            let uses = uses.iter().filter_map(|it| Some((report.items.get(it.item)?, it)));
-            let all: Rc<[ClientItem]> =
-                check_items(&uses.collect::<Vec<_>>(), &mut suggester).into();
-            let readable = all.iter().filter(|it| viewer.can(&it.item, Action::Read));
-            let readable: Rc<[ClientItem]> = readable.cloned().collect();
-            (if readable.len() == all.len() { Rc::clone(&all) } else { readable }, all)
-        });
-        let (lists, node): (Vec<_>, Rc<str>) = (lists.collect(), report.node.into());
-        for channel in report.channels {
-            let (items, all_items) = lists.get(channel.item_list).cloned().unwrap_or_default();
-            let node = Rc::clone(&node);
-            channels.push(DiagnosedChannel { channel, node, items, all_items, login: None });
-        }
-    }
-    (channels, is_cut || suggester.is_cut)
-}
-
-fn failed_logins(reports: &[NodeClients]) -> Vec<DiagnosedChannel> {
-    let evidence = LoginEvidence::new(reports, clock::unix_ms());
-    let all = reports.iter().flat_map(|report| report.contacts.iter().map(move |it| (report, it)));
-    all.filter_map(|(report, (contact, times))| {
-        Some(DiagnosedChannel {
-            login: Some(evidence.check(contact, *times, report.grpc_port)?),
-            channel: ClientChannel::new(ChannelKind::Login, contact.client.clone(), times.last_ms),
-            node: report.node.as_str().into(),
-            ..DiagnosedChannel::default()
-        })
-    })
-    .collect()
-}
-
-/// Diagnoses the items of one channel.
-fn check_items(uses: &[(&ReportedItem, &ItemUse)], suggester: &mut Suggester) -> Vec<ClientItem> {
-    let mut context = None;
-    let check = |(reported, used): &(&ReportedItem, &ItemUse)| {
-        let (item, mut status, mut suggestion) = (&reported.name, used.status, None);
-        let finding = match status {
-            ItemStatus::Denied => used.denial.as_deref().cloned(),
-            ItemStatus::Outdated => Some(ClientFinding::Outdated { item: item.clone() }),
-            ItemStatus::Down => {
-                Some(ClientFinding::Down { item: item.clone(), since_ms: reported.down_since_ms })
-            }
-            ItemStatus::Absent if !is_dubbo(item) => {
-                let context = context.get_or_insert_with(|| RequestPattern::new(uses));
-                suggestion = context.suggest(item, suggester);
-                context.is_mistake(item, suggestion.as_ref(), suggester).then(|| {
-                    status = ItemStatus::Missing;
-                    ClientFinding::Missing { item: item.clone(), suggestion: suggestion.clone() }
-                })
-            }
-            ItemStatus::Ok if used.relation == ItemRelation::Registers => suggester
-                .intended_namespace(&item.namespace)
-                .map(|id| ClientFinding::WrongNamespace {
-                    namespace: item.namespace.clone(),
-                    id: id.into(),
-                }),
-            ItemStatus::Ok | ItemStatus::Updating | ItemStatus::Absent | ItemStatus::Missing => {
-                None
-            }
-        };
-        let (suggestion, finding) = (suggestion.map(Box::new), finding.map(Box::new));
-        ClientItem { item: item.clone(), relation: used.relation, status, suggestion, finding }
+/// Diagnoses the items of one client. Returns each use once, worst first.
+pub(super) fn check_items(
+    uses: &[(&ReportedItem, &ItemUse)],
+    phase: ClientPhase,
+    changes: &HarmfulChanges,
+    suggester: &mut Suggester,
+) -> Vec<ClientItem> {
+    let pattern = RequestPattern::new(uses, phase, suggester);
+    let mut items: Vec<_> =
+        uses.iter().map(|(item, used)| pattern.check(item, used, changes, suggester)).collect();
+    // A read and a listener are one use.
+    let is_write =
+        |it: &ClientItem| matches!(it.relation, ItemRelation::Registers | ItemRelation::Writes);
+    let rank = |it: &ClientItem| {
+        (is_write(it), it.finding.is_none(), it.relation, it.status, Reverse(it.revision))
     };
-    let mut items: Vec<_> = uses.iter().map(check).collect();
-    items.sort_unstable_by(|one, other| one.item.cmp(&other.item));
+    items.sort_by(|one, other| (&one.item, rank(one)).cmp(&(&other.item, rank(other))));
+    items.dedup_by(|one, other| one.item == other.item && is_write(one) == is_write(other));
+    items.sort_by_key(|it| (it.finding.is_none(), it.status));
     items
 }
 
-/// The configs that a channel requests, which show whether a missing one is optional.
+/// All requests of a client, which show whether it needs a missing item.
 struct RequestPattern<'a> {
+    phase: ClientPhase,
     received: HashSet<&'a ItemName>,
     spring: HashSet<&'a str>,
     receives_spring_config: bool,
+    has_listened: bool,
+    /// The namespace with a config that the client was denied in `public`, where it does not exist.
+    omitted_namespace: Option<String>,
 }
 
 impl<'a> RequestPattern<'a> {
-    fn new(uses: &[(&'a ReportedItem, &ItemUse)]) -> Self {
+    fn new(
+        uses: &[(&'a ReportedItem, &ItemUse)],
+        phase: ClientPhase,
+        suggester: &mut Suggester,
+    ) -> Self {
         let configs = uses.iter().filter(|(it, _)| it.name.kind == ClientItemKind::Config);
         let spring =
             spring_data_ids(&configs.clone().map(|(it, _)| it.name.name.as_str()).collect());
         let received = configs.filter(|(_, used)| used.status != ItemStatus::Absent);
         let received: HashSet<_> = received.map(|(it, _)| &it.name).collect();
         let receives_spring_config = received.iter().any(|it| spring.contains(it.name.as_str()));
-        Self { received, spring, receives_spring_config }
+        let has_listened = uses.iter().any(|(_, used)| used.has_listened());
+        let mut denied = uses
+            .iter()
+            .filter(|(it, used)| used.denial.is_some() && it.name.namespace == PUBLIC_NAMESPACE);
+        let omitted_namespace = denied.find_map(|(it, _)| {
+            let found = suggester.suggest(&it.name).filter(|_| !suggester.exists(&it.name))?;
+            (found.difference == NameDifference::Namespace).then_some(found.item.namespace)
+        });
+        Self { phase, received, spring, receives_spring_config, has_listened, omitted_namespace }
+    }
+
+    fn check(
+        &self,
+        reported: &ReportedItem,
+        used: &ItemUse,
+        changes: &HarmfulChanges,
+        suggester: &mut Suggester,
+    ) -> ClientItem {
+        let (name, mut suggestion) = (&reported.name, None);
+        let (item, is_running) = (name.clone(), self.phase == ClientPhase::Running);
+        let is_absent = used.status == ItemStatus::Absent;
+        let is_service = name.kind == ClientItemKind::Service;
+        let is_library = is_dubbo(name) || is_library_config(name);
+        let is_routine = is_absent && (is_library || self.is_spring(name));
+        let deletion = changes.deleted.get(name);
+        let is_deleted = deletion.is_some() || is_absent && is_service && used.is_withdrawn;
+        let wrong_namespace = |id: &str| ClientFinding::WrongNamespace {
+            namespace: name.namespace.clone(),
+            id: id.into(),
+        };
+        let finding = match used.status {
+            ItemStatus::Denied => {
+                let omitted = self
+                    .omitted_namespace
+                    .as_deref()
+                    .filter(|_| name.namespace == PUBLIC_NAMESPACE);
+                let meant = suggester.intended_namespace(&name.namespace).or(omitted);
+                let finding = meant.filter(|_| !suggester.exists(name)).map(wrong_namespace);
+                suggestion = finding.as_ref().and_then(|_| suggester.suggest(name));
+                finding.or_else(|| used.denial.as_deref().cloned())
+            }
+            // Deleting a rule is the way to turn it off.
+            ItemStatus::Absent if is_deleted => {
+                deletion.filter(|_| used.is_withdrawn && !is_library).cloned()
+            }
+            ItemStatus::Absent => {
+                suggestion = if is_dubbo(name) {
+                    suggester.other_version(name)
+                } else {
+                    self.suggest(name, suggester)
+                };
+                let receives_nothing =
+                    used.relation == ItemRelation::Listens && self.received.is_empty();
+                let is_needed = is_running && !is_routine && (is_service || receives_nothing);
+                let is_mistake = suggestion
+                    .as_ref()
+                    .is_some_and(|it| is_service || self.is_mistake(name, it, suggester));
+                (is_needed || is_mistake)
+                    .then(|| ClientFinding::Missing { item, suggestion: suggestion.clone() })
+            }
+            _ if !is_running => None,
+            ItemStatus::Outdated => Some(ClientFinding::Outdated { item }),
+            ItemStatus::Down => match (used.empty_clusters.clone(), reported.down_since_ms) {
+                (Some(clusters), _) => Some(ClientFinding::EmptyCluster { item, clusters }),
+                (None, None) if is_library => None,
+                (None, since_ms) => Some(ClientFinding::Down { item, since_ms }),
+            },
+            _ if used.relation == ItemRelation::Registers => {
+                suggester.intended_namespace(&name.namespace).map(wrong_namespace)
+            }
+            ItemStatus::Ok | ItemStatus::Updating | ItemStatus::Missing => {
+                changes.syntax_error(name, used)
+            }
+        };
+        let finding = finding.filter(|_| self.phase != ClientPhase::Finished).map(Box::new);
+        ClientItem {
+            item: name.clone(),
+            relation: used.relation,
+            status: if is_absent && finding.is_some() { ItemStatus::Missing } else { used.status },
+            suggestion: suggestion.map(Box::new),
+            revision: Some(used.held.revision).filter(|it| *it > 0),
+            current_revision: used.current_revision,
+            gray_release: used.gray_release.clone(),
+            is_routine: is_routine && finding.is_none(),
+            is_deleted,
+            finding,
+        }
     }
 
     fn is_spring(&self, item: &ItemName) -> bool {
@@ -149,27 +171,23 @@ impl<'a> RequestPattern<'a> {
         suggestion.filter(|it| !self.received.contains(&it.item))
     }
 
-    fn is_mistake(
-        &self,
-        item: &ItemName,
-        suggestion: Option<&ItemSuggestion>,
-        suggester: &Suggester,
-    ) -> bool {
+    fn is_mistake(&self, item: &ItemName, found: &ItemSuggestion, suggester: &Suggester) -> bool {
         let is_spring = self.is_spring(item);
-        item.kind == ClientItemKind::Service
-            || suggestion.is_some_and(|it| match it.difference {
-                NameDifference::NamespaceId
-                | NameDifference::Extension
-                | NameDifference::Spelling => true,
-                NameDifference::Group => !(is_spring && self.receives_spring_config),
-                NameDifference::Similar => !is_spring,
-                // Environments have the same data IDs, and not all of them need each one.
-                NameDifference::Namespace => {
-                    self.received.is_empty()
-                        && (!is_spring
-                            || suggester.is_only_created(&it.item.namespace, &item.namespace))
-                }
-            })
+        match found.difference {
+            NameDifference::NamespaceId | NameDifference::Extension | NameDifference::Spelling => {
+                true
+            }
+            NameDifference::Group => !(is_spring && self.receives_spring_config),
+            NameDifference::Similar => !is_spring,
+            // Environments have the same data IDs, and not all of them need each one.
+            NameDifference::Namespace if is_spring => {
+                self.received.is_empty()
+                    && suggester.is_only_created(&found.item.namespace, &item.namespace)
+            }
+            NameDifference::Namespace => {
+                self.received.is_empty() || self.phase == ClientPhase::Stopped && !self.has_listened
+            }
+        }
     }
 }
 

@@ -1,8 +1,9 @@
 //! The criteria of a client search.
 
 use super::grouping::ClientGroup;
-use super::report::{HASH_CHARS, short_hash};
 use crate::codec::name_filter;
+use crate::domain::applications::finding::ClientFinding;
+use crate::domain::applications::model::report::{HASH_CHARS, short_hash};
 
 /// Criteria that must all hold. An empty string matches every client.
 #[derive(Debug, Clone)]
@@ -18,6 +19,8 @@ pub(crate) struct ClientFilter {
     pub(crate) sdk: String,
     pub(crate) namespace: Option<String>,
     pub(crate) only_problems: bool,
+    /// Whether to sum up the matching clients by application.
+    pub(crate) has_summary: bool,
     pub(crate) skip: usize,
     pub(crate) limit: usize,
 }
@@ -40,13 +43,26 @@ impl ClientFilter {
     }
 
     pub(super) fn matches(&self, group: &ClientGroup) -> bool {
-        let (name, identity) = (group.name().0, &group.identity);
-        let addresses = || group.channels.iter().flat_map(|it| it.channel.addresses());
+        let (name, identity) = (&*group.name, &group.identity);
+        let addresses =
+            || group.channels.iter().flat_map(|it| it.addresses()).chain([&*identity.address]);
         let has_address = |filter: &str| match parse_address(filter) {
             Some(address) => addresses().any(|it| it == address),
             None => addresses().any(|it| name_filter::matches(filter, it)),
         };
         let has_sdk = |filter: &str| {
+            // `1.4` selects 1.4.8, but neither 1.1.4 nor 1.40.
+            let (language, version) = filter.rsplit_once(' ').unwrap_or(("", filter));
+            if version.starts_with(|it: char| it.is_ascii_digit()) && !version.contains('*') {
+                let (label, prefix) =
+                    (group.sdk() + ".", format!("{}.", version.trim_end_matches('.')));
+                return name_filter::matches(language, &label)
+                    && label
+                        .to_lowercase()
+                        .replace('-', ".")
+                        .split([' ', '/'])
+                        .any(|it| it.starts_with(&prefix.replace('-', ".")));
+            }
             name_filter::matches(filter, &identity.sdk)
                 || name_filter::matches(filter, &group.sdk())
         };
@@ -70,9 +86,13 @@ impl ClientFilter {
 
 /// Returns whether a client uses a namespace or probably meant to. A client that did not get past
 /// its login can belong to any namespace.
-fn belongs_to(group: &ClientGroup, namespace: &str) -> bool {
-    group.channels.iter().any(|it| it.login.is_some())
-        || group.items().any(|it| {
+pub(super) fn belongs_to(group: &ClientGroup, namespace: &str) -> bool {
+    group.channels.iter().all(|it| it.finding.is_some())
+        || group
+            .findings()
+            .iter()
+            .any(|it| matches!(it, ClientFinding::WrongNamespace { id, .. } if id == namespace))
+        || group.items.iter().any(|it| {
             let intended = it.suggestion.as_ref().filter(|_| it.finding.is_some());
             it.item.namespace == namespace
                 || intended.is_some_and(|it| it.item.namespace == namespace)

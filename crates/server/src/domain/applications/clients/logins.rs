@@ -2,16 +2,40 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::activity::REQUEST_INTERVAL_MS;
-use super::finding::ClientFinding;
-use super::report::{
+use crate::domain::applications::client_identity::ClientIdentity;
+use crate::domain::applications::finding::ClientFinding;
+use crate::domain::applications::model::activity::REQUEST_INTERVAL_MS;
+use crate::domain::applications::model::report::{
     ChannelKind, ClientChannel, Contact, ContactKind, ContactTimes, NodeClients, RECENT_REQUEST_MS,
 };
-use super::sdk;
-use crate::domain::applications::client_identity::ClientIdentity;
+use crate::domain::applications::sdk;
+use crate::platform::clock;
 
 /// Time that an SDK has to connect after its login.
 const CONNECT_GRACE_MS: u64 = 10_000;
+
+/// Adds a channel for each login with a problem. If the reports are incomplete, a missing
+/// connection proves nothing.
+pub(super) fn add_failed(reports: &mut [NodeClients], is_complete: bool) {
+    let evidence = LoginEvidence::new(reports, clock::unix_ms());
+    let failed = |report: &NodeClients| -> Vec<_> {
+        let channels = report.contacts.iter().filter_map(|(contact, times)| {
+            let finding = evidence
+                .check(contact, *times, report.grpc_port)
+                .filter(|_| is_complete || contact.kind == ContactKind::FailedLogin)?;
+            let channel =
+                ClientChannel::new(ChannelKind::Login, contact.client.clone(), times.last_ms);
+            Some(ClientChannel {
+                finding: Some(Box::new(finding)),
+                item_list: report.item_lists.len(),
+                ..channel
+            })
+        });
+        channels.collect()
+    };
+    let failed: Vec<_> = reports.iter().map(failed).collect();
+    reports.iter_mut().zip(failed).for_each(|(report, failed)| report.channels.extend(failed));
+}
 
 /// The time of the last contact of each kind, by address, user and SDK language.
 #[derive(Default)]
@@ -20,12 +44,15 @@ pub(super) struct LoginEvidence<'a> {
     /// The addresses and SDK languages that have had a connection with a user.
     identified: HashSet<[&'a str; 2]>,
     now_ms: u64,
+    /// The latest start of a node, which has lost its earlier connections.
+    started_ms: u64,
 }
 
 impl<'a> LoginEvidence<'a> {
     pub(super) fn new(reports: &'a [NodeClients], now_ms: u64) -> Self {
         let mut evidence = Self { now_ms, ..Self::default() };
         for report in reports {
+            evidence.started_ms = evidence.started_ms.max(report.started_ms);
             for (Contact { kind, client }, times) in &report.contacts {
                 evidence.add(*kind, &client.address, client, times.last_ms);
             }
@@ -94,9 +121,13 @@ impl<'a> LoginEvidence<'a> {
                     || last(ContactKind::HttpRequest, user, "") + REQUEST_INTERVAL_MS
                         >= times.last_ms;
                 // A client that crashes and restarts logs in again before its grace period ends.
-                let since_ms =
-                    if connected_ms < times.first_ms { times.first_ms } else { times.last_ms };
-                let is_late = connected_ms < since_ms && since_ms + CONNECT_GRACE_MS <= self.now_ms;
+                let since_ms = if connected_ms.max(self.started_ms) < times.first_ms {
+                    times.first_ms
+                } else {
+                    times.last_ms
+                };
+                let is_late = connected_ms.max(self.started_ms) < since_ms
+                    && since_ms + CONNECT_GRACE_MS <= self.now_ms;
                 (is_late && !uses_http).then_some(ClientFinding::NeverConnected { port })
             }
             ContactKind::HttpRequest | ContactKind::Connection => None,
@@ -126,6 +157,18 @@ mod tests {
             }];
             let finding = LoginEvidence::new(&reports, 120_000).check(&login, times, 9848);
             assert_eq!(finding.is_some(), is_reported, "{users:?}");
+        }
+    }
+
+    #[test]
+    fn login_before_node_start_is_not_reported() {
+        let (login, times) = contact(ContactKind::Login, "shop", "Java/17", 100);
+        for (started_ms, is_reported) in [(99_000, true), (101_000, false)] {
+            let reports = [NodeClients { started_ms, ..NodeClients::default() }];
+            assert_eq!(
+                LoginEvidence::new(&reports, 120_000).check(&login, times, 9848).is_some(),
+                is_reported
+            );
         }
     }
 

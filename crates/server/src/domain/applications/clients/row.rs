@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::finding::ClientFinding;
-use super::item::{ItemName, ItemRelation, ItemStatus, ItemSuggestion};
 use crate::domain::applications::client_identity::NameSource;
+use crate::domain::applications::config_client::ClientEnd;
+use crate::domain::applications::finding::ClientFinding;
+use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus, ItemSuggestion};
 
 /// A client. Its counts include only the items that the viewer may read.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -37,10 +38,40 @@ pub struct ClientRow {
     pub items: Option<Vec<ClientItem>>,
     /// Number of items, which can exceed the length of `items`.
     pub total_items: usize,
+    pub namespaces: BTreeSet<String>,
+    /// The end of its last process, if none is running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub end: Option<ClientEnd>,
+    /// Number of its processes that lost their connection while registered, in the last hour.
+    pub crashes: usize,
+    /// The running processes, and then the most recent ones.
+    pub processes: Vec<ProcessRow>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ProcessRow {
+    pub started_ms: Option<u64>,
+    pub end: Option<ClientEnd>,
+}
+
+/// The clients with one name.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ApplicationRow {
+    pub(super) name: String,
+    pub(super) name_source: NameSource,
+    pub(super) namespaces: BTreeSet<String>,
+    pub(super) sdks: BTreeSet<String>,
+    pub(super) clients: usize,
+    pub(super) connected: usize,
+    pub(super) with_problems: usize,
+    pub(super) crashes: usize,
 }
 
 /// A client's use of an item.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct ClientItem {
     #[serde(flatten)]
     pub item: ItemName,
@@ -48,4 +79,17 @@ pub struct ClientItem {
     pub status: ItemStatus,
     pub suggestion: Option<Box<ItemSuggestion>>,
     pub finding: Option<Box<ClientFinding>>,
+    /// The revision that wrote the content that the client holds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
+    /// The revision that wrote the content that it would receive now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub current_revision: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gray_release: Option<String>,
+    /// Whether a framework requests the missing item as a matter of routine.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_routine: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_deleted: bool,
 }

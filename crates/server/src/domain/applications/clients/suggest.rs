@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use quorate_core::key::{KeyBounds, PUBLIC_NAMESPACE};
 use quorate_raft::node::Node;
 
-use super::item::{ClientItemKind, ItemName, ItemSuggestion, NameDifference};
-use super::spelling::{self, normalized};
 use crate::auth::{Action, Caller};
+use crate::domain::applications::frameworks::dubbo_interface;
+use crate::domain::applications::item::{ClientItemKind, ItemName, ItemSuggestion, NameDifference};
+use crate::domain::applications::spelling::{self, normalized};
 use crate::domain::discovery::services;
 
 /// Maximum number of existing items of each kind that one query considers.
@@ -31,6 +32,8 @@ pub(crate) fn closest_match(
 pub(super) struct Suggester {
     /// The display name of each created namespace.
     namespaces: BTreeMap<String, String>,
+    /// The IDs of all created namespaces, including those that the viewer may not see.
+    created: HashSet<String>,
     /// The items by their [`normalized`] name.
     items: BTreeMap<String, Vec<ItemName>>,
     /// The keys of `items`, reversed. A typo leaves either the start or the end of a name intact, so
@@ -46,6 +49,7 @@ impl Suggester {
         let state = node.store().snapshot();
         let visible = state.namespaces().filter(|it| viewer.can_access_namespace(it.id.as_str()));
         let mut this = Self::new(visible.map(|it| (it.id.as_str(), &*it.name)));
+        this.created.extend(state.namespaces().map(|it| it.id.as_str().to_owned()));
         if kinds.contains(&ClientItemKind::Config) {
             let all = state.configs_between(KeyBounds { after: None, before: None }, None);
             let readable = all.map(|(key, _)| key).filter(|key| viewer.can(*key, Action::Read));
@@ -87,7 +91,7 @@ impl Suggester {
 
     /// Returns the ID that was meant, if `requested` is a display name or a misspelled ID.
     pub(super) fn intended_namespace(&self, requested: &str) -> Option<&str> {
-        if self.namespaces.contains_key(requested) {
+        if self.namespaces.contains_key(requested) || self.created.contains(requested) {
             return None;
         }
         let found = self.namespaces.iter().find(|(id, name)| {
@@ -95,6 +99,22 @@ impl Suggester {
                 || spelling::difference(requested, id) == Some(NameDifference::Spelling)
         });
         found.map(|(id, _)| id.as_str())
+    }
+
+    pub(super) fn exists(&self, item: &ItemName) -> bool {
+        self.items.get(&normalized(&item.name)).is_some_and(|all| all.contains(item))
+    }
+
+    /// Returns another version of a Dubbo interface, unless the requested version exists.
+    pub(super) fn other_version(&self, missing: &ItemName) -> Option<ItemSuggestion> {
+        let (interface, version) = dubbo_interface(&missing.name).filter(|it| it.1 != "*")?;
+        let prefix = normalized(&format!("providers:{interface}:"));
+        let named = self.items.range(prefix.clone()..).take_while(|it| it.0.starts_with(&prefix));
+        let mut all = named.flat_map(|it| it.1).filter(|it| it.namespace == missing.namespace);
+        let has_version =
+            all.clone().any(|it| dubbo_interface(&it.name) == Some((interface, version)));
+        let item = all.next().filter(|_| !has_version)?.clone();
+        Some(ItemSuggestion { difference: NameDifference::Similar, item })
     }
 
     pub(super) fn suggest(&mut self, missing: &ItemName) -> Option<ItemSuggestion> {

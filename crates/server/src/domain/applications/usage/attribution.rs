@@ -1,79 +1,91 @@
-//! Determines the services that a reader belongs to, and from them the name to show for it.
+//! Copies each reader's services from the model into its record, which outlives the model's facts.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
 
-use quorate_core::model::kv::Table;
 use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
+use super::Usage;
 use super::record::{ClientRead, ReadProtocol};
 use crate::auth::Caller;
 use crate::domain::applications::client_identity::{ClientIdentity, NameSource};
-use crate::domain::discovery::records;
+use crate::domain::applications::item::ItemName;
+use crate::domain::applications::model::facts::connection_id;
+use crate::domain::applications::model::process::ClientProcess;
+use crate::domain::applications::model::processes_at;
+use crate::domain::applications::model::report::RECENT_REQUEST_MS;
+use crate::platform::{blocking, clock};
 
-/// Time after a read in which registrations count as the reader's. An application reads its configs
-/// before it registers, but later its address may belong to another pod.
-pub(super) const ATTRIBUTION_MS: u64 = 5 * 60_000;
 /// Maximum number of services that are recorded for one client.
 const MAX_SERVICES: usize = 4;
+/// Maximum number of addresses in one update. They are chosen at random, so all get their turn.
+const MAX_ADDRESSES: usize = 2000;
+/// It is well below the timeout of the query that waits for the update.
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The registered services, by client ID and by instance address.
-#[derive(Debug, Default)]
-pub(super) struct Registrants {
-    by_client: HashMap<String, Vec<ServiceKey>>,
-    /// Empty for an address at which clients have registered different services.
-    by_address: HashMap<Box<str>, Vec<ServiceKey>>,
-}
-
-impl Registrants {
-    /// Indexes the registrations of the whole cluster, locking one service at a time. Blocking.
-    pub(super) fn collect(node: &Node) -> Self {
-        let (mut all, mut addresses) = (Self::default(), Vec::new());
-        let state = node.store().snapshot();
-        let stored = state.kv_entries_with_prefix(Table::Instance, "");
-        let mut services: BTreeSet<_> = stored.filter_map(|(key, _)| key.service()).collect();
-        services.extend(node.naming().services(None));
-        let mut services = Vec::from_iter(services);
-        // Dubbo's interfaces, named `providers:…`, must not displace the application's service.
-        services.sort_by_key(|service| service.name().contains(':'));
-        for service in &services {
-            let mut add = |client: String, ip: &str| {
-                let own = all.by_client.entry(client.clone()).or_default();
-                if own.len() < MAX_SERVICES && !own.contains(service) {
-                    own.push(service.clone());
-                }
-                addresses.push((Box::from(ip), client));
-            };
-            for (client, instances) in node.naming().publishers(service) {
-                instances.iter().for_each(|it| add(client.as_str().to_owned(), &it.ip));
+/// Updates the readers at the addresses where one has no services, and first read after `since_ms`.
+pub(crate) async fn update(node: &Node, usage: &Arc<Usage>, since_ms: u64) {
+    static UPDATES: Semaphore = Semaphore::const_new(2);
+    // The running updates do the same work.
+    let Ok(_permit) = UPDATES.try_acquire() else { return };
+    let (records, usage) = (Arc::clone(usage), Arc::clone(usage));
+    let addresses = blocking::run(move || {
+        let mut all = HashSet::new();
+        let mut add = |read: &ClientRead, is_needed: bool| {
+            if is_needed && read.services.is_empty() && read.first_ms >= since_ms {
+                all.insert(read.client.address.clone());
             }
-            for stored in records::instances(&state, service) {
-                add(format!("{}:{}", stored.value.ip, stored.value.port), &stored.value.ip);
-            }
-        }
-        for (address, client) in addresses {
-            let Some(own) = all.by_client.get(&client) else { continue };
-            let shared = all.by_address.entry(address).or_insert_with(|| own.clone());
-            if shared != own {
-                shared.clear();
-            }
-        }
-        all
-    }
-
-    /// Sets the services of a recent read. They stay as they are if the client has deregistered.
-    pub(super) fn attribute(&self, read: &mut ClientRead, now_ms: u64) {
-        let services = match read.connection.as_str() {
-            _ if now_ms.saturating_sub(read.last_ms) > ATTRIBUTION_MS => None,
-            "" => self.by_address.get(read.client.address.as_str()),
-            connection => self.by_client.get(connection),
         };
-        if let Some(services) = services {
-            read.services.clone_from(services);
+        records.configs.visit(since_ms, |_, it| add(it, it.client.application.is_empty()));
+        records.services.visit(since_ms, |_, it| add(it, true));
+        all.into_iter().take(MAX_ADDRESSES).collect()
+    });
+    let mut processes =
+        processes_at(node, addresses.await, Instant::now() + PEER_TIMEOUT).await.processes;
+    blocking::run(move || {
+        // The newest process wins where several share a record.
+        processes.sort_by_key(ClientProcess::started_ms);
+        let services: Vec<_> = processes.iter().map(ClientProcess::services).collect();
+        let (mut by_id, mut by_item) = (HashMap::new(), HashMap::<_, HashMap<_, _>>::new());
+        let mut by_address = HashMap::new();
+        for (process, own) in processes.iter().zip(&services).filter(|it| !it.1.is_empty()) {
+            by_address
+                .entry(&process.identity.address)
+                .or_insert(Some(own))
+                .take_if(|it| *it != own);
+            for channel in &process.channels {
+                by_id.insert(channel.id, own);
+                by_item
+                    .entry(&channel.identity)
+                    .or_default()
+                    .extend(channel.allowed().map(|it| (it.0, own)));
+            }
         }
-    }
+        let set = |item: &dyn Fn() -> ItemName, read: &mut ClientRead| {
+            let own = match read.connection.as_str() {
+                // A DNS query has nothing but its address, which another pod can have later.
+                _ if read.protocol == ReadProtocol::Dns => by_address
+                    .get(&read.client.address)
+                    .copied()
+                    .flatten()
+                    .filter(|_| read.last_ms + RECENT_REQUEST_MS >= clock::unix_ms()),
+                "" => by_item.get(&read.client).and_then(|items| items.get(&item()).copied()),
+                connection => by_id.get(&connection_id(connection)).copied(),
+            };
+            if let Some(own) = own {
+                read.services = own.iter().take(MAX_SERVICES).cloned().collect();
+            }
+        };
+        usage.configs.visit_mut(since_ms, |key, read| set(&|| ItemName::new(key), read));
+        usage.services.visit_mut(since_ms, |key, read| set(&|| ItemName::new(key), read));
+    })
+    .await;
 }
 
 /// A reader of a config or a caller of a service, as one viewer may see it.

@@ -3,18 +3,19 @@
 //! Quorate sees lookups and not traffic: a caller is a client that requests a service's instances.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
-use super::attribution::{NamedReader, Registrants};
+use super::attribution::NamedReader;
 use super::observation::Observation;
 use super::record::{ClientRead, ReadProtocol};
 use super::{Usage, query_nodes};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::applications::client_identity::ClientIdentity;
+use crate::domain::applications::frameworks::DUBBO_PROBE;
 use crate::domain::discovery::subscribe::{Subscriber, Subscriptions};
 use crate::domain::operation::peer_query::UsageQuery;
 use crate::platform::clock;
@@ -75,21 +76,23 @@ pub(crate) fn local_callers(
     subscriptions: &Subscriptions,
     service: &ServiceKey,
 ) -> NodeCallers {
-    let (now_ms, registrants) = (clock::unix_ms(), Registrants::collect(node));
+    let (now_ms, publishers) = (clock::unix_ms(), node.naming().publishers(service));
+    let own: HashSet<_> = publishers.iter().map(|(client, _)| client.as_str()).collect();
     let mut dependencies = BTreeMap::new();
-    let mut inspect = |target: &ServiceKey, read: &mut ClientRead| {
-        registrants.attribute(read, now_ms);
-        if target != service && belongs_to(read, service, target) {
+    let mut inspect = |target: &ServiceKey, read: &ClientRead| {
+        if target != service
+            && (own.contains(&*read.connection) || belongs_to(read, service, target))
+        {
             let latest = dependencies.entry(target.clone()).or_insert(0);
             *latest = read.last_ms.max(*latest);
         }
     };
-    usage.services.visit_mut(0, &mut inspect);
+    usage.services.visit(0, &mut inspect);
     let mut subscribed = HashMap::new();
     for target in subscriptions.services() {
         for subscriber in subscriptions.subscribers_of(&target) {
-            let mut lookup = ServiceLookup::subscription(subscriber, now_ms);
-            inspect(&target, &mut lookup.read);
+            let lookup = ServiceLookup::subscription(subscriber, now_ms);
+            inspect(&target, &lookup.read);
             if target == *service {
                 subscribed.insert(subscriber_key(&lookup.read), lookup);
             }
@@ -98,9 +101,9 @@ pub(crate) fn local_callers(
     let (record, mut callers) = (usage.services.get(service), Vec::new());
     for (_, read) in record.readers {
         callers.push(match subscribed.remove(&subscriber_key(&read)) {
-            // Only the record has the user.
+            // Only the record has the user and the services.
             Some(mut lookup) => {
-                lookup.read.client = read.client;
+                (lookup.read.client, lookup.read.services) = (read.client, read.services);
                 lookup
             }
             None => ServiceLookup { read: *read, subscription: None },
@@ -150,6 +153,6 @@ pub(crate) async fn describe(
             *latest = last_ms.max(*latest);
         }
     }
-    dependencies.retain(|target, _| viewer.can_list(target));
+    dependencies.retain(|target, _| viewer.can_list(target) && target.name() != DUBBO_PROBE);
     ServiceUse { observation, callers: NamedReader::merge(callers), dependencies, is_cut }
 }

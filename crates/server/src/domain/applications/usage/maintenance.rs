@@ -15,7 +15,7 @@ use quorate_raft::node::identity::write_durably;
 use serde::{Deserialize, Serialize};
 
 use super::Usage;
-use super::attribution::{ATTRIBUTION_MS, Registrants};
+use super::attribution;
 use super::observation::{Observation, ObservationGap};
 use super::record::UsageRecord;
 use crate::domain::discovery::state::Naming;
@@ -24,6 +24,8 @@ use crate::platform::clock;
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::usage::maintenance";
+/// Time after its first read in which a client is expected to register.
+const STARTUP_MS: u64 = 5 * 60_000;
 const FILE_NAME: &str = "usage.json";
 const MIN_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_INTERVAL: Duration = Duration::from_mins(4);
@@ -91,6 +93,12 @@ impl UsageFile {
             let file = Arc::clone(&self);
             let work = blocking::run(move || file.save(SaveState::Saved)).await;
             tokio::time::sleep((work * INTERVAL_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL)).await;
+            attribution::update(
+                &self.node,
+                &self.usage,
+                clock::unix_ms().saturating_sub(STARTUP_MS),
+            )
+            .await;
         }
     }
 
@@ -134,7 +142,7 @@ impl UsageFile {
         SavedUsage { saved_ms, is_final, observation, removed_members, configs, services }
     }
 
-    /// Records what is lost when a client leaves: its listeners, subscriptions and services.
+    /// Records what is lost when a client leaves: its listeners and subscriptions.
     fn refresh(&self) {
         let (usage, subscriptions, now_ms) =
             (&self.usage, &self.naming.subscriptions, clock::unix_ms());
@@ -144,19 +152,11 @@ impl UsageFile {
             let clients = subscriptions.subscribers_of(&service).into_iter().map(|it| it.client);
             subscribed.insert(service, clients.collect());
         }
-        let (recent_ms, mut has_recent) = (now_ms.saturating_sub(ATTRIBUTION_MS), false);
-        usage.configs.visit(recent_ms, |_, _| has_recent = true);
         usage.services.visit_mut(0, |service, read| {
             if subscribed.get(service).is_some_and(|clients| clients.contains(&read.connection)) {
                 read.last_ms = now_ms;
             }
-            has_recent |= read.last_ms >= recent_ms;
         });
-        if has_recent {
-            let registrants = Registrants::collect(&self.node);
-            usage.configs.visit_mut(recent_ms, |_, read| registrants.attribute(read, now_ms));
-            usage.services.visit_mut(recent_ms, |_, read| registrants.attribute(read, now_ms));
-        }
     }
 }
 

@@ -1,14 +1,13 @@
 //! Reports who reads a config, and which configs no client has used, across all nodes.
 
-use std::cell::LazyCell;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::config::ConfigEntry;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
-use super::attribution::{ATTRIBUTION_MS, NamedReader, Registrants};
+use super::attribution::NamedReader;
 use super::observation::Observation;
 use super::record::UsageRecord;
 use super::{Usage, query_nodes};
@@ -32,14 +31,10 @@ pub(crate) fn local_readers(
     limit: usize,
 ) -> NodeReaders {
     usage.refresh_listeners(node);
-    let (now_ms, registrants) = (clock::unix_ms(), LazyCell::new(|| Registrants::collect(node)));
     let describe = |key| {
         let (mut listeners, mut record) = (0, usage.configs.get(key));
         node.watch_index().listeners_of(key, &mut |_, _| listeners += 1);
         record.keep_newest(limit);
-        if now_ms.saturating_sub(record.read_ms) <= ATTRIBUTION_MS {
-            record.readers.iter_mut().for_each(|(_, read)| registrants.attribute(read, now_ms));
-        }
         (listeners, record)
     };
     NodeReaders {
@@ -101,12 +96,19 @@ pub(crate) struct NodeLastUses {
     configs: Vec<(String, u64)>,
 }
 
-/// Returns this node's last uses, optionally in one namespace. Blocking.
-pub(crate) fn local_last_uses(node: &Node, usage: &Usage, namespace: Option<&str>) -> NodeLastUses {
+/// Returns this node's last uses, optionally in one namespace. Open connections have read the
+/// configs in `held`, which are therefore in use. Blocking.
+pub(crate) fn local_last_uses(
+    node: &Node,
+    usage: &Usage,
+    held: &HashSet<GroupKey>,
+    namespace: Option<&str>,
+) -> NodeLastUses {
     usage.refresh_listeners(node);
     let configs = usage.configs.select(|key, record| {
         let is_selected = namespace.is_none_or(|namespace| namespace == key.namespace());
-        is_selected.then(|| (key.as_str().to_owned(), record.used_ms()))
+        let used_ms = if held.contains(key) { u64::MAX } else { record.used_ms() };
+        is_selected.then(|| (key.as_str().to_owned(), used_ms))
     });
     NodeLastUses { configs, observation: usage.observation(node) }
 }

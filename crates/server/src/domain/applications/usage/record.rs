@@ -3,9 +3,12 @@
 use std::hash::BuildHasher as _;
 use std::net::IpAddr;
 
+use quorate_core::content::Md5;
 use quorate_core::naming::ServiceKey;
+use quorate_core::store::ResolvedConfig;
 use serde::{Deserialize, Serialize};
 
+use crate::auth::MAX_CLIENT_CHARS;
 use crate::codec::fast_hash::FastHash;
 use crate::domain::applications::client_identity::ClientIdentity;
 
@@ -31,8 +34,25 @@ impl ReadProtocol {
     }
 }
 
+/// The version of a config that a read returned.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadVersion {
+    pub(crate) revision: u64,
+    pub(crate) md5: Md5,
+}
+
+impl From<&ResolvedConfig> for ReadVersion {
+    fn from(found: &ResolvedConfig) -> Self {
+        let revision = match found {
+            ResolvedConfig::Formal(entry) => entry.modify_revision().0,
+            ResolvedConfig::Gray(release, _) => release.modify_revision.0,
+        };
+        Self { revision, md5: found.md5() }
+    }
+}
+
 /// The sender of a read, borrowed from its request. An unknown attribute is empty.
-#[derive(Debug, Clone, Copy, Hash)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct ReadSource<'a> {
     pub(crate) protocol: ReadProtocol,
     pub(crate) address: SourceAddress<'a>,
@@ -41,6 +61,8 @@ pub(crate) struct ReadSource<'a> {
     pub(crate) sdk: &'a str,
     /// The gRPC connection of a service query, which links it to the client's own registrations.
     pub(crate) connection: &'a str,
+    /// The cluster filter of a service query.
+    pub(crate) clusters: &'a str,
 }
 
 /// A client's address, in the form that needs no allocation.
@@ -55,11 +77,15 @@ impl<'a> ReadSource<'a> {
     pub(crate) fn new(protocol: ReadProtocol, reported: Option<&'a str>, socket: IpAddr) -> Self {
         let reported = reported.filter(|address| !address.is_empty());
         let address = reported.map_or(SourceAddress::Socket(socket), SourceAddress::Reported);
-        Self { protocol, address, application: "", user: "", sdk: "", connection: "" }
+        Self { protocol, address, application: "", user: "", sdk: "", connection: "", clusters: "" }
     }
 
     pub(super) fn fingerprint(&self) -> u64 {
-        FastHash::UNSEEDED.hash_one(self)
+        let Self { protocol, address, application, user, sdk, connection, clusters } = self;
+        // Saved records have this hash, without the clusters.
+        let sender =
+            FastHash::UNSEEDED.hash_one((protocol, address, application, user, sdk, connection));
+        if clusters.is_empty() { sender } else { FastHash::UNSEEDED.hash_one((sender, clusters)) }
     }
 }
 
@@ -75,6 +101,11 @@ pub(crate) struct ClientRead {
     pub(crate) services: Vec<ServiceKey>,
     /// The revision that wrote the version last read. `None` for a missing config and a service.
     pub(crate) revision: Option<u64>,
+    /// It is never saved, because a hash can reveal short content.
+    #[serde(skip)]
+    pub(crate) md5: Option<Md5>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) clusters: String,
     /// Whether the client had read another version before.
     pub(crate) is_update: bool,
     /// The time of the first read of `revision`.
@@ -83,28 +114,44 @@ pub(crate) struct ClientRead {
 }
 
 impl ClientRead {
-    pub(super) fn new(source: &ReadSource<'_>, revision: Option<u64>, now_ms: u64) -> Self {
-        let ReadSource { protocol, address, application, user, sdk, connection } = *source;
+    pub(super) fn new(source: &ReadSource<'_>, version: Option<ReadVersion>, now_ms: u64) -> Self {
+        let ReadSource { protocol, address, application, user, sdk, connection, clusters } =
+            *source;
+        let (revision, md5) = version.map(|it| (it.revision, it.md5)).unzip();
         let identity = |address: &str| ClientIdentity::new(address, application, user, sdk);
         let client = match address {
             SourceAddress::Reported(address) => identity(address),
             SourceAddress::Socket(ip) => identity(&ip.to_canonical().to_string()),
         };
+        // A truncated filter would select other instances.
+        let clusters =
+            if clusters.len() <= MAX_CLIENT_CHARS { clusters.to_owned() } else { String::new() };
         let (connection, first_ms, last_ms) = (connection.to_owned(), now_ms, now_ms);
-        Self { client, protocol, connection, revision, first_ms, last_ms, ..Self::default() }
+        Self {
+            client,
+            protocol,
+            connection,
+            revision,
+            md5,
+            clusters,
+            first_ms,
+            last_ms,
+            ..Self::default()
+        }
     }
 
-    pub(super) fn repeat(&mut self, revision: Option<u64>, now_ms: u64) {
+    pub(super) fn repeat(&mut self, version: Option<ReadVersion>, now_ms: u64) {
+        let (revision, md5) = version.map(|it| (it.revision, it.md5)).unzip();
         if self.revision != revision {
             (self.revision, self.first_ms, self.is_update) = (revision, now_ms, true);
         }
-        self.last_ms = now_ms;
+        (self.md5, self.last_ms) = (md5, now_ms);
     }
 
     /// Estimates the memory use. The estimate never changes, so it leaves out `services`.
     pub(super) fn bytes(&self) -> usize {
         let ClientIdentity { address, application, user, sdk } = &self.client;
-        let texts = [address, application, user, sdk, &self.connection];
+        let texts = [address, application, user, sdk, &self.connection, &self.clusters];
         size_of::<Self>() + texts.iter().map(|text| text.len() + 8).sum::<usize>()
     }
 }

@@ -9,7 +9,7 @@ use std::hash::{BuildHasher as _, Hash};
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::record::{ClientRead, ReadSource, UsageRecord};
+use super::record::{ClientRead, ReadSource, ReadVersion, UsageRecord};
 use crate::codec::fast_hash::FastHash;
 
 const SHARDS: usize = 16;
@@ -68,7 +68,7 @@ impl<K: Clone + Eq + Hash> UsageShard<K> {
         &mut self,
         key: &K,
         source: &ReadSource<'_>,
-        revision: Option<u64>,
+        version: Option<ReadVersion>,
         now_ms: u64,
     ) -> bool {
         let Some(record) = self.records.get_mut(key) else { return false };
@@ -76,9 +76,9 @@ impl<K: Clone + Eq + Hash> UsageShard<K> {
         let fingerprint = source.fingerprint();
         let index = record.readers.partition_point(|(other, _)| *other < fingerprint);
         if let Some((_, read)) = record.readers.get_mut(index).filter(|it| it.0 == fingerprint) {
-            read.repeat(revision, now_ms);
+            read.repeat(version, now_ms);
         } else if self.allowance.take(record.readers.len(), now_ms) {
-            let read = Box::new(ClientRead::new(source, revision, now_ms));
+            let read = Box::new(ClientRead::new(source, version, now_ms));
             self.reader_bytes += read.bytes();
             record.readers.insert(index, (fingerprint, read));
             if record.readers.len() > MAX_READERS {
@@ -180,23 +180,23 @@ impl<K: Clone + Eq + Hash> UsageTable<K> {
         &self,
         key: &K,
         source: &ReadSource<'_>,
-        revision: Option<u64>,
+        version: Option<ReadVersion>,
         now_ms: u64,
         exists: impl FnOnce() -> bool,
     ) {
-        if self.lock(key).existing.read(key, source, revision, now_ms) {
+        if self.lock(key).existing.read(key, source, version, now_ms) {
             return;
         }
         let exists = exists();
         let mut pair = self.lock(key);
         if exists {
             pair.promote(key);
-            pair.existing.read(key, source, revision, now_ms);
-        } else if !pair.missing.read(key, source, revision, now_ms)
+            pair.existing.read(key, source, version, now_ms);
+        } else if !pair.missing.read(key, source, version, now_ms)
             && pair.missing.allowance.take(FEW_READERS, now_ms)
         {
             pair.missing.insert(key, UsageRecord::default());
-            pair.missing.read(key, source, revision, now_ms);
+            pair.missing.read(key, source, version, now_ms);
         }
     }
 
@@ -278,6 +278,10 @@ mod tests {
         ReadSource::new(ReadProtocol::Http, None, Ipv4Addr::from(client).into())
     }
 
+    fn version(revision: u64) -> ReadVersion {
+        ReadVersion { revision, md5: quorate_core::content::Md5([0; 16]) }
+    }
+
     fn has_reader(table: &UsageTable<u32>, key: u32, client: u32) -> bool {
         let address = Ipv4Addr::from(client).to_string();
         table.get(&key).reads().any(|read| read.client.address == address)
@@ -299,7 +303,7 @@ mod tests {
     fn reader_keeps_first_read_of_its_revision() {
         let table = UsageTable::default();
         for (ms, revision) in [(0, None), (1, Some(7)), (2, Some(7))] {
-            table.record(&1, &source(1), revision, START + ms, || revision.is_some());
+            table.record(&1, &source(1), revision.map(version), START + ms, || revision.is_some());
         }
         let mut reads = Vec::new();
         table.visit(0, |_, it| reads.push((it.revision, it.is_update, it.first_ms, it.last_ms)));
@@ -310,7 +314,7 @@ mod tests {
     #[test]
     fn missing_keys_evict_no_existing_record() {
         let table = UsageTable::default();
-        table.record(&0, &source(0), Some(1), START, || true);
+        table.record(&0, &source(0), Some(version(1)), START, || true);
         for key in 1..30_000 {
             table.record(&key, &source(key), None, START + u64::from(key), || false);
         }
@@ -322,10 +326,10 @@ mod tests {
     #[test]
     fn pod_churn_keeps_current_and_rare_readers() {
         let table = UsageTable::default();
-        table.record(&1000, &source(0), Some(1), START, || true);
+        table.record(&1000, &source(0), Some(version(1)), START, || true);
         for pod in 1..=100_000 {
             let now_ms = START + u64::from(pod) * 1000;
-            table.record(&(pod % 40), &source(pod), Some(1), now_ms, || true);
+            table.record(&(pod % 40), &source(pod), Some(version(1)), now_ms, || true);
         }
         assert!(has_reader(&table, 1000, 0));
         assert!((99_960..=100_000).all(|pod| has_reader(&table, pod % 40, pod)));
@@ -336,12 +340,13 @@ mod tests {
     #[test]
     fn flood_of_readers_loses_no_read_time_or_first_reader() {
         let table = UsageTable::default();
-        (0..5000).for_each(|client| table.record(&0, &source(client), Some(1), START, || true));
-        table.record(&0, &source(5000), Some(1), START + 1, || true);
+        (0..5000)
+            .for_each(|client| table.record(&0, &source(client), Some(version(1)), START, || true));
+        table.record(&0, &source(5000), Some(version(1)), START + 1, || true);
         assert_eq!((table.get(&0).read_ms, table.get(&0).is_cut), (START + 1, true));
         assert!(!has_reader(&table, 0, 5000));
         for key in 1..200 {
-            table.record(&key, &source(0), Some(1), START + 1, || true);
+            table.record(&key, &source(0), Some(version(1)), START + 1, || true);
             assert!(has_reader(&table, key, 0));
         }
     }

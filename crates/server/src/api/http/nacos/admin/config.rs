@@ -74,11 +74,8 @@ pub(super) async fn get(request: &AdminRequest) -> Result<Response, ApiError> {
         let tag = tag(request, &params, params::tag)?;
         let labels =
             client_address::labels(&request.parts.headers, request.client.peer, tag.as_deref());
-        let (resolved, revision) = config::get(&request.app.node, &key, || &labels, tag.is_some());
-        request.app.read_tracker.record_read(&key, || labels.ip(), revision);
-        let (client, headers) = (&request.client, &request.parts.headers);
-        read_source::record_config(&request.app, client, headers, &key, resolved.as_ref());
-        (resolved, revision)
+        let source = read_source::identify(&request.client, &request.parts.headers, None);
+        request.app.config_reader(source).read(&key, || &labels, tag.is_some())
     };
     let Some(resolved) = resolved else {
         let ResultCode(code, message) = ResultCode::NOT_FOUND;

@@ -153,9 +153,8 @@ fn respond_to_get(
     let tenant = &tenant;
     // Most configs have no gray release, so compute the labels lazily.
     let labels = LazyCell::new(|| client_address::labels(headers, client.peer, tag.as_deref()));
-    let (resolved, revision) = config::get(&app.node, key, || &labels, tag.is_some());
-    app.read_tracker.record_read(key, || labels.ip(), revision);
-    read_source::record_config(app, client, headers, key, resolved.as_ref());
+    let reader = app.config_reader(read_source::identify(client, headers, None));
+    let (resolved, revision) = reader.read(key, || &labels, tag.is_some());
     if let Some(start) = start {
         let (ip, app) = (labels.ip(), client_address::app(headers));
         let line = RequestLine { elapsed: start.elapsed(), ip, key, tenant, app };

@@ -92,9 +92,8 @@ async fn read(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     let key = client.caller.authorize(param_check::key(&namespace, &data_id, &group)?)?;
     // Pass an empty tag, because this route does not support gray releases by tag.
     let labels = LazyCell::new(|| client_address::labels(&parts.headers, client.peer, Some("")));
-    let (resolved, revision) = config::get(&app.node, &key, || &labels, false);
-    app.read_tracker.record_read(&key, || labels.ip(), revision);
-    read_source::record_config(app, client, &parts.headers, &key, resolved.as_ref());
+    let source = read_source::identify(client, &parts.headers, None);
+    let (resolved, _) = app.config_reader(source).read(&key, || &labels, false);
     let Some(resolved) = resolved else {
         return Ok(result(StatusCode::OK, ResultCode::NOT_FOUND, Value::Null));
     };

@@ -19,7 +19,6 @@ use crate::auth::{Allowed, Write};
 use crate::domain::discovery::instances::{self, BeatOutcome};
 use crate::domain::discovery::metadata_edit::{self, MetadataEdit};
 use crate::domain::discovery::records::InstanceOverride;
-use crate::domain::discovery::timeline::pairing::Registrant;
 use crate::domain::discovery::{InstanceLocation, NamingCode};
 
 /// The service, the instance, and whether the instance is ephemeral.
@@ -41,18 +40,23 @@ const fn cause(request: &NamingRequest, if_client: ChangeCause) -> ChangeCause {
     }
 }
 
+fn record_sender(
+    request: &NamingRequest,
+    key: &ServiceKey,
+    address: (&str, u16),
+    cause: ChangeCause,
+) {
+    let NamingRequest { app, client, parts, .. } = request;
+    let sender = client_address::identity(&parts.headers, client.peer, &client.caller);
+    app.timeline.registrants.record(key, address, cause, Some(sender));
+}
+
 pub(super) async fn register(request: &NamingRequest) -> Result<Response, ApiError> {
     let (key, instance, is_ephemeral) = parse_target(request)?;
     let node = &request.app.node;
     if is_ephemeral {
         let client = ClientId::for_address(&instance.ip, instance.port);
-        let (headers, sender) = (&request.parts.headers, &request.client);
-        let identity = || client_address::identity(headers, sender.peer, &sender.caller);
-        request
-            .app
-            .timeline
-            .registrants
-            .note(&client, || Registrant { client: identity(), times: None });
+        record_sender(request, &key, (&instance.ip, instance.port), ChangeCause::ClientRequest);
         instances::register(node, &key, &client, Box::new([instance]))?;
     } else {
         let cause = cause(request, ChangeCause::ClientRequest);
@@ -97,6 +101,9 @@ pub(super) async fn deregister(request: &NamingRequest) -> Result<Response, ApiE
     let cause = cause(request, ChangeCause::Deregistered);
     if cause == ChangeCause::Operator {
         request.note_operator(&key);
+    }
+    if node.naming().owner_set(&key, &ClientId::for_address(&address.ip, address.port)).is_some() {
+        record_sender(request, &key, (&address.ip, address.port), ChangeCause::Deregistered);
     }
     instances::deregister_at(node, &key, &address, is_ephemeral, cause, deadline).await?;
     Ok(request.done())

@@ -32,7 +32,7 @@ pub(super) fn list(request: &NamingRequest) -> Result<Response, ApiError> {
     let is_v1 = request.is_v1();
     let clusters = parameters.text(if is_v1 { "clusters" } else { "clusterName" })?;
     let healthy_only = parameters.strict_flag("healthyOnly", false)?;
-    record_caller(request, &parameters, &key);
+    record_caller(request, &parameters, &key, clusters.as_deref().unwrap_or_default());
     let naming = &request.app.naming;
     if request.route.operation == NamingOperation::Hosts {
         // Without a `clusterName` parameter, only the default cluster's instances are listed. A
@@ -60,6 +60,7 @@ fn record_caller(
     request: &NamingRequest,
     parameters: &NamingParams<'_>,
     key: &Allowed<Read, ServiceKey>,
+    clusters: &str,
 ) {
     let NamingRequest { app, client, parts, .. } = request;
     // These parameters only describe the client, so a malformed one does not fail the request.
@@ -67,6 +68,7 @@ fn record_caller(
     let (address, name) = (text(if request.is_v1() { "clientIP" } else { "ip" }), text("app"));
     if let Some(mut source) = read_source::identify(client, &parts.headers, address.as_deref()) {
         source.application = chosen_name(name.as_deref()).unwrap_or(source.application);
+        source.clusters = clusters;
         app.usage.record_query(key, &source, || services::exists(&app.node, key));
     }
 }

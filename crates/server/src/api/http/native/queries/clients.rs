@@ -30,6 +30,7 @@ pub(super) async fn list(
         sdk: text("sdk")?.to_lowercase(),
         namespace: parameters.namespace()?.map(|id| id.as_str().to_owned()),
         only_problems: parameters.choice("problems", [("false", false), ("true", true)])?,
+        has_summary: parameters.choice("summary", [("false", false), ("true", true)])?,
         skip: parameters.position()?,
         limit: parameters.number("limit", default, max)?,
     };

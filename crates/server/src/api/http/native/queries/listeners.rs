@@ -1,5 +1,6 @@
 //! Lists the listeners of a config or at a client address.
 
+use quorate_core::key::GroupKey;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -12,7 +13,7 @@ use crate::api::state::App;
 use crate::auth::Caller;
 use crate::domain::ListSlice;
 use crate::domain::config::listener_clients::{
-    self, AddressListeners, ConfigListener, ListeningClient,
+    self, AddressListeners, ConfigListener, ListenerFacts, ListeningClient,
 };
 
 /// Default and maximum number of clients per response.
@@ -26,7 +27,11 @@ pub(super) async fn handle(
     let key = caller.authorize(parameters.key()?)?;
     let max = parameters.number("limit", CLIENT_LIMITS.0, CLIENT_LIMITS.1)?;
     let (all, unreachable_nodes) = listener_clients::list_all(&app.node, &key, max).await;
-    let clients: Vec<_> = all.clients.into_iter().map(|(node, it)| row(node, it)).collect();
+    let listener = |(node, client)| ConfigListener { key: GroupKey::clone(&key), node, client };
+    let listeners: Vec<_> = all.clients.into_iter().map(listener).collect();
+    let facts = listener_clients::facts(&app.node, caller, &listeners).await;
+    let clients: Vec<_> =
+        listeners.into_iter().zip(facts).map(|(it, facts)| row(it, facts)).collect();
     let is_missing = listener_clients::is_missing(&app.node, &key);
     let suggestion =
         if is_missing && all.total > 0 { closest_match(app, caller, &key).await? } else { None };
@@ -74,23 +79,24 @@ pub(super) async fn at_address(
     let limit = parameters.number("limit", ROW_LIMITS.0, ROW_LIMITS.1)?;
     let AddressListeners { listeners, is_cut, unreachable_nodes } =
         listener_clients::at_address(&app.node, caller, address.trim(), namespace.as_ref()).await;
-    let ListSlice { total, items, next } =
-        ListSlice::select(listeners, skip, limit).map(|ConfigListener { key, node, client }| {
-            let is_missing = listener_clients::is_missing(&app.node, &key);
-            ListenerRow { config: (&key).into(), client: row(node, client), is_missing }
-        });
+    let ListSlice { total, items, next } = ListSlice::select(listeners, skip, limit);
+    let facts = listener_clients::facts(&app.node, caller, &items).await;
+    let rows = items.into_iter().zip(facts).map(|(it, facts)| {
+        let is_missing = listener_clients::is_missing(&app.node, &it.key);
+        ListenerRow { config: (&it.key).into(), client: row(it, facts), is_missing }
+    });
     let next = next.map(|next| next.to_string());
     Ok(json!(ListenerPage {
         total,
-        listeners: items,
+        listeners: rows.collect(),
         next,
         is_cut,
         silent_nodes: unreachable_nodes
     }))
 }
 
-fn row(node: String, listener: ListeningClient) -> ConfigClient {
-    let ListeningClient { address, app, tag, polls, md5, is_current } = listener;
+fn row(ConfigListener { node, client, .. }: ConfigListener, facts: ListenerFacts) -> ConfigClient {
+    let ListeningClient { address, app, tag, polls, md5, is_current } = client;
     let protocol = if polls { "http" } else { "grpc" }.to_owned();
-    ConfigClient { address, app, tag, protocol, node, md5, is_current }
+    ConfigClient { address, app, tag, protocol, node, md5, is_current, facts }
 }

@@ -21,12 +21,14 @@ fn warnings(listened: &str, existing: &str) -> Vec<ItemName> {
     let listener = |name| {
         let status =
             if configs(existing).contains(&name) { ItemStatus::Ok } else { ItemStatus::Absent };
-        let used = ItemUse { item: 0, relation: ItemRelation::Listens, status, denial: None };
+        let used = ItemUse::new(0, ItemRelation::Listens, status);
         (ReportedItem { name, down_since_ms: None }, used)
     };
     let uses: Vec<_> = configs(listened).into_iter().map(listener).collect();
     let uses: Vec<_> = uses.iter().map(|(item, used)| (item, used)).collect();
-    let items = check_items(&uses, &mut suggester).into_iter();
+    let items =
+        check_items(&uses, ClientPhase::Running, &HarmfulChanges::default(), &mut suggester)
+            .into_iter();
     items.filter(|it| it.finding.is_some()).map(|it| it.suggestion.unwrap().item).collect()
 }
 
@@ -43,7 +45,8 @@ fn optional_configs_cause_no_warning() {
         (SPRING, "dev/G/vets-service.yml dev/G/vets-service-prd.yml"),
         ("vets vets.properties vets.yml", "vets.yml"),
         ("vets.yml debug.yml", "vets.yml dev/G/debug.yml"),
-        ("shard-1.yml service-a.yml", "shard-2.yml service-b.yml"),
+        ("db shard-1.yml service-a.yml", "db shard-2.yml service-b.yml"),
+        ("vets-flow-rules SEATA_GROUP/seata.properties", ""),
         ("vets.tag-router vets/dubbo.properties", "pets.tag-router dubbo/dubbo.properties"),
     ] {
         assert_eq!(warnings(listened, existing), [], "{listened} with {existing}");

@@ -128,9 +128,8 @@ where
         Ok(poll_form) => poll_form,
         Err(rejection) => return PollStep::Respond(rejection),
     };
-    let keys = poll_form.keys.iter().map(|polled| &polled.key);
-    app.client_activity
-        .record_poll(identity, keys.filter(|key| client.caller.can(*key, Action::Read)));
+    let keys = poll_form.keys.iter().filter(|it| client.caller.can(&it.key, Action::Read));
+    app.client_activity.record_poll(identity, keys);
     let line = ip.map(|ip| {
         let number = |number| u32::try_from(number).unwrap_or(u32::MAX);
         let (keys, length) = (number(poll_form.count), number(poll_form.length));

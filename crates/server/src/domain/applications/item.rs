@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use quorate_core::key::{DataId, Group, GroupKey, NamespaceId};
+use quorate_core::naming::ServiceKey;
 use serde::{Deserialize, Serialize};
 
 use crate::auth::{Resource, ResourceKind, ResourcePath};
@@ -35,6 +37,20 @@ impl ItemName {
         };
         Self { kind, namespace: namespace.into(), group: group.into(), name: name.into() }
     }
+
+    pub(crate) fn config_key(&self) -> Option<GroupKey> {
+        let (namespace, group) =
+            (NamespaceId::parse(&self.namespace).ok()?, Group::parse(&self.group).ok()?);
+        let name =
+            DataId::parse(&self.name).ok().filter(|_| self.kind == ClientItemKind::Config)?;
+        Some(GroupKey::new(&namespace, &group, &name))
+    }
+
+    pub(crate) fn service_key(&self) -> Option<ServiceKey> {
+        ServiceKey::new(&self.namespace, &self.group, &self.name)
+            .ok()
+            .filter(|_| self.kind == ClientItemKind::Service)
+    }
 }
 
 impl Resource for ItemName {
@@ -62,7 +78,7 @@ pub enum ItemRelation {
     Listens,
     Subscribes,
     Registers,
-    /// The client requested the item recently, and is not notified of changes.
+    /// The client requested the item, and is not notified of changes.
     Reads,
     Writes,
 }
@@ -78,7 +94,7 @@ pub enum ItemStatus {
     /// A recent change is still being delivered.
     Updating,
     Ok,
-    /// The item does not exist, and is probably optional.
+    /// The item does not exist, and no fact shows that the client needs it.
     Absent,
 }
 

@@ -24,7 +24,7 @@ pub enum ClientFinding {
         action: String,
         resource: String,
     },
-    /// The client registers in `namespace`, which was not created and resembles the namespace `id`.
+    /// The client uses `namespace`, which resembles the namespace `id` or lacks its items.
     WrongNamespace {
         namespace: String,
         id: String,
@@ -40,6 +40,25 @@ pub enum ClientFinding {
     Outdated {
         item: ItemName,
     },
+    /// A config was deleted while the client listened. `user` is empty if the author is unknown.
+    Deleted {
+        item: ItemName,
+        user: String,
+        revision: u64,
+    },
+    /// The client was notified of content with a syntax error.
+    Unparsable {
+        item: ItemName,
+        revision: u64,
+    },
+    /// A service has usable instances, but none in the clusters that the client requests.
+    EmptyCluster {
+        item: ItemName,
+        clusters: String,
+    },
+    RateLimited {
+        setting: String,
+    },
 }
 
 impl ClientFinding {
@@ -53,6 +72,10 @@ impl ClientFinding {
             Self::Missing { .. } => "missing",
             Self::Down { .. } => "down",
             Self::Outdated { .. } => "outdated",
+            Self::Deleted { .. } => "deleted",
+            Self::Unparsable { .. } => "unparsable",
+            Self::EmptyCluster { .. } => "empty_cluster",
+            Self::RateLimited { .. } => "rate_limited",
         }
     }
 
@@ -71,9 +94,7 @@ impl ClientFinding {
                 format!("Denied: user {user} needs {action} on {resource}.")
             }
             Self::WrongNamespace { namespace, id } => {
-                format!(
-                    "Registers in namespace {namespace}, which has not been created (did you mean {id}?)."
-                )
+                format!("Uses namespace {namespace} (did you mean the namespace ID {id}?).")
             }
             Self::Missing { item, suggestion } => {
                 let noun =
@@ -81,11 +102,27 @@ impl ClientFinding {
                 let hint = suggestion.as_ref().map(|it| format!(" ({})", it.hint(&item.name)));
                 format!("{noun} {item} does not exist{}.", hint.unwrap_or_default())
             }
-            Self::Down { item, since_ms: None } => format!("Service {item} has no instances."),
+            Self::Down { item, since_ms: None } => {
+                format!("Service {item} has no usable instance.")
+            }
             Self::Down { item, since_ms: Some(since) } => {
                 format!("Service {item} has been down since {}.", iso8601_seconds(*since))
             }
             Self::Outdated { item } => format!("The client's copy of {item} is outdated."),
+            Self::Deleted { item, user, .. } => {
+                let author = if user.is_empty() { String::new() } else { format!(" by {user}") };
+                format!("Configuration {item} was deleted{author} while clients listened to it.")
+            }
+            Self::Unparsable { item, revision } => format!(
+                "Revision {revision} of configuration {item} has a syntax error, so clients may \
+                 keep their old values."
+            ),
+            Self::EmptyCluster { item, clusters } => format!(
+                "Service {item} has no usable instance in the requested clusters ({clusters})."
+            ),
+            Self::RateLimited { setting } => {
+                format!("Requests are rejected by the rate limit {setting}.")
+            }
         }
     }
 
@@ -110,6 +147,23 @@ impl ClientFinding {
             }
             Self::Missing { suggestion: Some(suggestion), .. } => {
                 format!("If the application needs {}, correct its settings.", suggestion.item)
+            }
+            Self::Deleted { item, .. } => format!(
+                "To restore it, run `quorate config revert {}`. Otherwise restart the clients.",
+                quote(&item.to_string())
+            ),
+            Self::Unparsable { item, .. } => {
+                format!("Correct it, or run `quorate config revert {}`.", quote(&item.to_string()))
+            }
+            Self::EmptyCluster { .. } => {
+                "Correct the application's cluster name, or start an instance in that cluster."
+                    .into()
+            }
+            Self::RateLimited { setting } => {
+                format!("Raise {setting} above the client's largest burst, or reduce its requests.")
+            }
+            Self::Missing { item, .. } if item.kind == ClientItemKind::Config => {
+                "Check the data ID, group and namespace, or publish the configuration.".into()
             }
             Self::Missing { .. } => "Check the name, or start the service's provider.".into(),
             Self::Down { item, .. } => {

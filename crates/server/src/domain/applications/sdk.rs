@@ -5,7 +5,7 @@ const HTTP_LIBRARIES: [(&str, &str); 3] =
     [("Java/", "Java"), ("Python/", "Python"), ("Go-http-client/", "Go")];
 
 /// Returns the language of an SDK or of its HTTP library, or an empty string for another program.
-pub(super) fn language(agent: &str) -> &str {
+pub(crate) fn language(agent: &str) -> &str {
     let library = || HTTP_LIBRARIES.iter().find(|(prefix, _)| agent.starts_with(prefix));
     match agent.strip_prefix("Nacos-") {
         Some(rest) => rest.split(['-', ':']).next().unwrap_or_default(),
@@ -14,7 +14,7 @@ pub(super) fn language(agent: &str) -> &str {
 }
 
 /// Returns whether the agent names an SDK, rather than an HTTP library.
-pub(super) fn is_sdk(agent: &str) -> bool {
+pub(crate) fn is_sdk(agent: &str) -> bool {
     agent.starts_with("Nacos-")
 }
 
@@ -23,17 +23,17 @@ fn version(agent: &str) -> Option<&str> {
 }
 
 /// Shortens `Nacos-Java-Client:v2.4.3` to `Java 2.4.3`.
-pub(super) fn label(agent: &str) -> String {
+pub(crate) fn label(agent: &str) -> String {
     version(agent).map_or_else(|| agent.to_owned(), |it| format!("{} {it}", language(agent)))
 }
 
 /// Returns whether the agent can be an SDK that connects over gRPC after its login.
-pub(super) fn may_use_grpc(agent: &str) -> bool {
+pub(crate) fn may_use_grpc(agent: &str) -> bool {
     !language(agent).is_empty()
         && version(agent).is_none_or(|it| !it.starts_with("0.") && !it.starts_with("1."))
 }
 
 /// Returns whether the agent is the CLI or a browser.
-pub(super) fn is_operator_tool(agent: &str) -> bool {
+pub(crate) fn is_operator_tool(agent: &str) -> bool {
     agent.starts_with("quorate/") || agent.starts_with("Mozilla/")
 }

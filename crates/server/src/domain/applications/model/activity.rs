@@ -1,0 +1,317 @@
+//! The facts about this node's recent clients that no connection or index retains.
+
+use std::collections::{HashMap, HashSet};
+use std::hash::{BuildHasher as _, Hash};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use quorate_core::ip;
+use quorate_core::long_poll::PolledKey;
+use quorate_core::naming::{ChangeCause, ClientId, ServiceKey};
+use quorate_core::subscribe::AllWaiters;
+use quorate_raft::node::Node;
+
+use super::facts::{ChannelFacts, ChannelHistory, FactStore, registrant_id};
+use super::report::{
+    ChannelKind, ClientChannel, Contact, ContactKind, ContactTimes, RECENT_REQUEST_MS,
+};
+use crate::codec::fast_hash::FastHash;
+use crate::domain::applications::client_identity::ClientIdentity;
+use crate::domain::applications::finding::ClientFinding;
+use crate::domain::applications::sdk;
+use crate::platform::clock;
+use crate::platform::recent_map::RecentMap;
+
+/// Maximum number of entries in each table.
+const MAX_ENTRIES: usize = 40_000;
+/// Time for which a login is checked. Java clients log in every 9 minutes.
+const LOGIN_WINDOW_MS: u64 = 15 * 60_000;
+/// Interval at which the HTTP requests of one client are recorded.
+pub(crate) const REQUEST_INTERVAL_MS: u64 = 5000;
+/// Time without a long poll after which the next one is that of a new process.
+const POLL_GAP_MS: u64 = 60_000;
+const REQUEST_SLOTS: u64 = 16_384;
+
+type ActivityTable<K, V> = Mutex<RecentMap<K, V, MAX_ENTRIES>>;
+
+#[derive(Debug)]
+pub(crate) struct ClientActivity {
+    pub(super) started_ms: u64,
+    contacts: ActivityTable<Contact, ContactTimes>,
+    /// The last long poll of each client, by the hash of what the watch index knows about a poll.
+    polls: FactStore<16>,
+    closed: FactStore<16>,
+    /// The closed connections that only sent a name. They need no credentials, so they are apart.
+    closed_idle: FactStore<1>,
+    /// The time of each client's last request above a rate limit, by the name of the setting.
+    rate_limited: Mutex<RecentMap<(ClientIdentity, ChannelKind, &'static str), u64, 2000>>,
+    /// Hashes of the clients that were recorded in this interval, so that most requests take no lock.
+    recorded: Box<[AtomicU64]>,
+    hasher: FastHash,
+}
+
+impl ClientActivity {
+    pub(crate) fn new() -> Self {
+        Self {
+            started_ms: clock::unix_ms(),
+            contacts: Mutex::default(),
+            polls: FactStore::default(),
+            closed: FactStore::default(),
+            closed_idle: FactStore::default(),
+            rate_limited: Mutex::default(),
+            recorded: (0..REQUEST_SLOTS).map(AtomicU64::new).collect(),
+            hasher: FastHash::default(),
+        }
+    }
+
+    fn record(&self, kind: ContactKind, address: &str, user: &str, agent: &str) {
+        let client = ClientIdentity::new(&ip::canonical(address), "", user, agent);
+        let last_ms = clock::unix_ms();
+        self.contacts.lock().update(Contact { kind, client }, |before| {
+            let series = before.filter(|it| it.last_ms + LOGIN_WINDOW_MS > last_ms);
+            ContactTimes { first_ms: series.map_or(last_ms, |it| it.first_ms), last_ms }
+        });
+    }
+
+    /// Records a login, if it can be that of an SDK. `user` must be empty or an existing user.
+    pub(crate) fn record_login(&self, address: IpAddr, user: &str, agent: &str, is_accepted: bool) {
+        if !sdk::language(agent).is_empty() {
+            let kind = if is_accepted { ContactKind::Login } else { ContactKind::FailedLogin };
+            self.record(kind, &address.to_string(), user, agent);
+        }
+    }
+
+    /// Records that a client works over HTTP, so that it needs no gRPC connection.
+    pub(crate) fn record_request(&self, address: IpAddr, user: &str, agent: &str) {
+        if self.is_due((address, user, agent)) && !sdk::is_operator_tool(agent) {
+            self.record(ContactKind::HttpRequest, &address.to_string(), user, agent);
+        }
+    }
+
+    /// Returns true for a sender's first request in each interval.
+    fn is_due(&self, sender: impl Hash) -> bool {
+        let hash = self.hasher.hash_one((sender, clock::unix_ms() / REQUEST_INTERVAL_MS));
+        let slot = usize::try_from(hash % REQUEST_SLOTS).ok().and_then(|at| self.recorded.get(at));
+        slot.is_some_and(|it| {
+            it.load(Ordering::Relaxed) != hash && it.swap(hash, Ordering::Relaxed) != hash
+        })
+    }
+
+    /// Records a request that the rate limit `setting` has rejected.
+    pub(crate) fn record_rate_limit(
+        &self,
+        client: ClientIdentity,
+        kind: ChannelKind,
+        setting: &'static str,
+    ) {
+        if self.is_due((&client, setting)) && !sdk::is_operator_tool(&client.sdk) {
+            self.rate_limited.lock().update((client, kind, setting), |_| clock::unix_ms());
+        }
+    }
+
+    pub(super) fn rate_limited(&self, now_ms: u64) -> Vec<ClientChannel> {
+        let all = self.rate_limited.lock();
+        let recent = all.iter().filter(|(_, ms)| **ms + RECENT_REQUEST_MS >= now_ms);
+        let channels = recent.map(|((client, kind, setting), ms)| ClientChannel {
+            finding: Some(Box::new(ClientFinding::RateLimited { setting: (*setting).to_owned() })),
+            opened_ms: *ms,
+            ..ClientChannel::new(*kind, client.clone(), *ms)
+        });
+        channels.collect()
+    }
+
+    /// Records the end of a gRPC connection.
+    pub(crate) fn record_disconnect(&self, mut facts: ChannelFacts) {
+        let (channel, now_ms) = (&mut facts.channel, clock::unix_ms());
+        for address in channel.addresses() {
+            self.record(
+                ContactKind::Connection,
+                address,
+                &channel.identity.user,
+                &channel.identity.sdk,
+            );
+        }
+        (channel.kind, channel.closed_ms, channel.last_ms) =
+            (ChannelKind::Closed, Some(now_ms), now_ms);
+        facts.labels = None;
+        facts.history.configs.shrink_to_fit();
+        if facts.history.has_looked_up || facts.items().next().is_some() {
+            self.closed.insert(facts.channel.id, facts);
+        } else if !facts.channel.identity.application.is_empty() {
+            self.closed_idle.insert(facts.channel.id, facts);
+        }
+    }
+
+    pub(super) fn closed(&self, now_ms: u64) -> Vec<Arc<ChannelFacts>> {
+        self.closed
+            .all(now_ms)
+            .into_iter()
+            .chain(self.closed_idle.all(now_ms))
+            .map(|(_, it)| it)
+            .collect()
+    }
+
+    /// Records a long poll's authorized keys. The watch index has neither its user nor its SDK.
+    pub(crate) fn record_poll<'a>(
+        &self,
+        client: ClientIdentity,
+        keys: impl Iterator<Item = &'a PolledKey>,
+    ) {
+        let (mut history, now_ms) = (ChannelHistory::default(), clock::unix_ms());
+        keys.for_each(|it| history.listen(&it.key, it.md5.digest(), None));
+        if history.configs.is_empty() {
+            return;
+        }
+        let id = self.poll_id(&client, &history);
+        let earlier = self.polls.get(id).filter(|it| it.channel.last_ms + POLL_GAP_MS > now_ms);
+        let opened_ms = earlier.map_or(now_ms, |it| it.channel.opened_ms);
+        let channel = ClientChannel {
+            opened_ms,
+            ..ClientChannel::new(ChannelKind::HttpRequests, client, now_ms)
+        };
+        self.polls.insert(id, ChannelFacts { channel, history, ..ChannelFacts::default() });
+    }
+
+    /// Returns the held long polls, and as requests the last poll of each client that has none.
+    pub(super) fn poll_channels(
+        &self,
+        node: &Node,
+        select: &dyn Fn(&ChannelFacts) -> bool,
+    ) -> Vec<ChannelFacts> {
+        let waiters = AllWaiters { polls: node.polls(), subscribers: node.subscribers() };
+        let (now_ms, mut held) = (clock::unix_ms(), HashMap::new());
+        let recorded: HashMap<_, _> = self.polls.all(now_ms).into_iter().collect();
+        if recorded.is_empty() {
+            return Vec::new();
+        }
+        node.watch_index().all_listeners(&mut |key, waiter, md5| {
+            if AllWaiters::is_poll(waiter) {
+                // A long poll can end during the scan, and another client's poll can reuse its number.
+                waiters.with_labels(waiter, |labels| {
+                    let new = || (labels.clone(), ChannelHistory::default());
+                    let (own, history) = held.entry(waiter.number()).or_insert_with(new);
+                    if *own == *labels {
+                        history.listen(key, md5.digest(), None);
+                    }
+                });
+            }
+        });
+        let (mut all, mut seen) = (Vec::new(), HashSet::new());
+        for (labels, history) in held.into_values() {
+            let sender = ClientIdentity::new(labels.ip(), labels.app().unwrap_or(""), "", "");
+            let id = self.poll_id(&sender, &history);
+            let (identity, opened_ms) = recorded
+                .get(&id)
+                .map_or((sender, 0), |it| (it.channel.identity.clone(), it.channel.opened_ms));
+            let channel = ClientChannel {
+                opened_ms,
+                ..ClientChannel::new(ChannelKind::LongPoll, identity, now_ms)
+            };
+            seen.insert(id);
+            all.extend(
+                Some(ChannelFacts {
+                    channel,
+                    history,
+                    labels: Some(labels),
+                    ..ChannelFacts::default()
+                })
+                .filter(select),
+            );
+        }
+        let past = recorded.iter().filter(|(id, it)| !seen.contains(*id) && select(it));
+        all.extend(past.map(|(_, it)| ChannelFacts::clone(it)));
+        all
+    }
+
+    fn poll_id(&self, client: &ClientIdentity, history: &ChannelHistory) -> u64 {
+        let sender = self.hasher.hash_one((&client.address, &client.application));
+        history.configs.keys().fold(sender, |hash, key| hash ^ self.hasher.hash_one(key))
+    }
+
+    /// Returns the recent contacts. An SDK's HTTP request stays relevant for longer, because a 1.x
+    /// client can read once and then only renew its login.
+    pub(super) fn contacts(&self) -> Vec<(Contact, ContactTimes)> {
+        let since_ms = clock::unix_ms().saturating_sub(LOGIN_WINDOW_MS);
+        let contacts = self.contacts.lock();
+        let relevant = contacts.iter().filter(|(Contact { kind, client }, times)| {
+            times.last_ms >= since_ms
+                || *kind == ContactKind::HttpRequest && !sdk::language(&client.sdk).is_empty()
+        });
+        relevant.map(|(contact, times)| (contact.clone(), *times)).collect()
+    }
+}
+
+/// The senders and the ends of the instances that are registered over HTTP.
+#[derive(Debug, Default)]
+pub(crate) struct HttpRegistrants(FactStore<16>);
+
+/// Returns the channel of an instance whose sender is unknown.
+fn instance_channel(id: u64, service: &ServiceKey, ip: &str) -> ChannelFacts {
+    let channel =
+        ClientChannel::new(ChannelKind::Heartbeats, ClientIdentity::new(ip, "", "", ""), 0);
+    let channel = ClientChannel { id, omits_name: true, ..channel };
+    ChannelFacts { channel, registered: vec![service.clone()], ..ChannelFacts::default() }
+}
+
+impl HttpRegistrants {
+    /// Records a registration, a deregistration, or that heartbeats have expired or resumed.
+    pub(crate) fn record(
+        &self,
+        service: &ServiceKey,
+        (ip, port): (&str, u16),
+        cause: ChangeCause,
+        sender: Option<ClientIdentity>,
+    ) {
+        let (id, now_ms) =
+            (registrant_id(&ClientId::for_address(ip, port), service), clock::unix_ms());
+        let earlier = self.0.get(id).filter(|_| cause != ChangeCause::ClientRequest);
+        let mut facts =
+            earlier.map_or_else(|| instance_channel(id, service, ip), Arc::unwrap_or_clone);
+        let channel = &mut facts.channel;
+        if let Some(mut sender) =
+            sender.filter(|it| channel.opened_ms == 0 && !sdk::is_operator_tool(&it.sdk))
+        {
+            channel.source =
+                Some(std::mem::replace(&mut sender.address, channel.identity.address.clone()));
+            channel.identity = sender;
+        }
+        channel.last_ms = now_ms;
+        if cause == ChangeCause::ClientRequest {
+            channel.opened_ms = now_ms;
+        } else {
+            channel.closed_ms = channel
+                .closed_ms
+                .or(Some(now_ms))
+                .filter(|_| cause != ChangeCause::HeartbeatResumed);
+        }
+        if cause == ChangeCause::Deregistered {
+            facts.history.deregister(service);
+        }
+        self.0.insert(id, facts);
+    }
+
+    /// Returns the instances that this node owns, and those whose end it has seen.
+    pub(super) fn channels(&self, node: &Node, now_ms: u64) -> impl Iterator<Item = ChannelFacts> {
+        let mut recorded: HashMap<_, _> = self.0.all(now_ms).into_iter().collect();
+        let (local_set, mut all) = (node.naming().local_set(), Vec::new());
+        for (client, set, service, instances) in node.naming().published(None) {
+            let Some(instance) =
+                instances.first().filter(|_| set == local_set && client.uses_heartbeats())
+            else {
+                continue;
+            };
+            let id = registrant_id(&client, &service);
+            let known = recorded.remove(&id).map(Arc::unwrap_or_clone);
+            let mut facts = known.unwrap_or_else(|| instance_channel(id, &service, &instance.ip));
+            if instance.healthy {
+                (facts.channel.closed_ms, facts.channel.last_ms) = (None, now_ms);
+                facts.history.deregistered.clear();
+            }
+            all.push(facts);
+        }
+        let ended = recorded.into_values().filter(|it| it.channel.closed_ms.is_some());
+        all.into_iter().chain(ended.map(Arc::unwrap_or_clone))
+    }
+}

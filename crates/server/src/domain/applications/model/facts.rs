@@ -1,0 +1,247 @@
+//! The facts that a node keeps about each channel, also after it has closed.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, Hash};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use quorate_core::content::Md5;
+use quorate_core::key::GroupKey;
+use quorate_core::model::gray::ClientLabels;
+use quorate_core::naming::{ClientId, ServiceKey};
+
+use super::report::{ChannelKind, ClientChannel, HeldVersion};
+use crate::codec::fast_hash::FastHash;
+use crate::domain::applications::usage::ReadVersion;
+use crate::platform::clock;
+
+/// Time for which the facts of a closed channel are kept.
+const RETENTION_MS: u64 = 3_600_000;
+/// Maximum number of configs that a connection remembers without listening to them.
+const MAX_READS: usize = 128;
+/// Maximum number of services that a connection remembers after deregistering them.
+const MAX_DEREGISTERED: usize = 16;
+/// Estimated memory of an item, without its name.
+const ITEM_BYTES: usize = 128;
+
+/// Returns the [`ClientChannel::id`] of a connection.
+pub(crate) fn connection_id(id: &str) -> u64 {
+    FastHash::UNSEEDED.hash_one(id)
+}
+
+/// Returns the [`ClientChannel::id`] of the channel on which a client registers a service.
+pub(crate) fn registrant_id(client: &ClientId, service: &ServiceKey) -> u64 {
+    let own = if client.uses_heartbeats() { FastHash::UNSEEDED.hash_one(service) } else { 0 };
+    connection_id(client.as_str()) ^ own
+}
+
+/// A channel's use of one config.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ConfigFacts {
+    pub(super) held: HeldVersion,
+    /// The time of the first read of the held content, or 0.
+    pub(super) since_ms: u64,
+    pub(super) is_listening: bool,
+}
+
+/// What a channel has read and deregistered. Each connection has its own lock for it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ChannelHistory {
+    pub(crate) configs: HashMap<GroupKey, ConfigFacts, FastHash>,
+    listeners: usize,
+    has_read: bool,
+    /// Whether it has queried a service. The usage records have the names.
+    pub(crate) has_looked_up: bool,
+    pub(super) is_resumed: bool,
+    pub(crate) deregistered: Vec<ServiceKey>,
+    pub(super) deregistered_ms: Option<u64>,
+}
+
+impl ChannelHistory {
+    /// Records a read. A repeated one allocates nothing.
+    pub(crate) fn read(&mut self, key: &GroupKey, found: Option<ReadVersion>) {
+        self.has_read = true;
+        let (md5, revision) = (found.map(|it| it.md5.0), found.map_or(0, |it| it.revision));
+        if let Some(ConfigFacts { held, since_ms, .. }) = self.configs.get_mut(key) {
+            if held.md5 != md5 {
+                held.is_initial &= *since_ms == 0;
+                held.is_update = !held.is_initial;
+                (held.md5, *since_ms) = (md5, clock::unix_ms());
+            }
+            held.revision = revision;
+        } else if self.configs.len() < self.listeners + MAX_READS {
+            let held = HeldVersion { md5, revision, is_initial: true, ..HeldVersion::default() };
+            let facts = ConfigFacts { held, since_ms: clock::unix_ms(), is_listening: false };
+            self.configs.insert(key.clone(), facts);
+        }
+    }
+
+    /// Records a listener that has the content `sent`, and should have `current`.
+    pub(crate) fn listen(&mut self, key: &GroupKey, sent: Option<Md5>, current: Option<Md5>) {
+        let facts = self.configs.entry(key.clone()).or_insert_with(|| {
+            self.is_resumed |= sent.is_some() && !self.has_read;
+            // The Python and Go SDKs can listen without content, and then read.
+            let is_initial = sent.is_none() && current.is_some();
+            let held = HeldVersion { is_initial, ..HeldVersion::default() };
+            ConfigFacts { held, ..ConfigFacts::default() }
+        });
+        // A request with an outdated MD5 can overtake the response to a read.
+        let md5 = sent.map(|it| it.0);
+        if md5 != facts.held.md5 && (facts.since_ms == 0 || sent == current) {
+            (facts.held, facts.since_ms) = (HeldVersion { md5, ..HeldVersion::default() }, 0);
+        }
+        self.listeners += usize::from(!facts.is_listening);
+        (facts.is_listening, facts.held.has_listened) = (true, true);
+    }
+
+    pub(crate) fn unlisten(&mut self, key: &GroupKey) {
+        let Some(facts) = self.configs.get_mut(key) else { return };
+        self.listeners -= usize::from(std::mem::take(&mut facts.is_listening));
+        if self.configs.len() > self.listeners + MAX_READS {
+            self.configs.remove(key);
+        }
+    }
+
+    pub(crate) fn deregister(&mut self, service: &ServiceKey) {
+        self.deregistered_ms = Some(clock::unix_ms());
+        if !self.deregistered.contains(service) {
+            self.deregistered.push(service.clone());
+            // Dubbo's interfaces must not displace the service that names the client.
+            self.deregistered.sort_by_key(|it| (it.name().contains(':'), it.clone()));
+            self.deregistered.truncate(MAX_DEREGISTERED);
+        }
+    }
+}
+
+/// A channel of this node with its items.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ChannelFacts {
+    pub(crate) channel: ClientChannel,
+    pub(crate) history: ChannelHistory,
+    pub(crate) registered: Vec<ServiceKey>,
+    /// The subscribed services, each with its cluster filter.
+    pub(crate) subscribed: Vec<(ServiceKey, Box<str>)>,
+    pub(crate) socket: Option<SocketAddr>,
+    /// The labels of an open connection or poll.
+    pub(crate) labels: Option<ClientLabels>,
+}
+
+impl ChannelFacts {
+    /// Iterates over the namespace and the size of each item.
+    pub(super) fn items(&self) -> impl Iterator<Item = (&str, usize)> {
+        let configs = self.history.configs.keys().map(|it| (it.namespace(), it.as_str().len()));
+        let registered = self.registered.iter().chain(&self.history.deregistered).map(|it| (it, 0));
+        let services = registered.chain(self.subscribed.iter().map(|it| (&it.0, it.1.len())));
+        configs.chain(services.map(|(it, more)| (it.namespace(), it.as_str().len() + more)))
+    }
+
+    fn bytes(&self) -> usize {
+        let items: usize = self.items().map(|(_, bytes)| ITEM_BYTES + bytes).sum();
+        size_of::<Self>() + self.channel.identity.bytes() + items
+    }
+}
+
+#[derive(Debug, Default)]
+struct StoredFacts {
+    records: HashMap<u64, Arc<ChannelFacts>>,
+    bytes: usize,
+}
+
+/// The facts of channels, in at most `MIB` MiB. When it is full, the user with the most data loses
+/// the oldest records of its largest namespace.
+#[derive(Debug, Default)]
+pub(crate) struct FactStore<const MIB: usize>(Mutex<StoredFacts>);
+
+impl<const MIB: usize> FactStore<MIB> {
+    pub(super) fn get(&self, id: u64) -> Option<Arc<ChannelFacts>> {
+        self.0.lock().records.get(&id).cloned()
+    }
+
+    pub(super) fn insert(&self, id: u64, facts: ChannelFacts) {
+        let StoredFacts { records, bytes } = &mut *self.0.lock();
+        *bytes += facts.bytes();
+        *bytes -= records.insert(id, Arc::new(facts)).map_or(0, |it| it.bytes());
+        if *bytes <= MIB << 20 {
+            return;
+        }
+        let mut all: Vec<_> = records.iter().map(|(id, it)| (*id, &**it)).collect();
+        all.sort_unstable_by_key(|(_, it)| Reverse(it.channel.last_ms));
+        sort_by_share(&mut all, |it| (&it.channel.identity.user, it.items().next().map(|it| it.0)));
+        sort_by_share(&mut all, |it| &it.channel.identity.user);
+        let mut ids: Vec<_> = all.into_iter().map(|(id, _)| id).collect();
+        while let Some(id) = ids.pop().filter(|_| *bytes > (MIB << 20) / 4 * 3) {
+            *bytes -= records.remove(&id).map_or(0, |it| it.bytes());
+        }
+    }
+
+    /// Removes the expired records, and returns the others.
+    pub(super) fn all(&self, now_ms: u64) -> Vec<(u64, Arc<ChannelFacts>)> {
+        let StoredFacts { records, bytes } = &mut *self.0.lock();
+        let expired = records.extract_if(|_, it| {
+            let is_registered = it.channel.kind == ChannelKind::Heartbeats && it.channel.is_open();
+            !is_registered && it.channel.last_ms + RETENTION_MS < now_ms
+        });
+        *bytes -= expired.map(|(_, it)| it.bytes()).sum::<usize>();
+        records.iter().map(|(id, it)| (*id, Arc::clone(it))).collect()
+    }
+}
+
+/// Sorts records by the memory that their owner uses up to and including them.
+fn sort_by_share<'a, K: Eq + Hash>(
+    all: &mut Vec<(u64, &'a ChannelFacts)>,
+    owner: impl Fn(&'a ChannelFacts) -> K,
+) {
+    let (mut used, mut ranked) = (HashMap::<K, usize>::new(), Vec::new());
+    for (id, facts) in all.drain(..) {
+        let share = used.entry(owner(facts)).or_default();
+        *share += facts.bytes();
+        ranked.push((*share, (id, facts)));
+    }
+    ranked.sort_by_key(|(share, _)| *share);
+    all.extend(ranked.into_iter().map(|(_, record)| record));
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::key::{DataId, Group, NamespaceId};
+
+    use super::*;
+
+    #[test]
+    fn churn_evicts_only_records_of_its_own_team() {
+        let store = FactStore::<1>::default();
+        let insert = |id: u64, user: &str, namespace: &str| {
+            let mut facts = ChannelFacts::default();
+            (facts.channel.identity.user, facts.channel.last_ms) = (user.to_owned(), id);
+            facts.registered.push(ServiceKey::new(namespace, "G", "s").unwrap());
+            store.insert(id, facts);
+        };
+        (0..100).for_each(|id| insert(id, "pay", "prod"));
+        (100..5000).for_each(|id| insert(id, "shop", &id.to_string()));
+        (5000..10_000).for_each(|id| insert(id, "pay", "test"));
+        assert!((0..100).chain([4999, 9999]).all(|id| store.get(id).is_some()));
+        assert!(store.0.lock().bytes <= 1 << 20);
+        assert!(store.all(RETENTION_MS + 10_000).is_empty());
+        assert_eq!(store.0.lock().bytes, 0);
+    }
+
+    #[test]
+    fn content_is_initial_unless_client_had_another() {
+        let (group, name) = (Group::parse("G").unwrap(), DataId::parse("a").unwrap());
+        let key = GroupKey::new(&NamespaceId::public(), &group, &name);
+        let [old, new] = [1, 2].map(|it| Some(Md5([it; 16])));
+        for (sent, current, is_initial) in
+            [(None, new, true), (old, new, false), (None, None, false)]
+        {
+            let mut history = ChannelHistory::default();
+            history.listen(&key, sent, current);
+            history.read(&key, new.map(|md5| ReadVersion { revision: 2, md5 }));
+            assert_eq!(history.configs[&key].held.is_initial, is_initial);
+            assert_eq!(history.is_resumed, sent.is_some());
+            history.read(&key, old.map(|md5| ReadVersion { revision: 3, md5 }));
+            assert!(!history.configs[&key].held.is_initial);
+        }
+    }
+}

@@ -83,7 +83,10 @@ async fn client_has_one_name_everywhere_and_keeps_it_after_crash() {
     auth.cluster.wait_ready().await;
     wait_until_eq(json!(0), async || get(&auth, "clients").await["silentNodes"].clone()).await;
     let readers = run(&auth, "config readers dev/g/a").await;
-    assert_eq!(readers.matches("127.0.3.1").count(), 1, "{readers}");
+    assert!(
+        readers.contains("inventory (inferred)") && !readers.contains("dev (inferred)"),
+        "{readers}"
+    );
 }
 
 #[tokio::test]

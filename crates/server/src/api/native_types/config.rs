@@ -231,7 +231,7 @@ pub struct MaskingInfo {
 /// The response of `GET /quorate/v1/configs/clients`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct ConfigClients {
+pub struct ConfigListenerPage {
     pub total: usize,
     /// Number of clients that have the current content.
     pub current: usize,
@@ -239,7 +239,7 @@ pub struct ConfigClients {
     pub silent_nodes: usize,
     /// Whether `clients` was truncated at the limit.
     pub(crate) is_cut: bool,
-    pub clients: Vec<ConfigClient>,
+    pub clients: Vec<ConfigListenerRow>,
     /// Whether the config does not exist, not even as a gray release.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_missing: bool,
@@ -256,7 +256,7 @@ pub struct ClosestMatch {
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct ConfigClient {
+pub struct ConfigListenerRow {
     pub address: String,
     pub app: String,
     pub(crate) tag: String,

@@ -23,7 +23,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, anyhow, bail};
 use quorate::api::native_types::config::{
-    ChangesResult, ConfigClients, ConfigSummary, MatchList, SearchMatch,
+    ChangesResult, ConfigListenerPage, ConfigSummary, MatchList, SearchMatch,
 };
 use quorate::codec::date::iso8601;
 use quorate::codec::form::encoded;
@@ -197,7 +197,10 @@ impl CommandContext {
     }
 
     /// Returns the clients that listen to a configuration.
-    pub(super) async fn listeners(&self, name: &ResourceName) -> Result<Received<ConfigClients>> {
+    pub(super) async fn listeners(
+        &self,
+        name: &ResourceName,
+    ) -> Result<Received<ConfigListenerPage>> {
         self.server.get_json(&format!("/quorate/v1/configs/clients?{}", name.query("dataId"))).await
     }
 }

@@ -122,17 +122,26 @@ impl<'a> ChannelTraits<'a> {
         })
     }
 
+    /// Returns whether the users and the application names can be those of one process.
+    fn shares_identity(&self, other: &Self) -> bool {
+        let (one, two) = (&self.channel.identity, &other.channel.identity);
+        // A connection has no user until its first request, and an operator's instance has none.
+        let omits_user =
+            |it: &Self| it.channel.identity.user.is_empty() && (it.is_idle() || it.is_instance());
+        let omits_name = |it: &Self, name: &str| {
+            it.channel.identity.application.is_empty()
+                && (it.channel.omits_name || it.service == Some(name))
+        };
+        (one.user == two.user || omits_user(self) || omits_user(other))
+            && (one.application == two.application
+                || omits_name(self, &two.application)
+                || omits_name(other, &one.application))
+    }
+
     /// Returns whether no fact shows that the channels belong to different processes.
     fn is_compatible(&self, other: &Self) -> bool {
         let either = |test: fn(&Self) -> bool| test(self) || test(other);
         let (one, two) = (&self.channel.identity, &other.channel.identity);
-        // A connection has no user until its first request, and an operator's instance has none.
-        let has_user = one.user == two.user
-            || either(|it| {
-                it.channel.identity.user.is_empty() && (it.is_idle() || it.is_instance())
-            });
-        let has_name = one.application == two.application
-            || either(|it| it.channel.identity.application.is_empty() && it.channel.omits_name);
         // Java 1.x sends the JDK's version with config requests, and any process can use plain HTTP.
         let has_sdk = || {
             let language = sdk::language(&one.sdk);
@@ -154,8 +163,7 @@ impl<'a> ChannelTraits<'a> {
             self.channel.opened_ms <= other.closed_ms && other.channel.opened_ms <= self.closed_ms;
         overlaps
             && !either(|it| it.channel.kind == ChannelKind::Login)
-            && has_user
-            && has_name
+            && self.shares_identity(other)
             && has_sdk()
             && has_namespace()
     }
@@ -174,7 +182,9 @@ impl<'a> ChannelTraits<'a> {
             config.is_idle() || self.service.is_none(),
             is_apart || is_early || gap > TRANSITION_MS,
         ];
-        let is_stranger = lacks_name && is_early && gap > TRANSITION_MS && !self.is_instance();
+        let has_outlived = self.channel.last_ms.saturating_sub(config.closed_ms) > TRANSITION_MS;
+        let is_stranger =
+            !self.is_instance() && (has_outlived || lacks_name && is_early && gap > TRANSITION_MS);
         (!is_stranger).then_some((doubts, if is_early { TOGETHER_MS + 10 * gap } else { gap }))
     }
 }
@@ -323,14 +333,16 @@ impl ChannelLinks {
                     && channel.is_compatible(host)
             });
             let mut hosts: Vec<_> = hosts.collect();
-            // Two connections for the same config are two processes.
-            if !hosts.is_empty() && (is_grpc || channel.is_primary) {
-                let twins = near().filter(|it| {
-                    it.channel.kind != ChannelKind::HttpRequests
-                        && !it.configs.is_disjoint(&channel.configs)
-                });
-                let twins: BTreeSet<_> = twins.map(|it| self.root(it.index)).collect();
-                hosts.retain(|it| !twins.contains(&self.root(it.index)));
+            // The channel must fit the whole process, which has one connection for each config.
+            let conflicts = near().filter(|it| {
+                let is_twin = (is_grpc || channel.is_primary)
+                    && it.channel.kind != ChannelKind::HttpRequests
+                    && !it.configs.is_disjoint(&channel.configs);
+                is_twin || !channel.shares_identity(it)
+            });
+            if !hosts.is_empty() {
+                let conflicts: BTreeSet<_> = conflicts.map(|it| self.root(it.index)).collect();
+                hosts.retain(|it| !conflicts.contains(&self.root(it.index)));
             }
             let services: BTreeSet<_> = hosts.iter().filter_map(|it| it.service).collect();
             if services.len() > 1 {

@@ -8,7 +8,7 @@ use super::clients::closest_match;
 use super::configs::ROW_LIMITS;
 use super::{ViewParameters, bad_request};
 use crate::api::http::response::EarlyResponse;
-use crate::api::native_types::config::{ConfigClient, ConfigClients, ConfigName};
+use crate::api::native_types::config::{ConfigListenerPage, ConfigListenerRow, ConfigName};
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::domain::ListSlice;
@@ -35,7 +35,7 @@ pub(super) async fn handle(
     let is_missing = listener_clients::is_missing(&app.node, &key);
     let suggestion =
         if is_missing && all.total > 0 { closest_match(app, caller, &key).await? } else { None };
-    Ok(json!(ConfigClients {
+    Ok(json!(ConfigListenerPage {
         total: all.total,
         current: all.current,
         silent_nodes: unreachable_nodes,
@@ -63,7 +63,7 @@ struct ListenerRow {
     #[serde(flatten)]
     config: ConfigName,
     #[serde(flatten)]
-    client: ConfigClient,
+    client: ConfigListenerRow,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_missing: bool,
 }
@@ -95,8 +95,11 @@ pub(super) async fn at_address(
     }))
 }
 
-fn row(ConfigListener { node, client, .. }: ConfigListener, facts: ListenerFacts) -> ConfigClient {
+fn row(
+    ConfigListener { node, client, .. }: ConfigListener,
+    facts: ListenerFacts,
+) -> ConfigListenerRow {
     let ListeningClient { address, app, tag, polls, md5, is_current } = client;
     let protocol = if polls { "http" } else { "grpc" }.to_owned();
-    ConfigClient { address, app, tag, protocol, node, md5, is_current, facts }
+    ConfigListenerRow { address, app, tag, protocol, node, md5, is_current, facts }
 }

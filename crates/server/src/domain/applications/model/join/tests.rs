@@ -78,6 +78,7 @@ fn end_follows_from_both_connections() {
     let moved = || naming().closed(9000).with(|it| it.is_moved = true);
     check(&[config().closed(9000), moved()], "web Moved");
     check(&[config(), moved()], "web");
+    check(&[config().closed(9000), naming().with(|it| it.last_ms = 90_000)], "- NeverRegistered");
     check(&[config(), naming().closed(9000), open(9500, Registers, "web")], "web");
     check(&[config(), naming(), open(3000, Reads, "a.yml").closed(4000)], "web, - NeverRegistered");
 }

@@ -7,4 +7,5 @@ export const isExternalUser = (user: string): boolean => user.includes(" ");
 export const displayName = (user: string): string => user.replace(/^(\S+ .+) \([^()]+\)$/, "$1");
 
 /** Returns the author's display name, or the client address for an anonymous write. */
-export const author = ({ user, address }: { user: string; address: string }): string => displayName(user) || address;
+export const author = ({ user, address }: { user: string | null; address: string | null }): string =>
+  displayName(user ?? "") || (address ?? "");

@@ -40,10 +40,13 @@ export function t(key: MessageKey, values: Record<string, string | number> = {})
   });
 }
 
+/** Returns the message for a code of the server, or `fallback` for the code of a newer release. */
+export const translateCode = (key: string, fallback: string, values?: Record<string, string | number>): string =>
+  Object.hasOwn(loaded.value?.messages ?? {}, key) ? t(key as MessageKey, values) : fallback;
+
 /** Returns the server's own text in English, where it is the most specific, and else the message for its code. */
 export function translateServerText(text: string, key: string, values?: Record<string, string | number>): string {
-  const isKnown = Object.hasOwn(loaded.value?.messages ?? {}, key);
-  return language.value === "en" || !isKnown ? text : t(key as MessageKey, values);
+  return language.value === "en" ? text : translateCode(key, text, values);
 }
 
 const locale = computed(() => (language.value === "zh" ? "zh-CN" : "en"));

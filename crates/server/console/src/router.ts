@@ -67,6 +67,8 @@ export const queryParam = (name: string): string => currentUrl.value.searchParam
 export const PUBLIC = "public";
 export const DEFAULT_GROUP = "DEFAULT_GROUP";
 export const namespace = computed(() => queryParam("ns") || PUBLIC);
+/** The namespace to which `here` limits a page that otherwise covers all namespaces. */
+export const scope = computed(() => (queryParam("here") === "" ? undefined : namespace.value));
 
 /** Returns the URL of a page, in the current namespace unless `query` sets `ns`. */
 export function href(to: PageName, query: QueryParams = {}): string {

@@ -86,7 +86,7 @@ export async function getAgent({ namespace, name }: AiKey, version: string, opti
 export async function listAgentEndpoints(key: AiKey, version: string, signal: AbortSignal): Promise<JsonObject[]> {
   const params = { namespace: key.namespace, name: key.name, version };
   const response = await requestJson("GET", "/quorate/v1/agent-cards/endpoints", { params, signal });
-  return (response as { endpoints: JsonObject[] }).endpoints;
+  return response.endpoints;
 }
 
 export interface AgentWrite {

@@ -1,6 +1,7 @@
 // Audit log API: queries and integrity verification.
 
 import { requestJson } from "./client.ts";
+import type { Schemas } from "./schema.ts";
 
 const PATH = "/quorate/v1/audit";
 
@@ -40,24 +41,7 @@ export const ACTIONS = [
   "access import",
 ];
 
-export interface AuditRecord {
-  timeMs: number;
-  /** ID of the node that handled the request. Empty for config changes, which come from the history. */
-  node: string;
-  /** Empty for an unauthenticated caller. */
-  user: string;
-  /** ID of the password or API token that was used. */
-  credential?: string;
-  address: string;
-  client?: string;
-  action: string;
-  resource: string;
-  /** Set if a config change applied only to this gray release. */
-  grayName?: string;
-  outcome: Outcome;
-  /** Number of identical events within a minute. */
-  count: number;
-}
+export type AuditRecord = Schemas["Audit"]["records"][number];
 
 /** Empty strings match every record. */
 export interface AuditFilter {
@@ -91,12 +75,7 @@ export async function queryAuditLog(
 ): Promise<AuditPage> {
   const criteria = Object.fromEntries(Object.entries(filter).filter(([, value]) => value !== ""));
   const params = { ...criteria, limit: PAGE_SIZE, after };
-  const { records, next, isCut, silentNodes } = (await requestJson("GET", PATH, { params, signal })) as {
-    records: AuditRecord[];
-    next?: string;
-    isCut: boolean;
-    silentNodes: number;
-  };
+  const { records, next, isCut, silentNodes } = await requestJson("GET", PATH, { params, signal });
   if (records.length === 0 && next !== undefined && silentNodes === 0) return queryAuditLog(filter, next, signal);
   return {
     records: records.toReversed(),
@@ -106,11 +85,7 @@ export async function queryAuditLog(
   };
 }
 
-export interface ChainCheck {
-  /** Number of valid records, up to the first fault. */
-  records: number;
-  fault?: string | null;
-}
+export type ChainCheck = Schemas["AuditCheck"]["changes"];
 
 export interface AuditVerification {
   replicated: ChainCheck;
@@ -120,10 +95,6 @@ export interface AuditVerification {
 
 /** Verifies the hash chains of the replicated log and of each node's files. */
 export async function verifyAuditLog(signal?: AbortSignal): Promise<AuditVerification> {
-  const { changes, nodes, silentNodes } = (await requestJson("GET", `${PATH}/check`, { signal })) as {
-    changes: ChainCheck;
-    nodes: AuditVerification["nodes"];
-    silentNodes: number;
-  };
+  const { changes, nodes, silentNodes } = await requestJson("GET", `${PATH}/check`, { signal });
   return { replicated: changes, nodes, unreachableNodes: silentNodes };
 }

@@ -2,6 +2,7 @@
 
 import { t } from "../i18n.ts";
 import { download, isNotFound, requestJson } from "./client.ts";
+import type { ResponseOf } from "./schema.ts";
 
 const PATH = "/quorate/v1/backup";
 /** Size of each range request. The server allows up to 8 MiB. */
@@ -21,7 +22,7 @@ export async function downloadBackup(
   onProgress: (progress: BackupProgress) => void,
   signal: AbortSignal,
 ): Promise<Blob> {
-  const { name, sizeBytes } = (await requestJson("POST", PATH, { signal })) as { name: string; sizeBytes: number };
+  const { name, sizeBytes } = await requestJson("POST", PATH, { signal });
   const ranges: Blob[] = [];
   let offset = 0;
   while (offset < sizeBytes) {
@@ -38,42 +39,12 @@ export async function downloadBackup(
   return new Blob(ranges, { type: "application/octet-stream" });
 }
 
-export interface StoredBackup {
-  name: string;
-  url: string;
-  time: number;
-  revision: number;
-  sizeBytes: number;
-  /** `null` if the backup is not encrypted. */
-  keyId: string | null;
-}
-
-interface EnabledSchedule {
-  enabled: true;
-  destination: string;
-  intervalMs: number;
-  keep: number;
-  keepDaily: number;
-  /** In the past while a backup is due or running. */
-  nextRunAt: number | null;
-  isRequested: boolean;
-  isOverdue: boolean;
-  /** The newest backup that was read back and verified. */
-  lastSuccess: StoredBackup | null;
-  /** Cleared by a success. */
-  lastFailure: { time: number; node: string; message: string } | null;
-  consecutiveFailures: number;
-  retentionWarning: string | null;
-  /** Newest first. `null` unless the destination was listed. */
-  backups: StoredBackup[] | null;
-  listError: string | null;
-}
-
-export type BackupSchedule = EnabledSchedule | { enabled: false };
+export type StoredBackup = NonNullable<BackupSchedule["backups"]>[number];
+export type BackupSchedule = ResponseOf<"GET", "/quorate/v1/backups">;
 
 /** Returns the status of scheduled backups. With `list`, the node also lists the destination, which can be slow. */
-export const getBackupSchedule = async (list: boolean, signal?: AbortSignal): Promise<BackupSchedule> =>
-  (await requestJson("GET", "/quorate/v1/backups", { params: { list }, signal })) as BackupSchedule;
+export const getBackupSchedule = (list: boolean, signal?: AbortSignal): Promise<BackupSchedule> =>
+  requestJson("GET", "/quorate/v1/backups", { params: { list }, signal });
 
 /** Requests an immediate backup from the leader. It does not wait for the result. */
 export async function requestBackup(): Promise<void> {

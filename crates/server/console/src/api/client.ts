@@ -5,6 +5,7 @@ import { sessionCounts, startSession, waitForLogin, user } from "../session.ts";
 import { t } from "../i18n.ts";
 import { type ErrorCode, translateError } from "./error_codes.ts";
 import { deniedMessage } from "./forbidden.ts";
+import type { ResponseOf, Schemas } from "./schema.ts";
 
 type Value = string | number | boolean | undefined;
 
@@ -64,11 +65,7 @@ type Method = "GET" | "POST" | "PUT" | "DELETE";
 export const SESSION_PATH = "/quorate/v1/session";
 
 /** The response of the session and login routes. */
-export interface SessionInfo {
-  user: string | null;
-  /** Identifies the cluster. */
-  cluster: string;
-}
+export type SessionInfo = Schemas["Session"];
 
 function toSearchParams(params: Record<string, Value>): URLSearchParams {
   const sent = new URLSearchParams();
@@ -200,8 +197,12 @@ export async function request(method: Method, route: string, options: Options = 
  *
  * @throws {ApiError} if the request fails
  */
-export async function requestJson(method: Method, path: string, options: Options = {}): Promise<unknown> {
-  return parseJson(await (await request(method, path, options)).text());
+export async function requestJson<M extends Method, Path extends string>(
+  method: M,
+  path: Path,
+  options: Options = {},
+): Promise<ResponseOf<M, Path>> {
+  return parseJson(await (await request(method, path, options)).text()) as ResponseOf<M, Path>;
 }
 
 /**

@@ -3,8 +3,9 @@
 import { t } from "../i18n.ts";
 import type { ContentWarning } from "./content_warnings.ts";
 import { requestJson, requestData } from "./client.ts";
-import { type ConfigKind, noteOmissions } from "./kinds.ts";
+import { noteOmissions } from "./kinds.ts";
 import type { UnusedBasis } from "./observation.ts";
+import type { Schemas } from "./schema.ts";
 
 export interface ConfigKey {
   namespace: string;
@@ -25,20 +26,7 @@ export interface ConfigMetadata {
 }
 
 /** A config in a list, without its content. */
-export interface ConfigSummary extends ConfigKey, ConfigMetadata {
-  kind: ConfigKind;
-  /** `null`, like `bytes`, if the user may see only the masked view. */
-  md5: string | null;
-  /** Numeric ID, used by the export route. */
-  number: string;
-  bytes: number | null;
-  modified: number;
-  user: string;
-  address: string;
-  /** Whether a gray release is active. */
-  hasGray: boolean;
-  mayWrite: boolean;
-}
+export type ConfigSummary = ConfigKey & ConfigMetadata & Omit<WireRow, "dataId" | "time" | "app"> & { modified: number };
 
 export interface Config extends ConfigKey, ConfigMetadata {
   content: string;
@@ -75,24 +63,7 @@ export interface Page<T> {
   items: T[];
 }
 
-interface WireRow {
-  kind: ConfigKind;
-  namespace: string;
-  group: string;
-  dataId: string;
-  type: string;
-  md5: string | null;
-  number: string;
-  bytes: number | null;
-  time: number;
-  user: string;
-  address: string;
-  app: string;
-  tags: string;
-  description: string;
-  hasGray: boolean;
-  mayWrite: boolean;
-}
+type WireRow = Schemas["Configs"]["configs"][number];
 
 interface WireConfig {
   namespaceId: string;
@@ -146,14 +117,10 @@ export async function findConfigs(
   signal?: AbortSignal,
 ): Promise<Page<ConfigSummary> & { unused: UnusedBasis | undefined }> {
   const params = { ...filterParams(filter), skip: page * size, limit: size };
-  const { total, configs, unused } = (await requestJson("GET", LIST, { params, signal })) as {
-    total: number;
-    configs: WireRow[];
-    unused?: UnusedBasis;
-  };
+  const { total, configs, unused } = await requestJson("GET", LIST, { params, signal });
   // An older node ignores the parameter and lists everything.
   if (filter.unused && unused === undefined) throw new Error(t("unusedUnsupported"));
-  return { total, items: configs.map(toSummary), unused };
+  return { total: total ?? 0, items: configs.map(toSummary), unused };
 }
 
 /** Maximum number of rows in one response. */
@@ -165,7 +132,7 @@ export async function findAllConfigs(filter: Filter, signal?: AbortSignal): Prom
   let after: string | undefined;
   do {
     const params = { ...filterParams(filter), limit: MAX_PAGE_SIZE, after };
-    const found = (await requestJson("GET", LIST, { params, signal })) as { configs: WireRow[]; next: string | null };
+    const found = await requestJson("GET", LIST, { params, signal });
     all.push(...found.configs.map(toSummary));
     after = found.next ?? undefined;
   } while (after !== undefined);
@@ -240,7 +207,7 @@ export async function applyChanges(
   const json = { changes: parts.map(toWireChange), note: note || undefined, emergency, endFreeze };
   const response = await requestJson("POST", "/quorate/v1/changes", { json });
   noteOmissions(response);
-  return (response as { revision: number }).revision;
+  return response.revision;
 }
 
 /**
@@ -271,8 +238,7 @@ export async function checkSyntax(
   content: string,
   signal?: AbortSignal,
 ): Promise<SyntaxProblem | undefined> {
-  const response = await requestJson("POST", `${LIST}/check`, { json: { type, content }, signal });
-  const { mistake, warnings = [] } = response as { mistake: SyntaxProblem | null; warnings?: ContentWarning[] };
+  const { mistake, warnings = [] } = await requestJson("POST", `${LIST}/check`, { json: { type, content }, signal });
   return mistake ?? (warnings[0] && { ...warnings[0], warnings });
 }
 

@@ -1,13 +1,9 @@
 // Translates the warnings about likely mistakes in well-formed content.
 
 import { type MessageKey, t } from "../i18n.ts";
+import type { Schemas } from "./schema.ts";
 
-export interface ContentWarning {
-  line: number;
-  column: number;
-  code: string;
-  text: string;
-}
+export type ContentWarning = NonNullable<Schemas["Checked"]["warnings"]>[number];
 
 const MESSAGES: Readonly<Record<string, MessageKey>> = {
   tab: "pitfallTab",

@@ -4,13 +4,9 @@
 import { signal } from "@preact/signals";
 
 import { requestJson, ApiError } from "./client.ts";
+import type { Schemas } from "./schema.ts";
 
-export interface ServerEvents {
-  configs: { namespace: string; group: string; dataId: string }[];
-  services: { namespace: string; group: string; name: string }[];
-  /** Resource kinds that must be refetched in full. */
-  again: ("configs" | "services" | "namespaces" | "members" | "access")[];
-}
+export type ServerEvents = Omit<Schemas["Events"], "next">;
 
 /** Set after the first poll ends, so that data read afterward misses no change event. */
 export const isEventFeedReady = signal(false);
@@ -52,7 +48,7 @@ export async function pollEvents(): Promise<void> {
     addEventListener("visibilitychange", () => document.hidden && controller.abort(), { capture: true, signal: stop });
     try {
       const response = await requestJson("GET", "/quorate/v1/events", { params: { after }, signal: stop });
-      const { next, ...events } = response as ServerEvents & { next: string };
+      const { next, ...events } = response;
       after = next;
       backoffMs = MIN_BACKOFF_MS;
       // Page requests probably failed during the outage too, so refetch everything.

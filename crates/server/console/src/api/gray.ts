@@ -4,36 +4,20 @@ import { addressSpellings, canonicalAddress } from "../client_addresses.ts";
 import { isNotFound, requestData, requestJson } from "./client.ts";
 import { type ConfigKey, type ConfigVersion, keyParams, nacosKeyParams } from "./configs.ts";
 import type { CursorPage } from "./history.ts";
+import type { Schemas } from "./schema.ts";
 
 /** Selects clients by IP address, by tag or by an expression over their connection labels. */
 export type GrayTarget = { addresses: string[] } | { tag: string } | { labels: string };
 
-export interface GrayRelease extends ConfigKey {
-  /** `beta` for the release by address, `tag_` and the tag, or `labels_` and the expression. */
-  name: string;
-  target: GrayTarget;
-  /** `null` if the user may see only the masked view. */
-  md5: string | null;
-  revision: number;
-  time: number;
-  user: string;
-  address: string;
-  mayWrite: boolean;
-}
+export type GrayRelease = ConfigKey &
+  Omit<Schemas["GrayRelease"], "dataId" | "addresses" | "tag" | "labels"> & { target: GrayTarget };
 
 export interface GrayVersion extends GrayRelease {
   content: string;
   encryptedDataKey: string;
 }
 
-type Wire<T> = Omit<T, "id" | "target"> & {
-  dataId: string;
-  addresses: string[] | null;
-  tag: string | null;
-  labels?: string;
-};
-
-function toRelease({ dataId, addresses, tag, labels, ...same }: Wire<GrayRelease>): GrayRelease {
+function toRelease({ dataId, addresses, tag, labels, ...same }: Schemas["GrayRelease"]): GrayRelease {
   if (labels !== undefined) return { ...same, id: dataId, target: { labels } };
   const target = tag === null ? { addresses: [...new Set(addresses?.map(canonicalAddress))] } : { tag };
   return { ...same, id: dataId, target };
@@ -59,8 +43,7 @@ export async function listGrayReleases(
   after: string | undefined,
   signal?: AbortSignal,
 ): Promise<CursorPage<GrayRelease> & { total: number }> {
-  const found = await requestJson("GET", LIST, { params: { ...filter, after }, signal });
-  const { releases, ...page } = found as { releases: Wire<GrayRelease>[]; next: string | null; total: number };
+  const { releases, ...page } = await requestJson("GET", LIST, { params: { ...filter, after }, signal });
   return { ...page, items: releases.map(toRelease) };
 }
 
@@ -78,7 +61,7 @@ export async function getGrayVersion(
 ): Promise<GrayVersion | undefined> {
   try {
     const params = { ...keyParams(key), name };
-    const wire = (await requestJson("GET", `${LIST}/release`, { params, signal })) as Wire<GrayVersion>;
+    const wire = await requestJson("GET", `${LIST}/release`, { params, signal });
     return { ...toRelease(wire), content: wire.content, encryptedDataKey: wire.encryptedDataKey };
   } catch (error) {
     if (isNotFound(error)) return undefined;

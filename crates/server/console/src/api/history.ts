@@ -3,6 +3,7 @@
 import { requestJson, requestData, isNotFound } from "./client.ts";
 import type { ConfigKey, ConfigVersion } from "./configs.ts";
 import type { ConfigKind } from "./kinds.ts";
+import type { Schemas } from "./schema.ts";
 
 export type Operation =
   | "created"
@@ -29,23 +30,7 @@ export interface Change extends ConfigKey {
   note: string;
 }
 
-interface WireChange {
-  kind: ConfigKind;
-  registryName?: string;
-  id: number;
-  namespace: string;
-  group: string;
-  dataId: string;
-  operation: "create" | "update" | "remove";
-  grayName: string | null;
-  revision: number;
-  time: number;
-  /** Null, like the following fields, if the record is unreadable. */
-  user: string | null;
-  address: string | null;
-  cause: "publish" | Change["cause"] | null;
-  note: string | null;
-}
+type WireChange = Schemas["History"]["records"][number];
 
 const OPERATIONS = { create: "created", update: "updated", remove: "deleted" } as const;
 
@@ -86,8 +71,7 @@ export async function listHistory(
   signal?: AbortSignal,
 ): Promise<CursorPage<Change>> {
   const params = { namespace, group, dataId: id, name, kind, removed: isRemoved, limit: 50, after };
-  const found = await requestJson("GET", "/quorate/v1/history", { params, signal });
-  const { records, next } = found as { records: WireChange[]; next: string | null };
+  const { records, next } = await requestJson("GET", "/quorate/v1/history", { params, signal });
   return { items: records.map(toChange), next };
 }
 
@@ -97,9 +81,8 @@ export async function listRevision(revision: number, signal: AbortSignal): Promi
   let after: string | undefined;
   do {
     const found = await requestJson("GET", "/quorate/v1/history", { params: { revision, limit: 200, after }, signal });
-    const { records, next } = found as { records: WireChange[]; next: string | null };
-    all.push(...records.map(toChange));
-    after = next ?? undefined;
+    all.push(...found.records.map(toChange));
+    after = found.next ?? undefined;
   } while (after !== undefined);
   return all;
 }

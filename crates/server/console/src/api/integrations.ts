@@ -2,19 +2,9 @@
 
 import { translateServerText } from "../i18n.ts";
 import { requestJson } from "./client.ts";
+import type { ResponseOf, Schemas, Sent } from "./schema.ts";
 
-export interface Endpoint {
-  name: string;
-  /** Has `***` in place of tokens. Saving it unchanged keeps the stored URL. */
-  url: string;
-  /** A pattern of the namespaces that may use the endpoint. */
-  namespaces: string;
-  hasAuthorization: boolean;
-  /** The names of the extra headers. */
-  headerNames: string[];
-  /** Whether a header was encrypted with a cluster secret that the nodes no longer have. */
-  isSecretUnreadable: boolean;
-}
+export type Endpoint = Schemas["Endpoint"];
 
 export const WEBHOOK_FORMATS = ["standard", "slack", "dingtalk", "feishu", "wecom"] as const;
 export type WebhookFormat = (typeof WEBHOOK_FORMATS)[number];
@@ -41,36 +31,13 @@ export const EVENT_TYPES = [
   "rollout.conflicted",
 ];
 
-export interface WebhookSettings {
-  endpoint: string;
-  format: WebhookFormat;
-  /** Patterns of event types. Empty selects all, or the default types of a chat format. */
-  types: string[];
-  namespace: string;
-  group: string;
-  dataId: string;
-}
+export type WebhookSettings = Pick<Webhook, "endpoint" | "format" | "types" | "namespace" | "group" | "dataId">;
+export type DeliveryCause = Schemas["DeliveryCause"];
 
-export interface DeliveryCause {
-  code: string;
-  /** The receiver's HTTP status or error code. */
-  response: string | null;
-}
-
-export const explainDeliveryError = (error: string, cause: DeliveryCause | null | undefined): string =>
+export const explainDeliveryError = (error: string, cause: DeliveryCause | undefined): string =>
   translateServerText(error, `webhookError_${cause?.code}`, { response: cause?.response ?? "" });
 
-export interface Webhook extends WebhookSettings {
-  name: string;
-  /** `disabled` follows a 410 response or a permanent chat error, and `suspended` a restore from a backup. */
-  state: "active" | "failing" | "disabled" | "suspended";
-  lagSeconds: number;
-  lastDeliveryTime: number | null;
-  lastError: string | null;
-  lastErrorCause?: DeliveryCause | null;
-  failingSince: number | null;
-  isSecretUnreadable: boolean;
-}
+export type Webhook = Schemas["Webhook"];
 
 export interface Integrations {
   endpoints: Endpoint[];
@@ -82,20 +49,14 @@ type Kind = keyof Integrations;
 const pathOf = (kind: Kind, name: string): string => `/quorate/v1/${kind}/${encodeURIComponent(name)}`;
 
 export async function getIntegrations(signal?: AbortSignal): Promise<Integrations> {
-  const list = async <K extends Kind>(kind: K) =>
-    ((await requestJson("GET", `/quorate/v1/${kind}`, { signal })) as Integrations)[kind];
-  const [endpoints, webhooks] = await Promise.all([list("endpoints"), list("webhooks")]);
+  const [{ endpoints }, { webhooks }] = await Promise.all([
+    requestJson("GET", "/quorate/v1/endpoints", { signal }),
+    requestJson("GET", "/quorate/v1/webhooks", { signal }),
+  ]);
   return { endpoints, webhooks };
 }
 
-export interface EndpointSettings extends Pick<Endpoint, "url" | "namespaces"> {
-  authorization: string | undefined;
-  /** Keeps the stored header. The server allows this only if the URL is unchanged. */
-  keepAuthorization: boolean;
-  headers: Record<string, string>;
-  /** Like `keepAuthorization`, for the extra headers. */
-  keepHeaders: boolean;
-}
+export type EndpointSettings = Sent<Schemas["EndpointDefinition"]>;
 
 export async function saveEndpoint(name: string, json: EndpointSettings): Promise<void> {
   await requestJson("PUT", pathOf("endpoints", name), { json });
@@ -106,7 +67,7 @@ export const saveWebhook = async (
   name: string,
   json: WebhookSettings & { secret: string | undefined },
 ): Promise<string | undefined> =>
-  ((await requestJson("PUT", pathOf("webhooks", name), { json })) as { secret?: string }).secret;
+  ((await requestJson("PUT", pathOf("webhooks", name), { json })) as Webhook).secret;
 
 export async function deleteIntegration(kind: Kind, name: string): Promise<void> {
   await requestJson("DELETE", pathOf(kind, name));
@@ -117,13 +78,13 @@ const act = (name: string, action: string, json: object = {}): Promise<unknown> 
 
 /** Sends a test event. Returns why it was not delivered, or `undefined` if it was. */
 export async function testWebhook(name: string): Promise<string | undefined> {
-  const { error, cause } = (await act(name, "test")) as { error: string | null; cause?: DeliveryCause | null };
+  const { error, cause } = (await act(name, "test")) as ResponseOf<"POST", "/quorate/v1/webhooks/{name}/test">;
   return error === null ? undefined : explainDeliveryError(error, cause);
 }
 
 /** Generates and returns a new signing secret. */
 export const rotateWebhookSecret = async (name: string): Promise<string> =>
-  ((await act(name, "rotate")) as { secret: string }).secret;
+  ((await act(name, "rotate")) as Required<Webhook>).secret;
 
 export async function resumeWebhook(name: string): Promise<void> {
   await act(name, "resume");

@@ -8,14 +8,13 @@ const PATH = "/quorate/v1/login";
 
 /** Returns the names of the issuers that offer browser login. */
 export async function listLoginIssuers(): Promise<string[]> {
-  const response = (await requestJson("GET", PATH, { isAnonymous: true })) as { issuers: string[] } | undefined;
+  const response = await requestJson("GET", PATH, { isAnonymous: true });
   return response?.issuers ?? [];
 }
 
 /** Redirects the browser to the provider's login page. */
 export async function beginOidcLogin(issuer: string): Promise<void> {
-  const response = await requestJson("POST", `${PATH}/begin`, { json: { issuer }, isAnonymous: true });
-  const { address, kept } = response as { address: string; kept: unknown };
+  const { address, kept } = await requestJson("POST", `${PATH}/begin`, { json: { issuer }, isAnonymous: true });
   savePendingLogin(kept);
   location.assign(address);
 }

@@ -1,8 +1,9 @@
 // The kinds of data that are stored as configs, and the reports of what an operation left out.
 
 import { signal } from "@preact/signals";
+import type { Schemas } from "./schema.ts";
 
-export type ConfigKind = "ordinary" | "rules" | "mcp" | "agent" | "migration";
+export type ConfigKind = Schemas["ConfigKind"];
 
 /** The console pages of each kind that belongs to the AI registry. */
 export const REGISTRY_PAGES = {
@@ -21,14 +22,7 @@ const kindsWhere = (isRegistry: boolean): string =>
 /** Values of the `kind` parameter of the config and history lists. */
 export const [ONLY_REGISTRY, WITHOUT_REGISTRY] = [kindsWhere(true), kindsWhere(false)];
 
-export interface Omission {
-  reason: string;
-  namespace: string;
-  /** Empty, like `dataId`, for a whole namespace. */
-  group: string;
-  dataId: string;
-  message: string;
-}
+export type Omission = Schemas["Omission"];
 
 /** The omissions of the last write, until the user dismisses them. */
 export const lastOmissions = signal<Omission[]>([]);

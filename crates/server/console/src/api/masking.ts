@@ -2,24 +2,12 @@
 
 import { isNotFound, requestJson } from "./client.ts";
 import { type ConfigKey, type ConfigMetadata, keyParams } from "./configs.ts";
+import type { Schemas } from "./schema.ts";
 
 /** Names a stored version of a config. */
 export type VersionName = "current" | "absent" | `history:${number}` | `gray:${string}`;
-
-export interface Masking {
-  isMasked: boolean;
-  mayReveal: boolean;
-}
-
-export interface TextDiff extends Masking {
-  /** `null` if the version is absent. */
-  before: string | null;
-  after: string | null;
-  /** Whether the real contents differ, even if their masked views are equal. */
-  isChanged: boolean;
-  /** Why a side shows none of its content. */
-  hidden?: MaskedVersion["hidden"];
-}
+export type Masking = Pick<TextDiff, "isMasked" | "mayReveal">;
+export type TextDiff = Schemas["ContentDiff"];
 
 export interface DiffRequest {
   key: ConfigKey;
@@ -33,7 +21,7 @@ export interface DiffRequest {
 export async function getDiff(request: DiffRequest, reveal: boolean, signal?: AbortSignal): Promise<TextDiff> {
   const { key, ...sides } = request;
   const params = { ...keyParams(key), ...sides, reveal: reveal || undefined };
-  return (await requestJson("GET", "/quorate/v1/configs/diff", { params, signal })) as TextDiff;
+  return await requestJson("GET", "/quorate/v1/configs/diff", { params, signal });
 }
 
 /** Returns whether the user sees a config masked, without reading any content. */
@@ -52,25 +40,13 @@ export async function recordReveal(key: ConfigKey): Promise<void> {
   await getDiff({ key, from: "current", to: "absent" }, true);
 }
 
-export interface MaskedVersion extends ConfigKey, ConfigMetadata {
-  /** `path = value` lines. Never publish this text. */
-  maskedText: string;
-  /** Why the whole content is hidden. */
-  hidden: "cipher" | "rule" | "unparsable" | "tooLarge" | "invalidRules" | null;
-  /** `null` without read permission. */
-  md5: string | null;
-  hasEncryptedDataKey: boolean;
-  modified: number;
-  user: string;
-  address: string;
-}
-
-type WireView = Omit<MaskedVersion, "id" | "maskedText" | "application" | "modified"> & {
-  dataId: string;
-  content: string;
-  app: string;
-  time: number;
-};
+export type MaskedVersion = ConfigKey &
+  ConfigMetadata &
+  Omit<Schemas["ConfigView"], "dataId" | "content" | "app" | "time"> & {
+    /** `path = value` lines. Never publish this text. */
+    maskedText: string;
+    modified: number;
+  };
 
 /** Returns the masked view of a version, or `undefined` if the version does not exist. */
 export async function getMaskedVersion(
@@ -81,7 +57,7 @@ export async function getMaskedVersion(
   if (version === "absent") return undefined;
   try {
     const params = { ...keyParams(key), version };
-    const wire = (await requestJson("GET", "/quorate/v1/configs/view", { params, signal })) as WireView;
+    const wire = await requestJson("GET", "/quorate/v1/configs/view", { params, signal });
     const { dataId, content, app, time, ...same } = wire;
     return { ...same, id: dataId, maskedText: content, application: app, modified: time };
   } catch (error) {

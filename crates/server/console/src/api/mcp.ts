@@ -15,6 +15,7 @@ import {
 } from "./ai_registry.ts";
 import { requestData, requestJson } from "./client.ts";
 import type { Page } from "./configs.ts";
+import type { Schemas } from "./schema.ts";
 
 const PATH = "/v3/console/ai/mcp";
 
@@ -197,33 +198,12 @@ export async function deleteMcpServer(
 }
 
 /** `unknown`: the server could not classify the change. */
-export type Impact = "compatible" | "unknown" | "breaking";
-
-export interface ToolChange {
-  part: "tool" | "input" | "output";
-  path: string;
-  kind: string;
-  keyword: string;
-  impact: Impact;
-  before: string | null;
-  after: string | null;
-  /** In English. */
-  message: string;
-}
-
-export interface ToolDiff {
-  name: string;
-  status: "added" | "removed" | "changed";
-  impact: Impact;
-  changes: ToolChange[];
-}
-
-export interface ToolsDiff {
-  impact: Impact;
-  tools: ToolDiff[];
-}
+export type Impact = ToolsDiff["impact"];
+export type ToolChange = Schemas["McpToolChange"];
+export type ToolDiff = ToolsDiff["tools"][number];
+export type ToolsDiff = Schemas["McpDiff"];
 
 export async function diffMcpTools(key: AiKey, from: string, to: string, signal: AbortSignal): Promise<ToolsDiff> {
   const params = { namespace: key.namespace, name: key.name, from, to };
-  return (await requestJson("GET", "/quorate/v1/mcp/diff", { params, signal })) as ToolsDiff;
+  return await requestJson("GET", "/quorate/v1/mcp/diff", { params, signal });
 }

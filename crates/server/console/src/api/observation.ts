@@ -1,13 +1,8 @@
 // The period that the usage records cover.
 
-export interface Observation {
-  observedSince: number;
-  gaps: { from: number; to: number }[];
-  silentNodes: number;
-}
+import type { Schemas } from "./schema.ts";
+
+export type Observation = Pick<Schemas["Readers"], "observedSince" | "gaps" | "silentNodes">;
 
 /** The observation behind a list of unused configs. */
-export interface UnusedBasis extends Observation {
-  /** Whether it covers the whole requested period. */
-  isConclusive: boolean;
-}
+export type UnusedBasis = NonNullable<Schemas["Configs"]["unused"]>;

@@ -2,36 +2,11 @@
 
 import { requestJson } from "./client.ts";
 import { type ConfigKey, keyParams, RULES_GROUP } from "./configs.ts";
-import type { Strategy } from "./rollouts.ts";
+import type { Schemas, Sent } from "./schema.ts";
 
-export interface Freeze {
-  reason: string;
-  until: number;
-}
-
-export interface KeyPolicy {
-  approvals: number;
-  /** The name of the required strategy. */
-  strategy: string | null;
-  /** The freeze in effect on this config. */
-  freeze: Freeze | null;
-  canBypass: boolean;
-}
-
-export interface PolicyStatus {
-  exists: boolean;
-  /** Why the stored policy is invalid, which blocks all other writes in the namespace. */
-  error: string | null;
-  freeze: Freeze | null;
-  /** The policy's strategies and the built-in one. */
-  strategies: Record<string, Strategy>;
-  /** The number of approvals that a change of the policy needs. */
-  policyApprovals: number;
-  /** Present if a config was named. */
-  key?: KeyPolicy | null;
-  /** The rules and freezes that concern the user. Absent on older nodes. */
-  applicable?: PolicyDocument | null;
-}
+export type Freeze = NonNullable<PolicyStatus["freeze"]>;
+export type KeyPolicy = NonNullable<PolicyStatus["key"]>;
+export type PolicyStatus = Schemas["Policy"];
 
 export const policyKey = (namespace: string): ConfigKey => ({ namespace, group: RULES_GROUP, id: "policy.json" });
 
@@ -39,30 +14,16 @@ export const isPolicyKey = ({ group, id }: ConfigKey): boolean => group === RULE
 
 export async function getPolicy(target: string | ConfigKey, signal?: AbortSignal): Promise<PolicyStatus> {
   const params = typeof target === "string" ? { namespace: target } : keyParams(target);
-  return (await requestJson("GET", "/quorate/v1/policy", { params, signal })) as PolicyStatus;
+  return await requestJson("GET", "/quorate/v1/policy", { params, signal });
 }
 
-export interface PolicyCheck {
-  /** `field` is empty for a JSON syntax error. */
-  error: { field: string; message: string; line: number | null; column: number | null } | null;
-  /** The number of approvals that publishing this content needs. */
-  approvals: number;
-  warnings: string[];
-  /** Present if publishing this content would end a freeze. */
-  endsFreeze?: true;
-}
+export type PolicyCheck = Schemas["PolicyCheck"];
 
-export const checkPolicy = async (namespace: string, content: string, signal?: AbortSignal): Promise<PolicyCheck> =>
-  (await requestJson("POST", "/quorate/v1/policy/check", { json: { namespace, content }, signal })) as PolicyCheck;
+export const checkPolicy = (namespace: string, content: string, signal?: AbortSignal): Promise<PolicyCheck> =>
+  requestJson("POST", "/quorate/v1/policy/check", { json: { namespace, content }, signal });
 
 /** A freeze in the policy's JSON: RFC 3339 times, or a weekly window such as `Fri 18:00-Mon 08:00`. */
-export interface FreezeWindow {
-  from?: string | undefined;
-  until?: string | undefined;
-  weekly?: string | undefined;
-  utcOffset?: string | undefined;
-  reason?: string | undefined;
-}
+export type FreezeWindow = Sent<Schemas["FreezeAdded"]["freeze"]>;
 
 /** The parts of a valid policy's JSON that the console displays. */
 export interface PolicyDocument {

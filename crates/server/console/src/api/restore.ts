@@ -1,43 +1,14 @@
 // Point-in-time restore API. The server reads the old versions itself, so no content passes through the browser.
 
 import { requestJson } from "./client.ts";
-import type { Omission } from "./kinds.ts";
+import type { Schemas, Sent } from "./schema.ts";
 
-interface RestoreKey {
-  namespace: string;
-  group: string;
-  dataId: string;
-}
-
-export interface RestoreChange extends RestoreKey {
-  operation: "create" | "update" | "remove";
-  expectedRevision: number;
-  /** The history record that stores the version to restore. `null` for a removal. */
-  historyId: number | null;
-  bytes: number;
-}
-
-export interface RestorePlan {
-  /** The revision that the target resolves to. */
-  revision: number;
-  /** False if the history starts after the target, so that configs deleted since then may be missing from the plan. */
-  isComplete: boolean;
-  /** Whether the namespace has configs that the user cannot read. */
-  omitsUnreadable: boolean;
-  changes: RestoreChange[];
-  /** Configs whose version at the target is no longer known. */
-  unknown: (RestoreKey & { reason: "trimmed" | "unreadable" })[];
-  /** Configs that were created after the target and are kept. */
-  createdLater: RestoreKey[];
-  unchanged: number;
-  /** The data that will still differ from the target. */
-  omissions?: Omission[];
-}
-
+export type RestoreChange = RestorePlan["changes"][number];
+export type RestorePlan = Schemas["RestorePlan"];
 export type RestoreRequest = { namespace: string; prune: boolean } & ({ time: number } | { revision: number });
 
-export const planRestore = async (json: RestoreRequest, signal?: AbortSignal): Promise<RestorePlan> =>
-  (await requestJson("POST", "/quorate/v1/restore/plan", { json, signal })) as RestorePlan;
+export const planRestore = (json: RestoreRequest, signal?: AbortSignal): Promise<RestorePlan> =>
+  requestJson("POST", "/quorate/v1/restore/plan", { json, signal });
 
 /** The server's limits for one atomic request. The size leaves room for names and metadata. */
 const [MAX_BATCH_CHANGES, MAX_BATCH_BYTES] = [1000, 7 << 20];
@@ -55,24 +26,18 @@ export function splitIntoBatches(changes: RestoreChange[]): RestoreChange[][] {
   return batches;
 }
 
-interface RestoreOptions {
-  revision: number;
-  note: string | undefined;
-  emergency: string | undefined;
-  requestApproval: boolean;
-}
+type RestoreOptions = Sent<Omit<Schemas["Restore"], "changes">>;
 
 /** Restores one batch atomically, or creates a rollout for it. Fails if a config has changed since the plan. */
 export async function restoreBatch(
   batch: RestoreChange[],
   options: RestoreOptions,
-): Promise<{ revision: number; rollout?: number }> {
+): Promise<Schemas["RestoreResult"]> {
   const changes = batch.map(({ namespace, group, dataId, expectedRevision }) => ({
     namespace,
     group,
     dataId,
     expectedRevision,
   }));
-  const response = await requestJson("POST", "/quorate/v1/restore", { json: { ...options, changes } });
-  return response as { revision: number; rollout?: number };
+  return requestJson("POST", "/quorate/v1/restore", { json: { ...options, changes } });
 }

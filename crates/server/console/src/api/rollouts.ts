@@ -5,121 +5,27 @@ import { signal as createSignal } from "@preact/signals";
 import { requestJson } from "./client.ts";
 import { type ConfigWrite, toWireChange } from "./configs.ts";
 import type { CursorPage } from "./history.ts";
-import type { TextDiff } from "./masking.ts";
+import type { Schemas } from "./schema.ts";
 
-export type RolloutState =
-  "pending" | "running" | "paused" | "completed" | "rolled_back" | "rejected" | "cancelled" | "expired" | "conflicted";
-export type RolloutAction = "approve" | "reject" | "pause" | "resume" | "abort" | "revert" | "promote";
-
-export type StepSelector = { count: number } | { percent: number } | { addresses: string[] } | { labels: string };
-export type Step = StepSelector & { bakeMs: number; manual: boolean };
-
-export type GateType = "delivery" | "clients" | "prometheus" | "http" | "probe";
-
-export interface GateSpec {
-  type: GateType;
-  maxLossPercent?: number;
-  endpoint?: string;
-  query?: string;
-  min?: number | null;
-  max?: number | null;
-  path?: string | null;
-  /** The port that a probe uses instead of the instance's. */
-  port?: number | null;
-}
+export type RolloutState = Rollout["state"];
+export type RolloutAction = Rollout["actions"][number];
+export type StepSelector = Omit<Step, "bakeMs" | "manual">;
+export type Step = Strategy["steps"][number];
+export type GateType = GateResult["type"];
+export type GateSpec = Omit<Schemas["RolloutGate"], "type"> & { type: GateType };
 
 /** Returns whether a gate sends requests, and so must pass once before the start. */
 export const isExternalGate = ({ type }: { type: GateType }): boolean => type !== "delivery" && type !== "clients";
 
-export interface Strategy {
-  steps: Step[];
-  gates: GateSpec[];
-  onUnknown: "pause" | "rollback";
-}
-
-export interface GateResult {
-  type: GateType;
-  verdict: "pass" | "fail" | "unknown";
-  /** The reason for the verdict. */
-  code: string;
-  /** The measurement, in English. */
-  message: string;
-  endpoint: string | null;
-  value: number | null;
-  lostAddresses: string[];
-  /** The application that the result is about, in English. The message also names it. */
-  application?: string | null;
-  /** Whether the result needs a person's decision, so that the rollout does not wait for a timeout. */
-  hold?: boolean;
-}
-
-export interface RolloutCause {
-  code: string;
-  message: string;
-  gate: GateResult | null;
-  /** The clients that may keep the keys that a rollback removed. */
-  restartAddresses?: string[] | null;
-}
-
-export interface RolloutChange {
-  group: string;
-  dataId: string;
-  operation: "create" | "update" | "remove";
-  type: string | null;
-}
-
-export interface Rollout {
-  id: number;
-  namespace: string;
-  state: RolloutState;
-  author: string;
-  reason: string;
-  created: number;
-  updated: number;
-  notBefore: number | null;
-  notAfter: number;
-  revision: number;
-  changes: RolloutChange[];
-  /** The MCP server or agent, if the AI registry created the rollout. */
-  registryName?: string;
-  strategyName: string | null;
-  strategy: Strategy;
-  requiredApprovals: number;
-  approvals: { user: string; time: number }[];
-  /** 1-based. `null` before the start. */
-  step: number | null;
-  /** `null` until the step's clients have the content. */
-  bakeEnds: number | null;
-  /** Why the rollout is paused or has ended. */
-  cause: RolloutCause | null;
-  /** The reason that a pending rollout has not started. */
-  waiting?: { code: string; message: string } | null;
-  reverted: { user: string; time: number } | null;
-  /** The actions that the current user may take now. */
-  actions: RolloutAction[];
-}
-
-export interface TimelineEntry {
-  time: number;
-  event: RolloutState | "approved" | "step" | "resumed" | "reverted" | "reselected" | "measurement";
-  user: string;
-  step: number | null;
-  message: string;
-}
+export type Strategy = Schemas["Strategy"];
+export type GateResult = Schemas["GateResult"];
+export type RolloutCause = Schemas["RolloutCause"];
+export type RolloutChange = Rollout["changes"][number];
+export type Rollout = Schemas["Rollout"];
+export type TimelineEntry = Rollout["timeline"][number];
 
 /** Counts of client addresses. */
-export interface ClientCounts {
-  total: number;
-  cohort: number;
-  updated: number;
-}
-
-export interface RolloutDetail extends Rollout {
-  timeline: TimelineEntry[];
-  /** The leader's latest measurements. */
-  gates?: GateResult[] | null;
-  clients?: ClientCounts | null;
-}
+export type ClientCounts = NonNullable<Rollout["clients"]>;
 
 export const isOpen = ({ state }: Rollout): boolean => state === "pending" || state === "running" || state === "paused";
 
@@ -144,8 +50,7 @@ export async function listRollouts(
   after: string | undefined,
   signal?: AbortSignal,
 ): Promise<CursorPage<Rollout>> {
-  const found = await requestJson("GET", PATH, { params: { ...filter, after }, signal });
-  const { rollouts, next } = found as { rollouts: Rollout[]; next: string | null };
+  const { rollouts, next } = await requestJson("GET", PATH, { params: { ...filter, after }, signal });
   return { items: rollouts, next };
 }
 
@@ -161,20 +66,13 @@ export async function listAllRollouts(filter: RolloutFilter, signal?: AbortSigna
   return all;
 }
 
-export const getRollout = async (id: number, signal?: AbortSignal): Promise<RolloutDetail> =>
-  (await requestJson("GET", `${PATH}/${id}`, { signal })) as RolloutDetail;
-
-export interface ChangeDiff extends RolloutChange {
-  /** `null` if a version is no longer stored. */
-  diff: TextDiff | null;
-  /** The metadata fields that change, by their names in a publish. */
-  metadata?: { field: string; before: string; after: string }[];
-}
+export const getRollout = async (id: number, signal?: AbortSignal): Promise<Rollout> =>
+  (await requestJson("GET", `${PATH}/${id}`, { signal })) as Rollout;
 
 /** Returns the changes with their contents. With `reveal`, they are not masked and the server writes audit records. */
-export async function getRolloutDiff(id: number, reveal: boolean, signal?: AbortSignal): Promise<ChangeDiff[]> {
+export async function getRolloutDiff(id: number, reveal: boolean, signal?: AbortSignal): Promise<RolloutChange[]> {
   const params = { diff: true, reveal: reveal || undefined };
-  return ((await requestJson("GET", `${PATH}/${id}`, { params, signal })) as { changes: ChangeDiff[] }).changes;
+  return ((await requestJson("GET", `${PATH}/${id}`, { params, signal })) as Rollout).changes;
 }
 
 /** The number of rollouts that this tab has acted on. The server sends the console no events for rollouts. */

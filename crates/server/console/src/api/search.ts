@@ -2,22 +2,9 @@
 
 import { requestJson } from "./client.ts";
 import type { CursorPage } from "./history.ts";
+import type { Schemas } from "./schema.ts";
 
-export interface Match {
-  namespace: string;
-  group: string;
-  dataId: string;
-  /** 1-based line number, or `null` for a match in the data ID. */
-  line: number | null;
-  column: number;
-  before: string;
-  match: string;
-  after: string;
-  /** Whether the end of the line is truncated. */
-  isCut: boolean;
-  /** Whether the line belongs to the masked view. */
-  isMasked?: boolean;
-}
+export type Match = Schemas["Matches"]["matches"][number];
 
 /** The number of configs in one page that were not searched, because masking hides their whole content. */
 export interface Unsearched {
@@ -38,7 +25,6 @@ export async function search(
 ): Promise<CursorPage<Match | Unsearched>> {
   // Two extra matches: one for the data ID, and one to detect that more lines match.
   const params = { text, namespace, after, limit: 100, lines: MAX_LINES_PER_CONFIG + 2 };
-  const found = await requestJson("GET", "/quorate/v1/search", { params, signal });
-  const { matches, next, unsearched = 0 } = found as { matches: Match[]; next: string | null; unsearched?: number };
+  const { matches, next, unsearched = 0 } = await requestJson("GET", "/quorate/v1/search", { params, signal });
   return { items: unsearched > 0 ? [...matches, { unsearched, page: after }] : matches, next };
 }

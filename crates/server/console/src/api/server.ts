@@ -1,30 +1,13 @@
 // API for cluster status, namespaces and the caller's permissions.
 
 import { request, requestJson, requestData } from "./client.ts";
+import type { Schemas } from "./schema.ts";
 
-export interface Node {
-  id: string;
-  peer: string;
-  http: string;
-  grpc: string;
-  role: "leader" | "follower" | "learner";
-  isReachable: boolean;
-  waits: string | null;
-  release: string | null;
-}
+export type Node = Cluster["members"][number];
+export type Cluster = Schemas["Cluster"];
 
-export interface Cluster {
-  nodeId: string;
-  leader: string | null;
-  term: number;
-  revision: number;
-  release: string;
-  members: Node[];
-  problems: string[];
-}
-
-export const getCluster = async (signal?: AbortSignal): Promise<Cluster> =>
-  (await requestJson("GET", "/quorate/v1/cluster", { signal })) as Cluster;
+export const getCluster = (signal?: AbortSignal): Promise<Cluster> =>
+  requestJson("GET", "/quorate/v1/cluster", { signal });
 
 /** Returns the members' HTTP addresses from the address server list, which needs no permission. */
 export async function getServerAddresses(signal?: AbortSignal): Promise<string[]> {
@@ -34,31 +17,18 @@ export async function getServerAddresses(signal?: AbortSignal): Promise<string[]
 
 /** Returns the number of committed entries that each node has not applied, by node ID. Omits silent nodes. */
 export async function getReplicationLag(signal?: AbortSignal): Promise<Map<string, number>> {
-  const response = await requestJson("GET", "/quorate/v1/cluster/replication", { signal });
-  const { nodes } = response as { nodes: { id: string; lag: number | null }[] };
+  const { nodes } = await requestJson("GET", "/quorate/v1/cluster/replication", { signal });
   return new Map(nodes.flatMap(({ id, lag }) => (lag === null ? [] : [[id, lag]])));
 }
 
 /** A condition that needs an operator. */
-export interface Alarm {
-  code: string;
-  /** HTTP addresses of the affected nodes. */
-  nodes: string[];
-  /** The cause and the remedy, in English. */
-  message: string | null;
-}
+export type Alarm = Schemas["Status"]["alarms"][number];
 
 /** Counts of the resources that the caller can read. */
-export interface Counts {
-  configs: number;
-  services: number;
-  instances: number;
-  healthyInstances: number;
-  namespaces: { id: string; configs: number; services: number; bytes?: number | null }[];
-}
+export type Counts = Schemas["Counts"];
 
-export const getCounts = async (signal?: AbortSignal): Promise<Counts> =>
-  (await requestJson("GET", "/quorate/v1/counts", { signal })) as Counts;
+export const getCounts = (signal?: AbortSignal): Promise<Counts> =>
+  requestJson("GET", "/quorate/v1/counts", { signal });
 
 /** Returns gRPC connection counts by node HTTP address. Empty if the request is denied or fails. */
 export async function getConnectionCounts(signal?: AbortSignal): Promise<Map<string, number>> {
@@ -118,20 +88,7 @@ export async function transferLeadership(to: string): Promise<void> {
 }
 
 /** The caller's permissions, as action letters: `r` (read), `w` (write) and `a` (admin). */
-export interface Me {
-  user: string;
-  isAdmin: boolean;
-  mode: "off" | "starting" | "observe" | "enforce";
-  areas: Record<string, string>;
-  namespaces: Record<string, string>;
-  /** Actions allowed on at least one config or service, by namespace. */
-  permissions?: Record<string, { configs: string; services: string; ai?: string; isAdministered: boolean }>;
-  locks?: string;
-  /** Whether the node serves MCP servers and agents. Absent on older nodes. */
-  aiRegistry?: boolean;
-  /** Actions allowed on the requested resource. */
-  key: string | null;
-}
+export type Me = Schemas["Me"];
 
 /** The key of a config or a service, or the name of an MCP server or an agent. */
 export type ResourceKey = { namespace: string } & (
@@ -146,5 +103,5 @@ function resourceParams(key: ResourceKey): Record<string, string> {
 
 export async function getMe(resource?: ResourceKey, signal?: AbortSignal): Promise<Me> {
   const params = resource === undefined ? {} : resourceParams(resource);
-  return (await requestJson("GET", "/quorate/v1/me", { params, signal })) as Me;
+  return await requestJson("GET", "/quorate/v1/me", { params, signal });
 }

@@ -2,6 +2,7 @@
 
 import { requestJson } from "./client.ts";
 import { type Page, MAX_PAGE_SIZE } from "./configs.ts";
+import type { Schemas, Sent } from "./schema.ts";
 
 export interface ServiceKey {
   namespace: string;
@@ -12,25 +13,7 @@ export interface ServiceKey {
 /** In the order of `sort=health`. `down`: no healthy instance receives traffic. `degraded`: some instance does not. */
 export const SERVICE_STATUSES = ["down", "degraded", "ok", "empty"] as const;
 export type ServiceStatus = (typeof SERVICE_STATUSES)[number];
-
-export interface ServiceRow extends ServiceKey {
-  clusters: number;
-  instances: number;
-  healthy: number;
-  /** Number of instances whose health nothing checks. */
-  unchecked?: number;
-  /** Number of instances that are offline. */
-  disabled: number;
-  /** Number of instances that receive traffic. */
-  available: number;
-  status: ServiceStatus;
-  /** The beginning and the cause of the status `down`. */
-  outage?: { sinceMs: number; cause: string | null };
-  isEphemeral: boolean;
-  /** Whether the protection threshold is reached, so that clients also receive unhealthy instances. */
-  isProtected: boolean;
-  mayWrite: boolean;
-}
+export type ServiceRow = Schemas["Service"];
 
 export interface InstanceFilter {
   /** An instance address, or a prefix of one. */
@@ -64,52 +47,14 @@ export async function findServices(
   signal?: AbortSignal,
 ): Promise<Page<ServiceRow>> {
   const params = { ...withoutEmpty(filter), skip: page * size, limit: size };
-  const found = await requestJson("GET", PATH, { params, signal });
-  const { total, services } = found as { total: number; services: ServiceRow[] };
+  const { total, services } = await requestJson("GET", PATH, { params, signal });
   return { total, items: services };
 }
 
-export interface InstanceAddress {
-  ip: string;
-  port: number;
-  cluster: string;
-}
+export type InstanceAddress = Pick<Instance, "ip" | "port" | "cluster">;
 
-export const UNHEALTHY_REASONS = [
-  "heartbeat_missed",
-  "registered_unhealthy",
-  "set_manually",
-  "connection_refused",
-  "connection_failed",
-  "timeout",
-  "dns_failed",
-  "http_status",
-  "no_response",
-  "mysql_failed",
-  "check_not_allowed",
-  "unknown",
-] as const;
-
-export interface UnhealthyCause {
-  /** One of `UNHEALTHY_REASONS`, unless the node runs a newer release. */
-  reason: string;
-  httpStatus: number | null;
-  /** Time of the last heartbeat or health check. */
-  time: number | null;
-}
-
-export interface Instance extends InstanceAddress {
-  weight: number;
-  isHealthy: boolean;
-  isEnabled: boolean;
-  isEphemeral: boolean;
-  metadata: Record<string, string>;
-  unhealthy: UnhealthyCause | null;
-  /** False if only operators set the health. Older nodes omit this field and `isProtected`. */
-  isChecked?: boolean;
-  /** Whether the instance is unhealthy but receives traffic because of the protection threshold. */
-  isProtected?: boolean;
-}
+export type UnhealthyCause = NonNullable<Schemas["ServiceEvents"]["events"][number]["check"]>;
+export type Instance = Schemas["Instances"]["instances"][number];
 
 export interface InstanceList extends Page<Instance> {
   /** The counts of the whole service, regardless of the filter. Absent if an older node responds during an upgrade. */
@@ -123,21 +68,12 @@ export async function listInstances(
   signal?: AbortSignal,
 ): Promise<InstanceList> {
   const params = { ...keyParams(key), ...withoutEmpty(filter), limit: MAX_PAGE_SIZE };
-  const { total, instances, service } = (await requestJson("GET", `${PATH}/instances`, { params, signal })) as {
-    total: number;
-    instances: Instance[];
-    service?: ServiceRow;
-  };
+  const { total, instances, service } = await requestJson("GET", `${PATH}/instances`, { params, signal });
   return { total, items: instances, service };
 }
 
 /** Operator overrides, which take precedence over later registrations. Absent fields are unchanged. */
-export interface InstanceOverride {
-  weight?: number | undefined;
-  isEnabled?: boolean | undefined;
-  /** A `null` value removes an earlier override of that key. */
-  metadata?: Record<string, string | null> | undefined;
-}
+export type InstanceOverride = Sent<Pick<Schemas["InstanceChange"], "weight" | "isEnabled" | "metadata">>;
 
 /** Applies the override to all the instances atomically. */
 export async function updateInstances(

@@ -31,7 +31,8 @@ export function NamespaceSwitcher(): JSX.Element {
     : [{ id, name: id }, ...cachedNamespaces.value];
   const change = (to: string) => {
     // An item does not exist in the other namespace, so a detail page gives way to its list.
-    navigate(href(navigationEntry(page.value)?.page ?? page.value ?? "overview", { ns: to }));
+    const list = navigationEntry(page.value)?.page ?? page.value ?? "overview";
+    navigate(href(list, { ns: to, here: list === "overview" || list === "clients" ? "1" : "" }));
   };
   const draft = openDraft();
   // Drop a pending confirmation after navigation, so that it does not appear for the next draft.

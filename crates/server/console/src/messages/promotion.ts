@@ -77,4 +77,8 @@ export const PROMOTION = {
     "{name} has a mask in the source instead of its real value.",
     "源配置中 {name} 的值是脱敏占位符，而不是真实值。",
   ],
+  obstacle_activation: [
+    "{name} would change the profile of the target's keys. Clear it, or edit the target.",
+    "{name} 会改变目标配置项所属的 profile。请取消选择，或手动编辑目标配置。",
+  ],
 } as const;

@@ -26,9 +26,11 @@ import { usePublishPlan } from "./publish_plan.ts";
 import { MaskingNotice } from "./reveal.tsx";
 import { showOutcome } from "./undo.tsx";
 
-function explain({ code, subject }: Obstacle): string {
+function explain(obstacle: Obstacle): string {
+  if (!("subject" in obstacle)) return t(`obstacle_${obstacle.code}`);
+  const { code, subject } = obstacle;
   if (code === "hidden") return t(`hidden_${subject}`);
-  if (typeof subject !== "object") return t(`obstacle_${code}`, { name: subject ?? "" });
+  if (typeof subject !== "object") return t(`obstacle_${code}`, { name: subject });
   const problem = t(`obstacle_${code}`, { name: subject.format });
   return subject.line === null ? problem : `${problem} ${t("promotionErrorLine", { line: subject.line })}`;
 }

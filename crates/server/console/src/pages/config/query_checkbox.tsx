@@ -2,7 +2,9 @@
 
 import type { JSX } from "preact";
 
-import { queryParam, updateQuery } from "../../router.ts";
+import { namespaceName } from "../../components/namespace.tsx";
+import { t } from "../../i18n.ts";
+import { namespace, queryParam, updateQuery } from "../../router.ts";
 
 export function QueryCheckbox({ name, label }: { name: string; label: string }): JSX.Element {
   const isChecked = queryParam(name) !== "";
@@ -12,4 +14,9 @@ export function QueryCheckbox({ name, label }: { name: string; label: string }):
       {label}
     </label>
   );
+}
+
+/** Sets the router's `scope`. */
+export function ScopeCheckbox(): JSX.Element {
+  return <QueryCheckbox name="here" label={t("onlyIn", { name: namespaceName(namespace.value) })} />;
 }

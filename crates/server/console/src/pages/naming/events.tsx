@@ -56,7 +56,7 @@ function EventRow({ event }: { event: ServiceEvent }): JSX.Element {
         {ip !== "" && <small class="cell-note mono">{port === undefined ? ip : `${host}:${port}`}</small>}
       </td>
       <td>
-        {cause !== undefined && causeText(event.isReplaced ? "replaced" : cause)}
+        {cause && causeText(event.isReplaced ? "replaced" : cause)}
         {check && <Cause cause={check} />}
         {subscribers !== undefined && t("serviceEventSubscribers", { n: subscribers })}
         {count !== undefined && t("serviceEventDropped", { n: count })}

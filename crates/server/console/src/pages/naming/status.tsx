@@ -7,12 +7,11 @@ import {
   type InstanceList,
   SERVICE_STATUSES,
   type ServiceRow,
-  UNHEALTHY_REASONS,
   type UnhealthyCause,
 } from "../../api/services.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge, Status, type Tone } from "../../components/badge.tsx";
-import { formatDateTime, t } from "../../i18n.ts";
+import { formatDateTime, t, translateCode } from "../../i18n.ts";
 import { causeText } from "../../instance_causes.ts";
 
 export const STATUS_TONES = { ok: "good", degraded: "warn", down: "bad", empty: "neutral" } as const;
@@ -53,11 +52,10 @@ export function ProtectionAlert({ list: { service, items } }: { list: InstanceLi
 }
 
 export function Cause({ cause: { reason, httpStatus, time } }: { cause: UnhealthyCause }): JSX.Element {
-  const known = UNHEALTHY_REASONS.find((it) => it === reason);
   const timeLabel = reason === "heartbeat_missed" ? "lastHeartbeatAt" : "lastCheckAt";
   return (
     <small class="cell-note" title={time === null ? undefined : t(timeLabel, { time: formatDateTime(time) })}>
-      {known === undefined ? reason : t(`unhealthy_${known}`, { status: String(httpStatus) })}
+      {translateCode(`unhealthy_${reason}`, reason, { status: String(httpStatus) })}
     </small>
   );
 }

@@ -18,8 +18,6 @@ import { isFuture } from "../../local_time.ts";
 import { can } from "../../permissions.ts";
 import { LastBackupStat } from "../cluster/data_protection.tsx";
 
-type Schedule = Extract<BackupSchedule, { enabled: true }>;
-
 const POLL_INTERVAL_MS = 2000;
 const COLUMNS = ["changeTime", "changeRevision", "backupSize", "encryptionKey", "name", "actions"] as const;
 
@@ -71,7 +69,7 @@ function StoredBackups({ newest }: { newest: string | undefined }): JSX.Element 
   return <LoadState query={query}>{list}</LoadState>;
 }
 
-function ScheduleStatus({ schedule, onChanged }: { schedule: Schedule; onChanged: () => void }): JSX.Element {
+function ScheduleStatus({ schedule, onChanged }: { schedule: BackupSchedule; onChanged: () => void }): JSX.Element {
   const { destination, intervalMs, keep, keepDaily, nextRunAt, isRequested, lastFailure, retentionWarning } = schedule;
   const isDue = isRequested || (nextRunAt !== null && !isFuture(nextRunAt));
   const run = async () => {
@@ -110,12 +108,12 @@ function ScheduleStatus({ schedule, onChanged }: { schedule: Schedule; onChanged
         <Stat
           label={t("backupNextRun")}
           value={isDue ? t("backupDue") : nextRunAt === null ? undefined : formatRelativeTime(nextRunAt)}
-          note={t("backupEvery", { time: formatDuration(intervalMs) })}
+          note={t("backupEvery", { time: formatDuration(intervalMs ?? 0) })}
         />
         <Stat
           label={t("backupRetention")}
-          value={t("backupKeep", { n: keep })}
-          note={t("backupKeepDaily", { n: keepDaily })}
+          value={t("backupKeep", { n: keep ?? 0 })}
+          note={t("backupKeepDaily", { n: keepDaily ?? 0 })}
         />
       </div>
       <Card title={t("scheduledBackups")} description={<code>{destination}</code>} actions={runButton} isFlush>

@@ -16,7 +16,7 @@ import { author, displayName } from "../../display_name.ts";
 import { type Query, usePolling, useQuery, useServerEvents } from "../../hooks/query.ts";
 import { formatNumber, t } from "../../i18n.ts";
 import { can, listAction, type ResourceKind } from "../../permissions.ts";
-import { href } from "../../router.ts";
+import { href, type PageName, scope } from "../../router.ts";
 import { changeSummary, rolloutHref, StateBadge } from "../rollouts/labels.tsx";
 
 type CountedKind = Exclude<ResourceKind, "ai">;
@@ -27,8 +27,11 @@ const MIN_REFETCH_INTERVAL_MS = 3000;
 const HISTORY_POLL_INTERVAL_MS = 60_000;
 const MAX_NAMESPACES = 6;
 
-function useLiveQuery<T>(fetcher: (signal: AbortSignal) => Promise<T>, kind: CountedKind): Query<T> {
-  const query = useQuery(fetcher, []);
+export function useLiveQuery<T>(
+  fetcher: (namespace: string | undefined, signal: AbortSignal) => Promise<T>,
+  kind: CountedKind,
+): Query<T> {
+  const query = useQuery((signal) => fetcher(scope.value, signal), [scope.value]);
   const isRelevant = (events: ServerEvents) => events[kind].length > 0 || events.again.includes(kind);
   useServerEvents(query.refetch, isRelevant, MIN_REFETCH_INTERVAL_MS);
   return query;
@@ -63,6 +66,14 @@ function Time({ ms }: { ms: number }): JSX.Element {
     <span class="muted">
       <RelativeTime ms={ms} />
     </span>
+  );
+}
+
+function ViewAll({ page }: { page: PageName }): JSX.Element {
+  return (
+    <a class="link" href={href(page, { all: scope.value === undefined ? "1" : "" })}>
+      {t("overviewViewAll")}
+    </a>
   );
 }
 
@@ -118,9 +129,7 @@ export function ActiveGrayReleases(): JSX.Element {
       actions={
         <>
           {query.data && <Total shown={query.data.releases.length} total={query.data.total} />}
-          <a class="link" href={href("gray", { all: "1" })}>
-            {t("overviewViewAll")}
-          </a>
+          <ViewAll page="gray" />
         </>
       }
     >
@@ -155,21 +164,13 @@ const MAX_ROLLOUTS = 6;
 /** Lists the rollouts that have not ended. Renders nothing if there are none. */
 export function OpenRollouts(): JSX.Element | null {
   const query = useLiveQuery(
-    (signal) => listRollouts({ state: "open", limit: MAX_ROLLOUTS }, undefined, signal),
+    (namespace, signal) => listRollouts({ namespace, state: "open", limit: MAX_ROLLOUTS }, undefined, signal),
     "configs",
   );
   usePolling(ROLLOUT_POLL_INTERVAL_MS, query);
   if (!query.data?.items.length) return null;
   return (
-    <Card
-      title={t("overviewRollouts")}
-      isFlush
-      actions={
-        <a class="link" href={href("rollouts", { all: "1" })}>
-          {t("overviewViewAll")}
-        </a>
-      }
-    >
+    <Card title={t("overviewRollouts")} isFlush actions={<ViewAll page="rollouts" />}>
       <ul class="summary-list">
         {query.data.items.map((it) => (
           <Item
@@ -192,15 +193,7 @@ export function RecentChanges(): JSX.Element {
   const query = useLiveQuery(getRecentChanges, "configs");
   usePolling(HISTORY_POLL_INTERVAL_MS, query);
   return (
-    <Card
-      title={t("overviewChanges")}
-      isFlush
-      actions={
-        <a class="link" href={href("changes", { all: "1" })}>
-          {t("overviewViewAll")}
-        </a>
-      }
-    >
+    <Card title={t("overviewChanges")} isFlush actions={<ViewAll page="changes" />}>
       <LoadState query={query}>
         {({ records }) =>
           records.length === 0 ? (

@@ -1,25 +1,42 @@
-// The first page: cluster health, traffic, and what needs attention in all readable namespaces.
+// The first page: cluster health, traffic, and what needs attention in one namespace or all.
 
 import type { JSX } from "preact";
 
 import { getCounts } from "../../api/server.ts";
+import { findServices } from "../../api/services.ts";
 import { Alert } from "../../components/alert.tsx";
 import { LoadState } from "../../components/load_state.tsx";
+import { namespaceName } from "../../components/namespace.tsx";
 import { Card, Page } from "../../components/page.tsx";
 import { Stat } from "../../components/stat.tsx";
 import { useQuery, useServerEvents } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { readsAiRegistry } from "../../navigation.ts";
 import { can, canAnywhere } from "../../permissions.ts";
-import { href } from "../../router.ts";
+import { href, scope } from "../../router.ts";
 import { HealthStats } from "../cluster/health.tsx";
+import { ScopeCheckbox } from "../config/query_checkbox.tsx";
 import { ConnectCard } from "./connect.tsx";
-import { ActiveGrayReleases, NamespaceSummary, OpenRollouts, RecentChanges, UnhealthyServices } from "./lists.tsx";
+import {
+  ActiveGrayReleases,
+  NamespaceSummary,
+  OpenRollouts,
+  RecentChanges,
+  UnhealthyServices,
+  useLiveQuery,
+} from "./lists.tsx";
 import { Problems } from "./problems.tsx";
 import { Traffic } from "./traffic.tsx";
 
 /** Counting scans all configs and services. */
 const MIN_COUNT_INTERVAL_MS = 5000;
+
+function ServicesDown(): JSX.Element {
+  const query = useLiveQuery((namespace, signal) => findServices({ namespace, status: "down" }, 0, 1, signal), "services");
+  const total = query.data?.total;
+  const note = query.data && t(total ? "overviewSomeDown" : "overviewNoneDown");
+  return <Stat label={t("overviewServicesDown")} value={total} note={note} tone={total ? "bad" : undefined} />;
+}
 
 function Resources(): JSX.Element {
   const counts = useQuery(getCounts, []);
@@ -31,39 +48,18 @@ function Resources(): JSX.Element {
   const { data } = counts;
   const [readsConfigs, readsServices] = [canAnywhere("m", "configs"), canAnywhere("r", "services")];
   const isEmpty = data?.configs === 0 && data.services === 0;
-  const unhealthy = data && data.instances - data.healthyInstances;
+  const ns = scope.value;
+  const counted = data && ns ? (data.namespaces.find((it) => it.id === ns) ?? { configs: 0, services: 0 }) : data;
+  const n = data?.namespaces.length ?? 0;
+  const place = ns ? namespaceName(ns) : data && t(n === 1 ? "overviewOneNamespace" : "overviewNamespaceCount", { n });
+  const instances = ns ? undefined : data && t("overviewInstances", { n: data.healthyInstances, all: data.instances });
   return (
     <>
       <div class="stats">
         <HealthStats />
-        {readsConfigs && (
-          <Stat
-            label={t("overviewConfigs")}
-            value={data?.configs}
-            note={
-              data &&
-              t(data.namespaces.length === 1 ? "overviewOneNamespace" : "overviewNamespaceCount", {
-                n: data.namespaces.length,
-              })
-            }
-          />
-        )}
-        {readsServices && (
-          <Stat
-            label={t("overviewServices")}
-            value={data?.services}
-            note={
-              data && t(data.instances === 1 ? "overviewOneInstance" : "overviewInstanceCount", { n: data.instances })
-            }
-          />
-        )}
-        {readsServices && (
-          <Stat
-            label={t("overviewUnhealthyInstances")}
-            value={unhealthy}
-            note={data && t("overviewHealthyCount", { n: data.healthyInstances })}
-          />
-        )}
+        {readsConfigs && <Stat label={t("overviewConfigs")} value={counted?.configs} note={place} />}
+        {readsServices && <Stat label={t("overviewServices")} value={counted?.services} note={instances ?? place} />}
+        {readsServices && <ServicesDown />}
       </div>
       <Problems />
       {isEmpty && <ConnectCard title={t("connectFirstTitle")} />}
@@ -76,7 +72,7 @@ function Resources(): JSX.Element {
               {readsConfigs && <OpenRollouts />}
               {readsConfigs && <ActiveGrayReleases />}
               {readsConfigs && <RecentChanges />}
-              <NamespaceSummary namespaces={namespaces} />
+              {ns === undefined && <NamespaceSummary namespaces={namespaces} />}
             </div>
           )
         }
@@ -103,8 +99,9 @@ function AiRegistryLinks(): JSX.Element {
 
 export function OverviewPage(): JSX.Element {
   const readsOnlyAi = readsAiRegistry() && !canAnywhere("m", "configs") && !canAnywhere("r", "services");
+  const description = scope.value ? t("overviewScoped", { name: namespaceName(scope.value) }) : t("overviewDescription");
   return (
-    <Page title={t("navOverview")} description={t("overviewDescription")}>
+    <Page title={t("navOverview")} description={description} actions={<ScopeCheckbox />}>
       {canAnywhere("m") && !readsOnlyAi ? (
         <Resources />
       ) : (

@@ -10,14 +10,22 @@ import { Card } from "../../components/page.tsx";
 import { RelativeTime } from "../../components/time.tsx";
 import { usePolling, useQuery } from "../../hooks/query.ts";
 import { formatList, t } from "../../i18n.ts";
+import { scope } from "../../router.ts";
 import { isNodeUnreachable } from "../../status.ts";
 import { problemText } from "./problem_text.tsx";
 
 const POLL_INTERVAL_MS = 10_000;
 const COLLAPSED_ROWS = 10;
 
-function ProblemRow({ problem }: { problem: Problem }): JSX.Element {
-  const { title, cause, nextStep, to } = problemText(problem);
+/** The problems of the same clients share a row. */
+const rowKey = ({ subject, severity, summary, cause }: Problem): string =>
+  JSON.stringify(subject.type === "clients" ? [severity, subject.clients, subject.examples] : [summary, cause]);
+
+function ProblemRow({ problems }: { problems: Problem[] }): JSX.Element | null {
+  const [problem] = problems;
+  if (problem === undefined) return null;
+  const { title, to } = problemText(problem);
+  const byStep = Map.groupBy(problems, (it) => problemText(it).nextStep);
   return (
     <li>
       <Badge tone={problem.severity === "critical" ? "bad" : "warn"}>{t(`severity_${problem.severity}`)}</Badge>
@@ -35,8 +43,14 @@ function ProblemRow({ problem }: { problem: Problem }): JSX.Element {
             <RelativeTime ms={problem.time} />
           </span>
         )}
-        <p>{cause}</p>
-        <p class="muted">{t("problemNextStep", { text: nextStep })}</p>
+        {[...byStep].map(([text, alike]) => (
+          <div key={text}>
+            {alike.map((it) => (
+              <p key={it.cause}>{problemText(it).cause}</p>
+            ))}
+            <p class="muted">{t("problemNextStep", { text })}</p>
+          </div>
+        ))}
       </div>
     </li>
   );
@@ -77,18 +91,18 @@ function Coverage({ report, isCurrent }: { report: ProblemReport; isCurrent: boo
 }
 
 export function Problems(): JSX.Element {
-  const query = useQuery(getProblems, []);
+  const query = useQuery((signal) => getProblems(scope.value, signal), [scope.value]);
   usePolling(POLL_INTERVAL_MS, query);
   const [limit, setLimit] = useState(COLLAPSED_ROWS);
-  const total = query.data?.problems.length ?? 0;
+  const rows = [...Map.groupBy(query.data?.problems ?? [], rowKey)];
   return (
     <Card
       title={t("problemsTitle")}
       isFlush
       actions={
-        total > limit && (
+        rows.length > limit && (
           <button type="button" class="button small" onClick={() => setLimit(Infinity)}>
-            {t("problemsShowAll", { n: total })}
+            {t("problemsShowAll", { n: rows.length })}
           </button>
         )
       }
@@ -96,8 +110,8 @@ export function Problems(): JSX.Element {
       <LoadState query={query}>
         {(report) => (
           <ul class="problem-list">
-            {report.problems.slice(0, limit).map((it) => (
-              <ProblemRow key={`${it.summary} ${it.cause}`} problem={it} />
+            {rows.slice(0, limit).map(([key, problems]) => (
+              <ProblemRow key={key} problems={problems} />
             ))}
             <Coverage report={report} isCurrent={query.error === undefined && !isNodeUnreachable.value} />
           </ul>

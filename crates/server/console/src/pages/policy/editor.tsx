@@ -47,7 +47,8 @@ function ReviewDialog(
   const { namespace, base, content, check, onPublished, onClose } = props;
   const key = policyKey(namespace);
   const [note, setNote] = useState("");
-  const plan = usePublishPlan([key], { offers: "request", approvals: check.approvals, endFreeze: check.endsFreeze });
+  const endFreeze = check.endsFreeze || undefined;
+  const plan = usePublishPlan([key], { offers: "request", approvals: check.approvals, endFreeze });
   const desired = { ...(base ?? EMPTY_VERSION), type: "json", content, encryptedDataKey: "" };
   const names = { namespace: namespaceName(namespace) };
   const submit = async () => {

@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { type ConfigKey, getConfig } from "../../api/configs.ts";
-import { type ChangeDiff, getRolloutDiff, type Rollout } from "../../api/rollouts.ts";
+import { type RolloutChange, getRolloutDiff, type Rollout } from "../../api/rollouts.ts";
 import { Badge } from "../../components/badge.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { Card } from "../../components/page.tsx";
@@ -27,14 +27,14 @@ const MAX_EXPANDED = 5;
 /** Returns the console's name of a metadata field, or `undefined` if the console does not edit it. */
 const editableField = (field: string) => METADATA_FIELDS.find((it) => it === (field === "app" ? "application" : field));
 
-const metadataRows = ({ metadata = [] }: ChangeDiff) =>
+const metadataRows = ({ metadata = [] }: RolloutChange) =>
   metadata.map(({ field, before, after }) => {
     const known = editableField(field);
     return { label: known === undefined ? field : fieldLabel(known), from: before, to: after };
   });
 
 /** Opens the version that was rolled back as a draft. Versions published since then are merged at its review. */
-async function editAsDraft(key: ConfigKey, { diff, metadata = [] }: ChangeDiff): Promise<void> {
+async function editAsDraft(key: ConfigKey, { diff, metadata = [] }: RolloutChange): Promise<void> {
   const live = await getConfig(key);
   if (live?.encryptedDataKey === "" && typeof diff?.before === "string" && diff.after !== null) {
     const [origin, edited] = [
@@ -56,7 +56,7 @@ function Change({
   isExpanded,
 }: {
   rollout: Rollout;
-  change: ChangeDiff;
+  change: RolloutChange;
   isExpanded: boolean;
 }): JSX.Element {
   const [isOpen, setOpen] = useState(isExpanded);

@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 
-import { getRollout, isExternalGate, isOpen, type RolloutDetail } from "../../api/rollouts.ts";
+import { getRollout, isExternalGate, isOpen, type Rollout } from "../../api/rollouts.ts";
 import { type Fact, Facts, namespaceFact } from "../../components/facts.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { Page } from "../../components/page.tsx";
@@ -21,7 +21,7 @@ import { ApprovalsCard, TimelineCard } from "./timeline.tsx";
 
 const POLL_INTERVAL_MS = 1500;
 
-const describe = (rollout: RolloutDetail): Fact[] =>
+const describe = (rollout: Rollout): Fact[] =>
   [
     { label: t("dataId"), value: changeSummary(rollout), isCode: true },
     namespaceFact(rollout.namespace),
@@ -30,7 +30,7 @@ const describe = (rollout: RolloutDetail): Fact[] =>
     { label: t("changeNote"), value: rollout.reason },
   ].filter((it) => it.value !== "");
 
-function Details({ rollout }: { rollout: RolloutDetail }): JSX.Element {
+function Details({ rollout }: { rollout: Rollout }): JSX.Element {
   const { strategy, clients, cause, requiredApprovals } = rollout;
   const isStaged = strategy.steps.length > 0;
   // A reviewer needs the diff first. Once the rollout has started, its progress matters more.

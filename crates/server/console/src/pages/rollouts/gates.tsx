@@ -2,41 +2,21 @@
 
 import type { JSX } from "preact";
 
-import { type GateResult, type GateSpec, isExternalGate, isOpen, type RolloutDetail } from "../../api/rollouts.ts";
+import { type GateResult, type GateSpec, isExternalGate, isOpen, type Rollout } from "../../api/rollouts.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Card } from "../../components/page.tsx";
-import { language, t } from "../../i18n.ts";
+import { t, translateServerText } from "../../i18n.ts";
 import { gateName } from "./labels.tsx";
 
-const CODES = [
-  "no_listeners",
-  "empty_cohort",
-  "delivering",
-  "delivered",
-  "off",
-  "node_late",
-  "nodes_changed",
-  "too_many_clients",
-  "clients_lost",
-  "both_groups_lost",
-  "clients_suspect",
-  "healthy",
-  "waiting",
-  "ok",
-  "out_of_range",
-  "bad_status",
-  "no_data",
-  "request_failed",
-] as const;
 const TONES = { pass: "good", fail: "bad", unknown: "warn" } as const;
 
 /** Shows the server's measurement, which is in English, after a translation of its code for other languages. */
 export function GateMessage({ result }: { result: GateResult }): JSX.Element {
-  const code = CODES.find((it) => it === result.code);
-  if (language.value === "en" || code === undefined) return <span lang="en">{result.message}</span>;
+  const summary = translateServerText("", result.hold ? "gateHold" : `gateCode_${result.code}`);
+  if (summary === "") return <span lang="en">{result.message}</span>;
   return (
     <>
-      {t(result.hold ? "gateHold" : `gateCode_${code}`)}{" "}
+      {summary}{" "}
       <span lang="en" class="cell-note">
         {result.message}
       </span>
@@ -56,7 +36,7 @@ function condition({ type, maxLossPercent = 0, query = "", min, max, path, port 
 const DEFAULT_CLIENTS_GATE: GateSpec = { type: "clients", maxLossPercent: 10 };
 
 /** Pairs every gate of the strategy, including the two that always run, with its result. */
-function withResults({ strategy, gates, cause }: RolloutDetail): { spec: GateSpec; result: GateResult | undefined }[] {
+function withResults({ strategy, gates, cause }: Rollout): { spec: GateSpec; result: GateResult | undefined }[] {
   const specs: GateSpec[] = [
     { type: "delivery" },
     strategy.gates.find((it) => it.type === "clients") ?? DEFAULT_CLIENTS_GATE,
@@ -72,7 +52,7 @@ function withResults({ strategy, gates, cause }: RolloutDetail): { spec: GateSpe
   });
 }
 
-export function GatesCard({ rollout }: { rollout: RolloutDetail }): JSX.Element {
+export function GatesCard({ rollout }: { rollout: Rollout }): JSX.Element {
   const rows = withResults(rollout).filter(
     (it) => it.result !== undefined || isOpen(rollout) || isExternalGate(it.spec),
   );

@@ -54,7 +54,7 @@ export function StateBadge({ rollout }: { rollout: Rollout }): JSX.Element {
 export function stepName(step: StepSelector): string {
   if ("count" in step) return t(step.count === 1 ? "stepOneClient" : "stepCount", { n: step.count });
   if ("percent" in step) return step.percent === 100 ? t("stepAllClients") : t("stepPercent", { n: step.percent });
-  return "labels" in step ? step.labels : step.addresses.join(", ");
+  return step.labels ?? step.addresses?.join(", ") ?? "";
 }
 
 export const gateName = ({ type, endpoint }: { type: GateSpec["type"]; endpoint?: string | null }): string =>

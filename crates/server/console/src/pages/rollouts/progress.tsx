@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import type { ClientCounts, RolloutDetail, Step } from "../../api/rollouts.ts";
+import type { ClientCounts, Rollout, Step } from "../../api/rollouts.ts";
 import type { Tone } from "../../components/badge.tsx";
 import { Icon } from "../../components/icon.tsx";
 import { Card } from "../../components/page.tsx";
@@ -30,7 +30,7 @@ interface StepStatus {
   baked: number;
 }
 
-function stepStatus(rollout: RolloutDetail, step: Step, number: number, now: number): StepStatus {
+function stepStatus(rollout: Rollout, step: Step, number: number, now: number): StepStatus {
   const { state, bakeEnds, cause } = rollout;
   const current = rollout.step ?? 0;
   const isPromoted = cause?.code === "promoted";
@@ -53,7 +53,7 @@ function stepStatus(rollout: RolloutDetail, step: Step, number: number, now: num
 
 const MARKS = { good: "check", bad: "close", warn: "pause" } as const;
 
-export function StepsCard({ rollout }: { rollout: RolloutDetail }): JSX.Element {
+export function StepsCard({ rollout }: { rollout: Rollout }): JSX.Element {
   const now = useClock(rollout.state === "running");
   const item = (step: Step, index: number) => {
     const number = index + 1;
@@ -90,7 +90,7 @@ export function StepsCard({ rollout }: { rollout: RolloutDetail }): JSX.Element 
 /** Up to this many clients are drawn one by one. */
 const MAX_DRAWN_CLIENTS = 60;
 
-export function ClientsCard({ rollout, counts }: { rollout: RolloutDetail; counts: ClientCounts }): JSX.Element {
+export function ClientsCard({ rollout, counts }: { rollout: Rollout; counts: ClientCounts }): JSX.Element {
   const { total, cohort, updated } = counts;
   const groups = [
     { kind: "updated", count: updated },

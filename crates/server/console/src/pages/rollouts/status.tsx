@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 
-import type { GateResult, RolloutCause, RolloutDetail } from "../../api/rollouts.ts";
+import type { GateResult, RolloutCause, Rollout } from "../../api/rollouts.ts";
 import { Alert } from "../../components/alert.tsx";
 import { displayName } from "../../display_name.ts";
 import { formatDateTime, language, t } from "../../i18n.ts";
@@ -28,7 +28,7 @@ const CAUSES = [
 /** Causes whose message adds a user's comment, or the name of a config or a rule. */
 const DETAILED = new Set(["key_changed", "key_in_rollout", "invalid", "policy_changed"]);
 
-function Waiting({ rollout }: { rollout: RolloutDetail }): JSX.Element | null {
+function Waiting({ rollout }: { rollout: Rollout }): JSX.Element | null {
   const { waiting, notBefore, notAfter, author } = rollout;
   if (!waiting) return null;
   // The server's message about the gates can say what to do, so a translation never replaces it.
@@ -63,7 +63,7 @@ function advice({ message }: RolloutCause, gate: GateResult): string {
 }
 
 interface GateCauseProps {
-  rollout: RolloutDetail;
+  rollout: Rollout;
   cause: RolloutCause;
   gate: GateResult;
 }
@@ -82,7 +82,7 @@ function GateCause({ rollout: { state, step }, cause, gate }: GateCauseProps): J
   );
 }
 
-export function RolloutStatus({ rollout }: { rollout: RolloutDetail }): JSX.Element | null {
+export function RolloutStatus({ rollout }: { rollout: Rollout }): JSX.Element | null {
   const { state, cause, reverted, updated } = rollout;
   if (state === "pending") return <Waiting rollout={rollout} />;
   if (reverted !== null) {

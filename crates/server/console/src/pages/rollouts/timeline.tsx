@@ -2,13 +2,13 @@
 
 import type { JSX } from "preact";
 
-import type { Rollout, RolloutDetail, TimelineEntry } from "../../api/rollouts.ts";
+import type { Rollout, TimelineEntry } from "../../api/rollouts.ts";
 import { Badge, type Tone } from "../../components/badge.tsx";
 import { Icon } from "../../components/icon.tsx";
 import { Card } from "../../components/page.tsx";
 import { RelativeTime } from "../../components/time.tsx";
 import { displayName } from "../../display_name.ts";
-import { formatDateTime, t } from "../../i18n.ts";
+import { formatDateTime, t, translateCode } from "../../i18n.ts";
 import { failedGateSummary, STATE_TONES, stepName } from "./labels.tsx";
 
 export function ApprovalsCard({ rollout }: { rollout: Rollout }): JSX.Element {
@@ -37,7 +37,7 @@ export function ApprovalsCard({ rollout }: { rollout: Rollout }): JSX.Element {
   );
 }
 
-const TONES: Record<TimelineEntry["event"], Tone> = {
+const TONES: Record<string, Tone> = {
   ...STATE_TONES,
   pending: "neutral",
   approved: "good",
@@ -48,17 +48,12 @@ const TONES: Record<TimelineEntry["event"], Tone> = {
   measurement: "warn",
 };
 
-/** The events whose title is not the name of a state. */
-const EVENTS = ["pending", "approved", "resumed", "reverted", "reselected", "measurement"] as const;
-
-const isEvent = (event: string): event is (typeof EVENTS)[number] => EVENTS.some((it) => it === event);
-
 function title({ event, step }: TimelineEntry, { strategy }: Rollout): string {
   if (event === "running" || event === "step") {
     const started = strategy.steps[(step ?? 1) - 1];
     return t("eventStep", { n: step ?? 1, name: started === undefined ? "" : stepName(started) });
   }
-  return isEvent(event) ? t(`rolloutEvent_${event}`) : t(`rolloutState_${event}`);
+  return translateCode(event in STATE_TONES ? `rolloutState_${event}` : `rolloutEvent_${event}`, event);
 }
 
 /** Returns an entry's message without what the entry already shows. The server's other sentences stay in English. */
@@ -72,7 +67,7 @@ function detail({ event, message, user }: TimelineEntry, { cause }: Rollout): st
   return user === "" || prefix === undefined ? message : message.slice(prefix.length).replace(/^[.:] ?/, "");
 }
 
-export function TimelineCard({ rollout }: { rollout: RolloutDetail }): JSX.Element {
+export function TimelineCard({ rollout }: { rollout: Rollout }): JSX.Element {
   const entries = rollout.timeline.map((entry, index) => (
     <li key={`${index + 1}`} class={TONES[entry.event]}>
       <strong>{title(entry, rollout)}</strong>

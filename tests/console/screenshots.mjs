@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { seedAiRegistry } from "./ai_registry.mjs";
 import { launch, open } from "./browser.mjs";
 import { seed, yaml } from "./seed.mjs";
+import { seedFleet } from "./seed_fleet.mjs";
 import { waitForRollouts } from "./management.mjs";
 import { ROLLOUT_FLAGS, seedRollouts } from "./seed_rollouts.mjs";
 import { NAME, PASSWORD, start } from "./server.mjs";
@@ -72,8 +73,13 @@ const SHOTS = [
   ...LIST_PAGES.split(" ").map((name) => [name, `${name}?ns=prod`]),
   ["clients", "clients?ns=prod"],
   ["client", "client?ns=prod&id=10.0.1.11"],
+  ["fleet-overview", "overview?ns=prod&here=1"],
+  ["fleet-application", "client?ns=prod&name=cart-api"],
+  ["fleet-activity", "client?ns=prod&name=cart-api", (page) => page.getByText("Prepare for the sale").hover()],
+  ["fleet-config", `${configPath("prod", "cart")}&tab=clients`],
+  ["fleet-events", "service?ns=prod&group=DEFAULT_GROUP&name=cart-api&tab=events"],
   ["config", ORDERS],
-  ["config-listeners", `${ORDERS}&tab=listeners`],
+  ["config-clients", `${ORDERS}&tab=clients`],
   ["config-history", `${ORDERS}&tab=history`],
   ["config-gray", "config?ns=prod&group=DEFAULT_GROUP&id=payments.yaml"],
   ["compare", "compare?ns=prod&with=staging"],
@@ -151,16 +157,19 @@ await writeFile(join(home, "keys"), `2026-q4 ${randomBytes(32).toString("base64"
 const protection = ["--encryption-key-file", join(home, "keys"), "--backup-url", `file://${home}`];
 const [browser, server] = await Promise.all([launch(), start(3, [], [...ROLLOUT_FLAGS, ...protection])]);
 let stopClients;
+let stopFleet;
 let stopRollouts;
 try {
   await waitForRollouts(server);
   stopClients = await seed(server);
   // The registry's documents would crowd the configuration list and the recent changes.
   if (SHOTS.some(([name]) => isWanted(name) && /^(mcp|agent)/.test(name))) await seedAiRegistry(server);
+  if (SHOTS.some(([name]) => isWanted(name) && name.startsWith("fleet"))) stopFleet = await seedFleet(server);
   stopRollouts = await seedRollouts(server);
   for (const variant of variants.split(",")) await capture(browser, server.address, variant);
 } finally {
   stopClients?.();
+  stopFleet?.();
   await stopRollouts?.();
   await browser.close();
   await server.stop();

@@ -47,7 +47,7 @@ async function node(data, flags) {
     child.kill();
     return ended;
   };
-  return { address, peer: `127.0.0.1:${ports.peer}`, pid: child.pid, stop };
+  return { address, grpc: `http://127.0.0.1:${ports.grpc}`, peer: `127.0.0.1:${ports.peer}`, pid: child.pid, stop };
 }
 
 /** Starts a cluster from QUORATE_BINARY, or from the debug build by default. `flags` apply to the first node only. */
@@ -87,6 +87,7 @@ export async function start(size = 1, flags = [], sharedFlags = []) {
   await until("a login", logIn);
   return {
     address,
+    grpc: first.grpc,
     addresses: nodes.map((it) => it.address),
     /** Runs a CLI command as the administrator, and returns its output. */
     async run(group, ...args) {

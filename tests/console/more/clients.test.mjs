@@ -30,7 +30,7 @@ test("a listener of a misspelled data ID is reported with the closest match", as
   await listenToMissing("<b>web</b>", "vets.yaml");
   const { page, close } = await world.enter("/console/clients?problems=1", { bypassCSP: true });
   await page.getByRole("row", { name: "Did you mean vets.yml?" }).getByRole("link", { name: "<b>web</b>" }).click();
-  await page.getByRole("row", { name: "vets.yaml" }).getByText("Configuration does not exist").waitFor();
+  await page.getByRole("row", { name: "vets.yaml" }).getByText("vets.yaml does not exist").waitFor();
   assert.deepEqual(await accessibilityViolations(page), []);
   for (const tab of ["listeners", "content"]) {
     await page.goto(`/console/config?group=DEFAULT_GROUP&id=vets.yaml&tab=${tab}`);
@@ -43,7 +43,7 @@ test("a listener of a misspelled data ID is reported with the closest match", as
 test("a link to the Listeners page shows the clients at that address", async () => {
   const clients = await Promise.all(["10.6.0.1", "10.6.0.11"].map((it) => listen(world.server, "vets.yml", it)));
   const { page, close } = await world.enter("/console/listeners?address=10.6.0.1:51234");
-  await page.getByRole("row", { name: "vets.yml" }).getByText("Up to date").waitFor();
+  await page.getByRole("row", { name: "vets.yml" }).getByText(/Revision \d+ · Listens/).waitFor();
   assert.equal(await page.getByText("10.6.0.11").count(), 0);
   await close();
   await Promise.all(clients.map((it) => it.stop()));

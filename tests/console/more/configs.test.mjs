@@ -285,3 +285,26 @@ test("a deleted config can be restored from the Changes page", async () => {
   assert.ok(await page.getByLabel("Deleted only").isChecked());
   await close();
 });
+
+test("Enter in YAML indents after a key, and keeps the indentation after a comment", async () => {
+  await world.server.publish("indent.yaml", "a: 1", { type: "yaml" });
+  const { page, close } = await world.enter("/console/config?group=DEFAULT_GROUP&id=indent.yaml");
+  const box = editor(page, "indent.yaml");
+  for (const [text, indentation] of [
+    ["pool:\n  size: 1 # small", 2],
+    ["pool:\n  threads:", 4],
+    ["pool:\n  threads: # per core", 4],
+    ["pool:\n  size: 1\n  # note:", 2],
+    ["routes:\n  - id: a # first", 4],
+    ["routes:\n  - a # first", 2],
+    ["routes:\n  - filters:", 6],
+    ["text: |\n  Dear customer:", 2],
+    ['pool:\n  name: "a: #b"', 2],
+  ]) {
+    await write(page, box, text);
+    await page.keyboard.press("Enter");
+    await page.keyboard.type("x");
+    assert.equal(await box.locator(".cm-line").last().textContent(), `${" ".repeat(indentation)}x`, text);
+  }
+  await close();
+});

@@ -97,9 +97,9 @@ test("gray release clients are marked, and not counted as recipients of a publis
   const { page, dialog, clients, end } = await prepareRelease("counted.txt", "gray");
   await confirm(dialog, "Start gray release");
   await clients[0].has("gray");
-  await tab(page, "Listeners").click();
+  await tab(page, "Clients").click();
   await page.getByRole("row", { name: "10.4.0.1" }).getByText("Gray release").waitFor();
-  await page.getByRole("row", { name: "10.4.0.2" }).getByText("Current version").waitFor();
+  assert.doesNotMatch(await page.getByRole("row", { name: "10.4.0.2" }).innerText(), /Gray release/);
   await tab(page, "Content").click();
   await reviewEdit(page, "counted.txt", "for the others");
   await dialog.getByText("1 listener will be notified: 10.4.0.2").waitFor();

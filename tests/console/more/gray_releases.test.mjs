@@ -129,7 +129,7 @@ test("a release by tag is listed on the Gray releases page and promoted from the
   await close();
 });
 
-test("the Listeners tab shows outdated clients", async () => {
+test("the Clients tab shows outdated clients", async () => {
   await server.publish("behind.txt", "new", { type: "text" });
   const clients = [await listen(server, "behind.txt", "10.3.0.1"), await listen(server, "behind.txt", "10.3.0.2")];
   const { page, close } = await world.enter(configUrl("behind.txt"));
@@ -140,7 +140,7 @@ test("the Listeners tab shows outdated clients", async () => {
     const late = (it) => ({ ...it, isCurrent: it.isCurrent && it.address !== "10.3.0.2" });
     await route.fulfill({ response, json: { ...body, current: body.current - 1, clients: body.clients.map(late) } });
   });
-  await tab(page, "Listeners").click();
+  await tab(page, "Clients").click();
   await page.getByRole("row", { name: "10.3.0.1" }).getByText("Up to date").waitFor();
   await page.getByRole("row", { name: "10.3.0.2" }).getByText("Outdated").waitFor();
   await page.getByText("Listeners up to date: 1 of 2.").waitFor();

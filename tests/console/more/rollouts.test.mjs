@@ -83,7 +83,7 @@ test("a config in a rollout shows a banner and blocks publishing until one click
   await startRollout("aborted.txt", "new", SLOW_STEPS);
   const { page, close } = await world.enter(configUrl("aborted.txt"), { bypassCSP: true });
   await page.getByText("is at step 1 of 2").waitFor(ROLLOUT_TIMEOUT);
-  await tab(page, "Listeners").click();
+  await tab(page, "Clients").click();
   await page.getByRole("row", { name: "New version" }).waitFor();
   await tab(page, "Content").click();
   const form = await reviewEdit(page, "aborted.txt", "other");

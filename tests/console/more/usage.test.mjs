@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
+import { tab } from "../config_pages.mjs";
 import { assertAccessible, button } from "../management.mjs";
 import { startFixture } from "../user_actions.mjs";
 
@@ -20,7 +21,7 @@ const LAST_READ = /Last read .* by <b>cron<\/b>/;
 test("a config's readers are on its page and in the delete confirmation", async () => {
   const { page, close } = await world.enter("/console/configs");
   await page.getByRole("link", { name: "billing.txt" }).click();
-  await page.getByRole("link", { name: "Readers" }).click();
+  await tab(page, "Clients").click();
   await page.getByRole("cell", { name: "<b>cron</b>" }).waitFor();
   assert.equal(await page.getByRole("row").count(), 2);
   await assertAccessible(page);

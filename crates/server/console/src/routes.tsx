@@ -16,7 +16,7 @@ import { GrayReleasesPage } from "./pages/config/gray_releases.tsx";
 import { HelpPage } from "./pages/overview/help.tsx";
 import { OverviewPage } from "./pages/overview/overview.tsx";
 import { hasAiRegistry } from "./permissions.ts";
-import { href, namespace, page, queryParam } from "./router.ts";
+import { href, namespace, page, queryParam, scope } from "./router.ts";
 
 // The pages that an operator needs during an outage, such as Overview and Cluster, stay in the main script.
 const administration = () => import("./pages/administration.ts");
@@ -113,7 +113,9 @@ export function CurrentPage(): JSX.Element {
     case "listeners": {
       // Bookmarks have the form `listeners?address=IP`.
       const client = queryParam("id") || queryParam("address");
-      return client === "" ? <ClientsPage /> : <ClientPage key={client} client={client} />;
+      const selected = client || queryParam("name");
+      if (selected === "" && queryParam("unnamed") === "") return <ClientsPage />;
+      return <ClientPage key={`${selected} ${scope.value}`} client={selected} isApplication={client === ""} />;
     }
     case "locks":
       return <LocksPage />;

@@ -1,16 +1,18 @@
 // Client API: the applications that use the cluster, and their problems.
 
 import { requestJson } from "./client.ts";
-import type { Schemas } from "./schema.ts";
+import type { QueryOf, Schemas, Sent } from "./schema.ts";
 
 export type ItemName = Schemas["ItemName"];
 export type Suggestion = Schemas["ItemSuggestion"];
 export type Finding = Schemas["ClientFinding"];
 export type ClientItem = Schemas["ClientItem"];
 export type Client = Schemas["ClientRow"];
+export type Application = NonNullable<ClientList["applications"]>[number];
+export type ClientQuery = Sent<QueryOf<"/quorate/v1/clients">>;
 export type ClientList = Schemas["ClientPage"];
 
-export const findClients = (params: Record<string, string | number>, signal: AbortSignal): Promise<ClientList> =>
+export const findClients = (params: ClientQuery, signal: AbortSignal): Promise<ClientList> =>
   requestJson("GET", "/quorate/v1/clients", { params, signal });
 
 /** Returns the closest match for a config or service that does not exist. */

@@ -211,18 +211,27 @@ export async function applyChanges(
 }
 
 /**
- * Rolls back all changes of a revision, or the change of one history record.
+ * Rolls back all changes of a revision, or the change of one history record, or redelivers the content that a
+ * revision restored. Returns the new revision.
  *
  * @throws {ApiError} a conflict (`isConflict`) if a config has changed since
  */
 export async function rollBack(
-  target: { revision: number } | { history: number },
+  target: { revision: number } | { history: number } | { redeliver: number },
   note = "",
   emergency?: string,
-): Promise<void> {
+): Promise<number> {
   const json = { ...target, note: note || undefined, emergency };
-  noteOmissions(await requestJson("POST", "/quorate/v1/changes/rollback", { json }));
+  const response = await requestJson("POST", "/quorate/v1/changes/rollback", { json });
+  noteOmissions(response);
+  return response.revision;
 }
+
+export type Redelivery = NonNullable<Schemas["Rollout"]["redelivery"]>;
+
+/** Returns the clients that a rollback reached, and whether its content can be redelivered. Writes nothing. */
+export const planRedelivery = (revision: number, signal: AbortSignal) =>
+  requestJson("POST", "/quorate/v1/changes/rollback", { json: { redeliver: revision, dryRun: true }, signal });
 
 export interface SyntaxProblem {
   line: number;

@@ -13,5 +13,7 @@ export type ResponseOf<Method extends string, Path extends string> = Path extend
     : unknown
   : unknown;
 
-/** A request body. JSON omits an optional field that is `undefined`. */
+export type QueryOf<Path extends keyof paths> = NonNullable<NonNullable<paths[Path]["get"]>["parameters"]["query"]>;
+
+/** The fields of a request. An optional field that is `undefined` is not sent. */
 export type Sent<Body> = { [Field in keyof Body]: Body[Field] | (undefined extends Body[Field] ? undefined : never) };

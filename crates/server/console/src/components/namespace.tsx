@@ -65,3 +65,13 @@ export function NamespaceLabel({ id, hasId = false }: { id: string; hasId?: bool
     </span>
   );
 }
+
+export function NamespaceLabels({ ids }: { ids: string[] }): JSX.Element {
+  return (
+    <span class="inline">
+      {ids.map((id) => (
+        <NamespaceLabel key={id} id={id} />
+      ))}
+    </span>
+  );
+}

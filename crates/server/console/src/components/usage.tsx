@@ -1,15 +1,11 @@
-// The table of readers or callers, and the period that their records cover.
+// The rows of readers or callers, and the period that their records cover.
 
-import type { JSX } from "preact";
+import type { ComponentChildren, JSX } from "preact";
 
 import type { Observation } from "../api/observation.ts";
 import type { Reader } from "../api/usage.ts";
 import { formatDateTime, t } from "../i18n.ts";
-import { href } from "../router.ts";
-import { Status } from "./badge.tsx";
-import { RelativeTime } from "./time.tsx";
-
-const PROTOCOLS = { http: "HTTP", grpc: "gRPC", dns: "DNS" } as const;
+import { AddressLink, ApplicationLink, protocolName } from "./application.tsx";
 
 /** States when observation began, and the most recent gap in it. */
 export function observationText({ observedSince, gaps }: Observation): string {
@@ -19,45 +15,29 @@ export function observationText({ observedSince, gaps }: Observation): string {
   return `${began} ${t("usageGaps", { n: gaps.length, from: formatDateTime(gap.from), to: formatDateTime(gap.to) })}`;
 }
 
-function ReaderRow({ reader }: { reader: Reader }): JSX.Element {
-  const { application, nameSource, address, port, user, sdk, protocol, isSubscribed, lastSeen } = reader;
-  return (
-    <tr>
-      <td class="client-name">
-        {application || <span class="muted">{t("usageUnnamed")}</span>}
-        {(nameSource === "service" || nameSource === "user") && (
-          <small class="muted"> {t(`usageNameFrom_${nameSource}`)}</small>
-        )}
-      </td>
-      <td>
-        <a class="link mono" href={href("clients", { q: address })}>
-          {port === 0 ? address : `${address}:${port}`}
-        </a>
-      </td>
-      <td data-label={t("user")}>{user || undefined}</td>
-      <td class="muted">{sdk || undefined}</td>
-      <td class="muted">{PROTOCOLS[protocol]}</td>
-      <td>{isSubscribed ? <Status tone="good">{t("usageSubscribed")}</Status> : <RelativeTime ms={lastSeen} />}</td>
-    </tr>
-  );
+export const CLIENT_COLUMNS = ["application", "address", "user", "clientSdk"] as const;
+
+export const readerKey = (reader: Reader): string => JSON.stringify({ ...reader, lastSeen: 0 });
+
+interface ClientRowProps {
+  client: Partial<Reader> & Pick<Reader, "address" | "protocol"> & { clientId?: string };
+  /** The cell after `CLIENT_COLUMNS`. */
+  children: ComponentChildren;
 }
 
-export function ReaderTable({ label, readers }: { label: string; readers: Reader[] }): JSX.Element {
-  const columns = ["application", "address", "user", "subscriberClient", "listenerProtocol", "usageLastSeen"] as const;
+export function ClientRow({ client, children }: ClientRowProps): JSX.Element {
+  const { application = "", nameSource = "unknown", address, port, user, sdk, protocol, clientId } = client;
   return (
-    <table aria-label={label}>
-      <thead>
-        <tr>
-          {columns.map((it) => (
-            <th key={it}>{t(it)}</th>
-          ))}
-        </tr>
-      </thead>
-      <tbody>
-        {readers.map((it) => (
-          <ReaderRow key={JSON.stringify({ ...it, lastSeen: 0 })} reader={it} />
-        ))}
-      </tbody>
-    </table>
+    <tr>
+      <td>
+        <ApplicationLink name={application} source={nameSource} />
+      </td>
+      <td>
+        <AddressLink address={port ? `${address}:${port}` : address} id={clientId ?? address} />
+      </td>
+      <td data-label={t("user")}>{user || undefined}</td>
+      <td class="muted">{[sdk, protocolName(protocol)].filter(Boolean).join(" · ")}</td>
+      <td>{children}</td>
+    </tr>
   );
 }

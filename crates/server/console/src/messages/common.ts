@@ -5,7 +5,6 @@ export const COMMON = {
   navConfigs: ["Configurations", "配置列表"],
   navRollouts: ["Rollouts", "发布单"],
   navGray: ["Gray releases", "灰度发布"],
-  navListeners: ["Listeners", "监听查询"],
   navChanges: ["Changes", "变更记录"],
   navCompare: ["Compare", "配置对比"],
   navServices: ["Services", "服务列表"],
@@ -137,12 +136,12 @@ export const COMMON = {
 
   onlyIn: ["Only in {name}", "仅在 {name} 中"],
   searchDescription: [
-    "Find configurations by name or content, and services by name or instance address.",
-    "按名称或内容查找配置，按名称或实例地址查找服务。",
+    "Find configurations by name or content, and applications and services by name or address.",
+    "按名称或内容查找配置，按名称或地址查找应用和服务。",
   ],
   searchPrompt: [
-    "Type a Data ID, a service name, an IP address or any text from a configuration.",
-    "请输入 Data ID、服务名、IP 地址或配置中的任意文本。",
+    "Type a Data ID, an application or service name, an IP address or any text from a configuration.",
+    "输入 Data ID、应用名、服务名、IP 地址或配置中的任意文本。",
   ],
   searchService: ["Service", "服务"],
   searchMore: ["Load more", "加载更多"],

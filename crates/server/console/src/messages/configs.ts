@@ -151,15 +151,12 @@ export const CONFIGS = {
     "对比后配置已被修改，未执行克隆。请取消并重新查看差异。",
   ],
 
-  noListeners: ["No listeners", "没有监听者"],
   noListenersText: ["No connected client listens to this configuration.", "当前没有客户端监听此配置。"],
   listenersUpToDate: ["Listeners up to date: {n} of {all}.", "已同步 {n}/{all}。"],
   listenersIncomplete: [
     "Listeners may be missing. Nodes that did not respond: {n}.",
     "{n} 个节点未响应，监听者列表可能不完整。",
   ],
-  listenerProtocol: ["Protocol", "协议"],
-  listenerReceives: ["Receives", "接收版本"],
   upToDate: ["Up to date", "已同步"],
   outdated: ["Outdated", "未同步"],
   notifiesNone: ["No listeners will be notified.", "没有需要通知的监听者。"],

@@ -103,4 +103,35 @@ export const PROBLEMS = {
     "Resume or abort the rollout. Until it ends, its configurations are locked.",
     "继续或中止该发布单。结束之前，相关配置处于锁定状态。",
   ],
+  problemZeroWeight: ["Every healthy and enabled instance has weight 0", "所有健康且已上线的实例权重均为 0"],
+  problemRaiseWeight: ["Set a weight above 0.", "将权重设为大于 0。"],
+  problemNeverRegistered: ["No instance is registered", "没有已注册的实例"],
+  problem_service_degraded: ["Service {name} has lost most of its instances", "服务 {name} 失去了大部分实例"],
+  problemLost: [
+    "{n} of {all} instances failed and were not replaced",
+    "{all} 个实例中有 {n} 个故障且未被替换",
+  ],
+  problemReplaceInstances: [
+    "Check the application's log and start the instances again.",
+    "检查应用日志并重新启动实例。",
+  ],
+  problem_start_failing: ["Clients fail to start since {name} changed", "{name} 变更后客户端启动失败"],
+  problemUndoChange: [
+    "Check the application's log. If the change is the cause, open it and roll it back.",
+    "检查应用日志。如果由该变更引起，请打开并回滚该变更。",
+  ],
+  suspectReceived: ["Before that, an instance received", "此前有实例收到了"],
+  suspectFailedStarts: ["Failed starts: {n}, after", "启动失败 {n} 次，此前的变更是"],
+  suspectRevision: ["revision {revision} of {name}", "{name} 的版本 {revision}"],
+  suspectDeletion: ["the deletion of {name}", "{name} 的删除操作"],
+  problemUnrecovered: [
+    "Rollout {id} of {name} was rolled back, but clients have not recovered",
+    "{name} 的发布单 {id} 已回滚，但客户端尚未恢复",
+  ],
+  problemRestartClients: [
+    "Restart these clients, or open the rollout to redeliver the content.",
+    "重启这些客户端，或打开发布单重新下发内容。",
+  ],
+  problemCannotStart: ["Rollout {id} of {name} cannot start", "{name} 的发布单 {id} 无法开始"],
+  problemRepairGate: ["Repair what the gate checks, or cancel the rollout.", "修复未通过的检查项，或取消该发布单。"],
 } as const;

@@ -144,10 +144,7 @@ export const ROLLOUTS = {
   ],
   rolledBackText: ["All clients are served the previous version.", "所有客户端均已改为获取上一版本。"],
   lostAddresses: ["Lost clients:", "丢失的客户端："],
-  restartAddresses: [
-    "Clients that may keep the removed keys until a restart:",
-    "以下客户端可能仍保留被移除的配置项，需要重启：",
-  ],
+  restartAddresses: ["Clients that may need a restart:", "可能需要重启的客户端："],
   rolloutCause_user: [
     "Paused by a user. The gates keep running and can still roll back.",
     "已手动暂停。门禁仍在运行，仍可触发回滚。",
@@ -323,4 +320,31 @@ export const ROLLOUTS = {
   gateCode_bad_status: ["The endpoint or instance is unhealthy.", "端点或实例状态异常。"],
   gateCode_no_data: ["The measurement returned no data.", "检测没有得到数据。"],
   gateCode_request_failed: ["The request failed, or its result is inconclusive.", "请求失败，或结果不足以判定。"],
+  unrecoveredAddresses: ["Clients that still fail the probe:", "探测仍然失败的客户端："],
+  rolloutEvent_stalled: ["Cannot start", "无法开始"],
+  rolloutEvent_unrecovered: ["Clients have not recovered", "客户端尚未恢复"],
+  rolloutEvent_recovered: ["Clients have recovered", "客户端已恢复"],
+  clientsRecovered: ["The clients that received the change pass the probe again.", "收到变更的客户端已重新通过探测。"],
+  recoveryUnknown: ["Check that the clients have recovered", "请确认客户端已恢复"],
+  recoveryCause: [
+    "A client whose refresh failed can ignore the restored content.",
+    "刷新失败的客户端可能会忽略恢复后的内容。",
+  ],
+  recoveryRedeliver: ["Redeliver the content, or restart such clients.", "请重新下发内容，或重启这些客户端。"],
+  recoveryRestart: ["Restart such clients.", "请重启这些客户端。"],
+  redeliver: ["Redeliver", "重新下发"],
+  redeliverTitle: ["Redeliver the restored content?", "重新下发恢复后的内容？"],
+  redeliverEffect: [
+    "The content is published again with a newline appended, which changes no value. All listeners refresh.",
+    "将在内容末尾追加一个换行符后重新发布，配置值不变。所有监听者都会刷新。",
+  ],
+  redelivered: ["Redelivered the content.", "已重新下发内容。"],
+  rolledBackBefore: [
+    "Rollout {id} had the same content and was rolled back.",
+    "发布单 {id} 的内容与此相同，且已被回滚。",
+  ],
+  startedOnContent: [
+    "{n} of {all} clients have started on this content.",
+    "{all} 个客户端中有 {n} 个已使用此内容启动。",
+  ],
 } as const;

@@ -172,7 +172,6 @@ export const SERVICES = {
   invalidEntry: ["Entry {n} needs a unique key.", "第 {n} 项的键不能为空或重复。"],
 
   subscribers: ["Subscribers", "订阅者"],
-  subscriberClient: ["Client version", "客户端版本"],
   noSubscribers: ["No subscribers", "没有订阅者"],
   noSubscribersHint: [
     "Clients that subscribe to this service, or query it over HTTP, gRPC or DNS, appear here.",

@@ -22,8 +22,6 @@ export const USAGE = {
   usageAdminReads: ["Reads by the console, the CLI and exports do not count.", "控制台、命令行和导出的读取不计入。"],
   usageCut: ["There were more clients than are listed.", "还有更多客户端未列出。"],
   usageUnnamed: ["Unnamed", "未命名"],
-  usageNameFrom_service: ["(service name)", "根据注册的服务推断"],
-  usageNameFrom_user: ["(user name)", "根据用户推断"],
   usageSubscribed: ["Subscribed", "订阅中"],
   usageGraph: ["Callers and dependencies", "调用方与依赖"],
   usageCalledBy: ["Called by", "调用方"],

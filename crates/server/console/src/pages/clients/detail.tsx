@@ -1,144 +1,138 @@
-// The details of the clients with one ID, address or application name.
+// The page of one application, or of the clients with one ID, address or user.
 
-import type { JSX } from "preact";
+import { Fragment, type JSX } from "preact";
+import { useState } from "preact/hooks";
 
-import type { Client, ClientItem, ClientList, Finding } from "../../api/clients.ts";
-import { Alert } from "../../components/alert.tsx";
-import { Status, type Tone } from "../../components/badge.tsx";
-import { Facts } from "../../components/facts.tsx";
-import { NamespaceLabel } from "../../components/namespace.tsx";
-import { Page } from "../../components/page.tsx";
+import type { Client, ClientList } from "../../api/clients.ts";
+import { AddressLink, ApplicationLink, nameOrigin, protocolName } from "../../components/application.tsx";
+import { Status } from "../../components/badge.tsx";
+import { NamespaceLabels } from "../../components/namespace.tsx";
+import { Card, Page } from "../../components/page.tsx";
 import { EmptyState } from "../../components/states.tsx";
+import { Table } from "../../components/table.tsx";
 import { displayName } from "../../display_name.ts";
 import { formatRelativeTime, t } from "../../i18n.ts";
-import { can } from "../../permissions.ts";
-import { href, listHref } from "../../router.ts";
-import { protocolName } from "../config/listener_table.tsx";
-import { itemHref, SuggestionLink } from "./closest_match.tsx";
-import { findingCause, findingNextStep } from "./findings.ts";
-import { clientName, ClientResults, nameOrigin } from "./results.tsx";
+import { listHref, scope } from "../../router.ts";
+import { ScopeCheckbox } from "../config/query_checkbox.tsx";
+import { ActivityCard } from "./activity.tsx";
+import { FindingText, ItemCards } from "./items.tsx";
+import { ClientResults, PAGE_SIZE, Pager } from "./results.tsx";
 
-/** The table shows the status of every item. */
-const MAX_ALERTS = 10;
-const COLUMNS = ["name", "group", "namespace", "clientUse", "state"] as const;
-const TONES: Record<ClientItem["status"], Tone> = {
-  denied: "bad",
-  missing: "bad",
-  down: "bad",
-  outdated: "warn",
-  updating: "info",
-  ok: "good",
-  absent: "neutral",
-};
+const COLUMNS = ["address", "namespace", "auditUser", "clientSdk", "state"] as const;
+const COLLAPSED_ROWS = 6;
+/** The server's largest page. It cannot select the clients without a name. */
+const MAX_CLIENTS = 10_000;
 
-function statusText({ kind, relation, status }: ClientItem): string {
-  if (status === "missing") return t(kind === "config" ? "configMissing" : "serviceMissing");
-  return status === "ok" && relation === "listens" ? t("upToDate") : t(`itemStatus_${status}`);
+function ProcessStatus({ end, isConnected, lastSeenMs }: Client): JSX.Element {
+  if (end) {
+    return (
+      <Status tone={end.kind === "connectionLost" ? "bad" : "neutral"}>
+        {t(`clientEnd_${end.kind}`)} · {formatRelativeTime(end.timeMs)}
+      </Status>
+    );
+  }
+  if (isConnected) return <Status tone="good">{t("clientConnected")}</Status>;
+  return <Status>{t("clientSeenAt", { time: formatRelativeTime(lastSeenMs) })}</Status>;
 }
 
-function ItemRow({ item }: { item: ClientItem }): JSX.Element {
-  const { kind, status, suggestion } = item;
-  const hasPage = (kind === "config" || kind === "service") && status !== "missing" && status !== "absent";
+function ProcessRow({ client }: { client: Client }): JSX.Element {
+  // An older node omits the fields that have defaults.
+  const { items, totalItems, sourceAddresses, crashes = 0, processes = [], namespaces = [] } = client;
+  // The problem of an item is shown in the item's row.
+  const ofItems = new Set(items?.map((it) => JSON.stringify(it.finding)));
+  const running = processes.filter((it) => !it.end);
+  const startedMs = running[0]?.startedMs;
+  const notes = [
+    running.length > 1 && t("clientProcessCount", { n: running.length }),
+    startedMs && t("clientStarted", { time: formatRelativeTime(startedMs) }),
+    crashes > 0 && t("clientCrashes", { n: crashes }),
+    items && items.length < totalItems && t("clientItemsCut", { n: items.length, total: totalItems }),
+  ];
   return (
     <tr>
-      <td class="mono">
-        {hasPage ? (
-          <a class="link" href={itemHref(item)}>
-            {item.name}
-          </a>
-        ) : (
-          item.name
+      <td>
+        <AddressLink {...client} />
+        {sourceAddresses.length > 0 && (
+          <small class="cell-note">{`${t("clientSource")} ${sourceAddresses.join(", ")}`}</small>
         )}
       </td>
-      <td data-label={t("group")}>{item.group}</td>
       <td>
-        <NamespaceLabel id={item.namespace} />
+        <NamespaceLabels ids={namespaces} />
       </td>
+      <td data-label={t("auditUser")}>{displayName(client.user) || "–"}</td>
       <td>
-        {t(`itemKind_${item.kind}`)} · {t(`itemUse_${item.relation}`)}
+        {[client.sdk, ...client.protocols.map(protocolName)].filter(Boolean).join(" · ")}
+        <small class="cell-note">{`${t("node")} ${client.nodes.join(", ")}`}</small>
       </td>
       <td class="grow">
-        <Status tone={TONES[status]}>{statusText(item)}</Status>
-        <small class="cell-note">{suggestion && <SuggestionLink suggestion={suggestion} />}</small>
+        <ProcessStatus {...client} />
+        <small class="cell-note">{notes.filter(Boolean).join(" · ")}</small>
+        {client.findings.map(
+          (it) => !ofItems.has(JSON.stringify(it)) && <FindingText key={JSON.stringify(it)} finding={it} />,
+        )}
       </td>
     </tr>
   );
 }
 
-function FindingAlert({ finding }: { finding: Finding }): JSX.Element {
-  const action =
-    (finding.kind === "down" && (
-      <a class="button" href={itemHref(finding.item, { tab: "events" })}>
-        {t("clientViewEvents")}
-      </a>
-    )) ||
-    (finding.kind === "denied" && finding.user !== "" && can("r", { area: "access" }) && (
-      <a class="button" href={href("access", { tab: "mode", q: finding.resource })}>
-        {t("clientViewDenial")}
-      </a>
-    ));
+function ProcessesCard({ clients }: { clients: Client[] }): JSX.Element {
+  const [limit, setLimit] = useState(COLLAPSED_ROWS);
+  const showAll = clients.length > limit && (
+    <button type="button" class="button small" onClick={() => setLimit(Infinity)}>
+      {t("problemsShowAll", { n: clients.length })}
+    </button>
+  );
   return (
-    <Alert tone="warn" title={findingCause(finding)} actions={action}>
-      {findingNextStep(finding)}
-    </Alert>
+    <Card title={t("clientProcesses")} description={nameOrigin(clients[0]?.nameSource)} actions={showAll} isFlush>
+      <Table class="clients" label={t("clientProcesses")} columns={COLUMNS}>
+        {clients.slice(0, limit).map((it) => (
+          <ProcessRow key={it.id} client={it} />
+        ))}
+      </Table>
+    </Card>
   );
 }
 
-function ClientDetails({ client }: { client: Client }): JSX.Element {
-  const items = client.items ?? [];
-  const facts = [
-    { label: t("address"), value: client.address, isCode: true },
-    { label: t("clientSource"), value: client.sourceAddresses.join(", "), isCode: true },
-    { label: t("auditUser"), value: displayName(client.user) },
-    { label: t("clientSdk"), value: client.sdk },
-    { label: t("listenerProtocol"), value: client.protocols.map(protocolName).join(", ") },
-    { label: t("node"), value: client.nodes.join(", "), isCode: true },
-    { label: t("clientLastSeen"), value: formatRelativeTime(client.lastSeenMs) },
-  ];
-  return (
-    <>
-      <h2 class="client-name">
-        {clientName(client)} <small class="muted">{nameOrigin(client)}</small>
-      </h2>
-      <Facts facts={facts.filter((it) => it.value !== "")} isInline />
-      {client.findings.slice(0, MAX_ALERTS).map((it) => (
-        <FindingAlert key={JSON.stringify(it)} finding={it} />
-      ))}
-      {items.length < client.totalItems && <p class="muted">{t("firstOnes", { n: items.length })}</p>}
-      {items.length > 0 && (
-        <table class="clients" aria-label={clientName(client)}>
-          <thead>
-            <tr>
-              {COLUMNS.map((it) => (
-                <th key={it}>{t(it)}</th>
-              ))}
-            </tr>
-          </thead>
-          <tbody>
-            {items.map((it) => (
-              <ItemRow key={JSON.stringify(it)} item={it} />
-            ))}
-          </tbody>
-        </table>
-      )}
-    </>
-  );
+interface ClientPageProps {
+  /** An ID, address, user or application name. Empty selects the clients without a name. */
+  client: string;
+  /** Whether `client` is an application name. */
+  isApplication: boolean;
 }
 
-const renderClients = ({ clients, total }: ClientList): JSX.Element => (
-  <>
-    {total === 0 && <EmptyState icon="search" title={t("clientNotFound")} text={t("clientNotFoundText")} />}
-    {total > clients.length && <Alert>{t("firstOfTotal", { n: clients.length, total })}</Alert>}
-    {clients.map((it) => (
-      <ClientDetails key={it.id} client={it} />
-    ))}
-  </>
-);
-
-export function ClientPage({ client }: { client: string }): JSX.Element {
+export function ClientPage({ client, isApplication }: ClientPageProps): JSX.Element {
+  const [skip, setSkip] = useState(0);
+  const isUnnamed = client === "";
+  const selection = isUnnamed ? { limit: MAX_CLIENTS } : { client, skip, limit: PAGE_SIZE };
+  const params = { ...selection, application: isApplication ? client : undefined, namespace: scope.value };
+  const render = ({ clients, total }: ClientList) => {
+    const shown = clients.filter((it) => !isApplication || it.application === client);
+    return (
+      <>
+        {!isUnnamed && <Pager skip={skip} total={total} onChange={setSkip} />}
+        {shown.length === 0 && <EmptyState icon="search" title={t("clientNotFound")} text={t("clientNotFoundText")} />}
+        {[...Map.groupBy(shown, (it) => it.application)].map(([name, own]) => (
+          <Fragment key={name}>
+            {!isApplication && (
+              <h2>
+                <ApplicationLink name={name} />
+              </h2>
+            )}
+            <ProcessesCard clients={own} />
+            <ItemCards clients={own} />
+            {!isUnnamed && <ActivityCard clients={own} />}
+          </Fragment>
+        ))}
+      </>
+    );
+  };
   return (
-    <Page title={t("clientDetails")} breadcrumb={[{ label: t("navClients"), to: listHref("clients") }]}>
-      <ClientResults params={{ client }}>{renderClients}</ClientResults>
+    <Page
+      title={isApplication ? client || t("clientUnnamed") : t("clientDetails")}
+      breadcrumb={[{ label: t("navClients"), to: listHref("clients") }]}
+      actions={isApplication && <ScopeCheckbox />}
+    >
+      <ClientResults params={params}>{render}</ClientResults>
     </Page>
   );
 }

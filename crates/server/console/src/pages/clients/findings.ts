@@ -1,9 +1,10 @@
 // The translated cause and next step of a client's problem.
 
 import type { Finding, ItemName, Suggestion } from "../../api/clients.ts";
+import { displayName } from "../../display_name.ts";
 import { formatDateTime, t } from "../../i18n.ts";
 
-const fullName = ({ namespace, group, name }: ItemName): string => `${namespace}/${group}/${name}`;
+export const fullName = ({ namespace, group, name }: ItemName): string => `${namespace}/${group}/${name}`;
 
 export function suggestionText({ difference, item: { namespace, group, name } }: Suggestion): string {
   if (difference === "namespaceId") return t("suggestNamespaceId", { name, namespace });
@@ -32,11 +33,20 @@ export function findingCause(finding: Finding): string {
         : t("findingDown", { name: fullName(finding.item), time: formatDateTime(finding.sinceMs) });
     case "outdated":
       return t("findingOutdated", { name: fullName(finding.item) });
+    case "deleted":
+      return t("findingDeleted", { name: fullName(finding.item), user: displayName(finding.user) || t("anonymousCaller") });
+    case "unparsable":
+      return t("findingUnparsable", { name: fullName(finding.item), revision: String(finding.revision) });
+    case "emptyCluster":
+      return t("findingEmptyCluster", { name: fullName(finding.item), clusters: finding.clusters });
+    case "rateLimited":
+      return t("findingRateLimited", finding);
   }
 }
 
 export function findingNextStep(finding: Finding): string {
   if (finding.kind === "denied" && finding.user === "") return t("findingStep_loginFailed");
-  if (finding.kind === "missing" && finding.suggestion === null) return t("findingStartProvider");
+  if (finding.kind === "missing" && finding.suggestion === null)
+    return t(finding.item.kind === "config" ? "findingPublishConfig" : "findingStartProvider");
   return t(`findingStep_${finding.kind}`);
 }

@@ -1,96 +1,85 @@
-// The list of the clients of all nodes and namespaces, those with problems first.
+// The applications of all nodes, those with problems first.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import type { Client, ClientList } from "../../api/clients.ts";
+import type { Application, ClientList, ClientQuery, Finding } from "../../api/clients.ts";
+import { Alert } from "../../components/alert.tsx";
+import { ApplicationLink } from "../../components/application.tsx";
 import { Status } from "../../components/badge.tsx";
 import { Filters } from "../../components/filters.tsx";
+import { NamespaceLabels } from "../../components/namespace.tsx";
 import { Page } from "../../components/page.tsx";
 import { EmptyState } from "../../components/states.tsx";
-import { displayName } from "../../display_name.ts";
-import { formatNumber, formatRelativeTime, t } from "../../i18n.ts";
-import { href, queryParam } from "../../router.ts";
-import { QueryCheckbox } from "../config/query_checkbox.tsx";
+import { Table } from "../../components/table.tsx";
+import { formatNumber, t } from "../../i18n.ts";
+import { queryParam, scope, updateQuery } from "../../router.ts";
+import { QueryCheckbox, ScopeCheckbox } from "../config/query_checkbox.tsx";
 import { findingCause } from "./findings.ts";
-import { clientName, ClientResults, nameOrigin } from "./results.tsx";
+import { ClientResults, PAGE_SIZE, Pager } from "./results.tsx";
 
-const PAGE_SIZE = 100;
-const COLUMNS = ["application", "address", "auditUser", "clientSdk", "clientConfigs", "clientServices", "state"] as const;
+const COLUMNS = ["application", "namespace", "navClients", "clientSdk", "state"] as const;
 
-function ClientStatus({ findings: [first], problems, isConnected, lastSeenMs }: Client): JSX.Element {
-  if (first !== undefined) {
-    return (
-      <>
-        <Status tone="bad">{t(problems === 1 ? "clientOneProblem" : "clientProblems", { n: problems })}</Status>
-        <small class="cell-note">{findingCause(first)}</small>
-      </>
-    );
-  }
-  if (isConnected) return <Status tone="good">{t("itemStatus_ok")}</Status>;
-  return <Status>{t("clientSeenAt", { time: formatRelativeTime(lastSeenMs) })}</Status>;
-}
-
-function Row({ client }: { client: Client }): JSX.Element {
+function Row({ application, finding }: { application: Application; finding: Finding | undefined }): JSX.Element {
+  const { name, nameSource, namespaces, clients, connected, withProblems, crashes, sdks } = application;
   return (
     <tr>
       <td>
-        <a class="link" href={href("client", { id: client.id })}>
-          {clientName(client)}
-        </a>
-        <small class="cell-note">{nameOrigin(client)}</small>
+        <ApplicationLink name={name} source={nameSource} />
       </td>
-      <td class="mono">{client.address}</td>
-      <td data-label={t("auditUser")}>{displayName(client.user) || "–"}</td>
-      <td data-label={t("clientSdk")}>{client.sdk || "–"}</td>
-      <td data-label={t("clientConfigs")}>{formatNumber(client.configs)}</td>
-      <td data-label={t("clientServices")}>{formatNumber(client.services)}</td>
+      <td>
+        <NamespaceLabels ids={namespaces} />
+      </td>
+      <td data-label={t("navClients")}>{formatNumber(clients)}</td>
+      <td class="muted">{sdks.filter(Boolean).join(", ") || undefined}</td>
       <td class="grow">
-        <ClientStatus {...client} />
+        <span class="inline">
+          {withProblems > 0 && <Status tone="warn">{t("clientsWithProblems", { n: withProblems })}</Status>}
+          {crashes > 0 && <Status tone="bad">{t("clientCrashes", { n: crashes })}</Status>}
+          {withProblems + crashes === 0 && (
+            <Status tone={connected > 0 ? "good" : "neutral"}>{t("clientsConnected", { n: connected })}</Status>
+          )}
+        </span>
+        {finding && <small class="cell-note">{findingCause(finding)}</small>}
       </td>
     </tr>
   );
 }
 
-function ClientTable({ filter }: { filter: Record<string, string> }): JSX.Element {
+function Applications({ filter }: { filter: ClientQuery }): JSX.Element {
   const [skip, setSkip] = useState(0);
-  const render = ({ clients, total, withProblems }: ClientList) =>
-    total === 0 ? (
-      <EmptyState icon="search" title={t("noClients")} text={t("noClientsText")} />
-    ) : (
+  const render = ({ applications, clients, sdks, total, withProblems }: ClientList) => {
+    if (total === 0) return <EmptyState icon="search" title={t("noClients")} text={t("noClientsText")} />;
+    if (applications === undefined) return <Alert tone="warn">{t("applicationsUnsupported")}</Alert>;
+    const firstFinding = (name: string) => clients.find((it) => it.application === name)?.findings[0];
+    return (
       <>
-        <p class="muted">{t("clientsSummary", { total, n: withProblems })}</p>
-        <table class="clients" aria-label={t("navClients")}>
-          <thead>
-            <tr>
-              {COLUMNS.map((it) => (
-                <th key={it}>{t(it)}</th>
-              ))}
-            </tr>
-          </thead>
-          <tbody>
-            {clients.map((it) => (
-              <Row key={it.id} client={it} />
-            ))}
-          </tbody>
-        </table>
-        {total > clients.length && (
-          <div class="inline">
-            <button type="button" disabled={skip === 0} onClick={() => setSkip(skip - PAGE_SIZE)}>
-              {t("clientsPrevious")}
-            </button>
-            <button type="button" disabled={skip + PAGE_SIZE >= total} onClick={() => setSkip(skip + PAGE_SIZE)}>
-              {t("clientsNext")}
-            </button>
-          </div>
-        )}
+        <div class="inline">
+          <p class="muted">{t("clientsSummary", { applications: applications.length, total, n: withProblems })}</p>
+          {Object.entries(sdks ?? {}).map(
+            ([sdk, count]) =>
+              sdk && (
+                <button key={sdk} type="button" class="button small" onClick={() => updateQuery({ sdk })}>
+                  {sdk} <span class="muted">× {formatNumber(count)}</span>
+                </button>
+              ),
+          )}
+        </div>
+        <Table class="clients" label={t("navClients")} columns={COLUMNS}>
+          {applications.slice(skip, skip + PAGE_SIZE).map((it) => (
+            <Row key={it.name} application={it} finding={firstFinding(it.name)} />
+          ))}
+        </Table>
+        <Pager skip={skip} total={applications.length} onChange={setSkip} />
       </>
     );
-  return <ClientResults params={{ ...filter, skip, limit: PAGE_SIZE }}>{render}</ClientResults>;
+  };
+  return <ClientResults params={{ ...filter, summary: true }}>{render}</ClientResults>;
 }
 
 export function ClientsPage(): JSX.Element {
-  const filter = { q: queryParam("q"), sdk: queryParam("sdk"), problems: String(queryParam("problems") !== "") };
+  const problems = queryParam("problems") !== "";
+  const filter = { q: queryParam("q"), sdk: queryParam("sdk"), problems, namespace: scope.value };
   const fields = [
     { name: "q", label: t("clientSearch") },
     { name: "sdk", label: t("clientSdkFilter") },
@@ -99,11 +88,12 @@ export function ClientsPage(): JSX.Element {
     <>
       <Filters fields={fields} />
       <QueryCheckbox name="problems" label={t("clientsOnlyProblems")} />
+      <ScopeCheckbox />
     </>
   );
   return (
     <Page title={t("navClients")} description={t("clientsDescription")} toolbar={toolbar}>
-      <ClientTable key={JSON.stringify(filter)} filter={filter} />
+      <Applications key={JSON.stringify(filter)} filter={filter} />
     </Page>
   );
 }

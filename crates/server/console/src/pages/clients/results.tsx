@@ -2,7 +2,7 @@
 
 import type { ComponentChildren, JSX } from "preact";
 
-import { type Client, type ClientList, findClients } from "../../api/clients.ts";
+import { type ClientList, type ClientQuery, findClients } from "../../api/clients.ts";
 import { Alert } from "../../components/alert.tsx";
 import { IncompleteResults } from "../../components/incomplete_results.tsx";
 import { LoadState } from "../../components/load_state.tsx";
@@ -10,15 +10,11 @@ import { usePolling, useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 
 const POLL_INTERVAL_MS = 5000;
-
-export const clientName = ({ application }: Client): string => application || t("clientUnnamed");
-
-/** Returns the origin of a name that the client did not report. */
-export const nameOrigin = ({ nameSource }: Client): string | undefined =>
-  nameSource === "service" || nameSource === "user" ? t(`clientNameFrom_${nameSource}`) : undefined;
+/** The most clients that the server returns with their items. */
+export const PAGE_SIZE = 100;
 
 interface ClientResultsProps {
-  params: Record<string, string | number>;
+  params: ClientQuery;
   children: (list: ClientList) => ComponentChildren;
 }
 
@@ -31,5 +27,27 @@ export function ClientResults({ params, children }: ClientResultsProps): JSX.Ele
       {query.data?.isCut && <Alert tone="warn">{t("clientsCut")}</Alert>}
       <LoadState query={query}>{children}</LoadState>
     </>
+  );
+}
+
+interface PagerProps {
+  skip: number;
+  total: number;
+  onChange: (skip: number) => void;
+}
+
+export function Pager({ skip, total, onChange }: PagerProps): JSX.Element | null {
+  if (skip === 0 && total <= PAGE_SIZE) return null;
+  const end = Math.min(skip + PAGE_SIZE, total);
+  return (
+    <div class="inline">
+      <button type="button" class="button" disabled={skip === 0} onClick={() => onChange(skip - PAGE_SIZE)}>
+        {t("clientsPrevious")}
+      </button>
+      <button type="button" class="button" disabled={end === total} onClick={() => onChange(end)}>
+        {t("clientsNext")}
+      </button>
+      {skip < end && <span class="muted">{t("showingOf", { shown: `${skip + 1}–${end}`, total })}</span>}
+    </div>
   );
 }

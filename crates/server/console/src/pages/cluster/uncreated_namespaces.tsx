@@ -14,7 +14,7 @@ import { href } from "../../router.ts";
 /** Returns the namespaces in which clients request something that does not exist. */
 async function requestedNamespaces(signal: AbortSignal): Promise<Set<string>> {
   if (!canAnywhere("r")) return new Set();
-  const { clients } = await findClients({ problems: "true" }, signal);
+  const { clients } = await findClients({ problems: true }, signal);
   return new Set(clients.flatMap((it) => it.findings).flatMap((it) => (it.kind === "missing" ? it.item.namespace : [])));
 }
 

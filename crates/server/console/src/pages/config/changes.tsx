@@ -21,6 +21,7 @@ import { Drafts } from "./draft_list.tsx";
 import { OperationBadges } from "./history.tsx";
 import { configHref } from "./links.ts";
 import { QueryCheckbox } from "./query_checkbox.tsx";
+import { RollbackRecovery } from "./redelivery.tsx";
 import { RegistryCheckbox, shownKinds } from "./registry_filter.tsx";
 import { UndoDialog, undoLabel } from "./undo.tsx";
 
@@ -137,6 +138,7 @@ export function ChangesPage(): JSX.Element {
   );
   return (
     <Page title={t("navChanges")} description={t("changesDescription")}>
+      <RollbackRecovery />
       <Drafts />
       <div class="toolbar">
         <Filters fields={[{ name: "q", label: t("configNameFilter") }]} />

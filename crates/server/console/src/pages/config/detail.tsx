@@ -1,4 +1,4 @@
-// The config detail page, with content, history, listeners and readers tabs.
+// The config detail page, with content, history and clients tabs.
 
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
@@ -29,13 +29,14 @@ import { DiscardDialog } from "./discard.tsx";
 import { GrayBanners } from "./gray_banner.tsx";
 import { HistoryTab } from "./history.tsx";
 import { configHref } from "./links.ts";
-import { ListenersTab } from "./listener_table.tsx";
+import { ClientsTab } from "./listener_table.tsx";
 import { type ShownConfig, useLiveConfig } from "./live_config.ts";
 import { MaskedContent } from "./masked_content.tsx";
 import { pendingRollback, type Proposal } from "./proposal.ts";
 import { ReviewDialog } from "./publish_review.tsx";
+import { RollbackRecovery } from "./redelivery.tsx";
 import { hideSecrets, MaskingNotice, reveal } from "./reveal.tsx";
-import { LastRead, ReadersTab } from "./usage.tsx";
+import { LastRead } from "./usage.tsx";
 
 const PromoteToDialog = lazy(async () => (await import("./promote.tsx")).PromoteToDialog);
 
@@ -111,8 +112,7 @@ function RequestedReview({
   );
 }
 
-const TABS = ["content", "history", "listeners", "readers"] as const;
-const isAboutClients = (tab: (typeof TABS)[number]): boolean => tab === "listeners" || tab === "readers";
+const TABS = ["content", "history", "clients"] as const;
 
 export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element {
   const { group, id } = configKey;
@@ -122,10 +122,10 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
   useDraftPrompts(configKey);
   const name = configDraftKey(configKey);
   const hasDraft = name in drafts.value;
-  // Links from release 0.2 name the listeners tab `clients`.
-  const requestedTab = queryParam("tab") === "clients" ? "listeners" : queryParam("tab");
+  // Earlier releases had two tabs for the clients.
+  const requestedTab = ["listeners", "readers"].includes(queryParam("tab")) ? "clients" : queryParam("tab");
   const may = useCan(configKey);
-  const tabs = TABS.filter((it) => !isAboutClients(it) || may("r"));
+  const tabs = TABS.filter((it) => it !== "clients" || may("r"));
   const tab = tabs.find((it) => it === requestedTab) ?? "content";
   const control = useChangeControl(configKey).data;
   const { live, masked, masking, isHidden = false } = query.data ?? {};
@@ -187,9 +187,8 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
   );
   const content = (shown: ShownConfig) => {
     if (tab === "history") return <HistoryTab configKey={configKey} shown={shown} mayWrite={mayWrite} />;
-    if (tab === "listeners")
-      return <ListenersTab configKey={configKey} stableMd5={(isLocked && current?.md5) || undefined} />;
-    if (tab === "readers") return <ReadersTab configKey={configKey} />;
+    if (tab === "clients")
+      return <ClientsTab configKey={configKey} stableMd5={(isLocked && current?.md5) || undefined} />;
     if (masked !== undefined) return <MaskedContent version={masked} />;
     if (live !== undefined || (hasDraft && !isHidden))
       return <ContentTab configKey={configKey} live={live} mayWrite={mayEdit} />;
@@ -227,12 +226,12 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
       actions={actions}
       tabs={
         <Tabs
-          tabs={tabs.map((it) => ({ id: it, label: t(it === "listeners" ? "navListeners" : it) }))}
+          tabs={tabs.map((it) => ({ id: it, label: t(it === "clients" ? "navClients" : it) }))}
           current={tab}
           keep={{ group, id }}
         />
       }
-      isFilled={!isAboutClients(tab)}
+      isFilled={tab !== "clients"}
       class="config-page"
     >
       {isStale && query.data && (
@@ -240,9 +239,10 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
           {t("possiblyStaleText")}
         </Alert>
       )}
+      <RollbackRecovery />
       {control && <ChangeBanners configKey={configKey} control={control} />}
       {query.data && <GrayBanners configKey={configKey} mayWrite={mayWrite} onChanged={query.refetch} />}
-      {masking?.isMasked && !isAboutClients(tab) && (
+      {masking?.isMasked && tab !== "clients" && (
         <MaskingNotice
           isRevealed={!isHidden}
           mayReveal={masking.mayReveal}

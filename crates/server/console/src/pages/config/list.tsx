@@ -70,7 +70,7 @@ function cells(row: ConfigSummary, onDelete: () => void): JSX.Element[] {
   const writes = { isHidden: !row.mayWrite, deniedReason: quorumDenial() };
   const actions = [
     { label: t("history"), to: configHref(row, { tab: "history" }) },
-    { label: t("navListeners"), to: configHref(row, { tab: "listeners" }), isHidden: !mayRead(row) },
+    { label: t("navClients"), to: configHref(row, { tab: "clients" }), isHidden: !mayRead(row) },
     { label: t("grayStart"), to: configHref(row, { do: "gray" }), ...writes },
     { label: t("cloneTo"), onSelect: () => openClone([row]), isHidden: !mayRead(row) || !hasCloneTarget() },
     { label: t("exportConfigs"), onSelect: () => void exportConfigs([row]).catch(showError), isHidden: !mayRead(row) },

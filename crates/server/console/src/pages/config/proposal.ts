@@ -15,7 +15,7 @@ import {
 import type { Rollout } from "../../api/rollouts.ts";
 import { configDraftKey, type Draft, draftOf, drafts, fastForward, ifEdited, setDraft } from "../../drafts.ts";
 import { t } from "../../i18n.ts";
-import { navigate } from "../../router.ts";
+import { navigate, updateQuery } from "../../router.ts";
 import { configHref } from "./links.ts";
 import type { PublishPlan } from "./publish_plan.ts";
 
@@ -71,7 +71,8 @@ export async function publish({
     await publishGrayRelease({ key, version, target, replaced: release, note });
     return undefined;
   }
-  const { rollout } = await plan.submit([{ key, live, desired: version }], note);
+  const { rollout, revision } = await plan.submit([{ key, live, desired: version }], note);
+  updateQuery({ rollback: proposal.kind === "rollback" ? revision?.toString() : "" });
   // A gray release keeps running while its promotion waits.
   if (release === undefined || rollout !== undefined) return rollout;
   await stopGrayRelease(release, note, plan.emergency).catch((cause: unknown) => {

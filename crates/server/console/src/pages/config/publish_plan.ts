@@ -62,7 +62,7 @@ export interface PlanInput {
   emergencyReason: string;
 }
 
-export type Outcome = { revision: number; rollout?: undefined } | { rollout: Rollout };
+export type Outcome = { revision: number; rollout?: undefined } | { revision?: undefined; rollout: Rollout };
 
 export interface PublishPlan {
   protection: Protection;

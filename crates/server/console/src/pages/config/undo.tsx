@@ -16,7 +16,7 @@ import { showToast } from "../../components/toast.tsx";
 import { configDraftKey } from "../../drafts.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
-import { href, navigate } from "../../router.ts";
+import { href, navigate, updateQuery } from "../../router.ts";
 import { MaskedOrPlainDiff } from "./masked_diff.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
@@ -118,7 +118,8 @@ function Confirmation({ revision, change, changes, onClose }: UndoProps & { chan
   const plan = usePublishPlan(undone, { offers: "direct" });
   const undo = async () => {
     try {
-      await rollBack(isRevision ? { revision } : { history: change.number }, note, plan.emergency);
+      const restored = await rollBack(isRevision ? { revision } : { history: change.number }, note, plan.emergency);
+      updateQuery({ rollback: String(restored) });
       showToast(t(single ? EFFECTS[single.operation].done : "undoneMany", names));
     } catch (cause) {
       throw isConflict(cause) ? new Error(t("undoConflict"), { cause }) : cause;

@@ -1,19 +1,17 @@
-// Shows who uses a config: the Readers tab, the last read, and the list's filter for unused configs.
+// Shows who uses a config: the last read, and the list's filter for unused configs.
 
 import type { JSX } from "preact";
 
 import type { ConfigKey } from "../../api/configs.ts";
 import type { UnusedBasis } from "../../api/observation.ts";
-import { type ConfigUse, getLastReaders, getReaders, type ReadersReport } from "../../api/usage.ts";
+import { type ConfigUse, getLastReaders } from "../../api/usage.ts";
 import { Alert } from "../../components/alert.tsx";
 import { FilterSelect } from "../../components/filter_select.tsx";
 import { IncompleteResults } from "../../components/incomplete_results.tsx";
-import { LoadState } from "../../components/load_state.tsx";
-import { observationText, ReaderTable } from "../../components/usage.tsx";
-import { usePolling, useQuery } from "../../hooks/query.ts";
+import { observationText } from "../../components/usage.tsx";
+import { useQuery } from "../../hooks/query.ts";
 import { formatRelativeTime, t } from "../../i18n.ts";
 
-const POLL_INTERVAL_MS = 10_000;
 const UNUSED_DAYS = [1, 7, 30, 90];
 
 export const hasUse = ({ isInternal, listeners, lastRead, lastListened }: ConfigUse): boolean =>
@@ -46,26 +44,6 @@ export function LastRead({ configKey }: { configKey: ConfigKey }): JSX.Element {
       {report.silentNodes > 0 && ` ${t("usageIncomplete")}`}
     </span>
   );
-}
-
-function Readers({ report }: { report: ReadersReport }): JSX.Element {
-  const [use] = report.configs;
-  return (
-    <>
-      <IncompleteResults unreachableNodes={report.silentNodes} />
-      {use && <p>{describeUse(use)}</p>}
-      {use && use.readers.length > 0 && <ReaderTable label={t("readers")} readers={use.readers} />}
-      <p class="muted">
-        {use?.isCut && t("usageCut")} {observationText(report)} {t("usageAdminReads")}
-      </p>
-    </>
-  );
-}
-
-export function ReadersTab({ configKey }: { configKey: ConfigKey }): JSX.Element {
-  const query = useQuery((signal) => getReaders(configKey, signal), []);
-  usePolling(POLL_INTERVAL_MS, query);
-  return <LoadState query={query}>{(report) => <Readers report={report} />}</LoadState>;
 }
 
 export function UnusedSelect(): JSX.Element {

@@ -3,6 +3,7 @@
 import type { JSX } from "preact";
 
 import type { CallersReport, Dependency } from "../../api/usage.ts";
+import { applicationHref } from "../../components/application.tsx";
 import { t } from "../../i18n.ts";
 import { href } from "../../router.ts";
 import { STATUS_TONES } from "./status.tsx";
@@ -58,7 +59,7 @@ function Side({ nodes, isOutgoing }: { nodes: GraphNode[]; isOutgoing: boolean }
 
 export function CallGraph({ name, report }: { name: string; report: CallersReport }): JSX.Element {
   const callers = report.applications
-    .map((it) => ({ label: it.name || t("usageUnnamed"), lastSeen: it.lastSeen }))
+    .map((it) => ({ label: it.name || t("usageUnnamed"), lastSeen: it.lastSeen, to: applicationHref(it.name) }))
     .toSorted((a, b) => activeFirst(a, b) || a.label.localeCompare(b.label));
   const dependencies = report.dependencies
     .map((it) => ({ ...it, label: it.name, to: dependencyHref(it), isFailing: dependencyTone(it) === "bad" }))

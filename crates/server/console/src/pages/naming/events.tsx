@@ -10,10 +10,12 @@ import { FilterSelect } from "../../components/filter_select.tsx";
 import { IncompleteResults } from "../../components/incomplete_results.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { EmptyState } from "../../components/states.tsx";
+import { displayName } from "../../display_name.ts";
 import { usePolling, useQuery } from "../../hooks/query.ts";
 import { formatDateTime, t } from "../../i18n.ts";
 import { causeText } from "../../instance_causes.ts";
 import { href, queryParam } from "../../router.ts";
+import { SuspectChange } from "../config/suspect_change.tsx";
 import { Cause } from "./status.tsx";
 
 const POLL_INTERVAL_MS = 5000;
@@ -52,17 +54,19 @@ function EventRow({ event }: { event: ServiceEvent }): JSX.Element {
     <tr>
       <td>{formatDateTime(timeMs)}</td>
       <td>
-        {isKnownType(type) ? <Status tone={TONES[type]}>{t(`serviceEvent_${type}`)}</Status> : type}
+        {isKnownType(type) ? <Status tone={cause === "deregistered" && type === "removed" ? "neutral" : TONES[type]}>{t(`serviceEvent_${type}`)}</Status> : type}
         {ip !== "" && <small class="cell-note mono">{port === undefined ? ip : `${host}:${port}`}</small>}
       </td>
       <td>
         {cause && causeText(event.isReplaced ? "replaced" : cause)}
+        {event.user && ` · ${displayName(event.user)}`}
         {check && <Cause cause={check} />}
         {subscribers !== undefined && t("serviceEventSubscribers", { n: subscribers })}
         {count !== undefined && t("serviceEventDropped", { n: count })}
-        {config && (
+        {event.change && <SuspectChange change={event.change} />}
+        {config && !event.change && (
           <>
-            <a href={href("config", { ns: config.namespace, group: config.group, id: config.dataId, tab: "history" })}>
+            <a class="link mono" href={href("config", { ns: config.namespace, group: config.group, id: config.dataId, tab: "history" })}>
               {config.dataId}
             </a>
             <small class="cell-note">

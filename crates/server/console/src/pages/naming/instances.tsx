@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 
 import type { Instance, InstanceList, ServiceKey } from "../../api/services.ts";
 import { Alert } from "../../components/alert.tsx";
+import { AddressLink } from "../../components/application.tsx";
 import { Filters } from "../../components/filters.tsx";
 import { KeyValueTags } from "../../components/key_value_editor.tsx";
 import { LoadState } from "../../components/load_state.tsx";
@@ -58,7 +59,7 @@ export function Instances({ serviceKey, query }: { serviceKey: ServiceKey; query
             <RowCheckbox name={address} isPicked={selectedIds.has(id)} onToggle={() => toggle(id)} />
           </td>
         )}
-        <td class="mono">{address}</td>
+        <td class="mono">{it.isEphemeral ? <AddressLink address={address} id={it.ip} /> : address}</td>
         <td>
           <InstanceStatus instance={it} />
         </td>

@@ -10,8 +10,9 @@ import { IncompleteResults } from "../../components/incomplete_results.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { NamespaceLabel } from "../../components/namespace.tsx";
 import { EmptyState } from "../../components/states.tsx";
+import { Table } from "../../components/table.tsx";
 import { RelativeTime } from "../../components/time.tsx";
-import { observationText, ReaderTable } from "../../components/usage.tsx";
+import { CLIENT_COLUMNS, ClientRow, observationText, readerKey } from "../../components/usage.tsx";
 import { usePolling, useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { CallGraph, dependencyHref, dependencyTone } from "./call_graph.tsx";
@@ -20,15 +21,7 @@ const POLL_INTERVAL_MS = 10_000;
 
 function DependencyTable({ dependencies }: { dependencies: Dependency[] }): JSX.Element {
   return (
-    <table aria-label={t("usageDependsOn")}>
-      <thead>
-        <tr>
-          {(["service", "namespace", "group", "state", "usageLastSeen"] as const).map((it) => (
-            <th key={it}>{t(it)}</th>
-          ))}
-        </tr>
-      </thead>
-      <tbody>
+    <Table label={t("usageDependsOn")} columns={["service", "namespace", "group", "state", "usageLastSeen"]}>
         {dependencies.map((it) => (
           <tr key={dependencyHref(it)}>
             <td>
@@ -50,8 +43,7 @@ function DependencyTable({ dependencies }: { dependencies: Dependency[] }): JSX.
             </td>
           </tr>
         ))}
-      </tbody>
-    </table>
+    </Table>
   );
 }
 
@@ -78,7 +70,13 @@ function Report({ name, report }: { name: string; report: CallersReport }): JSX.
         <section class="stack">
           <h2>{t("usageCalledBy")}</h2>
           {total > callers.length && <Alert>{t("subscribersTruncated", { n: callers.length, total })}</Alert>}
-          <ReaderTable label={t("usageCalledBy")} readers={callers} />
+          <Table label={t("usageCalledBy")} columns={[...CLIENT_COLUMNS, "usageLastSeen"]}>
+            {callers.map((it) => (
+              <ClientRow key={readerKey(it)} client={it}>
+                {it.isSubscribed ? <Status tone="good">{t("usageSubscribed")}</Status> : <RelativeTime ms={it.lastSeen} />}
+              </ClientRow>
+            ))}
+          </Table>
         </section>
       )}
     </>

@@ -4,11 +4,12 @@ import type { ComponentChildren } from "preact";
 
 import { explainDeliveryError } from "../../api/integrations.ts";
 import type { Problem, ProblemSubject } from "../../api/problems.ts";
-import { formatList, language, t } from "../../i18n.ts";
+import { formatList, language, type MessageKey, t } from "../../i18n.ts";
 import { causeText } from "../../instance_causes.ts";
 import { href } from "../../router.ts";
 import { findingCause, findingNextStep } from "../clients/findings.ts";
 import { ALARM_CODES } from "../cluster/health.tsx";
+import { SuspectChange } from "../config/suspect_change.tsx";
 import { GateMessage } from "../rollouts/gates.tsx";
 import { rolloutHref } from "../rollouts/labels.tsx";
 
@@ -42,14 +43,43 @@ function alarmText(problem: Problem, subject: Subject<"cluster">): ProblemText {
   return { title: t("problemOnNodes", { nodes, title }), cause: english(problem.cause), nextStep, to };
 }
 
-function serviceText({ namespace, group, name, instances, subscribers, cause }: Subject<"service">): ProblemText {
-  const state = t(instances === 0 ? "problemNoInstance" : "problemNoHealthyInstance");
-  const restart = cause === "permission_revoked" ? "problemRestorePermission" : "problemStartApplication";
+function outageText({ instances, zeroWeight, cause }: Subject<"service">): [state: MessageKey, step: MessageKey] {
+  if (zeroWeight > 0) return ["problemZeroWeight", "problemRaiseWeight"];
+  if (instances > 0) return ["problemNoHealthyInstance", "problemRepairInstance"];
+  if (cause === null) return ["problemNeverRegistered", "findingStartProvider"];
+  return ["problemNoInstance", cause === "permission_revoked" ? "problemRestorePermission" : "problemStartApplication"];
+}
+
+function serviceText(code: string, subject: Subject<"service">): ProblemText {
+  const { namespace, group, name, instances, subscribers, cause, lost, change } = subject;
+  const isDown = code === "service_down";
+  const [state, step] = isDown ? outageText(subject) : (["problemLost", "problemReplaceInstances"] as const);
+  const facts = [
+    t(state, { n: lost, all: lost + instances }),
+    cause && causeText(cause),
+    t("problemSubscribers", { n: subscribers }),
+  ];
   return {
-    title: t("problem_service_down", { name: `${namespace}/${group}/${name}` }),
-    cause: [state, cause && causeText(cause), t("problemSubscribers", { n: subscribers })].filter(Boolean).join(" · "),
-    nextStep: t(instances === 0 ? restart : "problemRepairInstance"),
-    to: href("service", { ns: namespace, group, name, ...(instances === 0 && { tab: "events" }) }),
+    title: t(isDown ? "problem_service_down" : "problem_service_degraded", { name: `${namespace}/${group}/${name}` }),
+    cause: (
+      <>
+        {facts.filter(Boolean).join(" · ")} {change && <SuspectChange change={change} />}
+      </>
+    ),
+    nextStep: t(change?.undo ? "problemUndoChange" : step),
+    to: href("service", { ns: namespace, group, name, tab: instances === 0 || !isDown ? "events" : "" }),
+  };
+}
+
+function startsText({ change, addresses }: Subject<"starts">): ProblemText {
+  return {
+    title: t("problem_start_failing", { name: `${change.namespace}/${change.group}/${change.dataId}` }),
+    cause: (
+      <>
+        <SuspectChange change={change} /> {formatList(addresses)}
+      </>
+    ),
+    nextStep: t("problemUndoChange"),
   };
 }
 
@@ -63,15 +93,22 @@ function clientText({ finding, clients, examples }: Subject<"clients">): Problem
   };
 }
 
-function rolloutText(code: string, { id, namespace, dataId, cause }: Subject<"rollout">): ProblemText {
-  const isRolledBack = code === "rollout_rolled_back";
+function rolloutText(code: string, { id, namespace, dataId, cause, state, unrecovered }: Subject<"rollout">): ProblemText {
+  const [names, to] = [{ id: String(id), name: `${namespace}/${dataId}` }, rolloutHref({ namespace, id })];
+  if (code === "rollout_unrecovered") {
+    const addresses = `${t("unrecoveredAddresses")} ${formatList(unrecovered)}`;
+    return { title: t("problemUnrecovered", names), cause: addresses, nextStep: t("problemRestartClients"), to };
+  }
   const pause = cause.code === "user" ? "rolloutCause_user" : "rolloutCause_manual_step";
-  return {
-    title: t(isRolledBack ? "problemRolledBack" : "problemPaused", { id: String(id), name: `${namespace}/${dataId}` }),
+  const text = (title: MessageKey, step: MessageKey): ProblemText => ({
+    title: t(title, names),
     cause: cause.gate === null ? t(pause) : <GateMessage result={cause.gate} />,
-    nextStep: t(isRolledBack ? "problemCorrectChange" : "remedy_rollout_stalled"),
-    to: rolloutHref({ namespace, id }),
-  };
+    nextStep: t(step),
+    to,
+  });
+  if (code === "rollout_rolled_back") return text("problemRolledBack", "problemCorrectChange");
+  if (state === "pending") return text("problemCannotStart", "problemRepairGate");
+  return text("problemPaused", "remedy_rollout_stalled");
 }
 
 export function problemText(problem: Problem): ProblemText {
@@ -80,7 +117,9 @@ export function problemText(problem: Problem): ProblemText {
     case "cluster":
       return alarmText(problem, subject);
     case "service":
-      return serviceText(subject);
+      return serviceText(code, subject);
+    case "starts":
+      return startsText(subject);
     case "clients":
       return clientText(subject);
     case "rollout":

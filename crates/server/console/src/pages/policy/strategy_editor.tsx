@@ -39,7 +39,7 @@ function StrategyDialog({ all, onSave, onClose, ...props }: StrategyDialogProps)
   const base = asObject(isNew ? STANDARD : all[props.name]);
   const [name, setName] = useState(props.name);
   // Steps that the user does not edit are saved as they were written.
-  const [written] = useState(() => new Map(asObjects(base["steps"]).map((it) => [toStepInput(it), it])));
+  const [written] = useState(() => new Map(asObjects(base["steps"] ?? STANDARD.steps).map((it) => [toStepInput(it), it])));
   const [inputs, setInputs] = useState([...written.keys()]);
   const [gates, setGates] = useState(asObjects(base["gates"]));
   const [onUnknown, setOnUnknown] = useState(base["onUnknown"]);
@@ -92,7 +92,7 @@ export function StrategyEditor({ policy, onChange }: StrategyEditorProps): JSX.E
   const own = asObject(policy.strategies);
   const all = { standard: STANDARD, ...own };
   const renderRow = ([name, strategy]: [string, unknown]) => {
-    const { steps, gates } = asObject(strategy);
+    const { steps = STANDARD.steps, gates } = asObject(strategy);
     const isNeeded = name !== "standard" && policy.rules?.some((it) => it.strategy === name);
     const remove = {
       label: t(name === "standard" ? "strategyReset" : "remove"),

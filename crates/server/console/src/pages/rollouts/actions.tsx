@@ -4,6 +4,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { actOnRollout, awaitsReview, type Rollout, type RolloutAction } from "../../api/rollouts.ts";
+import { Alert } from "../../components/alert.tsx";
 import { Checkbox } from "../../components/checkbox.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
 import { namespaceFact } from "../../components/facts.tsx";
@@ -75,6 +76,9 @@ function Confirmation({ rollout, choice, onConfirm, onClose }: ConfirmationProps
       onDone={() => onConfirm(reason.trim(), skipsSteps)}
       onClose={onClose}
     >
+      {choice === "approve" && rollout.rolledBackBefore !== undefined && (
+        <Alert tone="warn">{t("rolledBackBefore", { id: String(rollout.rolledBackBefore) })}</Alert>
+      )}
       <p>{choice === "approve" ? approvalEffect(rollout) : t(`effect_${choice}`)}</p>
       {choice === "approve" && rollout.strategy.steps.length > 0 && (
         <Checkbox label={t("approveWithoutSteps")} isChecked={skipsSteps} onChange={setSkipsSteps} />

@@ -3,6 +3,7 @@
 import type { JSX } from "preact";
 
 import { getRollout, isExternalGate, isOpen, type Rollout } from "../../api/rollouts.ts";
+import { Alert } from "../../components/alert.tsx";
 import { type Fact, Facts, namespaceFact } from "../../components/facts.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { Page } from "../../components/page.tsx";
@@ -11,15 +12,18 @@ import { displayName } from "../../display_name.ts";
 import { usePolling, useQuery, useServerEvents } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { href } from "../../router.ts";
+import { Recovery } from "../config/redelivery.tsx";
 import { RolloutActions } from "./actions.tsx";
 import { ChangesCard } from "./changes.tsx";
 import { GatesCard } from "./gates.tsx";
-import { changeSummary, rolloutName, StateBadge } from "./labels.tsx";
+import { changeSummary, rolloutHref, rolloutName, StateBadge } from "./labels.tsx";
 import { ClientsCard, StepsCard } from "./progress.tsx";
 import { RolloutStatus } from "./status.tsx";
 import { ApprovalsCard, TimelineCard } from "./timeline.tsx";
 
 const POLL_INTERVAL_MS = 1500;
+/** The leader keeps probing the clients after a rollback. */
+const RECOVERY_POLL_INTERVAL_MS = 5000;
 
 const describe = (rollout: Rollout): Fact[] =>
   [
@@ -31,7 +35,7 @@ const describe = (rollout: Rollout): Fact[] =>
   ].filter((it) => it.value !== "");
 
 function Details({ rollout }: { rollout: Rollout }): JSX.Element {
-  const { strategy, clients, cause, requiredApprovals } = rollout;
+  const { strategy, clients, cause, requiredApprovals, rolledBackBefore } = rollout;
   const isStaged = strategy.steps.length > 0;
   // A reviewer needs the diff first. Once the rollout has started, its progress matters more.
   const hasStarted = rollout.step !== null;
@@ -40,6 +44,14 @@ function Details({ rollout }: { rollout: Rollout }): JSX.Element {
   return (
     <>
       <RolloutStatus rollout={rollout} />
+      {rolledBackBefore !== undefined && isOpen(rollout) && (
+        <Alert tone="warn">
+          <a class="link" href={rolloutHref({ ...rollout, id: rolledBackBefore })}>
+            {t("rolledBackBefore", { id: String(rolledBackBefore) })}
+          </a>
+        </Alert>
+      )}
+      <Recovery {...rollout} restartAddresses={cause?.restartAddresses} />
       <div class="rollout-layout">
         <div class="rollout-column">
           {!hasStarted && changes}
@@ -61,6 +73,7 @@ export function RolloutPage({ id }: { id: number }): JSX.Element {
   const query = useQuery((signal) => getRollout(id, signal), []);
   const rollout = query.data;
   usePolling(POLL_INTERVAL_MS, query, rollout !== undefined && isOpen(rollout));
+  usePolling(RECOVERY_POLL_INTERVAL_MS, query, rollout?.state === "rolled_back");
   // A later write, or a revert by another user, changes the available actions of a completed rollout.
   useServerEvents(
     query.refetch,

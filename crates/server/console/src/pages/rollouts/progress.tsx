@@ -100,7 +100,7 @@ export function ClientsCard({ rollout, counts }: { rollout: Rollout; counts: Cli
   const { namespace, changes } = rollout;
   const [first] = changes;
   const link = first !== undefined && can("r", { namespace, kind: "configs" }) && (
-    <a class="link" href={configHref({ namespace, group: first.group, id: first.dataId }, { tab: "listeners" })}>
+    <a class="link" href={configHref({ namespace, group: first.group, id: first.dataId }, { tab: "clients" })}>
       {t("viewListeners")}
     </a>
   );

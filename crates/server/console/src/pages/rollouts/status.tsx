@@ -7,6 +7,7 @@ import { Alert } from "../../components/alert.tsx";
 import { displayName } from "../../display_name.ts";
 import { formatDateTime, language, t } from "../../i18n.ts";
 import { user } from "../../session.ts";
+import { AddressList } from "../config/redelivery.tsx";
 import { GateMessage } from "./gates.tsx";
 import { gateName, STATE_TONES } from "./labels.tsx";
 
@@ -44,23 +45,13 @@ function Waiting({ rollout }: { rollout: Rollout }): JSX.Element | null {
   );
 }
 
-function AddressList({ label, addresses }: { label: string; addresses: string[] }): JSX.Element | null {
-  if (addresses.length === 0) return null;
-  return (
-    <div class="lost-addresses">
-      <span>{label}</span>
-      {addresses.map((it) => (
-        <code key={it}>{it}</code>
-      ))}
-    </div>
-  );
-}
-
-/** Returns what a cause's message adds after its gate's message, such as the advice to restart clients. */
+/** Returns what a cause's message adds after its gate's message, except the addresses that `Recovery` lists. */
 function advice({ message }: RolloutCause, gate: GateResult): string {
   const start = message.indexOf(gate.message);
-  return start < 0 ? message : message.slice(start + gate.message.length).trim();
+  return withoutRestarts(start < 0 ? message : message.slice(start + gate.message.length));
 }
+
+const withoutRestarts = (message: string): string => message.replace(/These clients received the change .*/, "").trim();
 
 interface GateCauseProps {
   rollout: Rollout;
@@ -77,7 +68,6 @@ function GateCause({ rollout: { state, step }, cause, gate }: GateCauseProps): J
       <GateMessage result={gate} /> {state === "rolled_back" && t("rolledBackText")}
       {extra !== "" && <span lang="en"> {extra}</span>}
       <AddressList label={t("lostAddresses")} addresses={gate.lostAddresses} />
-      <AddressList label={t("restartAddresses")} addresses={cause.restartAddresses ?? []} />
     </Alert>
   );
 }
@@ -106,8 +96,7 @@ export function RolloutStatus({ rollout }: { rollout: Rollout }): JSX.Element | 
   return (
     <Alert tone={STATE_TONES[state]} title={code && t(`rolloutCause_${code}`)}>
       {state === "rolled_back" && t("rolledBackText")}
-      {showsMessage && <span lang="en"> {cause.message}</span>}
-      <AddressList label={t("restartAddresses")} addresses={restartAddresses} />
+      {showsMessage && <span lang="en"> {withoutRestarts(cause.message)}</span>}
     </Alert>
   );
 }

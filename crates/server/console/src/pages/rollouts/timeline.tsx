@@ -46,6 +46,9 @@ const TONES: Record<string, Tone> = {
   reverted: "warn",
   reselected: "info",
   measurement: "warn",
+  stalled: "warn",
+  unrecovered: "bad",
+  recovered: "good",
 };
 
 function title({ event, step }: TimelineEntry, { strategy }: Rollout): string {
@@ -61,6 +64,8 @@ function detail({ event, message, user }: TimelineEntry, { cause }: Rollout): st
   if (event === "rolled_back" && cause?.gate) return failedGateSummary(cause.gate);
   const [, cohort] = /^Client addresses in the cohort: (\d+)\.$/.exec(message) ?? [];
   if (cohort !== undefined && (event === "running" || event === "step")) return t("cohortSize", { n: Number(cohort) });
+  const [, n, all = ""] = /^(\d+) of (\d+) clients have started on this content\.$/.exec(message) ?? [];
+  if (n !== undefined) return t("startedOnContent", { n, all });
   const prefix = ["Paused", "Rejected", "Aborted", "Promoted"]
     .map((verb) => `${verb} by ${user}`)
     .find((it) => message.startsWith(it));

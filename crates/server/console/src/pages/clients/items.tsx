@@ -1,0 +1,131 @@
+// The configs, services and dependencies of an application, with the state of each in its clients.
+
+import type { JSX } from "preact";
+
+import type { Client, ClientItem, Finding } from "../../api/clients.ts";
+import { AddressLink } from "../../components/application.tsx";
+import { Status, type Tone } from "../../components/badge.tsx";
+import { NamespaceLabel } from "../../components/namespace.tsx";
+import { Card } from "../../components/page.tsx";
+import { Table } from "../../components/table.tsx";
+import { t } from "../../i18n.ts";
+import { can } from "../../permissions.ts";
+import { href } from "../../router.ts";
+import { itemHref, SuggestionLink } from "./closest_match.tsx";
+import { findingCause, findingNextStep, fullName } from "./findings.ts";
+
+const SECTIONS = ["navConfigs", "navServices", "clientDependencies", "clientOtherItems"] as const;
+const MAX_ADDRESSES = 3;
+
+type Use = ClientItem & { client: Client };
+
+function sectionOf({ kind, relation, isRoutine, status }: ClientItem): (typeof SECTIONS)[number] {
+  if ((isRoutine && status === "absent") || kind === "lock" || kind === "ai") return "clientOtherItems";
+  if (kind === "config") return "navConfigs";
+  return relation === "registers" || relation === "writes" ? "navServices" : "clientDependencies";
+}
+
+export function FindingText({ finding }: { finding: Finding }): JSX.Element {
+  return (
+    <div>
+      <Status tone={finding.kind === "down" ? "bad" : "warn"}>{findingCause(finding)}</Status>
+      <p class="cell-note">
+        {findingNextStep(finding)}{" "}
+        {finding.kind === "missing" && finding.suggestion && (
+          <a class="link" href={itemHref(finding.suggestion.item)}>
+            {t("goTo", { name: finding.suggestion.item.name })}
+          </a>
+        )}
+        {finding.kind === "denied" && finding.user !== "" && can("r", { area: "access" }) && (
+          <a class="link" href={href("access", { tab: "mode", q: finding.resource })}>
+            {t("clientViewDenial")}
+          </a>
+        )}
+      </p>
+    </div>
+  );
+}
+
+const isBehind = ({ revision, currentRevision }: ClientItem): boolean =>
+  revision !== undefined && currentRevision !== undefined && revision !== currentRevision;
+
+/** Describes what a client holds and how it uses the item. */
+function factsOf(use: Use): string {
+  const { kind, relation, status, revision, currentRevision, grayRelease, isDeleted, isRoutine, finding } = use;
+  const revisions = { revision: String(revision), current: String(currentRevision) };
+  const facts = [
+    status !== "ok" && !finding && t(isDeleted ? "operation_deleted" : `itemStatus_${status}`),
+    revision !== undefined && t(isBehind(use) ? "itemBehind" : "serviceEventRevision", revisions),
+    grayRelease && t("itemGray", { name: grayRelease }),
+    isRoutine && t("itemRoutine"),
+    t(use.client.end ? "itemEnded" : kind === "config" && relation === "reads" ? "notListening" : `itemUse_${relation}`),
+  ];
+  return facts.filter(Boolean).join(" · ");
+}
+
+function toneOf(use: Use): Tone {
+  if (use.client.end || isBehind(use) || use.status !== "ok") return "neutral";
+  return use.grayRelease ? "info" : "good";
+}
+
+/** One state of an item, and the clients that are in it. */
+function Row({ uses, total }: { uses: Use[]; total: number }): JSX.Element | null {
+  const [use] = uses;
+  if (use === undefined) return null;
+  const { kind, name, status, finding, suggestion, isDeleted } = use;
+  const hasPage = (kind === "config" || kind === "service") && (isDeleted || !["missing", "absent"].includes(status));
+  const past = kind === "config" ? "history" : "events";
+  return (
+    <tr>
+      <td class="mono">
+        {hasPage ? (
+          <a class="link" href={itemHref(use, { tab: finding || isDeleted ? past : "" })}>
+            {name}
+          </a>
+        ) : (
+          name
+        )}
+      </td>
+      <td class="muted">
+        <NamespaceLabel id={use.namespace} /> · {kind === "lock" || kind === "ai" ? t(`itemKind_${kind}`) : use.group}
+      </td>
+      <td class="grow">
+        {finding ? <FindingText finding={finding} /> : <Status tone={toneOf(use)}>{factsOf(use)}</Status>}
+        <small class="cell-note">
+          {finding ? use.revision && factsOf(use) : suggestion && <SuggestionLink suggestion={suggestion} />}
+        </small>
+      </td>
+      <td data-label={t("navClients")}>
+        {t("countOf", { n: uses.length, all: total })}
+        {uses.length < total &&
+          uses.length <= MAX_ADDRESSES &&
+          uses.map(({ client }) => (
+            <small key={client.id} class="cell-note">
+              <AddressLink {...client} />
+            </small>
+          ))}
+      </td>
+    </tr>
+  );
+}
+
+export function ItemCards({ clients }: { clients: Client[] }): JSX.Element {
+  const uses = clients.flatMap((client) => (client.items ?? []).map((item): Use => Object.assign({ client }, item)));
+  uses.sort((a, b) => Number(!a.finding) - Number(!b.finding) || fullName(a).localeCompare(fullName(b)));
+  const sections = Map.groupBy(uses, sectionOf);
+  const rows = (all: Use[] = []) =>
+    [...Map.groupBy(all, (it) => JSON.stringify([it.kind, fullName(it), factsOf(it), it.finding]))].map(([key, alike]) => (
+      <Row key={key} uses={alike} total={clients.length} />
+    ));
+  return (
+    <>
+      {SECTIONS.filter((it) => sections.has(it)).map((it) => (
+        <Card key={it} title={t(it)} isFlush>
+          <Table class="clients client-items" label={t(it)} columns={["name", "namespace", "state", "navClients"]}>
+            {rows(sections.get(it))}
+          </Table>
+        </Card>
+      ))}
+    </>
+  );
+}

@@ -27,7 +27,7 @@ test("the overview stops reporting no problems when it cannot refresh the list",
 test("a stalled rollout and a service that is down are listed in both languages, and the nodes stay healthy", async () => {
   const { server } = world;
   const instance = { serviceName: "ledger", ip: "127.0.0.1", port: server.ports[0], ephemeral: "false" };
-  await server.request("POST", "/nacos/v3/admin/ns/instance", { ...instance, enabled: "false" });
+  await server.request("POST", "/nacos/v3/admin/ns/instance", { ...instance, weight: "0" });
   await server.publish("app.txt", "v1");
   const changes = [{ publish: { group: "DEFAULT_GROUP", dataId: "app.txt", content: "v2" } }];
   const created = await fetch(`${server.address}/quorate/v1/rollouts`, {
@@ -49,7 +49,7 @@ test("a stalled rollout and a service that is down are listed in both languages,
 
   const { page, close } = await world.enter("/console/", { viewport: NARROW });
   await page.locator(".top-bar").getByRole("button", { name: "中文" }).click();
-  await problems(page, "待处理问题").getByText("下一步：修复或上线实例。").waitFor();
+  await problems(page, "待处理问题").getByText("下一步：将权重设为大于 0。").waitFor();
   assert.equal(await page.locator(".page").evaluate((it) => it.scrollWidth - it.clientWidth), 0);
   await page.getByRole("link", { name: "服务 public/DEFAULT_GROUP/ledger 不可用" }).click();
   await page.getByRole("heading", { name: "ledger" }).waitFor();

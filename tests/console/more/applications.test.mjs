@@ -42,8 +42,12 @@ test("Search leads to an application with its processes, versions, dependencies,
   await page.getByRole("link", { name: /shop.*Application/ }).click();
   await row(page, "Processes", /10\.7\.0\.1.*Connected/).waitFor();
   await row(page, "Processes", /10\.7\.0\.3.*Connection lost/).waitFor(POLLED);
-  await row(page, "Configurations", /limits\.yml.*Holds revision \d+, current \d+ · Does not listen.*10\.7\.0\.1/).waitFor();
-  await row(page, "Configurations", /shop\.yml.*Revision \d+ · Listens.*2 of 3/).waitFor();
+  await row(
+    page,
+    "Configurations",
+    /limits\.yml.*Holds revision \d+, current \d+ · Does not listen.*10\.7\.0\.1/,
+  ).waitFor();
+  await row(page, "Configurations", /shop\.yml.*Revision \d+ · Listens.*2 of 2/).waitFor();
   await row(page, "Services", /shop.*Registers/).waitFor();
   await row(page, "Dependencies", /stock.*Subscribes/).waitFor();
   await row(page, "Recent changes and crashes", "Raise the limit").waitFor();
@@ -63,7 +67,7 @@ test("an instance and the links to the former Listeners and Readers tabs lead to
   await run("report", "10.7.0.4", { reads: ["shop.yml"] });
   for (const tab of ["listeners", "readers"]) {
     await page.goto(configUrl("shop.yml", `&tab=${tab}`));
-    await page.getByRole("row", { name: /shop.*10\.7\.0\.1.*Java 2\.5\.1.*Up to date/ }).waitFor();
+    await page.getByRole("row", { name: /shop.*10\.7\.0\.1.*2\.5\.1.*Up to date/ }).waitFor();
     await page.getByRole("row", { name: /report.*Does not listen/ }).waitFor();
     assert.equal(await page.getByRole("row", { name: "10.7.0.1" }).count(), 1);
   }
@@ -78,7 +82,11 @@ test("the overview groups a client's problems and follows the namespace selector
   await run("teller", "10.8.0.2", { namespace: "bank", listens, calls: ["ledger"] });
   ledger.kill();
   for (const dataId of listens)
-    await server.request("DELETE", "/v3/console/cs/config", { namespaceId: "bank", groupName: "DEFAULT_GROUP", dataId });
+    await server.request("DELETE", "/v3/console/cs/config", {
+      namespaceId: "bank",
+      groupName: "DEFAULT_GROUP",
+      dataId,
+    });
   const { page, close } = await world.enter("/console/");
   const down = (count) => page.getByRole("group", { name: "Services down" }).getByText(count, { exact: true });
   await down("1").waitFor(POLLED);

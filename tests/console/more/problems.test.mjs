@@ -28,6 +28,7 @@ test("a stalled rollout and a service that is down are listed in both languages,
   const { server } = world;
   const instance = { serviceName: "ledger", ip: "127.0.0.1", port: server.ports[0], ephemeral: "false" };
   await server.request("POST", "/nacos/v3/admin/ns/instance", { ...instance, weight: "0" });
+  await server.request("GET", "/nacos/v1/ns/instance/list", { serviceName: "ledger" });
   await server.publish("app.txt", "v1");
   const changes = [{ publish: { group: "DEFAULT_GROUP", dataId: "app.txt", content: "v2" } }];
   const created = await fetch(`${server.address}/quorate/v1/rollouts`, {
@@ -49,7 +50,7 @@ test("a stalled rollout and a service that is down are listed in both languages,
 
   const { page, close } = await world.enter("/console/", { viewport: NARROW });
   await page.locator(".top-bar").getByRole("button", { name: "中文" }).click();
-  await problems(page, "待处理问题").getByText("下一步：将权重设为大于 0。").waitFor();
+  await problems(page, "待处理问题").getByText("下一步：将权重设为大于 0。").waitFor(POLLED);
   assert.equal(await page.locator(".page").evaluate((it) => it.scrollWidth - it.clientWidth), 0);
   await page.getByRole("link", { name: "服务 public/DEFAULT_GROUP/ledger 不可用" }).click();
   await page.getByRole("heading", { name: "ledger" }).waitFor();

@@ -48,7 +48,9 @@ test("a rollback restores the exact content, and then offers to redeliver it", a
 
 test("undoing a change of plain text lists the clients to restart instead", async (t) => {
   const client = await withClient(t, "token.txt", "text", "10.5.0.2");
-  const { revision } = await postJson(world.server, "/quorate/v1/changes", { changes: change("token.txt", BAD, "text") });
+  const { revision } = await postJson(world.server, "/quorate/v1/changes", {
+    changes: change("token.txt", BAD, "text"),
+  });
   await client.has(BAD);
   const { page, close } = await world.enter(`/console/changes?undo=${revision}`);
   await submit(page.getByRole("dialog"), "Roll back");
@@ -68,7 +70,10 @@ test("a client that stays unhealthy is reported, and a reviewer sees that the co
   }).listen(0, "127.0.0.1");
   t.after(() => application.close());
   await once(application, "listening");
-  const metadata = JSON.stringify({ "preserved.heart.beat.timeout": "600000", "preserved.ip.delete.timeout": "600000" });
+  const metadata = JSON.stringify({
+    "preserved.heart.beat.timeout": "600000",
+    "preserved.ip.delete.timeout": "600000",
+  });
   const instance = { serviceName: "pool", ip: "127.0.0.1", port: application.address().port, metadata };
   await server.request("POST", "/nacos/v1/ns/instance", instance);
   const changes = change("pool.yml", BAD, "yaml");

@@ -23,8 +23,7 @@ export const AUTH_MODES = ["enforce", "observe", "off"] as const;
 export type AuthMode = (typeof AUTH_MODES)[number];
 export type Access = Schemas["AccessList"];
 
-export const getAccess = (signal?: AbortSignal): Promise<Access> =>
-  requestJson("GET", PATH, { signal });
+export const getAccess = (signal?: AbortSignal): Promise<Access> => requestJson("GET", PATH, { signal });
 
 /** Like `getAccess`, but also queries every node for the last use of each token. */
 export const getAccessWithTokenUse = (signal?: AbortSignal): Promise<Access> =>

@@ -26,7 +26,9 @@ export interface ConfigMetadata {
 }
 
 /** A config in a list, without its content. */
-export type ConfigSummary = ConfigKey & ConfigMetadata & Omit<WireRow, "dataId" | "time" | "app"> & { modified: number };
+export type ConfigSummary = ConfigKey &
+  ConfigMetadata &
+  Omit<WireRow, "dataId" | "time" | "app"> & { modified: number };
 
 export interface Config extends ConfigKey, ConfigMetadata {
   content: string;
@@ -227,7 +229,7 @@ export async function rollBack(
   return response.revision;
 }
 
-export type Redelivery = NonNullable<Schemas["Rollout"]["redelivery"]>;
+export type Redelivery = Schemas["Redelivery"];
 
 /** Returns the clients that a rollback reached, and whether its content can be redelivered. Writes nothing. */
 export const planRedelivery = (revision: number, signal: AbortSignal) =>

@@ -69,8 +69,7 @@ export async function saveEndpoint(name: string, json: EndpointSettings): Promis
 export const saveWebhook = async (
   name: string,
   json: WebhookSettings & { secret: string | undefined },
-): Promise<string | undefined> =>
-  ((await requestJson("PUT", pathOf("webhooks", name), { json })) as Webhook).secret;
+): Promise<string | undefined> => ((await requestJson("PUT", pathOf("webhooks", name), { json })) as Webhook).secret;
 
 export async function deleteIntegration(kind: Kind, name: string): Promise<void> {
   await requestJson("DELETE", pathOf(kind, name));

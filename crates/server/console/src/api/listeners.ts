@@ -9,6 +9,9 @@ export type Listeners = Omit<Schemas["Clients"], "clients"> & { items: Listener[
 
 /** Returns a config's listeners, outdated ones first. */
 export async function getListeners(key: ConfigKey, signal?: AbortSignal): Promise<Listeners> {
-  const { clients, ...counts } = await requestJson("GET", "/quorate/v1/configs/clients", { params: keyParams(key), signal });
+  const { clients, ...counts } = await requestJson("GET", "/quorate/v1/configs/clients", {
+    params: keyParams(key),
+    signal,
+  });
   return { ...counts, items: clients };
 }

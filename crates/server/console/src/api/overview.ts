@@ -12,8 +12,7 @@ export const getStatus = (signal: AbortSignal): Promise<ClusterStatus> =>
 
 export type Series = Schemas["Series"];
 
-export const getSeries = (signal: AbortSignal): Promise<Series> =>
-  requestJson("GET", "/quorate/v1/series", { signal });
+export const getSeries = (signal: AbortSignal): Promise<Series> => requestJson("GET", "/quorate/v1/series", { signal });
 
 /** Number of rows in each list of the overview. */
 const ROWS = 6;

@@ -29,10 +29,7 @@ export function splitIntoBatches(changes: RestoreChange[]): RestoreChange[][] {
 type RestoreOptions = Sent<Omit<Schemas["Restore"], "changes">>;
 
 /** Restores one batch atomically, or creates a rollout for it. Fails if a config has changed since the plan. */
-export async function restoreBatch(
-  batch: RestoreChange[],
-  options: RestoreOptions,
-): Promise<Schemas["RestoreResult"]> {
+export async function restoreBatch(batch: RestoreChange[], options: RestoreOptions): Promise<Schemas["RestoreResult"]> {
   const changes = batch.map(({ namespace, group, dataId, expectedRevision }) => ({
     namespace,
     group,

@@ -42,13 +42,15 @@ export const namespaceTitle = (id: string): string => titleOf({ id, name: namesp
 export function isUncreated(id: string): boolean {
   // The list omits the namespaces in which the user has no permission, and is empty while it loads.
   const all = cachedNamespaces.value;
-  const isVisible = me.value?.isAdmin === true || me.value?.mode !== "enforce" || Object.hasOwn(me.value.namespaces, id);
+  const isVisible =
+    me.value?.isAdmin === true || me.value?.mode !== "enforce" || Object.hasOwn(me.value.namespaces, id);
   return all.length > 0 && !all.some((it) => it.id === id) && (isVisible || namespaceIdHint(id) !== undefined);
 }
 
 /** Names the intended ID, if `id` is a display name or differs from an ID only in case. */
 export function namespaceIdHint(id: string): string | undefined {
-  const find = (field: "id" | "name") => cachedNamespaces.value.find((it) => it[field].toLowerCase() === id.toLowerCase());
+  const find = (field: "id" | "name") =>
+    cachedNamespaces.value.find((it) => it[field].toLowerCase() === id.toLowerCase());
   const [byId, byName] = [find("id"), find("name")];
   if (byId !== undefined) return t("namespaceWrongCase", { id: byId.id });
   return byName && t("namespaceIsDisplayName", { name: id, id: byName.id });

@@ -28,8 +28,8 @@ export const CLIENTS = {
   ],
   clientDetails: ["Client details", "客户端详情"],
   clientUnnamed: ["Unnamed clients", "未命名客户端"],
-  clientNameFrom_service: ["Named after its service", "名称取自注册的服务"],
-  clientNameFrom_user: ["Named after its user", "名称取自用户"],
+  clientNameFrom_service: ["The application is named after its service.", "应用名称取自它注册的服务。"],
+  clientNameFrom_user: ["The application is named after its user.", "应用名称取自它的用户。"],
   clientSdk: ["SDK", "SDK"],
   clientConfigs: ["Configurations", "配置数"],
   clientServices: ["Services", "服务数"],
@@ -174,4 +174,5 @@ export const CLIENTS = {
     "Check the Data ID, group and namespace, or publish the configuration.",
     "请检查 Data ID、分组和命名空间，或发布该配置。",
   ],
+  clientProblems: ["Problems: {n}", "{n} 个问题"],
 } as const;

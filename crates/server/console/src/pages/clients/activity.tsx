@@ -60,7 +60,10 @@ export function ActivityCard({ clients }: { clients: Client[] }): JSX.Element {
   const crashes = clients.flatMap((client) =>
     (client.processes ?? []).flatMap(({ end }) => (end?.kind === "connectionLost" ? { client, time: end.timeMs } : [])),
   );
-  const rows = [...crashes.toSorted(newestFirst).slice(0, MAX_ROWS), ...changes.toSorted(newestFirst).slice(0, MAX_ROWS)];
+  const rows = [
+    ...crashes.toSorted(newestFirst).slice(0, MAX_ROWS),
+    ...changes.toSorted(newestFirst).slice(0, MAX_ROWS),
+  ];
   return (
     <Card title={t("clientActivity")} isFlush>
       {rows.length > 0 && (

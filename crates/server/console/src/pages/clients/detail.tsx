@@ -45,6 +45,7 @@ function ProcessRow({ client }: { client: Client }): JSX.Element {
   const notes = [
     running.length > 1 && t("clientProcessCount", { n: running.length }),
     startedMs && t("clientStarted", { time: formatRelativeTime(startedMs) }),
+    client.problems > 0 && t("clientProblems", { n: client.problems }),
     crashes > 0 && t("clientCrashes", { n: crashes }),
     items && items.length < totalItems && t("clientItemsCut", { n: items.length, total: totalItems }),
   ];

@@ -34,7 +34,10 @@ export function findingCause(finding: Finding): string {
     case "outdated":
       return t("findingOutdated", { name: fullName(finding.item) });
     case "deleted":
-      return t("findingDeleted", { name: fullName(finding.item), user: displayName(finding.user) || t("anonymousCaller") });
+      return t("findingDeleted", {
+        name: fullName(finding.item),
+        user: displayName(finding.user) || t("anonymousCaller"),
+      });
     case "unparsable":
       return t("findingUnparsable", { name: fullName(finding.item), revision: String(finding.revision) });
     case "emptyCluster":

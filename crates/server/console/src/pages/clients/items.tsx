@@ -58,7 +58,9 @@ function factsOf(use: Use): string {
     revision !== undefined && t(isBehind(use) ? "itemBehind" : "serviceEventRevision", revisions),
     grayRelease && t("itemGray", { name: grayRelease }),
     isRoutine && t("itemRoutine"),
-    t(use.client.end ? "itemEnded" : kind === "config" && relation === "reads" ? "notListening" : `itemUse_${relation}`),
+    t(
+      use.client.end ? "itemEnded" : kind === "config" && relation === "reads" ? "notListening" : `itemUse_${relation}`,
+    ),
   ];
   return facts.filter(Boolean).join(" · ");
 }
@@ -68,7 +70,7 @@ function toneOf(use: Use): Tone {
   return use.grayRelease ? "info" : "good";
 }
 
-/** One state of an item, and the clients that are in it. */
+/** One state of an item, and the clients that are in it. `total` counts the running clients. */
 function Row({ uses, total }: { uses: Use[]; total: number }): JSX.Element | null {
   const [use] = uses;
   if (use === undefined) return null;
@@ -96,8 +98,8 @@ function Row({ uses, total }: { uses: Use[]; total: number }): JSX.Element | nul
         </small>
       </td>
       <td data-label={t("navClients")}>
-        {t("countOf", { n: uses.length, all: total })}
-        {uses.length < total &&
+        {use.client.end ? uses.length : t("countOf", { n: uses.length, all: total })}
+        {(use.client.end || uses.length < total) &&
           uses.length <= MAX_ADDRESSES &&
           uses.map(({ client }) => (
             <small key={client.id} class="cell-note">
@@ -112,11 +114,16 @@ function Row({ uses, total }: { uses: Use[]; total: number }): JSX.Element | nul
 export function ItemCards({ clients }: { clients: Client[] }): JSX.Element {
   const uses = clients.flatMap((client) => (client.items ?? []).map((item): Use => Object.assign({ client }, item)));
   uses.sort((a, b) => Number(!a.finding) - Number(!b.finding) || fullName(a).localeCompare(fullName(b)));
-  const sections = Map.groupBy(uses, sectionOf);
+  // An ended process matters only where it differs from the running ones.
+  const version = (it: Use) => JSON.stringify([sectionOf(it), fullName(it), it.revision]);
+  const running = new Set(uses.filter((it) => !it.client.end).map(version));
+  const shown = uses.filter((it) => !it.client.end || it.finding || !running.has(version(it)));
+  const sections = Map.groupBy(shown, sectionOf);
+  const total = clients.filter((it) => !it.end).length;
   const rows = (all: Use[] = []) =>
-    [...Map.groupBy(all, (it) => JSON.stringify([it.kind, fullName(it), factsOf(it), it.finding]))].map(([key, alike]) => (
-      <Row key={key} uses={alike} total={clients.length} />
-    ));
+    [...Map.groupBy(all, (it) => JSON.stringify([it.kind, fullName(it), factsOf(it), it.finding]))].map(
+      ([key, alike]) => <Row key={key} uses={alike} total={total} />,
+    );
   return (
     <>
       {SECTIONS.filter((it) => sections.has(it)).map((it) => (

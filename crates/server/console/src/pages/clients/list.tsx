@@ -1,4 +1,4 @@
-// The applications of all nodes, those with problems first.
+// The applications of all nodes, those with problems or crashes first.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
@@ -20,6 +20,8 @@ import { ClientResults, PAGE_SIZE, Pager } from "./results.tsx";
 
 const COLUMNS = ["application", "namespace", "navClients", "clientSdk", "state"] as const;
 
+const isQuiet = ({ withProblems, crashes }: Application): boolean => withProblems + crashes === 0;
+
 function Row({ application, finding }: { application: Application; finding: Finding | undefined }): JSX.Element {
   const { name, nameSource, namespaces, clients, connected, withProblems, crashes, sdks } = application;
   return (
@@ -36,7 +38,7 @@ function Row({ application, finding }: { application: Application; finding: Find
         <span class="inline">
           {withProblems > 0 && <Status tone="warn">{t("clientsWithProblems", { n: withProblems })}</Status>}
           {crashes > 0 && <Status tone="bad">{t("clientCrashes", { n: crashes })}</Status>}
-          {withProblems + crashes === 0 && (
+          {isQuiet(application) && (
             <Status tone={connected > 0 ? "good" : "neutral"}>{t("clientsConnected", { n: connected })}</Status>
           )}
         </span>
@@ -51,6 +53,7 @@ function Applications({ filter }: { filter: ClientQuery }): JSX.Element {
   const render = ({ applications, clients, sdks, total, withProblems }: ClientList) => {
     if (total === 0) return <EmptyState icon="search" title={t("noClients")} text={t("noClientsText")} />;
     if (applications === undefined) return <Alert tone="warn">{t("applicationsUnsupported")}</Alert>;
+    const sorted = applications.toSorted((a, b) => Number(isQuiet(a)) - Number(isQuiet(b)));
     const firstFinding = (name: string) => clients.find((it) => it.application === name)?.findings[0];
     return (
       <>
@@ -66,7 +69,7 @@ function Applications({ filter }: { filter: ClientQuery }): JSX.Element {
           )}
         </div>
         <Table class="clients" label={t("navClients")} columns={COLUMNS}>
-          {applications.slice(skip, skip + PAGE_SIZE).map((it) => (
+          {sorted.slice(skip, skip + PAGE_SIZE).map((it) => (
             <Row key={it.name} application={it} finding={firstFinding(it.name)} />
           ))}
         </Table>

@@ -15,7 +15,9 @@ import { href } from "../../router.ts";
 async function requestedNamespaces(signal: AbortSignal): Promise<Set<string>> {
   if (!canAnywhere("r")) return new Set();
   const { clients } = await findClients({ problems: true }, signal);
-  return new Set(clients.flatMap((it) => it.findings).flatMap((it) => (it.kind === "missing" ? it.item.namespace : [])));
+  return new Set(
+    clients.flatMap((it) => it.findings).flatMap((it) => (it.kind === "missing" ? it.item.namespace : [])),
+  );
 }
 
 /** The size that counts against the data quota, if the user may see it. */
@@ -44,7 +46,10 @@ export function UncreatedNamespaces({ counts }: { counts: Counts["namespaces"] }
           {rows.map(({ id, configs, services, bytes }) => (
             <tr key={id}>
               <td>
-                <a class="link" href={href(configs > 0 ? "configs" : services > 0 ? "services" : "clients", { ns: id })}>
+                <a
+                  class="link"
+                  href={href(configs > 0 ? "configs" : services > 0 ? "services" : "clients", { ns: id })}
+                >
                   <NamespaceLabel id={id} />
                 </a>
               </td>

@@ -70,9 +70,9 @@ interface RecoveryProps {
   redelivery?: Redelivery | undefined;
 }
 
-export function Recovery({ restartAddresses = [], unrecovered, redelivery }: RecoveryProps): JSX.Element | null {
+export function Recovery({ restartAddresses, unrecovered, redelivery }: RecoveryProps): JSX.Element | null {
   if (unrecovered?.length === 0) return <Alert tone="good">{t("clientsRecovered")}</Alert>;
-  const addresses = unrecovered ?? restartAddresses;
+  const addresses = unrecovered ?? restartAddresses ?? [];
   if (addresses.length === 0 && redelivery === undefined) return null;
   return (
     <Alert

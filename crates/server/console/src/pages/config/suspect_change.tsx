@@ -9,7 +9,9 @@ import { configHref } from "./links.ts";
 
 export function SuspectChange({ change }: { change: Schemas["SuspectChange"] }): JSX.Element {
   const { namespace, group, dataId: id, revision, rollout, failedStarts } = change;
-  const to = rollout ? rolloutHref({ namespace, id: rollout }) : configHref({ namespace, group, id }, { tab: "history" });
+  const to = rollout
+    ? rolloutHref({ namespace, id: rollout })
+    : configHref({ namespace, group, id }, { tab: "history" });
   return (
     <span class="suspect-change">
       {t(failedStarts > 0 ? "suspectFailedStarts" : "suspectReceived", { n: failedStarts })}{" "}

@@ -54,7 +54,13 @@ function EventRow({ event }: { event: ServiceEvent }): JSX.Element {
     <tr>
       <td>{formatDateTime(timeMs)}</td>
       <td>
-        {isKnownType(type) ? <Status tone={cause === "deregistered" && type === "removed" ? "neutral" : TONES[type]}>{t(`serviceEvent_${type}`)}</Status> : type}
+        {isKnownType(type) ? (
+          <Status tone={cause === "deregistered" && type === "removed" ? "neutral" : TONES[type]}>
+            {t(`serviceEvent_${type}`)}
+          </Status>
+        ) : (
+          type
+        )}
         {ip !== "" && <small class="cell-note mono">{port === undefined ? ip : `${host}:${port}`}</small>}
       </td>
       <td>
@@ -66,7 +72,10 @@ function EventRow({ event }: { event: ServiceEvent }): JSX.Element {
         {event.change && <SuspectChange change={event.change} />}
         {config && !event.change && (
           <>
-            <a class="link mono" href={href("config", { ns: config.namespace, group: config.group, id: config.dataId, tab: "history" })}>
+            <a
+              class="link mono"
+              href={href("config", { ns: config.namespace, group: config.group, id: config.dataId, tab: "history" })}
+            >
               {config.dataId}
             </a>
             <small class="cell-note">

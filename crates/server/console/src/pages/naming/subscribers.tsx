@@ -22,27 +22,27 @@ const POLL_INTERVAL_MS = 10_000;
 function DependencyTable({ dependencies }: { dependencies: Dependency[] }): JSX.Element {
   return (
     <Table label={t("usageDependsOn")} columns={["service", "namespace", "group", "state", "usageLastSeen"]}>
-        {dependencies.map((it) => (
-          <tr key={dependencyHref(it)}>
-            <td>
-              <a class="link" href={dependencyHref(it)}>
-                {it.name}
-              </a>
-            </td>
-            <td>
-              <NamespaceLabel id={it.namespace} />
-            </td>
-            <td>{it.group}</td>
-            <td>
-              <Status tone={dependencyTone(it)}>
-                {it.status === null ? t("serviceNotFound") : t(`serviceStatus_${it.status}`)}
-              </Status>
-            </td>
-            <td>
-              <RelativeTime ms={it.lastSeen} />
-            </td>
-          </tr>
-        ))}
+      {dependencies.map((it) => (
+        <tr key={dependencyHref(it)}>
+          <td>
+            <a class="link" href={dependencyHref(it)}>
+              {it.name}
+            </a>
+          </td>
+          <td>
+            <NamespaceLabel id={it.namespace} />
+          </td>
+          <td>{it.group}</td>
+          <td>
+            <Status tone={dependencyTone(it)}>
+              {it.status === null ? t("serviceNotFound") : t(`serviceStatus_${it.status}`)}
+            </Status>
+          </td>
+          <td>
+            <RelativeTime ms={it.lastSeen} />
+          </td>
+        </tr>
+      ))}
     </Table>
   );
 }
@@ -73,7 +73,11 @@ function Report({ name, report }: { name: string; report: CallersReport }): JSX.
           <Table label={t("usageCalledBy")} columns={[...CLIENT_COLUMNS, "usageLastSeen"]}>
             {callers.map((it) => (
               <ClientRow key={readerKey(it)} client={it}>
-                {it.isSubscribed ? <Status tone="good">{t("usageSubscribed")}</Status> : <RelativeTime ms={it.lastSeen} />}
+                {it.isSubscribed ? (
+                  <Status tone="good">{t("usageSubscribed")}</Status>
+                ) : (
+                  <RelativeTime ms={it.lastSeen} />
+                )}
               </ClientRow>
             ))}
           </Table>

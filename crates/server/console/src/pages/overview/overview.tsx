@@ -32,7 +32,10 @@ import { Traffic } from "./traffic.tsx";
 const MIN_COUNT_INTERVAL_MS = 5000;
 
 function ServicesDown(): JSX.Element {
-  const query = useLiveQuery((namespace, signal) => findServices({ namespace, status: "down" }, 0, 1, signal), "services");
+  const query = useLiveQuery(
+    (namespace, signal) => findServices({ namespace, status: "down" }, 0, 1, signal),
+    "services",
+  );
   const total = query.data?.total;
   const note = query.data && t(total ? "overviewSomeDown" : "overviewNoneDown");
   return <Stat label={t("overviewServicesDown")} value={total} note={note} tone={total ? "bad" : undefined} />;
@@ -99,7 +102,9 @@ function AiRegistryLinks(): JSX.Element {
 
 export function OverviewPage(): JSX.Element {
   const readsOnlyAi = readsAiRegistry() && !canAnywhere("m", "configs") && !canAnywhere("r", "services");
-  const description = scope.value ? t("overviewScoped", { name: namespaceName(scope.value) }) : t("overviewDescription");
+  const description = scope.value
+    ? t("overviewScoped", { name: namespaceName(scope.value) })
+    : t("overviewDescription");
   return (
     <Page title={t("navOverview")} description={description} actions={<ScopeCheckbox />}>
       {canAnywhere("m") && !readsOnlyAi ? (

@@ -93,7 +93,10 @@ function clientText({ finding, clients, examples }: Subject<"clients">): Problem
   };
 }
 
-function rolloutText(code: string, { id, namespace, dataId, cause, state, unrecovered }: Subject<"rollout">): ProblemText {
+function rolloutText(
+  code: string,
+  { id, namespace, dataId, cause, state, unrecovered }: Subject<"rollout">,
+): ProblemText {
   const [names, to] = [{ id: String(id), name: `${namespace}/${dataId}` }, rolloutHref({ namespace, id })];
   if (code === "rollout_unrecovered") {
     const addresses = `${t("unrecoveredAddresses")} ${formatList(unrecovered)}`;

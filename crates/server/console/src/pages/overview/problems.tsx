@@ -60,7 +60,9 @@ function ProblemRow({ problems }: { problems: Problem[] }): JSX.Element | null {
 function Coverage({ report, isCurrent }: { report: ProblemReport; isCurrent: boolean }): JSX.Element {
   const { problems, omitted, incomplete, unresponsiveNodes, isFiltered } = report;
   const gaps = incomplete.flatMap(({ checks, reason }) =>
-    reason === "not_permitted" ? [] : t(`gap_${reason}`, { checks: formatList(checks.map((it) => t(`checked_${it}`))) }),
+    reason === "not_permitted"
+      ? []
+      : t(`gap_${reason}`, { checks: formatList(checks.map((it) => t(`checked_${it}`))) }),
   );
   const isLimited = isFiltered || gaps.length < incomplete.length;
   if (unresponsiveNodes.length > 0) gaps.push(t("problemsNoResponse", { nodes: formatList(unresponsiveNodes) }));

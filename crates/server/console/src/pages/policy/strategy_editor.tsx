@@ -39,7 +39,9 @@ function StrategyDialog({ all, onSave, onClose, ...props }: StrategyDialogProps)
   const base = asObject(isNew ? STANDARD : all[props.name]);
   const [name, setName] = useState(props.name);
   // Steps that the user does not edit are saved as they were written.
-  const [written] = useState(() => new Map(asObjects(base["steps"] ?? STANDARD.steps).map((it) => [toStepInput(it), it])));
+  const [written] = useState(
+    () => new Map(asObjects(base["steps"] ?? STANDARD.steps).map((it) => [toStepInput(it), it])),
+  );
   const [inputs, setInputs] = useState([...written.keys()]);
   const [gates, setGates] = useState(asObjects(base["gates"]));
   const [onUnknown, setOnUnknown] = useState(base["onUnknown"]);

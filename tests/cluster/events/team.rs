@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::operator::Operator;
@@ -17,13 +18,26 @@ pub(super) struct DevProcess {
     pub(super) client: GrpcClient,
     token: String,
     address: SocketAddr,
+    _health_checks: JoinSet<()>,
 }
 
 impl DevProcess {
     pub(super) async fn start(operator: &Operator, address: impl Into<SocketAddr>) -> Self {
         let (node, address) = (operator.auth.cluster.nodes()[0].grpc(), address.into());
         let client = connect(node, &address.ip().to_string(), json!({})).await;
-        Self { client, token: operator.auth.token("dev").to_owned(), address }
+        let (mut shared, mut tasks) = (client.share_connection(), JoinSet::new());
+        tasks.spawn(async move {
+            let mut ticks = tokio::time::interval(Duration::from_secs(5));
+            while shared.request("HealthCheckRequest", &json!({})).await.is_ok() {
+                ticks.tick().await;
+            }
+        });
+        Self {
+            client,
+            token: operator.auth.token("dev").to_owned(),
+            address,
+            _health_checks: tasks,
+        }
     }
 
     async fn request(&mut self, kind: &str, body: Value) -> Value {

@@ -48,7 +48,10 @@ async fn cli_stages_follows_and_controls_rollouts() {
     };
     let line = format!("{publish} --rollout --wait");
     let (waited, aborted) = tokio::join!(run(&line), abort);
-    assert_eq!(aborted, "rollout 1 rolled back: Aborted by a user: typo\n");
+    assert_contains(
+        &aborted,
+        &["rollout 1 rolled back: Aborted by a user: typo.", "restart: 127.0.1."],
+    );
     assert_eq!(waited.code, Some(1));
     let plan = "created rollout 1 of public/G/app.yaml: 1 client for 5m, 25% for 5m, 100% for 5m";
     assert_contains(&waited.stdout, &[plan, "step 1/3, 1 client for 5m", &aborted]);

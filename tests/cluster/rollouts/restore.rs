@@ -101,6 +101,13 @@ async fn running_rollout_completes_across_an_upgrade() {
             let rejected = post(&client, &request(&[&other], probed)).await;
             assert!(rejected.text().contains("requires feature level 10"), "{}", rejected.text());
         }
+        if at == 1 && feature_level(&cluster, 0).await < 11 {
+            let content = r#"{"rules": [], "strategies": {"short": {}}}"#;
+            let publish = json!({"group": "QUORATE", "dataId": "policy.json", "content": content});
+            let body = json!({"changes": [{"publish": publish}]}).to_string();
+            let rejected = client.post_json("/quorate/v1/changes", &body).await.unwrap();
+            assert!(rejected.text().contains("requires feature level 11"), "{}", rejected.text());
+        }
         cluster.node(at).stop().await;
         cluster.node(at).use_current_binary();
         cluster.node(at).start();

@@ -2,10 +2,12 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use quorate_core::content::Md5;
 use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
+use tokio::time::{Instant, timeout_at};
 
 use super::state::Naming;
 use super::suspect_change::SuspectChange;
@@ -20,6 +22,7 @@ use crate::platform::{blocking, clock};
 const RECORDS_MS: u64 = 3_600_000;
 /// Maximum number of examined configs. Namespaces take turns, each with its newest change.
 const MAX_CONFIGS: usize = 50;
+const TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_ADDRESSES: usize = 10;
 
 /// The times against which starts are judged, in Unix milliseconds.
@@ -27,6 +30,8 @@ const MAX_ADDRESSES: usize = 10;
 #[expect(clippy::struct_field_names, reason = "the suffix is the unit")]
 pub(crate) struct StartPeriod {
     pub(crate) changed_ms: u64,
+    /// The time of the change before that, or 0 if it was the creation or is unknown.
+    pub(crate) previous_changed_ms: u64,
     /// The start of this node. Earlier runs may be unknown.
     pub(crate) observed_since_ms: u64,
     pub(crate) now_ms: u64,
@@ -48,7 +53,7 @@ pub(crate) fn failing_starts(
     if let Some(previous) = others.max_by_key(|it| it.connected_ms).and_then(|it| it.content)
         && !failing_among(
             previous.md5,
-            period,
+            StartPeriod { changed_ms: period.previous_changed_ms, ..period },
             &Vec::from_iter(clients.iter().filter(|it| !it.has_started_on(md5))),
         )
         .is_empty()
@@ -93,7 +98,7 @@ fn is_failing(
     let is_running = program()
         .any(|it| it.end.is_none() && (it.has_registered || it.connected_ms < first.connected_ms));
     // While older processes still run, only a recent change explains the failures.
-    Some(is_new && (!is_running || period.changed_ms >= oldest_ms && rounds(runs) > 2))
+    Some(is_new && (!is_running || period.changed_ms > oldest_ms && rounds(runs) > 2))
 }
 
 /// The failed starts of one program.
@@ -122,11 +127,13 @@ impl FailingProgram {
 }
 
 /// Returns the programs that fail to start on a selected config, each with the newest such change.
+/// Returns `None` after a timeout.
 pub(crate) async fn find(
     naming: &Naming,
     is_selected: impl Fn(&GroupKey) -> bool,
-) -> Vec<FailingProgram> {
-    let mut keys = configs_of_unregistered_ends(&naming.node).await;
+) -> Option<Vec<FailingProgram>> {
+    let deadline = Instant::now() + TIMEOUT;
+    let mut keys = timeout_at(deadline, configs_of_unregistered_ends(&naming.node)).await.ok()?;
     let (state, observed_since_ms) = (naming.node.store().snapshot(), naming.started_ms);
     keys.retain(|key| {
         let is_edited =
@@ -134,16 +141,25 @@ pub(crate) async fn find(
         is_edited && is_selected(key)
     });
     if keys.is_empty() {
-        return Vec::new();
+        return Some(Vec::new());
     }
     keys.sort_by_cached_key(|key| Reverse(state.config(key).map(|it| it.modify_revision())));
     let keys: Vec<_> = in_turns(keys, |it| it.namespace().to_owned()).take(MAX_CONFIGS).collect();
-    let all = clients_of(&naming.node, &keys).await;
+    let all = timeout_at(deadline, clients_of(&naming.node, &keys)).await.ok()?;
     let judge = move || {
         let (mut found, mut explained, now_ms) = (Vec::new(), BTreeSet::new(), clock::unix_ms());
         for (key, clients) in keys.iter().zip(all.iter().map(|it| &it.clients)) {
             let Some(config) = state.config(key) else { continue };
-            let period = StartPeriod { changed_ms: config.modified().0, observed_since_ms, now_ms };
+            let previous = state.config_history(key).filter(|it| it.gray_name.is_none()).nth(1);
+            let previous_changed_ms = previous
+                .filter(|it| it.revision > config.create_revision())
+                .map_or(0, |it| it.time.0);
+            let period = StartPeriod {
+                changed_ms: config.modified().0,
+                previous_changed_ms,
+                observed_since_ms,
+                now_ms,
+            };
             for failed in failing_starts(config.md5(), period, clients) {
                 let last =
                     failed.last().filter(|it| explained.insert((&it.identity, it.connection)));
@@ -166,7 +182,7 @@ pub(crate) async fn find(
         }
         found
     };
-    blocking::run(judge).await
+    Some(blocking::run(judge).await)
 }
 
 #[cfg(test)]
@@ -195,7 +211,7 @@ mod tests {
         clients.push(ConfigClient { has_registered: true, end: None, ..run(0) });
         let [changed_ms, observed_since_ms, now_ms] =
             [changed, restarted, 200].map(|it| it * MINUTE);
-        let period = StartPeriod { changed_ms, observed_since_ms, now_ms };
+        let period = StartPeriod { changed_ms, previous_changed_ms: 0, observed_since_ms, now_ms };
         !failing_starts(md5(200), period, &clients).is_empty()
     }
 

@@ -154,9 +154,10 @@ impl OutageMonitor {
             return Vec::new();
         }
         let (node, tracked) = (&self.naming.node, outages::tracked_services(&self.naming));
-        self.failing.clear();
-        if node.is_leader() && tracked.len() + self.undecided.len() > 0 {
-            self.failing = failed_starts::find(&self.naming, |_| true).await;
+        if !node.is_leader() || tracked.is_empty() && self.undecided.is_empty() {
+            self.failing.clear();
+        } else if let Some(failing) = failed_starts::find(&self.naming, |_| true).await {
+            self.failing = failing;
         }
         let unexplained = tracked.into_iter().filter(|service| {
             !self.failing.is_empty()

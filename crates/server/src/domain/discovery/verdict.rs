@@ -61,8 +61,9 @@ impl ServiceFacts<'_> {
     fn is_stopped(&self) -> bool {
         use ChangeCause::{ClientRequest, Deregistered, Operator, Replaced};
         let is_requested = match self.last_cause {
-            Some(Deregistered | Replaced | Operator) => true,
-            Some(ClientRequest) => !self.instances.is_empty(),
+            Some(Deregistered | Replaced) => true,
+            // An operator retires a service by deleting it, not by removing its last instance.
+            Some(ClientRequest | Operator) => !self.instances.is_empty(),
             Some(_) => false,
             None => self.is_created || !self.instances.is_empty(),
         };

@@ -43,13 +43,10 @@ pub(super) async fn check(query: &ProblemQuery<'_>) -> (Vec<Problem>, Vec<GapRea
     };
     let may_read = |key: &GroupKey| viewer.can(key, Action::Read);
     let find_starts = failed_starts::find(naming, |key| query.covers(key.namespace()));
-    let ((mut activities, silent_nodes), mut turnover, failing) = tokio::join!(
-        find_unhealthy,
-        activity::turnover(node),
-        tokio::time::timeout(super::CHECK_TIMEOUT * 3 / 4, find_starts)
-    );
+    let ((mut activities, silent_nodes), mut turnover, failing) =
+        tokio::join!(find_unhealthy, activity::turnover(node), find_starts);
     let gaps = [
-        (silent_nodes > 0 || failing.is_err()).then_some(GapReason::NoResponse),
+        (silent_nodes > 0 || failing.is_none()).then_some(GapReason::NoResponse),
         is_cut.then_some(GapReason::Truncated),
     ];
     turnover.retain(|key, _| is_listed(key));

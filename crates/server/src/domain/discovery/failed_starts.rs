@@ -32,7 +32,7 @@ pub(crate) struct StartPeriod {
     pub(crate) changed_ms: u64,
     /// The time of the change before that, or 0 if it was the creation or is unknown.
     pub(crate) previous_changed_ms: u64,
-    /// The start of this node. Earlier runs may be unknown.
+    /// The latest start of a node. Earlier runs may be unknown.
     pub(crate) observed_since_ms: u64,
     pub(crate) now_ms: u64,
 }
@@ -134,7 +134,7 @@ pub(crate) async fn find(
 ) -> Option<Vec<FailingProgram>> {
     let deadline = Instant::now() + TIMEOUT;
     let mut keys = timeout_at(deadline, configs_of_unregistered_ends(&naming.node)).await.ok()?;
-    let (state, observed_since_ms) = (naming.node.store().snapshot(), naming.started_ms);
+    let state = naming.node.store().snapshot();
     keys.retain(|key| {
         let is_edited =
             state.config(key).is_some_and(|it| it.modify_revision() > it.create_revision());
@@ -148,7 +148,8 @@ pub(crate) async fn find(
     let all = timeout_at(deadline, clients_of(&naming.node, &keys)).await.ok()?;
     let judge = move || {
         let (mut found, mut explained, now_ms) = (Vec::new(), BTreeSet::new(), clock::unix_ms());
-        for (key, clients) in keys.iter().zip(all.iter().map(|it| &it.clients)) {
+        for (key, survey) in keys.iter().zip(&all) {
+            let (clients, observed_since_ms) = (&survey.clients, survey.observed_since_ms);
             let Some(config) = state.config(key) else { continue };
             let previous = state.config_history(key).filter(|it| it.gray_name.is_none()).nth(1);
             let previous_changed_ms = previous

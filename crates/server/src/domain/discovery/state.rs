@@ -26,7 +26,6 @@ use super::udp_push::shared_state::UdpPush;
 use super::{NamingError, records};
 use crate::domain::cluster::invalidation::InvalidationLog;
 use crate::platform::address_filter::AddressFilter;
-use crate::platform::clock;
 use crate::platform::cpu_stats::CpuUsage;
 use crate::telemetry::metrics::Metrics;
 
@@ -63,8 +62,6 @@ pub(crate) struct Naming {
     pub(super) health_checks: Mutex<Schedule>,
     /// The outages that this node has noticed and the leader has not announced.
     pub(super) pending_outages: Mutex<BTreeMap<ServiceKey, Outage>>,
-    /// The Unix time in milliseconds at which this node started.
-    pub(super) started_ms: u64,
     is_stopping: AtomicBool,
 }
 
@@ -96,7 +93,6 @@ impl Naming {
             switches: Mutex::default(),
             health_checks: Mutex::default(),
             pending_outages: Mutex::default(),
-            started_ms: clock::unix_ms(),
             is_stopping: AtomicBool::new(false),
         }
     }

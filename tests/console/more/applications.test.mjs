@@ -78,7 +78,8 @@ test("the overview groups a client's problems and follows the namespace selector
   const { server } = world;
   const listens = ["fees.yml", "rates.yml"];
   for (const id of listens) await server.publish(id, "a: 1", { namespaceId: "bank" });
-  const ledger = await run("ledger", "10.8.0.1", { namespace: "bank" });
+  for (const content of ["a: 1", "a: 2"]) await server.publish("ledger.yml", content, { namespaceId: "bank" });
+  const ledger = await run("ledger", "10.8.0.1", { namespace: "bank", listens: ["ledger.yml"] });
   await run("teller", "10.8.0.2", { namespace: "bank", listens, calls: ["ledger"] });
   ledger.kill();
   for (const dataId of listens)
@@ -90,6 +91,7 @@ test("the overview groups a client's problems and follows the namespace selector
   const { page, close } = await world.enter("/console/");
   const down = (count) => page.getByRole("group", { name: "Services down" }).getByText(count, { exact: true });
   await down("1").waitFor(POLLED);
+  await page.getByRole("link", { name: /^revision \d+ of ledger\.yml$/ }).waitFor(POLLED);
   const client = card(page, "Problems").getByRole("listitem").filter({ hasText: "Client teller" });
   for (const id of listens) await client.getByText(`${id} was deleted by nacos`).waitFor(POLLED);
   assert.equal(await client.count(), 1);

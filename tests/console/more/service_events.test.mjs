@@ -29,3 +29,15 @@ test("a service that lost its instances is down, and its events outlive it", asy
   await page.getByRole("row", { name: "Service deleted" }).waitFor();
   await close();
 });
+
+test("an operator's change names the user", async () => {
+  for (const port of world.server.ports) {
+    const instance = { serviceName: "owners", ip: "127.0.0.1", port, ephemeral: false };
+    await world.server.request("POST", "/nacos/v3/admin/ns/instance", instance);
+  }
+  const { page, close } = await world.enter("/console/service?group=DEFAULT_GROUP&name=owners");
+  await page.getByRole("button", { name: "Take offline" }).first().click();
+  await page.getByRole("link", { name: "Events" }).click();
+  await page.getByRole("row", { name: /Taken offline.*Operator change · nacos/ }).waitFor();
+  await close();
+});

@@ -26,16 +26,22 @@ pub(super) enum ClientPhase {
     Finished,
 }
 
+/// The uses on one channel.
+pub(super) type ChannelUses<'a> = Vec<(&'a ReportedItem, &'a ItemUse)>;
+
 /// Diagnoses the items of one client. Returns each use once, worst first.
 pub(super) fn check_items(
-    uses: &[(&ReportedItem, &ItemUse)],
+    channels: &[ChannelUses<'_>],
     phase: ClientPhase,
     changes: &HarmfulChanges,
     suggester: &mut Suggester,
 ) -> Vec<ClientItem> {
-    let pattern = RequestPattern::new(uses, phase, suggester);
-    let mut items: Vec<_> =
-        uses.iter().map(|(item, used)| pattern.check(item, used, changes, suggester)).collect();
+    let pattern = RequestPattern::new(channels, phase, suggester);
+    let mut items: Vec<_> = channels
+        .iter()
+        .flatten()
+        .map(|(item, used)| pattern.check(item, used, changes, suggester))
+        .collect();
     // A read and a listener are one use.
     let is_write =
         |it: &ClientItem| matches!(it.relation, ItemRelation::Registers | ItemRelation::Writes);
@@ -50,6 +56,7 @@ pub(super) fn check_items(
 
 /// All requests of a client, which show whether it needs a missing item.
 struct RequestPattern<'a> {
+    channels: &'a [ChannelUses<'a>],
     phase: ClientPhase,
     received: HashSet<&'a ItemName>,
     spring: HashSet<&'a str>,
@@ -60,11 +67,8 @@ struct RequestPattern<'a> {
 }
 
 impl<'a> RequestPattern<'a> {
-    fn new(
-        uses: &[(&'a ReportedItem, &ItemUse)],
-        phase: ClientPhase,
-        suggester: &mut Suggester,
-    ) -> Self {
+    fn new(channels: &'a [ChannelUses<'a>], phase: ClientPhase, suggester: &mut Suggester) -> Self {
+        let uses: ChannelUses<'a> = channels.concat();
         let configs = uses.iter().filter(|(it, _)| it.name.kind == ClientItemKind::Config);
         let spring =
             spring_data_ids(&configs.clone().map(|(it, _)| it.name.name.as_str()).collect());
@@ -79,7 +83,15 @@ impl<'a> RequestPattern<'a> {
             let found = suggester.suggest(&it.name).filter(|_| !suggester.exists(&it.name))?;
             (found.difference == NameDifference::Namespace).then_some(found.item.namespace)
         });
-        Self { phase, received, spring, receives_spring_config, has_listened, omitted_namespace }
+        Self {
+            channels,
+            phase,
+            received,
+            spring,
+            receives_spring_config,
+            has_listened,
+            omitted_namespace,
+        }
     }
 
     fn check(
@@ -168,7 +180,14 @@ impl<'a> RequestPattern<'a> {
         // Spring's `app` would repeat the suggestion for `app.yml`.
         let is_bare = self.is_spring(item) && stem(&item.name) == item.name;
         let suggestion = suggester.suggest(item).filter(|it| !is_bare || it.item.name == item.name);
-        suggestion.filter(|it| !self.received.contains(&it.item))
+        // Another process of the client can receive the match while this one does not.
+        let listens_without = |found: &ItemName| {
+            self.channels.iter().any(|uses| {
+                uses.iter().any(|(it, used)| it.name == *item && used.has_listened())
+                    && uses.iter().all(|(it, _)| it.name != *found)
+            })
+        };
+        suggestion.filter(|it| !self.received.contains(&it.item) || listens_without(&it.item))
     }
 
     fn is_mistake(&self, item: &ItemName, found: &ItemSuggestion, suggester: &Suggester) -> bool {

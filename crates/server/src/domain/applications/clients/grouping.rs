@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 
 use super::changes::HarmfulChanges;
-use super::diagnosis::{ClientPhase, check_items};
+use super::diagnosis::{ChannelUses, ClientPhase, check_items};
 use super::row::{ClientItem, ClientRow, ProcessRow};
 use super::suggest::Suggester;
 use crate::auth::{Action, Caller};
@@ -160,11 +160,14 @@ pub(super) fn group(
             Rc::clone(diagnosed.entry((lists, phase, end.is_some())).or_insert_with(|| {
                 let mut seen = HashSet::new();
                 let lists = channels.iter().filter(|it| seen.insert(it.uses.as_ptr()));
-                let mut uses: Vec<_> =
-                    lists.flat_map(|it| it.uses.iter()).map(|it| (&*it.0, &it.1)).collect();
-                uses.retain(|(_, it)| {
-                    end.is_some() || it.relation != ItemRelation::Registers || !it.is_withdrawn
-                });
+                let mut uses: Vec<ChannelUses<'_>> = lists
+                    .map(|list| list.uses.iter().map(|it| (&*it.0, &it.1)).collect())
+                    .collect();
+                for list in uses.iter_mut().filter(|_| end.is_none()) {
+                    list.retain(|(_, it)| {
+                        it.relation != ItemRelation::Registers || !it.is_withdrawn
+                    });
+                }
                 let items = check_items(&uses, phase, changes, suggester).into_iter();
                 items.filter(|it| is_visible(it, viewer)).collect::<Rc<[_]>>()
             }));

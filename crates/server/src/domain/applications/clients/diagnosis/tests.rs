@@ -27,7 +27,7 @@ fn warnings(listened: &str, existing: &str) -> Vec<ItemName> {
     let uses: Vec<_> = configs(listened).into_iter().map(listener).collect();
     let uses: Vec<_> = uses.iter().map(|(item, used)| (item, used)).collect();
     let items =
-        check_items(&uses, ClientPhase::Running, &HarmfulChanges::default(), &mut suggester)
+        check_items(&[uses], ClientPhase::Running, &HarmfulChanges::default(), &mut suggester)
             .into_iter();
     items.filter(|it| it.finding.is_some()).map(|it| it.suggestion.unwrap().item).collect()
 }

@@ -163,3 +163,14 @@ test("the webhook form offers the server's event types, and keeps a pattern", as
   assert.deepEqual((await sendJson(server, "GET", "/quorate/v1/webhooks/hook")).types, ["service.down", "rollout.*"]);
   await close();
 });
+
+test("a strategy without steps is edited with the standard ones", async () => {
+  await createNamespace(server, "brief");
+  await server.publish("policy.json", JSON.stringify({ strategies: { strict: { onUnknown: "rollback" } } }), rulesOf("brief"));
+  const { page, close } = await world.enter("/console/policy?ns=brief");
+  await button(page, "Edit policy").click();
+  await button(page.getByRole("listitem").filter({ hasText: "strict" }), "Edit").click();
+  await page.getByRole("group", { name: "Step 3" }).waitFor();
+  await submit(page.getByRole("dialog"), "Apply");
+  await close();
+});

@@ -33,7 +33,7 @@ async function enterAs(username, path) {
 test("an empty cluster shows examples with this server's address, and the copied commands work", async () => {
   const { page, close } = await world.enter("/console/", { permissions: ["clipboard-read", "clipboard-write"] });
   const card = page.getByRole("region", { name: "Connect your first application" });
-  await card.getByText(`config.server-addr=${new URL(world.server.address).host}`).waitFor();
+  await card.getByText(new RegExp(`config.server-addr=\\S*${new URL(world.server.address).host}`)).waitFor();
   await card.getByRole("button", { name: "curl" }).click();
   await card.getByRole("button", { name: "Copy" }).click();
   await card.getByRole("button", { name: "Copied" }).waitFor();

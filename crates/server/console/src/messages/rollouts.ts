@@ -325,7 +325,7 @@ export const ROLLOUTS = {
   rolloutEvent_unrecovered: ["Clients have not recovered", "客户端尚未恢复"],
   rolloutEvent_recovered: ["Clients have recovered", "客户端已恢复"],
   clientsRecovered: ["The clients that received the change pass the probe again.", "收到变更的客户端已重新通过探测。"],
-  recoveryUnknown: ["Check that the clients have recovered", "请确认客户端已恢复"],
+  recoveryUnknown: ["Check that the clients have recovered.", "请确认客户端已恢复。"],
   recoveryCause: [
     "A client whose refresh failed can ignore the restored content.",
     "刷新失败的客户端可能会忽略恢复后的内容。",
@@ -347,4 +347,5 @@ export const ROLLOUTS = {
     "{n} of {all} clients have started on this content.",
     "{all} 个客户端中有 {n} 个已使用此内容启动。",
   ],
+  recoveryFailed: ["Clients have not recovered.", "客户端尚未恢复。"],
 } as const;

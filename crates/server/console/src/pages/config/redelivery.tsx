@@ -77,7 +77,7 @@ export function Recovery({ restartAddresses, unrecovered, redelivery }: Recovery
   return (
     <Alert
       tone={unrecovered ? "bad" : "info"}
-      title={t(unrecovered ? "rolloutEvent_unrecovered" : "recoveryUnknown")}
+      title={t(unrecovered ? "recoveryFailed" : "recoveryUnknown")}
       actions={redelivery && <RedeliverButton {...redelivery} />}
     >
       {t("recoveryCause")} {t(redelivery ? "recoveryRedeliver" : "recoveryRestart")}

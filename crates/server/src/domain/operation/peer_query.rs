@@ -72,7 +72,7 @@ pub(crate) enum PeerQuery {
         keys: Vec<(String, String)>,
         labels: Vec<LabelExpression>,
     },
-    /// Returns the [`crate::domain::safe_changes::rollout::gates::sample::InstanceCounts`] of the node's gRPC connections.
+    /// Returns the [`crate::domain::safe_changes::rollout::gates::instances::InstanceCounts`] of the node's gRPC connections.
     InstancesByConnection,
     /// Returns the node's subscribers of a service.
     Subscribers(ServiceKey),

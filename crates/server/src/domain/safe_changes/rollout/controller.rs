@@ -70,8 +70,12 @@ async fn check(
 ) -> (u64, BaselineWatch) {
     let (rollout, id) = (&stored.rollout, stored.rollout.id);
     let baseline = state.kv_entry(&storage::baseline_key(id)).map(|entry| entry.modify_revision);
-    let watch = previous.filter(|it| it.baseline == baseline).map(|it| it.watch);
-    let mut watch = watch.unwrap_or_else(|| StepWatch::new(rollout, storage::baseline(state, id)));
+    let mut watch = match previous {
+        Some(previous) if previous.baseline == baseline => previous.watch,
+        earlier => {
+            StepWatch::new(rollout, storage::baseline(state, id), earlier.map(|it| it.watch))
+        }
+    };
     let decided = decide(driver, state, rollout, &mut watch).await;
     driver.commit(state, &stored, decided).await;
     (id, BaselineWatch { baseline, watch })
@@ -86,8 +90,7 @@ async fn observe(
 ) -> Result<(GateReport, Vec<String>), RolloutError> {
     let rule = rollout.rule();
     let sample = driver.runner.sample(&sample_scope(state, rollout, &rule)?).await;
-    let mut report =
-        watch.record(rollout, &rule, sample, RolloutTiming::current(), driver.can_name());
+    let mut report = watch.record(rollout, &rule, sample, driver.node.date().0, driver.can_name());
     driver.runner.measure(&mut watch.monitor, &rule).await;
     watch.monitor.add_external(&mut report);
     let cohort = watch.cohort(&rule).into_iter().take(MAX_REACHED);

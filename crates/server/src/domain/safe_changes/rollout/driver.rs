@@ -21,7 +21,6 @@ use super::update::{DecidedTransition, RolloutUpdate};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::{DELIVERY_LEVEL, is_conflict, propose};
 use crate::domain::safe_changes::strategy::step::cohort_rule;
-use crate::domain::safe_changes::strategy::timing::RolloutTiming;
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::rollout::driver";
@@ -80,7 +79,6 @@ impl RolloutDriver {
             sample: &sample,
             earlier: &storage::baseline(state, rollout.id),
             can_name: self.can_name(),
-            interval: RolloutTiming::current().interval,
         };
         let selection = selection::select(rollout, step, context);
         Ok((selection.ok_or(RolloutError::Unreadable(rollout.id))?, sample))

@@ -1,14 +1,13 @@
 //! Selects the clients of a step, so that each application of each config has its share.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use super::gates::baseline::StepBaseline;
-use super::gates::canary::{self, CanaryCandidate};
+use super::gates::canary;
 use super::gates::sample::{ClientSample, ConfigSample};
 use super::progress::CohortSelection;
 use super::record::{Rollout, RolloutWaiver};
-use crate::domain::applications::application::Application;
+use crate::domain::applications::config_client::ConfigClient;
 use crate::domain::safe_changes::strategy::step::{StepSelector, cohort_rule};
 
 /// Maximum number of addresses that a step selects by name. A larger cohort is a range of buckets.
@@ -36,7 +35,6 @@ pub(super) struct SelectionContext<'a> {
     pub(super) earlier: &'a StepBaseline,
     /// Whether every node keeps [`Rollout::selected`]. If not, the cohort is a range of buckets.
     pub(super) can_name: bool,
-    pub(super) interval: Duration,
 }
 
 /// Returns whether a step, counted from 1, must not reach all clients of an application that has
@@ -51,11 +49,11 @@ pub(super) fn select(
     step: usize,
     context: SelectionContext<'_>,
 ) -> Option<StepSelection> {
-    let SelectionContext { sample, earlier, can_name, interval } = context;
+    let SelectionContext { sample, earlier, can_name } = context;
     let (id, steps) = (rollout.id, &rollout.strategy.steps);
     let selector = &steps.get(step.checked_sub(1)?)?.selector;
     let mut threshold = rollout.progress.cohort.threshold;
-    let with = |threshold| named_shares(rollout, step, selector, threshold, context);
+    let with = |threshold| named_shares(rollout, step, selector, threshold, sample);
     let mut selected = if can_name { with(threshold) } else { rollout.selected.clone() };
     if !can_name || selector.share_of(0).is_none() || selected.len() > MAX_NAMED {
         threshold = selector.threshold(id, threshold, sample.addresses().into_iter());
@@ -63,11 +61,7 @@ pub(super) fn select(
         selected.truncate(MAX_SELECTED);
     }
     let rule = cohort_rule(id, steps, step, threshold, &selected);
-    let mut baseline = StepBaseline::new(sample, &rule, interval);
-    let is_resumed = step == rollout.progress.step;
-    baseline.accept_readers(is_resumed.then_some(sample), earlier);
-    baseline.mark_deregistered(earlier);
-    baseline.discount_surge(earlier);
+    let baseline = StepBaseline::new(sample, &rule, earlier);
     let cohort = sample.cohort(&rule);
     let listeners = sample.configs.iter().filter(|it| !it.is_created).map(|config| {
         cohort.iter().filter_map(|it| config.listeners.get(*it)).map(|it| it.all).sum::<usize>()
@@ -77,12 +71,10 @@ pub(super) fn select(
     Some(StepSelection { cohort, selected, baseline, listeners })
 }
 
-/// One application of one config, with its number of clients at each address.
+/// One application of one config.
 struct ApplicationShare<'a> {
     config: &'a ConfigSample,
-    application: &'a Application,
-    addresses: &'a BTreeMap<String, usize>,
-    total: usize,
+    clients: Vec<&'a ConfigClient>,
     wanted: usize,
 }
 
@@ -92,44 +84,34 @@ fn named_shares(
     step: usize,
     selector: &StepSelector,
     threshold: Option<u64>,
-    SelectionContext { sample, interval, .. }: SelectionContext<'_>,
+    sample: &ClientSample,
 ) -> Vec<String> {
-    let mut shares = Vec::new();
+    let (mut shares, mut spared) = (Vec::new(), BTreeSet::new());
     for config in sample.configs.iter().filter(|config| !config.is_created) {
-        for (application, addresses) in &config.applications {
-            // The gates add such a client to the cohort if it stays.
-            if *application == Application::Unnamed
-                && canary::is_deploying(config, sample.date, interval)
+        for clients in sample.applications(config).into_values() {
+            let wanted = selector.share_of(clients.len()).unwrap_or_default();
+            let addresses: BTreeSet<_> = clients.iter().map(|it| &it.identity.address).collect();
+            if addresses.len() == 1
+                && wanted < clients.len()
+                && spares_whole_applications(rollout, step)
             {
-                continue;
+                spared.extend(addresses);
             }
-            let total = addresses.values().sum();
-            let wanted = selector.share_of(total).unwrap_or_default();
-            shares.push(ApplicationShare { config, application, addresses, total, wanted });
+            shares.push(ApplicationShare { config, clients, wanted });
         }
     }
     // An address that a small application needs also counts for the large ones that share it.
-    shares.sort_by_key(|share| share.total);
-    let whole = shares.iter().filter(|it| it.addresses.len() == 1 && it.wanted < it.total);
-    let whole = whole.filter(|_| spares_whole_applications(rollout, step));
-    let spared: BTreeSet<_> = whole.flat_map(|share| share.addresses.keys()).collect();
+    shares.sort_by_key(|share| share.clients.len());
     let rule = cohort_rule(rollout.id, &rollout.strategy.steps, step, threshold, &rollout.selected);
-    let (since, mut added) = (canary::recent_since(sample.date, interval), BTreeSet::new());
-    let mut selected = rollout.selected.clone();
-    for share in &shares {
-        let (mut missing, mut candidates) = (share.wanted, Vec::new());
-        for (address, &clients) in share.addresses {
-            let Some(listeners) = share.config.listeners.get(address) else { continue };
-            if listeners.outdated_in(&rule, address).is_some() || added.contains(address.as_str()) {
-                missing = missing.saturating_sub(clients);
-            } else if !spared.contains(address) {
-                let is_registered =
-                    sample.instances_of(share.application, address).next().is_some();
-                let is_recent = listeners.connected_ms.is_some_and(|at| at >= since);
-                candidates.push(CanaryCandidate { address, clients, is_registered, is_recent });
-            }
-        }
-        for address in canary::choose(rollout.id, candidates, missing) {
+    let (mut selected, mut added) = (rollout.selected.clone(), BTreeSet::new());
+    for ApplicationShare { config, clients, wanted } in shares {
+        let (cohort, control): (Vec<_>, Vec<_>) = clients.into_iter().partition(|it| {
+            config.outdated_at(it, &rule).is_some() || added.contains(it.identity.address.as_str())
+        });
+        let candidates = control.into_iter().filter(|it| !spared.contains(&it.identity.address));
+        for address in
+            canary::choose(rollout.id, sample, candidates, wanted.saturating_sub(cohort.len()))
+        {
             added.insert(address);
             selected.push(address.to_owned());
         }

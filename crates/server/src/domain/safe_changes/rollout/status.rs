@@ -17,13 +17,11 @@ use quorate_raft::node::alarms::Alarm;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::gates::failed_starts::FailedStarts;
 use super::gates::report::{ClientsByVersion, GateResult};
 use super::progress::{PauseReason, RolloutState};
 use super::record::Rollout;
 use super::storage::RolloutPhase;
 use crate::domain::operation::peer_query::{PeerQuery, query_all};
-use crate::domain::safe_changes::strategy::timing::RolloutTiming;
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::rollout::status";
@@ -58,7 +56,6 @@ pub(crate) struct LiveGates {
 pub(crate) struct RolloutStatus {
     /// Empty unless this node is the leader.
     gates: Mutex<BTreeMap<u64, LiveGates>>,
-    pub(crate) failed_starts: FailedStarts,
     open: Family<RolloutStateLabels, Gauge>,
     ended: Family<RolloutOutcomeLabels, Counter>,
 }
@@ -135,8 +132,6 @@ impl RolloutStatus {
             ),
             remedy: "run `quorate rollout show ID`, then resume or abort it".to_owned(),
         }));
-        let is_active = |id| active.iter().any(|rollout| rollout.id == id);
-        self.failed_starts.expire(RolloutTiming::current().unknown_timeout(), is_active);
         let is_leader = node.is_leader();
         self.gates.lock().retain(|id, _| {
             let is_in = |phase: RolloutPhase| state.kv_entry(&phase.key(*id)).is_some();

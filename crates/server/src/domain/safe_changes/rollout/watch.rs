@@ -17,10 +17,9 @@ use super::progress::{CohortSelection, PauseReason, RolloutState, Transition};
 use super::record::{CauseCode, Rollout, RolloutCause, RolloutWaiver};
 use super::selection::{MAX_SELECTED, spares_whole_applications};
 use super::update::{DecidedTransition, list_addresses};
-use crate::domain::safe_changes::strategy::step::{OnUnknown, StepSelector};
-use crate::domain::safe_changes::strategy::timing::RolloutTiming;
+use crate::domain::safe_changes::strategy::step::OnUnknown;
 
-/// Maximum number of times that clients are added to the cohort of one step.
+/// Maximum number of times that the gates restart the bake time of one step.
 const MAX_REFILLS: u32 = 20;
 
 /// The controller's next action.
@@ -44,35 +43,42 @@ pub(super) struct StepWatch {
 }
 
 impl StepWatch {
-    pub(super) fn new(rollout: &Rollout, baseline: StepBaseline) -> Self {
+    /// Creates the watch of a step. `earlier` is this leader's watch of the previous one.
+    pub(super) fn new(rollout: &Rollout, baseline: StepBaseline, earlier: Option<Self>) -> Self {
         let is_waived =
             rollout.progress.step == 1 && rollout.waivers.contains(&RolloutWaiver::FirstCheck);
         let mode = if is_waived { CountingMode::AfterFirstPass } else { CountingMode::Step };
-        let monitor = GateMonitor::new(&rollout.namespace, &rollout.strategy.gates, baseline, mode);
+        let mut monitor =
+            GateMonitor::new(&rollout.namespace, &rollout.strategy.gates, baseline, mode);
+        if let Some(earlier) = earlier {
+            monitor.continue_from(earlier.monitor);
+        }
         Self { monitor, samples: SampleHistory::default(), refills: 0, has_seen_listeners: false }
     }
 
-    /// Records a sample that was taken under `rule`. `can_name` says whether the cohort can be
-    /// extended by address.
+    /// Records a sample that was taken under `rule` at the cluster's `date`. `can_name` says whether
+    /// the cohort can be extended by address.
     pub(super) fn record(
         &mut self,
         rollout: &Rollout,
         rule: &RolloutRule,
         sample: ClientSample,
-        timing: RolloutTiming,
+        date: u64,
         can_name: bool,
     ) -> GateReport {
         let number = rollout.progress.step;
-        let selector = rollout.strategy.steps.get(number.wrapping_sub(1)).map(|it| &it.selector);
+        let current = rollout.strategy.steps.get(number.wrapping_sub(1));
+        let (selector, bake_ms) = current.map(|it| (&it.selector, it.bake_ms)).unzip();
+        let local = |time: u64| time.saturating_add(sample.date).saturating_sub(date);
         let step = WatchedStep {
             rule,
             share: selector.filter(|selector| can_name && selector.share_of(0).is_some()),
-            is_explicit: matches!(
-                selector,
-                Some(StepSelector::Addresses(_) | StepSelector::Labels(_))
-            ),
             spares_whole_applications: spares_whole_applications(rollout, number),
-            interval: timing.interval,
+            created_ms: local(rollout.created),
+            baking_ms: rollout
+                .bake_ends
+                .zip(bake_ms)
+                .map(|(end, bake)| local(end.saturating_sub(bake))),
         };
         self.monitor.record(sample, step)
     }
@@ -123,7 +129,10 @@ impl StepWatch {
             StepDecision::Advance => WatchAction::Select(progress.step + 1),
             StepDecision::Reselect => WatchAction::Select(progress.step),
             StepDecision::StartBake => WatchAction::StartBake,
-            StepDecision::Complete => commit(Transition::End(RolloutState::Completed), None),
+            StepDecision::Complete => WatchAction::Commit(Box::new(DecidedTransition {
+                detail: self.monitor.describe_starts(),
+                ..DecidedTransition::new(Transition::End(RolloutState::Completed), None)
+            })),
             StepDecision::Resume => commit(Transition::Resume { cluster: context.cluster }, None),
             StepDecision::RollBack => {
                 commit(Transition::End(RolloutState::RolledBack), gate.map(gate_cause))
@@ -134,19 +143,28 @@ impl StepWatch {
         }
     }
 
-    /// Returns the transition that adds clients to the cohort, if the gates ask for any.
+    /// Returns the transition that restarts the bake time, if clients have stopped or are added.
     fn refill(&mut self, rollout: &Rollout, report: &GateReport) -> Option<WatchAction> {
-        let selected = [rollout.selected.as_slice(), &report.refill].concat();
-        if report.refill.is_empty() || self.refills >= MAX_REFILLS || selected.len() > MAX_SELECTED
-        {
+        let room = MAX_SELECTED.saturating_sub(rollout.selected.len());
+        let added: Vec<_> = report.refill.iter().take(room).cloned().collect();
+        if added.is_empty() && report.interrupted.is_empty() || self.refills >= MAX_REFILLS {
             return None;
         }
         self.refills += 1;
-        self.monitor.restart_external();
-        let clients = report.clients.cohort + report.refill.len();
+        let message = if added.is_empty() {
+            let addresses = list_addresses(&Vec::from_iter(report.interrupted.clone()));
+            format!(
+                "The bake time restarts, because clients with the change crashed or restarted: {addresses}."
+            )
+        } else {
+            self.monitor.restart_external();
+            let reason = report.blocking().map_or("", |gate| &gate.message);
+            format!("Added {} to the cohort. {reason}", list_addresses(&added))
+        };
+        // A cohort of 0 would make the leader select again.
+        let clients = (report.clients.cohort + added.len()).max(1);
         let cohort = CohortSelection { clients, ..rollout.progress.cohort };
-        let reason = report.blocking().map_or("", |gate| &gate.message);
-        let message = format!("Added {} to the cohort. {reason}", list_addresses(&report.refill));
+        let selected = [rollout.selected.as_slice(), &added].concat();
         let mut decided = DecidedTransition::new(Transition::Reselect(cohort), None);
         decided.selected = Some(selected);
         decided.detail = message;

@@ -1,62 +1,44 @@
 //! Chooses the clients of an application that join the cohort.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use quorate_core::model::gray::bucket;
 
-use super::sample::ConfigSample;
-use crate::domain::applications::application::Application;
+use super::sample::ClientSample;
+use crate::domain::applications::config_client::ConfigClient;
 
-/// The number of sample intervals for which a connection is recent.
-const RECENT_INTERVALS: u32 = 24;
+/// The number of sample intervals for which a start or a stop is recent.
+pub(super) const RECENT: u64 = 24;
 
-/// An address of the control group.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct CanaryCandidate<'a> {
-    pub(crate) address: &'a str,
-    pub(crate) clients: usize,
-    pub(crate) is_registered: bool,
-    /// Whether the client has started recently, so that a rolling deployment will not stop it.
-    pub(crate) is_recent: bool,
-}
-
-/// Returns the earliest creation time of a recent connection.
-pub(crate) fn recent_since(date: u64, interval: Duration) -> u64 {
-    date.saturating_sub(u64::try_from((interval * RECENT_INTERVALS).as_millis()).unwrap_or(date))
-}
-
-/// Returns whether a config's clients are being replaced: some connected recently, and others long
-/// before. A listener without a service may then be a pod that is starting or shutting down.
-pub(crate) fn is_deploying(config: &ConfigSample, date: u64, interval: Duration) -> bool {
-    let times = || config.listeners.values().filter_map(|it| it.connected_ms);
-    let has_services = config.applications.keys().any(|it| matches!(it, Application::Service(_)));
-    times().min().zip(times().max()).is_some_and(|(oldest, newest)| {
-        has_services
-            && newest >= recent_since(date, interval)
-            && oldest < recent_since(newest, interval)
-    })
-}
-
-/// Returns the addresses with which rollout `id` adds at least `clients` clients to the cohort, or
-/// all of them if there are too few.
-pub(crate) fn choose(
+/// Returns the addresses with which rollout `id` adds at least `missing` of the candidates to the
+/// cohort, or all of them if there are too few.
+pub(crate) fn choose<'a>(
     id: u64,
-    mut candidates: Vec<CanaryCandidate<'_>>,
-    clients: usize,
-) -> Vec<&str> {
-    if clients == 0 {
-        return Vec::new();
+    sample: &ClientSample,
+    candidates: impl Iterator<Item = &'a ConfigClient>,
+    mut missing: usize,
+) -> Vec<&'a str> {
+    let mut addresses = BTreeMap::<&str, Vec<&ConfigClient>>::new();
+    for client in candidates {
+        addresses.entry(&client.identity.address).or_default().push(client);
     }
     // A rule stores its addresses in one line, separated by commas.
-    candidates.retain(|it| !it.address.is_empty() && !it.address.contains([',', '\n']));
-    candidates.sort_by_cached_key(|it| {
-        (!it.is_registered, it.clients, !it.is_recent, bucket(id, it.address))
+    addresses.retain(|address, _| !address.is_empty() && !address.contains([',', '\n']));
+    let mut addresses = Vec::from_iter(addresses);
+    addresses.sort_by_cached_key(|(address, clients)| {
+        // A rolling deployment stops old pods, not new ones.
+        let is_old = clients.iter().all(|it| it.connected_ms < Some(sample.ago(RECENT)));
+        (
+            clients.iter().all(|it| it.instances.is_empty()),
+            clients.len(),
+            is_old,
+            bucket(id, address),
+        )
     });
-    let mut missing = clients;
-    let is_needed = |it: &&CanaryCandidate<'_>| {
+    let needed = addresses.into_iter().take_while(|(_, clients)| {
         let is_needed = missing > 0;
-        missing = missing.saturating_sub(it.clients);
+        missing = missing.saturating_sub(clients.len());
         is_needed
-    };
-    candidates.iter().take_while(is_needed).map(|it| it.address).collect()
+    });
+    needed.map(|(address, _)| address).collect()
 }

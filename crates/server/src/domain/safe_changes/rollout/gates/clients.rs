@@ -1,25 +1,23 @@
 //! The `clients` gate. It watches each application of each config, and reports the worst verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use quorate_core::model::gray::RolloutRule;
 use quorate_core::naming::registry::node_records::SetId;
 
 use super::baseline::StepBaseline;
-use super::canary::recent_since;
-use super::group::{ApplicationGroup, GRACE, SampleConditions};
-use super::report::{GateCode, GateKind, GateResult, GateStatus};
-use super::sample::{ClientSample, MAX_ADDRESSES};
+use super::report::{GateCode, GateKind, GateReport, GateResult, GateStatus};
+use super::roster::{ConfigRoster, GRACE, RosterInput, WatchedClient};
+use super::sample::{ClientSample, ConfigSample, MAX_ADDRESSES};
+use super::stops::{ApplicationClients, REPEATED};
+use super::{canary, delivery};
 use crate::domain::applications::application::Application;
+use crate::domain::applications::config_client::ConfigClient;
+use crate::domain::applications::runs::{ContentStarts, RoutineRuns};
 use crate::domain::safe_changes::strategy::step::StepSelector;
 
 /// Maximum number of lost addresses in a result.
 const MAX_LISTED: usize = 100;
-/// The number of failed starts at one address that pause the rollout. One fewer holds the step.
-const FAILED_STARTS: usize = 3;
-/// The number of samples for which a deployment that began before the step may go unnoticed.
-const DEPLOYMENT_SAMPLES: u32 = 12;
 
 /// The step that the gates watch.
 #[derive(Debug, Clone, Copy)]
@@ -27,29 +25,26 @@ pub(crate) struct WatchedStep<'a> {
     pub(crate) rule: &'a RolloutRule,
     /// The step's selector, if it is a share of each application and the cohort can be refilled.
     pub(crate) share: Option<&'a StepSelector>,
-    /// Whether the step selects clients by address or label. None of them is then assumed to be a
-    /// pod that was shutting down, because no other client would test the change in its place.
-    pub(crate) is_explicit: bool,
     /// Whether a person must agree before the step reaches all clients of an application.
     pub(crate) spares_whole_applications: bool,
-    /// The time between two samples.
-    pub(crate) interval: Duration,
+    /// The times at which the rollout was created and the bake time began, on the samples' clock.
+    pub(crate) created_ms: u64,
+    pub(crate) baking_ms: Option<u64>,
 }
 
-/// The state of the `clients` gate during one step.
+/// The state of the `clients` gate.
 #[derive(Debug)]
 pub(super) struct ClientsGate {
     max_loss_percent: usize,
     baseline: StepBaseline,
-    pub(super) groups: BTreeMap<(usize, Application), ApplicationGroup>,
-    samples: u32,
+    /// One for each config, after the first sample.
+    rosters: Vec<ConfigRoster>,
+    previous_ms: u64,
     processes: BTreeSet<SetId>,
     /// Whether a node was missing from the previous sample for the first time.
     has_missed_node: bool,
     /// The number of samples since a node stopped.
-    node_stopped_for: u32,
-    /// The number of consecutive samples with too many failed starts.
-    failing_starts_for: u32,
+    node_stopped_for: u64,
 }
 
 impl ClientsGate {
@@ -57,29 +52,49 @@ impl ClientsGate {
         Self {
             max_loss_percent: max_loss_percent.into(),
             processes: baseline.processes.clone(),
+            previous_ms: baseline.date,
             baseline,
-            groups: BTreeMap::new(),
-            samples: 0,
+            rosters: Vec::new(),
             has_missed_node: false,
             node_stopped_for: GRACE,
-            failing_starts_for: 0,
         }
     }
 
-    const fn is_off(&self) -> bool {
-        self.max_loss_percent >= 100
+    /// Keeps the clients of the previous step's gate, unless a person has resumed the rollout since.
+    pub(super) fn continue_from(&mut self, earlier: Self) {
+        if self.baseline.since == earlier.baseline.since {
+            *self = Self {
+                baseline: std::mem::take(&mut self.baseline),
+                previous_ms: self.previous_ms,
+                ..earlier
+            };
+        }
     }
 
-    /// Records a sample and returns the gate's result.
-    pub(super) fn observe(&mut self, sample: &ClientSample, step: WatchedStep<'_>) -> GateResult {
+    /// Records a sample, and adds the results of the `delivery` and `clients` gates to a report.
+    pub(super) fn observe(
+        &mut self,
+        sample: &ClientSample,
+        step: WatchedStep<'_>,
+        report: &mut GateReport,
+    ) {
         let discarded = self.check_nodes(sample);
         if discarded.is_none() {
             self.record(sample, step);
+            for (index, (config, roster)) in sample.configs.iter().zip(&self.rosters).enumerate() {
+                self.judge(index, roster, self.input(sample, config, step), step, report);
+            }
         }
-        if self.is_off() {
-            return result(GateCode::Off, "The strategy turns this gate off.");
-        }
-        discarded.unwrap_or_else(|| self.evaluate(sample, step))
+        let (mut deliveries, findings): (Vec<_>, _) =
+            report.gates.drain(..).partition(|it| it.kind == GateKind::Delivery);
+        // The last of several equally severe results is the maximum.
+        deliveries.push(delivery::overall(report.clients));
+        report.gates.extend(deliveries.into_iter().max_by_key(GateResult::severity));
+        report.gates.push(if self.max_loss_percent >= 100 {
+            result(GateCode::Off, "The strategy turns this gate off.")
+        } else {
+            discarded.unwrap_or_else(|| self.verdict(findings, report.clients.cohort))
+        });
     }
 
     /// Tracks the responding nodes, and returns a result if the sample must be discarded.
@@ -100,155 +115,208 @@ impl ClientsGate {
         sample.is_truncated.then(|| result(GateCode::TooManyClients, too_many()))
     }
 
-    fn group(&mut self, config: usize, application: &Application) -> &mut ApplicationGroup {
-        let group = self.groups.entry((config, application.clone()));
-        group.or_insert_with(|| ApplicationGroup::new(config, application.clone()))
+    fn input<'a>(
+        &self,
+        sample: &'a ClientSample,
+        config: &'a ConfigSample,
+        step: WatchedStep<'a>,
+    ) -> RosterInput<'a> {
+        RosterInput {
+            sample,
+            config,
+            rule: step.rule,
+            created_ms: step.created_ms,
+            since_ms: self.baseline.since.unwrap_or(self.baseline.date),
+            previous_ms: self.previous_ms,
+            is_node_stopped: self.node_stopped_for < GRACE,
+        }
     }
 
     fn record(&mut self, sample: &ClientSample, step: WatchedStep<'_>) {
-        let unobserved = (self.samples == 0).then(|| {
-            let elapsed = u128::from(sample.date.saturating_sub(self.baseline.date));
-            let samples = u32::try_from(elapsed / step.interval.as_millis().max(1));
-            samples.unwrap_or(u32::MAX).min(u32::from(u16::MAX)).saturating_sub(2)
-        });
-        if let Some(unobserved) = unobserved {
-            for it in self.baseline.applications_or_current(sample, step.rule, step.interval) {
-                self.group(it.config, &it.application).add_baseline(it, unobserved);
-            }
+        if self.baseline.date == 0 {
+            (self.baseline.date, self.previous_ms) = (sample.date, sample.date);
         }
-        self.samples = self.samples.saturating_add(1);
-        let (rule, node_stopped_for) = (step.rule, self.node_stopped_for);
-        let at = SampleConditions { sample, rule, node_stopped_for, unobserved };
+        let mut rosters = std::mem::take(&mut self.rosters).into_iter();
         for (index, config) in sample.configs.iter().enumerate() {
-            // Unnamed clients come last, so they see this sample's state of the services.
-            for (application, addresses) in &config.applications {
-                for address in addresses.keys() {
-                    if !self.knows(index, application, address) {
-                        self.group(index, application).adopt(address, config, at);
-                    }
-                }
-            }
-            let (mut has_churn, is_early) = (false, self.samples <= DEPLOYMENT_SAMPLES);
-            for group in self.groups.values_mut().filter(|group| group.config == index) {
-                if group.application == Application::Unnamed {
-                    group.is_in_transit =
-                        !step.is_explicit && (has_churn || group.is_in_transit && is_early);
-                }
-                group.record(config, at);
-                has_churn |=
-                    group.has_churn() && matches!(group.application, Application::Service(_));
-            }
+            let input = self.input(sample, config, step);
+            let groups = self.baseline.groups.iter().filter(|it| it.config == index);
+            let cohort = groups.flat_map(|it| it.cohort.iter().map(|at| (at, &it.application)));
+            let mut roster = rosters.next().unwrap_or_else(|| ConfigRoster::new(cohort, input));
+            roster.record(input);
+            self.rosters.push(roster);
         }
-        self.groups.retain(|_, group| !group.members.is_empty());
+        self.previous_ms = sample.date;
     }
 
-    /// Returns whether an address is watched already. A client that deregisters becomes unnamed,
-    /// but stays with its service.
-    fn knows(&self, config: usize, application: &Application, address: &str) -> bool {
-        let has = |group: &ApplicationGroup| group.members.contains_key(address);
-        self.groups.get(&(config, application.clone())).is_some_and(has)
-            || *application == Application::Unnamed
-                && self.groups.values().any(|group| group.config == config && has(group))
-    }
-
-    fn evaluate(&mut self, sample: &ClientSample, step: WatchedStep<'_>) -> GateResult {
-        let failed_starts = self.check_failed_starts(sample);
-        let (limit, mut required, mut lost) = (self.max_loss_percent, 0, BTreeSet::new());
-        let mut findings = Vec::from_iter(failed_starts);
-        for group in self.groups.values() {
-            let tally = group.tally(step.share, self.node_stopped_for);
-            let mut finding = tally.evaluate(limit);
-            required += tally.required.max(tally.remaining);
-            if finding.status != GateStatus::Pass {
-                let members =
-                    group.cohort().filter(|(_, it)| it.lost() > 0 || it.is_in_crash_loop());
-                finding.lost_addresses = members.map(|(address, _)| address.clone()).collect();
-                lost.extend(finding.lost_addresses.iter().cloned());
-                findings.push(finding.about(describe(group, sample)));
+    /// Adds the findings about one config to a report.
+    fn judge(
+        &self,
+        index: usize,
+        roster: &ConfigRoster,
+        input: RosterInput<'_>,
+        step: WatchedStep<'_>,
+        report: &mut GateReport,
+    ) {
+        let RosterInput { sample, config, since_ms, .. } = input;
+        let facts = roster.clients().map(|it| &it.client);
+        let (routine, starts) = (
+            RoutineRuns::without(config.md5, facts.clone()),
+            ContentStarts::new(config.md5, facts.clone()),
+        );
+        report.gates.extend(check_starts(&starts, roster, input));
+        let registering: BTreeSet<_> =
+            facts.filter(|it| it.has_registered).map(ConfigClient::program).collect();
+        let mut applications = BTreeMap::<&Application, Vec<_>>::new();
+        for run in roster.clients() {
+            let client = &run.client;
+            let is_starting = !sample.has_started(client)
+                && client.connected_ms >= Some(since_ms)
+                && registering.contains(&client.program());
+            let is_job =
+                run.received_ms.is_some() && client.end.is_some() && routine.explain(client);
+            if (client.has_listened || client.has_registered) && !is_starting && !is_job {
+                applications.entry(&client.application).or_default().push(run);
             }
         }
-        let worst = findings.into_iter().rev().max_by_key(GateResult::severity);
-        let mut verdict = match worst {
+        let is_job = |it: &WatchedClient| routine.may_include(&it.client, sample.date);
+        let has_started =
+            |it: &WatchedClient| registering.is_empty() || sample.has_started(&it.client);
+        for (application, all) in applications {
+            let (step_ms, size) = (self.baseline.date, self.baseline.size(index, application));
+            let (failed_starts, limit) = (starts.failed.clone(), self.max_loss_percent);
+            let mut clients = ApplicationClients {
+                sample,
+                all,
+                failed_starts,
+                step_ms,
+                size,
+                wanted: None,
+                limit,
+            };
+            // The step waits for a young client from before the rollout, which may be a worker.
+            let lasting = clients.listening().filter(|it| {
+                !is_job(it) && (has_started(it) || it.client.connected_ms < Some(since_ms))
+            });
+            let lasting: Vec<_> = lasting.collect();
+            clients.wanted = step.share.and_then(|selector| selector.share_of(lasting.len()));
+            let (delivery, health) =
+                (delivery::evaluate(&clients, step.spares_whole_applications), clients.evaluate());
+            report.is_progressing |=
+                health.is_some() && lasting.iter().any(|it| it.joined_ms == sample.date);
+            report.gates.extend(
+                delivery
+                    .into_iter()
+                    .chain(health)
+                    .map(|it| it.about(describe(application, config, sample))),
+            );
+            report
+                .interrupted
+                .extend(step.baking_ms.into_iter().flat_map(|at| clients.interruptions(at)));
+            if let missing @ 1.. = clients.missing_canaries()
+                && !input.is_node_stopped
+            {
+                let candidates = lasting
+                    .iter()
+                    .filter(|it| !it.is_selected && it.missing_for == 0 && has_started(it));
+                let added = canary::choose(
+                    step.rule.id(),
+                    sample,
+                    candidates.map(|it| &it.client),
+                    missing,
+                );
+                report.refill.extend(added.into_iter().map(str::to_owned));
+            }
+        }
+    }
+
+    /// Returns the worst finding, with the lost addresses of all.
+    fn verdict(&self, findings: Vec<GateResult>, cohort: usize) -> GateResult {
+        let lost: BTreeSet<_> = findings.iter().flat_map(|it| it.lost_addresses.clone()).collect();
+        let verdict = match findings.into_iter().rev().max_by_key(GateResult::severity) {
             Some(worst) if worst.status == GateStatus::Fail || worst.hold => worst,
             _ if self.node_stopped_for < GRACE => result(
                 GateCode::NodesChanged,
                 "A node stopped. Waiting for its clients to reconnect.",
             ),
             Some(worst) => worst,
-            None if required == 0 => result(GateCode::EmptyCohort, "The cohort has no clients."),
+            None if cohort == 0 => result(GateCode::EmptyCohort, "The cohort has no clients."),
             None => {
+                let limit = self.max_loss_percent;
                 let message = format!(
                     "No application has lost more than {limit}% of its clients in the cohort."
                 );
                 result(GateCode::Healthy, message)
             }
         };
-        lost.extend(verdict.lost_addresses);
-        verdict.lost_addresses = lost.into_iter().take(MAX_LISTED).collect();
-        verdict
+        GateResult { lost_addresses: lost.into_iter().take(MAX_LISTED).collect(), ..verdict }
     }
 
-    /// Returns a result if clients keep reading the new content and disconnecting. That is never a
-    /// failure, because a periodic job looks the same as an application that cannot start.
-    fn check_failed_starts(&mut self, sample: &ClientSample) -> Option<GateResult> {
-        let all = sample.configs.iter().flat_map(|config| &config.failed_starts);
-        let all = all.filter(|(address, _)| !self.baseline.accepted_readers.contains(*address));
-        let worst = all.map(|(address, times)| (times.len(), address)).max();
-        let is_failing = worst.is_some_and(|(starts, _)| starts >= FAILED_STARTS);
-        self.failing_starts_for = if is_failing { self.failing_starts_for + 1 } else { 0 };
-        let (starts, address) = worst.filter(|(starts, _)| *starts >= FAILED_STARTS - 1)?;
-        let message = format!(
-            "A client read the new content and disconnected {starts} times, so it may be failing at \
-             startup. If it is a periodic job, resume the rollout."
-        );
-        Some(GateResult {
-            // Wait first, because a crash loop of a known client fails the gate instead.
-            hold: self.failing_starts_for > GRACE,
-            lost_addresses: vec![address.clone()],
-            ..result(GateCode::ClientsSuspect, message)
-        })
-    }
-
-    /// Returns the addresses to add to the cohort, so that each application has its share.
-    pub(super) fn refill(&self, sample: &ClientSample, step: WatchedStep<'_>) -> Vec<String> {
-        let Some(selector) = step.share else { return Vec::new() };
-        let (since, mut added) = (recent_since(sample.date, step.interval), BTreeSet::new());
-        for group in self.groups.values() {
-            // Without the gate, nothing would stop a harmful change from reaching client after client.
-            let deficit = group.tally(step.share, self.node_stopped_for).deficit();
-            let clients = if group.lacks_canary() {
-                selector.share_of(group.present()).unwrap_or_default()
-            } else if deficit.exceeds(self.max_loss_percent)
-                && group.is_refill_due(self.node_stopped_for)
-            {
-                deficit.affected
-            } else {
-                continue;
-            };
-            added.extend(group.refill(step.rule.id(), clients, since));
+    /// Says how many of the running clients have started on the new content, rather than received it.
+    pub(super) fn describe_starts(&self) -> String {
+        let mut clients = BTreeMap::new();
+        for run in self.rosters.iter().flat_map(ConfigRoster::clients) {
+            let ConfigClient { identity, connection, content, .. } = &run.client;
+            if !run.is_stopped && run.client.has_listened {
+                let has_started =
+                    run.received_ms.is_some() && content.is_some_and(|it| it.is_initial);
+                clients.insert((identity, connection), has_started);
+            }
         }
-        added.into_iter().map(str::to_owned).collect()
-    }
-
-    /// Returns whether a new client has just proved healthy in an application that lacks clients.
-    pub(super) fn is_recovering(&self) -> bool {
-        self.groups.values().any(|group| {
-            let lacks_clients = || {
-                let tally = group.tally(None, self.node_stopped_for);
-                tally.healthy <= tally.required
-            };
-            group.cohort().any(|(_, member)| member.has_just_recovered()) && lacks_clients()
-        })
+        let started = clients.values().filter(|it| **it).count();
+        format!("{started} of {} clients have started on this content.", clients.len())
     }
 }
 
-/// Names a group's application and config.
-pub(super) fn describe(group: &ApplicationGroup, sample: &ClientSample) -> String {
-    let application = group.application.describe(&sample.namespace);
-    match sample.configs.get(group.config).filter(|_| sample.configs.len() > 1) {
-        Some(config) => format!("{application} ({})", config.data_id),
-        None => application,
+/// Returns a result if clients do not get through their start on the new content. That is never a
+/// failure, because a new job or worker looks the same.
+fn check_starts(
+    starts: &ContentStarts<'_>,
+    roster: &ConfigRoster,
+    input: RosterInput<'_>,
+) -> Option<GateResult> {
+    let RosterInput { sample, config, since_ms, .. } = input;
+    let addresses =
+        |clients: &[&ConfigClient]| clients.iter().map(|it| it.identity.address.clone()).collect();
+    let is_repeated = starts.failed_rounds() >= REPEATED;
+    if is_repeated
+        || starts.failed_rounds() > 1 && !starts.failed.iter().all(|it| starts.is_overtaken(it))
+    {
+        let message = format!(
+            "{} clients read the new content and disconnected, so they may be failing at startup. \
+             If they are jobs, resume the rollout.",
+            starts.failed.len()
+        );
+        // Wait first, because the crash of a running client fails the gate instead.
+        let hold =
+            is_repeated && starts.failed.iter().any(|it| it.connected_ms < Some(sample.ago(GRACE)));
+        return Some(GateResult {
+            hold,
+            lost_addresses: addresses(&starts.failed),
+            ..result(GateCode::ClientsSuspect, message)
+        });
     }
+    let is_worker = |it: &&ConfigClient| !it.has_registered && sample.has_started(it);
+    let is_new =
+        |it: &&ConfigClient| it.has_started_on(config.md5) && it.connected_ms >= Some(since_ms);
+    let workers = roster.clients().map(|it| &it.client).filter(|it| is_worker(it) && !is_new(it));
+    let workers: BTreeSet<_> = workers.map(ConfigClient::program).collect();
+    let mut stuck = starts.pending.clone();
+    stuck
+        .retain(|it| is_worker(it) && !workers.contains(&it.program()) && !starts.is_overtaken(it));
+    (!stuck.is_empty()).then(|| {
+        let message = format!(
+            "{} clients started on the new content and have not registered an instance. If they are \
+             jobs or workers, resume the rollout.",
+            stuck.len()
+        );
+        GateResult { lost_addresses: addresses(&stuck), ..result(GateCode::ClientsSuspect, message) }
+    })
+}
+
+/// Names an application and its config.
+fn describe(application: &Application, config: &ConfigSample, sample: &ClientSample) -> String {
+    let name = application.describe(&sample.namespace);
+    if sample.configs.len() > 1 { format!("{name} ({})", config.data_id) } else { name }
 }
 
 fn result(code: GateCode, message: impl Into<String>) -> GateResult {

@@ -1,40 +1,25 @@
-//! Counts the healthy instances that belong to each client address.
-//!
-//! An instance belongs to an address if that is its IP, or if a gRPC connection from that address
-//! registered it. Every node knows all instances, but only the node that holds a connection knows
-//! the address that its client reported.
+//! The response to `PeerQuery::InstancesByConnection`, which only a leader of release 0.4 or earlier
+//! sends.
 
 use std::collections::{BTreeSet, HashMap};
 
-use quorate_core::naming::{ClientId, Instance, ServiceKey};
+use quorate_core::naming::ClientId;
+use quorate_core::naming::registry::node_records::SetId;
 use quorate_raft::node::Node;
+use serde::{Deserialize, Serialize};
 
-use super::sample::{InstanceCounts, MAX_ADDRESS_BYTES, MAX_ADDRESSES};
+use super::sample::{MAX_ADDRESS_BYTES, MAX_ADDRESSES};
 use crate::domain::applications::application::RegisteredInstance;
-use crate::domain::discovery::{records, services};
+use crate::domain::discovery::records;
 
-/// Returns the instances of a service that are healthy and enabled.
-fn healthy_instances(node: &Node, service: &ServiceKey) -> impl Iterator<Item = Instance> + use<> {
-    records::snapshot(node, service).instances.into_iter().filter(|it| it.healthy && it.enabled)
-}
-
-fn registration(service: &ServiceKey, instance: &Instance) -> RegisteredInstance {
-    RegisteredInstance {
-        service: service.clone(),
-        ip: instance.ip.to_string(),
-        port: instance.port,
-    }
-}
-
-/// Counts all healthy instances by their IP. Blocking, but locks one service at a time.
-pub(super) fn count_by_ip(node: &Node) -> InstanceCounts {
-    let mut counts = InstanceCounts::default();
-    for service in services::all_unchecked(node, None) {
-        for instance in healthy_instances(node, &service) {
-            counts.insert(&instance.ip, registration(&service, &instance));
-        }
-    }
-    counts
+/// The healthy instances by client address.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct InstanceCounts {
+    healthy: HashMap<String, usize>,
+    #[serde(default)]
+    registrations: HashMap<String, Vec<RegisteredInstance>>,
+    processes: BTreeSet<SetId>,
+    is_truncated: bool,
 }
 
 /// Counts the healthy instances that this node's gRPC connections registered with an IP other than
@@ -57,12 +42,18 @@ pub(crate) fn count_by_connection(
         if registered.is_empty() {
             continue;
         }
-        let healthy: HashMap<_, _> =
-            healthy_instances(node, &service).map(|it| (it.instance_address(), it)).collect();
+        let instances = records::snapshot(node, &service).instances.into_iter();
+        let healthy: HashMap<_, _> = instances
+            .filter(|it| it.healthy && it.enabled)
+            .map(|it| (it.instance_address(), it))
+            .collect();
         for (address, instance) in &registered {
             let Some(instance) = healthy.get(instance) else { continue };
             if counts.healthy.len() < MAX_ADDRESSES || counts.healthy.contains_key(*address) {
-                counts.insert(address, registration(&service, instance));
+                let (service, ip, port) = (service.clone(), instance.ip.to_string(), instance.port);
+                *counts.healthy.entry(String::clone(address)).or_default() += 1;
+                let all = counts.registrations.entry(String::clone(address)).or_default();
+                all.push(RegisteredInstance { service, ip, port });
             } else {
                 counts.is_truncated = true;
             }

@@ -3,22 +3,15 @@
 //! The address is the one that gray rules match ([`ClientLabels::ip`]), which the client or a proxy
 //! may have reported. It can differ from the socket's remote address.
 
-use std::collections::HashSet;
-
 use quorate_core::model::gray::{ClientLabels, ROLLOUT};
 use quorate_core::subscribe::AllWaiters;
 use quorate_raft::node::Node;
 
-use super::failed_starts::FailedStarts;
 use super::sample::{ListenersAt, MAX_ADDRESS_BYTES, MAX_ADDRESSES, NodeSample, SampleScope};
 use crate::domain::applications::application::chosen_name;
 
 /// Samples this node's listeners, except those that a beta, tag or label release serves. Blocking.
-pub(crate) fn local_listeners(
-    node: &Node,
-    scope: &SampleScope,
-    failed_starts: &FailedStarts,
-) -> NodeSample {
+pub(crate) fn local_listeners(node: &Node, scope: &SampleScope) -> NodeSample {
     let waiters = AllWaiters { polls: node.polls(), subscribers: node.subscribers() };
     let mut sample = NodeSample { process: node.naming().local_set(), ..NodeSample::default() };
     for (key, new_md5) in &scope.keys {
@@ -30,11 +23,6 @@ pub(crate) fn local_listeners(
                 found.push((labels, md5, waiters.connected_ms(waiter)));
             }
         });
-        let connections: HashSet<_> =
-            found.iter().filter_map(|(labels, _, at)| Some((labels.ip(), (*at)?))).collect();
-        sample.failed_starts.extend(
-            failed_starts.closed(key, |it| connections.contains(&(&*it.address, it.connected_ms))),
-        );
         let releases = node.store().published_versions(key).releases;
         for (labels, md5, connected_ms) in found {
             let release = releases.as_ref().and_then(|releases| releases.matching(&labels));

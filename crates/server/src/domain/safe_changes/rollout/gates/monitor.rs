@@ -5,7 +5,7 @@ use super::clients::ClientsGate;
 pub(crate) use super::clients::WatchedStep;
 use super::delivery;
 use super::external::{CountingMode, ExternalGate};
-use super::report::{GateCode, GateKind, GateReport, GateResult, GateStatus};
+use super::report::{GateKind, GateReport, GateResult, GateStatus};
 use super::sample::ClientSample;
 use crate::domain::safe_changes::strategy::gate_spec::{DEFAULT_MAX_LOSS_PERCENT, GateSpec};
 
@@ -54,16 +54,23 @@ impl GateMonitor {
 
     /// Records a sample, and returns the results of the `delivery` and `clients` gates.
     pub(crate) fn record(&mut self, sample: ClientSample, step: WatchedStep<'_>) -> GateReport {
-        let health = self.clients.observe(&sample, step);
         self.listening = sample.clone();
         self.listening.add_polls_of(&self.previous);
         let clients = delivery::count(&self.listening, step.rule);
-        let delivery = delivery::evaluate(clients, &self.clients, &self.listening, step);
-        let is_recorded = !matches!(health.code, GateCode::NodeLate | GateCode::TooManyClients);
-        let refill = if is_recorded { self.clients.refill(&sample, step) } else { Vec::new() };
-        let is_progressing = is_recorded && self.clients.is_recovering();
+        let mut report = GateReport { clients, ..GateReport::default() };
+        self.clients.observe(&sample, step, &mut report);
         self.previous = sample;
-        GateReport { gates: vec![delivery, health], clients, refill, is_progressing }
+        report
+    }
+
+    /// Keeps the clients that the previous step's monitor has seen.
+    pub(crate) fn continue_from(&mut self, earlier: Self) {
+        self.clients.continue_from(earlier.clients);
+    }
+
+    /// Says how many clients have started on the new content.
+    pub(crate) fn describe_starts(&self) -> String {
+        self.clients.describe_starts()
     }
 
     /// Completes a report with the results of the external gates.

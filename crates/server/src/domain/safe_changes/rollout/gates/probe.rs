@@ -8,7 +8,7 @@ use super::baseline::spread;
 use super::external::{CountingMode, Measurement};
 use super::report::GateCode;
 use super::sample::ClientSample;
-use super::tally::ClientShare;
+use super::share::ClientShare;
 
 /// Maximum number of updated instances in one measurement, unless there are more applications.
 const MAX_TARGETS: usize = 200;
@@ -19,17 +19,17 @@ const TOLERATED_PERCENT: usize = 10;
 
 /// An instance to probe.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ProbeTarget {
-    pub(super) ip: String,
-    pub(super) port: u16,
+pub(crate) struct ProbeTarget {
+    pub(crate) ip: String,
+    pub(crate) port: u16,
     application: String,
     is_updated: bool,
 }
 
 /// The instances of one measurement.
 #[derive(Debug, Default)]
-pub(super) struct ProbePlan {
-    pub(super) targets: BTreeSet<ProbeTarget>,
+pub(crate) struct ProbePlan {
+    pub(crate) targets: BTreeSet<ProbeTarget>,
     /// The number of updated addresses without an instance.
     skipped: usize,
     /// Whether the rollout may start without a target, because no client listens.
@@ -38,7 +38,7 @@ pub(super) struct ProbePlan {
 
 /// The outcome of one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum ProbeOutcome {
+pub(crate) enum ProbeOutcome {
     Healthy,
     /// The instance returned another status than 2xx, or did not respond. The text says which.
     Unhealthy(String),
@@ -46,8 +46,9 @@ pub(super) enum ProbeOutcome {
     NotSent(String),
 }
 
-/// Returns the instances to probe. With `port`, a client without an instance is probed too.
-pub(super) fn plan(
+/// Returns the instances to probe. With `port`, clients without an instance are probed too, unless
+/// other clients of their config register one: they may then be starting or draining.
+pub(crate) fn plan(
     sample: &ClientSample,
     rule: &RolloutRule,
     port: Option<u16>,
@@ -56,21 +57,22 @@ pub(super) fn plan(
     let is_preflight = mode == CountingMode::Preflight;
     let (mut skipped, mut sides) = (BTreeSet::new(), Vec::new());
     for config in &sample.configs {
-        for (application, addresses) in &config.applications {
+        let own_port = port.filter(|_| !config.has_services());
+        for (application, clients) in sample.applications(config) {
             let (mut updated, mut control) = (Vec::new(), Vec::new());
             let name = application.describe(&sample.namespace);
-            for address in addresses.keys() {
-                let outdated =
-                    config.listeners.get(address).and_then(|it| it.outdated_in(rule, address));
+            for client in clients {
+                let (address, outdated) =
+                    (&client.identity.address, config.outdated_at(client, rule));
                 let is_updated = outdated.is_some();
                 if outdated > Some(0) && !is_preflight || is_preflight && config.is_created {
                     continue;
                 }
-                let instances = sample.instances_of(application, address);
+                let instances = client.instances.iter();
                 let mut sockets: Vec<_> =
                     instances.map(|it| (&it.ip, port.unwrap_or(it.port))).collect();
                 if sockets.is_empty() {
-                    sockets.extend(port.map(|port| (address, port)));
+                    sockets.extend(own_port.map(|port| (address, port)));
                 }
                 if sockets.is_empty() && is_updated {
                     skipped.insert(address);
@@ -103,7 +105,7 @@ struct ApplicationProbes {
 }
 
 /// Interprets the outcomes, which are in the order of the plan's targets.
-pub(super) fn measure(plan: &ProbePlan, outcomes: &[ProbeOutcome]) -> Measurement {
+pub(crate) fn measure(plan: &ProbePlan, outcomes: &[ProbeOutcome]) -> Measurement {
     if plan.targets.is_empty() {
         return if plan.is_optional {
             Measurement::new(GateCode::Ok, "The first step selects no client yet.")

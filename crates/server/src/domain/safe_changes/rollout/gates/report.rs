@@ -1,5 +1,6 @@
 //! The results of a rollout's gates, as the API shows them.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -150,12 +151,14 @@ pub struct ClientsByVersion {
 }
 
 /// The results of all gates for one sample.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct GateReport {
     pub(crate) gates: Vec<GateResult>,
     pub(crate) clients: ClientsByVersion,
     /// The addresses to add to the cohort, for applications that lack a canary.
-    pub(crate) refill: Vec<String>,
+    pub(crate) refill: BTreeSet<String>,
+    /// The addresses of the clients whose stop restarts the bake time.
+    pub(crate) interrupted: BTreeSet<String>,
     /// Whether the step waits only for clients that are being replaced by healthy ones.
     pub(crate) is_progressing: bool,
 }

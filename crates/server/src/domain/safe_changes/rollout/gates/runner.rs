@@ -7,29 +7,28 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use quorate_core::model::gray::RolloutRule;
 use quorate_raft::node::Node;
-use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::external::{Measurement, measure_status};
-use super::instances::count_by_ip;
 use super::monitor::GateMonitor;
 use super::probe::{self, ProbeOutcome, ProbePlan, ProbeTarget};
 use super::prometheus::{self, ValueBounds};
 use super::report::GateCode;
-use super::sample::{ClientSample, InstanceCounts, SampleScope};
-use crate::domain::operation::peer_query::{PeerQuery, query_all, query_all_counting_failures};
+use super::sample::{ClientSample, ConfigSample, SampleScope};
+use crate::domain::applications::model;
+use crate::domain::operation::peer_query::{PeerQuery, query_all_counting_failures};
 use crate::domain::safe_changes::integrations::Integrations;
 use crate::domain::safe_changes::integrations::error::OutboundError;
 use crate::domain::safe_changes::integrations::instance_probe::InstanceProbeError;
 use crate::domain::safe_changes::strategy::gate_spec::GateSpec;
+use crate::platform::clock;
 
 /// Timeout for the nodes to report their clients.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The number of sample intervals between two measurements of a gate that calls an endpoint.
 pub(crate) const EXTERNAL_INTERVALS: u32 = 6;
 /// The same for a `probe` gate.
-const PROBE_INTERVALS: u32 = 2;
+pub(crate) const PROBE_INTERVALS: u32 = 2;
 /// Maximum number of concurrent requests of one `probe` gate.
 const MAX_PROBES_IN_FLIGHT: usize = 32;
 
@@ -39,14 +38,11 @@ pub(crate) struct GateRunner {
     integrations: Arc<Integrations>,
     /// The time between two samples of a rollout.
     interval: Duration,
-    /// The latest instance counts and their time. They take a scan of all services, so the rollouts
-    /// share them. The lock is held during the scan.
-    instances: Mutex<Option<(Instant, Arc<InstanceCounts>)>>,
 }
 
 impl GateRunner {
     pub(crate) fn new(node: Node, integrations: Arc<Integrations>, interval: Duration) -> Self {
-        Self { node, integrations, interval, instances: Mutex::default() }
+        Self { node, integrations, interval }
     }
 
     /// Samples the clients for a step's threshold and baseline. Call it before the step begins. It
@@ -129,33 +125,21 @@ impl GateRunner {
             let query = PeerQuery::RolloutListeners { keys, labels: scope.labels.clone() };
             query_all_counting_failures(&self.node, query, Some(deadline))
         }));
-        let (responses, instances) = tokio::join!(listeners, self.instances());
-        let namespace = scope.keys.first().map_or("", |(key, _)| key.namespace());
-        let mut sample = ClientSample::new(namespace, self.node.date().0, instances);
+        let keys: Vec<_> = scope.keys.iter().map(|(key, _)| key.clone()).collect();
+        let (responses, clients) = tokio::join!(listeners, model::clients_of(&self.node, &keys));
+        let namespace = keys.first().map_or("", |key| key.namespace());
+        let mut sample = ClientSample::new(namespace, clock::unix_ms(), self.interval);
         let is_complete = responses.iter().all(|(_, unreachable)| *unreachable == 0);
-        for (index, ((key, _), (responses, _))) in scope.keys.iter().zip(responses).enumerate() {
-            sample.add_config(key.data_id(), index >= scope.updates, responses);
+        let is_consistent =
+            responses.iter().zip(&clients).all(|(it, found)| found.silent_nodes <= it.1);
+        let configs = scope.keys.iter().enumerate().zip(responses.into_iter().zip(clients));
+        for ((index, (key, md5)), ((responses, _), clients)) in configs {
+            let previous = self.node.store().md5(key).filter(|_| index < scope.updates);
+            sample.add_config(ConfigSample::new(key.data_id(), *md5, previous), responses, clients);
         }
+        // A sample without any responding node makes the `clients` gate discard it.
+        sample.processes.retain(|_| is_consistent);
         (sample, is_complete)
-    }
-
-    async fn instances(&self) -> Arc<InstanceCounts> {
-        let mut cached = self.instances.lock().await;
-        if let Some((_, counts)) =
-            cached.as_ref().filter(|(at, _)| at.elapsed() < self.interval / 4)
-        {
-            return Arc::clone(counts);
-        }
-        let (node, deadline) = (self.node.clone(), Instant::now() + PEER_TIMEOUT);
-        let by_ip = spawn_blocking(move || count_by_ip(&node));
-        let by_connection: Vec<InstanceCounts> =
-            query_all(&self.node, PeerQuery::InstancesByConnection, Some(deadline)).await;
-        // Counts without any responding node make the `clients` gate discard the sample.
-        let Ok(mut counts) = by_ip.await else { return Arc::default() };
-        by_connection.into_iter().for_each(|more| counts.add(more));
-        let counts = Arc::new(counts);
-        *cached = Some((Instant::now(), Arc::clone(&counts)));
-        counts
     }
 }
 

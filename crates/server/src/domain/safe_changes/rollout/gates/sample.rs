@@ -1,7 +1,7 @@
 //! The clients of a rollout's configs on all nodes at one time, and the nodes' responses.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use quorate_core::content::Md5;
 use quorate_core::key::GroupKey;
@@ -10,11 +10,12 @@ use quorate_core::model::label_expression::LabelExpression;
 use quorate_core::naming::registry::node_records::SetId;
 use serde::{Deserialize, Serialize};
 
-use crate::domain::applications::application::{
-    Application, ApplicationAddresses, ListeningAddress, RegisteredInstance, Registrations,
-    group_listeners,
-};
+use crate::domain::applications::application::Application;
+use crate::domain::applications::config_client::{ConfigClient, ConfigClients};
 
+/// The number of sample intervals after which a listener without an instance is no longer taken
+/// for a starting pod or a job.
+pub(super) const STARTING: u64 = 12;
 /// Maximum number of client addresses in one node's response.
 pub(super) const MAX_ADDRESSES: usize = 100_000;
 /// Maximum length of a client address that is counted. A gRPC client can report any text.
@@ -44,7 +45,7 @@ pub(crate) struct ListenersAt {
     /// The creation time of the newest gRPC connection. `None` if all listeners are long polls.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) connected_ms: Option<u64>,
-    /// The number of listeners with each application name.
+    /// The number of listeners with each application name, for a leader of release 0.4.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) names: BTreeMap<String, usize>,
 }
@@ -74,116 +75,99 @@ pub(crate) struct NodeSample {
     pub(crate) process: SetId,
     pub(crate) listeners: BTreeMap<String, ListenersAt>,
     pub(crate) is_truncated: bool,
-    /// See [`ConfigSample::failed_starts`].
+    /// Only release 0.4 fills and reads it.
     #[serde(default)]
     pub(crate) failed_starts: BTreeMap<String, Vec<u64>>,
 }
 
-/// The healthy instances by address. It is also the response to `PeerQuery::InstancesByConnection`.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct InstanceCounts {
-    /// The number of instances, which is all that release 0.3 sends and reads.
-    pub(crate) healthy: HashMap<String, usize>,
-    #[serde(default)]
-    pub(crate) registrations: Registrations,
-    /// The node processes whose connections were counted.
-    pub(crate) processes: BTreeSet<SetId>,
-    pub(crate) is_truncated: bool,
-}
-
-impl InstanceCounts {
-    pub(crate) fn insert(&mut self, address: &str, instance: RegisteredInstance) {
-        *self.healthy.entry(address.to_owned()).or_default() += 1;
-        self.registrations.entry(address.to_owned()).or_default().push(instance);
-    }
-
-    pub(super) fn add(&mut self, other: Self) {
-        for (address, count) in other.healthy {
-            *self.healthy.entry(address).or_default() += count;
-        }
-        for (address, instances) in other.registrations {
-            self.registrations.entry(address).or_default().extend(instances);
-        }
-        self.processes.extend(other.processes);
-        self.is_truncated |= other.is_truncated;
-    }
-}
-
 /// The clients of one config.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(crate) struct ConfigSample {
     pub(crate) data_id: String,
+    /// The MD5s of the new and of the previous content.
+    pub(crate) md5: Md5,
+    pub(crate) previous: Option<Md5>,
     /// Whether the rollout creates the config. All its listeners then get it at the start, and
     /// count as labeled.
     pub(crate) is_created: bool,
     pub(crate) listeners: BTreeMap<String, ListenersAt>,
-    /// The creation times of recent connections that read the new content and closed without
-    /// listening, by address.
-    pub(crate) failed_starts: BTreeMap<String, Vec<u64>>,
-    pub(crate) applications: ApplicationAddresses,
+    /// The running and the recently ended clients.
+    pub(crate) clients: Vec<ConfigClient>,
 }
 
 /// The clients of a rollout's configs, on all nodes that responded.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ClientSample {
     pub(crate) namespace: String,
-    /// The cluster's date, in Unix milliseconds.
+    /// This node's time, in Unix milliseconds.
     pub(crate) date: u64,
+    /// The time between two samples.
+    pub(crate) interval_ms: u64,
     /// In the order of [`SampleScope::keys`].
     pub(crate) configs: Vec<ConfigSample>,
-    pub(super) instances: Arc<InstanceCounts>,
     /// The node processes that responded. A node's ID here changes when it restarts.
     pub(super) processes: BTreeSet<SetId>,
-    /// Whether a node had more addresses than it may report.
+    /// Whether a node had more clients than it may report.
     pub(super) is_truncated: bool,
 }
 
 impl ClientSample {
     /// Creates a sample without configs.
-    pub(crate) fn new(namespace: &str, date: u64, instances: Arc<InstanceCounts>) -> Self {
-        let (processes, is_truncated) = (instances.processes.clone(), instances.is_truncated);
-        let (namespace, configs) = (namespace.to_owned(), Vec::new());
-        Self { namespace, date, configs, instances, processes, is_truncated }
+    pub(crate) fn new(namespace: &str, date: u64, interval: Duration) -> Self {
+        let interval_ms = u32::try_from(interval.as_millis()).unwrap_or(u32::MAX).max(1).into();
+        Self { namespace: namespace.to_owned(), date, interval_ms, ..Self::default() }
     }
 
-    /// Adds the nodes' responses for the next config.
+    /// Adds the next config, with the nodes' listeners and its clients.
     pub(crate) fn add_config(
         &mut self,
-        data_id: &str,
-        is_created: bool,
+        mut config: ConfigSample,
         responses: Vec<NodeSample>,
+        found: ConfigClients,
     ) {
-        let mut config =
-            ConfigSample { data_id: data_id.to_owned(), is_created, ..ConfigSample::default() };
-        self.processes.retain(|process| responses.iter().any(|it| it.process == *process));
+        let processes = responses.iter().map(|it| it.process).collect();
+        self.processes =
+            if self.configs.is_empty() { processes } else { &self.processes & &processes };
+        self.is_truncated |= found.is_cut;
         for response in responses {
             self.is_truncated |= response.is_truncated;
             for (address, mut listeners) in response.listeners {
-                if is_created {
+                if config.is_created {
                     listeners.labeled_outdated = Some(listeners.outdated);
                 }
                 config.listeners.entry(address).or_default().add(listeners);
             }
-            for (address, times) in response.failed_starts {
-                config.failed_starts.entry(address).or_default().extend(times);
-            }
         }
-        config.group(&self.namespace, &self.instances);
+        config.clients = found.clients;
+        // Leave out the clients of gray releases, and the runs on the content of earlier attempts.
+        config.clients.retain(|client| match client.end {
+            None => !client.has_listened || config.listeners.contains_key(&client.identity.address),
+            Some(_) => client
+                .content
+                .is_none_or(|it| it.md5 == config.md5 || Some(it.md5) == config.previous),
+        });
         self.configs.push(config);
+    }
+
+    /// Returns the time that was this many sample intervals ago.
+    pub(crate) const fn ago(&self, intervals: u64) -> u64 {
+        self.date.saturating_sub(intervals * self.interval_ms)
     }
 
     /// Adds the HTTP clients of an earlier sample that this one lacks. Such a client is not a
     /// listener between two long polls.
     pub(super) fn add_polls_of(&mut self, earlier: &Self) {
         for (config, earlier) in self.configs.iter_mut().zip(&earlier.configs) {
-            let before = config.listeners.len();
-            for (address, listeners) in &earlier.listeners {
-                if listeners.connected_ms.is_none() && !config.listeners.contains_key(address) {
-                    config.listeners.insert(address.clone(), listeners.clone());
+            let present: BTreeSet<_> =
+                config.listening().map(|it| it.identity.address.clone()).collect();
+            for client in earlier.listening().filter(|it| it.connection.is_none()) {
+                let address = &client.identity.address;
+                if let Some(listeners) =
+                    earlier.listeners.get(address).filter(|_| !present.contains(address))
+                {
+                    config.listeners.entry(address.clone()).or_insert_with(|| listeners.clone());
+                    config.clients.push(client.clone());
                 }
-            }
-            if config.listeners.len() > before {
-                config.group(&self.namespace, &self.instances);
             }
         }
     }
@@ -205,26 +189,46 @@ impl ClientSample {
         selected.map(|(address, _)| address).collect()
     }
 
-    /// Iterates over the instances at an address that can belong to an application.
-    pub(crate) fn instances_of(
+    /// Returns the listeners of each application of a config, except those that may be starting.
+    pub(crate) fn applications<'a>(
         &self,
-        application: &Application,
-        address: &str,
-    ) -> impl Iterator<Item = &RegisteredInstance> {
-        let instances = self.instances.registrations.get(address).into_iter().flatten();
-        instances.filter(move |instance| match application {
-            Application::Named(_) => instance.service.namespace() == self.namespace,
-            Application::Service(key) => instance.service == *key,
-            Application::Unnamed => false,
-        })
+        config: &'a ConfigSample,
+    ) -> BTreeMap<&'a Application, Vec<&'a ConfigClient>> {
+        let (mut all, has_services) = (BTreeMap::<_, Vec<_>>::new(), config.has_services());
+        for client in config.listening().filter(|it| !has_services || self.has_started(it)) {
+            all.entry(&client.application).or_default().push(client);
+        }
+        all
+    }
+
+    /// Returns whether a client has registered an instance, or has run without one for some time.
+    pub(super) fn has_started(&self, client: &ConfigClient) -> bool {
+        let until = client.end.map_or(self.date, |end| end.time_ms);
+        client.has_registered
+            || client.connected_ms.is_none_or(|at| at + STARTING * self.interval_ms <= until)
     }
 }
 
 impl ConfigSample {
-    fn group(&mut self, namespace: &str, instances: &InstanceCounts) {
-        let addresses: Vec<_> = (self.listeners.iter())
-            .map(|(address, it)| ListeningAddress { address, listeners: it.all, names: &it.names })
-            .collect();
-        self.applications = group_listeners(namespace, &addresses, &instances.registrations);
+    /// Creates the sample of a config without clients. `previous` is `None` for a created config.
+    pub(crate) fn new(data_id: &str, md5: Md5, previous: Option<Md5>) -> Self {
+        let (data_id, is_created) = (data_id.to_owned(), previous.is_none());
+        Self { data_id, md5, previous, is_created, listeners: BTreeMap::new(), clients: Vec::new() }
+    }
+
+    pub(super) fn listening(&self) -> impl Iterator<Item = &ConfigClient> {
+        self.clients.iter().filter(|it| it.has_listened && it.end.is_none())
+    }
+
+    /// Returns whether any client registers an instance, or did so recently.
+    pub(super) fn has_services(&self) -> bool {
+        self.clients.iter().any(|it| it.has_registered)
+    }
+
+    /// Returns the number of outdated listeners that `rule` selects at a client's address, or
+    /// `None` if it selects none.
+    pub(crate) fn outdated_at(&self, client: &ConfigClient, rule: &RolloutRule) -> Option<usize> {
+        let address = &client.identity.address;
+        self.listeners.get(address)?.outdated_in(rule, address)
     }
 }

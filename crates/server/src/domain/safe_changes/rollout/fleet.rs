@@ -3,7 +3,9 @@
 //!
 //! `QUORATE_FLEET_SEED=N` prints the samples of one seed.
 
+mod doctor;
 mod pods;
+mod reports;
 mod scenario;
 
 use std::collections::BTreeMap;
@@ -13,12 +15,15 @@ use std::time::Duration;
 use quorate_core::time::{MonotonicTime, Revision};
 
 use self::pods::SimulatedFleet;
-use self::scenario::{FleetChange, FleetRandom, FleetScenario, START};
+use self::scenario::{
+    BackgroundEvent, FleetChange, FleetRandom, FleetScenario, OBSERVED_SINCE, START,
+};
 use super::decision::DecisionContext;
 use super::gates::baseline::StepBaseline;
-use super::gates::external::measure_status;
+use super::gates::external::{CountingMode, measure_status};
+use super::gates::probe;
 use super::gates::report::GateCode;
-use super::gates::runner::EXTERNAL_INTERVALS;
+use super::gates::runner::{EXTERNAL_INTERVALS, PROBE_INTERVALS};
 use super::progress::{RolloutState, Transition};
 use super::record::Rollout;
 use super::selection::{SelectionContext, select};
@@ -51,6 +56,10 @@ enum FleetOutcome {
     Completed,
     /// It completed, and no gate could have seen the harm.
     Unobservable,
+    /// The same, but `doctor` named the change during the next deployment.
+    Diagnosed,
+    /// `doctor` reported a problem in a healthy fleet.
+    FalseAlarm,
     Paused,
     RolledBack,
     /// Clients exited, and the rollback came too late or after the first step.
@@ -64,10 +73,17 @@ impl FleetRun {
         let mut strategy = Strategy::standard();
         let gate = GateSpec::Http { endpoint: "metric".to_owned(), path: String::new() };
         strategy.gates.extend(scenario.has_metric_gate.then_some(gate));
-        let rollout =
-            Rollout { id: seed, namespace: "prod".to_owned(), strategy, ..Rollout::default() };
+        let gate = GateSpec::Probe { path: String::new(), port: Some(80) };
+        strategy.gates.extend(scenario.has_probe_gate.then_some(gate));
+        let rollout = Rollout {
+            id: seed,
+            created: START * 1000,
+            namespace: "prod".to_owned(),
+            strategy,
+            ..Rollout::default()
+        };
         Self {
-            fleet: SimulatedFleet::new(scenario, random, START - 61),
+            fleet: SimulatedFleet::new(scenario, random, OBSERVED_SINCE),
             stored: StoredRollout { rollout, revision: Revision(1), phase_revision: Revision(1) },
             baseline: StepBaseline::default(),
             watch: None,
@@ -81,15 +97,16 @@ impl FleetRun {
         let update = update.decided(decided).unwrap();
         let (after, baseline) = (update.after, update.baseline);
         self.stored.rollout = after;
+        self.fleet.change_rule();
         if let Some(baseline) = baseline {
-            (self.baseline, self.watch) = (baseline, None);
+            let watch = StepWatch::new(&self.stored.rollout, baseline.clone(), self.watch.take());
+            (self.baseline, self.watch, self.samples) = (baseline, Some(watch), 0);
         }
     }
 
     fn select(&mut self, step: usize) -> Option<DecidedTransition> {
-        let (sample, rollout) = (&self.fleet.sample(), &self.stored.rollout);
-        let (earlier, interval) = (&self.baseline, TIMING.interval);
-        let context = SelectionContext { sample, earlier, can_name: true, interval };
+        let (sample, rollout) = (&self.fleet.sample(TIMING.interval), &self.stored.rollout);
+        let context = SelectionContext { sample, earlier: &self.baseline, can_name: true };
         DecidedTransition::select(rollout, step, select(rollout, step, context).unwrap())
     }
 
@@ -99,11 +116,30 @@ impl FleetRun {
         if rollout.progress.state == RolloutState::Pending {
             return self.select(1);
         }
-        self.samples = if self.watch.is_some() { self.samples + 1 } else { 0 };
         let watch =
-            self.watch.get_or_insert_with(|| StepWatch::new(rollout, self.baseline.clone()));
-        let mut report = watch.record(rollout, &rollout.rule(), self.fleet.sample(), TIMING, true);
-        for (_, gate) in &mut watch.monitor.external {
+            self.watch.get_or_insert_with(|| StepWatch::new(rollout, self.baseline.clone(), None));
+        let mut report = watch.record(
+            rollout,
+            &rollout.rule(),
+            self.fleet.sample(TIMING.interval),
+            now * 1000,
+            true,
+        );
+        for (spec, gate) in &mut watch.monitor.external {
+            if let GateSpec::Probe { port, .. } = spec {
+                if self.samples.is_multiple_of(PROBE_INTERVALS) {
+                    let plan = probe::plan(
+                        &watch.monitor.listening,
+                        &rollout.rule(),
+                        *port,
+                        CountingMode::Step,
+                    );
+                    let outcomes: Vec<_> =
+                        plan.targets.iter().map(|it| self.fleet.probe(&it.ip)).collect();
+                    gate.record(probe::measure(&plan, &outcomes));
+                }
+                continue;
+            }
             let is_flapping = self.fleet.scenario.change == FleetChange::FlappingMetric;
             let is_bad =
                 is_flapping && (now + rollout.id) % 90 < 60 || self.fleet.random.percent(1);
@@ -111,6 +147,7 @@ impl FleetRun {
                 gate.record(measure_status(if is_bad { 500 } else { 200 }));
             }
         }
+        self.samples += 1;
         watch.monitor.add_external(&mut report);
         if self.is_traced {
             let messages: Vec<_> = report.gates.iter().map(|gate| &gate.message).collect();
@@ -135,6 +172,12 @@ impl FleetRun {
         loop {
             self.fleet.tick(&rule);
             assert!(self.fleet.now < 4 * START, "rollout {} never ends", self.stored.rollout.id);
+            if change == FleetChange::Harmless
+                && self.fleet.now.is_multiple_of(30)
+                && self.fleet.has_false_alarm()
+            {
+                return FleetOutcome::FalseAlarm;
+            }
             if self.fleet.has_lost_leader(3) {
                 self.watch = None;
             } else if self.fleet.now >= START
@@ -152,8 +195,9 @@ impl FleetRun {
                 && fleet.harmed_at.is_some_and(|at| {
                     fleet.now > at + ROLLBACK_SECONDS || rollout.progress.step > 1
                 });
-            let is_hidden = change == FleetChange::StartupFailure
-                && fleet.visible_at.is_none_or(|at| at + INTERVAL > fleet.now);
+            let is_hidden =
+                matches!(change, FleetChange::StartupFailure | FleetChange::StartupHang)
+                    && fleet.visible_at.is_none_or(|at| at + INTERVAL > fleet.now);
             let state = rollout.progress.state;
             if state == RolloutState::Paused && is_shared && change != FleetChange::Harmless {
                 self.commit(DecidedTransition::new(Transition::Resume { cluster: 0 }, None));
@@ -166,13 +210,30 @@ impl FleetRun {
                     FleetOutcome::RolledBack
                 };
             } else if state == RolloutState::Completed {
-                return if is_hidden {
-                    FleetOutcome::Unobservable
-                } else {
-                    FleetOutcome::Completed
+                let is_hidden = is_hidden || fleet.scenario.is_harm_invisible();
+                return match (is_hidden, self.is_reported_afterward()) {
+                    (true, true) => FleetOutcome::Diagnosed,
+                    (true, false) => FleetOutcome::Unobservable,
+                    (false, true) if change == FleetChange::Harmless => FleetOutcome::FalseAlarm,
+                    (false, _) => FleetOutcome::Completed,
                 };
             }
         }
+    }
+
+    /// Deploys a service after the completion. Returns whether `doctor` reports a problem in ten minutes.
+    fn is_reported_afterward(&mut self) -> bool {
+        let (fleet, rule) = (&mut self.fleet, self.stored.rollout.rule());
+        let completed = fleet.now;
+        fleet
+            .scenario
+            .background
+            .push((completed + 300, BackgroundEvent::Deploy(fleet.scenario.victim)));
+        (0..20).any(|_| {
+            (0..30).for_each(|_| fleet.tick(&rule));
+            fleet.has_failing_starts(completed)
+                || fleet.scenario.change == FleetChange::Harmless && fleet.has_false_alarm()
+        })
     }
 }
 
@@ -200,14 +261,10 @@ fn simulate(seeds: Range<u64>) -> FleetResults {
 /// Checks the goals that no seed may miss.
 fn assert_harm_is_stopped(results: &FleetResults) {
     for ((change, outcome), seeds) in results {
-        let is_allowed = match change {
-            FleetChange::Harmless => true,
-            FleetChange::Exit | FleetChange::ExitOfOneService => {
-                *outcome == FleetOutcome::RolledBack
-            }
-            FleetChange::CrashLoop | FleetChange::StartupFailure | FleetChange::FlappingMetric => {
-                *outcome != FleetOutcome::Completed
-            }
+        let is_allowed = if matches!(change, FleetChange::Exit | FleetChange::ExitOfOneService) {
+            *outcome == FleetOutcome::RolledBack
+        } else {
+            *change == FleetChange::Harmless || *outcome != FleetOutcome::Completed
         };
         assert!(is_allowed, "{change:?} ended as {outcome:?} with the seeds {seeds:?}");
     }

@@ -1,21 +1,19 @@
 //! The simulated pods and their platform. All times are in seconds.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use quorate_core::model::gray::RolloutRule;
-use quorate_core::naming::ServiceKey;
-use quorate_core::naming::registry::node_records::SetId;
 
-use super::super::gates::sample::{ClientSample, InstanceCounts, ListenersAt, NodeSample};
-use super::scenario::{BackgroundEvent, FleetChange, FleetRandom, FleetScenario, RestartPolicy};
-use crate::domain::applications::application::RegisteredInstance;
+use super::scenario::{
+    BackgroundEvent, FleetChange, FleetRandom, FleetScenario, RestartPolicy, ServiceProfile,
+};
+use crate::domain::applications::config_client::{ClientEnd, EndKind};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum PodPhase {
+pub(super) enum PodPhase {
     /// The process is not running until this time.
     Waiting(u64),
-    /// It has read the config, and listens from this time.
+    /// It has read the config, and is ready at this time.
     Starting(u64),
     Running,
     /// It has deregistered, and disconnects at this time.
@@ -23,20 +21,25 @@ enum PodPhase {
     Gone,
 }
 
-#[derive(Debug)]
-struct SimulatedPod {
-    service: usize,
-    address: String,
-    phase: PodPhase,
+#[derive(Debug, Clone)]
+pub(super) struct SimulatedPod {
+    pub(super) service: usize,
+    pub(super) address: String,
+    pub(super) phase: PodPhase,
     /// Whether a deployment has yet to replace the pod.
     is_old: bool,
+    /// Whether the current rule selects its address, once that is known.
+    is_selected: Option<bool>,
     node: u64,
-    connected_ms: u64,
-    /// The time from which the pod is connected again.
-    online_at: u64,
+    /// The time from which the pod is connected, which is ahead while it reconnects.
+    pub(super) connected_ms: u64,
+    pub(super) started_at: u64,
     /// The time at which the process received the new content.
-    updated_at: Option<u64>,
+    pub(super) updated_at: Option<u64>,
+    /// The percentage of the scenario's lifetime, or of the job's length, that the process lasts.
+    stamina: u64,
     exits: u32,
+    pub(super) end: Option<ClientEnd>,
 }
 
 /// The pods, the Quorate nodes, and the harm that the change has done.
@@ -45,16 +48,18 @@ pub(super) struct SimulatedFleet {
     pub(super) scenario: FleetScenario,
     pub(super) random: FleetRandom,
     pub(super) now: u64,
-    pods: Vec<SimulatedPod>,
-    desired: Vec<usize>,
+    pub(super) pods: Vec<SimulatedPod>,
+    pub(super) desired: Vec<usize>,
     addresses: usize,
     /// The epoch of each node, and the time until which it is down.
-    nodes: BTreeMap<u64, (u64, u64)>,
-    /// The config, address and connection time of each failed start of a gRPC client.
-    failed_starts: Vec<(usize, String, u64)>,
+    pub(super) nodes: BTreeMap<u64, (u64, u64)>,
+    /// The ended connections that the nodes remember.
+    pub(super) ended: Vec<SimulatedPod>,
+    /// The time and service of each registration (`None`) and removal of an instance.
+    pub(super) turnover: Vec<(u64, usize, Option<EndKind>)>,
     /// The time at which a client that the change harms first received it.
     pub(super) harmed_at: Option<u64>,
-    /// The time at which a gRPC client failed to start for the second time at one address.
+    /// The time at which a gRPC client failed to start for the second time, or had hung for a minute.
     pub(super) visible_at: Option<u64>,
     pub(super) exits: usize,
 }
@@ -69,7 +74,8 @@ impl SimulatedFleet {
             pods: Vec::new(),
             addresses: 0,
             nodes: (1..=3).map(|node| (node, (1, 0))).collect(),
-            failed_starts: Vec::new(),
+            ended: Vec::new(),
+            turnover: Vec::new(),
             harmed_at: None,
             visible_at: None,
             exits: 0,
@@ -100,9 +106,12 @@ impl SimulatedFleet {
             address,
             phase,
             is_old: false,
+            is_selected: None,
             node,
             connected_ms,
-            online_at: 0,
+            started_at: 0,
+            stamina: self.random.within(90..111),
+            end: None,
             updated_at: None,
             exits: 0,
         });
@@ -117,17 +126,39 @@ impl SimulatedFleet {
         (0..self.pods.len()).filter(is_live).collect()
     }
 
+    /// Ends a pod's connection. A pod without an instance ends as `NeverRegistered` unless it moves.
+    fn end(&mut self, index: usize, kind: EndKind) {
+        let pod = &self.pods[index];
+        let is_registered =
+            pod.phase == PodPhase::Running && self.scenario.services[pod.service].registers;
+        let kind =
+            if is_registered || kind == EndKind::Moved { kind } else { EndKind::NeverRegistered };
+        let time_ms = self.now * 1000 + 999;
+        if is_registered && kind != EndKind::Moved {
+            self.turnover.push((time_ms, pod.service, Some(kind)));
+        }
+        if matches!(pod.phase, PodPhase::Starting(_) | PodPhase::Running)
+            && pod.connected_ms <= time_ms
+        {
+            self.ended.push(SimulatedPod { end: Some(ClientEnd { kind, time_ms }), ..pod.clone() });
+        }
+    }
+
     fn delete(&mut self, index: usize) {
+        let service = self.scenario.services[self.pods[index].service].clone();
+        self.end(
+            index,
+            if service.deregisters { EndKind::Deregistered } else { EndKind::ConnectionLost },
+        );
         let pod = &mut self.pods[index];
-        let at = self.now + self.scenario.services[pod.service].shutdown;
+        let drains = pod.phase == PodPhase::Running && service.registers && service.deregisters;
         pod.phase =
-            if pod.phase == PodPhase::Running { PodPhase::Stopping(at) } else { PodPhase::Gone };
+            if drains { PodPhase::Stopping(self.now + service.shutdown) } else { PodPhase::Gone };
     }
 
     fn reconnect(&mut self, index: usize, delay: u64) {
-        let (node, at, millis) = (self.live_node(), self.now + delay, self.random.within(0..1000));
-        let pod = &mut self.pods[index];
-        (pod.node, pod.online_at, pod.connected_ms) = (node, at, at * 1000 + millis);
+        let (node, at, millis) = (self.live_node(), self.now + delay, self.random.within(0..999));
+        (self.pods[index].node, self.pods[index].connected_ms) = (node, at * 1000 + millis);
     }
 
     fn apply(&mut self, event: BackgroundEvent) {
@@ -136,7 +167,8 @@ impl SimulatedFleet {
                 self.pods_of(service).into_iter().for_each(|index| self.pods[index].is_old = true);
             }
             BackgroundEvent::Scale(service, percent) => {
-                self.desired[service] = (self.desired[service] * percent).div_ceil(100);
+                self.desired[service] =
+                    (self.scenario.services[service].pods * percent).div_ceil(100);
             }
             BackgroundEvent::Evict(service) => {
                 let pods = self.pods_of(service);
@@ -145,7 +177,13 @@ impl SimulatedFleet {
                     self.delete(index);
                 }
             }
+            BackgroundEvent::Crash(service) => {
+                if let Some(&index) = self.pods_of(service).first() {
+                    self.exit(index, EndKind::ConnectionLost, RestartPolicy::InPlace);
+                }
+            }
             BackgroundEvent::RestartNode(node, seconds) => {
+                self.ended.retain(|pod| pod.node != node);
                 self.nodes.insert(node, (2, self.now + seconds));
                 for index in 0..self.pods.len() {
                     let delay = self.random.within(1..12);
@@ -157,7 +195,10 @@ impl SimulatedFleet {
             BackgroundEvent::Rebalance => {
                 for index in 0..self.pods.len() {
                     let delay = self.random.within(0..3);
-                    if self.random.percent(33) {
+                    if self.random.percent(33)
+                        && self.scenario.services[self.pods[index].service].is_grpc
+                    {
+                        self.end(index, EndKind::Moved);
                         self.reconnect(index, delay);
                     }
                 }
@@ -167,6 +208,15 @@ impl SimulatedFleet {
 
     /// Creates and deletes pods, like the Deployment controller of Kubernetes.
     fn reconcile(&mut self, service: usize) {
+        if let Some(job) = self.scenario.services[service].job {
+            if self.now >= job.first && (self.now - job.first) % job.period < 2 {
+                self.create(service, PodPhase::Waiting(self.now));
+                if job.has_fixed_address {
+                    "10.1.0.1".clone_into(&mut self.pods.last_mut().unwrap().address);
+                }
+            }
+            return;
+        }
         let (pods, desired) = (self.pods_of(service), self.desired[service]);
         let (mut old, new): (Vec<_>, Vec<_>) = pods.iter().partition(|it| self.pods[**it].is_old);
         let surge = if old.is_empty() { 0 } else { desired.div_ceil(4) };
@@ -184,14 +234,15 @@ impl SimulatedFleet {
         }
     }
 
-    fn exit(&mut self, index: usize) {
+    fn exit(&mut self, index: usize, kind: EndKind, restart: RestartPolicy) {
+        self.end(index, kind);
         self.exits += 1;
-        let is_replaced = self.scenario.restart == RestartPolicy::AtNewAddress;
+        let is_replaced = restart == RestartPolicy::AtNewAddress;
         let address = is_replaced.then(|| self.new_address());
         let pod = &mut self.pods[index];
         let backoff = if pod.exits == 0 { 1 } else { (5 << pod.exits.min(6)).min(300) };
-        (pod.exits, pod.updated_at) = (pod.exits + 1, None);
-        pod.phase = PodPhase::Waiting(match self.scenario.restart {
+        (pod.exits, pod.updated_at, pod.is_selected) = (pod.exits + 1, None, None);
+        pod.phase = PodPhase::Waiting(match restart {
             RestartPolicy::Never => u64::MAX,
             RestartPolicy::InPlace => self.now + backoff,
             RestartPolicy::AtNewAddress => self.now + 10,
@@ -199,52 +250,78 @@ impl SimulatedFleet {
         pod.address = address.unwrap_or_else(|| pod.address.clone());
     }
 
-    fn fail_start(&mut self, index: usize) {
-        let pod = &self.pods[index];
-        let service = &self.scenario.services[pod.service];
-        if service.is_grpc {
-            if self.failed_starts.iter().any(|it| it.1 == pod.address) {
-                self.visible_at.get_or_insert(self.now);
-            }
-            self.failed_starts.push((service.config, pod.address.clone(), pod.connected_ms));
+    /// Returns whether the change stops a pod now.
+    fn is_fatal(&self, pod: &SimulatedPod) -> bool {
+        let Some(at) = pod.updated_at.filter(|_| self.scenario.harms(pod.service)) else {
+            return false;
+        };
+        let is_due = self.now >= at + self.scenario.lifetime * pod.stamina / 100;
+        let is_last_of_start = pod.phase == PodPhase::Starting(self.now);
+        match self.scenario.change {
+            FleetChange::Exit | FleetChange::ExitOfOneService => is_due || is_last_of_start,
+            FleetChange::CrashLoop | FleetChange::SlowCrash | FleetChange::CleanShutdown => is_due,
+            FleetChange::CrashOnRefresh => is_due && at > pod.started_at,
+            FleetChange::StartupFailure => at == pod.started_at && (is_due || is_last_of_start),
+            FleetChange::Harmless
+            | FleetChange::FlappingMetric
+            | FleetChange::StartupHang
+            | FleetChange::Unhealthy => false,
         }
-        self.exit(index);
     }
 
     fn run_pod(&mut self, index: usize, rule: &RolloutRule) {
-        let (now, change, pod) = (self.now, self.scenario.change, &mut self.pods[index]);
-        let is_harmed = self.scenario.harms(pod.service);
-        let is_listening = matches!(pod.phase, PodPhase::Running | PodPhase::Stopping(_));
-        let reads = is_listening && pod.online_at <= now || pod.phase == PodPhase::Waiting(now);
-        if reads && pod.updated_at.is_none() && rule.selects_address(&pod.address) {
+        let (now, change) = (self.now, self.scenario.change);
+        let service = self.scenario.services[self.pods[index].service].clone();
+        if self.pods[index].phase == PodPhase::Waiting(now) {
+            self.reconnect(index, 0);
+            let pod = &mut self.pods[index];
+            (pod.phase, pod.started_at) = (PodPhase::Starting(now + service.startup), now);
+            pod.stamina = self.random.within(90..111);
+        }
+        let pod = &mut self.pods[index];
+        let (is_harmed, phase) = (self.scenario.harms(pod.service), pod.phase);
+        let is_alive = matches!(phase, PodPhase::Starting(_) | PodPhase::Running);
+        let reads =
+            pod.listens(&service) && pod.connected_ms / 1000 <= now || pod.started_at == now;
+        if reads
+            && pod.updated_at.is_none()
+            && *pod.is_selected.get_or_insert_with(|| rule.selects_address(&pod.address))
+        {
             pod.updated_at = Some(now);
-            self.harmed_at = self.harmed_at.or(is_harmed.then_some(now));
+            self.harmed_at =
+                self.harmed_at.or((is_harmed && phase == PodPhase::Running).then_some(now));
         }
-        let harmed_at = pod.updated_at.filter(|_| is_harmed);
-        let is_fatal = harmed_at.is_some_and(|at| now >= at + self.scenario.lifetime);
-        let phase = pod.phase;
-        match phase {
-            PodPhase::Waiting(at) if at <= now => {
-                pod.phase = PodPhase::Starting(now + self.scenario.services[pod.service].startup);
-                self.reconnect(index, 0);
-            }
-            PodPhase::Starting(at)
-                if is_fatal
-                    || at <= now && harmed_at.is_some() && change != FleetChange::CrashLoop =>
-            {
-                self.fail_start(index);
-            }
-            PodPhase::Starting(at) if at <= now => pod.phase = PodPhase::Running,
-            PodPhase::Running if is_fatal && change != FleetChange::StartupFailure => {
-                self.exit(index)
-            }
-            PodPhase::Stopping(at) if at <= now => pod.phase = PodPhase::Gone,
-            PodPhase::Waiting(_)
-            | PodPhase::Starting(_)
-            | PodPhase::Running
-            | PodPhase::Stopping(_)
-            | PodPhase::Gone => {}
+        let pod = &self.pods[index];
+        let starts_on_it = is_harmed && pod.updated_at == Some(pod.started_at);
+        let hangs = starts_on_it && change == FleetChange::StartupHang;
+        let is_fatal = is_alive && self.is_fatal(pod);
+        if service.is_grpc && (is_fatal && pod.exits > 0 || hangs && now > pod.started_at + 60) {
+            self.visible_at.get_or_insert(now);
         }
+        if let Some(job) = service.job
+            && is_alive
+            && (is_fatal
+                || now >= pod.started_at + service.startup + job.length * pod.stamina / 100)
+        {
+            self.delete(index);
+        } else if is_fatal {
+            let is_clean = change == FleetChange::CleanShutdown;
+            self.exit(
+                index,
+                if is_clean { EndKind::Deregistered } else { EndKind::ConnectionLost },
+                self.scenario.restart,
+            );
+        } else if phase == PodPhase::Starting(now) && !hangs {
+            self.turnover.extend(service.registers.then_some((now * 1000, pod.service, None)));
+            self.pods[index].phase = PodPhase::Running;
+        } else if matches!(phase, PodPhase::Stopping(at) if at <= now) {
+            self.pods[index].phase = PodPhase::Gone;
+        }
+    }
+
+    /// Makes the pods consult the rule again.
+    pub(super) fn change_rule(&mut self) {
+        self.pods.iter_mut().for_each(|pod| pod.is_selected = None);
     }
 
     /// Advances by a second, during which the clients that `rule` selects receive the change.
@@ -269,51 +346,14 @@ impl SimulatedFleet {
                 && (*at..at + seconds).contains(&self.now)
         })
     }
+}
 
-    /// Returns the sample that the leader takes now.
-    pub(super) fn sample(&mut self) -> ClientSample {
-        let (now, services) = (self.now, &self.scenario.services);
-        let live = self.nodes.iter().filter(|(_, (_, until))| *until <= now);
-        let processes: BTreeSet<_> =
-            live.map(|(&node, &(epoch, _))| SetId { node, epoch }).collect();
-        let mut instances =
-            InstanceCounts { processes: processes.clone(), ..InstanceCounts::default() };
-        let keys =
-            (0..services.len()).map(|it| ServiceKey::new("prod", "G", &format!("s{it}")).unwrap());
-        let keys: Vec<_> = keys.collect();
-        let configs = services.iter().map(|it| it.config + 1).max().unwrap();
-        let mut responses: Vec<_> = (0..configs).map(|_| NodeSample::default()).collect();
-        for pod in &self.pods {
-            let service = &services[pod.service];
-            if pod.phase == PodPhase::Running && service.registers {
-                let (service, ip) = (keys[pod.service].clone(), pod.address.clone());
-                instances.insert(&pod.address, RegisteredInstance { service, ip, port: 80 });
-            }
-            let is_between_polls = !service.is_grpc && self.random.within(0..200) == 0;
-            let is_listening = matches!(pod.phase, PodPhase::Running | PodPhase::Stopping(_));
-            if is_listening && pod.online_at <= now && !is_between_polls {
-                let name = service.is_named.then(|| (format!("s{}", pod.service), 1));
-                let listeners = responses[service.config].listeners.entry(pod.address.clone());
-                listeners.or_default().add(ListenersAt {
-                    all: 1,
-                    outdated: usize::from(pod.updated_at.is_none()),
-                    labeled_outdated: None,
-                    connected_ms: service.is_grpc.then_some(pod.connected_ms),
-                    names: name.into_iter().collect(),
-                });
-            }
+impl SimulatedPod {
+    pub(super) const fn listens(&self, service: &ServiceProfile) -> bool {
+        match self.phase {
+            PodPhase::Running | PodPhase::Stopping(_) => true,
+            PodPhase::Starting(_) => service.listens_early,
+            PodPhase::Waiting(_) | PodPhase::Gone => false,
         }
-        for (config, address, at) in self.failed_starts.iter().filter(|it| it.2 / 1000 + 300 > now)
-        {
-            responses[*config].failed_starts.entry(address.clone()).or_default().push(*at);
-        }
-        let mut sample = ClientSample::new("prod", now * 1000, Arc::new(instances));
-        for (config, all) in responses.into_iter().enumerate() {
-            // The leader merges the responses, so one of them can have all clients.
-            let others =
-                processes.iter().map(|&process| NodeSample { process, ..NodeSample::default() });
-            sample.add_config(&format!("c{config}"), false, others.chain([all]).collect());
-        }
-        sample
     }
 }

@@ -25,6 +25,8 @@ impl FleetRandom {
 
 /// The time at which the rollout starts, in seconds.
 pub(super) const START: u64 = 3600;
+/// The time at which the nodes and the simulation start.
+pub(super) const OBSERVED_SINCE: u64 = START - 600;
 
 /// The effect of the change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,8 +38,18 @@ pub(super) enum FleetChange {
     ExitOfOneService,
     /// The clients of one service exit 5 to 60 seconds after they receive the change or start.
     CrashLoop,
+    /// The same after 61 to 270 seconds.
+    SlowCrash,
+    /// The clients of one service exit when they receive the change, but can start on it.
+    CrashOnRefresh,
+    /// The clients of one service shut down cleanly 0 to 120 seconds after they get the change.
+    CleanShutdown,
     /// The clients of one service keep running, but cannot start.
     StartupFailure,
+    /// The same, but a new pod listens and never registers.
+    StartupHang,
+    /// The clients of one service keep running, and fail their probes.
+    Unhealthy,
     /// A metric is bad for 60 of every 90 seconds.
     FlappingMetric,
 }
@@ -56,13 +68,24 @@ pub(super) enum RestartPolicy {
 pub(super) enum BackgroundEvent {
     /// A rolling deployment of a service, with 25% surge and 25% unavailable.
     Deploy(usize),
-    /// A service is scaled to a percentage of its size.
+    /// A service is scaled to a percentage of its original size.
     Scale(usize, usize),
     Evict(usize),
+    /// A pod crashes once and restarts in place.
+    Crash(usize),
     /// A Quorate node is down for some seconds. Node 1 is the leader.
     RestartNode(u64, u64),
     /// A third of the gRPC clients reconnect.
     Rebalance,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct JobSchedule {
+    pub(super) first: u64,
+    pub(super) period: u64,
+    /// The seconds from being ready to the end. With 0, the job never becomes ready.
+    pub(super) length: u64,
+    pub(super) has_fixed_address: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -72,7 +95,13 @@ pub(super) struct ServiceProfile {
     pub(super) is_grpc: bool,
     pub(super) is_named: bool,
     pub(super) registers: bool,
-    /// The seconds from reading the config to listening.
+    /// Whether a pod that is deleted removes its instance first.
+    pub(super) deregisters: bool,
+    /// Whether a pod listens from its start on, or only once it is ready.
+    pub(super) listens_early: bool,
+    /// Set if the pods are the runs of a job.
+    pub(super) job: Option<JobSchedule>,
+    /// The seconds from reading the config to being ready.
     pub(super) startup: u64,
     /// The seconds from deregistering to disconnecting.
     pub(super) shutdown: u64,
@@ -92,16 +121,22 @@ pub(super) struct FleetScenario {
     pub(super) lifetime: u64,
     pub(super) restart: RestartPolicy,
     pub(super) has_metric_gate: bool,
+    pub(super) has_probe_gate: bool,
 }
 
 impl FleetScenario {
     pub(super) fn new(random: &mut FleetRandom) -> Self {
-        let change = match random.within(0..10) {
+        let change = match random.within(0..20) {
             0 => FleetChange::Exit,
             1 => FleetChange::ExitOfOneService,
             2 => FleetChange::CrashLoop,
             3 => FleetChange::StartupFailure,
             4 => FleetChange::FlappingMetric,
+            5 => FleetChange::SlowCrash,
+            6 => FleetChange::CrashOnRefresh,
+            7 => FleetChange::CleanShutdown,
+            8 => FleetChange::StartupHang,
+            9 => FleetChange::Unhealthy,
             _ => FleetChange::Harmless,
         };
         let count = random.index(1 + usize::from(change == FleetChange::ExitOfOneService)..5);
@@ -116,37 +151,96 @@ impl FleetScenario {
                 is_named,
                 // Two services without a name and an instance would be one application.
                 registers: random.percent(80) || index > 0 && !is_named,
+                deregisters: random.percent(70),
+                listens_early: random.percent(30),
+                job: None,
                 startup: random.within(3..45),
                 shutdown: random.within(0..15),
             }
         };
-        let services = (0..count).map(service).collect();
+        let mut services: Vec<_> = (0..count).map(service).collect();
+        let victim = random.index(0..count);
+        let mut background = background(random, count);
+        if matches!(change, FleetChange::StartupFailure | FleetChange::StartupHang) {
+            background
+                .push((random.within(START + 450..START + 900), BackgroundEvent::Deploy(victim)));
+        }
+        // Neither change can be seen in a client without an instance.
+        services[victim].registers |=
+            matches!(change, FleetChange::StartupHang | FleetChange::Unhealthy);
+        services[victim].listens_early |= change == FleetChange::StartupHang;
+        if random.percent(25) {
+            services.push(job(random));
+        }
         let restart = match random.within(0..5) {
-            0 if change != FleetChange::CrashLoop => RestartPolicy::Never,
+            0 if change != FleetChange::CrashOnRefresh => RestartPolicy::Never,
             1 => RestartPolicy::AtNewAddress,
             _ => RestartPolicy::InPlace,
         };
         Self {
             services,
             hosts: if random.percent(10) { random.index(3..13) } else { 0 },
-            background: background(random, count),
+            background,
             change,
-            victim: random.index(0..count),
-            lifetime: random.within(if change == FleetChange::CrashLoop { 5..61 } else { 0..6 }),
+            victim,
+            lifetime: random.within(if change == FleetChange::CrashLoop {
+                5..61
+            } else if change == FleetChange::SlowCrash {
+                61..271
+            } else if change == FleetChange::CleanShutdown {
+                0..121
+            } else {
+                0..6
+            }),
+            has_probe_gate: change == FleetChange::Unhealthy || random.percent(30),
             restart,
             has_metric_gate: change == FleetChange::FlappingMetric || random.percent(30),
         }
     }
 
-    /// Returns whether the change makes a service's clients exit, at once or at startup.
-    pub(super) const fn harms(&self, service: usize) -> bool {
-        match self.change {
-            FleetChange::Harmless | FleetChange::FlappingMetric => false,
-            FleetChange::Exit => true,
-            FleetChange::ExitOfOneService
-            | FleetChange::CrashLoop
-            | FleetChange::StartupFailure => service == self.victim,
-        }
+    /// Returns whether the harm leaves the same facts as a healthy fleet: an HTTP client is back before
+    /// it counts as stopped, or a pod that never registers looks like one of the config's workers.
+    pub(super) fn is_harm_invisible(&self) -> bool {
+        let victim = &self.services[self.victim];
+        let is_twin = |it: &ServiceProfile| {
+            it.config == victim.config
+                && it.job.is_none()
+                && !it.registers
+                && !it.is_named
+                && !victim.is_named
+        };
+        self.change == FleetChange::CrashOnRefresh
+            && !victim.is_grpc
+            && (victim.startup < 15 || victim.listens_early && !victim.registers)
+            || self.change == FleetChange::StartupHang && self.services.iter().any(is_twin)
+    }
+
+    /// Returns whether the change harms a service's clients.
+    pub(super) fn harms(&self, service: usize) -> bool {
+        !matches!(self.change, FleetChange::Harmless | FleetChange::FlappingMetric)
+            && (self.change == FleetChange::Exit || service == self.victim)
+    }
+}
+
+/// Chooses a job that uses the first config. Four in five are periodic.
+fn job(random: &mut FleetRandom) -> ServiceProfile {
+    let (first, period) = if random.percent(80) {
+        (random.within(OBSERVED_SINCE + 1..START), random.within(60..301))
+    } else {
+        (random.within(START - 60..START + 900), u64::MAX)
+    };
+    let length = if random.percent(30) { 0 } else { random.within(5..50) };
+    ServiceProfile {
+        pods: 0,
+        config: 0,
+        is_grpc: random.percent(80),
+        is_named: random.percent(20),
+        registers: random.percent(20),
+        deregisters: true,
+        listens_early: false,
+        job: Some(JobSchedule { first, period, length, has_fixed_address: random.percent(30) }),
+        startup: random.within(1..6),
+        shutdown: 0,
     }
 }
 
@@ -169,5 +263,15 @@ fn background(random: &mut FleetRandom, services: usize) -> Vec<(u64, Background
     if random.percent(15) {
         events.push(BackgroundEvent::Rebalance);
     }
-    events.into_iter().map(|event| (random.within(START - 60..START + 900), event)).collect()
+    if random.percent(10) {
+        events.push(BackgroundEvent::Crash(random.index(0..services)));
+    }
+    let mut events: Vec<_> =
+        events.into_iter().map(|event| (random.within(START - 60..START + 900), event)).collect();
+    if random.percent(10) {
+        let (service, at) = (random.index(0..services), random.within(START..START + 900));
+        events.push((at, BackgroundEvent::Scale(service, random.index(120..201))));
+        events.push((at + random.within(100..300), BackgroundEvent::Scale(service, 100)));
+    }
+    events
 }

@@ -12,7 +12,7 @@ use super::sample::{ClientSample, ConfigSample, MAX_ADDRESSES};
 use super::stops::{ApplicationClients, REPEATED};
 use super::{canary, delivery};
 use crate::domain::applications::application::Application;
-use crate::domain::applications::config_client::ConfigClient;
+use crate::domain::applications::config_client::{ConfigClient, EndKind};
 use crate::domain::applications::runs::{ContentStarts, RoutineRuns};
 use crate::domain::safe_changes::strategy::step::StepSelector;
 
@@ -166,7 +166,7 @@ impl ClientsGate {
         report.gates.extend(check_starts(&starts, roster, input));
         let registering: BTreeSet<_> =
             facts.filter(|it| it.has_registered).map(ConfigClient::program).collect();
-        let mut applications = BTreeMap::<&Application, Vec<_>>::new();
+        let mut applications = BTreeMap::<_, Vec<&WatchedClient>>::new();
         for run in roster.clients() {
             let client = &run.client;
             let is_starting = !sample.has_started(client)
@@ -178,10 +178,22 @@ impl ClientsGate {
                 applications.entry(&client.application).or_default().push(run);
             }
         }
-        let is_job = |it: &WatchedClient| routine.may_include(&it.client, sample.date);
+        // An application whose runs all began during the rollout and ended soon is a job.
+        applications.retain(|_, runs| {
+            runs.iter().map(|it| &it.client).any(|it| {
+                let is_earlier = it.connected_ms < Some(since_ms)
+                    && it.end.is_none_or(|end| end.time_ms > since_ms);
+                is_earlier
+                    || sample.has_lasted(it)
+                    || it.end_kind() == Some(EndKind::ConnectionLost)
+            })
+        });
         let has_started =
             |it: &WatchedClient| registering.is_empty() || sample.has_started(&it.client);
         for (application, all) in applications {
+            let has_losses = all.iter().any(|it| it.is_stopped && it.received_ms.is_some());
+            let is_job =
+                |it: &WatchedClient| !has_losses && routine.may_include(&it.client, sample.date);
             let (step_ms, size) = (self.baseline.date, self.baseline.size(index, application));
             let (failed_starts, limit) = (starts.failed.clone(), self.max_loss_percent);
             let mut clients = ApplicationClients {

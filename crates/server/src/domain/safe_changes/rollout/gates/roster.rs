@@ -244,7 +244,8 @@ impl ConfigRoster {
 fn settle(run: &mut WatchedClient, input: RosterInput<'_>) {
     let RosterInput { config, rule, previous_ms, .. } = input;
     let outdated = config.outdated_at(&run.client, rule);
-    run.is_selected |= outdated.is_some() || rule.selects_address(&run.client.identity.address);
+    run.is_selected |= outdated.is_some()
+        || run.missing_for > 0 && rule.selects_address(&run.client.identity.address);
     // An HTTP client can read the change and exit between two samples.
     let is_unobserved =
         run.missing_for == 1 && (!run.is_reported || run.client.connection.is_none());

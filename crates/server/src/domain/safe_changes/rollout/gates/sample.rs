@@ -203,9 +203,13 @@ impl ClientSample {
 
     /// Returns whether a client has registered an instance, or has run without one for some time.
     pub(super) fn has_started(&self, client: &ConfigClient) -> bool {
+        client.has_registered || self.has_lasted(client)
+    }
+
+    /// Returns whether a client has run for longer than a start or a short job takes.
+    pub(super) fn has_lasted(&self, client: &ConfigClient) -> bool {
         let until = client.end.map_or(self.date, |end| end.time_ms);
-        client.has_registered
-            || client.connected_ms.is_none_or(|at| at + STARTING * self.interval_ms <= until)
+        client.connected_ms.is_none_or(|at| at + STARTING * self.interval_ms <= until)
     }
 }
 

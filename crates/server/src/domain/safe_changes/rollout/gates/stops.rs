@@ -124,6 +124,7 @@ impl<'a> ApplicationClients<'a> {
         let kinds: BTreeSet<_> = stops.iter().map(|it| it.client.end_kind()).collect();
         let control = only(&self.all, |it| {
             it.received_ms.is_none()
+                && (it.missing_for > 1 || it.client.connected_ms < Some(first_ms))
                 && self.period(it).end + RECENT * self.sample.interval_ms >= first_ms
         });
         let stopped =

@@ -1,5 +1,6 @@
 //! Staged rollouts to real SDKs, with the default timing.
 
+mod endings;
 mod fleet;
 mod prometheus;
 

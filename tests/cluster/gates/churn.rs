@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::apps::{TIMEOUT, connect, create, fast_node};
+use super::apps::{TIMEOUT, connect, create, fast_node, listen, wait_for_listeners};
 use super::pods::{FATAL, Pod, messages, wait_until_settled};
 use crate::harness::{Cluster, Key, StagedChange, wait_until};
 
@@ -28,7 +28,7 @@ async fn harm_to_one_application_is_stopped() {
     let cluster = fast_node().await;
     tokio::join!(
         check_small_service(&cluster),
-        check_short_lived_pods(&cluster),
+        check_slow_crash(&cluster),
         check_failed_starts(&cluster),
         check_shared_address(&cluster),
         check_created_config(&cluster),
@@ -66,30 +66,64 @@ async fn check_created_config(cluster: &Cluster) {
     assert_eq!(client.read(&added).await, None);
 }
 
-async fn check_short_lived_pods(cluster: &Cluster) {
-    let key = create(cluster, "joining").await;
-    let _old = Pod::start_all(cluster, &key, "web", 12, 2).await;
-    let rollout = roll_out(cluster, &key, "v2", json!({"percent": 100})).await;
-    rollout.wait(TIMEOUT, is_healthy).await;
-    let new = Pod::start_all(cluster, &key, "web", 13, 4).await;
-    rollout.wait(TIMEOUT, |it| it["clients"]["updated"] == 6).await;
-    drop(new);
+/// The crashes are in different steps, and each comes long after the change.
+async fn check_slow_crash(cluster: &Cluster) {
+    let key = create(cluster, "leak").await;
+    let mut pod = Pod::start_all(cluster, &key, "web", 12, 1).await;
+    let steps = json!([{"count": 1, "bake": "8s"}, {"percent": 100, "bake": "1h"}]);
+    let rollout =
+        StagedChange::start(cluster.client(0), &key, "v2", &json!({"steps": steps})).await;
+    for crashes in 1..=2 {
+        rollout.wait(TIMEOUT, |it| it["step"] == crashes).await;
+        wait_until_settled(&rollout).await;
+        drop(pod);
+        rollout.wait(TIMEOUT, |it| messages(it, "reselected").len() == crashes).await;
+        pod = Pod::start_all(cluster, &key, "web", 12, 1).await;
+    }
+    drop(pod);
     let gate = rollout.wait_for_rollback("clients", TIMEOUT).await;
-    assert!(gate["message"].as_str().unwrap().contains("4 of 4 new clients stopped"), "{gate}");
+    assert!(gate["message"].as_str().unwrap().contains("crashed 3 times"), "{gate}");
+    assert!(messages(&rollout.get().await, "reselected")[0].ends_with("restarted: 127.0.12.1."));
 }
 
-/// A pod that fails at startup reads the config, but never listens.
+/// Runs a process that reads and listens, and waits until the node has seen it end.
+async fn run_job(cluster: &Cluster, key: &Key, ip: &str, others: usize) {
+    listen(&mut connect(cluster.nodes()[0].grpc(), ip, json!({})).await, key).await;
+    wait_for_listeners(cluster.client(0), key, others).await;
+}
+
+async fn check_autoscaling_and_jobs(cluster: &Cluster) {
+    let key = create(cluster, "elastic").await;
+    let mut pods = Pod::start_all(cluster, &key, "web", 28, 3).await;
+    for _ in 0..3 {
+        run_job(cluster, &key, "127.0.28.9", 3).await;
+    }
+    let rollout = roll_out(cluster, &key, "v2", json!({"percent": 100})).await;
+    wait_until_settled(&rollout).await;
+    pods.extend(Pod::start_all(cluster, &key, "web", 29, 4).await);
+    rollout.wait(TIMEOUT, |it| it["clients"]["updated"] == 7).await;
+    for pod in pods.split_off(2) {
+        pod.shut_down().await;
+    }
+    for _ in 0..3 {
+        run_job(cluster, &key, "127.0.28.9", 2).await;
+    }
+    rollout.wait(TIMEOUT, |it| it["clients"]["total"] == 2).await;
+    wait_until_settled(&rollout).await;
+}
+
+/// A pod that fails at startup never registers, and its replacement has another address.
 async fn check_failed_starts(cluster: &Cluster) {
     let key = create(cluster, "startup").await;
     let _old = Pod::start_all(cluster, &key, "web", 14, 2).await;
     let rollout = roll_out(cluster, &key, "v2", json!({"percent": 100})).await;
     rollout.wait(TIMEOUT, is_healthy).await;
-    for _ in 0..3 {
-        let mut process = connect(cluster.nodes()[0].grpc(), "127.0.14.9", json!({})).await;
-        assert_eq!(process.query(&key).await.unwrap().as_deref(), Some("v2"));
+    let addresses = ["127.0.14.7", "127.0.14.8", "127.0.14.9"];
+    for ip in addresses {
+        run_job(cluster, &key, ip, 2).await;
     }
     let gate = &rollout.wait_for_state("paused", TIMEOUT).await["cause"]["gate"];
-    assert_eq!((&gate["hold"], &gate["lostAddresses"]), (&json!(true), &json!(["127.0.14.9"])));
+    assert_eq!((&gate["hold"], &gate["lostAddresses"]), (&json!(true), &json!(addresses)));
     rollout.act("resume").await;
     wait_until_settled(&rollout).await;
 }
@@ -117,6 +151,7 @@ async fn replaced_pods_do_not_stop_a_good_change() {
         check_replacement(&cluster),
         check_lost_canary(&cluster),
         check_surge(&cluster),
+        check_autoscaling_and_jobs(&cluster),
         check_resume_after_scale_down(&cluster),
     );
 }
@@ -134,7 +169,10 @@ async fn check_replacement(cluster: &Cluster) {
 
     drop(new);
     let cause = rollout.wait_for_state("paused", TIMEOUT).await["cause"].take();
-    assert!(cause["message"].as_str().unwrap().contains("2 clients that replaced"), "{cause}");
+    assert!(
+        cause["message"].as_str().unwrap().contains("2 of 3 clients in the cohort are lost"),
+        "{cause}"
+    );
 }
 
 async fn check_surge(cluster: &Cluster) {
@@ -153,12 +191,15 @@ async fn check_surge(cluster: &Cluster) {
 
 async fn check_lost_canary(cluster: &Cluster) {
     let key = create(cluster, "canary").await;
-    let old = Pod::start_all(cluster, &key, "web", 22, 4).await;
+    let mut old = Pod::start_all(cluster, &key, "web", 22, 4).await;
     let rollout = roll_out(cluster, &key, "v2", json!({"percent": 25})).await;
     wait_until_settled(&rollout).await;
     let new = Pod::start_all(cluster, &key, "web", 23, 4).await;
     assert_eq!((updated(&old, "v2"), updated(&new, "v2")), (1, 0));
-    drop(old);
+    old.sort_by_key(|pod| pod.has("v2"));
+    for pod in old {
+        pod.shut_down().await;
+    }
     wait_until("a new canary", TIMEOUT, async || (updated(&new, "v2") > 0).then_some(())).await;
     wait_until_settled(&rollout).await;
     assert_eq!(updated(&new, "v2"), 1);

@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::apps::{TIMEOUT, create, fast_node};
+use super::apps::{TIMEOUT, connect, create, fast_node, listen, next_content};
 use super::pods::{Pod, messages, wait_until_settled};
 use crate::harness::{Cluster, Key, StagedChange, within};
 
@@ -57,6 +57,7 @@ async fn external_gates_judge_the_current_cohort_over_the_whole_step() {
         check_probe(&cluster),
         check_probe_of_own_port(&cluster),
         check_flapping(&cluster),
+        check_probe_of_starting_pod(&cluster),
         check_waiver(&cluster),
         check_placeholder(&cluster),
     );
@@ -100,6 +101,21 @@ async fn check_probe_of_own_port(cluster: &Cluster) {
     let denied = rollout.wait(TIMEOUT, |it| it["gates"][0]["code"] == "request_failed").await;
     assert!(denied["gates"][0]["message"].as_str().unwrap().contains("was not probed"), "{denied}");
     assert_eq!(denied["state"], "pending");
+}
+
+async fn check_probe_of_starting_pod(cluster: &Cluster) {
+    let (key, mut server) = (create(cluster, "starting").await, JoinSet::new());
+    let listener = TcpListener::bind("127.0.35.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    server.spawn(serve(listener, |_| 200));
+    let _ready = Pod::start(cluster, &key, "web", address).await;
+    let mut starting = connect(cluster.nodes()[0].grpc(), "127.0.35.2", json!({})).await;
+    listen(&mut starting, &key).await;
+    let gate = json!({"type": "probe", "path": "/health", "port": address.port()});
+    let rollout = roll_out(cluster, &key, "v2", gate).await;
+    assert_eq!(next_content(&mut starting, &key).await, "v2");
+    let healthy = "1 of 1 instances in the cohort are healthy. 1 clients have no instance and were not probed.";
+    rollout.wait(TIMEOUT, |it| it["gates"][2]["message"] == healthy).await;
 }
 
 async fn check_flapping(cluster: &Cluster) {

@@ -1,11 +1,13 @@
 //! Simulated pods, which listen to a config over gRPC and register an instance.
 
+use std::cell::Cell;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::apps::{TIMEOUT, connect};
@@ -18,7 +20,8 @@ pub(super) const FATAL: &str = "fatal";
 pub(super) struct Pod {
     pub(super) ip: String,
     pub(super) content: watch::Receiver<String>,
-    _task: JoinSet<()>,
+    deregistration: Arc<Notify>,
+    task: JoinSet<()>,
 }
 
 impl Pod {
@@ -34,7 +37,7 @@ impl Pod {
             connect(cluster.nodes()[0].grpc(), &ip, json!({"AppName": "unknown"})).await;
         let instance = json!({"ip": ip, "port": address.port(), "weight": 1, "healthy": true, "enabled": true, "ephemeral": true});
         let group = &key.data_id;
-        let body = json!({"type": "registerInstance", "namespace": "public", "groupName": group, "serviceName": service, "instance": instance});
+        let mut body = json!({"type": "registerInstance", "namespace": "public", "groupName": group, "serviceName": service, "instance": instance});
         assert!(client.request("InstanceRequest", &body).await.unwrap().is_success());
         let path = format!("/nacos/v1/ns/instance/list?groupName={group}&serviceName={service}");
         let id = format!("{ip}#{}#", address.port());
@@ -43,13 +46,27 @@ impl Pod {
         wait_until_eq(true, is_listed).await;
         let (sender, content) = watch::channel(read_and_listen(&mut client, &key).await);
         let (mut task, is_fragile) = (JoinSet::new(), service == "pay");
+        let deregistration = Arc::new(Notify::new());
+        let requested = Arc::clone(&deregistration);
+        body["type"] = "deregisterInstance".into();
         task.spawn(async move {
             while !(is_fragile && *sender.borrow() == FATAL) {
-                client.next_push("ConfigChangeNotifyRequest").await.unwrap();
+                tokio::select! {
+                    push = client.next_push("ConfigChangeNotifyRequest") => drop(push.unwrap()),
+                    () = requested.notified() => {
+                        return assert!(client.request("InstanceRequest", &body).await.unwrap().is_success());
+                    }
+                }
                 sender.send_replace(read_and_listen(&mut client, &key).await);
             }
         });
-        Self { ip, content, _task: task }
+        Self { ip, content, deregistration, task }
+    }
+
+    /// Deregisters the instance, and then disconnects.
+    pub(super) async fn shut_down(self) {
+        self.deregistration.notify_one();
+        self.task.join_all().await;
     }
 
     /// Starts pods at the addresses `127.0.SUBNET.1` and up.
@@ -90,12 +107,16 @@ async fn read_and_listen(client: &mut GrpcClient, key: &Key) -> String {
     }
 }
 
-/// Waits until the step has baked for long enough that a loss is no longer early.
+/// Waits until the step has baked for long enough that a loss is no longer early. A stop that the gate
+/// has yet to confirm can restart the bake time first.
 pub(super) async fn wait_until_settled(rollout: &StagedChange) {
     let is_passing = |it: &Value| it["bakeEnds"].is_u64() && it["gates"][1]["verdict"] == "pass";
-    rollout.wait(TIMEOUT, is_passing).await;
-    let passes = async || is_passing(&rollout.get().await);
-    crate::harness::assert_holds("the gates pass", Duration::from_secs(3), passes).await;
+    let passing_since = Cell::new(None);
+    let is_settled = |it: &Value| {
+        passing_since.set(passing_since.get().or(Some(Instant::now())).filter(|_| is_passing(it)));
+        passing_since.get().is_some_and(|since| since.elapsed() >= Duration::from_secs(3))
+    };
+    rollout.wait(TIMEOUT, is_settled).await;
 }
 
 /// Returns the messages of a rollout's timeline entries with this event.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 	_ "unsafe" // for go:linkname
 
@@ -37,17 +38,39 @@ func rolloutApp(nodes []string) {
 		registry, err = clients.NewNamingClient(settings)
 		exitOnError(err)
 	}
+	deregister := func() {
+		if registry != nil {
+			_, err := registry.DeregisterInstance(vo.DeregisterInstanceParam{
+				ServiceName: "app", Ip: instanceIP, Port: 80, Ephemeral: true})
+			exitOnError(err)
+		}
+	}
+	shutDown := func() {
+		deregister()
+		os.Exit(0)
+	}
+	go func() {
+		_, _ = os.Stdin.Read(make([]byte, 1))
+		shutDown()
+	}()
+	var hasStarted atomic.Bool
 	apply := func(_, _, dataID, content string) {
 		fmt.Println("GOT", dataID, content)
 		var err error
+		isRefresh := hasStarted.Swap(true)
+		if content == "leak" {
+			time.AfterFunc(48*time.Second, func() { os.Exit(1) })
+		}
 		switch {
-		case content == "exit":
+		case content == "exit", content == "no-refresh" && isRefresh, content == "no-start" && !isRefresh:
 			os.Exit(1)
 		case content == "crash":
 			time.AfterFunc(7*time.Second, func() { os.Exit(1) })
-		case registry != nil && content == "deregister":
-			_, err = registry.DeregisterInstance(vo.DeregisterInstanceParam{
-				ServiceName: "app", Ip: instanceIP, Port: 80, Ephemeral: true})
+		case content == "shutdown":
+			shutDown()
+		case content == "deregister":
+			deregister()
+		case content == "hang":
 		case registry != nil:
 			_, err = registry.RegisterInstance(vo.RegisterInstanceParam{
 				ServiceName: "app", Ip: instanceIP, Port: 80, Ephemeral: true, Weight: 1, Enable: true, Healthy: true})

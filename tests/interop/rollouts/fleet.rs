@@ -7,6 +7,9 @@
 //! - `exit`: it exits at once.
 //! - `crash` (Go only): it exits after 7 s, and is restarted at once.
 //! - `deregister`: it deregisters its instance and keeps running.
+//!
+//! The Go application also knows `leak` (a crash after 48 s), `no-refresh` and `no-start` (a crash on
+//! that occasion), `hang` (no registration) and `shutdown`. It shuts down cleanly when its input ends.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -16,7 +19,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::process::Command;
+use tokio::process::{ChildStdin, Command};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
@@ -28,6 +31,9 @@ pub(super) const JAVA_HTTP: Client = Client::Java(JAVA_HTTP_VERSION);
 pub(super) const JAVA_GRPC: Client = Client::Java("2.5.1");
 pub(super) const PYTHON: Client = Client::Python("3.2.0");
 pub(super) const GO: Client = Client::Go;
+
+/// The labels of an application that registers no instance.
+pub(super) const JOB: &str = "kind=job";
 
 /// The settings of one application.
 #[derive(Clone, Copy)]
@@ -48,6 +54,7 @@ struct Received {
     latest: BTreeMap<String, String>,
     /// By content.
     counts: BTreeMap<String, usize>,
+    input: Option<ChildStdin>,
 }
 
 /// A running application. Dropping it kills the process.
@@ -74,7 +81,7 @@ impl App {
             let node = std::mem::replace(&mut server, listener.local_addr().unwrap());
             tasks.spawn(relay(listener, address.parse().unwrap(), node, Arc::clone(&relayed)));
         }
-        let registers = !is_http && !matches!(sdk, Client::Python(_));
+        let registers = !is_http && !matches!(sdk, Client::Python(_)) && labels != JOB;
         let instance_ip = registers.then(|| format!("127.0.2.{}", 10 + number));
         command.arg(server.to_string()).env("CLIENT_IP", &address).env("DATA_IDS", data_ids);
         command.env("nacos_app_conn_labels", labels);
@@ -95,6 +102,10 @@ impl App {
 
     pub(super) fn clear_counts(&self) {
         self.received.lock().unwrap().counts.clear();
+    }
+
+    pub(super) fn shut_down(&self) {
+        self.received.lock().unwrap().input = None;
     }
 
     pub(super) fn restart_if_exited(&self) {
@@ -132,11 +143,12 @@ async fn command(sdk: Client, address: &str, labels: &str) -> Command {
 
 /// Runs the application and records its output. Each run has a new home directory, like a container.
 async fn supervise(mut command: Command, received: Arc<Mutex<Received>>, restart: Arc<Notify>) {
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
     loop {
         let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let mut child = command.env("HOME", home.path()).current_dir(home.path()).spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        received.lock().unwrap().input = child.stdin.take();
         let mut stays_down = false;
         while let Some(line) = lines.next_line().await.unwrap() {
             let Some((data_id, content)) =
@@ -145,12 +157,12 @@ async fn supervise(mut command: Command, received: Arc<Mutex<Received>>, restart
                 println!("{line}");
                 continue;
             };
-            stays_down = content == "exit";
+            stays_down = matches!(content, "exit" | "no-start");
             let mut received = received.lock().unwrap();
             received.latest.insert(data_id.to_owned(), content.to_owned());
             *received.counts.entry(content.to_owned()).or_default() += 1;
         }
-        child.wait().await.unwrap();
+        stays_down |= child.wait().await.unwrap().success();
         received.lock().unwrap().latest.clear();
         if stays_down {
             restart.notified().await;

@@ -8,7 +8,7 @@ use super::effects::{RolloutContents, needs_contents};
 use super::error::RolloutError;
 use super::gates::baseline::StepBaseline;
 use super::gates::report::GateCode;
-use super::progress::{RolloutState, Transition};
+use super::progress::{PauseReason, RolloutState, Transition};
 use super::record::{PlannedOperation, Rollout, RolloutCause, RolloutWaiver, TimelineEntry};
 use super::selection::StepSelection;
 use super::storage::{self, RolloutPhase, StoredRollout};
@@ -233,7 +233,10 @@ impl<'a> RolloutUpdate<'a> {
             Transition::Reselect(_) | Transition::StartBake(_) => {}
             Transition::Pause(_) => self.record_transition(state, state, message),
             Transition::Resume { .. } => {
-                if progress.cohort.clients == 0 && progress.state.is_active() {
+                // Only a person who has seen the gate's finding accepts the stops so far.
+                let is_accepted = before.pause == Some(PauseReason::GateUnknown)
+                    || before.cluster != progress.cluster;
+                if is_accepted && progress.state.is_active() {
                     self.baseline = Some(StepBaseline::default());
                 }
                 self.waive();

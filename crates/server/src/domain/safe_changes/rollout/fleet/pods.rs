@@ -39,6 +39,7 @@ pub(super) struct SimulatedPod {
     /// The percentage of the scenario's lifetime, or of the job's length, that the process lasts.
     stamina: u64,
     exits: u32,
+    was_harmed: bool,
     pub(super) end: Option<ClientEnd>,
 }
 
@@ -106,6 +107,7 @@ impl SimulatedFleet {
             address,
             phase,
             is_old: false,
+            was_harmed: false,
             is_selected: None,
             node,
             connected_ms,
@@ -295,7 +297,7 @@ impl SimulatedFleet {
         let starts_on_it = is_harmed && pod.updated_at == Some(pod.started_at);
         let hangs = starts_on_it && change == FleetChange::StartupHang;
         let is_fatal = is_alive && self.is_fatal(pod);
-        if service.is_grpc && (is_fatal && pod.exits > 0 || hangs && now > pod.started_at + 60) {
+        if service.is_grpc && (is_fatal && pod.was_harmed || hangs && now > pod.started_at + 60) {
             self.visible_at.get_or_insert(now);
         }
         if let Some(job) = service.job
@@ -305,6 +307,7 @@ impl SimulatedFleet {
         {
             self.delete(index);
         } else if is_fatal {
+            self.pods[index].was_harmed = true;
             let is_clean = change == FleetChange::CleanShutdown;
             self.exit(
                 index,

@@ -15,6 +15,8 @@ use crate::domain::applications::config_client::{ClientEnd, ConfigClient, EndKin
 const STOPPED_AT: u64 = 3;
 /// The number of samples in which a client may reconnect after Quorate has disconnected it.
 pub(super) const GRACE: u64 = 6;
+/// The number of sample intervals before the rollout in which crashes count as ongoing.
+const ONGOING: u64 = 60;
 /// Maximum number of stopped clients that are remembered, beyond the number of the others.
 const MAX_STOPPED: usize = 2000;
 
@@ -132,7 +134,7 @@ impl ConfigRoster {
     ) -> Self {
         let mut roster = Self::default();
         // If this leader has missed much of the step, an absent client can have left at any time.
-        let is_late = input.previous_ms < input.sample.ago(GRACE);
+        let is_late = input.previous_ms < input.sample.ago(2 * GRACE);
         for (address, application) in cohort {
             let client = ConfigClient {
                 identity: ClientIdentity::new(address, "", "", ""),
@@ -208,7 +210,7 @@ impl ConfigRoster {
                 // Earlier attempts and past incidents say nothing about the clients' routine.
                 let is_past = end.time_ms < input.created_ms && report.holds(md5)
                     || end.kind == EndKind::ConnectionLost
-                        && end.time_ms + 10 * GRACE * sample.interval_ms < input.since_ms;
+                        && end.time_ms + ONGOING * sample.interval_ms < input.since_ms;
                 if is_past
                     || end.time_ms <= self.forgotten_ms
                     || end.kind == EndKind::Moved
@@ -272,6 +274,12 @@ fn join_moved(runs: &mut Vec<WatchedClient>, interval_ms: u64) {
         let left_ms = moved.client.end.map(|end| end.time_ms.saturating_sub(interval_ms));
         let later =
             runs.iter_mut().filter(|it| it.missing_for == 0 && it.client.connected_ms >= left_ms);
+        // After the grace period, only a gRPC client can show that it has not restarted.
+        let later = later.filter(|it| {
+            !moved.is_stopped
+                || it.client.connection.is_some()
+                    && it.client.content.is_none_or(|held| !held.is_initial)
+        });
         match later.max_by_key(|it| it.client.application == moved.client.application) {
             Some(next) => {
                 (next.client.connected_ms, next.joined_ms) =

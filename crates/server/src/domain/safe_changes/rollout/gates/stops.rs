@@ -17,6 +17,8 @@ use crate::domain::applications::runs::rounds;
 /// The number of sample intervals after receiving the change in which a crash points to it. Other
 /// stops have half as many, because they also happen on purpose.
 const EARLY: u64 = 4;
+/// An application does not exit faster because the interval is short.
+const MIN_EARLY_MS: u64 = 2000;
 /// The number of [`rounds`] of stops that two deployments or evictions no longer explain.
 pub(super) const REPEATED: usize = 3;
 /// The number of samples after which an application whose clients have all crashed has failed. It
@@ -151,9 +153,11 @@ impl<'a> ApplicationClients<'a> {
                 && it.client.content.is_some_and(|content| !content.is_initial)
         });
         let early = only(&updated, |it| {
+            let (period, intervals) =
+                (self.period(it), if is_crash(it) { EARLY } else { EARLY / 2 });
             it.is_stopped
                 && is_exit(it)
-                && self.lasted(it) < if is_crash(it) { EARLY } else { EARLY / 2 }
+                && period.end - period.start < MIN_EARLY_MS.max(intervals * self.sample.interval_ms)
         });
         let (count, has_survivor) = (early.len(), self.longest() > 2 * EARLY);
         let share = ClientShare { affected: count, of: updated.len() };

@@ -17,7 +17,7 @@
 //! - [`records`], [`encryption`]: the stored records and their secrets.
 //! - [`cache`], [`connection_cache`]: caches of authenticated callers.
 //! - [`denial_reason`], [`denial_summary`], [`last_used`]: reasons for a denial, recent denials and last use.
-//! - [`denied_clients`]: the keys that each client was denied.
+//! - [`denied`], [`denied_clients`]: the error of a denial, and the keys that each client was denied.
 
 mod ai;
 mod authenticate;
@@ -28,6 +28,7 @@ mod connection_cache;
 mod console_session;
 mod denial_reason;
 mod denial_summary;
+mod denied;
 mod denied_clients;
 mod dn;
 pub(crate) mod encryption;
@@ -65,10 +66,11 @@ pub(crate) use self::authorized::{
     ActionMarker, Administer, Allowed, Masked, Read, Resource, Review, Write,
 };
 use self::cache::SessionCache;
-pub(crate) use self::caller::{Caller, Denied, MAX_AUTHOR_UNITS, RequestOrigin, RequiredAccess};
+pub(crate) use self::caller::{Caller, MAX_AUTHOR_UNITS, RequestOrigin, RequiredAccess};
 pub(crate) use self::connection_cache::LastCaller;
 pub(crate) use self::console_session::{ConsoleSession, Logouts};
 pub(crate) use self::denial_summary::{DenialSummary, Denials, MAX_CLIENT_CHARS, RECENT_MS};
+pub(crate) use self::denied::Denied;
 pub(crate) use self::denied_clients::{ClientDenial, MAX_DENIED_BODY_BYTES, RequestedKey};
 use self::last_used::LastUsed;
 use self::ldap::LdapClient;

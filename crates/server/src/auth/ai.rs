@@ -8,7 +8,8 @@ use quorate_core::key::NamespaceId;
 use quorate_core::naming::ServiceKey;
 
 use super::authorized::{ActionMarker, Allowed, Read, Resource, Write};
-use super::caller::{Caller, Denied};
+use super::caller::Caller;
+use super::denied::Denied;
 use super::permissions::ResourcePath;
 
 /// The group of the services that hold the endpoints of MCP servers, as in Nacos.

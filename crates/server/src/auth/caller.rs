@@ -3,15 +3,15 @@
 //! Long file: the checks are kept together so that they can be audited in one place.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 use super::authorized::{ActionMarker, Allowed, Resource};
-use super::denial_reason::{DenialReason, MissingPermission, RequiredGrant};
+use super::denial_reason::MissingPermission;
 use super::denial_summary::{Denials, DeniedRequest, truncate_client};
+use super::denied::Denied;
 use super::denied_clients::{ClientDenial, RequestedKey};
 use super::permissions::{Action, Area, PermissionSet, ResourceKind, ResourcePath};
 use super::session::Session;
@@ -92,73 +92,6 @@ impl RequiredAccess {
     }
 }
 
-/// An authentication or authorization failure, displayed with Nacos's error text.
-#[derive(Debug, Clone)]
-pub struct Denied(&'static str, Option<Box<DenialReason>>);
-
-impl Denied {
-    /// The caller is authenticated but lacks the permission.
-    const FORBIDDEN: Self = Self("", None);
-
-    /// Returns a sentence that names the caller and the missing permission.
-    pub(crate) fn reason(&self) -> String {
-        self.1.as_ref().map_or_else(|| "permission denied".to_owned(), ToString::to_string)
-    }
-
-    /// Returns whether the caller has no valid credentials.
-    pub(crate) const fn is_unauthenticated(&self) -> bool {
-        !self.0.is_empty()
-    }
-
-    /// Explains the denial of a write whose Basic credentials were ignored. The message still starts
-    /// with Nacos's text.
-    pub(crate) fn explain_basic(&mut self) {
-        if self.0.starts_with("User not found!") {
-            self.0 = "User not found! Basic authentication is accepted only for reads. To write, \
-                      POST username and password to /v1/auth/login, or run `quorate token create`, \
-                      and send the token in the accessToken header";
-        }
-    }
-
-    /// Returns the permission that would allow the request.
-    pub(crate) fn required_grant(&self) -> Option<RequiredGrant> {
-        self.1.as_ref()?.missing.required_grant()
-    }
-
-    /// Removes the resource name from the reason. Use this when the server looked the key up, for example by ID.
-    pub(crate) fn redacted(mut self) -> Self {
-        if let Some(reason) = &mut self.1 {
-            reason.redact();
-        }
-        self
-    }
-
-    /// Like [`Self::redacted`], for a request that needs the administer permission on any config, so
-    /// that naming the permission reveals nothing about the key.
-    pub(crate) fn redacted_administer(self) -> Self {
-        let mut denied = self;
-        if let Some(reason) = &mut denied.1 {
-            reason.missing = MissingPermission::UnnamedConfig(Action::Administer);
-        }
-        denied
-    }
-
-    #[cold]
-    fn with_reason(self, context: &CallerContext, missing: MissingPermission) -> Self {
-        let session = Arc::clone(&context.session);
-        Self(self.0, Some(Box::new(DenialReason { session, missing })))
-    }
-}
-
-impl fmt::Display for Denied {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            "" => f.write_str("Code: 403, Message: authorization failed!."),
-            auth_error => write!(f, "Code: 401, Message: {auth_error}."),
-        }
-    }
-}
-
 /// The caller of a request. While access control is off it has no identity, and all checks pass.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Caller {
@@ -195,7 +128,7 @@ impl CallerContext {
     fn outcome(&self) -> Result<(), Denied> {
         let Session { user, auth_error, .. } = &*self.session;
         match self.is_enforced {
-            true if user.is_empty() => Err(Denied(auth_error, None)),
+            true if user.is_empty() => Err(Denied::unauthenticated(auth_error)),
             true => Err(Denied::FORBIDDEN),
             false => Ok(()),
         }
@@ -315,7 +248,7 @@ impl Caller {
             };
             context
                 .deny(resource, action)
-                .map_err(|denied| denied.with_reason(context, missing))?;
+                .map_err(|denied| denied.with_reason(&context.session, missing))?;
         }
         // In observe mode, only `authorize` records a `Keys` route's denial, so it counts once.
         Ok(self)
@@ -335,7 +268,7 @@ impl Caller {
             for path in keys.iter().take(MAX_RECORDED_KEYS).map(RequestedKey::path) {
                 let Err(denied) = context.deny_key(path, action) else { continue };
                 first.get_or_insert(
-                    denied.with_reason(context, MissingPermission::on(path, action)),
+                    denied.with_reason(&context.session, MissingPermission::on(path, action)),
                 );
             }
         }
@@ -401,7 +334,7 @@ impl Caller {
                 let result = context.deny_group(path, action, MAX_RECORDED_KEYS);
                 let Err(denial) = result else { return true };
                 denied.get_or_insert_with(|| {
-                    denial.with_reason(context, MissingPermission::on(path, action))
+                    denial.with_reason(&context.session, MissingPermission::on(path, action))
                 });
                 false
             });
@@ -420,8 +353,9 @@ impl Caller {
             Ok(())
         } else {
             let result = context.deny_key(path, action);
-            result
-                .map_err(|denied| denied.with_reason(context, MissingPermission::on(path, action)))
+            result.map_err(|denied| {
+                denied.with_reason(&context.session, MissingPermission::on(path, action))
+            })
         }
     }
 
@@ -522,7 +456,7 @@ impl Caller {
             Some(context) if !context.session.permissions.has_any_in(namespace) => {
                 context.deny(namespace, Action::Read).map_err(|denied| {
                     denied.with_reason(
-                        context,
+                        &context.session,
                         MissingPermission::NamespaceAccess(namespace.to_owned()),
                     )
                 })
@@ -540,7 +474,7 @@ impl Caller {
             Some(context) if !context.session.permissions.administers(namespace) => {
                 context.deny(namespace, Action::Administer).map_err(|denied| {
                     let missing = MissingPermission::NamespaceAdministration(namespace.to_owned());
-                    denied.with_reason(context, missing)
+                    denied.with_reason(&context.session, missing)
                 })
             }
             _ => Ok(()),
@@ -559,7 +493,7 @@ impl Caller {
         if is_anonymous || permissions.is_admin() || *is_unrestricted && **user == *name {
             Ok(())
         } else {
-            Err(Denied::FORBIDDEN.with_reason(context, MissingPermission::PasswordChange))
+            Err(Denied::FORBIDDEN.with_reason(&context.session, MissingPermission::PasswordChange))
         }
     }
 

@@ -3,7 +3,8 @@
 use quorate_core::key::GroupKey;
 
 use super::authorized::{Allowed, Masked, Read, Resource};
-use super::caller::{Caller, Denied};
+use super::caller::Caller;
+use super::denied::Denied;
 use super::permissions::Action;
 
 impl Caller {

@@ -18,8 +18,9 @@ pub use self::usage::{Tenant, TenantUsage};
 
 /// Share of the capacity, in percent, from which an alarm is due.
 const ALARM_PERCENT: u64 = 80;
-/// Time for which clients that lost their connections can still claim their level.
-pub const RECONNECT_TIME: Duration = Duration::from_mins(1);
+/// Time for which clients that lost their connections can still claim their level. It spans the restart
+/// of a large application.
+pub const RECONNECT_TIME: Duration = Duration::from_mins(5);
 /// Maximum number of rejected tenants that are remembered. Clients choose the names.
 const MAX_REJECTED: usize = 100;
 /// Number of tenants that a report names in each list.

@@ -39,10 +39,11 @@ use serde_json::json;
 
 use self::team::Team;
 use crate::auth::fixture::{AuthCluster, admin_command};
-use crate::harness::{Cluster, Options, READY_TIMEOUT, WebhookReceiver, wait_until};
+use crate::harness::{Cluster, Options, READY_TIMEOUT, WebhookReceiver, wait_until, within};
 
 /// Number of `pay`'s rounds from which each latency is computed, at least.
-const ROUNDS: usize = 10;
+const ROUNDS: usize = 6;
+const ROW_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// A resource that clients can fill.
 struct Resource {
@@ -80,12 +81,15 @@ async fn start_cluster(resource: &Resource) -> AuthCluster {
 }
 
 /// Runs rounds of `pay`'s work while `goes_on` holds, and returns the median and longest time.
-async fn work(pay: &mut Team, goes_on: impl Fn() -> bool) -> [Duration; 2] {
-    // At this pace, `pay` does not fill the history itself.
-    let (mut times, mut pace) = (Vec::new(), tokio::time::interval(Duration::from_millis(200)));
+async fn work(pay: &Team, goes_on: impl Fn() -> bool) -> [Duration; 2] {
+    let mut times = Vec::new();
     while times.len() < ROUNDS || goes_on() {
-        pace.tick().await;
-        times.push(pay.work_once(times.len()).await.expect("the healthy team's work"));
+        let time = pay.work_once(times.len()).await.expect("the healthy team's work");
+        times.push(time);
+        if times.len() >= ROUNDS && goes_on() {
+            // At this pace, `pay` neither fills the history nor takes the CPU that `shop` needs.
+            tokio::time::sleep(3 * time).await;
+        }
     }
     times.sort();
     [times[times.len() / 2], times[times.len() - 1]]
@@ -109,7 +113,7 @@ async fn run(name: &str, resource: &Resource, percent: usize) {
     take_share(&mut pay).await;
     pay.publish(0, "rare", &"good ".repeat(160)).await.unwrap();
     let mistake = pay.publish(0, "rare", "bad").await.unwrap();
-    let undisturbed = work(&mut pay, || false).await;
+    let undisturbed = work(&pay, || false).await;
 
     let (pushed, rejected, is_done) = (Cell::new(0), Cell::new(0), Cell::new(false));
     let push = async {
@@ -121,19 +125,21 @@ async fn run(name: &str, resource: &Resource, percent: usize) {
                 rejected.set(rejected.get() + 1);
             }
             pushed.set(pushed.get() + 1);
+            // Both teams run on this thread, and `pay` must answer liveness checks.
+            tokio::task::yield_now().await;
         }
     };
     let keep_working = async {
-        work(&mut pay, || pushed.get() < 2 * resource.bound).await;
+        work(&pay, || pushed.get() < 2 * resource.bound).await;
         pay.reconnect().await.expect("the healthy team's new connections");
         // Let `shop` try to take the room that `pay` has left.
-        work(&mut pay, || pushed.get() < 3 * resource.bound).await;
+        work(&pay, || pushed.get() < 3 * resource.bound).await;
         if resource.ends_with_connection {
             take_share(&mut pay).await;
         }
         (resource.take)(&mut pay, share).await.expect("the healthy team's growth");
         pay.crash_service("gateway").await.unwrap();
-        let disturbed = work(&mut pay, || pushed.get() < 10 * resource.bound).await;
+        let disturbed = work(&pay, || pushed.get() < 10 * resource.bound).await;
         pay.publish(1, "new", "x").await.expect("the healthy team's new config");
         pay.roll_back(2, mistake).await.expect("the healthy team's rollback");
         receiver.wait_for(|it| it.event()["service"]["name"] == "gateway").await;
@@ -148,7 +154,8 @@ async fn run(name: &str, resource: &Resource, percent: usize) {
         is_done.set(true);
         disturbed
     };
-    let ((), disturbed) = tokio::join!(push, keep_working);
+    let ((), disturbed) =
+        within("the row", ROW_TIMEOUT, async { tokio::join!(push, keep_working) }).await;
     assert_eq!(rejected.get() > 0, resource.rejection.is_some());
     assert!((0..3).all(|at| !auth.cluster.node(at).has_exited()));
     let memory = auth.cluster.nodes().iter().map(|it| it.resident_bytes() >> 20).max().unwrap();

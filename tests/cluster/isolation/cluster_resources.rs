@@ -1,10 +1,11 @@
 //! The rows for the resources that every node replicates.
 
 use futures_util::FutureExt as _;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use serde_json::json;
 
 use super::Resource;
+use super::team::{HeldUnit, overlapping};
 
 /// New configs of 8 KiB fill a quota of 1 MiB.
 const DATA: Resource = Resource {
@@ -49,8 +50,8 @@ const TOKENS: Resource = Resource {
 };
 
 const PENDING_ROLLOUTS: Resource = Resource {
-    flags: &[],
-    bound: 1000,
+    flags: &[("QUORATE_TEST_BOUNDS", "pending-rollouts=100")],
+    bound: 100,
     take: |team, n| {
         async move {
             let later_ms = (std::time::UNIX_EPOCH.elapsed()?.as_secs() + 3600) * 1000;
@@ -64,18 +65,19 @@ const PENDING_ROLLOUTS: Resource = Resource {
     ..DATA
 };
 
-/// New services with 16 kB of metadata fill an eighth of the memory.
+/// Groups of ten new services with 16 kB of metadata fill an eighth of the memory.
 const INSTANCES: Resource = Resource {
     memory_mib: 256,
     flags: &[],
-    bound: 1900,
+    bound: 190,
     take: |team, n| {
-        async move {
-            let mut body = team.registration(&format!("s{n}"), 1);
+        let requests = join_all((0..10).map(|at| {
+            let mut body = team.registration(&format!("s{n}-{at}"), 1);
             body["instance"]["metadata"] = json!({"k": "x".repeat(16_000)});
-            team.request(n, "InstanceRequest", &body).await.map(drop)
-        }
-        .boxed_local()
+            team.request(n, "InstanceRequest", &body)
+        }));
+        let take = requests.map(|all| all.into_iter().try_for_each(|it| it.map(drop)));
+        overlapping(team, take.map(|result| result.map(|()| HeldUnit::new()))).boxed_local()
     },
     ends_with_connection: true,
     rejection: Some("capacity for ephemeral instances"),

@@ -1,7 +1,5 @@
 //! The rows for the resources of one node. Both teams take them on the first node, from one address.
 
-use std::collections::VecDeque;
-
 use anyhow::{Result, bail, ensure};
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
@@ -9,36 +7,12 @@ use rustix::process::{Resource as ProcessLimit, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::task::{JoinHandle, JoinSet};
-use tokio_util::task::TaskTracker;
+use tokio::task::JoinSet;
 
 use super::Resource;
-use super::team::Team;
+use super::team::{HeldUnit, Team, overlapping};
 use crate::auth::fixture::AuthCluster;
 use crate::harness::{GrpcClient, Options, READY_TIMEOUT, wait_until};
-
-/// The tasks that keep a unit until they are dropped.
-type HeldUnit = JoinSet<()>;
-type PendingUnits = VecDeque<JoinHandle<Result<HeldUnit>>>;
-
-/// Takes a unit whose rejection the server delays. After the first one, 32 attempts overlap.
-async fn overlapping(
-    team: &mut Team,
-    take: impl Future<Output = Result<HeldUnit>> + Send + 'static,
-) -> Result<()> {
-    let unit = match team.held.iter_mut().find_map(|it| it.downcast_mut::<PendingUnits>()) {
-        None => take.await.inspect_err(|_| team.held.push(Box::new(PendingUnits::new())))?,
-        Some(pending) => {
-            pending.push_back(TaskTracker::new().spawn(take));
-            if pending.len() < 32 {
-                return Ok(());
-            }
-            pending.pop_front().unwrap().await??
-        }
-    };
-    team.held.push(Box::new(unit));
-    Ok(())
-}
 
 /// Opens a connection that acknowledges its pushes, and sends requests until one fails.
 async fn hold_grpc(
@@ -203,6 +177,26 @@ const LONG_POLLS: Resource = Resource {
     ..EVENT_WATCHES
 };
 
+/// A team's first request takes its lock, and the others wait for it.
+const LOCK_WAITERS: Resource = Resource {
+    flags: &[("QUORATE_TEST_BOUNDS", "lock-waiters=64")],
+    bound: 64,
+    take: |team, n| {
+        async move {
+            let lock = json!({"key": team.name, "lockType": "NON_REENTRANT", "owner": format!("o{n}"),
+                "expiredTime": 1_800_000, "waitTime": 600_000});
+            let body = json!({"lockOperationEnum": "ACQUIRE", "lockInstance": lock});
+            let result = team.request(0, "LockOperationRequest", &body).await?;
+            ensure!(result["lockResult"]["errorMessage"].is_null(), "{result}");
+            Ok(())
+        }
+        .boxed_local()
+    },
+    rejection: Some("too many clients are waiting for locks"),
+    alarm: Some("lock waiters"),
+    ..GRPC_CONNECTIONS
+};
+
 /// Uploads of 1 MiB stall before their end. A complete one shows whether there is room.
 const REQUEST_BODIES: Resource = Resource {
     memory_mib: 512,
@@ -303,6 +297,7 @@ isolation_row!(subscriptions, SUBSCRIPTIONS);
 isolation_row!(fuzzy_watches, FUZZY_WATCHES);
 isolation_row!(event_watches, EVENT_WATCHES);
 isolation_row!(long_polls, LONG_POLLS);
+isolation_row!(lock_waiters, LOCK_WAITERS);
 isolation_row!(request_bodies, REQUEST_BODIES);
 isolation_row!(responses, RESPONSES);
 isolation_row!(parser_slots, PARSER_SLOTS);

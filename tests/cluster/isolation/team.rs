@@ -1,14 +1,16 @@
 //! A team: a user with its own namespace, and a gRPC connection to each node.
 
 use std::any::Any;
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
+use tokio_util::task::TaskTracker;
 
 use crate::auth::fixture::{AuthCluster, PASSWORD, admin_ok, log_in};
 use crate::harness::{Client, GrpcClient, READY_TIMEOUT, payload};
@@ -81,11 +83,19 @@ impl Team {
     }
 
     /// Sends a gRPC request that must succeed.
-    pub(super) async fn request(&mut self, at: usize, kind: &str, body: &Value) -> Result<Value> {
-        let connection = &mut self.connections[at % self.nodes.len()];
-        let response = connection.request_as(&self.token, kind, body).await?;
-        ensure!(response.is_success(), "{kind}: {}", response.text);
-        Ok(response.body)
+    pub(super) fn request(
+        &self,
+        at: usize,
+        kind: &'static str,
+        body: &Value,
+    ) -> impl Future<Output = Result<Value>> + use<> {
+        let mut connection = self.connections[at % self.nodes.len()].share_connection();
+        let (token, body) = (self.token.clone(), body.clone());
+        async move {
+            let response = connection.request_as(&token, kind, &body).await?;
+            ensure!(response.is_success(), "{kind}: {}", response.text);
+            Ok(response.body)
+        }
     }
 
     async fn send(
@@ -141,7 +151,7 @@ impl Team {
     }
 
     /// Listens, publishes, receives the change, rolls it back and registers. Returns the time.
-    pub(super) async fn work_once(&mut self, at: usize) -> Result<Duration> {
+    pub(super) async fn work_once(&self, at: usize) -> Result<Duration> {
         let started = Instant::now();
         let md5 = Md5::compute(APP.as_bytes()).to_string();
         let key = json!({"tenant": self.name, "group": "G", "dataId": "app", "md5": md5});
@@ -159,4 +169,27 @@ impl Team {
         self.request(at, "InstanceRequest", &self.registration("api", at + 1)).await?;
         Ok(started.elapsed())
     }
+}
+
+/// The tasks that keep a unit until they are dropped.
+pub(super) type HeldUnit = JoinSet<()>;
+type PendingUnits = VecDeque<JoinHandle<Result<HeldUnit>>>;
+
+/// Takes a unit whose rejection the server delays. After the first one, 32 attempts overlap.
+pub(super) async fn overlapping(
+    team: &mut Team,
+    take: impl Future<Output = Result<HeldUnit>> + Send + 'static,
+) -> Result<()> {
+    let unit = match team.held.iter_mut().find_map(|it| it.downcast_mut::<PendingUnits>()) {
+        None => take.await.inspect_err(|_| team.held.push(Box::new(PendingUnits::new())))?,
+        Some(pending) => {
+            pending.push_back(TaskTracker::new().spawn(take));
+            if pending.len() < 32 {
+                return Ok(());
+            }
+            pending.pop_front().unwrap().await??
+        }
+    };
+    team.held.push(Box::new(unit));
+    Ok(())
 }

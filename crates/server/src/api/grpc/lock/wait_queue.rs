@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// next waiter. Clients drop notifications that arrive before the response to their request.
 const RENOTIFY_AFTER: Duration = Duration::from_millis(500);
 /// The waiters on this node, across all locks. Further clients have to poll.
-const WAITERS: SharedCapacity = SharedCapacity::new(10_000, RECONNECT_TIME);
+const MAX_WAITERS: u64 = 10_000;
 
 /// A client that waits for a lock.
 #[derive(Debug)]
@@ -54,7 +54,8 @@ pub(in crate::api::grpc) struct LockWaitQueue {
 
 impl Default for LockWaitQueue {
     fn default() -> Self {
-        let pool = CapacityPool::new("lock waiters", WAITERS);
+        let waiters = quorate_core::failpoint::bound("lock-waiters", MAX_WAITERS);
+        let pool = CapacityPool::new("lock waiters", SharedCapacity::new(waiters, RECONNECT_TIME));
         Self { all: Mutex::default(), pool, waiter_added: Notify::new() }
     }
 }

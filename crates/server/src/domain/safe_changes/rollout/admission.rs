@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_core::capacity::{CapacityGuard, CapacityReport, SharedCapacity, Tenant, TenantUsage};
 use quorate_core::command::ChangeItem;
+use quorate_core::failpoint;
 use quorate_core::store::State;
 use quorate_raft::error::{ProposeError, QuotaUsage};
 use quorate_raft::node::Node;
@@ -17,7 +18,8 @@ const fn capacity(shared: u64, reserve: u64) -> SharedCapacity {
     SharedCapacity { shared, reserve, total: 4 * shared, retention: Duration::ZERO }
 }
 
-const COUNT: SharedCapacity = capacity(1000, 20);
+const MAX_PENDING: u64 = 1000;
+const PENDING_RESERVE: u64 = 20;
 /// The reserve fits the largest rollout.
 const BYTES: SharedCapacity = capacity(MAX_PHASE_BYTES as u64, 8 << 20);
 /// A namespace's pending rollouts can use this fraction of the data quota when it is full.
@@ -34,7 +36,8 @@ impl PendingUsage {
     /// Returns the number and the size. It admits the rollouts again in their order, so that every
     /// node finds the same levels.
     fn read(state: &State) -> [Self; 2] {
-        let [mut count, mut bytes] = [COUNT, BYTES].map(|capacity| Self {
+        let count = capacity(failpoint::bound("pending-rollouts", MAX_PENDING), PENDING_RESERVE);
+        let [mut count, mut bytes] = [count, BYTES].map(|capacity| Self {
             capacity,
             usage: TenantUsage::default(),
             guard: CapacityGuard::default(),
@@ -95,7 +98,7 @@ pub(super) fn check(
         );
     }
     let limit = if !count.add(&tenant, 1) {
-        format!("the cluster has at least {} pending rollouts", COUNT.shared)
+        format!("the cluster has at least {} pending rollouts", count.capacity.shared)
     } else if !bytes.add(&tenant, size as u64) {
         format!("the pending rollouts would exceed {} MiB", BYTES.shared >> 20)
     } else {

@@ -205,7 +205,8 @@ impl OwnedLockRequest<'_> {
             until: Instant::now() + time.min(MAX_WAIT),
             notified_at: None,
         };
-        let position = self.server.lock_waiters.enqueue(waiter);
+        let position =
+            self.server.lock_waiters.enqueue(waiter, self.caller.user().unwrap_or_default());
         position.map_or(
             LockDetail::Failed("too many clients are waiting for locks"),
             LockDetail::Position,

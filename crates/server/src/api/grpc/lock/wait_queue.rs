@@ -6,7 +6,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_core::capacity::{CapacityPermit, CapacityPool, RECONNECT_TIME, SharedCapacity};
+use quorate_core::capacity::{
+    CapacityPermit, CapacityPool, RECONNECT_TIME, SharedCapacity, Tenant,
+};
 use quorate_core::model::kv::KvKey;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -15,7 +17,6 @@ use super::super::Server;
 use super::super::connection::Connection;
 use super::super::payload::{JsonObject, push};
 use crate::domain::lock::owned::is_free;
-use crate::platform::request_tenant;
 
 /// Interval at which the locks that have waiters are checked. Polling is needed because the expiry
 /// of a lock produces no event.
@@ -62,8 +63,8 @@ impl Default for LockWaitQueue {
 
 impl LockWaitQueue {
     /// Adds a waiter, keeping its position if it is already queued. Returns the number of earlier
-    /// waiters for the same lock, or `None` if the queue is full for its tenant.
-    pub(super) fn enqueue(&self, waiter: Waiter) -> Option<usize> {
+    /// waiters for the same lock, or `None` if the queue is full for its user.
+    pub(super) fn enqueue(&self, waiter: Waiter, user: &str) -> Option<usize> {
         let mut all = self.all.lock();
         let connection = waiter.connection.upgrade()?;
         let [_, _, owner] = &waiter.names;
@@ -73,7 +74,7 @@ impl LockWaitQueue {
         if let Some((held, _)) = index.and_then(|index| all.get_mut(index)) {
             *held = waiter;
         } else {
-            all.push((waiter, self.pool.acquire(request_tenant::current(), 1).ok()?));
+            all.push((waiter, self.pool.acquire(Tenant::user(user), 1).ok()?));
         }
         drop(all);
         self.waiter_added.notify_one();

@@ -54,16 +54,6 @@ impl PeerQueryHandler for ServerQueryHandler {
     }
 }
 
-async fn sample_listeners(
-    node: &Node,
-    server: &Server,
-    scope: SampleScope,
-) -> Result<serde_json::Result<Vec<u8>>, QueryFailure> {
-    let (node, status) = (node.clone(), Arc::clone(&server.app().rollouts));
-    let sample = move || serde_json::to_vec(&local_listeners(&node, &scope, &status.failed_starts));
-    Ok(tokio::task::spawn_blocking(sample).await?)
-}
-
 async fn count_listeners_at(
     app: &App,
     keys: &[GroupKey],
@@ -148,7 +138,9 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
         }
         PeerQuery::RolloutListeners { keys, labels } => {
             let scope = SampleScope { keys: parse_versions(keys)?, labels, updates: 0 };
-            sample_listeners(node, server, scope).await?
+            let node = node.clone();
+            tokio::task::spawn_blocking(move || serde_json::to_vec(&local_listeners(&node, &scope)))
+                .await?
         }
         PeerQuery::InstancesByConnection => {
             let (node, server) = (node.clone(), server.clone());

@@ -132,12 +132,8 @@ impl ConfigQuery {
         let found = if was_notified { self.find(&app.node, connection) } else { found };
         // Record which version the client's listener has fetched. Skip a read with an explicit tag,
         // because it can return a version that the listener does not receive.
-        if let (Ok(key), None) = (&self.key, &self.tag)
-            && !connection.record_fetch(key, found.as_ref().ok().map(ResolvedConfig::md5))
-            && let Ok(Some(GrayRule::Rollout(rule))) = found.as_ref().map(ResolvedConfig::rule)
-        {
-            let lifetime = Arc::downgrade(connection.lifetime.get_or_init(Arc::default));
-            app.rollouts.failed_starts.record(key, connection, rule.id(), lifetime);
+        if let (Ok(key), None) = (&self.key, &self.tag) {
+            connection.record_fetch(key, found.as_ref().ok().map(ResolvedConfig::md5));
         }
         if let Ok(key) = &self.key {
             let mut reader = app.config_reader(Some(read_source::identify(context)));

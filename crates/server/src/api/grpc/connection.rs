@@ -111,8 +111,6 @@ pub(super) struct Connection {
     is_revoked: AtomicBool,
     auth: Mutex<ConnectionAuth>,
     pub(super) last_caller: LastCaller,
-    /// Lets the rollout gates see through a weak reference whether the connection is open.
-    pub(super) lifetime: OnceLock<Arc<()>>,
     /// The config listeners. `None` after the connection has closed, so that an in-flight request
     /// registers nothing. Lock order: before a shard of the watch index. The notification
     /// dispatcher never takes this lock.
@@ -163,7 +161,6 @@ impl Connection {
             setup: OnceLock::new(),
             header_application: OnceLock::new(),
             no_labels: ClientLabels::default(),
-            lifetime: OnceLock::new(),
             waiter: OnceLock::new(),
             registered: Notify::new(),
             auth: Mutex::default(),
@@ -395,11 +392,10 @@ impl Connection {
     }
 
     /// Records the version of a config that the client has read, if it listens to that config.
-    /// Returns false if the connection does not listen to the key.
-    pub(super) fn record_fetch(&self, key: &GroupKey, md5: Option<Md5>) -> bool {
-        let watches = self.watches.lock();
-        let listener = watches.as_ref().and_then(|watches| watches.get(key));
-        listener.inspect(|listener| self.node.watch_index().record_fetch(listener, md5)).is_some()
+    pub(super) fn record_fetch(&self, key: &GroupKey, md5: Option<Md5>) {
+        if let Some(listener) = self.watches.lock().as_ref().and_then(|watches| watches.get(key)) {
+            self.node.watch_index().record_fetch(listener, md5);
+        }
     }
 
     /// Removes the listener for a key.

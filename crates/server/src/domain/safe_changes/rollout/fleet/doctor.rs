@@ -53,10 +53,10 @@ impl SimulatedFleet {
 
     /// Returns whether `doctor` blames the content that was published at `changed` for failed starts.
     pub(super) fn has_failing_starts(&mut self, changed: u64) -> bool {
-        let started = self.nodes[&1].1.max(OBSERVED_SINCE);
+        let started = self.nodes.values().map(|it| it.1).fold(OBSERVED_SINCE, u64::max);
         let [changed_ms, observed_since_ms, now_ms] =
             [changed, started, self.now].map(|it| it * 1000);
-        let period = StartPeriod { changed_ms, observed_since_ms, now_ms };
+        let period = StartPeriod { changed_ms, previous_changed_ms: 0, observed_since_ms, now_ms };
         let configs = self.sample(Duration::ZERO).configs;
         configs.iter().any(|it| !failing_starts(*NEW, period, &it.clients).is_empty())
     }

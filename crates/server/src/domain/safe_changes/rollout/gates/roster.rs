@@ -59,8 +59,8 @@ impl WatchedClient {
     /// Returns whether a report is about this run. Long polls have no ID.
     fn is_run_of(&self, report: &ConfigClient) -> bool {
         let is_same_poll = || match (self.client.end, report.end) {
-            (_, None) => !self.is_stopped,
-            (None, Some(end)) => end.time_ms >= self.joined_ms,
+            (_, None) => !self.is_stopped || report.has_registered && report.instances.is_empty(),
+            (None, Some(end)) => end.time_ms >= self.received_ms.unwrap_or(self.joined_ms),
             (Some(own), Some(end)) => own.kind == end.kind || end.time_ms >= own.time_ms,
         };
         !self.is_reported

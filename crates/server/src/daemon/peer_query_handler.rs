@@ -54,6 +54,14 @@ impl PeerQueryHandler for ServerQueryHandler {
     }
 }
 
+async fn sample_listeners(
+    node: Node,
+    scope: SampleScope,
+) -> Result<serde_json::Result<Vec<u8>>, QueryFailure> {
+    let sample = move || serde_json::to_vec(&local_listeners(&node, &scope));
+    Ok(tokio::task::spawn_blocking(sample).await?)
+}
+
 async fn count_listeners_at(
     app: &App,
     keys: &[GroupKey],
@@ -138,9 +146,7 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
         }
         PeerQuery::RolloutListeners { keys, labels } => {
             let scope = SampleScope { keys: parse_versions(keys)?, labels, updates: 0 };
-            let node = node.clone();
-            tokio::task::spawn_blocking(move || serde_json::to_vec(&local_listeners(&node, &scope)))
-                .await?
+            sample_listeners(node.clone(), scope).await?
         }
         PeerQuery::InstancesByConnection => {
             let (node, server) = (node.clone(), server.clone());

@@ -173,11 +173,11 @@ pub(crate) async fn gather(
 /// because a replacement can register on any of them.
 pub(crate) async fn turnover(node: &Node) -> BTreeMap<ServiceKey, Vec<(u64, Turnover)>> {
     let (query, mut all) = (PeerQuery::Timeline(TimelineQuery::Turnover), BTreeMap::new());
-    let (responses, silent_nodes): (Vec<BTreeMap<ServiceKey, Vec<(u64, Turnover)>>>, _) =
+    let (responses, silent_nodes): (Vec<BTreeMap<_, Vec<_>>>, _) =
         query_all_counting_failures(node, query, Some(Instant::now() + QUERY_TIMEOUT)).await;
-    for (service, changes) in responses.into_iter().flatten().filter(|_| silent_nodes == 0) {
-        let merged: &mut Vec<_> = all.entry(service).or_default();
-        merged.extend(changes);
+    for (service, mut changes) in responses.into_iter().flatten().filter(|_| silent_nodes == 0) {
+        let merged: &mut Vec<(u64, Turnover)> = all.entry(service).or_default();
+        merged.append(&mut changes);
         merged.sort_by_key(|(time_ms, _)| *time_ms);
     }
     all

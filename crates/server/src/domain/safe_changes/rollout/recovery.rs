@@ -94,7 +94,12 @@ async fn unhealthy_clients(
     }
     let reached = &rollout.cause.as_ref()?.restart_addresses;
     let (configs, mut targets) = (clients_of(node, &rollout.updated_keys()).await, BTreeSet::new());
-    for client in configs.iter().flat_map(|it| &it.clients) {
+    // As in the gate, a client without an instance is not probed beside registered ones.
+    let probed = configs.iter().flat_map(|config| {
+        let has_services = config.clients.iter().any(|it| it.has_registered);
+        config.clients.iter().filter(move |it| it.has_registered == has_services)
+    });
+    for client in probed {
         let address = &client.identity.address;
         let has_restarted =
             client.connected_ms > rollout.ended && client.content.is_some_and(|it| it.is_initial);

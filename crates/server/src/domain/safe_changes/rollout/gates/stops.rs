@@ -51,6 +51,11 @@ fn addresses(stops: &[&WatchedClient]) -> BTreeSet<String> {
     stops.iter().map(|it| it.client.identity.address.clone()).collect()
 }
 
+/// Returns whether a client was running when it received the change.
+fn is_updated(run: &WatchedClient) -> bool {
+    run.received_ms > run.client.connected_ms && run.client.content.is_some_and(|it| !it.is_initial)
+}
+
 fn is_crash(run: &WatchedClient) -> bool {
     run.client.end_kind() == Some(EndKind::ConnectionLost)
 }
@@ -148,9 +153,8 @@ impl<'a> ApplicationClients<'a> {
     /// Judges the running clients that this step updated, and that stopped at once.
     fn early_stops(&self) -> Option<GateResult> {
         let updated = only(&self.all, |it| {
-            it.received_ms > it.client.connected_ms
+            is_updated(it)
                 && it.received_ms >= Some(self.step_ms.saturating_sub(self.sample.interval_ms))
-                && it.client.content.is_some_and(|content| !content.is_initial)
         });
         let early = only(&updated, |it| {
             let (period, intervals) =
@@ -245,7 +249,8 @@ impl<'a> ApplicationClients<'a> {
     fn deficit(&self) -> ClientShare {
         let (exits, cohort) = (self.exits(self.step_ms), self.cohort());
         let affected = match self.wanted {
-            _ if cohort == 0 => exits.len().min(self.size),
+            // An application that came and went on the change is a job.
+            _ if cohort == 0 => only(&exits, |it| self.size > 0 || is_updated(it)).len(),
             Some(wanted) => exits.len().min(wanted.saturating_sub(cohort)),
             None => only(&exits, is_unclean)
                 .len()

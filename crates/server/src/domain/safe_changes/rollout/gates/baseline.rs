@@ -27,6 +27,8 @@ pub(super) struct ApplicationBaseline {
     pub(super) application: Application,
     /// The number of clients, without the surge of a rolling deployment.
     pub(super) size: usize,
+    /// Whether every client has an instance.
+    pub(super) registers: bool,
     /// The address of each client in the cohort.
     pub(super) cohort: Vec<String>,
 }
@@ -68,6 +70,7 @@ impl StepBaseline {
                 groups.push(ApplicationBaseline {
                     config: index,
                     application: application.clone(),
+                    registers: clients.iter().all(|it| !it.instances.is_empty()),
                     size: if is_surge { before } else { clients.len() },
                     cohort: cohort.map(|it| it.identity.address.clone()).collect(),
                 });

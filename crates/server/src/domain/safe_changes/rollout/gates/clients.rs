@@ -140,7 +140,7 @@ impl ClientsGate {
         for (index, config) in sample.configs.iter().enumerate() {
             let input = self.input(sample, config, step);
             let groups = self.baseline.groups.iter().filter(|it| it.config == index);
-            let cohort = groups.flat_map(|it| it.cohort.iter().map(|at| (at, &it.application)));
+            let cohort = groups.flat_map(|it| it.cohort.iter().map(move |at| (at, it)));
             let mut roster = rosters.next().unwrap_or_else(|| ConfigRoster::new(cohort, input));
             roster.record(input);
             self.rosters.push(roster);

@@ -57,7 +57,9 @@ pub(crate) fn plan(
     let is_preflight = mode == CountingMode::Preflight;
     let (mut skipped, mut sides) = (BTreeSet::new(), Vec::new());
     for config in &sample.configs {
-        let own_port = port.filter(|_| !config.has_services());
+        let mut registered = config.clients.iter().filter(|it| it.has_registered);
+        let own_port =
+            port.filter(|_| !registered.any(|it| it.end.is_none() || sample.has_lasted(it)));
         for (application, clients) in sample.applications(config) {
             let (mut updated, mut control) = (Vec::new(), Vec::new());
             let name = application.describe(&sample.namespace);

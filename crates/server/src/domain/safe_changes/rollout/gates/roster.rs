@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use quorate_core::content::Md5;
 use quorate_core::model::gray::RolloutRule;
 
+use super::baseline::ApplicationBaseline;
 use super::sample::{ClientSample, ConfigSample};
 use crate::domain::applications::application::Application;
 use crate::domain::applications::client_identity::ClientIdentity;
@@ -129,21 +130,21 @@ pub(super) struct ConfigRoster {
 impl ConfigRoster {
     /// Creates a roster that expects a baseline's cohort: the address and application of each client.
     pub(super) fn new<'a>(
-        cohort: impl Iterator<Item = (&'a String, &'a Application)>,
+        cohort: impl Iterator<Item = (&'a String, &'a ApplicationBaseline)>,
         input: RosterInput<'_>,
     ) -> Self {
         let mut roster = Self::default();
         // If this leader has missed much of the step, an absent client can have left at any time.
         let is_late = input.previous_ms < input.sample.ago(2 * GRACE);
-        for (address, application) in cohort {
+        for (address, group) in cohort {
             let client = ConfigClient {
                 identity: ClientIdentity::new(address, "", "", ""),
-                application: application.clone(),
+                application: group.application.clone(),
                 connection: None,
                 connected_ms: None,
                 has_listened: true,
                 content: None,
-                has_registered: matches!(application, Application::Service(_)),
+                has_registered: group.registers,
                 instances: Vec::new(),
                 end: is_late
                     .then(|| ClientEnd { kind: EndKind::Unknown, time_ms: input.sample.ago(1) }),

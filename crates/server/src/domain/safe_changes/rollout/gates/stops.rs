@@ -129,13 +129,18 @@ impl<'a> ApplicationClients<'a> {
     fn control(&self, stops: &[&WatchedClient]) -> ClientShare {
         let first_ms = stops.iter().map(|it| self.period(it).end).min().unwrap_or_default();
         let kinds: BTreeSet<_> = stops.iter().map(|it| it.client.end_kind()).collect();
+        // The end of a short run, such as a job, does not explain that of a long one.
+        let are_long = stops.iter().all(|it| self.sample.has_lasted(&it.client));
         let control = only(&self.all, |it| {
             it.received_ms.is_none()
                 && (it.missing_for > 1 || it.client.connected_ms < Some(first_ms))
                 && self.period(it).end + RECENT * self.sample.interval_ms >= first_ms
         });
-        let stopped =
-            only(&control, |it| it.missing_for > 1 && kinds.contains(&it.client.end_kind()));
+        let stopped = only(&control, |it| {
+            it.missing_for > 1
+                && kinds.contains(&it.client.end_kind())
+                && (!are_long || self.sample.has_started(&it.client))
+        });
         ClientShare { affected: stopped.len(), of: control.len() }
     }
 
@@ -148,6 +153,14 @@ impl<'a> ApplicationClients<'a> {
             *at = client.connected_ms.max(*at);
         }
         move |run| latest.get(&*run.client.identity.address) > Some(&Some(self.period(run).end))
+    }
+
+    /// Returns whether a client may have finished its work: it did not lose an instance, and is not
+    /// known to have run for long or to have stopped at the very moment of the change.
+    fn may_be_job(&self, run: &WatchedClient) -> bool {
+        let (client, period) = (&run.client, self.period(run));
+        let is_telling = self.sample.has_lasted(client) || period.end - period.start < MIN_EARLY_MS;
+        !(client.has_registered && is_unclean(run) || client.connection.is_some() && is_telling)
     }
 
     /// Judges the running clients that this step updated, and that stopped at once.
@@ -179,7 +192,10 @@ impl<'a> ApplicationClients<'a> {
         let is_quiet = !is_deploying && self.control(&early).affected == 0;
         let text =
             format!("{count} of {} clients stopped right after receiving the change.", share.of);
-        if is_quiet && has_survivor && !early.iter().all(|it| is_crash(it)) {
+        let is_alone = self.listening().next().is_none() && count == 1;
+        let is_ambiguous =
+            early.iter().any(|it| !is_crash(it) && has_survivor || is_alone && self.may_be_job(it));
+        if is_quiet && is_ambiguous {
             return Some(pause(&text, &early));
         }
         (is_quiet || !has_survivor && self.rounds(&early) > 1)
@@ -198,7 +214,7 @@ impl<'a> ApplicationClients<'a> {
                 && !self.control(stops).is_comparable_to(self.share(stops))
         };
         let has_intact_control = |stops: &[&WatchedClient]| {
-            matches!(self.control(stops), ClientShare { affected: 0, of: 1.. })
+            matches!(self.control(stops), ClientShare { affected: 0, of: 2.. })
         };
         let cannot_start = only(&crashes, |run| {
             let starts = self

@@ -131,6 +131,8 @@ async fn undo_restores_exact_bytes_and_offers_only_harmless_redelivery() {
     operator.as_dev("config publish dev/g/web.yaml --rollout none --wait", "a: 3").await;
     let text = operator.as_dev("rollout revert 1", "").await;
     assert_contains(&text, &["may need a restart: 127.0.9.1."]);
+    let again = "config publish dev/g/web.yaml --rollout standard --dry-run";
+    assert_contains(&operator.as_dev(again, "a: 3").await, &["rollout 1 had the same content"]);
     operator.ok("namespace freeze dev --for 1h").await;
     let frozen = operator.run_as("dev", suggested(&text, REDELIVER), "").await.expect_failure();
     assert_contains(&frozen, &["frozen"]);

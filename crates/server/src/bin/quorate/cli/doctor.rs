@@ -113,6 +113,11 @@ impl DoctorCommand {
             secrets: Mutex::default(),
         };
         // A mistyped namespace would look healthy.
+        if let Some(id) = &self.namespace
+            && let Some(advice) = namespace_check::suggestion(&ctx, id).await
+        {
+            bail!("namespace {id:?} not found. {advice}");
+        }
         let note = async { self.namespace.iter().for_each(|id| seen_namespaces::note(id)) };
         namespace_check::scope(&ctx, note).await;
         let path = format!("/quorate/v1/problems?{}", ctx.namespace_query());

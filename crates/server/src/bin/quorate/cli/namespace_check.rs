@@ -93,6 +93,7 @@ pub(super) async fn suggestion(ctx: &CommandContext, id: &str) -> Option<String>
     let named = all.data.iter().filter(|it| it.display_name.to_lowercase() == lowercase_id);
     let named: Vec<_> = named.map(|it| format!("{:?}", it.id)).collect();
     match all.data.iter().find(|it| it.id.to_lowercase() == lowercase_id) {
+        _ if all.data.iter().any(|it| it.id == id) => None,
         Some(namespace) => Some(format!("IDs are case-sensitive: use the ID {:?}.", namespace.id)),
         None if named.is_empty() => None,
         None => Some(format!("{id:?} is a display name: use the ID {}.", named.join(" or "))),

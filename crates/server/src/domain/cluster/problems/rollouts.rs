@@ -74,7 +74,7 @@ fn problem(rollout: Rollout, now: u64) -> Option<Problem> {
         cause: cause.message.clone(),
         next_step,
         command: Some(format!("quorate rollout show {id}")),
-        time: Some(updated),
+        time: rollout.ended.or(Some(updated)),
         subject: ProblemSubject::Rollout {
             id,
             namespace,

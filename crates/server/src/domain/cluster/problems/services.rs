@@ -125,7 +125,8 @@ fn service_problem(
     let suspect = change.as_ref().map(|it| format!(" {}", it.cause())).unwrap_or_default();
     let subcommand = if instances == 0 || lost > 0 { "events" } else { "get" };
     let is_critical = verdict == ServiceVerdict::Unavailable;
-    let undo = change.as_ref().and_then(SuspectChange::next_step);
+    let is_failure = facts.has_failed_starts || cause != Some(ChangeCause::Deregistered);
+    let undo = change.as_ref().filter(|_| is_failure).and_then(SuspectChange::next_step);
     Some(Problem {
         code: code.to_owned(),
         severity: if is_critical { ProblemSeverity::Critical } else { ProblemSeverity::Warning },

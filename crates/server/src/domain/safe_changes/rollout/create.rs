@@ -124,7 +124,8 @@ pub(crate) async fn create(
         return Err(OperationError::Propose { subject, cause }.into());
     }
     atomic_changes::check(node, &items).await?;
-    let rolled_back_before = warnings::rolled_back_before(node, caller, &items).await;
+    let rolled_back_before =
+        warnings::rolled_back_before(node, caller, &items, digest(&items)).await;
     let decide = |state: &State| -> Result<_, RolloutError> {
         let mut rollout = Rollout { rolled_back_before, ..draft(node, state, &request, &items)? };
         if let Some(earlier) = find_earlier(state, &rollout)? {

@@ -9,7 +9,7 @@ use quorate_raft::node::Node;
 
 use super::progress::RolloutState;
 use super::record::Rollout;
-use super::storage::{self, RolloutPhase};
+use super::storage::{self, RolloutPhase, StoredRollout};
 use crate::auth::{Action, Caller, Read};
 use crate::codec::date::iso8601;
 use crate::domain::config::listener_clients;
@@ -32,11 +32,13 @@ pub(super) async fn collect(node: &Node, caller: &Caller, rollout: &Rollout) -> 
     warnings.chain(rollout.strategy.gates.iter().filter_map(mistyped_placeholder)).collect()
 }
 
-/// Returns the last rollout that was rolled back with one of these contents.
+/// Returns the last rollout that was rolled back with one of these contents, or that was reverted and
+/// has their `digest`.
 pub(super) async fn rolled_back_before(
     node: &Node,
     caller: &Caller,
     items: &[ChangeItem],
+    digest: String,
 ) -> Option<u64> {
     let version = |item: &ChangeItem| match item {
         ChangeItem::Publish(publish) => Some((publish.key.clone(), publish.md5)),
@@ -49,6 +51,7 @@ pub(super) async fn rolled_back_before(
         caller.can(key, Action::Read) && state.config(key).is_none_or(|it| it.md5() != *md5)
     });
     let namespace = new.keys().next()?.namespace().to_owned();
+    let digest = (new.len() == items.len()).then_some(digest);
     let find = move || {
         let own =
             RolloutPhase::Ended.entries(&state).filter(|it| namespace_of(&it.1.value) == namespace);
@@ -56,6 +59,9 @@ pub(super) async fn rolled_back_before(
         own.map(|(id, _)| id).collect::<Vec<_>>().into_iter().rfind(|id| {
             let old = storage::contents(&state, *id).unwrap_or_default();
             old.iter().filter_map(version).any(|(key, md5)| new.get(&key) == Some(&md5))
+                || StoredRollout::find(&state, *id).is_some_and(|it| {
+                    it.rollout.reverted.is_some() && Some(it.rollout.digest) == digest
+                })
         })
     };
     blocking::run(find).await

@@ -219,7 +219,7 @@ mod tests {
             store.insert(id, facts);
         };
         (0..100).for_each(|id| insert(id, "pay", "prod"));
-        (100..5000).for_each(|id| insert(id, "shop", &id.to_string()));
+        (100..5000).for_each(|id| insert(id, "shop", &format!("{id:04}")));
         (5000..10_000).for_each(|id| insert(id, "pay", "test"));
         assert!((0..100).chain([4999, 9999]).all(|id| store.get(id).is_some()));
         assert!(store.0.lock().bytes <= 1 << 20);

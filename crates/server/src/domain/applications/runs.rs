@@ -78,6 +78,26 @@ impl<'a> RoutineRuns<'a> {
         self.0.iter().any(|it| it.ended_like(client))
     }
 
+    /// Returns those of some similar runs that follow another much sooner than these runs ever do.
+    fn off_schedule<'b>(&self, mut clients: Vec<&'b ConfigClient>) -> Vec<&'b ConfigClient> {
+        let gap = |earlier: &ConfigClient, later: &ConfigClient| {
+            let (earlier, start) = (earlier.run()?, later.connected_ms?);
+            start
+                .checked_sub(earlier.start)
+                .filter(|_| earlier.start < start && earlier.end <= start)
+        };
+        let period =
+            self.0.iter().flat_map(|one| self.0.iter().filter_map(|it| gap(one, it))).min();
+        clients.sort_by_key(|it| Reverse(it.connected_ms));
+        clients.truncate(MAX_COMPARED);
+        let is_early = |one: &&ConfigClient| {
+            let mut gaps =
+                clients.iter().filter(|it| it.ended_like(one)).filter_map(|it| gap(it, one));
+            gaps.any(|gap| Some(2 * (gap + SHORTEST_RUN_MS)) < period)
+        };
+        clients.iter().copied().filter(is_early).collect()
+    }
+
     /// Returns whether a running client is young enough to be another of these runs.
     pub(crate) fn may_include(&self, client: &ConfigClient, now_ms: u64) -> bool {
         let age = now_ms.saturating_sub(client.connected_ms.unwrap_or_default());
@@ -105,6 +125,7 @@ impl<'a> ContentStarts<'a> {
         let (registering, listening) =
             (programs(|it| it.has_registered), programs(|it| it.has_listened));
         let (routine, mut starts) = (RoutineRuns::without(md5, clients.clone()), Self::default());
+        let mut explained = Vec::new();
         for client in clients.filter(|it| it.has_started_on(md5)) {
             let registers = registering.contains(&client.program());
             if client.has_registered || client.has_listened && !registers {
@@ -113,11 +134,12 @@ impl<'a> ContentStarts<'a> {
                 match client.end_kind() {
                     None => starts.pending.push(client),
                     Some(EndKind::Moved | EndKind::Replaced) => {}
-                    Some(_) if routine.explain(client) => {}
+                    Some(_) if routine.explain(client) => explained.push(client),
                     Some(_) => starts.failed.push(client),
                 }
             }
         }
+        starts.failed.extend(routine.off_schedule(explained));
         starts
     }
 

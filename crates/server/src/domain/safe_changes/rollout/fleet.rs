@@ -294,10 +294,20 @@ fn gates_stop_harmful_changes_in_a_few_fleets() {
 }
 
 #[test]
+fn job_of_the_same_length_does_not_hide_failed_starts() {
+    assert_eq!(FleetRun::new(20_142, false).run(), FleetOutcome::Paused);
+}
+
+#[test]
+fn deregistered_http_client_is_not_probed() {
+    assert_eq!(FleetRun::new(20_309, false).run(), FleetOutcome::Completed);
+}
+
+#[test]
 #[ignore = "simulation: 1,000 fleets"]
 fn gates_meet_their_goals_in_1000_fleets() {
     // The rules were tuned on lower seeds.
-    let results = simulate(20_000..21_000);
+    let results = simulate(30_000..31_000);
     assert_harm_is_stopped(&results);
     let all = harmless(&results, None);
     assert!(100 * harmless(&results, Some(FleetOutcome::RolledBack)) < all);

@@ -157,9 +157,14 @@ impl ClientSample {
     /// Adds the HTTP clients of an earlier sample that this one lacks. Such a client is not a
     /// listener between two long polls.
     pub(super) fn add_polls_of(&mut self, earlier: &Self) {
+        let since_ms = earlier.ago(1);
         for (config, earlier) in self.configs.iter_mut().zip(&earlier.configs) {
-            let present: BTreeSet<_> =
-                config.listening().map(|it| it.identity.address.clone()).collect();
+            // A client that is known to have ended is not between two polls.
+            let known = config
+                .clients
+                .iter()
+                .filter(|it| it.has_listened && it.end.is_none_or(|end| end.time_ms >= since_ms));
+            let present: BTreeSet<_> = known.map(|it| it.identity.address.clone()).collect();
             for client in earlier.listening().filter(|it| it.connection.is_none()) {
                 let address = &client.identity.address;
                 if let Some(listeners) =

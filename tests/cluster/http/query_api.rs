@@ -204,7 +204,9 @@ async fn check_clients(auth_cluster: &AuthCluster) {
     .await;
     let node = auth_cluster.cluster.client(2).address().to_string();
     let client = json!({"address": "127.0.0.1", "app": "shop", "tag": "", "protocol": "http",
-        "node": node, "md5": md5, "isCurrent": true});
+        "node": node, "md5": md5, "isCurrent": true, "application": "shop", "nameSource": "reported",
+        "clientId": all["clients"][0]["clientId"].as_str().unwrap(),
+        "revision": all["clients"][0]["revision"].as_u64().unwrap()});
     assert_eq!(
         all,
         json!({"total": 1, "current": 1, "silentNodes": 0, "isCut": false,

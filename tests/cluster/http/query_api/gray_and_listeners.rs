@@ -109,7 +109,10 @@ async fn listeners_by_address_span_nodes_and_respect_permissions() {
     assert_eq!(
         all["listeners"][0],
         json!({"namespace": "dev", "group": "g", "dataId": "a", "address": "127.0.0.1", "app": "",
-            "tag": "", "protocol": "http", "node": node, "md5": md5("x"), "isCurrent": true})
+            "tag": "", "protocol": "http", "node": node, "md5": md5("x"), "isCurrent": true,
+            "application": "nacos", "nameSource": "user",
+            "clientId": all["listeners"][0]["clientId"].as_str().unwrap(),
+            "revision": all["listeners"][0]["revision"].as_u64().unwrap()})
     );
     for (user, path, expected) in [
         ("one", path, &["app.yml"][..]),

@@ -412,7 +412,7 @@ async fn rollback(
             RollbackTarget::Revision(Revision(revision))
         }
         (None, Some(id), None) => RollbackTarget::Record(id),
-        _ => return Err(bad("specify exactly one of revision and history, or only redeliver")),
+        _ => return Err(bad("specify exactly one of revision and history")),
     };
     if request.expected_revision.is_some() && !(request.force && request.history.is_some()) {
         return Err(bad("expectedRevision requires history and force"));

@@ -42,6 +42,7 @@ async fn service_is_critical_only_while_callers_get_no_instance() {
     let down = operator.ok("service list --down").await;
     assert!(down.contains("ledger") && !down.contains("shop"), "{down}");
     operator.ok("doctor -n prod").await;
+    operator.ok("namespace create dev").await;
     operator.run("doctor -n DEV", "").await.expect_failure();
     assert_contains(&operator.run("doctor -n dve", "").await.stderr, &["has not been created"]);
     operator.run_as("one", "doctor", "").await.expect_success();

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks the Kubernetes manifests without a cluster. Validates the plain manifests and the rendered
 # chart against the oldest and the newest supported API, compares the default rendering with the
-# plain manifests, and checks that invalid values are rejected.
+# plain manifests, and checks that invalid values are rejected. Uses both Helm 3 and Helm 4.
 #
 #   deploy/kubernetes/check.sh
 #
@@ -85,25 +85,30 @@ check 'restart.sh: only outdated pods' restarts 'quorate-2 quorate-0' < <(pods o
 check 'restart.sh: --all replaces every pod' restarts 'quorate-2 quorate-1 quorate-0' --all < <(pods new:0 new:0 new:0)
 check 'restart.sh: waits for a pod that is missing' restarts 'quorate-2 quorate-1' < <(pods new:40 old:0 old:0)
 
-helm=$(helm_command) || { skip "chart: $helm"; finish; }
-echo "helm $("$helm" version --short)"
+helm3=$(helm_command 3) || { skip "chart: $helm3"; finish; }
+helm4=$(helm_command 4) || { skip "chart: $helm4"; finish; }
 readonly SECRET=(--set clusterSecret.existingSecret=quorate-cluster)
 
 # Helm built from source assumes an old Kubernetes version by default.
 readonly CLUSTER=(--kube-version "${APIS[0]}")
 
-# render NAME [HELM ARGUMENTS]: renders the chart into $scratch/NAME.yaml.
+template() { "$1" template "${release:-quorate}" chart "${CLUSTER[@]}" "${@:2}"; }
+# render NAME [HELM ARGUMENTS]: renders the chart into $scratch/NAME.yaml. Helm 3 and 4 must agree.
 render() {
-  local name=$1
-  shift
-  "$helm" template "${release:-quorate}" chart "${CLUSTER[@]}" "$@" >"$scratch/$name.yaml"
+  template "$helm3" "${@:2}" >"$scratch/$1.yaml" &&
+    template "$helm4" "${@:2}" | diff --ignore-blank-lines "$scratch/$1.yaml" -
 }
 renders() { render "$@" && for api in "${APIS[@]}"; do valid "$api" "$scratch/$1.yaml" || return; done; }
 manifests_match() { "$python" compare.py "$@"; }
 contains() { grep -q -e "$1" "$scratch/$2.yaml" || { echo "$2.yaml does not contain $1"; return 1; }; }
 lacks() { ! grep -q -e "$1" "$scratch/$2.yaml" || { echo "$2.yaml contains $1"; return 1; }; }
 
-check 'chart: lint' "$helm" lint --strict chart "${CLUSTER[@]}" "${SECRET[@]}"
+for helm in "$helm3" "$helm4"; do
+  version=$("$helm" version --short)
+  check "chart: lint, Helm $version" "$helm" lint --strict chart "${CLUSTER[@]}" "${SECRET[@]}"
+  check "chart: managed clusters and the values of chart 0.4.0, Helm $version" \
+    env HELM="$helm" "$python" ../../tests/kubernetes/rendering.py
+done
 check 'chart: default rendering' renders default "${SECRET[@]}"
 check 'chart: default rendering = plain manifests' manifests_match "$scratch/default.yaml" quorate.yaml
 check 'chart: with network policy' renders policy "${SECRET[@]}" --set networkPolicy.enabled=true
@@ -120,32 +125,7 @@ difference() {
 }
 check 'chart: the comparison finds a difference' difference
 
-cat >"$scratch/values.yaml" <<'VALUES'
-image: {name: example.invalid/quorate, tag: "1.2", pullPolicy: Always, pullSecrets: [{name: pull}]}
-replicas: 5
-clusterSecret: {value: "0123456789abcdef"}
-settings: {log: "info,quorate_raft=debug", max_held_polls: 200000, snapshot_every_bytes: 1GiB}
-listenHost: "[::]"
-storage: {size: 50Gi, className: fast}
-resources: {requests: {cpu: "2", memory: 4Gi}, limits: {memory: 4Gi}}
-service: {type: LoadBalancer, annotations: {example.invalid/internal: "true"}}
-networkPolicy: {enabled: true}
-mcpRegistry: {namespaces: [approved, public]}
-scaleDown: {job: always}
-podAnnotations: {prometheus.io/scrape: "true"}
-nodeSelector: {disk: ssd}
-tolerations: [{key: dedicated, operator: Exists}]
-priorityClassName: important
-upgrade: {holdFeatureLevel: true, timeoutSeconds: 600, minReadySeconds: 10, podAnnotations: {sidecar.istio.io/inject: "false"}}
-tls: {existingSecret: certificate}
-backup: {url: "s3://backups/quorate", s3Endpoint: "https://s3.example.invalid", existingSecret: s3}
-encryption: {existingSecret: keys}
-restore: {from: "s3://backups/quorate", before: "2026-03-01 14:30 +08:00", clusterId: 00000000000000ab}
-extraVolumes: [{name: ldap, secret: {secretName: ldap}}]
-extraVolumeMounts: [{name: ldap, mountPath: /run/secrets/ldap}]
-ingress: {enabled: true, host: "*.example.invalid", className: nginx, tlsSecret: console, annotations: {a: b}}
-VALUES
-check 'chart: every value set' renders all --values "$scratch/values.yaml"
+check 'chart: every value of chart 0.4.0 set' renders all --values ../../tests/kubernetes/values-0.4.0.yaml
 check 'chart: integers are rendered as integers' contains '^    max_held_polls = 200000$' all
 check 'chart: three initial members with five replicas' \
   contains 'value: quorate-0.quorate-peers:7848,quorate-1.quorate-peers:7848,quorate-2.quorate-peers:7848$' all
@@ -184,7 +164,8 @@ no_fixed_names() {
 }
 check 'chart: the default release name is not hard-coded' no_fixed_names
 
-must_reject() { check "chart: rejects $1" rejected "$2" render rejected "${@:3}"; }
+both_reject() { rejected "$1" template "$helm3" "${@:2}" && rejected "$1" template "$helm4" "${@:2}"; }
+must_reject() { check "chart: rejects $1" both_reject "${@:2}"; }
 must_reject 'no secret' 'clusterSecret: required'
 must_reject 'two secrets' 'not both' "${SECRET[@]}" --set clusterSecret.value=0123456789abcdef
 must_reject 'a short secret' 'clusterSecret.value' --set clusterSecret.value=short
@@ -205,6 +186,11 @@ must_reject 'two sources of a restore' 'not both' "${SECRET[@]}" --set restore.f
 must_reject 'a survivor without its cluster' 'restore.clusterId' "${SECRET[@]}" --set restore.survivor=quorate-0
 must_reject 'an unknown survivor' 'not a pod' "${SECRET[@]}" --set restore.survivor=quorate-3,restore.clusterId=00000000000000ab
 must_reject 'two key files' 'cannot be combined' "${SECRET[@]}" --set encryption.existingSecret=a,settings.encryption_key_file=b
+must_reject 'a node port on a ClusterIP Service' 'requires service.type' "${SECRET[@]}" --set service.nodePort=30848
+must_reject 'a node port that leaves none for gRPC' 'nodePort' "${SECRET[@]}" --set service.type=NodePort,service.nodePort=64536
+must_reject 'a variable that the chart sets' 'sets QUORATE_PEERS' "${SECRET[@]}" --set 'extraEnv[0].name=QUORATE_PEERS'
+must_reject 'a label of the selector' 'app.kubernetes.io/name' "${SECRET[@]}" --set 'podLabels.app\.kubernetes\.io/name=a'
+must_reject 'an unknown affinity' 'antiAffinity' "${SECRET[@]}" --set affinity.antiAffinity.a=b
 must_reject 'an unknown value' 'replica' "${SECRET[@]}" --set replica=3
 release=$(printf 'a%.0s' {1..45})
 must_reject 'a long name' 'longer than 40' "${SECRET[@]}"

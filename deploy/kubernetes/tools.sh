@@ -1,5 +1,5 @@
 # Installs missing tools outside the source tree, each with its own package manager. Sourced by
-# check.sh and tests/pods/run.
+# check.sh and tests/kubernetes/run.
 #
 # The tools are stored in ci-tools/kubernetes under CARGO_TARGET_DIR (default: target).
 
@@ -20,21 +20,24 @@ python_with_schemas() {
   echo "$python"
 }
 
-# Prints the path of Helm, or an error. If Helm is missing, installs a package or builds it from
-# source.
+# helm_command MAJOR: prints the path of Helm 3 or 4, or an error. If it is missing, installs a package
+# or builds it from source.
 helm_command() {
-  local version=v3.22.0 helm
-  helm=$(command -v helm) && { echo "$helm"; return; }
-  helm=$tools/conda/bin/helm
-  if [ ! -x "$helm" ] && command -v micromamba >/dev/null; then
-    timeout 120 micromamba create -y -q -p "$tools/conda" -c conda-forge kubernetes-helm=3 >"$tools/helm.log" 2>&1
+  local prefix=$tools/helm-$1 package version
+  case $1 in
+    3) package=3 version=v3.22.0 ;;
+    4) package=4.2 version=v4.2.0 ;;
+    *) echo "unknown Helm version $1; use 3 or 4"; return 1 ;;
+  esac
+  [[ $(helm version --short 2>/dev/null) != "v$1."* ]] || { command -v helm; return; }
+  if [ ! -x "$prefix/bin/helm" ] && command -v micromamba >/dev/null; then
+    timeout 120 micromamba create -y -q -p "$prefix" -c conda-forge "kubernetes-helm=$package" >"$tools/helm.log" 2>&1
   fi
-  [ -x "$helm" ] || helm=$tools/bin/helm
-  if [ ! -x "$helm" ]; then
-    command -v go >/dev/null || { echo 'no helm, and no go to build one'; return 1; }
-    GOBIN=$tools/bin GOFLAGS="${HELM_GOFLAGS:-}" \
-      timeout "${HELM_BUILD_SECONDS:-1200}" nice -n 10 go install "helm.sh/helm/v3/cmd/helm@$version" \
+  if [ ! -x "$prefix/bin/helm" ]; then
+    command -v go >/dev/null || { echo "no Helm $1, and no go to build it"; return 1; }
+    GOBIN=$prefix/bin GOFLAGS="${HELM_GOFLAGS:-}" \
+      timeout "${HELM_BUILD_SECONDS:-1200}" nice -n 10 go install "helm.sh/helm/v$1/cmd/helm@$version" \
       >"$tools/helm.log" 2>&1 || { echo "helm $version: $(tail -n 1 "$tools/helm.log")"; return 1; }
   fi
-  echo "$helm"
+  echo "$prefix/bin/helm"
 }

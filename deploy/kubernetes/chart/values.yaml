@@ -1,4 +1,5 @@
 # Default values. See docs/deployment/kubernetes.md.
+# A parent chart may also set `enabled`, for the condition of its dependency.
 
 image:
   # The image built by deploy/build-image.sh. Push it to your registry and set its name here, or
@@ -11,7 +12,7 @@ image:
 
 # Number of nodes: 3, 5 or 7. The first three bootstrap the cluster, and the others join automatically.
 # When you lower the number, the chart removes the members first (see scaleDown).
-# 0 stops the cluster, and keeps its members and volumes.
+# 0 stops the cluster, and keeps its members and volumes. Never use `kubectl scale` on a release.
 replicas: 3
 
 # The secret shared by all nodes, at least 16 bytes. Set either existingSecret or value. The chart
@@ -51,6 +52,9 @@ resources:
 service:
   # ClusterIP, NodePort or LoadBalancer.
   type: ClusterIP
+  # Node port for HTTP, such as 30848. gRPC gets this port + 1000, where Nacos clients expect it.
+  # With 0, Kubernetes chooses two unrelated ports.
+  nodePort: 0
   annotations: {}
 
 # The read-only MCP Registry API, on port 9080 of the Service NAME-mcp-registry. It has no authentication.
@@ -146,6 +150,10 @@ serviceAccountName: ""
 extraVolumes: []
 extraVolumeMounts: []
 
+# Additional environment variables of the server and the restore container, such as HTTPS_PROXY, as
+# [{name: ..., value: ...}] or with valueFrom.
+extraEnv: []
+
 # Exposes the console and the HTTP API. gRPC clients need the Service.
 ingress:
   enabled: false
@@ -166,6 +174,19 @@ prometheusRule:
   enabled: false
   labels: {}
 
+# Security contexts of all pods, including the hooks. A value replaces the whole default:
+#   {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532,
+#    fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}
+# Keep fsGroup, which gives access to the volume and the Secrets, unless the platform assigns one.
+podSecurityContext: {}
+#   {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+containerSecurityContext: {}
+
+# Unless you set podAntiAffinity, the servers prefer separate hosts. The hooks use only nodeAffinity.
+affinity: {}
+
+# Labels of all pods, including the hooks.
+podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

@@ -29,6 +29,9 @@ spec:
     metadata:
       labels:
         {{- include "quorate.hookLabels" . | nindent 8 }}
+        {{- with .root.Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       {{- with .root.Values.upgrade.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
@@ -44,6 +47,12 @@ spec:
       {{- with .root.Values.nodeSelector }}
       nodeSelector:
         {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- /* With the servers' anti-affinity, a hook would need a host without a server. */}}
+      {{- with get (.root.Values.affinity | default dict) "nodeAffinity" }}
+      affinity:
+        nodeAffinity:
+          {{- toYaml . | nindent 10 }}
       {{- end }}
       {{- with .root.Values.tolerations }}
       tolerations:

@@ -63,8 +63,12 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end }}
 {{ end -}}
 
-{{/* Security context shared by all pods of the chart. */}}
+{{/* Security contexts of all pods and containers. The defaults are not in values.yaml, because
+`--reuse-values` does not read that file, and removing a key from it would take a null. */}}
 {{- define "quorate.podSecurity" -}}
+{{- with .Values.podSecurityContext -}}
+{{- toYaml . -}}
+{{- else -}}
 runAsNonRoot: true
 runAsUser: 65532
 runAsGroup: 65532
@@ -73,12 +77,17 @@ fsGroupChangePolicy: OnRootMismatch
 seccompProfile:
   type: RuntimeDefault
 {{- end -}}
+{{- end -}}
 
 {{- define "quorate.containerSecurity" -}}
+{{- with .Values.containerSecurityContext -}}
+{{- toYaml . -}}
+{{- else -}}
 allowPrivilegeEscalation: false
 readOnlyRootFilesystem: true
 capabilities:
   drop: [ALL]
+{{- end -}}
 {{- end -}}
 
 {{- define "quorate.secretVolume" -}}

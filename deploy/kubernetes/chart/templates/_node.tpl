@@ -1,5 +1,16 @@
 {{/* The environment of the server and of the restore container. */}}
 {{- define "quorate.nodeEnv" -}}
+{{- $managed := include "quorate.managedEnv" . -}}
+{{- $managed -}}
+{{- range .Values.extraEnv -}}
+{{- if contains (printf "- name: %s\n" .name) $managed -}}
+{{- fail (printf "extraEnv: the chart sets %s; remove it" .name) -}}
+{{- end -}}
+{{- list . | toYaml | nindent 0 -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "quorate.managedEnv" -}}
 {{- $name := include "quorate.name" . -}}
 - name: POD_NAME
   valueFrom:

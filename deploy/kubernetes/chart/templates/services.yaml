@@ -29,13 +29,17 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
+  {{- $nodePort := int .Values.service.nodePort }}
+  {{- if and $nodePort (eq .Values.service.type "ClusterIP") }}
+  {{- fail "service.nodePort: requires service.type NodePort or LoadBalancer" }}
+  {{- end }}
   selector:
     {{- include "quorate.selector" . | nindent 4 }}
   ports:
-    - {name: http, port: 8848, targetPort: http{{ if .Values.tls.existingSecret }}, appProtocol: tcp{{ end }}}
+    - {name: http, port: 8848, targetPort: http{{ if .Values.tls.existingSecret }}, appProtocol: tcp{{ end }}{{ with $nodePort }}, nodePort: {{ . }}{{ end }}}
     # Nacos clients expect gRPC at the HTTP port + 1000. `appProtocol` keeps a service mesh from
     # pooling their connections.
-    - {name: grpc, port: 9848, targetPort: grpc, appProtocol: tcp}
+    - {name: grpc, port: 9848, targetPort: grpc, appProtocol: tcp{{ with $nodePort }}, nodePort: {{ add . 1000 }}{{ end }}}
 {{- if .Values.mcpRegistry.namespaces }}
 ---
 # The MCP Registry API has no authentication, so a client Service of type LoadBalancer must not expose it.

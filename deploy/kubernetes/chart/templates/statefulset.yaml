@@ -26,6 +26,9 @@ spec:
     metadata:
       labels:
         {{- include "quorate.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations:
         # Nodes read settings only at startup. The checksum marks pods as outdated when settings change.
         checksum/settings: {{ include "quorate.settings" . | sha256sum }}
@@ -62,6 +65,10 @@ spec:
       securityContext:
         {{- include "quorate.podSecurity" . | nindent 8 }}
       affinity:
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if not (hasKey (.Values.affinity | default dict) "podAntiAffinity") }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
@@ -70,6 +77,7 @@ spec:
                 labelSelector:
                   matchLabels:
                     {{- include "quorate.selector" . | nindent 20 }}
+        {{- end }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone

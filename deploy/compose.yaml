@@ -50,7 +50,8 @@ services:
     healthcheck:
       disable: true
     # At /data, a new volume gets the nodes' user as its owner.
-    volumes: [".:/deploy", "secrets:/data"]
+    # `z` relabels this directory, because SELinux would otherwise deny the container access.
+    volumes: [".:/deploy:z", "secrets:/data"]
 
   node-1:
     <<: *node

@@ -70,7 +70,7 @@ restarts() {
   shift
   rm -f "$state.log"
   cat >"$state"
-  PAUSE=0 KUBECTL="$python ../../tests/pods/kubectl.py $state" timeout 60 ./restart.sh "$@" || return
+  PAUSE=0 KUBECTL="$python ../../tests/kubernetes/fake_kubectl.py $state" timeout 60 ./restart.sh "$@" || return
   [ "$(paste -sd ' ' "$state.log" 2>/dev/null)" = "$expected" ] || { cat "$state.log"; return 1; }
 }
 pods() {

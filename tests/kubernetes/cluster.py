@@ -17,7 +17,7 @@ NODE_ADDRESS = "10.244.0.1"
 POD_NETWORK = "10.244.0.0/24"
 SERVICE_NETWORK = "10.96.0.0/24"
 DNS_TTL_SECONDS = 5
-VOLUMES = 40
+VOLUMES = 50
 
 # The kubelet sets these for the whole kernel unless they already have the values that it expects.
 KERNEL_SETTINGS = {

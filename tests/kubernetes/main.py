@@ -11,13 +11,17 @@ import scenarios
 from cluster import Cluster
 from commands import run
 from images import import_image
+from outages import outages
 from recovery import recovery
 from rollouts import rollouts
+from upgrade import upgrade
 
 SCENARIOS = {
     "chart": scenarios.chart,
     "tls": scenarios.tls,
     "manifests": scenarios.manifests,
+    "outages": outages,
+    "upgrade": upgrade,
     "recovery": recovery,
     "rollouts": rollouts,
 }
@@ -29,6 +33,8 @@ def main() -> int:
     if unknown := set(names) - set(SCENARIOS):
         print(f"unknown scenarios {sorted(unknown)}; choose from {list(SCENARIOS)}")
         return 2
+    helm = run("helm", "version", "--short").strip()
+    print(f"Helm {helm}")
     cluster = Cluster(Path(scratch), cgroup)
     cluster.start()
     tags = [f"docker.io/library/quorate:{tag}" for tag in ("local", "next")]
@@ -45,7 +51,7 @@ def main() -> int:
             print(run("kubectl", "events", f"--namespace={name}", "--types=Warning")[-3000:])
             # The node has too little CPU for the requests of two installations.
             run("kubectl", "delete", "namespace", name)
-    print(f"kubernetes scenarios: {len(names) - failed} passed, {failed} failed")
+    print(f"kubernetes scenarios with Helm {helm}: {len(names) - failed} passed, {failed} failed")
     return 1 if failed else 0
 
 

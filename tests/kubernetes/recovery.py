@@ -15,6 +15,7 @@ from scenarios import CHART, VALUES, failed_upgrade, step
 DESTINATION = "s3://backups/quorate"
 S3_PORT = 8333
 UPGRADE = ("upgrade", "quorate", CHART, "--reset-then-reuse-values")
+START = (*UPGRADE, "--set=replicas=3")
 
 
 @contextmanager
@@ -57,7 +58,7 @@ def assert_serves(release: Release, content: str) -> None:
 
 def stop_and_lose(release: Release, *ordinals: int) -> None:
     """Scales to zero, and deletes the volumes of some pods."""
-    release.kubectl("scale", "statefulset", "quorate", "--replicas=0")
+    release.helm(*UPGRADE, "--set=replicas=0")
     wait_for("all pods to stop", lambda: not release.pods())
     for ordinal in ordinals:
         release.kubectl("delete", "pvc", f"data-quorate-{ordinal}")
@@ -96,18 +97,17 @@ def recovery(cluster: Cluster) -> None:
             original = cluster_id(release)
             publish(release, "after the backup")
             stop_and_lose(release)
-            release.helm(*UPGRADE, "--set=replicas=0")
-            release.helm(*UPGRADE, "--set=replicas=3")
+            release.helm(*START)
             assert_serves(release, "after the backup")
             assert cluster_id(release) == original
         with step("recovery: all volumes are lost, and the wrong key fails the restore"):
             stop_and_lose(release, 0, 1, 2)
-            failed_upgrade(release, f"--set=restore.from={DESTINATION},encryption.existingSecret=wrong-keys")
+            failed_upgrade(release, f"--set=replicas=3,restore.from={DESTINATION},encryption.existingSecret=wrong-keys")
             log = release.kubectl("logs", "job/quorate-restart")
             assert '"k1" in the key file is wrong' in log, log
         with step("recovery: the restore has the state hash of the backup"):
             stop_and_lose(release, 0, 1, 2)
-            release.helm(*UPGRADE, f"--set=restore.from={DESTINATION},encryption.existingSecret=quorate-keys")
+            release.helm(*START, f"--set=restore.from={DESTINATION},encryption.existingSecret=quorate-keys")
             log = restore_log(release, "quorate-0")
             assert f"state hash {backup['stateHash']}" in log and "Still needs attention" in log, log
             assert_serves(release, "in the backup")
@@ -117,11 +117,12 @@ def recovery(cluster: Cluster) -> None:
             publish(release, "after the restore")
             assert_serves(release, "after the restore")
             stop_and_lose(release, 0, 2)
-            release.kubectl("scale", "statefulset", "quorate", "--replicas=3")
+            # The restart hook would wait for a quorum.
+            release.helm(*START, "--no-hooks")
             wait_for("the decision", lambda: "not restored: quorate-1." in restore_log(release, "quorate-0"))
         with step("recovery: the survivor of two lost volumes becomes the new cluster"):
             stop_and_lose(release, 0, 2)
-            release.helm(*UPGRADE, f"--set-string=restore.from=,restore.survivor=quorate-1,restore.clusterId={restored}")
+            release.helm(*START, f"--set-string=restore.from=,restore.survivor=quorate-1,restore.clusterId={restored}")
             assert "recovered revision" in restore_log(release, "quorate-1")
             assert_serves(release, "after the restore")
         with step("recovery: restarting the survivor and removing the values keep the cluster"):

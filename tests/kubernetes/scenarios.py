@@ -182,7 +182,9 @@ def manifests(_cluster: Cluster) -> None:
         with step("manifests: scale to 5 and back to 3"):
             release.kubectl("scale", "statefulset", "quorate", "--replicas=5")
             release.wait_until_healthy(5)
-            release.quorate("cluster", "remove", "quorate-4.quorate-peers:7848", "quorate-3.quorate-peers:7848")
+            leaving = ("quorate-4.quorate-peers:7848", "quorate-3.quorate-peers:7848")
+            for _ in range(2):  # The removal can be repeated.
+                release.quorate("cluster", "remove", "--if-present", *leaving)
             release.kubectl("scale", "statefulset", "quorate", "--replicas=3")
             release.kubectl("delete", "pvc", "data-quorate-4", "data-quorate-3")
             release.wait_until_healthy(3)

@@ -1,6 +1,6 @@
 """A fake kubectl for deploy/kubernetes/restart.sh that simulates a StatefulSet of three pods.
 
-Usage: kubectl.py STATE COMMAND...
+Usage: fake_kubectl.py STATE COMMAND...
 
 The file STATE stores the pods between calls. An evicted pod returns with the new revision on
 the third call. As with the PodDisruptionBudget, an eviction is rejected while another pod is

@@ -1,0 +1,45 @@
+"""An upgrade from the chart and the binary of release 0.4.0."""
+
+from cluster import Cluster
+from images import import_image
+from recovery import UPGRADE, assert_serves, publish
+from release import Release
+from scenarios import CHART, VALUES, assert_replaced, step
+
+RELEASED_CHART = "tests/kubernetes/chart-0.4.0.tgz"
+NEW_VALUES = {
+    "service": {"type": "NodePort", "nodePort": 30848},
+    "podLabels": {"team": "platform"},
+    "extraEnv": [{"name": "NO_PROXY", "value": ".svc"}],
+}
+
+
+def upgrade(cluster: Cluster) -> None:
+    """A release that is upgraded, rolled back and upgraded again under load, and keeps its members."""
+    import_image(cluster.scratch / "released" / "image", ["docker.io/library/quorate:released"], "/quorate")
+    release = Release("upgrade")
+    with step("upgrade: install chart 0.4.0"):
+        release.helm("install", "quorate", RELEASED_CHART, *VALUES, "--set=image.tag=released")
+        release.wait_until_healthy(3)
+        publish(release, "before the upgrade")
+        members = {it["id"] for it in release.members()}
+    with step("upgrade: the new chart with the old values replaces no pod"):
+        before = release.pod_ids()
+        release.helm("upgrade", "quorate", CHART, "--reuse-values")
+        assert release.pod_ids() == before
+    with release.under_load():
+        with step("upgrade: the new image, with the feature level held"):
+            release.helm(*UPGRADE, "--set=image.tag=local,upgrade.holdFeatureLevel=true")
+            assert_replaced(release, before, "local")
+        with step("upgrade: helm rollback returns to the old chart and image"):
+            before = release.pod_ids()
+            release.helm("rollback", "quorate", "1")
+            assert_replaced(release, before, "released")
+        with step("upgrade: the new chart, image and values at once"):
+            before = release.pod_ids()
+            release.helm(*UPGRADE, "--set=image.tag=local", f"--values={cluster.write('upgrade.json', NEW_VALUES)}")
+            assert_replaced(release, before, "local")
+            assert [it["nodePort"] for it in release.get("service", "quorate")["spec"]["ports"]] == [30848, 31848]
+    assert_serves(release, "before the upgrade")
+    assert {it["id"] for it in release.members()} == members
+    release.helm("uninstall", "quorate")

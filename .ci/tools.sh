@@ -40,6 +40,10 @@ need() {
   for tool; do
     case $tool in
       actionlint) conda_tool actionlint || GOBIN=$tools/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.7 ;;
+      arm64)
+        debian_tool qemu-aarch64 qemu-user && debian_tool aarch64-linux-gnu-objcopy binutils-aarch64-linux-gnu &&
+          { [ -e /usr/aarch64-linux-gnu/lib/libc.so.6 ] || exclusively apt apt_install libc6-arm64-cross; }
+        ;;
       cargo-deny) conda_tool cargo-deny || cargo_tool cargo-deny 0.20.2 ;;
       cargo-fuzz) cargo_tool cargo-fuzz 0.13.2 ;;
       clippy) cargo clippy --version >/dev/null 2>&1 || rustup component add clippy ;;

@@ -4,13 +4,19 @@
 #
 #   deploy/build-binary.sh       builds the working tree
 #   deploy/build-binary.sh URL   builds the last commit of a Git repository, with `cargo install --git`
+#
+# QUORATE_ARCH   x86_64 or aarch64 (default: that of this host). For the other architecture, see
+#                "Build for another architecture" in docs/getting-started/install.md.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+. deploy/architecture.sh
 . deploy/zig.sh
 target=${CARGO_TARGET_DIR:-target}
-triple=$(rustc -vV | sed -n 's/^host: //p')
+[[ ${QUORATE_ARCH:=$(uname -m)} =~ ^(x86_64|aarch64)$ ]] ||
+  { echo "build-binary: QUORATE_ARCH is \"$QUORATE_ARCH\", but must be x86_64 or aarch64" >&2; exit 2; }
+triple=$QUORATE_ARCH-unknown-linux-gnu
 directory=$target/$triple/dist
-zig_target=${triple%%-*}-linux-gnu.2.28
+zig_target=$QUORATE_ARCH-linux-gnu.2.28
 
 compile_with_zig "$triple" "$zig_target"
 # With an explicit --target, build scripts and macros keep the host's linker.
@@ -27,5 +33,6 @@ else
   binary=$directory/quorate
   cargo build -p quorate-server --bin quorate "${options[@]}" >&2
 fi
-"$binary" --version >/dev/null
+select_architecture "$binary"
+"${emulator[@]}" "$binary" --version >/dev/null
 printf '%s\n' "$binary"

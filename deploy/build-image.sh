@@ -6,11 +6,12 @@
 #
 # QUORATE_IMAGE    image name (default quorate:local)
 # QUORATE_PROFILE  Cargo profile: dev, release or dist (default dist)
-# QUORATE_BINARY   existing binary to use instead of building one
+# QUORATE_BINARY   existing binary to use instead of building one, also of another architecture
 # QUORATE_STAGE    directory for the build context (default deploy/stage)
 # QUORATE_STAGE_ONLY   only prepare the build context, without calling Docker
 set -euo pipefail
 cd "$(dirname "$0")/.."
+. deploy/architecture.sh
 image=${QUORATE_IMAGE:-quorate:local}
 stage=${QUORATE_STAGE:-deploy/stage}
 
@@ -26,21 +27,26 @@ if [ -z "$binary" ]; then
   binary=${CARGO_TARGET_DIR:-target}/${profile/dev/debug}/quorate
 fi
 
+select_architecture "$binary"
 rm -rf "$stage"
 # The container's user must be able to read the image, whatever the caller's umask.
 umask 022
 mkdir -p "$stage/image/etc" "$stage/data"
 # The image has no symbols. build-packages.sh provides them as a separate file.
-objcopy --strip-all "$binary" "$stage/image/quorate"
+"${binutils}objcopy" --strip-all "$binary" "$stage/image/quorate"
 chmod 755 "$stage/image/quorate"
 # Resolve names with /etc/hosts and then DNS. The container engine mounts hosts and resolv.conf.
 echo 'hosts: files dns' >"$stage/image/etc/nsswitch.conf"
 # Copy the loader and the shared libraries. Before 2.34, glibc also loads two libraries to resolve names.
-for path in $(ldd "$binary" | grep -o '/[^ ]*'); do
-  install -D "$path" "$stage/image$path"
+list_libraries=(ldd)
+[ -z "$sysroot" ] || list_libraries=("${emulator[@]}" -E LD_TRACE_LOADED_OBJECTS=1)
+libraries=$("${list_libraries[@]}" "$binary") || true # A static binary has none.
+! grep 'not found' <<<"$libraries" >&2 || { log "$binary needs a library that is not installed"; exit 1; }
+for path in $(grep -o '/[^ ]*' <<<"$libraries"); do
+  install -D "$sysroot$path" "$stage/image$path"
   [[ $path == */libc.so.6 ]] || continue
   for resolver in "${path%/*}"/libnss_{files,dns}.so.2; do
-    [ ! -e "$resolver" ] || install -D "$resolver" "$stage/image$resolver"
+    [ ! -e "$sysroot$resolver" ] || install -D "$sysroot$resolver" "$stage/image$resolver"
   done
 done
 
@@ -58,5 +64,5 @@ make_secret deploy/first-password 12
 
 # Use only the Dockerfile's last stage, so that Docker does not pull the builder image.
 sed -n '/^FROM scratch/,$p' deploy/Dockerfile | sed 's/ --from=build//' >"$stage/Dockerfile"
-docker build --quiet --tag "$image" "$stage" >/dev/null
+docker build --quiet ${sysroot:+--platform "linux/$architecture"} --tag "$image" "$stage" >/dev/null
 log "built $image ($(docker image inspect --format '{{.Size}}' "$image") bytes)"

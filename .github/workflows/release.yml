@@ -25,22 +25,12 @@ jobs:
           python3 -m venv "$RUNNER_TEMP/zig"
           "$RUNNER_TEMP/zig/bin/pip" install ziglang==0.13.0
           echo "$RUNNER_TEMP"/zig/lib/python3*/site-packages/ziglang >>"$GITHUB_PATH"
-      - name: Build the binary
+      - name: Build and check the archives, the package and the image
+        env:
+          RUSTUP_TOOLCHAIN: "1.95"
         run: |
-          rustup toolchain install 1.95 --profile minimal
-          binary=$(RUSTUP_TOOLCHAIN=1.95 deploy/build-binary.sh)
-          echo "QUORATE_BINARY=$binary" >>"$GITHUB_ENV"
-      - name: Check that the tag matches the version
-        run: test "$("$QUORATE_BINARY" --version)" = "quorate ${GITHUB_REF_NAME#v}"
-      - name: Check and build the packages
-        run: deploy/packages/check.sh && deploy/build-packages.sh dist
-      - name: Build the image
-        run: |
-          version=${GITHUB_REF_NAME#v}
-          QUORATE_IMAGE="quorate:$version" deploy/build-image.sh
-          docker run --rm "quorate:$version" --version
-          docker save "quorate:$version" | gzip >"dist/quorate-$version-image-$(uname -m).tar.gz"
-        shell: bash
+          rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+          deploy/build-release.sh "$GITHUB_REF_NAME" dist
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.runner }}

@@ -7,6 +7,7 @@
 # GLIBC_SYSROOT    directory with glibc 2.28 in lib64, to run the binary with
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+. deploy/architecture.sh
 work=$(mktemp -d)
 node=
 trap '[ -z "$node" ] || kill "$node" 2>/dev/null; rm -rf "$work"' EXIT
@@ -18,18 +19,17 @@ fail() {
 deploy/build-packages.sh "$work/out" >/dev/null
 mkdir "$work/tar"
 tar -C "$work/tar" --strip-components 1 -xzf "$(ls "$work"/out/*64.tar.gz)"
-"$work/tar/quorate" --version || fail 'the binary of the tarball does not run'
+select_architecture "$work/tar/quorate"
+"${emulator[@]}" "$work/tar/quorate" --version || fail 'the binary of the tarball does not run'
 names=$(readelf -p .gnu_debuglink "$work/tar/quorate")
 [[ $names == *quorate.debug* ]] || fail 'the binary has no debug link'
-glibc=$(objdump -p "$work/tar/quorate" | sed -n 's/.* GLIBC_//p' | sort -V | tail -n 1)
+glibc=$("${binutils}objdump" -p "$work/tar/quorate" | sed -n 's/.* GLIBC_//p' | sort -V | tail -n 1)
 printf '%s\n' "$glibc" 2.28 | sort -CV ||
   fail "the binary needs glibc $glibc, but must run with 2.28; build it with deploy/build-binary.sh"
 # If any symbol pulls in zig's runtime library, its slow memcpy replaces that of glibc.
-grep -q ' U memcpy@' <(nm -D "$work/tar/quorate") || fail 'the binary does not use the memcpy of glibc'
+grep -q ' U memcpy@' <("${binutils}nm" -D "$work/tar/quorate") || fail 'the binary does not use the memcpy of glibc'
 if [ -n "${GLIBC_SYSROOT:-}" ]; then
-  printf '#!/usr/bin/env bash\nLD_BIND_NOW=1 exec %q --library-path %q %q "$@"\n' \
-    "$GLIBC_SYSROOT/lib64/ld-2.28.so" "$GLIBC_SYSROOT/lib64" "$work/tar/quorate" >"$work/with-glibc"
-  chmod +x "$work/with-glibc"
+  write_launcher "$work/with-glibc" "$work/tar/quorate" "$GLIBC_SYSROOT"
   .ci/smoke "$work/with-glibc" || fail 'the binary does not work with glibc 2.28'
   echo 'packages: the binary works with glibc 2.28'
 fi
@@ -48,17 +48,19 @@ if command -v systemd-analyze >/dev/null; then
   errors=$(systemd-analyze verify --recursive-errors=no "$work/quorate.service" 2>&1) || fail "$errors"
 fi
 # Use the packaged settings, except for the data directory and the port.
-"$root/usr/bin/quorate" serve --config "$root/etc/quorate/quorate.toml" --data-dir "$work/data" \
+quorate=("${emulator[@]}" "$root/usr/bin/quorate")
+"${quorate[@]}" serve --config "$root/etc/quorate/quorate.toml" --data-dir "$work/data" \
   --http-listen 127.0.0.1:0 --grpc-listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 >"$work/log" 2>&1 &
 node=$!
 for ((tried = 0; tried < 100; tried++)); do
-  "$root/usr/bin/quorate" health --data-dir "$work/data" >/dev/null 2>&1 && break
+  "${quorate[@]}" health --data-dir "$work/data" >/dev/null 2>&1 && break
   kill -0 "$node" 2>/dev/null || break
   sleep 0.1
 done
-"$root/usr/bin/quorate" health --data-dir "$work/data" || fail "$(cat "$work/log")"
-# The systemd test needs root and namespaces, which a container may not provide.
-if [ "$(stat -f -c %T /)" != overlayfs ] && [ -x /lib/systemd/systemd ] && unshare --mount --pid --fork true; then
+"${quorate[@]}" health --data-dir "$work/data" || fail "$(cat "$work/log")"
+# The systemd test needs a native binary, and root and namespaces, which a container may not provide.
+if [ -z "$sysroot" ] && [ "$(stat -f -c %T /)" != overlayfs ] && [ -x /lib/systemd/systemd ] &&
+  unshare --mount --pid --fork true; then
   deploy/packages/systemd.sh "$work"/out/quorate_*.deb
 fi
 echo 'packages: the tarball and the .deb passed'

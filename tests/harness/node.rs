@@ -153,7 +153,9 @@ impl Node {
         if !flags.iter().any(|flag| flag.contains("segment-bytes")) {
             flags.extend(["--segment-bytes".to_owned(), SEGMENT_BYTES.to_string()]);
         }
-        let binary = PathBuf::from(QUORATE);
+        // `.ci/full arm64` sets this variable to a script that runs the server in an emulator.
+        let binary = std::env::var_os("QUORATE_TEST_SERVER")
+            .map_or_else(|| PathBuf::from(QUORATE), PathBuf::from);
         let client = Client::new(http);
         Self {
             root,

@@ -22,7 +22,7 @@ CONFIGS = "/nacos/v1/cs/configs"
 
 
 # Authentication headers, set once a user exists.
-IDENTITY = {}
+IDENTITY: dict[str, str] = {}
 
 
 def request(address, method, path, pairs, timeout, headers=None):

@@ -119,3 +119,27 @@ async fn provider_without_mirror_differs_only_for_consumers_on_nacos() {
     let expected = "public/G/moved (missing or disabled in Nacos: 127.0.0.1:1)";
     assert!(!printed.success && printed.stdout.contains(expected), "{printed:?}");
 }
+
+#[tokio::test]
+async fn every_step_warns_only_about_nacos_after_3_1() {
+    let mut migration = MigrationFixture::new().await;
+    let address = migration.old.client(0).address();
+    for (version, is_newer) in
+        [("2.5.1", false), ("3.1.9", false), ("3.2.0-BETA", true), ("4.0.0", true)]
+    {
+        migration.from = start_mock_server(move |method, path| async move {
+            if path.contains("/core/state") {
+                return (200, json!({"code": 0, "data": {"version": version}}).to_string().into());
+            }
+            let response = Client::new(address).call(&method, &path).await.unwrap();
+            (response.status, response.body)
+        })
+        .await;
+        for step in ["plan", "verify", "finish"] {
+            let text = migration.run(&format!("{step} FROM")).await.expect_success();
+            assert_eq!(text.contains("skills, prompts"), is_newer, "{version} {step}: {text}");
+            let is_safe = step == "finish" && !is_newer;
+            assert_eq!(text.contains("you can shut down Nacos"), is_safe, "{version}: {text}");
+        }
+    }
+}

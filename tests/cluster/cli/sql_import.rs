@@ -115,3 +115,25 @@ async fn copy_keeps_users_disabled_and_reports_roles_without_account() {
     assert_eq!(access["disabled"], json!(["user a", "user b", "user c", "user d"]));
     assert_eq!(access["notUnderstood"], json!(["user ghost: has roles (reader) but no account"]));
 }
+
+#[tokio::test]
+async fn every_step_names_skipped_tables_that_have_rows() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    let home = tempfile::tempdir().unwrap();
+    let mysql = format!(
+        "{SEED}CREATE TABLE unused (id int); DELETE FROM unused; \
+         INSERT INTO `ai_resource` VALUES (1, 'skill'); INSERT IGNORE ai_resource VALUES (2, 'into'); \
+         LOAD DATA INFILE 'x' INTO TABLE loaded; USE shop; REPLACE INTO orders VALUES (1);"
+    );
+    let postgres = "SET standard_conforming_strings = on;\n\
+        COPY public.unused (id) FROM stdin;\n\\.\nCOPY public.future (id) FROM stdin;\n1\n\\.\n";
+    std::fs::write(home.path().join("mysql.sql"), mysql).unwrap();
+    std::fs::write(home.path().join("postgres.sql"), postgres).unwrap();
+    let expected = ["ai_resource", "loaded", "public.future", "shop.orders"]
+        .map(|table| format!("table {table}: has rows, which Quorate does not import"));
+    for (step, field) in [("plan", "notes"), ("copy", "notes"), ("verify", "warnings")] {
+        let words = ["migrate", step, "--json", "--tables", home.path().to_str().unwrap()];
+        let report: Value = serde_json::from_str(&admin_ok(&cluster, &words).await).unwrap();
+        assert_eq!(report[field], json!(expected), "{step}");
+    }
+}

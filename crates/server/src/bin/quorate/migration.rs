@@ -178,7 +178,10 @@ impl Migration {
         admin: &ApiClient,
         paths: &[PathBuf],
     ) -> Result<CommandOutput> {
-        let mut source = Inventory::from_tables(sql_dump::all(paths)?, &self.selection);
+        let (tables, skipped) = sql_dump::all(paths)?;
+        let mut source = Inventory::from_tables(tables, &self.selection);
+        let note = |table| format!("table {table}: has rows, which Quorate does not import");
+        source.notes.extend(skipped.into_iter().map(note));
         let quorate = NacosClient::open_quorate(admin.duplicate()).await?;
         let baseline = readable_baseline(&quorate).await?.unwrap_or_default();
         // Copying a dump is a one-time import that records no baseline, unless a migration has

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::error::SqlError;
+use super::lexer::{Lexer, Token};
 use super::schema::{Dump, NacosTable};
+use super::statement::{MODIFIERS, Statement};
 use super::table::Table;
 
 /// A MySQL database or a PostgreSQL schema. Empty names stand for the connection's defaults.
@@ -35,6 +37,7 @@ pub(super) struct Catalog {
     /// The database of unqualified table names.
     pub(super) current: Database,
     pub(super) tables: BTreeMap<TableId, Table>,
+    skipped: BTreeSet<String>,
 }
 
 impl Catalog {
@@ -65,6 +68,35 @@ impl Catalog {
 
     pub(super) fn table(&mut self, id: &TableId) -> &mut Table {
         self.tables.entry(id.clone()).or_insert_with(|| Table::new(id.kind))
+    }
+
+    /// Records the table to which a statement adds rows, unless it is imported. `statement` follows
+    /// `verb`, and `rest` follows the statement.
+    pub(super) fn note_skipped(
+        &mut self,
+        verb: Token<'_>,
+        mut statement: Statement<'_>,
+        mut rest: Lexer<'_>,
+    ) {
+        if verb.is("copy") {
+            // `pg_dump` also writes a `COPY` for an empty table.
+            rest.take_line();
+            if rest.take_line() == b"\\." || !statement.tokens().any(|it| it.is("from")) {
+                return;
+            }
+        } else if !verb.is_any(&["insert", "load", "merge", "replace"]) {
+            return;
+        } else if statement.tokens().any(|it| it.is("into")) {
+            statement.seek("into");
+        }
+        statement.skip_any(&MODIFIERS);
+        if let Ok(table) = statement.qualified_name()
+            && table.nacos_table().is_none()
+        {
+            let database = table.qualifier.as_deref().unwrap_or(&self.current.name);
+            let separator = if database.is_empty() { "" } else { "." };
+            self.skipped.insert(format!("{database}{separator}{}", table.name));
+        }
     }
 
     /// Returns the tables of the only database that holds Nacos data.
@@ -100,6 +132,6 @@ impl Catalog {
                 tables.insert(id.kind, table.finish()?);
             }
         }
-        Ok(Dump { tables, warnings })
+        Ok(Dump { tables, skipped: self.skipped, warnings })
     }
 }

@@ -1,6 +1,6 @@
 //! The Nacos tables that are imported, and the rows that a file yields for them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::content::Md5;
 
@@ -140,6 +140,8 @@ impl NacosTable {
 #[derive(Debug, Default)]
 pub struct Dump {
     pub tables: BTreeMap<&'static NacosTable, TableData>,
+    /// The other tables to which the file adds rows.
+    pub skipped: BTreeSet<String>,
     pub warnings: Vec<String>,
 }
 

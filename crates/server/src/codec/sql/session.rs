@@ -11,7 +11,7 @@ use super::error::{Cause, SqlError};
 use super::lexer::{Lexer, Token, is_word_byte};
 use super::modification::{self, OnConflict};
 use super::schema::{Dump, NacosTable};
-use super::statement::{QualifiedName, Statement, lowercase};
+use super::statement::{MODIFIERS, QualifiedName, Statement, lowercase};
 use super::table::Table;
 use super::value::{SqlValue, SqlValues};
 
@@ -47,19 +47,6 @@ const NEUTRAL: [&str; 18] = [
 const OPAQUE: [&str; 10] =
     ["begin", "call", "declare", "do", "exec", "execute", "load", "merge", "rename", "with"];
 const WRITES: [&str; 6] = ["copy", "delete", "insert", "replace", "truncate", "update"];
-/// Keywords that can stand between the first keyword of a write, such as `INSERT`, and its table
-/// name.
-const MODIFIERS: [&str; 9] = [
-    "delayed",
-    "from",
-    "high_priority",
-    "ignore",
-    "into",
-    "low_priority",
-    "only",
-    "quick",
-    "table",
-];
 const ROUTINES: [&str; 6] = ["event", "function", "package", "procedure", "rule", "trigger"];
 
 type Kinds = BTreeSet<&'static NacosTable>;
@@ -143,6 +130,7 @@ impl<'a> SqlSession<'a> {
             for name in nested {
                 self.apply(&name, |_, _| Err(Cause::Syntax(cause.to_owned())));
             }
+            self.catalog.note_skipped(first, statement, self.lexer);
             self.dispatch(first, statement).map_err(|cause| self.error(None, cause))?;
         }
         if self.catalog.tables.len() > MAX_TABLES {

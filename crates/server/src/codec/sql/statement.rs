@@ -4,6 +4,20 @@ use super::error::Cause;
 use super::lexer::{Lexer, LexerMode, Token};
 use super::schema::NacosTable;
 
+/// Keywords that can stand between the first keyword of a write, such as `INSERT`, and its table
+/// name.
+pub(super) const MODIFIERS: [&str; 9] = [
+    "delayed",
+    "from",
+    "high_priority",
+    "ignore",
+    "into",
+    "low_priority",
+    "only",
+    "quick",
+    "table",
+];
+
 /// The lowercase name of a table or routine.
 #[derive(Debug)]
 pub(super) struct QualifiedName {

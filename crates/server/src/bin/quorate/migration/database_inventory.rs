@@ -1,7 +1,5 @@
 //! Builds an inventory from the tables of a Nacos database. The database has no services.
 
-use std::collections::BTreeMap;
-
 use quorate::domain::config::registry_gaps::ServiceEndpoints;
 use quorate_core::model::label_expression::LabelExpression;
 use serde::Deserialize;
@@ -10,11 +8,10 @@ use super::access_tables::AccessTables;
 use super::inventory::{Inventory, MigrationScope, SourceConfig};
 use super::item::canonical_type;
 use super::nacos_client::{ColumnValues, GrayRelease, GrayRule, Namespace};
+use super::sql_dump::Tables;
 use super::{is_reserved, reserved_note};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
-
-type Tables = BTreeMap<String, Vec<ColumnValues>>;
 
 impl Inventory {
     pub(super) fn from_tables(mut tables: Tables, selection: &MigrationScope) -> Self {

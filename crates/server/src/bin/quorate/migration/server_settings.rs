@@ -22,8 +22,21 @@ pub(super) async fn warnings(nacos: &NacosClient) -> Vec<String> {
     warnings
 }
 
+/// Returns a warning if a Nacos version is newer than 3.1, the last whose data the migration knows.
+pub(super) fn newer_version(version: &str) -> Option<String> {
+    let mut numbers = version.split(['.', '-']).map_while(|it| it.parse::<u32>().ok());
+    ((numbers.next()?, numbers.next()?) > (3, 1)).then(|| {
+        format!(
+            "Nacos {version} can hold data that is neither copied nor compared: skills, prompts, \
+             agent specs, agents (from 3.3) and anything else added after 3.1; to list the tables \
+             that stay behind, run `quorate migrate plan --tables` on a database dump"
+        )
+    })
+}
+
 fn warning(name: &str, value: &str) -> Option<String> {
     let advice = match (name, value) {
+        ("version", _) => return newer_version(value),
         ("auth_enabled", "false") => {
             "clients may have no credentials, which Quorate requires if it enforces access control"
         }

@@ -6,7 +6,7 @@ mod batch;
 mod file;
 mod merge;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -20,6 +20,9 @@ use crate::terminal::output::print_error;
 const NO_TABLES: &str = "no Nacos tables found. Expected SQL with tables such as config_info, or \
                          the output of mysql --batch with its header line";
 
+/// The rows by table name.
+pub(super) type Tables = BTreeMap<String, Vec<ColumnValues>>;
+
 /// A file to read.
 struct Input {
     path: PathBuf,
@@ -27,12 +30,12 @@ struct Input {
     is_explicit: bool,
 }
 
-/// Reads the given files and directories, and returns the rows by table name. Prints warnings to
-/// stderr.
+/// Reads the given files and directories. Returns the imported tables, and the names of the others
+/// that have rows. Prints warnings to stderr.
 ///
 /// # Errors
 /// A file cannot be read exactly, two rows conflict, or there are no Nacos tables.
-pub(crate) fn all(paths: &[PathBuf]) -> Result<BTreeMap<String, Vec<ColumnValues>>> {
+pub(super) fn all(paths: &[PathBuf]) -> Result<(Tables, BTreeSet<String>)> {
     let inputs = list_inputs(paths)?;
     let mut merged = Merged::default();
     for input in &inputs {
@@ -48,7 +51,7 @@ pub(crate) fn all(paths: &[PathBuf]) -> Result<BTreeMap<String, Vec<ColumnValues
     let tables = merged.tables.into_iter().map(|(kind, table)| {
         (kind.name.to_owned(), table.rows.into_iter().map(|(_, row)| row.values).collect())
     });
-    Ok(tables.collect())
+    Ok((tables.collect(), merged.skipped))
 }
 
 /// Reads one table from the output of `mysql --batch`.
@@ -73,7 +76,7 @@ fn cannot_import(path: &Path) -> String {
 }
 
 fn single_table(kind: &'static NacosTable, rows: Vec<SqlRow>) -> Dump {
-    Dump { tables: [(kind, TableData { rows, modified_at: None })].into(), warnings: Vec::new() }
+    Dump { tables: [(kind, TableData { rows, modified_at: None })].into(), ..Dump::default() }
 }
 
 fn list_inputs(paths: &[PathBuf]) -> anyhow::Result<Vec<Input>> {
@@ -103,11 +106,12 @@ fn add_file<'a>(merged: &mut Merged<'a>, input: &'a Input) -> anyhow::Result<()>
     if bytes.trim_ascii().is_empty() {
         return Ok(());
     }
-    let dump = match batch::identify(&bytes) {
+    let mut dump = match batch::identify(&bytes) {
         Some(kind) => single_table(kind, batch::parse(&bytes, kind.signature)?),
         None => sql::read(&bytes)?,
     };
     drop(bytes);
+    merged.skipped.append(&mut dump.skipped);
     if dump.tables.is_empty() {
         ensure!(!input.is_explicit, NO_TABLES);
         merged.warnings.push(format!("skipped {}: no Nacos tables found", input.path.display()));

@@ -21,7 +21,7 @@ use super::progress::progress_bar;
 use super::report::{CopyReport, push_section};
 use super::services::{read_services, read_source_services};
 use super::source_and_target::PerSide;
-use super::{CONCURRENCY, is_reserved, reserved_note, switches};
+use super::{CONCURRENCY, is_reserved, reserved_note, server_settings, switches};
 use crate::client::ApiClient;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
@@ -78,6 +78,9 @@ pub(super) struct Verification {
     /// Whether Nacos has a user or role that Quorate lacks.
     #[serde(skip)]
     lacks_accounts: bool,
+    /// Whether Nacos may have kinds of data that the migration does not know.
+    #[serde(skip)]
+    is_newer: bool,
     warnings: Vec<String>,
 }
 
@@ -119,6 +122,14 @@ impl Verification {
             result.warnings.push(
                 "users, roles and naming switches: not compared with --namespaces".to_owned(),
             );
+        }
+        match servers.nacos.server_state().await {
+            Ok(state) => {
+                let newer = state.get("version").and_then(|it| server_settings::newer_version(it));
+                result.is_newer = newer.is_some();
+                result.warnings.extend(newer);
+            }
+            Err(error) => result.warnings.push(format!("cannot read the Nacos version: {error}")),
         }
         result.connections = servers.nacos.connections().await;
         result.warnings.extend_from_slice(&result.connections.warnings);
@@ -429,6 +440,8 @@ pub(super) async fn finish(
         if scope.namespaces.is_empty() && result.connections.warnings.is_empty() {
             advice = if result.lacks_accounts {
                 "but users or roles are missing; import them before you stop Nacos"
+            } else if result.is_newer {
+                "but Nacos may hold data that was not copied; check the warnings before you stop it"
             } else {
                 "and you can shut down Nacos"
             };

@@ -1,6 +1,6 @@
 //! Combines the tables of several files, and checks their rows for duplicates and damage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{bail, ensure};
@@ -10,6 +10,7 @@ use quorate::codec::sql::schema::{Dump, IMPORTED_COLUMNS, NacosTable, SqlRow};
 #[derive(Default)]
 pub(super) struct Merged<'a> {
     pub(super) tables: BTreeMap<&'static NacosTable, MergedTable<'a>>,
+    pub(super) skipped: BTreeSet<String>,
     pub(super) warnings: Vec<String>,
 }
 

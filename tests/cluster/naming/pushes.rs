@@ -5,7 +5,7 @@ use tonic::transport::Endpoint;
 
 use super::service_discovery::{NONE, NamingClient, ports};
 use crate::config::long_poll::NOTIFY_TIMEOUT;
-use crate::harness::{Cluster, GrpcClient, within};
+use crate::harness::{Cluster, GrpcClient, Key, payload, wait_until_eq, within};
 
 #[tokio::test]
 async fn large_push_does_not_block_next_push() {
@@ -91,4 +91,48 @@ async fn unchanged_list_is_not_pushed_to_subscriber_that_joined_after_last_chang
     assert_eq!(subscriber.subscribe("other").await, NONE);
     before.register("s", 81).await;
     subscriber.wait_for_push(&[80, 81]).await;
+}
+
+#[tokio::test]
+async fn only_hyperf_gets_exactly_the_fields_of_its_constructor() {
+    let cluster = Cluster::start(1).await;
+    let path = "/nacos/v3/admin/ns/instance?serviceName=s&ip=127.0.0.1&port=1";
+    assert_eq!(cluster.client(0).call("POST", path).await.unwrap().status, 200);
+    let common = "cacheMillis checksum clusters groupName hosts lastRefTime name \
+                  reachProtectionThreshold valid";
+    for (version, own) in [("Nacos-Hyperf-Client:v3.1", "allIPs"), ("Test:v1", "allIPs allIps")] {
+        let address = cluster.nodes()[0].grpc();
+        let mut client = GrpcClient::set_up_with_version(address, version).await.unwrap();
+        let body = json!({"serviceName": "s", "subscribe": true, "clusters": "DEFAULT"});
+        let response = client.request("SubscribeServiceRequest", &body).await.unwrap();
+        let info = &response.body["serviceInfo"];
+        let mut fields: Vec<_> = info.as_object().unwrap().keys().cloned().collect();
+        fields.sort();
+        assert_eq!(fields.join(" "), format!("{own} {common}"));
+        assert_eq!(info["name"], "s");
+        assert_eq!(info["hosts"][0]["instanceId"].is_string(), version.contains("Hyperf"));
+    }
+}
+
+#[tokio::test]
+async fn response_without_request_id_acknowledges_push_of_its_type() {
+    let cluster = Cluster::start(1).await;
+    let (mut client, key) = (NamingClient::connect(&cluster, 0).await, Key::new("a"));
+    client.0.listen(&[(&key, "")]).await.unwrap();
+    client.subscribe("s").await;
+    let metric = "quorate_grpc_pushes_acknowledged_total";
+    let acknowledged = async || cluster.client(0).metric(metric).await.unwrap();
+    let respond = async |client: &mut GrpcClient, expected: &str, kind: &str| {
+        let push = within("a push", 3 * NOTIFY_TIMEOUT, client.next()).await.unwrap().unwrap();
+        assert_eq!(push.kind, format!("{expected}Request"));
+        client.send(payload(&format!("{kind}Response"), r#"{"resultCode":200}"#)).await.unwrap();
+    };
+    client.register("s", 80).await;
+    respond(&mut client.0, "NotifySubscriber", "NotifySubscriber").await;
+    wait_until_eq(2.0, acknowledged).await;
+    cluster.client(0).publish(&key, "1").await.acknowledged();
+    // A response of another type acknowledges nothing, so only this push is repeated.
+    respond(&mut client.0, "ConfigChangeNotify", "SetupAck").await;
+    respond(&mut client.0, "ConfigChangeNotify", "ConfigChangeNotify").await;
+    wait_until_eq(3.0, acknowledged).await;
 }

@@ -319,8 +319,10 @@ pub(super) async fn subscribe(context: RequestContext<'_>, fields: &JsonFields) 
             Ok(())
         });
         registered.unwrap_or_else(|| Err(GrpcError::new(301, "Connection is unregistered.")))?;
+        let is_hyperf = connection.is_client(&["Nacos-Hyperf-Client"]);
+        let form = if is_hyperf { ListFormat::Hyperf } else { ListFormat::Grpc };
         // Read the instance list after subscribing, so that no change is missed.
-        Ok(naming.info(&key, ListFormat::Grpc, &filter))
+        Ok(naming.info(&key, form, &filter))
     };
     Ok(match result() {
         Ok(info) => output(Ok(()), |it| it.text("message", "success").shared("serviceInfo", &info)),

@@ -404,6 +404,17 @@ impl Outbox {
         self.sent.insert(id, SentPush::Notification(topic));
     }
 
+    /// Returns the notification that a response without a request ID acknowledges. The type must
+    /// match, because other responses lack an ID too, such as the one to a `SetupAckRequest`.
+    pub(super) fn oldest_in_flight(&self, response: &str) -> Option<u64> {
+        let found = self.sent.iter().find(|(_, push)| match push {
+            SentPush::Notification(Topic::Config(_)) => response.starts_with("ConfigChangeNotify"),
+            SentPush::Notification(Topic::Service(_)) => response.starts_with("NotifySubscriber"),
+            SentPush::Fuzzy(_) => false,
+        });
+        found.map(|(id, _)| *id)
+    }
+
     /// Handles the client's acknowledgment or rejection of a push.
     pub(super) fn acknowledged(&mut self, id: u64, is_success: bool, now: Instant) {
         if self.one_push_at_a_time {

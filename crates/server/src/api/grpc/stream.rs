@@ -76,7 +76,7 @@ impl PushStream {
             }
         } else if metadata.r#type.ends_with("Response") {
             self.connection.touch();
-            self.acknowledged(&body);
+            self.acknowledged(&metadata.r#type, &body);
         }
     }
 
@@ -142,11 +142,13 @@ impl PushStream {
         }
     }
 
-    fn acknowledged(&self, body: &Bytes) {
+    fn acknowledged(&self, kind: &str, body: &Bytes) {
         let Ok(fields) = JsonFields::parse(body) else { return };
         let text = |name| fields.borrowed(name).ok().flatten();
-        let Some(id) = text("requestId").and_then(|id| id.parse().ok()) else { return };
         let mut outbox = self.connection.outbox.lock();
+        let sent_id = text("requestId").filter(|id| !id.is_empty());
+        let id = sent_id.map_or_else(|| outbox.oldest_in_flight(kind), |id| id.parse().ok());
+        let Some(id) = id else { return };
         if outbox.complete_request(id, body) {
             return;
         }

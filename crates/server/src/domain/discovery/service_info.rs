@@ -24,6 +24,9 @@ pub(crate) enum ListFormat {
     Http,
     /// For gRPC responses: the JSON field `name` is the service name alone, and `groupName` is set.
     Grpc,
+    /// Like `Grpc`, but without `allIps` and with an `instanceId` on every instance. Hyperf fails on
+    /// an unknown or missing field in the response to a subscription.
+    Hyperf,
     /// Like `Http`, plus the JSON fields of Nacos 1.x: `dom` (the service name), and `valid` (the
     /// health) on each instance.
     Legacy,
@@ -115,7 +118,8 @@ struct ServiceInfo<'a> {
     hosts: Vec<Host<'a>>,
     last_ref_time: u64,
     checksum: &'static str,
-    all_ips: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    all_ips: Option<bool>,
     /// The same value as `all_ips`, under the JSON name of Nacos 2.x, which some clients require.
     #[serde(rename = "allIPs", skip_serializing_if = "Option::is_none")]
     all_ips_of_2x: Option<bool>,
@@ -134,9 +138,12 @@ pub(super) fn write(
     let grouped = service.key.grouped_name();
     let has_valid = matches!(form, ListFormat::Legacy | ListFormat::LegacyUdp);
     let is_pushed = matches!(form, ListFormat::Udp | ListFormat::LegacyUdp);
+    let is_grpc = matches!(form, ListFormat::Grpc | ListFormat::Hyperf);
     let host = |it| {
         let host = Host::new(it, &service.key, &grouped, service.is_ephemeral);
-        Host { valid: has_valid.then_some(host.healthy), ..host }
+        let instance_id =
+            host.instance_id.or_else(|| (form == ListFormat::Hyperf).then(String::new));
+        Host { instance_id, valid: has_valid.then_some(host.healthy), ..host }
     };
     let hosts: Vec<Host<'_>> = listing.instances.iter().map(AsRef::as_ref).map(host).collect();
     if form == ListFormat::Hosts {
@@ -144,15 +151,15 @@ pub(super) fn write(
     }
     let info = ServiceInfo {
         dom: (form == ListFormat::Legacy).then(|| service.key.name()),
-        name: if form == ListFormat::Grpc { service.key.name() } else { &grouped },
+        name: if is_grpc { service.key.name() } else { &grouped },
         group_name: (!is_pushed).then(|| service.key.group()),
         clusters: &filter.clusters,
         cache_millis,
         hosts,
         last_ref_time: service.refreshed_ms,
         checksum: "",
-        all_ips: false,
-        all_ips_of_2x: (form == ListFormat::Grpc).then_some(false),
+        all_ips: (form != ListFormat::Hyperf).then_some(false),
+        all_ips_of_2x: is_grpc.then_some(false),
         reach_protection_threshold: listing.is_protected && !is_pushed,
         valid: true,
     };

@@ -1,6 +1,7 @@
 //! Tests of service discovery over HTTP, gRPC, UDP and DNS.
 
 pub(crate) mod dns;
+mod draining;
 mod http_instances;
 mod long_pause;
 mod prometheus_sd;

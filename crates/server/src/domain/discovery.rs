@@ -3,6 +3,7 @@
 //!
 //! - [`instances`], [`services`], [`batch_update`], [`health_update`], [`switches`]: the operations.
 //! - [`search`], [`publishers`], [`service_info`], [`instance_list`]: queries and cached instance lists.
+//! - [`draining`]: the precedence of operators, applications and heartbeats over `enabled`.
 //! - [`unhealthy_cause`]: the reason that an instance is unhealthy.
 //! - [`records`]: the replicated records. [`checker`]: the health checkers in them.
 //! - [`timeline`]: the changes of each service's instances, with their causes.
@@ -15,6 +16,7 @@
 pub(crate) mod activity;
 pub(crate) mod batch_update;
 pub mod checker;
+pub(crate) mod draining;
 pub(crate) mod failed_starts;
 pub(crate) mod health_check;
 pub(crate) mod health_update;
@@ -41,6 +43,8 @@ pub(crate) mod udp_push;
 pub(crate) mod unhealthy_cause;
 pub(crate) mod verdict;
 
+use std::time::Duration;
+
 use hyper::StatusCode;
 use quorate_core::command::{Command, Reply};
 use quorate_core::model::kv::KvOp;
@@ -51,6 +55,9 @@ use tokio::time::Instant;
 
 use super::operation::error::{OperationError, Subject};
 use super::operation::propose::propose;
+
+/// Timeout for best-effort Raft reads and writes, whose failure does not fail the request.
+const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The reason a naming operation failed.
 #[derive(Debug, thiserror::Error)]

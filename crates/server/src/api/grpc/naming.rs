@@ -22,7 +22,7 @@ use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::domain::discovery::instances::{self, StaleOverrides};
 use crate::domain::discovery::service_info::ListFormat;
 use crate::domain::discovery::subscribe::Subscriber;
-use crate::domain::discovery::{NamingError, services};
+use crate::domain::discovery::{NamingError, draining, services};
 
 /// Maximum number of instances in a batch registration.
 const MAX_BATCH_INSTANCES: usize = 10_000;
@@ -203,6 +203,7 @@ pub(super) async fn publish(
     published: Box<[Instance]>,
 ) -> Result<(), GrpcError> {
     let (node, deadline) = (&server.app.node, server.app.deadline());
+    draining::before_registration(node, key, Some(&connection.client), &published, deadline).await;
     let left_out = StaleOverrides::dropped_by(node, key, &connection.client, &published);
     let result = connection.with_services(|services| {
         // The Java SDK deregisters a batch by registering the rest of it.

@@ -88,6 +88,8 @@ pub struct InstanceRow {
     pub is_checked: Option<bool>,
     /// Whether the instance is unhealthy but receives traffic because of the protection threshold.
     pub is_protected: bool,
+    /// The fields that an operator has set, and `deleted` while a deleted instance stays disabled.
+    pub overrides: Vec<String>,
 }
 
 /// The response of `POST /quorate/v1/services/instances`.

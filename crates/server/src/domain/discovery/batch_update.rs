@@ -6,11 +6,10 @@ use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant as Moment;
 
-use super::records::{self, InstanceOverride, Versioned};
-use super::{NamingCode, NamingError};
+use super::records::{self, InstanceOverride};
+use super::{NamingCode, NamingError, draining};
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::{OperationError, Subject};
-use crate::domain::operation::kv;
 use crate::domain::operation::propose::update_kv;
 
 /// A change to instance overrides. Fields that are not set stay unchanged.
@@ -27,9 +26,9 @@ pub(crate) struct InstanceUpdate {
 impl InstanceUpdate {
     fn apply_to(&self, before: &InstanceOverride) -> InstanceOverride {
         InstanceOverride {
-            enabled: self.enabled.unwrap_or(before.enabled),
             weight: self.weight.unwrap_or(before.weight),
             metadata: before.metadata.with(&self.put).without(&self.removed),
+            ..*before
         }
     }
 }
@@ -71,23 +70,23 @@ pub(crate) async fn change(
     }
     let instances = find(node, key, addresses)?;
     let subject = Subject::Service(ServiceKey::clone(key));
+    let self_enabled = draining::self_enabled(node, key);
+    let apply = |before: InstanceOverride| {
+        let after = change.apply_to(&before);
+        before.check_growth(&after.metadata, max_metadata).map(|()| after)
+    };
     let changed = update_kv(node, subject, deadline, |state| {
-        let mut effects = Vec::new();
-        let write = |instance: &Instance| {
-            let address = (&*instance.ip, instance.port, instance.cluster());
-            let kv_key = records::override_key(key, address.0, address.1, address.2);
-            let (before, at) = match records::instance_override(state, &kv_key) {
-                Some(Versioned { value, revision: at }) => (value, Some(at)),
-                // Without an override, start from the instance's own values.
-                None => (InstanceOverride::neutral_for(instance), None),
-            };
-            let after = change.apply_to(&before);
-            before.check_growth(&after.metadata, max_metadata)?;
-            effects.extend(before.effect_of(&after).map(|it| (instance.instance_address(), it)));
-            Ok(kv::put(kv_key, &after, at))
-        };
-        let writes: Result<Vec<_>, NamingError> = instances.iter().map(write).collect();
-        writes.map(|writes| (writes, effects))
+        let (mut writes, mut effects) = (Vec::new(), Vec::new());
+        for it in &instances {
+            let (kv_key, address) = (draining::override_key(key, it), it.instance_address());
+            let (initial, own) =
+                (InstanceOverride::neutral_for(it), self_enabled.contains(&address));
+            let (edit, effect) =
+                draining::edit_override(state, kv_key, &initial, own, change.enabled, apply)?;
+            writes.extend(edit);
+            effects.extend(effect.map(|effect| (address, effect)));
+        }
+        Ok::<_, NamingError>((writes, effects))
     });
     let (effects, revision) = changed.await?;
     for (address, effect) in effects {
@@ -107,6 +106,7 @@ mod tests {
             enabled: false,
             weight: 5.0,
             metadata: metadata(&[("a", "1"), ("b", "2")]),
+            yields: true,
         };
         assert_eq!(InstanceUpdate::default().apply_to(&before), before);
         let change = InstanceUpdate {
@@ -115,8 +115,7 @@ mod tests {
             put: metadata(&[("a", "3")]),
             removed: metadata(&[("b", "")]),
         };
-        let after =
-            InstanceOverride { enabled: false, weight: 0.5, metadata: metadata(&[("a", "3")]) };
+        let after = InstanceOverride { weight: 0.5, metadata: metadata(&[("a", "3")]), ..before };
         assert_eq!(change.apply_to(&before), after);
     }
 }

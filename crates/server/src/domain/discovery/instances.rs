@@ -14,8 +14,8 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::InstanceLocation;
-use super::records::{self, InstanceOverride, Service, Versioned, snapshot};
-use super::{NamingCode, NamingError, write_kv};
+use super::records::{self, InstanceOverride, Service, snapshot};
+use super::{BEST_EFFORT_TIMEOUT, NamingCode, NamingError, draining, write_kv};
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::kv;
@@ -51,8 +51,6 @@ pub(crate) fn check(instance: &Instance) -> Result<(), NamingError> {
 
 /// Time for which an empty service without stored settings stays listed.
 const EMPTY_SERVICE_TTL_MS: u64 = 60_000;
-/// Timeout for best-effort Raft reads and writes, whose failure does not fail the request.
-const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Rejects mixing ephemeral and persistent instances in one service.
 fn check_kind(
@@ -151,7 +149,9 @@ pub(crate) async fn deregister_at(
             }
         }
     }
-    last.remove(node, key, deadline).await;
+    if !(was_known && draining::hold_if_disabled(node, key, address, deadline).await) {
+        last.remove(node, key, deadline).await;
+    }
     if is_ephemeral && !was_known {
         deregister_persistent_fallback(node, key, address, cause, deadline).await?;
     }
@@ -212,12 +212,7 @@ impl StaleOverrides {
         client: &ClientId,
         next: &[Instance],
     ) -> Self {
-        let prefix = format!("{}{SEPARATOR}", key.as_str());
-        let has_overrides = node.store().with_state(|state| {
-            state.has_non_auth_kv_entries()
-                && state.kv_entries_with_prefix(Table::Overlay, &prefix).next().is_some()
-        });
-        if !has_overrides {
+        if !node.store().with_state(|state| records::has_overrides(state, key)) {
             return Self(Vec::new());
         }
         let next: BTreeSet<InstanceAddress> = next.iter().map(Instance::instance_address).collect();
@@ -284,6 +279,7 @@ pub(crate) async fn register_persistent(
     deadline: Instant,
 ) -> Result<(), NamingError> {
     check_kind(node, key, false, "register")?;
+    draining::before_registration(node, key, None, std::slice::from_ref(instance), deadline).await;
     let kv_key = records::instance_key(key, &instance.ip, instance.port);
     let before = node.store().with_state(|state| records::instance(state, &kv_key));
     let write = KvOp { precondition: Precondition::Any, ..kv::put(kv_key, instance, None) };
@@ -397,27 +393,25 @@ pub(crate) fn find<A>(
 }
 
 /// Updates the override of an instance, which need not exist. `initial` is the initial value if
-/// there is no override yet.
+/// there is no override yet. `change` sets the weight and the metadata.
 pub(crate) async fn update_override(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
     InstanceLocation { ip, port, cluster }: InstanceLocation<'_>,
     initial: &InstanceOverride,
+    enabled: Option<bool>,
     deadline: Instant,
     change: impl Fn(InstanceOverride) -> InstanceOverride,
 ) -> Result<(), NamingError> {
     let kv_key = records::override_key(key, ip, port, cluster);
     let subject = Subject::Service(ServiceKey::clone(key));
+    let address = InstanceAddress { ip: ip.into(), port, cluster: cluster.into() };
+    let is_self_enabled = draining::self_enabled(node, key).contains(&address);
     let changed = update_kv(node, subject, deadline, |state| {
-        let (before, at) = match records::instance_override(state, &kv_key) {
-            Some(Versioned { value, revision: at }) => (value, Some(at)),
-            None => (initial.clone(), None),
-        };
-        let after = change(before.clone());
-        Ok::<_, NamingError>((vec![kv::put(kv_key.clone(), &after, at)], before.effect_of(&after)))
+        let change = |before| Ok(change(before));
+        draining::edit_override(state, kv_key.clone(), initial, is_self_enabled, enabled, change)
     });
     if let (Some(effect), _) = changed.await? {
-        let address = InstanceAddress { ip: ip.into(), port, cluster: cluster.into() };
         node.naming().record_change(key, address, effect, ChangeCause::Operator);
     }
     Ok(())
@@ -442,18 +436,16 @@ pub(crate) async fn update(
     let Instance { enabled, weight, metadata, .. } = instance;
     let address = InstanceLocation::from(instance);
     let replacement =
-        |_| InstanceOverride { enabled: *enabled, weight: *weight, metadata: metadata.clone() };
+        |before| InstanceOverride { weight: *weight, metadata: metadata.clone(), ..before };
     let current = find(node, key, address).map(|(_, it)| InstanceOverride::neutral_for(&it));
-    update_override(node, key, address, &current.unwrap_or_default(), deadline, replacement).await
+    let initial = current.unwrap_or_default();
+    update_override(node, key, address, &initial, Some(*enabled), deadline, replacement).await
 }
 
 /// Returns the keys and modification revisions of a service's overrides that have no instance.
 pub(crate) fn orphaned_overrides(node: &Node, key: &ServiceKey) -> Vec<(KvKey, Revision)> {
-    let present: BTreeSet<KvKey> = snapshot(node, key)
-        .instances
-        .iter()
-        .map(|it| records::override_key(key, &it.ip, it.port, it.cluster()))
-        .collect();
+    let present: BTreeSet<KvKey> =
+        snapshot(node, key).instances.iter().map(|it| draining::override_key(key, it)).collect();
     let state = node.store().snapshot();
     let prefix = format!("{}{SEPARATOR}", key.as_str());
     let overrides = state.kv_entries_with_prefix(Table::Overlay, &prefix);

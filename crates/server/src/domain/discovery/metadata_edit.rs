@@ -51,7 +51,7 @@ pub(crate) async fn edit_metadata(
             ..before
         };
         let address = InstanceLocation { ip, port: *port, cluster };
-        update_override(node, key, address, initial, deadline, change).await?;
+        update_override(node, key, address, initial, None, deadline, change).await?;
     }
     Ok((selected.into_iter().map(|(address, _)| address).collect(), service.is_ephemeral))
 }

@@ -1,5 +1,5 @@
 //! Removes the overrides of instances that no longer exist, because the next instance at the same
-//! address may be unrelated.
+//! address may be unrelated. Also ends the holds of [`super::draining`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,12 +11,14 @@ use quorate_core::time::Revision;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::instances;
+use super::records::HOLD_SUFFIX;
 use super::state::Naming;
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::naming::metadata_gc";
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
-/// The grace period after which the override of an absent instance is removed.
+/// The grace period after which the override of an absent instance is removed, and the length of a
+/// hold. It is Nacos's default for `nacos.naming.clean.expired-metadata.expired-time`.
 const GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// The time since which each override has had no instance, by KV key and modification revision.
@@ -48,7 +50,9 @@ pub(crate) async fn run(naming: Arc<Naming>) {
         orphaned.retain(|service, _| services.contains(service));
         for service in services {
             let found = instances::orphaned_overrides(&naming.node, &service);
-            let old = orphaned.entry(service.clone()).or_default().update(found, Instant::now());
+            let (mut old, rest): (Vec<_>, _) =
+                found.into_iter().partition(|(key, _)| is_expired_hold(&naming, key));
+            old.extend(orphaned.entry(service.clone()).or_default().update(rest, Instant::now()));
             if old.is_empty() {
                 continue;
             }
@@ -62,6 +66,13 @@ pub(crate) async fn run(naming: Arc<Naming>) {
             }
         }
     }
+}
+
+/// Measures a hold in cluster time, so that it does not start over when its service is reassigned.
+fn is_expired_hold(naming: &Naming, key: &KvKey) -> bool {
+    let since = naming.node.store().with_state(|state| Some(state.kv_entry(key)?.modified));
+    let age_ms = since.map_or(0, |since| naming.node.monotonic_time().0.saturating_sub(since.0));
+    key.name.ends_with(HOLD_SUFFIX) && Duration::from_millis(age_ms) >= GRACE_PERIOD
 }
 
 /// Returns the services that are assigned to this node and have overrides.

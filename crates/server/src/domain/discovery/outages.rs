@@ -82,7 +82,7 @@ fn is_served_by_application(node: &Node, key: &ServiceKey) -> Option<bool> {
 /// at the first one.
 pub(super) fn has_serving_instance(node: &Node, key: &ServiceKey) -> bool {
     let (state, prefix) = (node.store().snapshot(), format!("{}{SEPARATOR}", key.as_str()));
-    if state.kv_entries_with_prefix(Table::Overlay, &prefix).next().is_some() {
+    if records::has_overrides(&state, key) {
         return records::snapshot(node, key).instances.iter().any(Instance::is_serving);
     }
     let entries = state.kv_entries_with_prefix(Table::Instance, &prefix);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::model::kv::{KvEntry, KvKey, SEPARATOR, Table};
 use quorate_core::naming::filter::InstanceFilter;
-use quorate_core::naming::{ChangeEffect, Instance, Metadata, ServiceKey};
+use quorate_core::naming::{Instance, Metadata, ServiceKey};
 use quorate_core::store::{State, Store};
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
@@ -110,11 +110,15 @@ pub(crate) struct InstanceOverride {
     pub(crate) enabled: bool,
     pub(crate) weight: f64,
     pub(crate) metadata: Metadata,
+    /// Whether a disabled registration takes precedence. False if an operator enabled an instance
+    /// that had registered as disabled, and in the records of release 0.4, which ignores this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) yields: bool,
 }
 
 impl Default for InstanceOverride {
     fn default() -> Self {
-        Self { enabled: true, weight: 1.0, metadata: Metadata::default() }
+        Self { enabled: true, weight: 1.0, metadata: Metadata::default(), yields: false }
     }
 }
 
@@ -138,19 +142,15 @@ impl InstanceOverride {
         Err(NamingError::new(NamingCode::Metadata, text))
     }
 
-    /// Returns the effect of replacing this override with `next`, if they differ.
-    pub(super) fn effect_of(&self, next: &Self) -> Option<ChangeEffect> {
-        match (self.enabled, next.enabled) {
-            (true, false) => Some(ChangeEffect::Disabled),
-            (false, true) => Some(ChangeEffect::Enabled),
-            _ => (self != next).then_some(ChangeEffect::Updated),
-        }
+    /// Returns whether the instance is enabled, given the value that it registered.
+    pub(super) const fn enables(&self, is_self_enabled: bool) -> bool {
+        self.enabled && (is_self_enabled || !self.yields)
     }
 
     /// Returns an override that leaves the instance's own values unchanged.
     pub(crate) fn neutral_for(instance: &Instance) -> Self {
         let Instance { enabled, weight, .. } = *instance;
-        Self { enabled, weight, metadata: Metadata::default() }
+        Self { enabled, weight, ..Self::default() }
     }
 }
 
@@ -188,6 +188,15 @@ pub(crate) fn instance_key(service: &ServiceKey, ip: &str, port: u16) -> KvKey {
 pub(crate) fn override_key(service: &ServiceKey, ip: &str, port: u16, cluster: &str) -> KvKey {
     let name = format!("{}{SEPARATOR}{ip}:{port}:{cluster}", service.as_str());
     KvKey::new(Table::Overlay, &name)
+}
+
+/// The suffix that turns the key of an override into that of a hold.
+pub(super) const HOLD_SUFFIX: &str = ":deleted";
+
+/// Returns the key of the hold that keeps an address disabled after its instance was deleted.
+/// Release 0.4 treats a hold as an override without an instance, and removes it after a minute.
+pub(super) fn hold_key(override_key: &KvKey) -> KvKey {
+    KvKey::new(Table::Overlay, &format!("{}{HOLD_SUFFIX}", override_key.name))
 }
 
 /// Returns a service's stored settings.
@@ -246,6 +255,13 @@ pub(crate) fn instances(state: &State, service: &ServiceKey) -> Vec<Versioned<In
 pub(crate) fn has_instances(state: &State, service: &ServiceKey) -> bool {
     let prefix = format!("{}{SEPARATOR}", service.as_str());
     state.kv_entries_with_prefix(Table::Instance, &prefix).next().is_some()
+}
+
+/// Returns whether a service has overrides or holds.
+pub(super) fn has_overrides(state: &State, service: &ServiceKey) -> bool {
+    let prefix = || format!("{}{SEPARATOR}", service.as_str());
+    state.has_non_auth_kv_entries()
+        && state.kv_entries_with_prefix(Table::Overlay, &prefix()).next().is_some()
 }
 
 /// A snapshot of a service.
@@ -333,17 +349,14 @@ pub(crate) fn snapshot_in(
     let exists = stored.is_some() || !persistent.is_empty() || view.is_known;
     let mut all: Vec<Instance> = persistent.into_iter().map(|read| read.value).collect();
     all.extend(view.instances);
-    let prefix = format!("{}{SEPARATOR}", key.as_str());
-    if state.kv_entries_with_prefix(Table::Overlay, &prefix).next().is_some() {
+    if has_overrides(state, key) {
         for it in &mut all {
-            let overridden =
-                instance_override(state, &override_key(key, &it.ip, it.port, it.cluster()));
-            let Some(Versioned { value: InstanceOverride { enabled, weight, metadata }, .. }) =
-                overridden
-            else {
-                continue;
-            };
-            (it.enabled, it.weight, it.metadata) = (enabled, weight, it.metadata.with(&metadata));
+            let kv_key = override_key(key, &it.ip, it.port, it.cluster());
+            if let Some(Versioned { value, .. }) = instance_override(state, &kv_key) {
+                (it.enabled, it.weight) = (value.enables(it.enabled), value.weight);
+                it.metadata = it.metadata.with(&value.metadata);
+            }
+            it.enabled &= state.kv_entry(&hold_key(&kv_key)).is_none();
         }
     }
     let (changed, refreshed_ms) = (view.changed, view.refreshed_ms);

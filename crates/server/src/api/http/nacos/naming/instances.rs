@@ -19,7 +19,7 @@ use crate::auth::{Allowed, Write};
 use crate::domain::discovery::instances::{self, BeatOutcome};
 use crate::domain::discovery::metadata_edit::{self, MetadataEdit};
 use crate::domain::discovery::records::InstanceOverride;
-use crate::domain::discovery::{InstanceLocation, NamingCode};
+use crate::domain::discovery::{InstanceLocation, NamingCode, draining};
 
 /// The service, the instance, and whether the instance is ephemeral.
 type InstanceTarget = (Allowed<Write, ServiceKey>, Instance, bool);
@@ -57,7 +57,9 @@ pub(super) async fn register(request: &NamingRequest) -> Result<Response, ApiErr
     if is_ephemeral {
         let client = ClientId::for_address(&instance.ip, instance.port);
         record_sender(request, &key, (&instance.ip, instance.port), ChangeCause::ClientRequest);
-        instances::register(node, &key, &client, Box::new([instance]))?;
+        let (sent, deadline) = ([instance], request.app.deadline());
+        draining::before_registration(node, &key, Some(&client), &sent, deadline).await;
+        instances::register(node, &key, &client, Box::new(sent))?;
     } else {
         let cause = cause(request, ChangeCause::ClientRequest);
         request.note_operator(&key);
@@ -143,13 +145,14 @@ pub(super) async fn patch(request: &NamingRequest) -> Result<Response, ApiError>
     instances::catch_up(node, &key, address, request.app.deadline()).await?;
     let default_override = InstanceOverride::neutral_for(&instances::find(node, &key, address)?.1);
     let change = |before: InstanceOverride| InstanceOverride {
-        enabled: enabled.unwrap_or(before.enabled),
         weight: weight.unwrap_or(before.weight),
         metadata: metadata.clone().unwrap_or(before.metadata),
+        ..before
     };
     let deadline = request.app.deadline();
     request.note_operator(&key);
-    instances::update_override(node, &key, address, &default_override, deadline, change).await?;
+    instances::update_override(node, &key, address, &default_override, enabled, deadline, change)
+        .await?;
     if request.route.version == ApiVersion::V2 {
         return Ok(respond(StatusCode::OK, &TEXT, "ok"));
     }

@@ -31,7 +31,7 @@ use crate::domain::discovery::search::{
 };
 use crate::domain::discovery::subscribe::{self, Subscriber};
 use crate::domain::discovery::timeline::query::{self as timeline, MAX_LISTED_EVENTS};
-use crate::domain::discovery::unhealthy_cause;
+use crate::domain::discovery::{draining, unhealthy_cause};
 use crate::platform::clock;
 
 /// Timeout for other nodes to report their subscribers.
@@ -177,6 +177,7 @@ pub(super) async fn instances(
             && it.enabled
             && it.weight > 0.0
             && protected.contains(it.cluster()),
+        overrides: draining::overrides(&app.node, &key, it),
     });
     Ok(json!(InstanceList {
         total,

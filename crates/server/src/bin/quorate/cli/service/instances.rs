@@ -18,8 +18,8 @@ use crate::terminal::output::{
     escape_control_chars, or_dash, plain_text, pluralize, row, table, truncation_note, yes_or_no,
 };
 
-const COLUMNS: [&str; 7] =
-    ["ADDRESS", "CLUSTER", "HEALTHY", "ENABLED", "WEIGHT", "METADATA", "REASON"];
+const COLUMNS: [&str; 8] =
+    ["ADDRESS", "CLUSTER", "HEALTHY", "ENABLED", "WEIGHT", "METADATA", "OVERRIDES", "REASON"];
 
 /// Returns the instances of a service whose address starts with `prefix`.
 pub(super) async fn all(
@@ -96,6 +96,9 @@ fn cells(instance: &InstanceRow) -> Vec<String> {
     let reason = match &instance.unhealthy {
         Some(cause) if instance.is_protected => format!("{cause} (still served)"),
         Some(cause) => cause.to_string(),
+        None if instance.overrides.iter().any(|it| it == "deleted") => {
+            "stays disabled for a minute after its deletion".to_owned()
+        }
         None if instance.is_checked == Some(false) => "not checked".to_owned(),
         None => String::new(),
     };
@@ -106,6 +109,7 @@ fn cells(instance: &InstanceRow) -> Vec<String> {
         yes_or_no(instance.is_enabled),
         &plain_text(&instance.weight),
         or_dash(&metadata.join(" ")),
+        or_dash(&instance.overrides.join(",")),
         or_dash(&reason),
     ])
 }

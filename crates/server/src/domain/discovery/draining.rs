@@ -1,0 +1,155 @@
+//! Decides whether an instance is enabled when operators, its application and heartbeats disagree.
+//!
+//! - An override yields to an application that changes its registration to disabled.
+//! - Deleting a disabled instance that sends heartbeats replaces its override with a hold, because
+//!   the next heartbeat registers it again. [`super::metadata_gc`] ends the hold after a minute.
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+
+use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition};
+use quorate_core::naming::{ChangeEffect, ClientId, Instance, InstanceAddress, ServiceKey};
+use quorate_core::store::State;
+use quorate_raft::node::Node;
+use tokio::time::Instant;
+
+use super::records::{self, InstanceOverride, Versioned, hold_key, instance_override};
+use super::{BEST_EFFORT_TIMEOUT, NamingError, write_kv};
+use crate::auth::{Allowed, Read, Write};
+use crate::domain::operation::kv;
+
+pub(super) fn override_key(key: &ServiceKey, instance: &Instance) -> KvKey {
+    records::override_key(key, &instance.ip, instance.port, instance.cluster())
+}
+
+const fn delete(key: KvKey, precondition: Precondition) -> KvOp {
+    KvOp { key, precondition, mutation: Mutation::Delete }
+}
+
+/// Returns the addresses whose own registration is enabled, regardless of overrides.
+pub(super) fn self_enabled(node: &Node, key: &ServiceKey) -> BTreeSet<InstanceAddress> {
+    let persistent = records::instances(&node.store().snapshot(), key);
+    let all = persistent.into_iter().map(|it| it.value).chain(node.naming().view(key).instances);
+    all.filter(|it| it.enabled).map(|it| it.instance_address()).collect()
+}
+
+/// Returns the writes of an operator's change to an override, and its effect. `initial` stands in
+/// for a missing override. Only an explicit `enabled` ends a hold or overrules the application.
+pub(super) fn edit_override(
+    state: &State,
+    kv_key: KvKey,
+    initial: &InstanceOverride,
+    is_self_enabled: bool,
+    enabled: Option<bool>,
+    change: impl FnOnce(InstanceOverride) -> Result<InstanceOverride, NamingError>,
+) -> Result<(Vec<KvOp>, Option<ChangeEffect>), NamingError> {
+    let (mut before, at) = match instance_override(state, &kv_key) {
+        Some(Versioned { value, revision }) => (value, Some(revision)),
+        None => (initial.clone(), None),
+    };
+    // `initial` may be disabled by a hold, which must not become permanent.
+    before.enabled |= at.is_none() && is_self_enabled;
+    before.yields |= is_self_enabled;
+    let mut after = change(before.clone())?;
+    let hold = hold_key(&kv_key);
+    let is_held = state.kv_entry(&hold).is_some();
+    let mut writes = Vec::new();
+    if let Some(enabled) = enabled {
+        (after.enabled, after.yields) = (enabled, is_self_enabled);
+        // Delete the hold even if this node has not applied it yet.
+        writes.push(delete(hold, Precondition::Any));
+    }
+    writes.push(kv::put(kv_key, &after, at));
+    let effect = match (before.enables(is_self_enabled) && !is_held, enabled) {
+        (true, Some(false)) => Some(ChangeEffect::Disabled),
+        (false, Some(true)) => Some(ChangeEffect::Enabled),
+        _ => (before != after).then_some(ChangeEffect::Updated),
+    };
+    Ok((writes, effect))
+}
+
+/// Prepares for a registration, which has no `client` if it is persistent. An override yields from
+/// the time that its instance has registered as enabled. A registration without heartbeats ends a
+/// hold; one with heartbeats may come from the deleted process.
+pub(crate) async fn before_registration(
+    node: &Node,
+    key: &Allowed<Write, ServiceKey>,
+    client: Option<&ClientId>,
+    instances: &[Instance],
+    deadline: Instant,
+) {
+    if !node.store().with_state(|state| records::has_overrides(state, key)) {
+        return;
+    }
+    let mut writes = Vec::new();
+    {
+        let (state, previous) =
+            (node.store().snapshot(), LazyCell::new(|| self_enabled(node, key)));
+        for instance in instances {
+            let kv_key = override_key(key, instance);
+            let hold = hold_key(&kv_key);
+            if !client.is_some_and(ClientId::uses_heartbeats) && state.kv_entry(&hold).is_some() {
+                writes.push(delete(hold, Precondition::Any));
+            }
+            if let Some(Versioned { value, revision }) = instance_override(&state, &kv_key)
+                && value.enables(false)
+                && (instance.enabled || previous.contains(&instance.instance_address()))
+            {
+                let yielding = InstanceOverride { yields: true, ..value };
+                writes.push(kv::put(kv_key, &yielding, Some(revision)));
+            }
+        }
+    }
+    try_write(node, key, writes, deadline).await;
+}
+
+/// Replaces the override of a deleted HTTP instance with a hold, if it disables the instance and no
+/// gRPC client shares the address. Returns whether that applies. Without a quorum, the override stays.
+pub(super) async fn hold_if_disabled(
+    node: &Node,
+    key: &ServiceKey,
+    address: &InstanceAddress,
+    deadline: Instant,
+) -> bool {
+    let kv_key = records::override_key(key, &address.ip, address.port, &address.cluster);
+    let stored = node.store().with_state(|state| instance_override(state, &kv_key));
+    let Some(stored) = stored.filter(|it| !it.value.enabled) else { return false };
+    if node.naming().publishers(key).iter().any(|(client, instances)| {
+        !client.uses_heartbeats() && instances.iter().any(|it| it.instance_address() == *address)
+    }) {
+        return false;
+    }
+    let hold = kv::put(hold_key(&kv_key), &stored.value, None);
+    let hold = KvOp { precondition: Precondition::Any, ..hold };
+    let writes = vec![hold, delete(kv_key, Precondition::Written(stored.revision))];
+    try_write(node, key, writes, deadline).await;
+    true
+}
+
+/// Ignores a failure, because ephemeral instances must register and deregister without a quorum.
+async fn try_write(node: &Node, key: &ServiceKey, writes: Vec<KvOp>, deadline: Instant) {
+    let deadline = deadline.min(Instant::now() + BEST_EFFORT_TIMEOUT);
+    if !writes.is_empty()
+        && let Err(error) = write_kv(node, key, writes, deadline).await
+    {
+        tracing::debug!(service = %key, %error, "cannot update instance overrides");
+    }
+}
+
+/// Returns the names of the fields that an instance's registration does not determine, and `deleted`
+/// during a hold.
+pub(crate) fn overrides(
+    node: &Node,
+    key: &Allowed<Read, ServiceKey>,
+    instance: &Instance,
+) -> Vec<String> {
+    let (state, kv_key) = (node.store().snapshot(), override_key(key, instance));
+    let mut names =
+        Vec::from_iter(state.kv_entry(&hold_key(&kv_key)).map(|_| "deleted".to_owned()));
+    if let Some(Versioned { value, .. }) = instance_override(&state, &kv_key) {
+        names.extend((!value.enabled || !value.yields).then(|| "enabled".to_owned()));
+        names.push("weight".to_owned());
+        names.extend(value.metadata.iter().map(|(name, _)| format!("metadata.{name}")));
+    }
+    names
+}

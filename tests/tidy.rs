@@ -454,12 +454,19 @@ fn mutants_patch_applies_cleanly() {
 #[test]
 fn decisions_have_context_decision_and_consequence() {
     let mut findings = Vec::new();
-    let is_record =
-        |path: &str| path.starts_with("docs/decisions/") && !path.ends_with("README.md");
-    for file in files().into_iter().filter(|file| is_record(&file.path)) {
-        let headings: Vec<_> = file.text.lines().filter(|line| line.starts_with("## ")).collect();
-        if headings != ["## Context", "## Decision", "## Consequence"] {
-            findings.push(format!("{}: {headings:?}", file.path));
+    for file in files().into_iter().filter(|file| file.path.starts_with("docs/decisions/")) {
+        // A page has either one record, or one section for each record.
+        let (records, level): (Vec<_>, _) = if file.text.contains("\n## Context\n") {
+            (vec![file.text.as_str()], "## ")
+        } else {
+            (file.text.split("\n## ").skip(1).collect(), "### ")
+        };
+        let is_complete = |record: &&str| {
+            let headings = record.lines().filter_map(|line| line.strip_prefix(level));
+            headings.eq(["Context", "Decision", "Consequence"])
+        };
+        if records.is_empty() || !records.iter().all(is_complete) {
+            findings.push(file.path.clone());
         }
     }
     assert_none(

@@ -1,4 +1,4 @@
-//! Relative links and their anchors resolve, and the index lists every page.
+//! Relative links and their anchors resolve, and the two indexes list every page.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -58,15 +58,15 @@ fn link_check_detects_missing_files_and_anchors() {
 }
 
 #[test]
-fn index_lists_every_page_of_the_manual() {
-    let index = Page::read("docs/README.md");
-    let listed: BTreeSet<_> =
-        relative_links(&index).iter().filter_map(|link| resolve(&index, link)).collect();
+fn indexes_list_every_page() {
+    let mut listed = BTreeSet::new();
+    for index in ["docs/README.md", "docs/contributing/README.md"].map(Page::read) {
+        listed.extend(relative_links(&index).iter().filter_map(|link| resolve(&index, link)));
+    }
     let missing: Vec<_> = all_pages()
         .into_iter()
         .map(|page| page.path)
-        .filter(|path| path.starts_with("docs") && !path.starts_with("docs/decisions"))
-        .filter(|path| *path != index.path && !listed.contains(&repository_root().join(path)))
+        .filter(|path| path.starts_with("docs") && !listed.contains(&repository_root().join(path)))
         .collect();
-    assert!(missing.is_empty(), "docs/README.md does not link to {missing:?}");
+    assert!(missing.is_empty(), "neither index links to {missing:?}");
 }

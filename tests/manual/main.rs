@@ -6,4 +6,5 @@
 mod commands;
 mod links;
 mod markdown;
+mod path;
 mod tutorials;

@@ -14,6 +14,17 @@ pub(crate) struct CodeBlock {
     pub(crate) text: String,
 }
 
+impl CodeBlock {
+    /// Returns the lines of an `sh` block, with continuation lines joined, and none for other blocks.
+    pub(crate) fn shell_lines(&self) -> Vec<String> {
+        if self.language != "sh" {
+            return Vec::new();
+        }
+        let text = self.text.replace("\\\n", " ");
+        text.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect()
+    }
+}
+
 pub(crate) struct Page {
     /// Path from the repository root.
     pub(crate) path: PathBuf,
@@ -44,9 +55,7 @@ impl Page {
 
     /// Returns the lines of all `sh` blocks, with continuation lines joined.
     pub(crate) fn shell_lines(&self) -> Vec<String> {
-        let blocks = self.blocks.iter().filter(|block| block.language == "sh");
-        let text: String = blocks.map(|block| block.text.replace("\\\n", " ")).collect();
-        text.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect()
+        self.blocks.iter().flat_map(CodeBlock::shell_lines).collect()
     }
 }
 

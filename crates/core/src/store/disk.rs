@@ -59,12 +59,9 @@ pub struct DiskOptions {
     /// Maximum time for which changes are merged before they go to sled, while batches keep
     /// arriving. After a crash, Raft replays them from the log.
     pub merge_time: Duration,
-    /// Once the merged changes reach this many bytes, they are written at once, unless they only
-    /// overwrite the rows of a small store.
+    /// Size at which the merged changes are written. sled frees nothing during a write, and holds
+    /// each changed row's whole tree node, so a write needs many times this much memory.
     pub merge_bytes: u64,
-    /// Once the merged batches change this many sled keys, they are written at once. This bounds
-    /// memory: sled holds a copy of each key's tree node until the write ends.
-    pub merge_keys: usize,
     /// Size at which a history file is closed and the next one is started. Compaction works on
     /// whole files.
     pub history_file_bytes: u64,
@@ -79,9 +76,8 @@ impl Default for DiskOptions {
             queue_batches: 4096,
             queue_bytes: 16 * 1024 * 1024,
             linger: Duration::from_millis(500),
-            merge_time: Duration::from_secs(10),
-            merge_bytes: 8 * 1024 * 1024,
-            merge_keys: 16 * 1024,
+            merge_time: Duration::from_secs(5),
+            merge_bytes: 1024 * 1024,
             history_file_bytes: 32 * 1024 * 1024,
             keys: Keys::default(),
         }
@@ -309,14 +305,6 @@ impl DiskStore {
         let (reply, response) = oneshot::channel();
         self.shared.queue.push(Message::Sync(reply, permit));
         response.await.unwrap_or(Err(DiskError::Closed))
-    }
-
-    /// Makes the writer thread write all previously submitted batches without further delay. Does
-    /// not wait for the write.
-    pub async fn write_soon(&self) {
-        if let Some(permit) = self.shared.queue.reserve(Backlog::default()).await {
-            self.shared.queue.push(Message::Write(permit));
-        }
     }
 
     /// Queues a rebuild of the directory from `store`. Use it after installing a snapshot, after

@@ -52,8 +52,6 @@ pub(super) struct HistoryFiles {
     live_bytes: u64,
     /// During compaction, the IDs that may still need to be copied out of the oldest file.
     to_copy: Option<std::vec::IntoIter<u64>>,
-    /// Compacted files that await deletion, with their sizes, oldest first.
-    retired: VecDeque<(Arc<HistoryFile>, u64)>,
     /// Deleted files that are still open, with the bytes that each still occupies on disk.
     unlinked: Vec<(Arc<HistoryFile>, u64)>,
 }
@@ -147,7 +145,6 @@ impl HistoryFiles {
             live: BTreeMap::new(),
             live_bytes: 0,
             to_copy: None,
-            retired: VecDeque::new(),
             unlinked: Vec::new(),
         }
     }
@@ -318,7 +315,7 @@ impl HistoryFiles {
         Ok(())
     }
 
-    /// Returns the total size of the files, excluding retired and unlinked ones.
+    /// Returns the total size of the files, excluding unlinked ones.
     pub(super) fn bytes(&self) -> u64 {
         self.older.iter().map(|(_, bytes)| bytes).sum::<u64>() + self.newest.end
     }
@@ -329,7 +326,7 @@ impl HistoryFiles {
     }
 
     /// Copies about `max_bytes` bytes of live records from the oldest file to the newest. Returns
-    /// true when none remain. The file is then ready for [`Self::retire_oldest`].
+    /// true when none remain. The file is then ready for [`Self::delete_oldest`].
     pub(super) fn compact_oldest(&mut self, max_bytes: u64) -> Result<bool, StorageError> {
         if self.older.is_empty() {
             self.rotate()?;
@@ -366,38 +363,15 @@ impl HistoryFiles {
         Ok(self.newest.file.file.sync_data()?)
     }
 
-    /// Sets the oldest file aside for [`Self::delete_retired`], so that the next can be compacted.
-    pub(super) fn retire_oldest(&mut self) {
+    /// Unlinks the oldest file. [`Self::reclaim_step`] reclaims its space.
+    pub(super) fn delete_oldest(&mut self) -> Result<(), StorageError> {
         self.to_copy = None;
-        self.retired.extend(self.older.pop_front());
-    }
-
-    /// Returns the number of retired files.
-    pub(super) fn retired_files(&self) -> usize {
-        self.retired.len()
-    }
-
-    /// Returns the total size of the retired files.
-    pub(super) fn retired_bytes(&self) -> u64 {
-        self.retired.iter().map(|(_, bytes)| bytes).sum()
-    }
-
-    /// Unlinks the `count` oldest retired files. [`Self::reclaim_step`] reclaims their space.
-    ///
-    /// sled must first have a durable state header that covers all batches merged before they were
-    /// retired. After a crash, an older one would expect entries that only these files held.
-    pub(super) fn delete_retired(&mut self, count: usize) -> Result<(), StorageError> {
-        let files = self.retired.drain(..count.min(self.retired.len()));
-        for (position, (file, bytes)) in files.enumerate() {
-            if position > 0 {
-                // A tombstone must not disappear before the older file that holds its entry.
-                directory::sync_dir(&self.dir)?;
-            }
-            directory::remove_file(&file_path(&self.dir, file.number))?;
-            self.unlinked.push((file, bytes));
-            failpoint::point("history-deleted");
-        }
-        Ok(())
+        let Some((file, bytes)) = self.older.pop_front() else { return Ok(()) };
+        directory::remove_file(&file_path(&self.dir, file.number))?;
+        self.unlinked.push((file, bytes));
+        failpoint::point("history-deleted");
+        // The next file, which may hold this file's tombstones, must not disappear first.
+        Ok(directory::sync_dir(&self.dir)?)
     }
 
     /// Returns whether unlinked files still use disk space.

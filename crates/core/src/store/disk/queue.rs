@@ -17,7 +17,6 @@ const WAKE_BYTES: u64 = 512 * 1024;
 /// A request to the writer thread. Requests are handled in order.
 pub(super) enum Message {
     Batch(Batch, QueuePermit),
-    Write(QueuePermit),
     Sync(oneshot::Sender<Result<Option<u64>, DiskError>>, QueuePermit),
     Rebuild(Arc<Store>, QueuePermit),
     Close(oneshot::Sender<()>),

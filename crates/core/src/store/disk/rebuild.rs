@@ -4,19 +4,17 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::merged_batch::MergedBatch;
 use super::sled_tree::SledTree;
 use super::writer_state::WriterShared;
-use super::{DiskOptions, StorageError, directory, rows};
+use super::{DiskOptions, StorageError, change_bytes, directory};
 use crate::failpoint;
 use crate::store::{State, Store};
 
-/// Bytes written between pauses. This limits a rebuild to 50 MiB/s, so that it does not stall Raft
-/// log syncs.
-const BYTES_PER_PAUSE: usize = 1024 * 1024;
+/// The pause after each write of 1 MiB. It limits a rebuild to 50 MiB/s, so that Raft log syncs do
+/// not stall.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Maximum number of passes that write the changes applied during the previous pass. The rebuild
-/// ends earlier when few changes remain.
+/// ends earlier after a pass that would have fit in the writer's queue.
 const MAX_CATCH_UP_ROUNDS: usize = 10;
 
 /// A rebuild in progress.
@@ -44,14 +42,14 @@ pub(super) fn rebuild(
     let mut state = store.snapshot();
     let next_record = state.all_history().next_back().map_or(0, |entry| entry.id + 1);
     let mut this = Rebuild { store, shared, tree, next_record };
-    this.rows(&state)?;
+    this.rows(&state, options)?;
     this.history(&state)?;
     let mut tree = this.tree;
     for _ in 0..MAX_CATCH_UP_ROUNDS {
         let now = store.snapshot();
-        let changes = write_diff(&mut tree, &state, &now, options.merge_bytes)?;
+        let bytes = write_diff(&mut tree, &state, &now, options)?;
         state = now;
-        if changes <= options.merge_keys {
+        if bytes <= options.queue_bytes {
             break;
         }
     }
@@ -63,50 +61,39 @@ pub(super) fn rebuild(
     Ok((tree, state))
 }
 
-/// Writes the difference between two states in batches of `batch_bytes`. Use a single batch if a
-/// crash must not leave a partial update. Returns the number of changes, excluding history.
+/// Writes the difference between two states, and returns its size without the history. Only the last
+/// batch has a state header, so a crash between batches causes another rebuild.
 pub(super) fn write_diff(
     tree: &mut SledTree,
     before: &State,
     now: &State,
-    batch_bytes: u64,
-) -> Result<usize, StorageError> {
+    options: &DiskOptions,
+) -> Result<u64, StorageError> {
     tree.reconcile_history(now)?;
-    let mut count = 0;
-    let mut pending = MergedBatch::default();
+    let mut bytes = 0;
     for change in now.changes_since(before) {
-        count += 1;
-        pending.put(change);
-        if pending.bytes() >= batch_bytes {
-            pending.set_header(now.header_record());
-            tree.write(&std::mem::take(&mut pending))?;
+        if tree.pending.bytes() >= options.merge_bytes {
+            tree.write()?;
         }
+        bytes += change_bytes(&change);
+        tree.pending.put(change);
     }
-    pending.set_header(now.header_record());
-    tree.write(&pending)?;
-    Ok(count)
+    tree.pending.set_header(now.header_record());
+    tree.write()?;
+    Ok(bytes)
 }
 
 impl Rebuild<'_> {
-    fn rows(&mut self, state: &State) -> Result<(), StorageError> {
-        let mut batch = sled::Batch::default();
-        let mut bytes = 0;
-        let mut keys = state.configs().map(|(key, _)| rows::config_key(key));
-        for row in state.rows_without_history() {
-            let entry = match keys.next() {
-                Some(key) => key,
-                None => rows::key_for_row(row.clone())?,
-            };
-            bytes += entry.len() + row.len();
-            self.tree.stage(&mut batch, &entry, &row)?;
-            if bytes >= BYTES_PER_PAUSE {
-                bytes = 0;
-                self.tree.commit_staged(std::mem::take(&mut batch))?;
+    fn rows(&mut self, state: &State, options: &DiskOptions) -> Result<(), StorageError> {
+        for change in state.changes_since(&State::default()) {
+            self.tree.pending.put(change);
+            if self.tree.pending.bytes() >= options.merge_bytes {
+                self.tree.write()?;
                 failpoint::point("store-rebuild-half");
                 self.pause()?;
             }
         }
-        self.tree.commit_staged(batch)
+        Ok(())
     }
 
     fn history(&mut self, state: &State) -> Result<(), StorageError> {

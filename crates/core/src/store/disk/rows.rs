@@ -11,13 +11,11 @@
 //! detects a missing or stale row of any type.
 
 use bytes::Bytes;
-use prost::Message as _;
 
 use super::StorageError;
 use crate::key::GroupKey;
 use crate::model::kv::{self, KvKey};
 use crate::model::{config, dedup, gray, namespace};
-use crate::proto::{self, RecordError};
 use crate::store::RowChange;
 
 /// The version of the sled tree's key and value layout.
@@ -125,10 +123,6 @@ pub(super) struct Totals {
 }
 
 impl Totals {
-    pub(super) const fn rows(self) -> u64 {
-        self.rows
-    }
-
     pub(super) fn add(&mut self, entry: &[u8], crc: u32) {
         self.rows = self.rows.wrapping_add(1);
         self.sum = self.sum.wrapping_add(checksum_term(entry, crc));
@@ -284,23 +278,4 @@ fn insert(
         batch.insert(chunk_key(entry, index), chunk);
     }
     Ok(chunks)
-}
-
-/// Returns the sled key for an encoded row.
-pub(super) fn key_for_row(row: Bytes) -> Result<Vec<u8>, StorageError> {
-    let row = proto::Row::decode(row).map_err(RecordError::from)?;
-    match row.row.ok_or(RecordError::UnknownKind)? {
-        proto::row::Row::Config(row) => {
-            Ok(config_key(&GroupKey::from_record(&row.key).map_err(RecordError::from)?))
-        }
-        proto::row::Row::Origin(row) => Ok(origin_key(row.origin)),
-        proto::row::Row::Gray(row) => {
-            let key = GroupKey::from_record(&row.key).map_err(RecordError::from)?;
-            let name = row.gray.ok_or(RecordError::Field("gray"))?.name;
-            Ok(gray_key(&key, &name))
-        }
-        proto::row::Row::History(row) => Ok(history_key(row.id)),
-        proto::row::Row::Namespace(row) => Ok(namespace_key(&row.id)),
-        proto::row::Row::Cell(row) => Ok(kv_key(&kv::from_row(row)?.0)),
-    }
 }

@@ -238,11 +238,11 @@ fn sled_fails_without_hanging_on_full_disk() {
     std::os::unix::fs::symlink("/dev/full", dir.join("db")).unwrap();
     let result = catch_sled_panic(|| {
         let mut tree = SledTree::create(&dir, &options())?;
-        let mut batch = sled::Batch::default();
+        let mut source = BatchSource::default();
         for number in 0..200 {
-            tree.stage(&mut batch, &super::rows::config_key(&key(number)), &noise(1, 10_000))?;
+            tree.merge(source.step(publish(number, noise(1, 10_000))))?;
         }
-        tree.commit_staged(batch)?;
+        tree.write()?;
         tree.sync(&dir)
     });
     let error = result.unwrap_err();
@@ -324,7 +324,8 @@ async fn close_aborts_rebuild() {
 async fn queue_is_bounded_by_count_and_bytes() {
     let temp_dir = tempfile::tempdir().unwrap();
     let dir = temp_dir.path().join("sled");
-    let small = DiskOptions { queue_batches: 4, queue_bytes: 5_000, merge_keys: 2, ..options() };
+    let small =
+        DiskOptions { queue_batches: 4, queue_bytes: 5_000, merge_bytes: 1_000, ..options() };
     let disk = DiskStore::open(&dir, &small, &State::default()).unwrap();
     let mut source = BatchSource::default();
     for number in 0..100 {

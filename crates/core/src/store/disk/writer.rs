@@ -1,7 +1,7 @@
 //! The writer thread of the on-disk store. It appends each batch's history to the history files,
 //! and merges its other changes. Those go to sled in one atomic batch, together with the state
-//! header that records the last applied log entry. Under load, that happens every few seconds, so a
-//! key that changes often is written once.
+//! header that records the last applied log entry. A key that changes often is written once per
+//! batch.
 //!
 //! A sled error is never returned to apply. Instead, the thread suspends the store: it logs the
 //! error, closes sled, and discards all batches until a rebuild is requested.
@@ -13,13 +13,13 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::history::HistoryFiles;
-use super::merged_batch::MergedBatch;
 use super::queue::Message;
 use super::rebuild::{rebuild, write_diff};
 use super::sled_db::{catch_sled_panic, decode_applied_index};
 use super::sled_tree::{CompactionNeed, SledTree};
 use super::writer_state::{NO_INDEX, WriterShared};
-use super::{Backlog, Batch, DiskError, DiskOptions, StorageError, directory};
+use super::{Batch, DiskError, DiskOptions, StorageError, directory};
+use crate::failpoint;
 use crate::store::{HistoryEntry, Store};
 
 /// Time without a batch after which the disk is considered idle.
@@ -40,8 +40,7 @@ pub(super) struct DiskWriter {
     shared: Arc<WriterShared>,
     /// Messages taken from the queue but not yet handled.
     inbox: VecDeque<Message>,
-    pending: MergedBatch,
-    /// The time at which the first of the `pending` changes was merged.
+    /// The time at which the first of the tree's pending changes was merged.
     pending_since: Option<Instant>,
     last_compaction: Option<Instant>,
     tree: Option<SledTree>,
@@ -59,13 +58,11 @@ impl Drop for DiskWriter {
 
 impl DiskWriter {
     pub(super) fn new(dir: PathBuf, options: DiskOptions, shared: Arc<WriterShared>) -> Self {
-        let (inbox, pending) = Default::default();
         Self {
             dir,
             options,
             shared,
-            inbox,
-            pending,
+            inbox: VecDeque::new(),
             pending_since: None,
             last_compaction: None,
             tree: None,
@@ -83,7 +80,6 @@ impl DiskWriter {
             while let Some(message) = self.inbox.pop_front() {
                 match message {
                     Message::Batch(batch, _permit) => self.merge(batch),
-                    Message::Write(_permit) => self.start_write(),
                     Message::Sync(reply, _permit) => {
                         self.write();
                         if reply.send(self.sync()).is_err() {
@@ -94,8 +90,11 @@ impl DiskWriter {
                     Message::Close(reply) => closing.push(reply),
                 }
             }
-            self.write_if_due(is_idle);
-            self.with_tree(|tree, _| tree.write_history());
+            let merge_time = self.options.merge_time;
+            if is_idle || self.pending_since.is_some_and(|since| since.elapsed() >= merge_time) {
+                self.write();
+            }
+            self.with_tree(SledTree::write_history);
             self.compact_history(is_idle);
         }
         self.write();
@@ -146,10 +145,10 @@ impl DiskWriter {
         self.shared.written.store(applied.unwrap_or(NO_INDEX), Ordering::Release);
     }
 
-    /// Runs `operation` on the open store and the pending changes. Suspends the store if it fails.
+    /// Runs `operation` on the open store. Suspends the store if it fails.
     fn with_tree<T>(
         &mut self,
-        operation: impl FnOnce(&mut SledTree, &mut MergedBatch) -> Result<T, StorageError>,
+        operation: impl FnOnce(&mut SledTree) -> Result<T, StorageError>,
     ) -> Option<T> {
         let tree = self.tree.as_mut()?;
         let result = catch_sled_panic(|| {
@@ -157,7 +156,7 @@ impl DiskWriter {
             if self.shared.inject_disk_full.load(Ordering::Acquire) {
                 return Err(std::io::Error::from(std::io::ErrorKind::StorageFull).into());
             }
-            operation(tree, &mut self.pending)
+            operation(tree)
         });
         self.set_written_index(self.tree.as_ref().and_then(SledTree::applied));
         self.report_pending();
@@ -165,10 +164,8 @@ impl DiskWriter {
     }
 
     fn report_pending(&self) {
-        let pending = self.pending.backlog();
-        let started = self.tree.as_ref().and_then(SledTree::in_flight_backlog).unwrap_or_default();
-        let (entries, bytes) = (pending.entries + started.entries, pending.bytes + started.bytes);
-        *self.shared.merged.lock() = Backlog { batches: 0, entries, bytes };
+        let pending = self.tree.as_ref().map(|tree| tree.pending.backlog());
+        *self.shared.merged.lock() = pending.unwrap_or_default();
     }
 
     #[expect(clippy::disallowed_methods, reason = "the time only schedules writes")]
@@ -177,38 +174,17 @@ impl DiskWriter {
             return;
         }
         self.pending_since.get_or_insert_with(Instant::now);
-        self.with_tree(|tree, pending| tree.merge(batch, pending));
-        let size = self.tree.as_ref().map(SledTree::size).unwrap_or_default();
-        if self.pending.is_full(&self.options, size) {
-            self.start_write();
+        self.with_tree(|tree| tree.merge(batch));
+        if self.tree.as_ref().is_some_and(|tree| tree.pending.bytes() >= self.options.merge_bytes) {
+            self.write();
         }
     }
 
-    /// Unless a write to sled is in progress, finishes the last one and starts the next if it is
-    /// due.
-    fn write_if_due(&mut self, is_idle: bool) {
-        if self.tree.as_ref().is_none_or(SledTree::is_writing) {
-            return;
-        }
-        self.with_tree(|tree, _| tree.finish_write());
-        if is_idle
-            || self.tree.as_ref().is_some_and(SledTree::is_deletion_overdue)
-            || self.pending_since.is_some_and(|since| since.elapsed() >= self.options.merge_time)
-        {
-            self.start_write();
-        }
-    }
-
-    /// Starts to write the pending changes to sled, after waiting for the previous write.
-    fn start_write(&mut self) {
-        self.pending_since = None;
-        self.with_tree(|tree, pending| tree.start_write(std::mem::take(pending)));
-    }
-
-    /// Writes the pending changes to sled.
+    /// Writes the pending changes, if any, to sled.
     fn write(&mut self) {
-        self.start_write();
-        self.with_tree(|tree, _| tree.finish_write());
+        if self.pending_since.take().is_some() && self.with_tree(SledTree::write).is_some() {
+            failpoint::point("store-batch-written");
+        }
     }
 
     fn sync(&mut self) -> Result<Option<u64>, DiskError> {
@@ -242,9 +218,9 @@ impl DiskWriter {
 
     /// Drops the pending changes and closes sled.
     fn close(&mut self) {
-        (self.pending, self.pending_since) = Default::default();
-        self.report_pending();
         let tree = self.tree.take();
+        self.pending_since = None;
+        self.report_pending();
         if let Err(fault) = catch_sled_panic(|| {
             drop(tree);
             Ok(())
@@ -273,7 +249,7 @@ impl DiskWriter {
         self.shared.queue.accept_batches();
         let caught_up = rebuilt.and_then(|(mut tree, state)| {
             catch_sled_panic(|| {
-                write_diff(&mut tree, &state, &store.snapshot(), u64::MAX)?;
+                write_diff(&mut tree, &state, &store.snapshot(), &self.options)?;
                 Ok(tree)
             })
         });
@@ -285,10 +261,8 @@ impl DiskWriter {
     /// neither is needed.
     fn idle_timeout(&self) -> Option<Duration> {
         let tree = self.tree.as_ref()?;
-        let has_work = !self.pending.is_empty()
-            || tree.in_flight_backlog().is_some()
-            || tree.has_retired_history()
-            || tree.compaction_need() != CompactionNeed::NotNeeded;
+        let has_work =
+            self.pending_since.is_some() || tree.compaction_need() != CompactionNeed::NotNeeded;
         has_work.then_some(IDLE_TIMEOUT)
     }
 
@@ -314,7 +288,7 @@ impl DiskWriter {
             CompactionNeed::Overdue => true,
         };
         if should_compact {
-            self.with_tree(|tree, _| tree.compact_step(copied));
+            self.with_tree(|tree| tree.compact_step(copied));
         }
     }
 }

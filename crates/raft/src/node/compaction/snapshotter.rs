@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::store::State;
-use tokio::time::Instant;
+use tokio::time::timeout;
 
 use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::{Raft, Replica, build};
@@ -14,11 +14,8 @@ use crate::types::{LogId, LogIndex, log_id};
 
 /// Maximum time to wait for a new snapshot to appear in openraft's metrics.
 const SNAPSHOT_REGISTER_TIMEOUT: Duration = Duration::from_secs(5);
-/// A snapshot waits for the on-disk store if the store's backlog is larger than this.
-const MAX_UNAWAITED_STORE_BYTES: u64 = 8 * 1024 * 1024;
-/// Maximum time that a snapshot waits for the on-disk store, and the interval of its checks.
-const STORE_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
-const STORE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Maximum time that a snapshot waits for the on-disk store, which may be rebuilding.
+const STORE_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The builder of this node's snapshots.
 pub(crate) struct Snapshotter {
@@ -60,20 +57,6 @@ impl Snapshotter {
         Ok(self.take_snapshot_with_state().await?.0.index)
     }
 
-    /// Makes the on-disk store catch up with log index `index`, because a store that is behind the
-    /// newest snapshot is rebuilt after a crash. Waits only if the write could outlast the snapshot.
-    async fn advance_store(&self, index: LogIndex) {
-        let disk = &self.replica.disk;
-        let is_large = disk.backlog().bytes > MAX_UNAWAITED_STORE_BYTES;
-        disk.write_soon().await;
-        let deadline = Instant::now() + STORE_WRITE_TIMEOUT;
-        while is_large
-            && disk.written_index() < Some(index)
-            && Instant::now() < deadline
-            && self.tasks.sleep(STORE_POLL_INTERVAL).await
-        {}
-    }
-
     /// Like [`Self::take_snapshot`], but returns the snapshot's log ID and the state that it holds.
     pub(crate) async fn take_snapshot_with_state(&self) -> io::Result<(LogId, State)> {
         let _one_at_a_time = self.lock.lock().await;
@@ -85,7 +68,9 @@ impl Snapshotter {
             ));
         };
         if self.replica.snapshots.verified() < Some(at) {
-            self.advance_store(at.index).await;
+            // A store that is behind the newest snapshot is rebuilt after a crash. That is slow but
+            // safe, so the result does not matter.
+            drop(timeout(STORE_SYNC_TIMEOUT, self.replica.disk.sync()).await);
             build(self.tasks.host(), Arc::clone(&self.replica.snapshots), state.clone()).await?;
             self.raft.trigger().snapshot().await.map_err(io::Error::other)?;
             // Wait until Raft has registered the snapshot, which it does asynchronously, so that

@@ -101,8 +101,7 @@ fn compact(history_files: &mut HistoryFiles) {
     while history_files.bytes() > history_files.compaction_threshold() {
         if history_files.compact_oldest(MIB / 2).unwrap() {
             history_files.sync().unwrap();
-            history_files.retire_oldest();
-            history_files.delete_retired(1).unwrap();
+            history_files.delete_oldest().unwrap();
         }
     }
 }
@@ -196,8 +195,7 @@ proptest! {
                 Step::Compact(max_bytes) => {
                     if history_files.compact_oldest(max_bytes).unwrap() {
                         durable = states.len() - 1;
-                        history_files.retire_oldest();
-history_files.delete_retired(1).unwrap();
+                        history_files.delete_oldest().unwrap();
                     }
                     continue;
                 }

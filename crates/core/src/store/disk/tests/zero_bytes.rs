@@ -31,16 +31,16 @@ async fn store_with_unescaped_key_is_rebuilt_once() {
     let mut source = BatchSource::default();
     let batch = source.step(put("a\0b", 10));
     let mut tree = SledTree::create(&dir, &options()).unwrap();
-    let mut staged = sled::Batch::default();
+    write_diff(&mut tree, &source.state(), &source.state(), &options()).unwrap();
+    drop(tree);
+    let (mut staged, mut totals) = Default::default();
     for change in &batch.changes {
         let (mut key, row) = (rows::key_for_change(change), rows::encode_change(change));
         key.iter_mut().filter(|byte| **byte == 0xff).for_each(|byte| *byte = 0);
-        tree.stage(&mut staged, &key, &row.unwrap()).unwrap();
+        rows::put(&mut staged, &mut totals, &key, row.as_deref(), None).unwrap();
     }
-    tree.commit_staged(staged).unwrap();
-    write_diff(&mut tree, &source.state(), &source.state(), u64::MAX).unwrap();
-    tree.sync(&dir).unwrap();
-    drop(tree);
+    staged.insert(rows::HEADER_KEY, rows::HeaderRow::encode(totals, &batch.header));
+    open_db(&dir, &options()).unwrap().apply_batch(staged).unwrap();
     let loaded = DiskStore::load(&dir, &options());
     assert!(
         matches!(&loaded, LoadResult::Unusable { reason, .. } if reason.contains("zero byte")),

@@ -7,6 +7,7 @@
 mod active_key;
 pub mod disk;
 mod history_entry;
+mod id_map;
 pub mod snapshot;
 mod state;
 

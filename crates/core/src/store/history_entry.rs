@@ -49,19 +49,28 @@ pub struct HistoryEntry {
     pub key: GroupKey,
     /// The type of write.
     pub operation: Operation,
-    /// The name of the gray release, or `None` for formal content.
-    pub gray_name: Option<Box<str>>,
+    /// `None` for formal content.
+    gray: Option<Box<GrayFields>>,
     /// The revision of the command that created this entry.
     pub revision: Revision,
     /// The time of the write, by the leader's clock.
     pub time: LogTime,
     /// The size of the recorded content and metadata in bytes. Size limits keep it far below 4 GiB.
     bytes: u32,
-    /// Size of a gray release's address list and other metadata, in addition to `bytes`.
-    gray_metadata_bytes: u32,
     /// The entry's contribution to the state hash. An array avoids the padding that a `u128` needs.
     digest: [u8; 16],
     payload: Mutex<PayloadLocation>,
+}
+
+// With its reference counts, an entry exactly fills one of the allocator's size classes.
+const _: () = assert!(size_of::<HistoryEntry>() <= 96);
+
+/// The fields that only the entries of gray releases need.
+#[derive(Debug)]
+struct GrayFields {
+    name: Box<str>,
+    /// Size of the address list and other metadata, in addition to the entry's `bytes`.
+    metadata_bytes: usize,
 }
 
 /// The location of the complete history entry, including its payload.
@@ -77,11 +86,15 @@ impl HistoryEntry {
             id: summary.id,
             key,
             operation: summary.operation,
-            gray_name: summary.gray_name.map(Into::into),
+            gray: summary.gray_name.map(|name| {
+                Box::new(GrayFields {
+                    name: name.into(),
+                    metadata_bytes: summary.gray_metadata_bytes,
+                })
+            }),
             revision: summary.revision,
             time: summary.time,
             bytes: u32::try_from(summary.bytes).unwrap_or(u32::MAX),
-            gray_metadata_bytes: u32::try_from(summary.gray_metadata_bytes).unwrap_or(u32::MAX),
             digest: summary.digest().to_be_bytes(),
             payload: Mutex::new(payload),
         }
@@ -182,17 +195,23 @@ impl HistoryEntry {
         self.payload.lock().clone()
     }
 
+    /// Returns the name of the gray release, or `None` for formal content.
+    #[must_use]
+    pub fn gray_name(&self) -> Option<&str> {
+        self.gray.as_ref().map(|gray| &*gray.name)
+    }
+
     /// Returns the size of the record's content and metadata.
     #[must_use]
-    pub const fn bytes(&self) -> usize {
-        self.bytes as usize + self.gray_metadata_bytes as usize
+    pub fn bytes(&self) -> usize {
+        self.bytes as usize + self.gray.as_ref().map_or(0, |gray| gray.metadata_bytes)
     }
 
     /// Returns the bytes that this entry counts against [`history::MAX_BYTES`]: its size plus a
     /// fixed overhead.
     #[must_use]
     pub fn weight(&self) -> u64 {
-        self.apply_weight() + u64::from(self.gray_metadata_bytes)
+        self.bytes() as u64 + history::OVERHEAD_BYTES
     }
 
     /// Returns the size that apply counts when it evicts records: [`Self::weight`] without the

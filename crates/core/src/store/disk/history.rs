@@ -32,6 +32,7 @@ use crate::encryption::Keys;
 use crate::failpoint;
 use crate::file_io::retry_on_fd_exhaustion;
 use crate::store::HistoryEntry;
+use crate::store::id_map::IdMap;
 
 const FILE_NAME: &str = "history";
 /// Temporary file that an earlier release used when rewriting its single history file.
@@ -48,7 +49,7 @@ pub(super) struct HistoryFiles {
     older: VecDeque<(Arc<HistoryFile>, u64)>,
     newest: HistoryAppender,
     /// The history entries that have not been removed, by ID.
-    live: BTreeMap<u64, LiveEntry>,
+    live: IdMap<LiveEntry>,
     live_bytes: u64,
     /// During compaction, the IDs that may still need to be copied out of the oldest file.
     to_copy: Option<std::vec::IntoIter<u64>>,
@@ -57,7 +58,7 @@ pub(super) struct HistoryFiles {
 }
 
 /// A live history entry, with the length of its record and the number of its file.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct LiveEntry {
     entry: Arc<HistoryEntry>,
     bytes: u32,
@@ -142,7 +143,7 @@ impl HistoryFiles {
             file_bytes,
             older: VecDeque::new(),
             newest,
-            live: BTreeMap::new(),
+            live: IdMap::default(),
             live_bytes: 0,
             to_copy: None,
             unlinked: Vec::new(),
@@ -159,7 +160,7 @@ impl HistoryFiles {
         keys: HistoryKeys,
     ) -> Result<Self, StorageError> {
         directory::remove_file(&dir.join(LEGACY_TEMP_FILE))?;
-        let (mut live, mut live_bytes) = (Vec::with_capacity(records.len()), 0);
+        let (mut live, mut live_bytes) = (IdMap::default(), 0);
         let mut existing: BTreeMap<u32, Arc<HistoryFile>> = BTreeMap::new();
         // `validated` becomes the (file number, offset) at which the last live record ends. Loading
         // already checked everything before it, so only the rest is read again.
@@ -171,7 +172,7 @@ impl HistoryFiles {
             let (file, bytes) = (location.file.number, location.bytes);
             validated = validated.max((file, location.end()));
             live_bytes += u64::from(bytes);
-            live.push((entry.id, LiveEntry { entry, bytes, file }));
+            live.insert(entry.id, LiveEntry { entry, bytes, file });
             existing.entry(file).or_insert(location.file);
         }
         let mut older = VecDeque::new();
@@ -208,7 +209,6 @@ impl HistoryFiles {
             }
             None => HistoryAppender::create(&file_path(dir, 0), 0, &keys)?,
         };
-        let live = live.into_iter().collect();
         Ok(Self { older, live, live_bytes, ..Self::new(dir, file_bytes, newest, keys) })
     }
 
@@ -236,7 +236,7 @@ impl HistoryFiles {
     /// Buffers a tombstone for history entry `id`, marked with Raft log index `index`.
     pub(super) fn remove(&mut self, id: u64, index: u64) -> Result<(), StorageError> {
         // An entry that never reached these files needs no tombstone.
-        if let Some(removed) = self.live.remove(&id) {
+        if let Some(removed) = self.live.remove(id) {
             self.live_bytes -= u64::from(removed.bytes);
             self.newest.put_tombstone(id, index)?;
         }
@@ -274,7 +274,7 @@ impl HistoryFiles {
         records: impl Iterator<Item = &'a Arc<HistoryEntry>>,
         index: u64,
     ) -> Result<(), StorageError> {
-        let existing: Vec<u64> = self.live.keys().copied().collect();
+        let existing: Vec<u64> = self.live.values().map(|live| live.entry.id).collect();
         let mut existing = existing.into_iter().peekable();
         for entry in records {
             while let Some(removed) = existing.next_if(|id| *id < entry.id) {
@@ -336,8 +336,8 @@ impl HistoryFiles {
         let mut to_copy = match self.to_copy.take() {
             Some(to_copy) => to_copy,
             None => {
-                let in_oldest = self.live.iter().filter(|(_, live)| live.file == oldest);
-                in_oldest.map(|(id, _)| *id).collect::<Vec<_>>().into_iter()
+                let in_oldest = self.live.values().filter(|live| live.file == oldest);
+                in_oldest.map(|live| live.entry.id).collect::<Vec<_>>().into_iter()
             }
         };
         let mut copied = 0;
@@ -345,7 +345,7 @@ impl HistoryFiles {
             && let Some(id) = to_copy.next()
         {
             // Skip entries removed since the compaction started.
-            if let Some(LiveEntry { entry, bytes, .. }) = self.live.get(&id) {
+            if let Some(LiveEntry { entry, bytes, .. }) = self.live.get(id) {
                 copied += u64::from(*bytes);
                 let entry = Arc::clone(entry);
                 self.put(&entry, 0)?;

@@ -13,14 +13,16 @@ use self::losses::NamespaceLosses;
 use crate::key::GroupKey;
 use crate::model::history::{HistoryFloor, LowestVersionLimit, TrimHistory};
 use crate::store::HistoryEntry;
+use crate::store::id_map::IdMap;
 use crate::time::LogTime;
 
-/// Memory for a history entry's fixed fields and its slots in both maps.
+/// Memory for a history entry's fixed fields and its slots in the maps, if it is the only entry of
+/// its config.
 const INDEX_ENTRY_BYTES: usize = 256;
 
 /// Returns the estimated memory of an entry whose payload is on disk.
 fn memory_size(entry: &HistoryEntry) -> u64 {
-    let names = entry.key.as_str().len() + entry.gray_name.as_deref().map_or(0, str::len);
+    let names = entry.key.as_str().len() + entry.gray_name().map_or(0, str::len);
     (INDEX_ENTRY_BYTES + names) as u64
 }
 
@@ -50,7 +52,7 @@ impl HistoryMeasure {
 /// History entries by ID and by config. A clone is O(1) and independent.
 #[derive(Debug, Clone, Default)]
 pub(super) struct HistoryIndex {
-    by_id: OrdMap<u64, Arc<HistoryEntry>>,
+    by_id: IdMap<Arc<HistoryEntry>>,
     /// The entry IDs of each config, oldest first.
     by_key: OrdMap<GroupKey, HistoryIds>,
     over_limit: OverLimitKeys,
@@ -109,7 +111,7 @@ impl HistoryIndex {
     }
 
     pub(super) fn get(&self, id: u64) -> Option<&Arc<HistoryEntry>> {
-        self.by_id.get(&id)
+        self.by_id.get(id)
     }
 
     pub(super) fn all(&self) -> impl DoubleEndedIterator<Item = &Arc<HistoryEntry>> {
@@ -118,12 +120,12 @@ impl HistoryIndex {
 
     /// Iterates over the entries with an ID below `id`, newest first.
     pub(super) fn before(&self, id: u64) -> impl Iterator<Item = &Arc<HistoryEntry>> {
-        self.by_id.range(..id).rev().map(|(_, entry)| entry)
+        self.by_id.values_before(id).rev()
     }
 
     /// Iterates over the entries starting at `id`, oldest first.
     pub(super) fn from(&self, id: u64) -> impl Iterator<Item = &Arc<HistoryEntry>> {
-        self.by_id.range(id..).map(|(_, entry)| entry)
+        self.by_id.values_from(id)
     }
 
     /// Iterates over a config's entries, newest first.
@@ -132,7 +134,7 @@ impl HistoryIndex {
         key: &GroupKey,
     ) -> impl DoubleEndedIterator<Item = &'a Arc<HistoryEntry>> + use<'a> {
         let ids = self.by_key.get(key).into_iter().flat_map(|ids| ids.iter().rev());
-        ids.filter_map(|id| self.by_id.get(&id))
+        ids.filter_map(|id| self.by_id.get(id))
     }
 
     /// Iterates over the configs that exceed the limit passed to [`Self::track_version_limit`].
@@ -195,7 +197,7 @@ impl HistoryIndex {
 
     /// Raises the floor to an entry that is about to be trimmed by age or size.
     pub(super) fn raise_floor(&mut self, id: u64) {
-        if let Some(entry) = self.by_id.get(&id).filter(|_| id > self.floor.id) {
+        if let Some(entry) = self.by_id.get(id).filter(|_| id > self.floor.id) {
             self.floor = HistoryFloor { id, revision: entry.revision, time: entry.time };
         }
     }
@@ -246,7 +248,7 @@ impl HistoryIndex {
     }
 
     pub(super) fn remove(&mut self, id: u64) -> Option<Arc<HistoryEntry>> {
-        let record = self.by_id.remove(&id)?;
+        let record = self.by_id.remove(id)?;
         self.bytes -= record.weight();
         self.apply_bytes -= record.apply_weight();
         self.memory_bytes -= memory_size(&record);

@@ -258,7 +258,7 @@ fn gray_publish_emits_event_only_when_clients_are_affected() {
     let names: Vec<_> = fixture
         .state
         .config_history(&key(1))
-        .map(|record| record.gray_name.as_deref().unwrap_or_default().to_owned())
+        .map(|record| record.gray_name().unwrap_or_default().to_owned())
         .collect();
     assert_eq!(names, ["beta", "beta", "beta", "beta", ""]);
 }

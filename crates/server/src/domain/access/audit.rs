@@ -159,7 +159,7 @@ fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
         let (action, resource) = (action.to_owned(), entry.key.resource_path().to_string());
         let event =
             AuditEvent { actor: Actor::default(), action, resource, outcome: Outcome::Done };
-        let gray_name = entry.gray_name.as_deref().map(str::to_owned);
+        let gray_name = entry.gray_name().map(str::to_owned);
         let mut record =
             AuditRecord { time_ms: entry.time.0, node: String::new(), event, count: 1, gray_name };
         // Filter on everything but the user first, because the author is known only after the entry

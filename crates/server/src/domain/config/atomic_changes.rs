@@ -222,7 +222,7 @@ pub(crate) async fn build_rollback(
     check_author(write_source)?;
     let state = node.store().snapshot();
     let mut found = Vec::new();
-    for record in records.iter().filter(|record| record.gray_name.is_none()) {
+    for record in records.iter().filter(|record| record.gray_name().is_none()) {
         let current = state.config(&record.key);
         // Whether the config is unchanged since this entry.
         let is_unchanged = match record.operation {
@@ -300,7 +300,7 @@ fn check_size(
 
 /// Returns whether a history entry is its config's newest, not counting those of gray releases.
 fn is_newest(state: &State, record: &HistoryEntry) -> bool {
-    let newest = state.config_history(&record.key).find(|other| other.gray_name.is_none());
+    let newest = state.config_history(&record.key).find(|other| other.gray_name().is_none());
     newest.is_some_and(|newest| newest.id == record.id)
 }
 

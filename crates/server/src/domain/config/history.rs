@@ -155,9 +155,9 @@ pub(crate) fn scan_page(
 /// Returns true if the entry is the deletion of a configuration that has not been published since.
 fn is_last_removal(state: &State, entry: &HistoryEntry) -> bool {
     entry.operation == Operation::Delete
-        && entry.gray_name.is_none()
+        && entry.gray_name().is_none()
         && state.config(&entry.key).is_none()
-        && state.config_history(&entry.key).find(|it| it.gray_name.is_none()).map(|it| it.id)
+        && state.config_history(&entry.key).find(|it| it.gray_name().is_none()).map(|it| it.id)
             == Some(entry.id)
 }
 
@@ -183,7 +183,7 @@ pub(crate) fn read(entry: &HistoryEntry) -> Result<Arc<HistoryRecord>, Operation
 pub(crate) fn previous(node: &Node, key: &Allowed<Read, GroupKey>) -> Option<Arc<HistoryEntry>> {
     let state = node.store().snapshot();
     let is_previous_version = |entry: &&Arc<HistoryEntry>| {
-        entry.operation != Operation::Insert && entry.gray_name.is_none()
+        entry.operation != Operation::Insert && entry.gray_name().is_none()
     };
     state.config_history(key).find(is_previous_version).cloned()
 }
@@ -199,8 +199,9 @@ pub(crate) fn content_after(
     record: &HistoryEntry,
 ) -> Result<Option<HistoryPayload>, OperationError> {
     let state = node.store().snapshot();
-    let is_newer_version =
-        |other: &&Arc<HistoryEntry>| other.id > record.id && other.gray_name == record.gray_name;
+    let is_newer_version = |other: &&Arc<HistoryEntry>| {
+        other.id > record.id && other.gray_name() == record.gray_name()
+    };
     // Find the oldest of the newer entries.
     match state.config_history(&record.key).rev().find(is_newer_version) {
         Some(newer) => Ok(Some(read(newer)?.payload.clone())),
@@ -209,7 +210,7 @@ pub(crate) fn content_after(
 }
 
 fn current_content(state: &State, record: &HistoryEntry) -> Option<HistoryPayload> {
-    match &record.gray_name {
+    match record.gray_name() {
         None => state.config(&record.key).cloned().map(HistoryPayload::Formal),
         Some(name) => {
             let gray = state.gray_releases(&record.key).and_then(|releases| releases.get(name));

@@ -151,7 +151,7 @@ pub(crate) async fn find(
         for (key, survey) in keys.iter().zip(&all) {
             let (clients, observed_since_ms) = (&survey.clients, survey.observed_since_ms);
             let Some(config) = state.config(key) else { continue };
-            let previous = state.config_history(key).filter(|it| it.gray_name.is_none()).nth(1);
+            let previous = state.config_history(key).filter(|it| it.gray_name().is_none()).nth(1);
             let previous_changed_ms = previous
                 .filter(|it| it.revision > config.create_revision())
                 .map_or(0, |it| it.time.0);

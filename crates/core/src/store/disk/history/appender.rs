@@ -84,10 +84,9 @@ impl HistoryAppender {
     ) -> Result<u32, StorageError> {
         let start = self.buffer.len();
         entry.encode_file_record(index, self.file.cipher.as_ref(), &mut self.buffer)?;
-        let bytes = u32::try_from(self.buffer.len() - start)
-            .map_err(|_| StorageError::Malformed("history part"))?;
         let offset = self.end + start as u64;
-        let location = RecordLocation { file: Arc::clone(&self.file), offset, bytes };
+        let location = RecordLocation::new(&self.file, offset, self.buffer.len() - start)?;
+        let bytes = location.bytes;
         self.pending.push((Arc::clone(entry), location));
         Ok(bytes)
     }

@@ -111,15 +111,23 @@ impl HistoryFile {
 #[derive(Debug, Clone)]
 pub(in crate::store) struct RecordLocation {
     pub(super) file: Arc<HistoryFile>,
-    pub(super) offset: u64,
+    offset: u32,
     pub(super) bytes: u32,
 }
 
 impl RecordLocation {
+    /// Creates a location. The limit on the whole history keeps every file below 4 GiB.
+    pub(super) fn new(file: &Arc<HistoryFile>, offset: u64, bytes: usize) -> io::Result<Self> {
+        match (u32::try_from(offset), u32::try_from(bytes)) {
+            (Ok(offset), Ok(bytes)) => Ok(Self { file: Arc::clone(file), offset, bytes }),
+            _ => Err(io::Error::other("history file exceeds 4 GiB")),
+        }
+    }
+
     /// Reads the record's raw bytes without validating them.
     pub(in crate::store) fn read(&self) -> io::Result<Bytes> {
         let mut record = vec![0; self.bytes as usize];
-        self.file.file.read_exact_at(&mut record, self.offset)?;
+        self.file.file.read_exact_at(&mut record, self.offset.into())?;
         Ok(record.into())
     }
 
@@ -150,7 +158,7 @@ impl RecordLocation {
     }
 
     pub(super) fn end(&self) -> u64 {
-        self.offset + u64::from(self.bytes)
+        u64::from(self.offset) + u64::from(self.bytes)
     }
 }
 
@@ -293,8 +301,7 @@ impl RecordReader {
             return Ok(None);
         }
         self.unread.start += bytes;
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let location = RecordLocation { file: Arc::clone(&self.file), offset: self.offset, bytes };
+        let location = RecordLocation::new(&self.file, self.offset, bytes)?;
         self.offset = location.end();
         Ok(Some(ScannedRecord { id, location, stored }))
     }

@@ -203,7 +203,7 @@ proptest! {
                     let at = durable + which.index(states.len() - durable);
                     states.truncate(at + 1);
                     history_files = reopened(dir, 400, at as u64);
-                    let loaded = history_files.live.keys().copied().collect::<Vec<_>>();
+                    let loaded = history_files.live.values().map(|it| it.entry.id).collect::<Vec<_>>();
                     prop_assert_eq!(&loaded, states.last().unwrap());
                     // Continue with the first entry that the crash lost, as a replay of the Raft
                     // log does.

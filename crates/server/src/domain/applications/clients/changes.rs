@@ -75,7 +75,7 @@ impl HarmfulChanges {
             reports.iter().flat_map(|it| &it.items).map(|it| &it.name).collect();
         self.deleted.extend(names.into_iter().filter_map(|name| {
             let key = name.config_key().filter(|key| state.config(key).is_none())?;
-            let entry = state.config_history(&key).find(|it| it.gray_name.is_none())?;
+            let entry = state.config_history(&key).find(|it| it.gray_name().is_none())?;
             let user = history::read(entry).map(|it| it.source.user.clone()).unwrap_or_default();
             Some((
                 name.clone(),

@@ -25,7 +25,7 @@ pub const NOT_RESTARTED: &str = "was active at the target, and is not started ag
 pub fn grays_at(state: &State, revision: Revision) -> BTreeSet<(&GroupKey, &str)> {
     let mut was_active = BTreeMap::new();
     for entry in state.history_after(revision) {
-        if let Some(name) = entry.gray_name.as_deref() {
+        if let Some(name) = entry.gray_name() {
             was_active.entry((&entry.key, name)).or_insert(entry.operation != Operation::Insert);
         }
     }

@@ -158,7 +158,7 @@ impl<'a> PastState<'a> {
             return PastVersion::Current(current.clone());
         }
         let mut oldest_first = self.state.config_history(key).rev();
-        let next = oldest_first.find(|it| it.revision > self.revision && it.gray_name.is_none());
+        let next = oldest_first.find(|it| it.revision > self.revision && it.gray_name().is_none());
         match next {
             Some(next) if next.operation != Operation::Insert => self.replaced_version(next),
             // The entries of its gray releases have displaced those of the config.

@@ -110,7 +110,7 @@ impl From<&HistoryEntry> for EventChange {
         Self {
             key: EventKey::from(&entry.key),
             operation: operation.to_owned(),
-            gray: entry.gray_name.as_deref().map(str::to_owned),
+            gray: entry.gray_name().map(str::to_owned),
         }
     }
 }

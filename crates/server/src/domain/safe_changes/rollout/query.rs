@@ -189,7 +189,7 @@ fn version_at(state: &State, key: &GroupKey, revision: Revision) -> Option<Chang
     state.config(key).and_then(side).or_else(|| {
         // A history entry stores the version that its write replaced.
         let mut oldest_first = state.config_history(key).rev();
-        let next = oldest_first.find(|it| it.gray_name.is_none() && it.revision > revision)?;
+        let next = oldest_first.find(|it| it.gray_name().is_none() && it.revision > revision)?;
         match &history::read(next).ok()?.payload {
             HistoryPayload::Formal(entry) => side(entry),
             HistoryPayload::Gray(_) => None,

@@ -103,7 +103,7 @@ fn to_row((entry, summary): &LoadedEntry) -> HistoryRow {
         registry_name: summary.as_ref().and_then(|summary| summary.registry_name.clone()),
         id: entry.id,
         operation,
-        gray_name: entry.gray_name.as_deref().map(str::to_owned),
+        gray_name: entry.gray_name().map(str::to_owned),
         md5: digest.map(|digest| digest.md5.to_string()),
         r#type: content_type.map(|it| it.as_str().to_owned()),
         bytes: digest.map(|digest| digest.bytes),

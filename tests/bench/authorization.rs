@@ -18,7 +18,7 @@ use crate::measure::{median, median_confidence_interval};
 use crate::options::Options;
 use crate::publish::wait_until_idle;
 use crate::report::{self, Table};
-use crate::{access, echo, get, http, permission_check};
+use crate::{access, echo, http, permission_check, writes};
 
 /// Number of connections, each with one request in flight.
 const CLIENTS: usize = 64;
@@ -65,7 +65,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         sizes.into_iter().flat_map(|size| std::iter::repeat(size).zip(&kinds))
     {
         let cluster = Cluster::start(kind, 1, options)?;
-        get::fill(&cluster, 0..options.keys, echo::BODY_BYTES)?;
+        writes::fill(&cluster, options.keys, echo::BODY_BYTES)?;
         if is_large {
             report::progress(&format!("{USERS} users, {ROLES} roles"));
             import_large_policy(&cluster)?;

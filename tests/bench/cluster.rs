@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
@@ -282,6 +283,18 @@ impl Cluster {
             total.fsyncs = counts.sum();
         }
         Ok(total)
+    }
+
+    /// Returns the peak resident memory of each node since it started.
+    pub(crate) fn peak_bytes(&self) -> anyhow::Result<Vec<u64>> {
+        self.pids().map(process::peak_bytes).collect()
+    }
+
+    /// Returns the disk space that all nodes occupy.
+    pub(crate) fn disk_bytes(&self) -> anyhow::Result<u64> {
+        let output = Command::new("du").arg("-sk").arg(self.directory.path()).output()?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        Ok(text.split_whitespace().next().context("du printed nothing")?.parse::<u64>()? * 1024)
     }
 
     /// Kills all nodes with SIGKILL.

@@ -10,7 +10,7 @@ use crate::measure::{Stats, Window, median};
 use crate::options::Options;
 use crate::publish::{self, add_rows, measure_in_turn, start_systems, wait_until_idle};
 use crate::report::{self, LOAD_HEADER, Table};
-use crate::{get, naming, wait};
+use crate::{naming, wait, writes};
 
 const CLIENTS: usize = 64;
 /// Time limit for a published key to become readable. Nacos does this asynchronously, and slowly
@@ -121,7 +121,7 @@ fn against_etcd(options: &Options, results: &mut Results) {
 /// Publishes every key and waits until each can be read.
 fn load_keys(server: &Cluster, keys: u64) -> anyhow::Result<()> {
     report::progress(&format!("writing {keys} keys to {}", server.kind.name()));
-    get::fill(server, 0..keys, SIZE)?;
+    writes::fill(server, keys, SIZE)?;
     let address = server.address(0)?;
     (0..keys).try_for_each(|key| {
         wait::until("a published key to be readable", READABLE_TIMEOUT, || {

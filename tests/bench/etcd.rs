@@ -133,11 +133,14 @@ impl tonic::codegen::Service<Request<tonic::body::Body>> for Http2Channel {
 
 /// A client for etcd's KV service.
 #[derive(Clone)]
-struct Kv(Grpc<Http2Channel>);
+pub(crate) struct Kv(Grpc<Http2Channel>);
 
 impl Kv {
     /// Connects and spawns the connection task in `drivers`.
-    async fn connect(address: SocketAddr, drivers: &mut JoinSet<()>) -> anyhow::Result<Self> {
+    pub(crate) async fn connect(
+        address: SocketAddr,
+        drivers: &mut JoinSet<()>,
+    ) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
@@ -148,7 +151,7 @@ impl Kv {
         Ok(Self(Grpc::with_origin(Http2Channel(sender), origin)))
     }
 
-    async fn put(&mut self, key: String, content: String) -> anyhow::Result<()> {
+    pub(crate) async fn put(&mut self, key: String, content: String) -> anyhow::Result<()> {
         let message = message::PutRequest { key: key.into(), value: content.into() };
         let codec: ProstCodec<_, message::PutResponse> = ProstCodec::default();
         let path = PathAndQuery::from_static("/etcdserverpb.KV/Put");

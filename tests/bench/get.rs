@@ -1,18 +1,15 @@
 //! The `get` scenario: reads from one of three nodes, compared with a minimal hyper server and
 //! r-nacos.
 
-use anyhow::Context as _;
-use tokio::task::JoinSet;
-
 use crate::cluster::{Cluster, Kind};
 use crate::echo;
 use crate::fleet::{HttpFleet, Workload};
-use crate::http::{Connection, Template};
 use crate::load;
 use crate::measure::{Stats, Window};
 use crate::options::Options;
 use crate::publish::{add_rows, measure_in_turn, start_systems};
 use crate::report::{self, LOAD_HEADER, Table};
+use crate::writes::fill;
 
 /// Number of connections in both closed-loop and open-loop mode.
 const CLIENTS: usize = 64;
@@ -27,7 +24,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     for cluster in &clusters {
         if cluster.kind != Kind::Echo {
             report::progress(&format!("writing {} keys to {}", options.keys, cluster.kind.name()));
-            fill(cluster, 0..options.keys, echo::BODY_BYTES)?;
+            fill(cluster, options.keys, echo::BODY_BYTES)?;
         }
     }
     let mut table = Table::new(&LOAD_HEADER);
@@ -73,42 +70,4 @@ fn measure(cluster: &Cluster, rate: Option<u32>, options: &Options) -> anyhow::R
         token: String::new(),
     };
     load::run(&plan, &fleet, || cluster.resource_usage())
-}
-
-/// Publishes each key of the range once, through 64 connections over all nodes.
-pub(crate) fn fill(
-    cluster: &Cluster,
-    keys: std::ops::Range<u64>,
-    size: usize,
-) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(async {
-        let mut writers = JoinSet::new();
-        for writer in 0..CLIENTS as u64 {
-            let node = usize::try_from(writer)? % cluster.addresses.len();
-            let address = cluster.address(node)?;
-            let range = keys.clone();
-            writers.spawn(async move {
-                let mut connection = Connection::new(address);
-                let mut template = Template::publish(address, size);
-                let mut key = range.start + writer;
-                while key < range.end {
-                    connection.send(template.fill(key, key)).await?;
-                    let (response, body) = connection.receive().await?;
-                    let text = String::from_utf8_lossy(body).into_owned();
-                    anyhow::ensure!(
-                        body == b"true",
-                        "publish returned HTTP {}: {text}",
-                        response.status
-                    );
-                    key += CLIENTS as u64;
-                }
-                Ok(())
-            });
-        }
-        while let Some(writer) = writers.join_next().await {
-            writer.context("a writer panicked")??;
-        }
-        Ok(())
-    })
 }

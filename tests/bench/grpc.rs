@@ -20,7 +20,7 @@ use crate::measure::{Window, median, micros};
 use crate::options::Options;
 use crate::publish::{add_rows, measure_in_turn, start_systems};
 use crate::report::{self, LOAD_HEADER, Table, at_most};
-use crate::{get, wait};
+use crate::{wait, writes};
 
 mod client;
 mod decoder;
@@ -54,7 +54,7 @@ const MAX_CONCURRENT_CONNECTS: usize = 32;
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let mut clusters = start_systems(&KINDS, 3, options);
     for cluster in &clusters {
-        get::fill(cluster, 0..options.keys, SIZE)?;
+        writes::fill(cluster, options.keys, SIZE)?;
     }
     let mut table = Table::new(&LOAD_HEADER);
     for (name, workload, floor) in [

@@ -25,6 +25,7 @@ mod load;
 mod log_baseline;
 mod mcp_lookup;
 mod measure;
+mod memory;
 mod naming;
 mod nodes;
 mod options;
@@ -43,6 +44,7 @@ mod snapshot;
 mod start;
 mod wait;
 mod waiters;
+mod writes;
 
 use crate::options::{Options, Scenario};
 use clap::Parser;
@@ -81,6 +83,9 @@ fn main() -> anyhow::Result<()> {
     let all = scenario == Scenario::All;
     if all || scenario == Scenario::Publish {
         publish::run(&options)?;
+    }
+    if all || scenario == Scenario::Memory {
+        memory::run(&options);
     }
     if all || scenario == Scenario::Get {
         get::run(&options)?;

@@ -58,7 +58,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     for servers in &options.mcp_servers {
         report::progress(&format!("publishing {servers} MCP servers"));
         let node = Cluster::start(Kind::Quorate, 1, options)?;
-        crate::get::fill(&node, 0..CONFIGS, CONFIG_BYTES)?;
+        crate::writes::fill(&node, CONFIGS, CONFIG_BYTES)?;
         fill(node.address(0)?, *servers)?;
         nodes.push(node);
     }

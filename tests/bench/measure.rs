@@ -50,7 +50,7 @@ impl Window {
             max_ms: self.latencies.max() as f64 / 1000.0,
             cpu_per_1000: self.usage.cpu.as_secs_f64() / thousands,
             fsyncs_per_1000: self.usage.fsyncs.map(|count| count / thousands),
-            rss_mib: self.usage.rss_bytes as f64 / f64::from(1 << 20),
+            rss_mib: mebibytes(self.usage.rss_bytes),
             errors: self.errors as f64,
         }
     }
@@ -105,4 +105,8 @@ pub(crate) fn histogram() -> anyhow::Result<Histogram<u64>> {
 /// Converts a latency to microseconds, with a minimum of 1.
 pub(crate) fn micros(latency: Duration) -> u64 {
     u64::try_from(latency.as_micros()).unwrap_or(u64::MAX).max(1)
+}
+
+pub(crate) fn mebibytes(bytes: u64) -> f64 {
+    bytes as f64 / f64::from(1 << 20)
 }

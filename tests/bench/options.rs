@@ -17,6 +17,8 @@ pub(crate) enum Scenario {
     Compare,
     /// Writes spread over all three nodes.
     Publish,
+    /// Peak and resting memory of three nodes and of etcd, after the same number of writes.
+    Memory,
     /// Reads from one node.
     Get,
     /// Reads with authorization enforced, compared with the same node with authorization off.
@@ -123,7 +125,11 @@ pub(crate) struct Options {
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true,
         default_missing_value = "60")]
     pub(crate) overwrite: Option<f64>,
-    /// For `publish`: measure a cluster with encryption at rest as `quorate`, and one without as
+    /// For `memory`: send this many writes to `--keys` keys, for each of `--sizes` and `--clients`,
+    /// instead of the three standard workloads.
+    #[arg(long)]
+    pub(crate) writes: Option<u64>,
+    /// For `publish` and `memory`: measure a cluster with encryption at rest as `quorate`, and one without as
     /// `baseline`.
     #[arg(long, conflicts_with = "baseline")]
     pub(crate) encrypted: bool,
@@ -139,7 +145,7 @@ pub(crate) struct Options {
     /// Number of long polls in the fan-out measurement, and of idle gRPC listeners.
     #[arg(long, default_value_t = 10_000)]
     pub(crate) waiters: usize,
-    /// Duration of the idle CPU measurement, in seconds.
+    /// Duration of the idle CPU measurement, and of the rest after the writes of `memory`, in seconds.
     #[arg(long, default_value_t = 10.0)]
     idle_seconds: f64,
     /// Numbers of registered servers that `mcp-lookup` compares.

@@ -20,7 +20,7 @@ use crate::grpc::session::Profile;
 use crate::measure::median;
 use crate::options::{Options, ReconnectOptions};
 use crate::report::{self, Table, at_most};
-use crate::{access, get, process, raft_state, wait};
+use crate::{access, process, raft_state, wait, writes};
 
 mod fleet;
 mod tls;
@@ -140,7 +140,7 @@ fn start_cluster(kind: Kind, options: &Options) -> anyhow::Result<Cluster> {
     cluster.set_variable("QUORATE_TLS_KEY_FILE", &format!("{TLS_FIXTURES}/server.key"));
     cluster.spawn_all()?;
     cluster.await_writes()?;
-    get::fill(&cluster, 0..options.keys, fleet::CONFIG_BYTES)?;
+    writes::fill(&cluster, options.keys, fleet::CONFIG_BYTES)?;
     Ok(cluster)
 }
 
@@ -195,9 +195,23 @@ impl Storm {
             std::thread::sleep(POLL_INTERVAL);
             Ok(self.progress().all(is_done).then_some(()))
         });
-        done.with_context(|| {
-            format!("last client error: {:?}", self.fleet.counts.lock().last_error)
-        })
+        done.with_context(|| format!("client errors: {:?}", self.fleet.counts.lock().errors.keys()))
+    }
+
+    /// Prints the clients' errors, and when the last client completed each step.
+    fn explain(&self, counts: &Counts, started: Instant) {
+        for (error, (count, last)) in &counts.errors {
+            report::progress(&format!("{count} times until {:.1?}: {error}", *last - started));
+        }
+        let last = |step: fn(Progress) -> Option<Instant>| {
+            self.progress().filter_map(step).max().unwrap_or(started) - started
+        };
+        let (connected, subscribed) = (last(|it| it.connected_at), last(|it| it.subscribed_at));
+        let on_node = |node| self.progress().filter(|it| it.node == node).count();
+        let connections: Vec<_> = (0..NODES).map(on_node).collect();
+        report::progress(&format!(
+            "all connected after {connected:.1?} and subscribed after {subscribed:.1?}; per node: {connections:?}"
+        ));
     }
 
     /// Causes an outage, watches the recovery and returns its table row.
@@ -250,9 +264,7 @@ impl Storm {
             || served.iter().filter(|at| **at > started).map(|at| (*at - started).as_secs_f64());
         let slowest = if unserved > 0 { f64::INFINITY } else { seconds().fold(0.0, f64::max) };
         let counts = std::mem::take(&mut *self.fleet.counts.lock());
-        if let Some(error) = &counts.last_error {
-            report::progress(&format!("last client error: {error:#}"));
-        }
+        self.explain(&counts, started);
         Ok(vec![
             outage.name.to_owned(),
             cluster.kind.name().to_owned(),

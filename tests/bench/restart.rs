@@ -6,10 +6,10 @@
 use std::time::{Duration, Instant};
 
 use crate::cluster::{Cluster, Kind};
-use crate::measure::median;
+use crate::measure::{mebibytes, median};
 use crate::options::Options;
 use crate::report::{self, Table};
-use crate::{get, http, wait};
+use crate::{http, wait, writes};
 
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// Delay between attempts, which leaves the CPU to the starting nodes.
@@ -23,16 +23,24 @@ struct Restart {
     all_read: f64,
     /// CPU seconds of all nodes until they all served a read.
     cpu: f64,
-    rss_mb_per_node: f64,
+    rss_mib_per_node: f64,
+    peak_mib: f64,
+    disk_mib_per_node: f64,
 }
 
 /// Loads each system, restarts them in turn and prints one table.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let mut systems = Vec::new();
-    for kind in options.select(&[Kind::Quorate]) {
+    for kind in options.select(&[Kind::Quorate, Kind::Etcd]) {
         report::progress(&format!("{}, publishing {} configs", kind.name(), options.configs));
-        let mut cluster = Cluster::start(kind, 3, options)?;
-        get::fill(&cluster, 0..options.configs, options.config_bytes)?;
+        let started = Cluster::start(kind, 3, options);
+        let Ok(mut cluster) = started.inspect_err(|error| report::skip(kind, error)) else {
+            continue;
+        };
+        let loading = Instant::now();
+        writes::fill(&cluster, options.configs, options.config_bytes)?;
+        let (elapsed, peak) = (loading.elapsed(), highest_peak_mib(&cluster)?);
+        report::progress(&format!("loaded in {elapsed:.0?}, with a highest peak of {peak:.0} MiB"));
         cluster.kill_all()?;
         systems.push((cluster, Vec::new()));
     }
@@ -48,7 +56,9 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         "each round",
         "all nodes read s",
         "CPU s",
-        "RSS MB per node",
+        "RSS MiB per node",
+        "highest peak MiB",
+        "disk MiB per node",
     ]);
     for (cluster, restarts) in &systems {
         let middle =
@@ -60,7 +70,9 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             each.join(" "),
             middle(|it| it.all_read),
             middle(|it| it.cpu),
-            middle(|it| it.rss_mb_per_node),
+            middle(|it| it.rss_mib_per_node),
+            middle(|it| it.peak_mib),
+            middle(|it| it.disk_mib_per_node),
         ]);
     }
     table.print(&format!(
@@ -89,9 +101,16 @@ fn measure(cluster: &mut Cluster, round: usize, options: &Options) -> anyhow::Re
     let all_read = started.elapsed().as_secs_f64();
     let cpu = cluster.resource_usage()?.cpu.as_secs_f64();
     std::thread::sleep(SETTLE);
-    let rss_mb_per_node = cluster.resource_usage()?.rss_bytes as f64 / 1e6 / addresses.len() as f64;
+    let per_node = |bytes| mebibytes(bytes) / addresses.len() as f64;
+    let rss_mib_per_node = per_node(cluster.resource_usage()?.rss_bytes);
+    let peak_mib = highest_peak_mib(cluster)?;
     cluster.kill_all()?;
-    Ok(Restart { first_write, all_read, cpu, rss_mb_per_node })
+    let disk_mib_per_node = per_node(cluster.disk_bytes()?);
+    Ok(Restart { first_write, all_read, cpu, rss_mib_per_node, peak_mib, disk_mib_per_node })
+}
+
+fn highest_peak_mib(cluster: &Cluster) -> anyhow::Result<f64> {
+    Ok(mebibytes(cluster.peak_bytes()?.into_iter().max().unwrap_or_default()))
 }
 
 fn retry(

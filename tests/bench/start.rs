@@ -4,12 +4,12 @@
 use std::time::{Duration, Instant};
 
 use crate::cluster::{Cluster, Kind};
-use crate::get::fill;
 use crate::http::{self, data_id};
 use crate::measure::median;
 use crate::options::Options;
 use crate::report::{self, Table, at_most};
 use crate::wait;
+use crate::writes::fill;
 
 /// Size of each config.
 const CONTENT_BYTES: usize = 100;
@@ -101,7 +101,7 @@ fn empty_starts(kind: Kind, options: &Options) -> anyhow::Result<(f64, f64)> {
 fn full_starts(kind: Kind, options: &Options) -> anyhow::Result<(f64, f64)> {
     report::progress(&format!("{}, publishing {} configs", kind.name(), options.configs));
     let mut cluster = Cluster::start(kind, 1, options)?;
-    fill(&cluster, 0..options.configs, CONTENT_BYTES)?;
+    fill(&cluster, options.configs, CONTENT_BYTES)?;
     let last = options.configs.saturating_sub(1);
     let expected = http::value(last, CONTENT_BYTES);
     let mut times = Vec::new();
@@ -122,7 +122,7 @@ fn full_starts(kind: Kind, options: &Options) -> anyhow::Result<(f64, f64)> {
 fn restarted_cluster(kind: Kind, options: &Options) -> anyhow::Result<Vec<String>> {
     report::progress(&format!("{}, three nodes, {} configs", kind.name(), options.configs));
     let mut cluster = Cluster::start(kind, 3, options)?;
-    fill(&cluster, 0..options.configs, CONTENT_BYTES)?;
+    fill(&cluster, options.configs, CONTENT_BYTES)?;
     let last = options.configs.saturating_sub(1);
     let expected = http::value(last, CONTENT_BYTES);
     let mut reads = Vec::new();

@@ -5,6 +5,8 @@
 //! redo task next runs, like the SDK's `NamingGrpcRedoService`. It keeps its access token. Unlike
 //! the SDK, it also reconnects after an error response.
 
+use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -45,6 +47,9 @@ pub(super) enum Role {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Progress {
     pub(super) node: usize,
+    /// Times at which the connection completed its handshake and its last subscription.
+    pub(super) connected_at: Option<Instant>,
+    pub(super) subscribed_at: Option<Instant>,
     /// Whether the connection has listened to its configs and registered its instance.
     pub(super) is_registered: bool,
     /// Time at which the connection, having also subscribed, first had complete instance lists.
@@ -61,7 +66,15 @@ pub(super) struct Counts {
     /// missing instances.
     pub(super) short_lists: usize,
     pub(super) missing_instances: usize,
-    pub(super) last_error: Option<anyhow::Error>,
+    /// The number of occurrences of each error, and the time of the last one.
+    pub(super) errors: BTreeMap<String, (usize, Instant)>,
+}
+
+impl Counts {
+    fn record_error(&mut self, error: &anyhow::Error) {
+        let seen = self.errors.entry(format!("{error:#}")).or_insert((0, Instant::now()));
+        *seen = (seen.0 + 1, Instant::now());
+    }
 }
 
 /// The state that all clients share. Client `n` has an instance in service `n % services`.
@@ -144,18 +157,22 @@ impl SdkClient {
             match Session::connect(*address, module, &fleet.profile).await {
                 Ok(session) => {
                     failures = 0;
-                    self.progress.lock().node = node;
-                    let error = self.serve(session, &mut redo).await.err();
+                    *self.progress.lock() = Progress {
+                        node,
+                        connected_at: Some(Instant::now()),
+                        ..Progress::default()
+                    };
+                    let Err(error) = self.serve(session, &mut redo).await;
                     *self.progress.lock() = Progress::default();
                     let mut counts = fleet.counts.lock();
                     counts.disconnects += 1;
-                    counts.last_error = error;
+                    counts.record_error(&error);
                 }
                 Err(error) => {
                     {
                         let mut counts = fleet.counts.lock();
                         counts.failed_connects += 1;
-                        counts.last_error = Some(error);
+                        counts.record_error(&error);
                     }
                     let steps = (failures / fleet.nodes.len() + 1).min(MAX_BACKOFF_STEPS);
                     failures += 1;
@@ -166,7 +183,7 @@ impl SdkClient {
     }
 
     /// Restores the client's state on a new connection and uses it until it fails.
-    async fn serve(&self, mut session: Session, redo: &mut Interval) -> anyhow::Result<()> {
+    async fn serve(&self, mut session: Session, redo: &mut Interval) -> anyhow::Result<Infallible> {
         let fleet = &self.fleet;
         let connected = tokio::time::Instant::now();
         if self.role != Role::Naming {
@@ -180,6 +197,9 @@ impl SdkClient {
             {
                 let mut progress = self.progress.lock();
                 progress.is_registered = is_registered;
+                if is_subscribed {
+                    progress.subscribed_at.get_or_insert_with(Instant::now);
+                }
                 if is_subscribed && incomplete.is_empty() {
                     progress.served_at.get_or_insert_with(Instant::now);
                 }

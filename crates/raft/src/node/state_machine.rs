@@ -41,6 +41,8 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 /// Maximum number of log entries applied per acquisition of the store's write lock.
 const CHUNK_ENTRIES: usize = 256;
+/// A chunk also ends once its entries have this size, because the on-disk store cannot split it.
+const CHUNK_BYTES: usize = 512 * 1024;
 /// Every node samples its state hash at the multiples of this revision, so it must not change.
 const SAMPLE_REVISIONS: u64 = 4096;
 
@@ -239,13 +241,19 @@ pub(crate) fn apply_offline(store: &Store, entry: Entry) -> io::Result<()> {
 impl StateMachine {
     async fn apply_chunk(
         &self,
-        chunk: Vec<io::Result<EntryResponder<TypeConfig>>>,
+        ready: &mut std::vec::IntoIter<io::Result<EntryResponder<TypeConfig>>>,
     ) -> io::Result<()> {
         let replica = &*self.0;
-        let mut prepared = Vec::with_capacity(chunk.len());
-        let mut responders = Vec::with_capacity(chunk.len());
-        for item in chunk {
+        let mut prepared = Vec::with_capacity(ready.len());
+        let mut responders = Vec::with_capacity(ready.len());
+        let mut bytes = 0;
+        while bytes < CHUNK_BYTES
+            && let Some(item) = ready.next()
+        {
             let (entry, responder) = item?;
+            if let EntryPayload::Normal(Record(payload)) = &entry.payload {
+                bytes += payload.len();
+            }
             prepared.push(prepare(&replica.store, entry)?);
             responders.push(responder);
         }
@@ -307,9 +315,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
     {
-        let mut chunks = entries.ready_chunks(CHUNK_ENTRIES);
-        while let Some(chunk) = chunks.next().await {
-            self.apply_chunk(chunk).await?;
+        let mut groups = entries.ready_chunks(CHUNK_ENTRIES).map(Vec::into_iter);
+        while let Some(mut ready) = groups.next().await {
+            while ready.len() > 0 {
+                self.apply_chunk(&mut ready).await?;
+            }
         }
         Ok(())
     }

@@ -123,7 +123,7 @@ proptest! {
                 source.step(command);
             }
             let now = source.state();
-            write_diff(&mut tree, &before, &now, batch_bytes).unwrap();
+            write_diff(&mut tree, &before, &now, &DiskOptions { merge_bytes: batch_bytes, ..options() }).unwrap();
             before = now;
         }
         tree.sync(&dir).unwrap();

@@ -1,10 +1,11 @@
 //! A node with a full default quota recovers within its memory limit. The kernel caps its mapped
-//! memory, and the tests check its peak resident memory. Set `QUORATE_BINARY` to measure a release
-//! build.
+//! memory, and the tests check its peak resident memory, also during overwrites. Set
+//! `QUORATE_BINARY` to measure a release build.
 
 use std::fs;
 use std::time::{Duration, SystemTime};
 
+use futures_util::{StreamExt as _, stream};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -26,7 +27,7 @@ fn check_peak(node: &Node, phase: &str, limit: u64) {
         line.trim_end_matches("kB").trim().parse::<u64>().unwrap() * 1024
     });
     println!("{phase}: peak {} MiB, mapped {} MiB", peak / MIB, mapped / MIB);
-    assert!(peak + HEADROOM <= limit);
+    assert!(peak <= limit);
 }
 
 /// Waits for a condition, and fails as soon as the node has exited.
@@ -96,7 +97,7 @@ async fn recover_at_quota(limit: u64, content_bytes: usize, batch: usize) {
     assert!(used > gauge(&client, QUOTA).await / 100 * 98);
     for node in cluster.nodes() {
         wait_for_metric(node, USED, used).await;
-        check_peak(node, "fill", limit);
+        check_peak(node, "fill", limit - HEADROOM);
     }
 
     // Pause a follower instead of stopping it, so that its caches are full during the install.
@@ -112,8 +113,8 @@ async fn recover_at_quota(limit: u64, content_bytes: usize, batch: usize) {
     wait_for_metric(leader, "quorate_raft_purged_index", index + 40).await;
     node.signal("CONT");
     wait_rebuilt(node, since).await;
-    check_peak(node, "install", limit);
-    check_peak(leader, "leader", limit);
+    check_peak(node, "install", limit - HEADROOM);
+    check_peak(leader, "leader", limit - HEADROOM);
 
     for phase in ["restart", "rebuild"] {
         let (node, since) = (cluster.node(at), SystemTime::now());
@@ -126,7 +127,7 @@ async fn recover_at_quota(limit: u64, content_bytes: usize, batch: usize) {
         if phase == "rebuild" {
             wait_rebuilt(node, since).await;
         }
-        check_peak(node, phase, limit);
+        check_peak(node, phase, limit - HEADROOM);
         assert!(gauge(node.client(), USED).await >= used);
     }
     cluster.wait_converged().await;
@@ -142,4 +143,30 @@ async fn node_recovers_at_quota_with_large_configs() {
 #[ignore = "memory: fills the quota of three 2 GiB nodes"]
 async fn node_recovers_at_quota_with_tiny_configs() {
     recover_at_quota(2048 * MIB, 1, 1000).await;
+}
+
+#[tokio::test]
+#[ignore = "memory: writes 120 MB at each of five value sizes"]
+async fn overwriting_30_mb_takes_at_most_200_mib() {
+    for size in [4_000, 6_000, 20_000, 100_000, 500_000] {
+        let mut cluster = Cluster::prepare(1, &Options::default().long_write_deadline()).await;
+        if let Ok(binary) = std::env::var("QUORATE_BINARY") {
+            cluster.node(0).set_binary(&binary);
+        }
+        cluster.start_all();
+        cluster.wait_ready().await;
+        let (client, keys) = (cluster.client(0), 30_000_000 / size);
+        // sled skips the parts of a value that did not change, so every byte differs.
+        for letter in ["a", "b", "c", "d"] {
+            let content = letter.repeat(size);
+            let write = async |number: usize| {
+                let key = Key::new(format!("k{}", number * 7919 % keys));
+                client.publish(&key, &content).await.acknowledged();
+            };
+            stream::iter(0..keys).for_each_concurrent(4, write).await;
+        }
+        // A snapshot waits for the on-disk store.
+        take_snapshot(client).await;
+        check_peak(&cluster.nodes()[0], &format!("{size} bytes"), 200 * MIB);
+    }
 }

@@ -8,7 +8,7 @@ use super::history::{HistoryFiles, HistoryKeys};
 use super::merged_batch::MergedBatch;
 use super::row_cipher::RowCipher;
 use super::rows::{self, HEADER_KEY, HeaderRow, Totals};
-use super::sled_db::{catch_sled_panic, decode_applied_index, open_db, read_header};
+use super::sled_db::{decode_applied_index, open_db, read_header};
 use super::{Batch, DiskOptions, StorageError, directory};
 use crate::failpoint;
 use crate::store::{HistoryEntry, RowChange, State};

@@ -30,6 +30,8 @@ const MAX_FUTILE_ROUNDS: u32 = 3;
 struct RebalanceProgress {
     moved: usize,
     futile_rounds: u32,
+    /// The number of connections of all voters in the previous round.
+    total: usize,
     /// Whether clients may have connected while a voter was unavailable.
     is_needed: bool,
     /// The peers' connection counts before the previous round, if it moved any connection.
@@ -40,22 +42,29 @@ impl RebalanceProgress {
     /// Returns the number of connections that node `local` moves in this round.
     fn next_batch(&mut self, local: u64, voters: &[ConnectionShare]) -> usize {
         let Some(newest) = voters.iter().min_by_key(|it| it.serving_for) else { return 0 };
+        let total: usize = voters.iter().map(|it| it.connections).sum();
+        let arrived = total.saturating_sub(std::mem::replace(&mut self.total, total));
         if !(SETTLE_TIME..MAX_DURATION).contains(&newest.serving_for) {
-            *self = Self::default();
+            *self = Self { total, ..Self::default() };
             return 0;
         }
         // In a new cluster, the distribution is the clients' own choice.
         self.is_needed |= newest.has_restarted
             || voters.iter().any(|it| it.oldest_connection > newest.serving_for + QUERY_TIMEOUT);
         let mut peers: BTreeMap<_, _> = voters.iter().map(|it| (it.node, it.connections)).collect();
-        let total: usize = peers.values().sum();
         let own = peers.remove(&local).unwrap_or_default();
         if let Some(before) = self.before.take() {
             let has_gained = peers.iter().any(|(id, count)| Some(count) > before.get(id));
             self.futile_rounds = if has_gained { 0 } else { self.futile_rounds + 1 };
         }
         let average = total.div_ceil(voters.len());
-        let is_overloaded = own > average + average / 20
+        let tolerance = average / 20;
+        // While clients are still returning, the shares are not final, and a client that is moved
+        // would have to wait behind them.
+        if arrived > tolerance.max(MIN_DIFFERENCE) {
+            return 0;
+        }
+        let is_overloaded = own > average + tolerance
             && peers.values().any(|count| count + MIN_DIFFERENCE <= own);
         if !self.is_needed || !is_overloaded || self.futile_rounds >= MAX_FUTILE_ROUNDS {
             return 0;
@@ -125,6 +134,16 @@ pub(super) async fn run(server: Server) {
 mod tests {
     use super::*;
 
+    fn shares(counts: [usize; 3], round: u32, has_restarted: bool) -> [ConnectionShare; 3] {
+        [0, 1, 2].map(|at| ConnectionShare {
+            node: at as u64,
+            connections: counts[at],
+            oldest_connection: Duration::ZERO,
+            serving_for: ROUND_INTERVAL * round,
+            has_restarted,
+        })
+    }
+
     /// Runs 20 minutes of rounds. `target` maps a node and the number of a move to the client's
     /// next node. Returns the final counts and the number of moves.
     fn run(
@@ -134,13 +153,7 @@ mod tests {
     ) -> ([usize; 3], usize) {
         let (mut nodes, mut moves) = (<[RebalanceProgress; 3]>::default(), 0);
         for round in 0..240 {
-            let shares = [0, 1, 2].map(|at| ConnectionShare {
-                node: at as u64,
-                connections: counts[at],
-                oldest_connection: Duration::ZERO,
-                serving_for: ROUND_INTERVAL * round,
-                has_restarted,
-            });
+            let shares = shares(counts, round, has_restarted);
             for (at, node) in nodes.iter_mut().enumerate() {
                 let batch = node.next_batch(at as u64, &shares);
                 assert!(batch <= (counts[at] / 10).max(2) && (batch == 0 || round < 40));
@@ -169,6 +182,16 @@ mod tests {
     #[test]
     fn node_gives_up_when_clients_have_one_address() {
         assert_eq!(run([100, 0, 0], true, |at, _| at), ([100, 0, 0], 30));
+    }
+
+    #[test]
+    fn rebalancing_waits_for_a_reconnect_storm_but_not_for_ordinary_growth() {
+        let mut node = RebalanceProgress::default();
+        for round in 0..=10 {
+            let counts = [700, 400, 400].map(|rate| rate * round as usize);
+            assert_eq!(node.next_batch(0, &shares(counts, round, true)), 0, "{round}");
+        }
+        assert_eq!(node.next_batch(0, &shares([7050, 4050, 4050], 11, true)), MAX_BATCH);
     }
 
     #[test]

@@ -210,7 +210,7 @@ impl Storm {
         let on_node = |node| self.progress().filter(|it| it.node == node).count();
         let connections: Vec<_> = (0..NODES).map(on_node).collect();
         report::progress(&format!(
-            "all connected after {connected:.1?} and subscribed after {subscribed:.1?}; per node: {connections:?}"
+            "last connection after {connected:.1?}, last subscription after {subscribed:.1?}; per node: {connections:?}"
         ));
     }
 
@@ -238,8 +238,8 @@ impl Storm {
         // may not have noticed yet.
         let served_at =
             |it: Progress| it.served_at.filter(|at| *at > started || !is_killed(it.node));
-        let mut recovery_cpu = None;
-        let served = loop {
+        let (mut recovery_cpu, mut served) = (None, Vec::new());
+        loop {
             std::thread::sleep(POLL_INTERVAL);
             cluster.check_alive()?;
             for state in raft_states(cluster) {
@@ -248,7 +248,10 @@ impl Storm {
                     elections.insert(state.term);
                 }
             }
-            let served: Vec<_> = self.progress().filter_map(served_at).collect();
+            // Stop timing once all clients are served. Rebalancing moves some of them later.
+            if recovery_cpu.is_none() {
+                served = self.progress().filter_map(served_at).collect();
+            }
             let is_complete = served.len() == self.connections.len();
             if is_complete && recovery_cpu.is_none() {
                 recovery_cpu = Some(process::cpu_time(std::process::id())? - cpu_before);
@@ -256,9 +259,9 @@ impl Storm {
             let observation = Duration::from_secs(options.reconnect.observe_seconds);
             if started.elapsed() >= if is_complete { observation } else { observation.max(TIMEOUT) }
             {
-                break served;
+                break;
             }
-        };
+        }
         let unserved = self.connections.len() - served.len();
         let seconds =
             || served.iter().filter(|at| **at > started).map(|at| (*at - started).as_secs_f64());

@@ -59,8 +59,8 @@ pub struct DiskOptions {
     /// Maximum time for which changes are merged before they go to sled, while batches keep
     /// arriving. After a crash, Raft replays them from the log.
     pub merge_time: Duration,
-    /// Size at which the merged changes are written. sled frees nothing during a write, and holds
-    /// each changed row's whole tree node, so a write needs many times this much memory.
+    /// Size at which the merged changes are written. sled frees nothing during a write, so a write
+    /// needs many times this much memory.
     pub merge_bytes: u64,
     /// Size at which a history file is closed and the next one is started. Compaction works on
     /// whole files.

@@ -4,9 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 
-use super::{Backlog, change_bytes, rows};
+use super::{Backlog, DiskOptions, change_bytes, rows};
 use crate::key::GroupKey;
 use crate::store::RowChange;
+
+/// Maximum number of keys in one write. However small a change is, sled holds its tree node, which
+/// can have 100 kB of other rows, until the write ends.
+const MAX_KEYS: u64 = 2048;
 
 /// A change and its estimated size in bytes.
 type SizedChange = (RowChange, u64);
@@ -46,6 +50,11 @@ impl MergedBatch {
     pub(super) fn backlog(&self) -> Backlog {
         let entries = (self.configs.len() + self.others.len()) as u64;
         Backlog { batches: 0, entries, bytes: self.bytes }
+    }
+
+    /// Returns whether the changes must be written before more are merged.
+    pub(super) fn is_full(&self, options: &DiskOptions) -> bool {
+        self.bytes >= options.merge_bytes || self.backlog().entries >= MAX_KEYS
     }
 
     /// Returns the changes with their sled keys, sorted by key.

@@ -72,7 +72,7 @@ pub(super) fn write_diff(
     tree.reconcile_history(now)?;
     let mut bytes = 0;
     for change in now.changes_since(before) {
-        if tree.pending.bytes() >= options.merge_bytes {
+        if tree.pending.is_full(options) {
             tree.write()?;
         }
         bytes += change_bytes(&change);
@@ -87,6 +87,7 @@ impl Rebuild<'_> {
     fn rows(&mut self, state: &State, options: &DiskOptions) -> Result<(), StorageError> {
         for change in state.changes_since(&State::default()) {
             self.tree.pending.put(change);
+            // Consecutive rows share their tree nodes, so their number needs no limit.
             if self.tree.pending.bytes() >= options.merge_bytes {
                 self.tree.write()?;
                 failpoint::point("store-rebuild-half");

@@ -175,7 +175,7 @@ impl DiskWriter {
         }
         self.pending_since.get_or_insert_with(Instant::now);
         self.with_tree(|tree| tree.merge(batch));
-        if self.tree.as_ref().is_some_and(|tree| tree.pending.bytes() >= self.options.merge_bytes) {
+        if self.tree.as_ref().is_some_and(|tree| tree.pending.is_full(&self.options)) {
             self.write();
         }
     }

@@ -64,8 +64,8 @@ impl RebalanceProgress {
         if arrived > tolerance.max(MIN_DIFFERENCE) {
             return 0;
         }
-        let is_overloaded = own > average + tolerance
-            && peers.values().any(|count| count + MIN_DIFFERENCE <= own);
+        let is_overloaded =
+            own > average + tolerance && peers.values().any(|count| count + MIN_DIFFERENCE <= own);
         if !self.is_needed || !is_overloaded || self.futile_rounds >= MAX_FUTILE_ROUNDS {
             return 0;
         }

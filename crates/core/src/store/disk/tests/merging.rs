@@ -5,6 +5,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::super::fixtures::{BatchSource, assert_same, command, noise, publish};
+use super::super::merged_batch::MergedBatch;
 use super::super::sled_tree::SledTree;
 use super::super::{DiskOptions, DiskStore, LoadResult};
 use super::{load, options};
@@ -86,6 +87,19 @@ fn crash_between_batches_of_a_diff_is_detected() {
             matches!(&loaded, LoadResult::Unusable { reason, .. } if reason.contains("totals")),
             "{loaded:?}"
         );
+    }
+}
+
+#[test]
+fn small_changes_fill_a_batch_only_if_their_keys_differ() {
+    for (keys, is_full) in [(100, false), (2100, true)] {
+        let (mut source, mut pending) = (BatchSource::default(), MergedBatch::default());
+        for number in 0..2100 {
+            let changes = source.step(publish(number % keys, noise(number.into(), 8))).changes;
+            changes.into_iter().for_each(|change| pending.put(change));
+        }
+        assert!(pending.bytes() < options().merge_bytes);
+        assert_eq!(pending.is_full(&options()), is_full);
     }
 }
 

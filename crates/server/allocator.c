@@ -1,3 +1,5 @@
-/* jemalloc reads its options from this symbol. Return unused memory to the OS after 1 s, not 10 s
- * (docs/decisions/config-memory-layout.md). */
-const char *_rjem_malloc_conf = "dirty_decay_ms:1000,muzzy_decay_ms:0";
+/* jemalloc reads its options from this symbol (docs/decisions/config-memory-layout.md).
+ * Return unused memory to the OS after 1 s, not 10 s. Let the kernel zero allocations of 2 MiB or
+ * more on first use, because sled uses little of its 6 MiB page table. */
+const char *_rjem_malloc_conf =
+    "dirty_decay_ms:1000,muzzy_decay_ms:0,calloc_madvise_threshold:2097152";

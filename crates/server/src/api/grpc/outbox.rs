@@ -9,6 +9,7 @@
 //! again nor reads it is notified again.
 
 pub(super) mod fuzzy_sync;
+mod notification;
 pub(super) mod topic;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -23,6 +24,8 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use self::fuzzy_sync::FuzzySync;
+pub(super) use self::notification::{PushSource, TENANT_ABSENT, TENANT_NAMED};
+use self::notification::{config_notification, render};
 use self::topic::{Module, Topic};
 
 use super::http2::Message;
@@ -48,11 +51,6 @@ const MAX_ATTEMPTS: u32 = 50;
 const MAX_CONTROL: usize = 16;
 /// Maximum number of requests to the client that await a response.
 const MAX_CLIENT_REQUESTS: usize = 16;
-
-/// Listener tag: the client omitted the namespace, so its notifications must omit it too.
-pub(super) const TENANT_ABSENT: u8 = 0;
-/// Listener tag: the client sent a namespace, so its notifications include it.
-pub(super) const TENANT_NAMED: u8 = 1;
 
 #[derive(Debug)]
 struct PendingPush {
@@ -84,18 +82,6 @@ enum PushStage {
     Acknowledged {
         until: Instant,
     },
-}
-
-/// The source of a push's content, which is read when the push is sent.
-pub(super) trait PushSource {
-    /// Returns whether a config or service exists.
-    fn exists(&self, topic: &Topic) -> bool;
-    /// Returns whether a client may know newer configs than this node.
-    fn may_be_behind(&self) -> bool {
-        false
-    }
-    /// Returns a service's instance list for this client, or `None` if it is not subscribed.
-    fn info(&self, service: &ServiceKey) -> Option<Bytes>;
 }
 
 /// Identifies a fuzzy watch by its module (config or naming) and the pattern text.
@@ -572,29 +558,6 @@ impl Outbox {
     pub(super) fn len(&self) -> usize {
         self.notifications.values().filter(|pending| pending.acknowledgments == 0).count()
     }
-}
-
-/// Returns the type and fields of a notification, or `None` if it is no longer needed.
-fn render(
-    topic: &Topic,
-    tag: u8,
-    object: JsonObject,
-    source: &dyn PushSource,
-) -> Option<(&'static str, JsonObject)> {
-    match topic {
-        Topic::Config(key) => Some(config_notification(key, tag, object)),
-        Topic::Service(service) => {
-            let object = object.shared("serviceInfo", &source.info(service)?);
-            Some(("NotifySubscriberRequest", object.text("module", "naming")))
-        }
-    }
-}
-
-/// Returns the type and fields of a config's change notification.
-fn config_notification(key: &GroupKey, tag: u8, object: JsonObject) -> (&'static str, JsonObject) {
-    let object = object.text("dataId", key.data_id()).text("group", key.group());
-    let object = if tag == TENANT_ABSENT { object } else { object.text("tenant", key.namespace()) };
-    ("ConfigChangeNotifyRequest", object.text("module", "config"))
 }
 
 #[cfg(test)]

@@ -35,6 +35,8 @@ def deployment(namespace: str, server: str) -> dict[str, Any]:
         "image": IMAGE,
         "imagePullPolicy": "Never",
         "args": ["rollout", f"{server}:8848"],
+        # The application shuts down when its standard input ends.
+        "stdin": True,
         # Not a volume: with a cache from before a restart, the SDK would not call the listener at startup.
         "workingDir": "/tmp",
         "env": [{"name": "DATA_IDS", "value": KEY["dataId"]}, *addresses],

@@ -82,6 +82,8 @@ class Release:
         load.IDENTITY.clear()
         status, body = load.request(self._service, "POST", "/nacos/v1/auth/login", credentials, 10)
         if status == 200:
+            anonymous = load.request(self._service, "GET", load.CONFIGS, load.key("any"), 10)
+            assert anonymous[0] == 403, f"an anonymous read returned {anonymous}"
             load.IDENTITY["accessToken"] = json.loads(body)["accessToken"]
         return status == 200
 

@@ -15,6 +15,8 @@ CHART = "deploy/kubernetes/chart"
 MANIFESTS = "deploy/kubernetes/quorate.yaml"
 VALUES = ("--set=clusterSecret.existingSecret=quorate-cluster", f"--set=upgrade.minReadySeconds={DNS_TTL_SECONDS}")
 UPGRADE = ("upgrade", "quorate", CHART, "--reuse-values")
+# The default of `auto_replace_after`.
+REPLACE_SECONDS = 30
 
 
 @contextmanager
@@ -41,15 +43,28 @@ def assert_replaced(release: Release, before: set[str], tag: str) -> None:
 
 
 def evict_one_pod(release: Release) -> None:
-    """Evicts a pod, and checks that a second eviction has to wait."""
-    wait_for("permission to evict", lambda: release.evict("quorate-1"))
-    assert not release.evict("quorate-2"), "two pods were evicted at once"
+    """Evicts a pod, and checks that it stops cleanly and that a second eviction has to wait."""
+    # The finalizer keeps the pod's status after its container has exited.
+    release.kubectl("patch", "pod", "quorate-1", '--patch={"metadata":{"finalizers":["example.com/test"]}}')
+    try:
+        wait_for("permission to evict", lambda: release.evict("quorate-1"))
+        assert not release.evict("quorate-2"), "two pods were evicted at once"
+        stopped = wait_for(
+            "the container to exit",
+            lambda: release.get("pod", "quorate-1")["status"]["containerStatuses"][0]["state"].get("terminated"),
+        )
+    finally:
+        release.kubectl("patch", "pod", "quorate-1", '--patch={"metadata":{"finalizers":null}}')
+    assert stopped["exitCode"] == 0, stopped
+    failures = release.get("events", "--field-selector=reason=FailedPreStopHook,involvedObject.name=quorate-1")
+    assert not failures["items"], failures
     release.wait_until_healthy(3)
 
 
 def lose_volume(release: Release) -> None:
     """Deletes a volume. No other pod may be evicted before the new node has replaced the old voter."""
     lost = next(it["id"] for it in release.members() if it["peer"].startswith("quorate-1."))
+    started = time.monotonic()
     release.kubectl("delete", "pvc", "--wait=false", "data-quorate-1")
     release.kubectl("delete", "pod", "quorate-1")
 
@@ -60,6 +75,7 @@ def lose_volume(release: Release) -> None:
         return not is_voter
 
     wait_for("the replacement of the member", is_replaced)
+    assert time.monotonic() - started >= REPLACE_SECONDS, "the member was replaced before the delay had passed"
     release.wait_until_healthy(3)
 
 

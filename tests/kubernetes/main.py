@@ -3,8 +3,10 @@
     main.py SCRATCH CGROUP [SCENARIO...]
 """
 
+import shutil
 import sys
 import traceback
+from contextlib import suppress
 from pathlib import Path
 
 import scenarios
@@ -49,6 +51,9 @@ def main() -> int:
             print(f"FAIL {name}\n{traceback.format_exc()[:4000]}")
             print(run("kubectl", "get", "pods,pvc", f"--namespace={name}"))
             print(run("kubectl", "events", f"--namespace={name}", "--types=Warning")[-3000:])
+            # The kubelet deletes the logs of a pod with the pod.
+            with suppress(OSError):
+                shutil.copytree(cluster.logs / "pods", cluster.logs / f"failed-{name}")
             # The node has too little CPU for the requests of two installations.
             run("kubectl", "delete", "namespace", name)
     print(f"kubernetes scenarios with Helm {helm}: {len(names) - failed} passed, {failed} failed")

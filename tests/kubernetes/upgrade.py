@@ -14,6 +14,17 @@ NEW_VALUES = {
 }
 
 
+def return_scaling_to_helm(release: Release) -> None:
+    """Follows the manual's advice for users of `kubectl scale`, which the manual of 0.4.0 offered."""
+    release.kubectl("scale", "statefulset", "quorate", "--replicas=5")
+    release.wait_until_healthy(5)
+    before = release.pod_ids()
+    release.helm(*UPGRADE, "--set=replicas=5")
+    assert release.pod_ids() == before and len(release.members()) == 5
+    force = [] if release.helm("version", "--short").startswith("v3.") else ["--force-conflicts"]
+    release.helm(*UPGRADE, "--set=replicas=3", *force)
+
+
 def upgrade(cluster: Cluster) -> None:
     """A release that is upgraded, rolled back and upgraded again under load, and keeps its members."""
     import_image(cluster.scratch / "released" / "image", ["docker.io/library/quorate:released"], "/quorate")
@@ -40,6 +51,8 @@ def upgrade(cluster: Cluster) -> None:
             release.helm(*UPGRADE, "--set=image.tag=local", f"--values={cluster.write('upgrade.json', NEW_VALUES)}")
             assert_replaced(release, before, "local")
             assert [it["nodePort"] for it in release.get("service", "quorate")["spec"]["ports"]] == [30848, 31848]
+    with step("upgrade: Helm takes the replica count back after kubectl scale"):
+        return_scaling_to_helm(release)
     assert_serves(release, "before the upgrade")
     assert {it["id"] for it in release.members()} == members
     release.helm("uninstall", "quorate")

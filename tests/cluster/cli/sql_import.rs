@@ -137,3 +137,26 @@ async fn every_step_names_skipped_tables_that_have_rows() {
         assert_eq!(report[field], json!(expected), "{step}");
     }
 }
+
+#[tokio::test]
+async fn plan_names_unknown_table_export_and_history_of_deleted_config() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    let home = tempfile::tempdir().unwrap();
+    for (name, contents) in [
+        ("seed.sql", SEED),
+        ("history", "op_type\tdata_id\tgroup_id\tcontent\nU\ta\tG\t1\nI\tb\tG\t1\nD\tb\tG\t1\n"),
+        ("future", "id\tname\r\n1\tthe team's skill\r\n"),
+        ("unused", "id\tname\n"),
+        ("schema.sql", "CREATE TABLE\tunused\n(id int);\n"),
+    ] {
+        std::fs::write(home.path().join(name), contents).unwrap();
+    }
+    let home = home.path().to_str().unwrap();
+    let table = format!("table in {home}/future: has rows, which Quorate does not import");
+    let history = "public/G/b: history of a deleted configuration";
+    for (versions, expected) in [("0", json!([table])), ("5", json!([history, table]))] {
+        let words = ["migrate", "plan", "--json", "--history", versions, "--tables", home];
+        let report: Value = serde_json::from_str(&admin_ok(&cluster, &words).await).unwrap();
+        assert_eq!(report["notes"], expected, "--history {versions}");
+    }
+}

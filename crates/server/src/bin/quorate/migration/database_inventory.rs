@@ -1,5 +1,7 @@
 //! Builds an inventory from the tables of a Nacos database. The database has no services.
 
+use std::collections::BTreeSet;
+
 use quorate::domain::config::registry_gaps::ServiceEndpoints;
 use quorate_core::model::label_expression::LabelExpression;
 use serde::Deserialize;
@@ -63,11 +65,17 @@ impl Inventory {
         }
         let mut history = rows("his_config_info");
         history.sort_by_key(|row| text(row, "nid").parse::<u64>().unwrap_or_default());
+        let mut deleted = BTreeSet::new();
         for row in history.iter().filter(|row| text(row, "publish_type") != "gray") {
             if let Some(config) = all.configs.get_mut(&config_name(row)) {
                 config.versions.push(text(row, "content"));
+            } else if selection.versions > 0 {
+                deleted.insert(config_name(row));
             }
         }
+        all.notes.extend(
+            deleted.iter().map(|name| format!("{name}: history of a deleted configuration")),
+        );
         for (name, config) in &mut all.configs {
             config.trim_versions(selection.versions);
             // Add the config's namespace, because the dump may lack Nacos's namespace table,

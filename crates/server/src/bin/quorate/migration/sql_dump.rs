@@ -108,7 +108,14 @@ fn add_file<'a>(merged: &mut Merged<'a>, input: &'a Input) -> anyhow::Result<()>
     }
     let mut dump = match batch::identify(&bytes) {
         Some(kind) => single_table(kind, batch::parse(&bytes, kind.signature)?),
-        None => sql::read(&bytes)?,
+        None => match sql::read(&bytes) {
+            Ok(dump) if !dump.tables.is_empty() => dump,
+            // The output of `mysql --batch` does not include the table's name.
+            _ if batch::has_rows(&bytes) => {
+                Dump { skipped: [format!("in {}", input.path.display())].into(), ..Dump::default() }
+            }
+            result => result?,
+        },
     };
     drop(bytes);
     merged.skipped.append(&mut dump.skipped);

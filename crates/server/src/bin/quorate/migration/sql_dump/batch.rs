@@ -12,6 +12,14 @@ pub(super) fn identify(bytes: &[u8]) -> Option<&'static NacosTable> {
     TABLES.iter().find(|table| table.signature.iter().all(has))
 }
 
+/// Returns whether a line of column names is followed by a row.
+pub(super) fn has_rows(bytes: &[u8]) -> bool {
+    let mut lines = bytes.trim_ascii().split(|byte| *byte == b'\n');
+    let header = lines.next().unwrap_or_default().trim_ascii_end();
+    let has_only_names = header.iter().all(|it| it.is_ascii_alphanumeric() || b"_\t".contains(it));
+    has_only_names && header.contains(&b'\t') && lines.next().is_some()
+}
+
 /// Parses a table that must have the `required` columns. An empty table has no line of column
 /// names, so it is accepted.
 pub(super) fn parse(bytes: &[u8], required: &[&str]) -> anyhow::Result<Vec<SqlRow>> {

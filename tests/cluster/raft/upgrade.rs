@@ -17,7 +17,7 @@ use crate::harness::{
 };
 
 /// The feature levels that have fixtures.
-const LEVELS: [u32; 9] = [1, 2, 3, 4, 5, 6, 7, 9, 10];
+const LEVELS: [u32; 10] = [1, 2, 3, 4, 5, 6, 7, 9, 10, 11];
 
 /// Returns the path of an earlier release's binary.
 pub(crate) fn old_binary() -> String {
@@ -91,6 +91,50 @@ async fn assert_fixture_data(client: &Client, level: u32) {
     }
     if level >= 10 {
         assert_level_10_data(client).await;
+    }
+    if level >= 11 {
+        assert_level_11_data(client).await;
+    }
+    if level == 11 {
+        assert_namespace_floors(client).await;
+    }
+}
+
+/// Asserts that a hold, a yielding override, a user's lock, a strategy without steps and a
+/// resubmitted rollout are present.
+async fn assert_level_11_data(client: &Client) {
+    // The hold and the lock expire in cluster time, which resumes where the recording ended.
+    let register = "/nacos/v1/ns/instance?groupName=old&serviceName=held&ip=127.0.0.1&port=85";
+    assert_eq!(client.call("POST", register).await.unwrap().text(), "ok");
+    let catalog = "/nacos/v1/ns/catalog/instances?clusterName=DEFAULT&pageNo=1&pageSize=1";
+    for (service, weight) in [("held", 1.0), ("drained", 5.0)] {
+        let page = json(client, &format!("{catalog}&serviceName=old@@{service}")).await;
+        assert_eq!(page["list"][0]["enabled"], false, "{page}");
+        assert_eq!(page["list"][0]["weight"], weight, "{page}");
+    }
+
+    // The stored value also has the user's name, which is not part of the owner.
+    let locks = json(client, "/quorate/v1/locks?name=counted").await;
+    assert_eq!(locks["locks"][0]["owner"], "old", "{locks}");
+
+    let publish = "/nacos/v1/cs/configs?tenant=stepless&group=old&dataId=a&content=x";
+    let blocked = client.call("POST", publish).await.unwrap();
+    assert_eq!(blocked.header("Quorate-Error"), Some("rollout_required"), "{blocked:?}");
+
+    let retried = &json(client, "/quorate/v1/rollouts?namespace=retried").await["rollouts"];
+    assert!(retried[0]["rolledBackBefore"].is_u64(), "{retried}");
+}
+
+/// Asserts that an early cursor has expired only in the namespaces that lost history or events.
+async fn assert_namespace_floors(client: &Client) {
+    for (namespace, status) in [("many-configs", "410"), ("many-events", "410"), ("space", "200")] {
+        let mut watch = TcpStream::connect(client.address()).await.unwrap();
+        let request =
+            format!("GET /quorate/v1/watch?after=3&namespace={namespace} HTTP/1.0\r\n\r\n");
+        watch.write_all(request.as_bytes()).await.unwrap();
+        let mut lines = BufReader::new(watch).lines();
+        let first = within("the status line", READY_TIMEOUT, lines.next_line()).await.unwrap();
+        assert_eq!(first.expect("a response").split(' ').nth(1), Some(status), "{namespace}");
     }
 }
 

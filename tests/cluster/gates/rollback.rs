@@ -29,6 +29,22 @@ async fn gates_roll_back_bad_changes() {
 }
 
 #[tokio::test]
+async fn abort_names_http_client_that_has_not_polled_since_the_change() {
+    let cluster = fast_node().await;
+    let (key, client) = (create(&cluster, "app").await, cluster.client(0));
+    let app = tokio::spawn(poll_until(client, Ipv4Addr::new(127, 0, 1, 1), &key, "bad"));
+    wait_for_listeners(client, &key, 1).await;
+    let strategy = json!({
+        "steps": [{"percent": 100, "bake": "1h"}],
+        "gates": [{"type": "clients", "enabled": false}],
+    });
+    let rollout = StagedChange::start(client, &key, "bad", &strategy).await;
+    rollout.wait(TIMEOUT, |it| app.is_finished() && it["clients"]["total"] == 0).await;
+    rollout.act("abort").await;
+    assert_eq!(rollout.get().await["cause"]["restartAddresses"], json!(["127.0.1.1"]));
+}
+
+#[tokio::test]
 #[ignore = "faults: kills a node during a rollout"]
 async fn stopped_node_does_not_widen_a_fatal_change() {
     let mut cluster = fast_cluster().await;

@@ -257,10 +257,9 @@ async fn reached_clients(node: &Node, status: &RolloutStatus, id: u64) -> Vec<St
         return listening_addresses(node, stored.rollout.updated_keys()).await;
     }
     let live = status.gates(node, &stored.rollout).await;
-    if live.clients.is_some() {
+    if !live.cohort.is_empty() {
         return live.cohort;
     }
-    // The leader has no sample of this step yet.
     storage::baseline(&state, id).cohort().take(MAX_REACHED).cloned().collect()
 }
 

@@ -90,6 +90,8 @@ async fn observe(
 ) -> Result<(GateReport, Vec<String>), RolloutError> {
     let rule = rollout.rule();
     let sample = driver.runner.sample(&sample_scope(state, rollout, &rule)?).await;
+    // A single sample lacks the HTTP clients whose long polls the step has just completed.
+    let is_first_sample = watch.monitor.listening.configs.is_empty();
     let mut report = watch.record(rollout, &rule, sample, driver.node.date().0, driver.can_name());
     driver.runner.measure(&mut watch.monitor, &rule).await;
     watch.monitor.add_external(&mut report);
@@ -99,7 +101,7 @@ async fn observe(
         step: rollout.progress.step,
         gates: report.gates.clone(),
         clients: Some(report.clients),
-        cohort: cohort.clone(),
+        cohort: if is_first_sample { Vec::new() } else { cohort.clone() },
     };
     driver.status.set_gates(rollout.id, live);
     Ok((report, cohort))

@@ -46,7 +46,7 @@ pub(crate) struct LiveGates {
     pub(crate) gates: Vec<GateResult>,
     /// `None` before the start.
     pub(crate) clients: Option<ClientsByVersion>,
-    /// The first addresses in the cohort.
+    /// The first addresses in the cohort, from the second sample of a step on.
     #[serde(default)]
     pub(crate) cohort: Vec<String>,
 }

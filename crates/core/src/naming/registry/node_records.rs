@@ -377,18 +377,20 @@ impl Registry {
     }
 
     /// Applies a delta and marks its record set as orphaned. Does nothing if this node's copy of
-    /// the set is live or at least as new.
-    pub fn restore_orphaned(&self, delta: Delta, orphaned_since: Instant) {
+    /// the set is live or at least as new. Never shortens a grace period that has begun.
+    pub fn restore_orphaned(&self, delta: Delta, mut orphaned_since: Instant) {
         self.write(|contents| {
             let id = delta.set;
             if id == contents.local_set {
                 return;
             }
             if let Some(existing) = contents.sets.get(&id) {
-                let is_newer = delta.since == 0 && existing.version >= delta.version;
-                if existing.sync_state == SyncState::Live || is_newer {
+                let SyncState::Orphaned(since) = existing.sync_state else { return };
+                if delta.since == 0 && existing.version >= delta.version {
                     return;
                 }
+                // The age of a cache file includes the time in which all nodes were down.
+                orphaned_since = orphaned_since.max(since);
             }
             contents.mark_live(id, orphaned_since);
             contents.apply_delta(delta, orphaned_since);

@@ -41,3 +41,19 @@ async fn minority_removes_no_instance_until_grace_period_after_it_ends() {
     assert_eq!(run(20, false), (vec![1, 2, 3], vec![-80, 81]));
     assert_eq!(run(20, false), (vec![1], vec![]));
 }
+
+#[tokio::test]
+async fn newer_copy_from_old_cache_file_keeps_grace_period() {
+    let cluster = TestCluster::new(2);
+    let [owner, restarted] = &cluster.nodes[..] else { unreachable!() };
+    let (saved, restart) = (cluster.now, cluster.now + ORPHAN_POLICY.grace * 2);
+    for (port, since) in [(80, restart), (81, saved)] {
+        cluster.register(0, "s", port);
+        restarted.restore_orphaned(owner.delta_since(owner.local_set(), 0).unwrap(), since);
+    }
+    let (end, second) = (restart + ORPHAN_POLICY.grace, Duration::from_secs(1));
+    restarted.sweep_orphans(end - second, &ORPHAN_POLICY);
+    assert_eq!(cluster.visible_ports(1, "s"), [80, 81]);
+    restarted.sweep_orphans(end + second, &ORPHAN_POLICY);
+    assert!(cluster.visible_ports(1, "s").is_empty());
+}

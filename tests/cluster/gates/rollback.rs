@@ -32,7 +32,8 @@ async fn gates_roll_back_bad_changes() {
 async fn abort_names_http_client_that_has_not_polled_since_the_change() {
     let cluster = fast_node().await;
     let (key, client) = (create(&cluster, "app").await, cluster.client(0));
-    let app = tokio::spawn(poll_until(client, Ipv4Addr::new(127, 0, 1, 1), &key, "bad"));
+    let mut apps = JoinSet::new();
+    let app = apps.spawn(poll_until(client, Ipv4Addr::new(127, 0, 1, 1), &key, "bad"));
     wait_for_listeners(client, &key, 1).await;
     let strategy = json!({
         "steps": [{"percent": 100, "bake": "1h"}],

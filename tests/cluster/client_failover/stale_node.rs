@@ -122,7 +122,13 @@ async fn clients_leave_node_with_full_disk() {
     cluster.wait_ready().await;
     assert_clients_leave(&cluster, 0, async {
         disk.fill();
-        write_filler(&cluster, 1).await;
+        // The node can free some space, and then keeps up for longer.
+        wait_until("the node to be stale", READY_TIMEOUT, async || {
+            write_filler(&cluster, 1).await;
+            let path = "/nacos/v1/cs/configs?dataId=filler-0&group=G";
+            (cluster.client(0).get_path(path).await.ok()?.status == 503).then_some(())
+        })
+        .await;
     })
     .await;
 }

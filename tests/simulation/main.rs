@@ -92,6 +92,7 @@ fn invariants_hold_with_encryption_for_extended_seeds() {
     {
         check(plan::encrypted(plan::dedicated_seeds(fault)), false);
     }
+    check(plan::encrypted(plan::FIRST_ROLLOUT_SEED..plan::FIRST_ROLLOUT_SEED + 4), false);
 }
 
 /// Runs the seeds and prints the failures. With `is_single_seed`, also prints the trace of a passing run.

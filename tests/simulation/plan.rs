@@ -155,6 +155,8 @@ pub(crate) struct Plan {
     pub(crate) environment: Environment,
     /// Whether one of the outages in `nemesis::outages` follows the safety phase.
     pub(crate) has_outage: bool,
+    /// Whether the rollout workload runs. It needs at least two nodes and fast disks.
+    pub(crate) has_rollouts: bool,
     pub(crate) keys: usize,
     pub(crate) writers: usize,
     pub(crate) readers: usize,
@@ -194,6 +196,7 @@ impl Plan {
         Self {
             is_encrypted,
             has_outage: is_random,
+            has_rollouts: seed >= FIRST_ROLLOUT_SEED,
             keys: random.count(3..7),
             writers: random.count(3..6),
             readers: random.count(2..5),

@@ -15,7 +15,6 @@ use crate::invariant::{
     self, acknowledged, at_most_once, converged, linearizable, no_missed_change, phantom,
 };
 use crate::locks::{self, Locks};
-use crate::plan::FIRST_ROLLOUT_SEED;
 use crate::rollouts::RolloutWorkload;
 use crate::trace::trace;
 use crate::world::World;
@@ -147,7 +146,7 @@ async fn run_scenario(world: Arc<World>) {
     if world.plan.is_encrypted {
         clients.push(world.spawn(encryption::rotate_keys(Arc::clone(&world))));
     }
-    let rollouts = (world.seed >= FIRST_ROLLOUT_SEED).then(|| RolloutWorkload::start(&world));
+    let rollouts = world.plan.has_rollouts.then(|| RolloutWorkload::start(&world));
     let (rollouts, users) = rollouts.unzip();
     clients.extend(users);
     let faults = world.spawn(nemesis::run(Arc::clone(&world)));

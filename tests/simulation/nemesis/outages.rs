@@ -29,6 +29,12 @@ const HANDSHAKE_TIME: Duration = Duration::from_secs(3);
 /// Runs the outage of this seed.
 pub(crate) async fn run(world: &Arc<World>) {
     let random = &mut world.random("outage");
+    // A leader whose disk was full transfers leadership unless it allocates a segment first. The
+    // nodes report the old leader until a vote is on disk, so they can appear to have converged.
+    sleep(world.plan.environment.for_write(Duration::ZERO)).await;
+    if !wait_for_convergence(world).await {
+        return;
+    }
     sleep(HANDSHAKE_TIME).await;
     let Some((leader, _)) = leader(world) else {
         return world.report_violation("the leader was lost without a fault".to_owned());

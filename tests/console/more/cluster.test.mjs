@@ -16,6 +16,10 @@ async function startDelete(row) {
   await row.getByRole("button", { name: "Delete" }).click();
 }
 
+// Waits until no row matches. The page and the namespace selector reload separately, and between their
+// responses a deleted namespace can have a second row, as "not created".
+const waitUntilUnlisted = (row) => row.first().waitFor({ state: "detached" });
+
 test("leadership can be transferred", async () => {
   const { page, close } = await world.enter("/console/cluster");
   // A node that has just joined is still a learner.
@@ -51,7 +55,7 @@ test("a namespace can be created, renamed and deleted with its configs", async (
   await dialog.getByText("Second (first)").waitFor();
   await dialog.getByRole("textbox").fill("first");
   await dialog.getByRole("button", { name: "Delete" }).click();
-  await row.waitFor({ state: "detached" });
+  await waitUntilUnlisted(row);
   assert.equal(await world.live("lost.txt", { namespaceId: "first" }), null);
   await close();
 });
@@ -87,7 +91,7 @@ test("namespace deletion keeps configs written after the confirmation opened", a
   await dialog.getByText("theirs.txt").waitFor();
   await dialog.getByRole("textbox").fill("shared");
   await dialog.getByRole("button", { name: "Delete" }).click();
-  await row.waitFor({ state: "detached" });
+  await waitUntilUnlisted(row);
   assert.equal(await world.live("theirs.txt", { namespaceId: "shared" }), null);
   await close();
 });

@@ -329,7 +329,7 @@ test("a reviewer of one group sees its rules, its pending reviews and all server
   await page.getByRole("link", { name: "Help" }).click();
   for (const address of server.addresses) await page.locator("pre").getByText(new URL(address).host).waitFor();
   await navigateTo(page, "Namespaces");
-  await page.getByRole("row", { name: "team" }).getByText("–").waitFor();
+  await page.getByRole("row", { name: "team" }).locator('[data-label="Secret masking"]').getByText("–").waitFor();
   const denials = await server.request("GET", "/quorate/v1/audit", { user: "lead", outcome: "refused" });
   assert.deepEqual(JSON.parse(denials).records, []);
   await close();

@@ -11,7 +11,7 @@ use quorate_core::key::{DataId, Group, GroupKey, NamespaceId};
 use quorate_core::time::WallClock;
 use quorate_raft::encryption::keyring::{EncryptionKey, Keyring};
 use quorate_raft::host::{Host, Simulation};
-use quorate_raft::log;
+use quorate_raft::log::{self, LogError};
 use quorate_raft::node::Node;
 use quorate_raft::node::history_retention::HistoryRetention;
 use quorate_raft::node::settings::NodeSettings;
@@ -79,6 +79,8 @@ struct SlotState {
     /// Whether the node may stop on its own because a disk fault was injected.
     may_fail: bool,
     is_stopping: bool,
+    /// Whether a fault has damaged the node's log at any time in this run.
+    has_log_damage: bool,
 }
 
 /// A vote that a node has granted.
@@ -207,6 +209,21 @@ impl World {
         self.slots[index].state.lock().may_fail = may_fail;
     }
 
+    /// Records that a fault has damaged the node's log on purpose.
+    pub(crate) fn allow_log_damage(&self, index: usize) {
+        self.slots[index].state.lock().has_log_damage = true;
+    }
+
+    /// Checks that a stopped node has not corrupted its own log. The repair at startup would hide
+    /// such a bug from the other checkers.
+    fn check_log_intact(&self, index: usize) {
+        if !self.slots[index].state.lock().has_log_damage
+            && let Err(error @ LogError::Corrupt { .. }) = log::verify(&self.log_dir(index))
+        {
+            self.report_violation(format!("n{index} corrupted its log: {}", error_chain(&error)));
+        }
+    }
+
     fn now_ms(&self, index: usize) -> u64 {
         self.true_ms().saturating_add_signed(self.slots[index].state.lock().clock_offset_ms)
     }
@@ -267,6 +284,7 @@ impl World {
             !self.is_up(index) && self.simulated_host(index).is_idle(),
             "n{index} is up already"
         );
+        self.check_log_intact(index);
         let incarnation = {
             let mut state = self.slots[index].state.lock();
             state.incarnation += 1;

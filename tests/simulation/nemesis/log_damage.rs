@@ -25,6 +25,7 @@ pub(super) async fn bit_flip(world: &Arc<World>, index: usize, random: &mut Rand
     }
     world.crash(index, CrashMode::ProcessKill).await;
     if world.has_log_file(index, file.metadata().map(|it| it.ino()).unwrap_or_default()) {
+        world.allow_log_damage(index);
         flip_bit(&file, at, u32::try_from(random.below(8)).unwrap_or_default())
             .expect("flip a bit");
         trace!(world, "n{index} has a flipped bit at offset {at}");
@@ -82,6 +83,7 @@ pub(super) async fn lose_entries(world: &Arc<World>, damaged: usize, random: &mu
 }
 
 fn damage(world: &World, index: usize, random: &mut Random) {
+    world.allow_log_damage(index);
     let dir = world.log_dir(index);
     world.simulated_host(index).disk.lock().flush(&dir);
     let files = fs::read_dir(&dir).expect("a log").map(|entry| entry.expect("a file").path());

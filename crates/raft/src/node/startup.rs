@@ -7,6 +7,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use prometheus_client::registry::Registry;
 use quorate_core::model::kv::AUTH_LEVEL;
 use quorate_core::naming;
@@ -105,7 +106,7 @@ impl Node {
             .map_err(io_error("start the Raft runtime"))?;
         let handle = runtime.handle().clone();
         let caller_runtime = tokio::runtime::Handle::current();
-        let build = assemble(settings, opened, handle.clone(), caller_runtime);
+        let build = assemble_boxed(settings, opened, handle.clone(), caller_runtime);
         let built = handle.spawn(build).await;
         let built = built.map_err(|error| io_error("start Raft")(io::Error::other(error)));
         let (node, cluster_tasks) = match built.flatten() {
@@ -131,7 +132,8 @@ impl Node {
         let opened = open(&settings)?;
         let caller_runtime = tokio::runtime::Handle::current();
         let (node, cluster_tasks) =
-            assemble(settings, opened, caller_runtime.clone(), caller_runtime.clone()).await?;
+            assemble_boxed(settings, opened, caller_runtime.clone(), caller_runtime.clone())
+                .await?;
         cluster_tasks.spawn(&node.inner.context, &caller_runtime);
         Ok(node)
     }
@@ -201,6 +203,18 @@ fn local_node(
         last,
         lost_entries: fence.watermark.is_repairing(),
     }
+}
+
+/// Makes the compiler generate openraft's code in this crate, which the `dev` profile optimizes.
+/// The code of an `async fn` is otherwise generated in every crate that awaits it.
+#[inline(never)]
+fn assemble_boxed(
+    settings: NodeSettings,
+    opened: Opened,
+    runtime: tokio::runtime::Handle,
+    caller_runtime: tokio::runtime::Handle,
+) -> BoxFuture<'static, Result<(Node, ClusterTasks), StartError>> {
+    Box::pin(assemble(settings, opened, runtime, caller_runtime))
 }
 
 async fn assemble(

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::samples::{card, parameter, server};
-use crate::auth::fixture::{AuthCluster, PASSWORD, admin_ok, log_in};
+use crate::auth::fixture::AuthCluster;
 use crate::harness::{CommandOutput, Options, quorate_with, wait_until_eq};
 
 /// Every command that writes, in an order in which each changes something.
@@ -33,12 +33,7 @@ impl GuardedRegistry {
 
     /// Returns the token of a new user whose only permission is on one name in the registry.
     async fn user(&self, user: &str, name: &str, actions: &str) -> String {
-        let path = format!("/nacos/v3/auth/user?username={user}&password={PASSWORD}");
-        assert_eq!(self.0.request_as("nacos", "POST", &path).await.0, 200);
-        let (cluster, resource) = (&self.0.cluster, format!("public:*:ai/{name}"));
-        admin_ok(cluster, &["role", "grant", user, &resource, actions]).await;
-        admin_ok(cluster, &["role", "bind", user, user]).await;
-        log_in(cluster.client(0), user, PASSWORD).await.unwrap()
+        self.0.add_user(user, &format!("public:*:ai/{name}"), actions).await
     }
 
     async fn run(&self, token: &str, command: &str) -> CommandOutput {

@@ -6,7 +6,7 @@ use super::samples::{
     A2A, GRPC_REQUESTS, MCP, card, card_path, direct_endpoint, grpc_body, parameter, server,
     server_path,
 };
-use crate::auth::fixture::{AuthCluster, FORBIDDEN, PASSWORD, admin_command, admin_ok, log_in};
+use crate::auth::fixture::{AuthCluster, FORBIDDEN, PASSWORD, admin_command, admin_ok};
 use crate::auth::route_coverage::{routes, with_query};
 use crate::harness::{GrpcClient, GrpcMessage, READY_TIMEOUT, TestResponse, wait_until};
 
@@ -27,17 +27,10 @@ struct Registry {
 impl Registry {
     async fn start() -> Self {
         let auth = AuthCluster::start(3).await;
-        let mut tokens = Vec::new();
-        for (user, actions) in [("viewer", "r"), ("author", "rw")] {
-            let path = format!("/nacos/v3/auth/user?username={user}&password={PASSWORD}");
-            assert_eq!(auth.request_as("nacos", "POST", &path).await.0, 200);
-            admin_ok(&auth.cluster, &["role", "grant", user, OWN, actions]).await;
-            admin_ok(&auth.cluster, &["role", "bind", user, user]).await;
-            tokens.push(log_in(auth.cluster.client(0), user, PASSWORD).await.unwrap());
-        }
+        let viewer = auth.add_user("viewer", OWN, "r").await;
+        let author = auth.add_user("author", OWN, "rw").await;
         let namespace = "/v3/console/core/namespace?customNamespaceId=dev&namespaceName=dev";
         assert_eq!(auth.request_as("nacos", "POST", namespace).await.0, 200);
-        let [viewer, author] = tokens.try_into().unwrap();
         let mut this = Self { auth, viewer, author, ids: Default::default() };
         let mut ids = Vec::new();
         for (namespace, name) in [("dev", "weather"), ("dev", HIDDEN), ("prod", "weather")] {

@@ -20,7 +20,7 @@ async fn audit_records(auth_cluster: &AuthCluster, args: &[&str]) -> Vec<[String
 
 #[tokio::test]
 async fn audit_lists_actions_from_all_nodes() {
-    let auth_cluster = AuthCluster::start(3).await;
+    let auth_cluster = AuthCluster::start_with_cli(3).await;
     let cluster = &auth_cluster.cluster;
     auth_cluster
         .assert_denied("dev", "GET", &config_path("prod", "app.yml"), "authorization failed")
@@ -72,7 +72,7 @@ async fn audit_lists_actions_from_all_nodes() {
 /// Check 59 in tests/cluster/README.md.
 #[tokio::test]
 async fn audit_verify_detects_modified_or_deleted_line() {
-    let auth_cluster = AuthCluster::start(1).await;
+    let auth_cluster = AuthCluster::start_with_cli(1).await;
     let assert_intact = async |count: usize| {
         let report = admin_ok(&auth_cluster.cluster, &["audit", "verify"]).await;
         let shared = format!("replicated log: intact, {count} records");
@@ -110,7 +110,7 @@ async fn audit_verify_detects_modified_or_deleted_line() {
 
 #[tokio::test]
 async fn audit_continues_and_verify_reports_gap_after_file_cleanup() {
-    let mut auth_cluster = AuthCluster::start(1).await;
+    let mut auth_cluster = AuthCluster::start_with_cli(1).await;
     let directory = auth_cluster.cluster.nodes()[0].data_dir().join("audit");
     let first = directory.join("0000000000000001.jsonl");
     admin_ok(&auth_cluster.cluster, &["audit", "verify"]).await;

@@ -150,7 +150,7 @@ async fn check_unauthenticated_uploads_share_budget(auth_cluster: &AuthCluster) 
 #[tokio::test]
 #[ignore = "long-faults: ten thousand logins"]
 async fn wrong_password_is_verified_once_a_minute() {
-    let auth_cluster = AuthCluster::start(1).await;
+    let auth_cluster = AuthCluster::start_with_cli(1).await;
     let before = password_checks(&auth_cluster).await;
     let started = std::time::Instant::now();
     let fleet = (0..100).map(|number| {

@@ -9,7 +9,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
-use super::fixture::{AuthCluster, PASSWORD, admin_ok, log_in};
+use super::fixture::{AuthCluster, admin_ok};
 use crate::harness::{GrpcClient, TestResponse};
 
 /// The text that every secret contains.
@@ -58,17 +58,9 @@ struct MaskedCluster {
 impl MaskedCluster {
     async fn start() -> Self {
         let auth = AuthCluster::start(1).await;
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), PASSWORD).unwrap();
-        let mut tokens = Vec::new();
-        for (user, actions) in [("viewer", "m"), ("editor", "mw"), ("writer", "w")] {
-            let file = file.path().to_str().unwrap();
-            admin_ok(&auth.cluster, &["user", "add", user, "--password-file", file]).await;
-            admin_ok(&auth.cluster, &["role", "grant", user, "*:*:*", actions]).await;
-            admin_ok(&auth.cluster, &["role", "bind", user, user]).await;
-            tokens.push(log_in(auth.cluster.client(0), user, PASSWORD).await.unwrap());
-        }
-        let [viewer, editor, writer] = tokens.try_into().unwrap();
+        let viewer = auth.add_user("viewer", "*:*:*", "m").await;
+        let editor = auth.add_user("editor", "*:*:*", "mw").await;
+        let writer = auth.add_user("writer", "*:*:*", "w").await;
         let this = Self { auth, viewer, editor, writer };
         assert_eq!(this.publish_rules("nacos", RULES).await.text(), "true");
         for (data_id, template) in CONFIGS {

@@ -91,7 +91,7 @@ async fn start(captured: &CapturedTraffic, tasks: &mut JoinSet<()>) -> AuthClust
     }
     cluster.start_all();
     cluster.wait_ready().await;
-    AuthCluster::from_cluster(cluster, home).await
+    AuthCluster::from_cluster_with_cli(cluster, home).await
 }
 
 /// Returns the first marker that `text` contains.

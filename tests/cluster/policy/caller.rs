@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::auth::fixture::{AuthCluster, PASSWORD, admin_ok, log_in};
+use crate::auth::fixture::AuthCluster;
 use crate::harness::{
     Client, CommandOutput, Options, READY_TIMEOUT, TestResponse, quorate_with, wait_until,
 };
@@ -36,12 +36,8 @@ impl Caller {
 
     /// Creates a user who has `actions` on this caller's namespace, and logs in as that user.
     pub(super) async fn new_user(&self, auth: &AuthCluster, name: &str, actions: &str) -> Self {
-        let path = format!("/nacos/v3/auth/user?username={name}&password={PASSWORD}");
-        assert_eq!(auth.request_as("nacos", "POST", &path).await.0, 200);
         let resource = format!("{}:*:*", self.namespace);
-        admin_ok(&auth.cluster, &["role", "grant", name, &resource, actions]).await;
-        admin_ok(&auth.cluster, &["role", "bind", name, name]).await;
-        self.with_token(&log_in(auth.cluster.client(0), name, PASSWORD).await.expect("a token"))
+        self.with_token(&auth.add_user(name, &resource, actions).await)
     }
 
     pub(super) async fn send(&self, method: &str, path: &str, body: &Value) -> TestResponse {

@@ -95,7 +95,7 @@ async fn upgrade_and_roll_back(options: Options) -> AuthCluster {
     let home = tempfile::tempdir().unwrap();
     let password = home.path().join("password");
     let cluster = start_old(&AuthCluster::options(&home, options.long_write_deadline())).await;
-    let mut auth = AuthCluster::from_cluster(cluster, home).await;
+    let mut auth = AuthCluster::from_cluster_with_cli(cluster, home).await;
     // The background writers do not log in.
     admin_ok(&auth.cluster, &["role", "grant", "anonymous", "public:*:*", "rw"]).await;
     auth.wait_applied().await;

@@ -40,7 +40,7 @@ async fn me_and_lock_list_follow_permissions() {
 
 #[tokio::test]
 async fn audit_log_is_filtered_and_paged() {
-    let auth_cluster = AuthCluster::start(3).await;
+    let auth_cluster = AuthCluster::start_with_cli(3).await;
     // The audit records of one batch of changes all have the same timestamp.
     let part =
         |id| json!({"publish": {"namespace": "dev", "group": "g", "dataId": id, "content": "1"}});

@@ -63,8 +63,13 @@ execute() {
   return "$code"
 }
 
+# Prints the CPU seconds that the runner's finished child processes have used, with their descendants.
+cpu_seconds() {
+  awk -v hertz="$(getconf CLK_TCK)" '{ sub(/.*\) /, ""); print int(($14 + $15) / hertz) }' "/proc/$$/stat"
+}
+
 run_step() {
-  local name=$1 started=$SECONDS log record code outcome
+  local name=$1 started=$SECONDS cpu_before duration log record code outcome
   if has_trait "$name" root && ((EUID != 0)); then
     if [ -n "${CI:-}" ]; then outcome=FAIL failed=1; else outcome=SKIP; fi
     results+=("$outcome $name: needs root")
@@ -75,10 +80,13 @@ run_step() {
   logs+=("$log")
   ln -sf "${log##*/}" "$tools/logs/$name.log"
   record=$(record_of "$name") && rm -f "$record"
+  cpu_before=$(cpu_seconds)
   execute "$name" "$log"
   code=$?
+  duration="$((SECONDS - started))s, CPU $(($(cpu_seconds) - cpu_before))s"
+  echo "=== $name took $duration"
   if ((code == 0)); then
-    results+=("ok   $name ($((SECONDS - started))s)")
+    results+=("ok   $name ($duration)")
     if [ -n "$record" ] && [ "$record" = "$(record_of "$name")" ]; then
       mkdir -p "${record%/*}" && echo "$log" >"$record"
     fi
@@ -86,7 +94,7 @@ run_step() {
     results+=("SKIP $name: $(tail -n 1 "$log")")
   else
     if ((code == 124)); then outcome='timed out'; else outcome="exit $code"; fi
-    results+=("FAIL $name ($outcome, $((SECONDS - started))s): $log")
+    results+=("FAIL $name ($outcome, $duration): $log")
     failed=1
   fi
 }
@@ -103,7 +111,7 @@ print_summary() {
   awk '/^error: |\.\.\. FAILED$/ { print }
     /^test result:/ && $4 + $6 { print; passed += $4; failed += $6 }
     END { if (passed + failed) printf "tests: %d passed, %d failed\n", passed, failed }' /dev/null "${logs[@]}"
-  echo "=== summary after ${SECONDS}s"
+  echo "=== summary after ${SECONDS}s, CPU $(cpu_seconds)s"
   printf '%s\n' "${results[@]}"
 }
 

@@ -8,9 +8,12 @@ ARG BUILDER_IMAGE
 FROM ${BUILDER_IMAGE:-rust:1.95-bookworm} AS build
 # The Cargo profile: dev (unoptimized, for a trial), release, or dist (with LTO).
 ARG QUORATE_PROFILE
+# The number of compiler processes, as in `cargo build -j`. The default is one for each CPU core.
+ARG CARGO_BUILD_JOBS
 WORKDIR /src
 COPY . .
-RUN QUORATE_PROFILE=${QUORATE_PROFILE:-release} QUORATE_STAGE_ONLY=1 deploy/build-image.sh && \
+RUN CARGO_BUILD_JOBS=${CARGO_BUILD_JOBS:-default} QUORATE_PROFILE=${QUORATE_PROFILE:-release} \
+    QUORATE_STAGE_ONLY=1 deploy/build-image.sh && \
     mv deploy/stage/* / && rm -rf target
 
 # On a host, deploy/build-image.sh builds only this stage, with image/ and data/ as the context.

@@ -178,6 +178,8 @@ chmod 700 .
 trial=$(cd .. && env -u QUORATE_IMAGE -u QUORATE_PROFILE "${compose[@]}" -f deploy/compose.yaml --env-file deploy/dev.env config)
 [[ $trial == *'QUORATE_PROFILE: dev'* && $trial != *quorate:local* ]] ||
   fail 'dev.env does not select the dev profile and a separate image'
+[[ $(CARGO_BUILD_JOBS=2 "${compose[@]}" config) =~ CARGO_BUILD_JOBS:\ .?2 ]] ||
+  fail 'CARGO_BUILD_JOBS does not reach the build'
 if [ -n "${QUORATE_BINARY:-}" ]; then
   step 'QUORATE_BINARY is set, so the build stage of the Dockerfile is not tested'
   ./build-image.sh && rm cluster-secret first-password || fail 'the image cannot be built'

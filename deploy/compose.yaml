@@ -42,7 +42,7 @@ services:
     build:
       context: ..
       dockerfile: deploy/Dockerfile
-      args: [BUILDER_IMAGE, QUORATE_PROFILE]
+      args: [BUILDER_IMAGE, CARGO_BUILD_JOBS, QUORATE_PROFILE]
     command: [init-secrets, /deploy, --copy-to, /data]
     user: "0:0"
     cap_add: [CHOWN, DAC_OVERRIDE]

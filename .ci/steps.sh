@@ -1,4 +1,5 @@
-# The steps of `.ci/run`, in order. `.ci/full` runs them too.
+# The steps of `.ci/run`, in order. `.ci/full` runs them too. Together they must take at most 60 minutes
+# from an empty target directory on two 2 GHz cores; a step that does not fit belongs in `.ci/full`.
 # shellcheck shell=bash source-path=SCRIPTDIR
 
 . "$(dirname "${BASH_SOURCE[0]}")/tools.sh"
@@ -51,17 +52,11 @@ step_faults() { tests/run-tier faults; }
 step seeds 40m
 step_seeds() { tests/run-tier seeds; }
 
-step system 40m root
-step_system() { need ip curl dig git openssl python script weed && tests/run-tier system; }
-
 step clients 40m
-step_clients() { need ip curl openssl java python && tests/run-tier clients; }
+step_clients() { need ip curl openssl java && tests/run-tier clients; }
 
 step licenses 20m
 step_licenses() { need cargo-deny && cargo deny --locked check licenses bans sources; }
-
-step kubernetes 25m
-step_kubernetes() { need python && exclusively kubernetes deploy/kubernetes/check.sh; }
 
 step alerts 5m
 step_alerts() { deploy/prometheus/check.sh; }

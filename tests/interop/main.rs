@@ -3,7 +3,7 @@
 //! for config and for naming.
 //!
 //! Every test installs third-party software, so none is in the default suite. The `clients` tier uses
-//! one gRPC client (Java) and one HTTP client (Python), and `all-clients` uses the others.
+//! the Java 2.x client, and `all-clients` uses the others.
 
 #![cfg(test)]
 
@@ -145,7 +145,7 @@ async fn java_3_client_passes_config_cases() {
 }
 
 #[tokio::test]
-#[ignore = "clients: downloads the client"]
+#[ignore = "all-clients: downloads the client"]
 async fn python_1_client_passes_config_cases() {
     check(Client::Python("1.0.0"), Suite::Config, 3).await;
 }

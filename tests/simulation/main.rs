@@ -38,7 +38,7 @@ use crate::run::Report;
 
 /// Seeds that run by default.
 const DEFAULT_SEEDS: std::ops::Range<u64> = 1..5;
-/// Additional seeds of the `faults` tier.
+/// Additional seeds of the `seeds` tier.
 const STANDARD_SEEDS: std::ops::Range<u64> = 5..25;
 /// Additional seeds of the `simulation` tier.
 const EXTENDED_SEEDS: std::ops::Range<u64> = 25..201;

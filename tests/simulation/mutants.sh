@@ -46,8 +46,7 @@ mv crates mutated && ln -s mutated crates
 sed -i 's|"crates/|"mutated/|g' Cargo.toml
 simulation=$(CARGO_BUILD_BUILD_DIR=$target CARGO_TARGET_DIR=$copy/target \
   cargo test --locked --workspace --test simulation --no-run --message-format json-render-diagnostics \
-    --config profile.dev.package.quorate-core.opt-level=1 --config profile.dev.package.quorate-raft.opt-level=1 \
-    --config 'profile.dev.package."*".opt-level=1' |
+    --config profile.dev.package.quorate-core.opt-level=1 --config 'profile.dev.package."*".opt-level=1' |
   sed -n 's|.*"executable":"\([^"]*/simulation-[^"]*\)".*|\1|p')
 # A run that is stopped early leaves its files behind.
 export TMPDIR=$copy

@@ -178,7 +178,7 @@ async fn rollback_restores_history_record_content() {
 /// A log entry that is too large for a Raft message would block replication permanently, so such a
 /// rollback must be rejected.
 #[tokio::test]
-#[ignore = "faults: writes a large history"]
+#[ignore = "load: writes a large history"]
 async fn oversized_rollback_is_rejected_without_blocking_log() {
     const COUNT: usize = 8;
     let cluster = Cluster::start_standalone(&Options::default()).await;
@@ -241,7 +241,7 @@ fn short_log() -> Options {
 }
 
 #[tokio::test]
-#[ignore = "faults: writes a large history"]
+#[ignore = "load: writes a large history"]
 async fn memory_does_not_grow_with_history() {
     const KIB: usize = 2048;
     /// A debug build grows by 6 to 13 MiB for 200 MiB of history.

@@ -144,7 +144,7 @@ async fn nesting_limits_prevent_stack_overflows() {
 }
 
 #[tokio::test]
-#[ignore = "faults: parses large documents"]
+#[ignore = "load: parses large documents"]
 async fn costly_drafts_of_user_without_role_are_refused() {
     let node = CappedNode::start().await;
     let user = form(&[("username", "guest"), ("password", PASSWORD)]);
@@ -158,7 +158,7 @@ async fn costly_drafts_of_user_without_role_are_refused() {
 }
 
 #[tokio::test]
-#[ignore = "faults: parses large documents"]
+#[ignore = "load: parses large documents"]
 async fn costly_publishes_are_refused() {
     let node = CappedNode::start().await;
     node.publish("G", "expression", "json", &shapes::expression(40, "\"a\"")).await;
@@ -178,7 +178,7 @@ async fn costly_publishes_are_refused() {
 }
 
 #[tokio::test]
-#[ignore = "faults: parses large documents"]
+#[ignore = "load: parses large documents"]
 async fn costly_content_is_hidden_in_views_diffs_and_searches() {
     let node = CappedNode::start().await;
     let long_paths = json!({"password": "hunter2", "\u{1}".repeat(1000): vec![0; 5000]});
@@ -197,7 +197,7 @@ async fn costly_content_is_hidden_in_views_diffs_and_searches() {
 }
 
 #[tokio::test]
-#[ignore = "faults: parses large documents"]
+#[ignore = "load: parses large documents"]
 async fn costly_request_bodies_are_refused() {
     let node = CappedNode::start().await;
     let tree = format!(r#"{{"alg":"RS256","a":{}}}"#, nested_arrays(40_000));
@@ -216,7 +216,7 @@ async fn costly_request_bodies_are_refused() {
 }
 
 #[tokio::test]
-#[ignore = "faults: parses large documents"]
+#[ignore = "load: parses large documents"]
 async fn costly_archive_metadata_is_refused() {
     let node = CappedNode::start().await;
     let mut zip = zip::ZipWriter::new(Cursor::new(Vec::new()));
@@ -235,7 +235,7 @@ async fn costly_archive_metadata_is_refused() {
 }
 
 #[tokio::test]
-#[ignore = "faults: parses large documents"]
+#[ignore = "load: parses large documents"]
 async fn costly_grpc_payloads_are_refused() {
     let node = CappedNode::start().await;
     let connect =
@@ -258,7 +258,7 @@ async fn costly_grpc_payloads_are_refused() {
 }
 
 #[tokio::test]
-#[ignore = "faults: parses large documents"]
+#[ignore = "load: parses large documents"]
 async fn realistic_documents_are_accepted_and_masked() {
     let node = CappedNode::start().await;
     let defaults = repeat(50, |n| format!("  option{n}: {n}\n"));

@@ -138,7 +138,7 @@ async fn port_accepts_plaintext_and_tls() {
 }
 
 #[tokio::test]
-#[ignore = "faults: opens many connections"]
+#[ignore = "load: opens many connections"]
 async fn idle_tls_listener_uses_little_memory() {
     const LISTENERS: u64 = 400;
     const MAX_BYTES: u64 = 25_000;

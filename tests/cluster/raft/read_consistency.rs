@@ -86,7 +86,7 @@ async fn consistency_options_work_in_all_api_versions() {
 /// For each read, the leader confirms its leadership with the followers, which respond at different
 /// times. The requests to the slower follower must not use up the HTTP/2 streams of its connection.
 #[tokio::test]
-#[ignore = "faults: makes 16,000 reads"]
+#[ignore = "load: makes 16,000 reads"]
 async fn linearizable_reads_do_not_exhaust_peer_streams() {
     let cluster = start().await;
     let key = Key::new("asked.much");

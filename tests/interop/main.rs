@@ -302,8 +302,8 @@ async fn check_tls(client: Client) {
     let ca = file("ca.pem");
     let flags = format!(
         "-Dnacos.remote.client.rpc.tls.enable=true -Dnacos.remote.client.rpc.tls.trustAll=false \
-         -Dnacos.remote.client.rpc.tls.trustCollectionChainPath=file:{ca} -Dtls.enable=true \
-         -Dtls.client.authServer=true -Dtls.client.trustCertPath={ca}"
+         -Dnacos.remote.client.rpc.tls.trustCollectionChainPath='file:{ca}' -Dtls.enable=true \
+         -Dtls.client.authServer=true -Dtls.client.trustCertPath='{ca}'"
     );
     command.env("JAVA_TOOL_OPTIONS", flags).env("TLS_DIR", fixtures);
     let (mut cluster, mut tasks) = (Cluster::start_with(1, &options).await, JoinSet::new());

@@ -213,7 +213,9 @@ impl Replay {
         clear_quorate_env(command.as_std_mut());
         command.env("XDG_CONFIG_HOME", self.output.path()).stdin(Stdio::null()).kill_on_drop(true);
         while let Some((name, value)) = words[0].split_once('=') {
-            command.env(name, value);
+            // The editor is a shell command, and the checkout's path may contain a space.
+            let quote = if name == "EDITOR" { "\"" } else { "" };
+            command.env(name, format!("{quote}{value}{quote}"));
             words = &words[1..];
         }
         if let [rest @ .., "<", file] = words {

@@ -125,7 +125,8 @@ impl Slapd {
         }
         settings += &format!(
             "modulepath {}/usr/lib/ldap\nmoduleload back_mdb\nmoduleload ppolicy\n\
-             TLSCertificateFile {certificate}.pem\nTLSCertificateKeyFile {certificate}.key\n{global}\n\
+             TLSCertificateFile \"{certificate}.pem\"\nTLSCertificateKeyFile \"{certificate}.key\"\n\
+             {global}\n\
              database mdb\nsuffix {SUFFIX}\nrootdn cn=admin,{SUFFIX}\nrootpw admin\ndirectory {}\ndbnosync\n\
              overlay ppolicy\nppolicy_default cn=policy,{SUFFIX}\n",
             root.display(),

@@ -113,7 +113,8 @@ fn read_files(directory: &Path, into: &mut Vec<(String, String)>) {
 }
 
 /// Checks 30, 33, 38 and 45 in tests/cluster/README.md.
-#[tokio::test]
+// The proxies need another thread, because the nodes would lose their leader while this one searches.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn secrets_never_leak() {
     let (captured, mut tasks) = (CapturedTraffic::default(), JoinSet::new());
     let mut auth_cluster = start(&captured, &mut tasks).await;

@@ -182,6 +182,23 @@ tests:
         exp_samples:
           - {labels: '{alertname="QuorateRateLimited"}', value: 1}
 
+  - name: passwords are checked throughout, and one user name is blocked
+    interval: 1m
+    input_series:
+      - {series: 'quorate_password_checks_total{job="q", instance="a"}', values: 0+50x30}
+      - {series: 'quorate_login_blocks_total{job="q", instance="a"}', values: 0x4 1x25}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 4m
+        exp_samples: []
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="QuorateLoginBlocked"}', value: 1}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 25m
+        exp_samples: []
+
   - name: a service is down on a majority of the nodes
     interval: 1m
     input_series:

@@ -202,6 +202,13 @@ groups:
           summary: "{{ $labels.job }}: a rate limit keeps rejecting requests"
           description: Run `quorate client list --problems` to see the clients and the setting.
 
+      - alert: QuorateLoginBlocked
+        expr: increase(quorate_login_blocks_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has blocked a user name after ten wrong passwords from one address"
+          description: The node's log has the address. Run `quorate audit --refused` to see the failed logins.
+
       - alert: QuorateWrongSecret
         expr: increase(quorate_peer_calls_refused_total[5m]) > 0
         labels: {severity: warning}

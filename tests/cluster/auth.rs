@@ -16,6 +16,7 @@ pub(crate) mod oidc_login;
 mod oidc_providers;
 pub(crate) mod oidc_tokens;
 mod operator_key;
+mod password_guessing;
 mod permission_scope;
 mod revocation;
 pub(crate) mod route_coverage;

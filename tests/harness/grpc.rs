@@ -179,9 +179,20 @@ impl GrpcClient {
         kind: &str,
         body: &Value,
     ) -> Result<GrpcMessage> {
+        self.request_with(kind, &[("accessToken", token)], body).await
+    }
+
+    /// Sends a request with headers.
+    pub(crate) async fn request_with(
+        &mut self,
+        kind: &str,
+        headers: &[(&str, &str)],
+        body: &Value,
+    ) -> Result<GrpcMessage> {
         let mut payload = payload(kind, body.to_string());
         if let Some(metadata) = &mut payload.metadata {
-            metadata.headers.insert("accessToken".to_owned(), token.to_owned());
+            let owned = headers.iter().map(|&(name, value)| (name.to_owned(), value.to_owned()));
+            metadata.headers.extend(owned);
         }
         let response = self.call("/Request/request", payload).await;
         let response = response.map_err(|(code, text)| anyhow::anyhow!("{code:?}: {text}"))?;

@@ -1,5 +1,6 @@
 //! LDAP authentication against a real OpenLDAP server.
 
+mod login_limit;
 mod slapd;
 
 use std::time::Duration;

@@ -13,6 +13,7 @@
 //! - [`session`], [`session_lookup`], [`session_store`]: the identity and permissions of a credential.
 //! - [`console_session`]: the console's login, which a cookie carries.
 //! - [`login`], [`passwords`], [`tokens`], [`request_signing`], [`oidc`], [`ldap`]: credentials.
+//! - [`login_limit`], [`login_queue`]: the limit on password guesses, and the queue of password checks.
 //! - [`role_mapping`]: the claim names that OIDC and LDAP share.
 //! - [`records`], [`encryption`]: the stored records and their secrets.
 //! - [`cache`], [`connection_cache`]: caches of authenticated callers.
@@ -35,6 +36,7 @@ pub(crate) mod encryption;
 mod last_used;
 mod ldap;
 mod login;
+mod login_limit;
 mod login_queue;
 mod masked_read;
 mod mode;
@@ -76,6 +78,8 @@ use self::last_used::LastUsed;
 use self::ldap::LdapClient;
 pub(crate) use self::ldap::{BindAccount, LdapSettings};
 pub(crate) use self::login::{Credentials, LoggedIn};
+use self::login_limit::LoginLimit;
+pub(crate) use self::login_limit::{LOGIN_BLOCKED, LoginRejected};
 pub(crate) use self::mode::{AuthState, StoredMode};
 pub(crate) use self::nacos_token_key::{NacosTokenKey, TokenKeyError};
 use self::oidc::OidcKeyCache;
@@ -121,6 +125,7 @@ pub(crate) struct Auth {
     cached_state: AtomicU64,
     cache: RwLock<SessionCache>,
     passwords: Passwords,
+    login_limit: LoginLimit,
     nonces: NonceCache,
     oidc_keys: OidcKeyCache,
     ldap: Option<LdapClient>,
@@ -136,12 +141,14 @@ impl Auth {
         let oidc_keys =
             OidcKeyCache::new(Arc::clone(&settings.issuer_files), settings.issuer_failures.clone());
         let passwords = Passwords::new(settings.password_checks.clone());
+        let login_limit = LoginLimit::new(settings.login_blocks.clone());
         Self {
             node,
             settings,
             cached_state: AtomicU64::new(u64::MAX),
             cache: RwLock::default(),
             passwords,
+            login_limit,
             nonces: NonceCache::default(),
             oidc_keys,
             ldap,

@@ -13,8 +13,8 @@ use super::{
 };
 
 impl Auth {
-    /// Authenticates a request from cached data. Returns `None` if that requires a password check
-    /// or a request to an identity provider.
+    /// Authenticates a request without waiting. Returns `None` for a password, and for a token that
+    /// requires a request to an identity provider.
     pub(crate) fn authenticate_cached(
         &self,
         credentials: &Credentials<'_>,
@@ -29,9 +29,7 @@ impl Auth {
                 Err(KEY_NOT_FOUND) => return None,
                 result => result,
             },
-            Credentials::Password { name, password } => {
-                self.session_for_password(name, password)?
-            }
+            Credentials::Password { .. } => return None,
         };
         Some(self.new_caller(result, origin))
     }
@@ -45,21 +43,23 @@ impl Auth {
         credentials: &Credentials<'_>,
         origin: RequestOrigin<'_>,
     ) -> Result<Caller, AuthUnavailable> {
-        let result = match credentials {
+        let invalid = || self.new_caller(Err(USER_NOT_FOUND), origin);
+        let cached = || self.authenticate_cached(credentials, origin).unwrap_or_else(invalid);
+        let caller = match credentials {
             Credentials::Password { name, password } => {
-                self.check_password(name, password, origin.address).await
+                let result = self.session_for_password(name, password, origin.address).await;
+                result.map(|result| {
+                    self.new_caller(Ok(Arc::new(result.unwrap_or_else(Session::rejected))), origin)
+                })
             }
-            Credentials::Token(token) => self.fetch_missing_keys(token).await,
-            Credentials::None => Ok(()),
+            Credentials::Token(token) => self.fetch_missing_keys(token).await.map(|()| cached()),
+            Credentials::None => Ok(cached()),
         };
-        // Observe mode must not reject requests, so it ignores a check that could not be completed.
-        if self.auth_state() != AuthState::Observing {
-            result?;
+        match caller {
+            // Observe mode must not reject requests, so it ignores a check that could not be completed.
+            Err(AuthUnavailable) if self.auth_state() == AuthState::Observing => Ok(invalid()),
+            caller => caller,
         }
-        // The check above cached its result. A cache miss here means that the user has changed
-        // since.
-        let caller = self.authenticate_cached(credentials, origin);
-        Ok(caller.unwrap_or_else(|| self.new_caller(Err(USER_NOT_FOUND), origin)))
     }
 
     /// Returns the caller for a DNS query.

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::Session;
+use super::login_limit::LOGIN_BLOCKED;
 use super::permissions::{Action, Area, ResourceKind, ResourcePath};
 
 /// The permission that a denied request needed.
@@ -145,7 +146,10 @@ impl DenialReason {
 
 impl fmt::Display for DenialReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Session { user, credential, is_unrestricted, .. } = &*self.session;
+        let Session { user, credential, is_unrestricted, is_blocked, .. } = &*self.session;
+        if *is_blocked {
+            return f.write_str(LOGIN_BLOCKED);
+        }
         // Name the credential only if it is an alphanumeric ID. Sessions from identity providers
         // and from Nacos tokens have no such ID.
         let has_id = credential.bytes().all(|byte| byte.is_ascii_alphanumeric());

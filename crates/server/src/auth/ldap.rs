@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use quorate_core::store::State;
 use quorate_raft::resolver::SERVERS;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 pub(crate) use self::settings::{BindAccount, LdapSettings};
 pub(super) use self::token_revocation::user_name;
@@ -24,8 +24,9 @@ use self::account_status::AccountStatus;
 use self::search::{LdapRequestError, Membership, Searcher};
 use self::token_revocation::{LdapTokens, TokenSubject};
 use super::dn::{is_dn, normalize};
-use super::login_queue::LoginQueue;
-use super::passwords::{LoginAttempt, PasswordTag};
+use super::login_limit::{LoginAttempt, LoginLimit};
+use super::login_queue::{LoginQueue, folded_name};
+use super::passwords::PasswordTag;
 use super::role_mapping::{GROUPS, LDAP_ISSUER};
 use super::{Auth, AuthUnavailable, records};
 use crate::codec::glob::matches;
@@ -55,6 +56,13 @@ struct LdapUser {
 
 /// The user of a successful LDAP login, or `None` if the login was rejected.
 type LoginResult = Option<Arc<LdapUser>>;
+
+/// The outcome of a login at the LDAP server.
+enum BindOutcome {
+    Finished(LoginResult),
+    /// The user's own name is blocked for the client's address, so the password was not tried.
+    Blocked,
+}
 
 /// Connects to the server of an LDAP URL. The LDAP library would not use the node's resolver.
 async fn connect(url: &str) -> std::io::Result<std::net::TcpStream> {
@@ -89,15 +97,17 @@ impl LdapClient {
 
     async fn authenticate(
         &self,
-        login: &str,
+        limit: &LoginLimit,
+        attempt: LoginAttempt<'_>,
         password: &str,
-    ) -> Result<LoginResult, AuthUnavailable> {
+    ) -> Result<BindOutcome, AuthUnavailable> {
         let _permit = self.logins.try_acquire().map_err(|_| AuthUnavailable)?;
-        let result = timeout(TIMEOUT, self.search_and_bind(login, password)).await;
+        let result = timeout(TIMEOUT, self.search_and_bind(limit, attempt, password)).await;
         result.unwrap_or_else(|elapsed| Err(elapsed.into())).or_else(|error| {
             // Retrying does not help against a rejected TLS certificate, so reject the login
             // instead of returning a retryable error.
-            if self.log_failure(&error) { Ok(None) } else { Err(AuthUnavailable) }
+            let is_permanent = self.log_failure(&error);
+            if is_permanent { Ok(BindOutcome::Finished(None)) } else { Err(AuthUnavailable) }
         })
     }
 
@@ -141,25 +151,42 @@ impl LdapClient {
 
     async fn search_and_bind(
         &self,
-        login: &str,
+        limit: &LoginLimit,
+        attempt: LoginAttempt<'_>,
         password: &str,
-    ) -> Result<LoginResult, LdapRequestError> {
+    ) -> Result<BindOutcome, LdapRequestError> {
         self.with_connection(async |mut searcher| {
-            let Some(user) = searcher.user_by_login(login).await? else { return Ok(None) };
+            let Some(user) = searcher.user_by_login(attempt.name).await? else {
+                return Ok(BindOutcome::Finished(None));
+            };
             if let AccountStatus::Disabled(attribute) = user.status {
                 tracing::debug!(dn = user.dn, attribute, "LDAP account is locked or disabled");
-                return Ok(None);
+                return Ok(BindOutcome::Finished(None));
             }
             // Look up the groups first: binding as the user replaces the search account's identity
             // on this connection.
             let groups = searcher.groups(&user).await?;
-            let bound = searcher.ldap.simple_bind(&user.dn, password).await?;
-            if BIND_REJECTIONS.contains(&bound.rc) {
-                tracing::debug!(dn = user.dn, result = %bound, "LDAP bind rejected");
-                return Ok(None);
+            // The server finds one user under many logins, such as a mail address or equivalent
+            // Unicode letters. They all count against the user's own name too.
+            let mut admitted = None;
+            if folded_name(&user.name) != folded_name(attempt.name) {
+                admitted = limit.admit(LoginAttempt { name: &user.name, ..attempt }, password);
+                if admitted.is_none() {
+                    return Ok(BindOutcome::Blocked);
+                }
             }
-            bound.success()?;
-            Ok(Some(Arc::new(LdapUser { name: user.name, groups })))
+            let bound = searcher.ldap.simple_bind(&user.dn, password).await?;
+            let result = if BIND_REJECTIONS.contains(&bound.rc) {
+                tracing::debug!(dn = user.dn, result = %bound, "LDAP bind rejected");
+                None
+            } else {
+                bound.success()?;
+                Some(Arc::new(LdapUser { name: user.name, groups }))
+            };
+            if let Some(admitted) = admitted {
+                admitted.finish(result.is_some());
+            }
+            Ok(BindOutcome::Finished(result))
         })
         .await
     }
@@ -271,63 +298,57 @@ impl Auth {
         ldap.is_some_and(|ldap| ldap.tokens.is_revoked(credential))
     }
 
-    /// Returns the credential for a cached LDAP login, `Some(None)` for a cached rejection, and
-    /// `None` if the LDAP server must be queried.
-    pub(super) fn cached_ldap_credential(
-        &self,
-        state: &State,
-        login: &str,
-        password: &str,
-    ) -> Option<Option<String>> {
-        let result = self.ldap.as_ref()?.cached(&self.passwords.tag(login, password, ""))?;
-        Some(result.map(|user| {
-            // A user can be in hundreds of groups, so tokens carry only those that have a role.
-            let (patterns, groups) = (GroupPatterns::read(state), &user.groups);
-            let names: Vec<_> =
-                groups.names.iter().filter(|it| is_mapped(&patterns.names, it)).collect();
-            let dns: Vec<_> = groups.dns.iter().filter(|it| is_mapped(&patterns.dns, it)).collect();
-            token_revocation::credential(&user.name, &names, &dns)
-        }))
-    }
-
-    /// Authenticates a login with the LDAP server and caches the result.
+    /// Authenticates a login from the cache or with the LDAP server, and returns the user's credential.
+    /// The password must not be empty.
     pub(super) async fn authenticate_ldap(
         &self,
         ldap: &LdapClient,
-        attempt @ LoginAttempt { name: login, from, .. }: LoginAttempt<'_>,
+        attempt: LoginAttempt<'_>,
         password: &str,
-    ) -> Result<(), AuthUnavailable> {
-        let tag = self.passwords.tag(login, password, "");
-        // Never send an empty password: LDAP treats that bind as anonymous and reports success.
-        if password.is_empty() || ldap.cached(&tag).is_some() {
-            return Ok(());
+    ) -> Result<Option<String>, AuthUnavailable> {
+        let Some(user) = self.ldap_user(ldap, attempt, password).await? else { return Ok(None) };
+        // A user can be in hundreds of groups, so tokens carry only those that have a role.
+        let patterns = self.node.store().with_state(GroupPatterns::read);
+        let Membership { names, dns, .. } = &user.groups;
+        let names: Vec<_> = names.iter().filter(|it| is_mapped(&patterns.names, it)).collect();
+        let dns: Vec<_> = dns.iter().filter(|it| is_mapped(&patterns.dns, it)).collect();
+        Ok(Some(token_revocation::credential(&user.name, &names, &dns)))
+    }
+
+    async fn ldap_user(
+        &self,
+        ldap: &LdapClient,
+        attempt: LoginAttempt<'_>,
+        password: &str,
+    ) -> Result<LoginResult, AuthUnavailable> {
+        let tag = self.passwords.tag(attempt.name, password, "");
+        if let Some(result) = ldap.cached(&tag) {
+            return Ok(result);
         }
-        let turn = timeout(TIMEOUT, ldap.queue.enter(login, from)).await;
-        let turn = turn.ok().flatten().ok_or(AuthUnavailable)?;
+        let turn = timeout(TIMEOUT, ldap.queue.enter(attempt.name, attempt.from)).await;
+        let _turn = turn.ok().flatten().ok_or(AuthUnavailable)?;
         // A request ahead in the queue may have had the same password.
-        if ldap.cached(&tag).is_some() {
-            return Ok(());
+        if let Some(result) = ldap.cached(&tag) {
+            return Ok(result);
         }
-        if self.passwords.is_blocked(attempt) {
-            drop(turn);
-            sleep(Duration::from_secs(1)).await;
-            return Ok(());
-        }
-        let result = ldap.authenticate(login, password).await?;
+        let result = match ldap.authenticate(&self.login_limit, attempt, password).await? {
+            BindOutcome::Finished(result) => result,
+            // The cache serves all addresses, so it must not hold the block of one.
+            BindOutcome::Blocked => return Ok(None),
+        };
         let ttl = if let Some(user) = &result {
             ldap.tokens.update(&TokenSubject::Name(user.name.clone()), Some(&user.groups));
             self.warn_about_ambiguous_groups(user);
             ldap.settings.revalidation_interval
         } else {
-            self.passwords.record_failure(attempt, password);
             REJECTION_TTL
         };
         let mut cache = ldap.cache.lock();
         if cache.len() >= MAX_CACHED {
             cache.clear();
         }
-        cache.insert(tag, (Instant::now() + ttl, result));
-        Ok(())
+        cache.insert(tag, (Instant::now() + ttl, result.clone()));
+        Ok(result)
     }
 
     /// Logs a warning for each role mapping that does not apply to the user because it identifies a

@@ -2,16 +2,15 @@
 
 use std::borrow::Cow;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::store::State;
 
-use super::passwords::LoginAttempt;
+use super::login_limit::{LoginAttempt, LoginRejected};
 use super::records::{self, Salts, User};
 use super::session_store::LocalCredential;
 use super::tokens::{self, Claims, SigningKey};
-use super::{Auth, AuthUnavailable, PLACEHOLDER_TOKEN, SessionResult, USER_NOT_FOUND, ldap};
+use super::{Auth, AuthUnavailable, PLACEHOLDER_TOKEN, Session, ldap};
 use crate::platform::clock;
 
 /// The credentials that a request carries.
@@ -64,84 +63,61 @@ pub(crate) struct LoggedIn {
 }
 
 impl Auth {
-    /// Authenticates a user name and password from cached data. Returns `None` if the password must
-    /// be checked first.
-    pub(super) fn session_for_password(&self, name: &str, password: &str) -> Option<SessionResult> {
-        let snapshot = self.snapshot();
-        if let Some(id) = tokens::api_token_id(password) {
-            let record = self.api_token(&snapshot.state, id, password);
-            let Some((record, until)) = record.filter(|(record, _)| record.user == name) else {
-                return Some(Err(USER_NOT_FOUND));
-            };
-            let local = LocalCredential { user: name, id };
-            let session = self.session(&snapshot, local, record.roles.as_ref(), until);
-            return Some(session.map(|session| {
-                self.last_used.record(&session, clock::unix_ms() / 1000);
-                Arc::new(session)
-            }));
-        }
-        Some(match self.matching_credential(&snapshot.state, name, password)? {
-            Some(id) => self.session_for_credential(&snapshot, name, &id, u64::MAX).map(Arc::new),
-            None => Err(USER_NOT_FOUND),
-        })
-    }
-
-    /// Returns the ID of the credential that matches a password, `Some(None)` if none does, and
-    /// `None` if the result is not cached.
-    fn matching_credential(
-        &self,
-        state: &State,
-        name: &str,
-        password: &str,
-    ) -> Option<Option<String>> {
-        let user: Option<User> = records::read(state, &records::user_key(name));
-        let Some(user) = user else { return self.cached_ldap_credential(state, name, password) };
-        let now = clock::unix_ms();
-        let mut is_cached = true;
-        for credential in user.credentials.iter().filter(|it| it.is_valid_at(now)) {
-            match self.passwords.cached(name, password, &credential.hash) {
-                Some(true) => return Some(Some(credential.id.clone())),
-                Some(false) => {}
-                None => is_cached = false,
-            }
-        }
-        is_cached.then_some(None)
-    }
-
-    /// Checks a password against the user's valid credentials, or with LDAP, and caches the result.
-    pub(super) async fn check_password(
+    /// Authenticates a user name and password. Every route that accepts a password calls this
+    /// function, and nothing else reads the caches of passwords.
+    pub(super) async fn session_for_password(
         &self,
         name: &str,
         password: &str,
         from: IpAddr,
-    ) -> Result<(), AuthUnavailable> {
-        if tokens::api_token_id(password).is_some() {
-            return Ok(());
+    ) -> Result<Result<Session, LoginRejected>, AuthUnavailable> {
+        // An API token cannot be guessed, so the limit does not apply.
+        if let Some(id) = tokens::api_token_id(password) {
+            return Ok(self.api_token_session(name, id, password).ok_or(LoginRejected::Invalid));
         }
-        let hashes = self.valid_hashes(name);
-        let attempt = LoginAttempt { name, from, hashes: hashes.as_deref().unwrap_or_default() };
-        if let (None, Some(directory)) = (&hashes, &self.ldap) {
-            return self.authenticate_ldap(directory, attempt, password).await;
+        let user: Option<User> =
+            self.node.store().with_state(|state| records::read(state, &records::user_key(name)));
+        let now = clock::unix_ms();
+        let valid = user.iter().flat_map(|user| &user.credentials).filter(|it| it.is_valid_at(now));
+        let (ids, hashes): (Vec<_>, Vec<_>) = valid.map(|it| (&it.id, it.hash.clone())).unzip();
+        let attempt = LoginAttempt { name, from, hashes: &hashes };
+        let rejected = || match self.login_limit.is_blocked(attempt) {
+            true => LoginRejected::Blocked,
+            false => LoginRejected::Invalid,
+        };
+        // LDAP treats a bind with an empty password as anonymous, and reports success.
+        if password.is_empty() {
+            return Ok(Err(rejected()));
         }
-        self.passwords.check(attempt, password).await.map(drop)
+        let Some(admitted) = self.login_limit.admit(attempt, password) else {
+            return Ok(Err(LoginRejected::Blocked));
+        };
+        let credential = if let (None, Some(ldap)) = (&user, &self.ldap) {
+            self.authenticate_ldap(ldap, attempt, password).await?
+        } else {
+            let index = self.passwords.check(attempt, password).await?;
+            index.and_then(|index| ids.get(index).copied().cloned())
+        };
+        // The user may have changed during the check, so read the state again.
+        let session = credential
+            .and_then(|id| self.session_for_credential(&self.snapshot(), name, &id, u64::MAX).ok());
+        // A disabled user's right password counts too, because the count would otherwise reveal it.
+        admitted.finish(session.is_some());
+        Ok(session.ok_or_else(rejected))
     }
 
-    /// Returns the hashes of a user's valid passwords, or `None` if there is no such local user.
-    fn valid_hashes(&self, name: &str) -> Option<Vec<String>> {
-        let user: User =
-            self.node.store().with_state(|state| records::read(state, &records::user_key(name)))?;
-        let valid = user.credentials.into_iter().filter(|it| it.is_valid_at(clock::unix_ms()));
-        Some(valid.map(|it| it.hash).collect())
+    /// Returns the session of an API token that is sent as the password of the user `name`.
+    fn api_token_session(&self, name: &str, id: &str, token: &str) -> Option<Session> {
+        let snapshot = self.snapshot();
+        let record = self.api_token(&snapshot.state, id, token);
+        let (record, until) = record.filter(|(record, _)| record.user == name)?;
+        let local = LocalCredential { user: name, id };
+        let session = self.session(&snapshot, local, record.roles.as_ref(), until).ok()?;
+        self.last_used.record(&session, clock::unix_ms() / 1000);
+        Some(session)
     }
 
-    /// Returns whether a name has too many failed logins from an address, whether or not it exists.
-    pub(crate) fn is_login_blocked(&self, name: &str, from: IpAddr) -> bool {
-        let hashes = &self.valid_hashes(name).unwrap_or_default();
-        self.passwords.is_blocked(LoginAttempt { name, from, hashes })
-    }
-
-    /// Logs a user in and returns the user name, which for an LDAP user can differ from `name`. Returns `None`
-    /// if the name or password is wrong.
+    /// Logs a user in and returns the user name, which for an LDAP user can differ from `name`.
     ///
     /// # Errors
     /// [`AuthUnavailable`].
@@ -150,28 +126,19 @@ impl Auth {
         name: &str,
         password: &str,
         from: IpAddr,
-    ) -> Result<Option<(String, LoggedIn)>, AuthUnavailable> {
-        self.check_password(name, password, from).await?;
-        let snapshot = self.snapshot();
-        let credential = match tokens::api_token_id(password) {
-            Some(id) => {
-                let record = self.api_token(&snapshot.state, id, password);
-                record.filter(|(record, _)| record.user == name).map(|_| id.to_owned())
-            }
-            None => self.matching_credential(&snapshot.state, name, password).flatten(),
-        };
-        let Some(cid) = credential else { return Ok(None) };
-        // Compute the permissions that the token will have.
-        let session = self.session_for_credential(&snapshot, name, &cid, u64::MAX);
-        let Ok(session) = session else { return Ok(None) };
-        let ttl = self.settings.token_ttl.as_secs();
-        let exp = clock::unix_ms() / 1000 + ttl;
-        let key = self.signing_keys(&snapshot.state).into_iter().next();
-        let sub = ldap::user_name(&cid).unwrap_or_else(|| name.to_owned());
-        let claims = Claims { sub, exp, cid };
-        let token = key.and_then(|key| key.sign(&claims));
-        let is_admin = session.permissions.is_admin();
-        Ok(token.map(|token| (claims.sub, LoggedIn { token, ttl, is_admin })))
+    ) -> Result<Result<(String, LoggedIn), LoginRejected>, AuthUnavailable> {
+        let session = self.session_for_password(name, password, from).await?;
+        Ok(session.and_then(|session| {
+            let ttl = self.settings.token_ttl.as_secs();
+            let exp = clock::unix_ms() / 1000 + ttl;
+            let cid = session.credential.to_string();
+            let sub = ldap::user_name(&cid).unwrap_or_else(|| name.to_owned());
+            let claims = Claims { sub, exp, cid };
+            let key = self.signing_keys(&self.snapshot().state).into_iter().next();
+            let token = key.and_then(|key| key.sign(&claims)).ok_or(LoginRejected::Invalid)?;
+            let is_admin = session.permissions.is_admin();
+            Ok((claims.sub, LoggedIn { token, ttl, is_admin }))
+        }))
     }
 
     /// Returns the user name and remaining lifetime of a token, or `None` if it is invalid.

@@ -1,10 +1,8 @@
 //! Password hashing and verification. One bcrypt check takes at least 90 ms of CPU time, so results
-//! are cached, concurrency is limited, and repeated failures from an address are rejected without a
-//! check.
+//! are cached and concurrency is limited.
 
 use std::collections::HashMap;
 use std::fmt;
-use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +11,10 @@ use aws_lc_rs::{hmac, rand};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-use super::login_queue::{LoginQueue, folded_name};
-use crate::platform::fd_limit::network;
+use super::login_limit::LoginAttempt;
+use super::login_queue::LoginQueue;
 
 /// The bcrypt cost that Nacos uses, so that hashes are interchangeable.
 const COST: u32 = 10;
@@ -27,18 +25,10 @@ const COSTS: RangeInclusive<u32> = 4..=12;
 pub(crate) const MAX_PASSWORD_BYTES: usize = 72;
 /// Maximum number of new passwords that wait to be hashed. Further ones get a retryable error.
 const MAX_QUEUED_HASHES: usize = 1000;
-/// Maximum number of cached results, and of tracked failure counts.
+/// Maximum number of cached results.
 const MAX_CACHED: usize = 100_000;
 const SUCCESS_TTL: Duration = Duration::from_hours(1);
 const FAILURE_TTL: Duration = Duration::from_mins(1);
-/// The number of distinct wrong passwords at which a user name is blocked for a client address.
-const MAX_FAILURES: usize = 10;
-/// The number of an address's wrong passwords, for all names, from which the strict limit applies to
-/// each name. The address is never blocked as a whole, because teams share hosts and gateways.
-const MAX_ADDRESS_FAILURES: usize = 100;
-const STRICT_MAX_FAILURES: usize = 2;
-/// The window in which wrong passwords are counted.
-const FAILED_LOGIN_WINDOW: Duration = Duration::from_mins(10);
 /// The hash against which an unknown user's password is checked, so that the rejection takes as
 /// long as for a known user.
 const DUMMY_HASH: &str = "$2a$10$7EqJtq98hPqEX7fNZaFWoOhi5uJcGqGkQhUYgkVjaZQNiWf4dkW1W";
@@ -72,48 +62,14 @@ pub fn is_hash(text: &str) -> bool {
 /// stays in memory.
 pub(super) type PasswordTag = [u8; 32];
 
-/// The key under which failed logins are counted: a client address and the user name that it tries,
-/// or `None` for the address's total over all names.
-type FailedLoginKey = (IpAddr, Option<Box<str>>);
-
-/// The wrong passwords of one [`FailedLoginKey`], and the time of the first.
-#[derive(Debug)]
-struct FailedLogins {
-    since: Instant,
-    tags: HashMap<PasswordTag, AccountVersion>,
-}
-
-/// The tags of an exact user name and of its password hashes.
-#[derive(Debug, Clone, Copy)]
-struct AccountVersion {
-    name: u64,
-    hashes: u64,
-}
-
-impl AccountVersion {
-    const fn is_replaced_by(self, other: Self) -> bool {
-        self.name == other.name && self.hashes != other.hashes
-    }
-}
-
-/// The password verifier, with its result cache and failed-login limits.
+/// The password verifier, with its result cache.
 pub(super) struct Passwords {
     key: hmac::Key,
     cached: Mutex<HashMap<PasswordTag, (Instant, bool)>>,
-    failed_logins: Mutex<HashMap<FailedLoginKey, FailedLogins>>,
     permits: Arc<Semaphore>,
     queue: LoginQueue,
     hash_slots: Semaphore,
     checks: Counter,
-}
-
-/// The user name and source address of a login. Failed logins are counted for each pair.
-#[derive(Clone, Copy)]
-pub(super) struct LoginAttempt<'a> {
-    pub(super) name: &'a str,
-    pub(super) from: IpAddr,
-    /// The hashes of the valid passwords, if the name is that of a local user.
-    pub(super) hashes: &'a [String],
 }
 
 impl Passwords {
@@ -129,7 +85,6 @@ impl Passwords {
         Self {
             key: hmac::Key::new(hmac::HMAC_SHA256, &key),
             cached: Mutex::default(),
-            failed_logins: Mutex::default(),
             permits: Arc::new(Semaphore::new(if is_random { concurrency } else { 0 })),
             queue: LoginQueue::new(concurrency),
             hash_slots: Semaphore::new(MAX_QUEUED_HASHES),
@@ -147,13 +102,14 @@ impl Passwords {
     }
 
     /// Returns the cached result of a password check.
-    pub(super) fn cached(&self, name: &str, password: &str, hash: &str) -> Option<bool> {
+    fn cached(&self, name: &str, password: &str, hash: &str) -> Option<bool> {
         let tag = self.tag(name, password, hash);
         let (until, is_valid) = *self.cached.lock().get(&tag)?;
         (Instant::now() < until).then_some(is_valid)
     }
 
-    /// Returns whether a password matches one of the attempt's hashes.
+    /// Returns the index of the attempt's hash that a password matches. A cached result does not wait
+    /// in the queue.
     ///
     /// # Errors
     /// [`AuthUnavailable`].
@@ -161,39 +117,36 @@ impl Passwords {
         &self,
         attempt: LoginAttempt<'_>,
         password: &str,
-    ) -> Result<bool, AuthUnavailable> {
-        if password.is_empty() {
-            return Ok(false);
+    ) -> Result<Option<usize>, AuthUnavailable> {
+        if attempt.hashes.is_empty() {
+            let dummy = LoginAttempt { hashes: &[DUMMY_HASH.to_owned()], ..attempt };
+            return self.find_hash(dummy, password).await.map(|_| None);
         }
-        let LoginAttempt { name, from, hashes } = attempt;
-        let dummy = [DUMMY_HASH.to_owned()];
-        let hashes = if hashes.is_empty() { &dummy } else { hashes };
-        let mut turn = None;
-        // Requests ahead in the queue may cache the result or reach the failure limit, so look again
-        // after the wait.
-        loop {
-            let results: Vec<_> = hashes.iter().map(|it| self.cached(name, password, it)).collect();
-            if results.contains(&Some(true)) || !results.contains(&None) {
-                return Ok(results.contains(&Some(true)));
-            }
-            if self.is_blocked(attempt) {
-                drop(turn);
-                sleep(Duration::from_secs(1)).await;
-                return Ok(false);
-            }
-            if turn.is_some() {
-                break;
-            }
-            turn = Some(self.queue.enter(name, from).await.ok_or(AuthUnavailable)?);
+        self.find_hash(attempt, password).await
+    }
+
+    async fn find_hash(
+        &self,
+        LoginAttempt { name, from, hashes }: LoginAttempt<'_>,
+        password: &str,
+    ) -> Result<Option<usize>, AuthUnavailable> {
+        let results: Vec<_> = hashes.iter().map(|hash| self.cached(name, password, hash)).collect();
+        let matching = results.iter().position(|result| *result == Some(true));
+        if matching.is_some() || !results.contains(&None) {
+            return Ok(matching);
         }
-        for hash in hashes {
-            if self.verify(name, password, hash).await? {
-                return Ok(true);
+        let _turn = self.queue.enter(name, from).await.ok_or(AuthUnavailable)?;
+        for (index, hash) in hashes.iter().enumerate() {
+            // A request ahead in the queue may have had the same password.
+            let is_match = match self.cached(name, password, hash) {
+                Some(is_match) => is_match,
+                None => self.verify(name, password, hash).await?,
+            };
+            if is_match {
+                return Ok(Some(index));
             }
         }
-        // Count one failure, however many passwords the user has.
-        self.record_failure(attempt, password);
-        Ok(false)
+        Ok(None)
     }
 
     /// Runs bcrypt, and caches the result.
@@ -235,56 +188,6 @@ impl Passwords {
     async fn acquire_permit(&self) -> Result<OwnedSemaphorePermit, AuthUnavailable> {
         Arc::clone(&self.permits).acquire_owned().await.map_err(|_| AuthUnavailable)
     }
-
-    fn version(&self, attempt: LoginAttempt<'_>) -> AccountVersion {
-        let [name, hashes] = [attempt.name, &attempt.hashes.concat()].map(|text| {
-            self.tag(text, "", "").first_chunk().copied().map_or(0, u64::from_be_bytes)
-        });
-        AccountVersion { name, hashes }
-    }
-
-    /// Returns whether a name has failed too often at an address since its password last changed.
-    pub(super) fn is_blocked(&self, attempt: LoginAttempt<'_>) -> bool {
-        let (version, name) = (self.version(attempt), folded_name(attempt.name));
-        let failed_logins = self.failed_logins.lock();
-        let [of_name, of_address] = [Some(name), None].map(|name| {
-            let failures = failed_logins.get(&(network(attempt.from), name));
-            let recent = failures.filter(|it| it.since.elapsed() < FAILED_LOGIN_WINDOW);
-            recent.map_or(0, |it| it.tags.values().filter(|it| !it.is_replaced_by(version)).count())
-        });
-        of_name
-            >= if of_address < MAX_ADDRESS_FAILURES { MAX_FAILURES } else { STRICT_MAX_FAILURES }
-    }
-
-    pub(super) fn record_failure(&self, attempt: LoginAttempt<'_>, password: &str) {
-        let LoginAttempt { name, from, .. } = attempt;
-        let (version, tag, name) =
-            (self.version(attempt), self.tag(name, password, ""), folded_name(name));
-        let mut failed_logins = self.failed_logins.lock();
-        if failed_logins.len() >= MAX_CACHED {
-            failed_logins.retain(|_, failures| failures.since.elapsed() < FAILED_LOGIN_WINDOW);
-        }
-        if failed_logins.len() >= MAX_CACHED {
-            failed_logins.clear();
-        }
-        for (name, max) in [(Some(name), MAX_FAILURES), (None, MAX_ADDRESS_FAILURES)] {
-            let now = || FailedLogins { since: Instant::now(), tags: HashMap::new() };
-            let failures = failed_logins.entry((network(from), name)).or_insert_with(now);
-            if failures.since.elapsed() >= FAILED_LOGIN_WINDOW {
-                *failures = now();
-            }
-            let tags = &mut failures.tags;
-            tags.retain(|_, it| !it.is_replaced_by(version));
-            // Do not log the user name: it may be a password typed into the wrong field.
-            if tags.len() < max && tags.insert(tag, version).is_none() && tags.len() == max {
-                tracing::warn!(
-                    %from,
-                    window = ?FAILED_LOGIN_WINDOW,
-                    "too many failed logins; blocking further password attempts from this address"
-                );
-            }
-        }
-    }
 }
 
 async fn compute<T: Send + 'static>(
@@ -300,7 +203,9 @@ async fn compute<T: Send + 'static>(
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
+    use std::net::{IpAddr, Ipv4Addr};
+
+    use futures_util::FutureExt as _;
 
     use super::*;
 
@@ -320,43 +225,24 @@ mod tests {
             passwords.check(attempt("me", &hashes), password).await
         };
         assert_eq!(passwords.cached("me", "right", &hash), None);
-        assert_eq!(check("right", &[&hash]).await, Ok(true));
-        assert_eq!(check("wrong", &[&hash]).await, Ok(false));
-        assert_eq!(check("", &[&hash]).await, Ok(false));
-        assert_eq!(check("right", &[]).await, Ok(false), "unknown user");
+        assert_eq!(check("right", &[&hash]).await, Ok(Some(0)));
+        assert_eq!(check("wrong", &[&hash]).await, Ok(None));
+        assert_eq!(check("", &[&hash]).await, Ok(None));
+        assert_eq!(check("right", &[]).await, Ok(None), "unknown user");
         assert_eq!(passwords.cached("me", "right", &hash), Some(true));
         assert_eq!(passwords.cached("me", "wrong", &hash), Some(false));
         assert_eq!(passwords.cached("other", "right", &hash), None);
     }
 
-    /// A user has two valid passwords during a rotation. Using the second must not count as a
-    /// failed login for the first.
     #[tokio::test]
-    async fn valid_password_is_not_counted_as_failure() {
+    async fn cached_password_does_not_wait_for_queue() {
         let passwords = Passwords::new(Counter::default());
-        let (old, new) =
-            (passwords.hash("old").await.unwrap(), passwords.hash("new").await.unwrap());
-        let hashes = [old, new];
-        assert_eq!(passwords.check(attempt("me", &hashes), "new").await, Ok(true));
-        assert!(passwords.failed_logins.lock().is_empty());
-        assert_eq!(passwords.check(attempt("me", &hashes), "other").await, Ok(false));
-        let counts: Vec<_> =
-            passwords.failed_logins.lock().values().map(|it| it.tags.len()).collect();
-        assert_eq!(counts, [1, 1], "one count per user name and one per address");
-    }
-
-    #[tokio::test]
-    async fn concurrent_wrong_passwords_respect_failure_limit() {
-        let passwords = Passwords::new(Counter::default());
-        let hash = passwords.hash("right").await.unwrap();
-        let failed_logins: Vec<_> = (0..40).map(|guess| guess.to_string()).collect();
-        tokio::time::pause();
-        let check = async |guess: &String| {
-            passwords.check(attempt("me", std::slice::from_ref(&hash)), guess).await
-        };
-        let all = futures_util::future::join_all(failed_logins.iter().map(check)).await;
-        assert!(all.iter().all(|it| *it == Ok(false)));
-        assert_eq!(passwords.cached.lock().len(), MAX_FAILURES);
+        let hashes = ["old", "new"].map(|password| bcrypt::hash(password, 4).unwrap());
+        assert_eq!(passwords.check(attempt("me", &hashes), "new").await, Ok(Some(1)));
+        let _turn = passwords.queue.enter("me", LOCALHOST).await.unwrap();
+        let check = |password| passwords.check(attempt("me", &hashes), password).now_or_never();
+        assert_eq!(check("new"), Some(Ok(Some(1))));
+        assert_eq!(check("old"), None);
     }
 
     /// Hashes imported from other programs can have any of these bcrypt version prefixes.
@@ -367,7 +253,7 @@ mod tests {
         let passwords = Passwords::new(Counter::default());
         for version in ["$2a$", "$2b$", "$2y$"] {
             let hash = hash.replacen("$2a$", version, 1);
-            assert_eq!(passwords.check(attempt("nacos", &[hash]), "nacos").await, Ok(true));
+            assert_eq!(passwords.check(attempt("nacos", &[hash]), "nacos").await, Ok(Some(0)));
         }
     }
 
@@ -391,37 +277,5 @@ mod tests {
         for wrong in ["******", "$2a$10$", &format!("$2a$10${rest}u"), &character] {
             assert!(!is_hash(wrong), "{wrong}");
         }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn block_ends_with_window_or_password_change() {
-        let passwords = Passwords::new(Counter::default());
-        let (old, new) = (["old".to_owned()], ["new".to_owned()]);
-        let (me, other) = (attempt("me", &old), attempt("other", &[]));
-        for guess in 0..MAX_FAILURES {
-            passwords.record_failure(me, &guess.to_string());
-            // Repeating the same wrong password counts once.
-            passwords.record_failure(other, "same");
-        }
-        // Another spelling neither lifts the block nor reveals a local user.
-        passwords.record_failure(attempt("ME", &[]), "x");
-        assert!(passwords.is_blocked(me) && passwords.is_blocked(attempt("ME", &[])));
-        for free in [other, attempt("me", &new), LoginAttempt { from: [10, 0, 0, 1].into(), ..me }]
-        {
-            assert!(!passwords.is_blocked(free));
-        }
-        tokio::time::advance(FAILED_LOGIN_WINDOW).await;
-        assert!(!passwords.is_blocked(me));
-    }
-
-    #[test]
-    fn failures_of_other_names_only_lower_the_limit() {
-        let passwords = Passwords::new(Counter::default());
-        (0..1000).for_each(|name| passwords.record_failure(attempt(&name.to_string(), &[]), "x"));
-        for guess in ["a", "b"] {
-            assert!(!passwords.is_blocked(attempt("pay", &[])));
-            passwords.record_failure(attempt("pay", &[]), guess);
-        }
-        assert!(passwords.is_blocked(attempt("pay", &[])));
     }
 }

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use super::USER_NOT_FOUND;
+use super::login_limit::LoginRejected;
 use super::permissions::PermissionSet;
 
 /// The identity and permissions of a credential, according to the users, roles and tokens at the
@@ -22,6 +24,8 @@ pub(crate) struct Session {
     pub(super) is_unrestricted: bool,
     /// The reason authentication failed, if `user` is empty.
     pub(super) auth_error: &'static str,
+    /// Whether the caller's password was rejected by the limit on failed logins.
+    pub(super) is_blocked: bool,
     /// Time of the last use, in Unix seconds.
     pub(super) last_used: AtomicU64,
 }
@@ -51,6 +55,12 @@ impl Session {
         Self { credential: role.into(), auth_error, ..Self::permanent("", permissions) }
     }
 
+    /// Returns the session of a caller whose password was rejected.
+    pub(super) fn rejected(reason: LoginRejected) -> Self {
+        let session = Self::unauthenticated(PermissionSet::default(), "", USER_NOT_FOUND);
+        Self { is_blocked: reason == LoginRejected::Blocked, ..session }
+    }
+
     fn permanent(user: &str, permissions: PermissionSet) -> Self {
         Self {
             user: user.into(),
@@ -59,6 +69,7 @@ impl Session {
             expires_at: u64::MAX,
             is_unrestricted: false,
             auth_error: "",
+            is_blocked: false,
             last_used: AtomicU64::default(),
         }
     }

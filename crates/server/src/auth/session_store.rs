@@ -112,6 +112,7 @@ impl Auth {
             expires_at,
             is_unrestricted,
             auth_error: "",
+            is_blocked: false,
             last_used: used,
         })
     }

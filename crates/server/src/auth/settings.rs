@@ -38,4 +38,6 @@ pub(crate) struct AuthSettings {
     pub(crate) issuer_failures: Counter,
     /// Counts password hash verifications.
     pub(crate) password_checks: Counter,
+    /// Counts the times that failed logins block a user name for an address.
+    pub(crate) login_blocks: Counter,
 }

@@ -412,6 +412,7 @@ fn auth_settings(settings: &Settings, node: &Node, metrics: &Metrics) -> auth::A
         ldap: settings.ldap.clone(),
         issuer_failures: metrics.issuer_failures.clone(),
         password_checks: metrics.password_checks.clone(),
+        login_blocks: metrics.login_blocks.clone(),
     }
 }
 

@@ -107,6 +107,7 @@ pub(crate) struct Metrics {
     pub(crate) issuer_failures: Counter,
     /// Password hash verifications.
     pub(crate) password_checks: Counter,
+    pub(crate) login_blocks: Counter,
     /// Client connections that used TLS.
     pub(crate) tls_connections: Counter,
     /// Plaintext connections from other hosts while a certificate is configured.
@@ -201,6 +202,7 @@ impl Metrics {
             rate_limited: Counter::default(),
             issuer_failures: Counter::default(),
             password_checks: Counter::default(),
+            login_blocks: Counter::default(),
             tls_connections: Counter::default(),
             plain_connections: Counter::default(),
             pushes_sent: Counter::default(),
@@ -265,6 +267,11 @@ impl Metrics {
             "password_checks",
             "Password hash verifications, excluding cached results",
             self.password_checks.clone(),
+        );
+        registry.register(
+            "login_blocks",
+            "Times that failed logins blocked a user name for a client address",
+            self.login_blocks.clone(),
         );
         registry.register(
             "tls_connections",

@@ -145,6 +145,7 @@ impl IssuerClaims {
             expires_at,
             is_unrestricted: false,
             auth_error: "",
+            is_blocked: false,
             last_used: used,
         })
     }

@@ -22,7 +22,7 @@ use super::discovery::Discovery;
 use super::http_client::{self, ProviderError, ProviderRequest, ProviderUrl};
 use super::{IssuerClaims, KEY_NOT_FOUND, OidcKeyCache};
 use crate::auth::login::LoggedIn;
-use crate::auth::passwords::LoginAttempt;
+use crate::auth::login_limit::LoginAttempt;
 use crate::auth::records::{self, Issuer};
 use crate::auth::tokens::{Claims, random_string};
 use crate::auth::{Auth, AuthUnavailable};
@@ -259,7 +259,7 @@ impl Auth {
         // space, so this key never collides with one.
         let limit_key = format!("issuer {}", ticket.issuer);
         let attempt = LoginAttempt { name: &limit_key, from, hashes: &[] };
-        if self.passwords.is_blocked(attempt) {
+        if self.login_limit.is_blocked(attempt) {
             return Err(denied(
                 "too many invalid authorization codes from this address; try again later",
             ));
@@ -294,8 +294,11 @@ impl Auth {
                     CodeGrant { code, redirect_uri, verifier: &ticket.verifier },
                 )
                 .await;
-            if tokens.as_ref().is_err_and(ProviderError::is_invalid_grant) {
-                self.passwords.record_failure(attempt, code);
+            // Count a code only once it is rejected, because every login has a different one.
+            if tokens.as_ref().is_err_and(ProviderError::is_invalid_grant)
+                && let Some(admitted) = self.login_limit.admit(attempt, code)
+            {
+                admitted.finish(false);
             }
             let tokens = tokens.map_err(failed)?;
             let read = self.read_id_token(&tokens.id_token, &issuer).await;

@@ -21,7 +21,9 @@ use crate::api::http::response::{
 use crate::api::http::{body, client_address, credentials, denial};
 use crate::api::state::App;
 use crate::audit::{AuditEvent, Outcome};
-use crate::auth::{AuthState, Caller, Credentials, LoggedIn, PLACEHOLDER_TOKEN};
+use crate::auth::{
+    AuthState, Caller, Credentials, LOGIN_BLOCKED, LoggedIn, LoginRejected, PLACEHOLDER_TOKEN,
+};
 use crate::codec::form::FormParams;
 use crate::domain::access::users::has_user;
 
@@ -94,30 +96,29 @@ async fn log_in(
     let is_open = matches!(app.auth.auth_state(), AuthState::Off | AuthState::Observing);
     // An unknown name may be a password. While access control is off, connections have no user.
     let has_name = app.auth.auth_state() != AuthState::Off
-        && (logged_in.is_some() || !is_open && has_user(&app.node, &name));
+        && (logged_in.is_ok() || !is_open && has_user(&app.node, &name));
     app.client_activity.record_login(
         client_address::verified_address(app, &parts.headers, peer),
         if has_name { &name } else { "" },
         client_address::sdk(&parts.headers),
-        is_open || logged_in.is_some(),
+        is_open || logged_in.is_ok(),
     );
     Ok(match logged_in {
-        Some(LoggedIn { token, ttl, is_admin }) => {
+        Ok(LoggedIn { token, ttl, is_admin }) => {
             login_response(&name, &token, reported_ttl(&parts.headers, ttl), is_admin)
         }
-        None if is_open => {
+        Err(_) if is_open => {
             let name = if name.is_empty() { "nacos" } else { &name };
             login_response(name, PLACEHOLDER_TOKEN, PLACEHOLDER_TTL, true)
         }
-        None => rejection(app, peer, parts, &name),
+        Err(reason) => rejection(app, reason),
     })
 }
 
 /// The result of checking a login's credentials.
 pub(in crate::api::http) struct LoginOutcome {
     pub(in crate::api::http) name: String,
-    /// `None` if the credentials are wrong.
-    pub(in crate::api::http) logged_in: Option<LoggedIn>,
+    pub(in crate::api::http) logged_in: Result<LoggedIn, LoginRejected>,
 }
 
 /// Checks a login's credentials, and records the attempt in the audit log.
@@ -130,45 +131,42 @@ pub(in crate::api::http) async fn verify(
     let (name, logged_in) = match credentials {
         Credentials::Password { name, password } => {
             let from = client_address::verified_address(app, &parts.headers, peer);
-            let (user, logged_in) = app.auth.log_in(name, password, from).await?.unzip();
-            (user.unwrap_or_else(|| name.to_string()), logged_in)
+            match app.auth.log_in(name, password, from).await? {
+                Ok((user, logged_in)) => (user, Ok(logged_in)),
+                Err(reason) => (name.to_string(), Err(reason)),
+            }
         }
-        Credentials::Token(token) => app.auth.log_in_with_token(token).await?.unwrap_or_default(),
-        Credentials::None => Default::default(),
+        Credentials::Token(token) => {
+            let (user, logged_in) = app.auth.log_in_with_token(token).await?.unwrap_or_default();
+            (user, logged_in.ok_or(LoginRejected::Invalid))
+        }
+        Credentials::None => (String::new(), Err(LoginRejected::Invalid)),
     };
-    if logged_in.is_some() || app.auth.auth_state() != AuthState::Off {
+    if logged_in.is_ok() || app.auth.auth_state() != AuthState::Off {
         // Record the name only if it is empty or belongs to a real user. Any other text may be a
         // password or a token that was entered as the user name.
-        let is_safe = logged_in.is_some() || name.is_empty() || has_user(&app.node, &name);
+        let is_safe = logged_in.is_ok() || name.is_empty() || has_user(&app.node, &name);
         audit_login(
             app,
             peer,
             parts,
             if is_safe { &name } else { UNKNOWN_USER },
-            logged_in.is_some(),
+            logged_in.is_ok(),
         );
     }
     Ok(LoginOutcome { name, logged_in })
 }
 
 /// Returns the response to wrong credentials.
-pub(in crate::api::http) fn rejection(
-    app: &App,
-    peer: IpAddr,
-    parts: &Parts,
-    name: &str,
-) -> Response {
+pub(in crate::api::http) fn rejection(app: &App, reason: LoginRejected) -> Response {
     // Return 503 while the node is starting, because it may not have replicated the users yet.
     if !app.node.has_started() || app.auth.auth_state() == AuthState::Pending {
         return unavailable(STARTING);
     }
     let text = "User not found! Please check user exist or password is right!";
     let mut response = respond(StatusCode::FORBIDDEN, &TEXT, text);
-    if app.auth.is_login_blocked(name, client_address::verified_address(app, &parts.headers, peer))
-    {
-        let reason = "too many failed logins for this user name from this address; wait up to 10 \
-                      minutes, or reset the password";
-        response = denial::with_denied_header(response, reason);
+    if reason == LoginRejected::Blocked {
+        response = denial::with_denied_header(response, LOGIN_BLOCKED);
     }
     response.with_code(ApiErrorCode::InvalidCredentials)
 }

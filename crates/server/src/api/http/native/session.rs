@@ -129,7 +129,7 @@ async fn log_in(
         parse_measured(bytes).map_err(|error| invalid(&error.to_string()))?;
     let credentials = Credentials::Password { name: username.into(), password: password.into() };
     let LoginOutcome { name, logged_in } = login::verify(app, peer, parts, &credentials).await?;
-    let logged_in = logged_in.ok_or_else(|| Box::new(login::rejection(app, peer, parts, &name)))?;
+    let logged_in = logged_in.map_err(|reason| Box::new(login::rejection(app, reason)))?;
     start_session(app, console, parts, &name, &logged_in)
 }
 

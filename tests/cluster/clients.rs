@@ -3,5 +3,6 @@
 mod diagnosis;
 mod facts;
 mod fixture;
+mod revocation;
 mod scale;
 mod shared_host;

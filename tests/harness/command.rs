@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::client::Client;
 use super::node::{QUORATE, clear_quorate_env};
@@ -61,6 +61,36 @@ pub(crate) async fn quorate_with(
         stdout: text(&output.stdout),
         stderr: text(&output.stderr),
     }
+}
+
+/// Runs `quorate` with a shell command line on a pseudo-terminal. At the prompt, awaits `meanwhile`
+/// and then types `reply`. Returns whether the command succeeded, and its output.
+pub(crate) async fn on_terminal(
+    line: &str,
+    env_vars: &[(&str, &str)],
+    meanwhile: impl Future,
+    reply: &str,
+) -> (bool, String) {
+    let mut command = tokio::process::Command::new("script");
+    clear_quorate_env(command.as_std_mut());
+    let home = tempfile::tempdir().expect("a temporary directory");
+    command.env("XDG_CONFIG_HOME", home.path()).envs(env_vars.iter().copied());
+    command.args(["-qec", &format!("'{QUORATE}' {line}"), "/dev/null"]);
+    command.env("SHELL", "/bin/sh").stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+    let mut child = command.spawn().expect("script from util-linux is installed");
+    let mut stdin = child.stdin.take().expect("piped");
+    let mut stdout = child.stdout.take().expect("piped");
+    let mut output = Vec::new();
+    while stdout.read_buf(&mut output).await.expect("output") > 0 {
+        if output.ends_with(b"[y/N] ") {
+            meanwhile.await;
+            stdin.write_all(reply.as_bytes()).await.expect("a command that reads");
+            stdout.read_to_end(&mut output).await.expect("output");
+            break;
+        }
+    }
+    let status = child.wait().await.expect("the command exits");
+    (status.success(), String::from_utf8(output).expect("text"))
 }
 
 /// Runs `quorate cluster` against one node.

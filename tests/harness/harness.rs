@@ -38,7 +38,9 @@ mod writers;
 pub(crate) use address::free_addresses;
 pub(crate) use client::{Client, Key, ListenEntry, Outcome, ReadConsistency, TestResponse};
 pub(crate) use cluster::Cluster;
-pub(crate) use command::{CommandOutput, cluster_command, cluster_status, quorate, quorate_with};
+pub(crate) use command::{
+    CommandOutput, cluster_command, cluster_status, on_terminal, quorate, quorate_with,
+};
 pub(crate) use grpc::{GrpcClient, GrpcMessage, payload};
 pub(crate) use node::{Node, Options, QUORATE, clear_quorate_env, signal};
 pub(crate) use raft_state::{PeerState, RaftState, Role};

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::Duration;
 
+use regex::Regex;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
@@ -26,6 +27,13 @@ struct Site {
     cluster: Cluster,
     sdk: Client,
     home: TempDir,
+}
+
+/// The credentials and the address of one process of an application.
+struct Deployment<'a> {
+    user: &'a str,
+    password: &'a str,
+    ip: &'a str,
 }
 
 impl Site {
@@ -92,6 +100,12 @@ impl Site {
     async fn start_app(&self, name: &str, ip: &str, server: SocketAddr, args: &str) -> Child {
         let password = self.run(&format!("user add {name} --generate")).await.expect_success();
         self.run(&format!("role bind apps {name}")).await.expect_success();
+        let deployment = Deployment { user: name, password: password.trim(), ip };
+        self.deploy(deployment, server, args).await
+    }
+
+    async fn deploy(&self, deployment: Deployment<'_>, server: SocketAddr, args: &str) -> Child {
+        let Deployment { user, password, ip } = deployment;
         let mut command;
         match self.sdk {
             Client::Java(version) => {
@@ -105,13 +119,10 @@ impl Site {
             }
             Client::Go | Client::Rust | Client::Node => unreachable!("no such application"),
         }
-        let home = self.home.path().join(name);
+        let home = self.home.path().join(ip);
         std::fs::create_dir(&home).unwrap();
         command.arg(server.to_string()).args(args.split(' ')).env("HOME", &home).current_dir(&home);
-        command
-            .env("CLIENT_IP", ip)
-            .env("CLIENT_USER", name)
-            .env("CLIENT_PASSWORD", password.trim());
+        command.env("CLIENT_IP", ip).env("CLIENT_USER", user).env("CLIENT_PASSWORD", password);
         command.stdin(Stdio::null()).kill_on_drop(true).spawn().expect("the application starts")
     }
 }
@@ -171,4 +182,41 @@ async fn cli_explains_incidents_of_java_applications() {
 #[ignore = "applications: runs five Python applications"]
 async fn cli_explains_incidents_of_python_applications() {
     check_incidents(Client::Python("3.2.0"), "3.2.0").await;
+}
+
+/// Returns the arguments of the `user password` commands in a page of the manual.
+fn password_commands(page: &str) -> Vec<String> {
+    let text = std::fs::read_to_string(sources().join("../../docs").join(page)).unwrap();
+    let command = Regex::new(r"quorate (user password orders[^`)\n]*)").unwrap();
+    command.captures_iter(&text).map(|found| found[1].to_owned()).collect()
+}
+
+#[tokio::test]
+#[ignore = "clients: downloads the client"]
+async fn documented_password_change_keeps_application_registered() {
+    let [routine, leaked] = &password_commands("security/authentication.md")[..] else {
+        panic!("the manual has one command for a routine change, and one for a leak");
+    };
+    assert_eq!(password_commands("getting-started/secure.md"), [routine.as_str()]);
+    let site = Site::start(Client::Java("2.5.1")).await;
+    let requests = "prod listen/G/vets.yml register/G/orders";
+    let old = site.start_app("orders", "127.0.4.1", site.node(1), requests).await;
+    site.expect("service instances prod/G/orders", &["127.0.4.1"]).await;
+
+    let password = site.run(routine).await.expect_success();
+    let deployment = Deployment { user: "orders", password: password.trim(), ip: "127.0.4.2" };
+    let _new = site.deploy(deployment, site.node(2), requests).await;
+    site.expect("service instances prod/G/orders", &["127.0.4.1", "127.0.4.2"]).await;
+    site.publish("G/vets.yml", "v2").await;
+    site.expect("client list --user orders", &["127.0.4.1*connected", "127.0.4.2*connected"]).await;
+    let events = site.expect("service events prod/G/orders", &["127.0.4.2"]).await;
+    assert!(!events.contains("removed"), "{events}");
+    drop(old);
+    site.expect("service events prod/G/orders", &["127.0.4.1*connection closed"]).await;
+
+    let warning = site.run(leaked).await.stderr;
+    assert!(warning.contains("1 connected client and 1 instance "), "{warning}");
+    site.expect("service events prod/G/orders", &["127.0.4.2*credential*revoked"]).await;
+    site.expect("doctor", &["No instance is left*revoked", "credential of user orders"]).await;
+    site.expect("client show orders", &["credential revoked at", "orders*registers*DENIED"]).await;
 }

@@ -90,6 +90,7 @@ use self::passwords::Passwords;
 pub use self::passwords::is_hash;
 pub(crate) use self::passwords::{AuthUnavailable, MAX_PASSWORD_BYTES};
 pub(crate) use self::permissions::{Action, Area, ResourceKind, ResourcePath};
+pub(crate) use self::reauthorize::CredentialInvalid;
 use self::request_signing::NonceCache;
 pub(crate) use self::session::Session;
 pub(crate) use self::settings::AuthSettings;

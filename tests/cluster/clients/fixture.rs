@@ -35,6 +35,13 @@ impl SdkConnection {
         while self.grpc.next_push("ClientDetectionRequest").await.is_ok() {}
     }
 
+    /// Reads a config again after each notification, until the connection closes.
+    pub(super) async fn follow(mut self, name: &str) {
+        while self.grpc.next_push("ConfigChangeNotifyRequest").await.is_ok() {
+            self.listen(&[name]).await;
+        }
+    }
+
     async fn request(&mut self, kind: &str, body: &Value) -> GrpcMessage {
         self.grpc.request_as(&self.token, kind, body).await.unwrap()
     }
@@ -65,10 +72,18 @@ impl SdkConnection {
         self.instance_request(name, "registerInstance").await
     }
 
+    pub(super) async fn register_at(&mut self, name: &str, ip: &str) -> GrpcMessage {
+        self.instance_request_at(name, "registerInstance", ip).await
+    }
+
     pub(super) async fn instance_request(&mut self, name: &str, kind: &str) -> GrpcMessage {
+        self.instance_request_at(name, kind, "127.0.0.1").await
+    }
+
+    async fn instance_request_at(&mut self, name: &str, kind: &str, ip: &str) -> GrpcMessage {
         let [namespace, group, service] = parts(name);
         let body = json!({"namespace": namespace, "groupName": group, "serviceName": service,
-            "type": kind, "instance": {"ip": "127.0.0.1", "port": 80}});
+            "type": kind, "instance": {"ip": ip, "port": 80}});
         self.request("InstanceRequest", &body).await
     }
 

@@ -121,6 +121,7 @@ async fn access_and_login_routes_match_openapi() {
     assert_eq!(auth.request_as("dev", "GET", &config_path("dev", "a.yml")).await.0, 404);
     assert_eq!(api.get("clients?client=dev").await["clients"][0]["problems"], 2);
     assert!(api.get("suggestion?namespace=dev&group=g&dataId=A").await["suggestion"].is_object());
+    assert_eq!(api.get("access/clients?user=dev").await["isPartial"], false);
     assert!(api.get("audit/check").await["nodes"][0].is_object());
     for change in [
         json!({"revokeToken": {"id": token}}),

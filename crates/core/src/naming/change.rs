@@ -44,7 +44,7 @@ impl ChangeEffect {
 }
 
 /// The cause of a change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeCause {
     /// The client sent a registration.
@@ -80,7 +80,7 @@ impl fmt::Display for ChangeCause {
             Self::ConnectionClosed => "connection closed",
             Self::HeartbeatExpired => "heartbeat expired",
             Self::HeartbeatResumed => "heartbeat resumed",
-            Self::PermissionRevoked => "permission revoked",
+            Self::PermissionRevoked => "credential or permission revoked",
             Self::NodeLost => "owner node lost",
             Self::HealthCheck => "health check",
             Self::Operator => "operator change",

@@ -391,7 +391,7 @@ fn check_connection(server: &Server, connection: &Connection, now: Instant) -> u
         connection.close();
         return 0;
     }
-    if connection.moving_since.get().is_some_and(|since| now >= *since + RESET_TIMEOUT) {
+    if connection.moving_since().is_some_and(|since| now >= since + RESET_TIMEOUT) {
         connection.close();
         return 0;
     }

@@ -6,9 +6,15 @@ use super::cache::SessionKey;
 use super::{ANONYMOUS_ROLE, Auth, AuthState, Caller, ClientDenial, RequestOrigin, Resource};
 use crate::platform::clock;
 
-/// The caller's credential is no longer valid.
+/// The reason that a caller's credential is no longer valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct CredentialInvalid;
+pub(crate) enum CredentialInvalid {
+    Revoked,
+    /// A local password or API token has expired.
+    Expired,
+    /// The token of an LDAP or OIDC user has expired. The client may already have a new one.
+    LoginExpired,
+}
 
 impl Auth {
     /// Reauthorizes the caller of a connection or long poll with the current permissions.
@@ -26,8 +32,14 @@ impl Auth {
         let Some((previous, origin)) = caller.session_and_origin() else {
             return Ok(self.new_caller(Ok(self.reserved_session(ANONYMOUS_ROLE)), origin));
         };
+        let now = || clock::unix_ms() / 1000;
+        let invalid = || match (previous.expires_at < now(), previous.credential.starts_with('{')) {
+            (false, _) => CredentialInvalid::Revoked,
+            (true, false) => CredentialInvalid::Expired,
+            (true, true) => CredentialInvalid::LoginExpired,
+        };
         if self.is_revoked(&previous.credential) {
-            return Err(CredentialInvalid);
+            return Err(invalid());
         }
         let result = match (&*previous.user, &*previous.credential) {
             (_, "") => Ok(Arc::clone(previous)),
@@ -44,9 +56,8 @@ impl Auth {
             }
         };
         // The session may come from the cache and have expired since, so check its expiry.
-        let now = clock::unix_ms() / 1000;
         let session =
-            result.ok().filter(|session| session.expires_at >= now).ok_or(CredentialInvalid)?;
+            result.ok().filter(|session| session.expires_at >= now()).ok_or_else(invalid)?;
         Ok(self.new_caller(Ok(session), origin))
     }
 

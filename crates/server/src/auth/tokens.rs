@@ -154,7 +154,7 @@ pub(crate) fn api_token(id: &str) -> Result<String, RandomError> {
 }
 
 /// Returns an API token's ID if its format and checksum are valid.
-pub(super) fn api_token_id(text: &str) -> Option<&str> {
+pub(crate) fn api_token_id(text: &str) -> Option<&str> {
     let (id, rest) = text.strip_prefix(PREFIX)?.split_once('_')?;
     let has_valid_length = id.len() == ID_DIGITS && rest.len() == RANDOM_CHARS + CHECKSUM_CHARS;
     let (before, check) = text.split_at_checked(text.len().saturating_sub(CHECKSUM_CHARS))?;

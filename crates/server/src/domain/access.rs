@@ -1,12 +1,14 @@
 //! Administration of access control. [`crate::auth`] enforces the result.
 //!
 //! - [`users`], [`roles`], [`issuers`], [`mode`]: users, tokens, roles, OIDC providers and the auth mode.
+//! - [`affected_clients`]: the connected clients that a revocation would affect.
 //! - [`name_rules`]: the rules for user and role names.
 //! - [`transaction`], [`audit`]: commit a change with its audit record, and query the audit log.
 //! - [`import`], [`typo_warnings`]: import from Nacos, and warnings about likely mistakes.
 //! - [`logout`]: ends a console session on all nodes.
 //! - [`oidc_refresh`], [`maintenance`]: background tasks.
 
+pub mod affected_clients;
 pub mod audit;
 pub mod import;
 pub(crate) mod issuers;

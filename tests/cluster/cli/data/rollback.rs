@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 
 use super::Cli;
 use crate::auth::fixture::{AuthCluster, admin_ok};
-use crate::harness::{Client, Cluster, Key};
+use crate::harness::{Client, Cluster, Key, on_terminal};
 
 /// Writes `content` to each `NAMESPACE/GROUP/DATA-ID` in one revision, and returns that revision.
 async fn apply(cli: &Cli, names: &[&str], content: &str) -> u64 {
@@ -178,32 +178,6 @@ async fn rollback_never_shows_incomplete_plan() {
     admin.fails("config get prod/G/x", "not found").await;
 }
 
-/// Runs a command on a pseudo-terminal. At the prompt, awaits `meanwhile` and then types `reply`.
-/// Returns whether the command succeeded, and its output.
-#[cfg(target_os = "linux")]
-async fn on_terminal(cli: &Cli, line: &str, meanwhile: impl Future, reply: &str) -> (bool, String) {
-    use std::process::Stdio;
-
-    use crate::harness::{QUORATE, clear_quorate_env};
-
-    let mut command = tokio::process::Command::new("script");
-    clear_quorate_env(command.as_std_mut());
-    command.args(["-qec", &format!("'{QUORATE}' {line}"), "/dev/null"]).envs(cli.variables());
-    command.env("SHELL", "/bin/sh").stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
-    let mut child = command.spawn().expect("script from util-linux is installed");
-    let (mut stdin, mut stdout) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
-    let mut output = Vec::new();
-    while stdout.read_buf(&mut output).await.unwrap() > 0 {
-        if output.ends_with(b"[y/N] ") {
-            meanwhile.await;
-            stdin.write_all(reply.as_bytes()).await.unwrap();
-            stdout.read_to_end(&mut output).await.unwrap();
-            break;
-        }
-    }
-    (child.wait().await.unwrap().success(), String::from_utf8(output).unwrap())
-}
-
 #[cfg(target_os = "linux")]
 #[tokio::test]
 #[ignore = "system: needs script from util-linux"]
@@ -212,19 +186,22 @@ async fn rollback_on_terminal_does_only_what_was_confirmed() {
     let cli = Cli::new(&cluster);
     let first = cli.publish("a", "1").await;
     cli.publish("a", "2").await;
-    let (success, output) = on_terminal(&cli, "config rollback a", async {}, "\n").await;
+    let (success, output) =
+        on_terminal("config rollback a", &cli.variables(), async {}, "\n").await;
     assert!(!success && output.contains("restore  public/DEFAULT_GROUP/a"), "{output}");
     assert_eq!(cli.ok("config get a").await, "2");
 
     let line = format!("config rollback a --to-revision {first}");
-    let (success, output) = on_terminal(&cli, &line, cli.publish("a", "3"), "y\n").await;
+    let (success, output) =
+        on_terminal(&line, &cli.variables(), cli.publish("a", "3"), "y\n").await;
     assert!(!success && output.contains("changed while waiting for confirmation"), "{output}");
     assert_eq!(cli.ok("config get a").await, "3");
 
-    let (success, output) = on_terminal(&cli, &line, async {}, "y\n").await;
+    let (success, output) = on_terminal(&line, &cli.variables(), async {}, "y\n").await;
     assert!(success && output.contains("[y/N]"), "{output}");
     assert_eq!(cli.ok("config get a").await, "1");
-    let (success, output) = on_terminal(&cli, "config rollback a --yes", async {}, "n\n").await;
+    let (success, output) =
+        on_terminal("config rollback a --yes", &cli.variables(), async {}, "n\n").await;
     assert!(success && !output.contains("[y/N]"), "{output}");
     assert_eq!(cli.ok("config get a").await, "3");
 }

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::Server;
-use super::connection::Connection;
+use super::connection::{CloseReason, Connection};
 use super::payload::{JsonObject, push};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::domain::applications::model::facts::{ChannelFacts, connection_id};
@@ -115,7 +115,7 @@ impl Server {
     pub(crate) fn reload_to(&self, count: usize, redirect: Option<&str>) {
         let mut all = self.registered_connections();
         // The connections that are already leaving count toward the excess.
-        all.sort_by_cached_key(|connection| connection.moving_since.get().is_none());
+        all.sort_by_cached_key(|connection| connection.moving_since().is_none());
         for connection in all.iter().take(all.len().saturating_sub(count)) {
             self.redirect_client(connection, redirect);
         }
@@ -124,7 +124,7 @@ impl Server {
     /// Records that a client is moving to another node. Its connection will be closed, and its
     /// instances stay registered meanwhile.
     pub(super) fn mark_moving(&self, connection: &Connection) {
-        if connection.moving_since.set(Instant::now()).is_ok() {
+        if connection.set_close_reason(CloseReason::Moved { since: Instant::now() }) {
             self.app.metrics.grpc_moved.inc();
         }
     }

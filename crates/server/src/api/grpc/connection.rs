@@ -2,6 +2,7 @@
 //! it is removed when the connection closes.
 
 mod auth;
+mod close_reason;
 mod identity;
 
 use std::collections::{BTreeMap, HashMap};
@@ -26,6 +27,7 @@ use tokio::time::{Duration, Instant, timeout};
 
 use self::auth::ConnectionAuth;
 pub(super) use self::auth::RevokedResource;
+pub(super) use self::close_reason::CloseReason;
 use super::connection_services::ConnectionServices;
 use super::outbox::Outbox;
 use super::payload::{GrpcError, truncate};
@@ -107,8 +109,6 @@ pub(super) struct Connection {
     registered: Notify,
     /// A leaf lock.
     pub(super) history: Mutex<ChannelHistory>,
-    /// Whether the server closed the connection because its credential was revoked.
-    is_revoked: AtomicBool,
     auth: Mutex<ConnectionAuth>,
     pub(super) last_caller: LastCaller,
     /// The config listeners. `None` after the connection has closed, so that an in-flight request
@@ -122,8 +122,7 @@ pub(super) struct Connection {
     /// notification dispatcher takes this lock while it holds a shard of the watch index.
     pub(super) outbox: Mutex<Outbox>,
     pub(super) opened_at: Instant,
-    /// The time at which the server asked or forced the client to use another node, if it has.
-    pub(super) moving_since: OnceLock<Instant>,
+    close_reason: OnceLock<CloseReason>,
     /// The ID of the first history entry that the listener repair has yet to check.
     pub(super) next_hint: AtomicU64,
     /// Time of the last activity, in milliseconds after `opened_at`.
@@ -137,9 +136,6 @@ pub(super) struct Connection {
     /// The number of the stream that receives pushes, or 0 if there is none.
     push_stream: AtomicU32,
     is_closing: AtomicBool,
-    /// Whether the server closed the connection to make the client reconnect and authenticate. If
-    /// so, the client's instances stay registered for a grace period.
-    is_reconnect_forced: AtomicBool,
     /// Whether a `HealthCheckRequest` arrived before the client's setup request.
     had_early_health_check: AtomicBool,
     /// Wakes the task that serves the connection.
@@ -165,13 +161,12 @@ impl Connection {
             registered: Notify::new(),
             auth: Mutex::default(),
             history: Mutex::default(),
-            is_revoked: AtomicBool::new(false),
             last_caller: LastCaller::default(),
             watches: Mutex::new(Some(HashMap::new())),
             services: Mutex::new(Some(ConnectionServices::default())),
             outbox: Mutex::default(),
             opened_at: Instant::now(),
-            moving_since: OnceLock::new(),
+            close_reason: OnceLock::new(),
             next_hint: AtomicU64::new(0),
             active_ms: AtomicU64::new(0),
             incomplete_since_ms: AtomicU64::new(0),
@@ -179,7 +174,6 @@ impl Connection {
             streams: AtomicU32::new(0),
             push_stream: AtomicU32::new(0),
             is_closing: AtomicBool::new(false),
-            is_reconnect_forced: AtomicBool::new(false),
             had_early_health_check: AtomicBool::new(false),
             task: AtomicWaker::new(),
         }
@@ -244,16 +238,6 @@ impl Connection {
     pub(super) fn close(&self) {
         self.is_closing.store(true, Ordering::SeqCst);
         self.task.wake();
-    }
-
-    /// Closes the connection so that the client reconnects and authenticates.
-    pub(super) fn force_reconnect(&self) {
-        self.is_reconnect_forced.store(true, Ordering::SeqCst);
-        self.close();
-    }
-
-    pub(super) fn is_reconnect_forced(&self) -> bool {
-        self.is_reconnect_forced.load(Ordering::SeqCst)
     }
 
     /// Returns whether the connection is closing or closed.

@@ -10,7 +10,7 @@ use quorate_raft::node::Staleness;
 use tokio::time::Instant;
 
 use super::Server;
-use super::connection::{Connection, RevokedResource};
+use super::connection::{CloseReason, Connection, RevokedResource};
 use super::connection_services::ConnectionServices;
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::discovery::instances;
@@ -157,20 +157,22 @@ pub(super) fn reauthorize(server: &Server, connection: &Connection, caller: &Cal
 pub(super) fn clean_up(server: &Server, connection: &Connection) {
     let Some(services) = connection.end_services() else { return };
     let (node, client) = (&server.app.node, &connection.client);
+    let reason = connection.close_reason();
     // A client also leaves by itself if this node rejects its requests.
-    let is_moving = connection.moving_since.get().is_some()
+    let is_moving = connection.moving_since().is_some()
         || !node.may_serve()
         || !services.published.is_empty() && server.is_replaced(connection);
-    let grace = if is_moving {
-        MOVE_GRACE
-    } else if connection.is_reconnect_forced() {
-        RECONNECT_GRACE
-    } else {
-        second_reconnect_grace(connection).max(node.disconnect_grace())
+    let grace = match reason {
+        _ if is_moving => MOVE_GRACE,
+        // An idle naming client may have logged in with a new credential without sending it yet.
+        Some(CloseReason::Reauthentication | CloseReason::CredentialExpired) => RECONNECT_GRACE,
+        _ => second_reconnect_grace(connection).max(node.disconnect_grace()),
     };
-    let is_revoked = !is_moving && connection.is_reconnect_forced();
-    let cause =
-        if is_revoked { ChangeCause::PermissionRevoked } else { ChangeCause::ConnectionClosed };
+    let cause = match reason {
+        None | Some(CloseReason::Moved { .. }) => ChangeCause::ConnectionClosed,
+        Some(CloseReason::Reauthentication) if is_moving => ChangeCause::ConnectionClosed,
+        Some(_) => ChangeCause::PermissionRevoked,
+    };
     // If this node is shutting down, leave the instances registered. The other nodes remove them.
     for service in services.published.iter().filter(|_| !server.app.naming.is_stopping()) {
         if grace.is_zero() {

@@ -122,7 +122,7 @@ pub(super) async fn run(server: Server) {
         let recovered = voters.iter().map(|it| it.serving_for).min().unwrap_or_default();
         let (mut all, now) = (server.registered_connections(), Instant::now());
         // The Python SDK renews its subscriptions only up to 30 s after a reconnect.
-        all.retain(|it| it.moving_since.get().is_none() && !it.is_client(&["Nacos-Python-Client"]));
+        all.retain(|it| it.moving_since().is_none() && !it.is_client(&["Nacos-Python-Client"]));
         all.sort_by_key(|it| recovered.saturating_sub(now - it.opened_at));
         for connection in all.iter().take(count) {
             server.redirect_client(connection, None);

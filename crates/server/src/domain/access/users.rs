@@ -13,7 +13,7 @@ use super::transaction::{delete_op, invalid, read_versioned};
 use crate::auth::records::{
     self, ApiToken, AuthMode, Credential, ModeRecord, Role, User, mode_key, token_key, user_key,
 };
-use crate::auth::tokens::{api_token, random_id, token_digest};
+use crate::auth::tokens::{api_token, api_token_id, random_id, token_digest};
 use crate::auth::{ANONYMOUS_ROLE, Auth, DNS_ROLE, MAX_PASSWORD_BYTES};
 use crate::domain::operation::kv::put;
 use crate::platform::clock;
@@ -43,6 +43,12 @@ fn check_password(password: &str) -> Result<(), AccessChangeError> {
     }
     if password.len() > MAX_PASSWORD_BYTES {
         return invalid(format!("Password length must not exceed {MAX_PASSWORD_BYTES} characters"));
+    }
+    // A login takes such a password for a token, so it could never succeed.
+    if api_token_id(password).is_some() {
+        return invalid(
+            "an API token or generated password cannot be set as a password; generate a new one",
+        );
     }
     Ok(())
 }

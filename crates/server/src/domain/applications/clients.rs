@@ -25,7 +25,7 @@ use self::changes::HarmfulChanges;
 pub(crate) use self::filter::ClientFilter;
 use self::grouping::ClientGroup;
 use self::row::ApplicationRow;
-pub use self::row::{ClientItem, ClientRow};
+pub use self::row::{ClientItem, ClientRow, ProcessEnd};
 use self::suggest::Suggester;
 pub(crate) use self::suggest::closest_match;
 pub use super::finding::ClientFinding;

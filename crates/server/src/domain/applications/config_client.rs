@@ -21,6 +21,10 @@ pub enum EndKind {
     Replaced,
     /// Quorate closed the connection, or told the client to use another node.
     Moved,
+    /// Quorate closed the connection, because its credential was revoked or has expired. Released
+    /// programs reject a kind that they do not know, so it is encoded as [`Self::Unknown`].
+    #[serde(rename(serialize = "unknown"))]
+    Revoked,
     /// It is absent or has no healthy instance, and no node knows why.
     Unknown,
 }

@@ -1,5 +1,6 @@
 //! The problems that a client can have, with their causes and next steps.
 
+use quorate_core::naming::ChangeCause;
 use serde::{Deserialize, Serialize};
 
 use super::item::{ClientItemKind, ItemName, ItemSuggestion};
@@ -13,6 +14,9 @@ pub enum ClientFinding {
     /// `user` is empty if no user has the name that was sent.
     LoginFailed {
         user: String,
+        /// Set if the server has closed the client's connections because of its credential.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cause: Option<ChangeCause>,
     },
     /// An SDK logged in over HTTP, but did not connect to this gRPC port.
     NeverConnected {
@@ -82,8 +86,13 @@ impl ClientFinding {
     /// Returns a sentence that states the problem.
     pub fn cause(&self) -> String {
         match self {
-            Self::LoginFailed { user } if user.is_empty() => "Login failed: unknown user.".into(),
-            Self::LoginFailed { user } => format!("Login failed for user {user}."),
+            Self::LoginFailed { user, cause: Some(_) } => {
+                format!("Disconnected: the credential of user {user} was revoked or has expired.")
+            }
+            Self::LoginFailed { user, .. } if user.is_empty() => {
+                "Login failed: unknown user.".into()
+            }
+            Self::LoginFailed { user, .. } => format!("Login failed for user {user}."),
             Self::NeverConnected { port } => {
                 format!("Logged in but never connected: gRPC port {port} may be blocked.")
             }
@@ -128,6 +137,9 @@ impl ClientFinding {
 
     pub fn next_step(&self) -> String {
         match self {
+            Self::LoginFailed { cause: Some(_), .. } => {
+                "Give the application a current password or token, or enable its user again.".into()
+            }
             Self::LoginFailed { .. } => "Check the application's user name and password.".into(),
             Self::NeverConnected { .. } => {
                 "Open the HTTP port plus 1000 (by default, 9848) in firewalls and load balancers."

@@ -133,7 +133,7 @@ impl<'a> ContentStarts<'a> {
             } else if registers || listening.contains(&client.program()) {
                 match client.end_kind() {
                     None => starts.pending.push(client),
-                    Some(EndKind::Moved | EndKind::Replaced) => {}
+                    Some(EndKind::Moved | EndKind::Revoked | EndKind::Replaced) => {}
                     Some(_) if routine.explain(client) => explained.push(client),
                     Some(_) => starts.failed.push(client),
                 }

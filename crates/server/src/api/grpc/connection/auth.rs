@@ -1,14 +1,13 @@
 //! The authentication state of a connection, and its reauthorization when permissions change.
 
 use std::collections::HashMap;
-use std::sync::atomic::Ordering;
 
 use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
 use tokio::time::{Duration, Instant};
 
-use super::Connection;
-use crate::auth::{Auth, Caller, Read};
+use super::{CloseReason, Connection};
+use crate::auth::{Auth, Caller, CredentialInvalid, Read};
 use crate::platform::clock;
 
 /// Maximum number of revoked resources that are recorded per connection. If the user regains access
@@ -100,19 +99,6 @@ impl Connection {
         }
     }
 
-    /// Closes the connection because the credential of `previous` is no longer valid.
-    fn end_session(&self, previous: &Caller) {
-        if previous.expires_at() < clock::unix_ms() / 1000 {
-            // The token has expired, but an idle naming client may have refreshed it without
-            // sending the new one. A forced reconnect keeps the client's instances registered while
-            // it authenticates again.
-            self.force_reconnect();
-        } else {
-            self.is_revoked.store(true, Ordering::Relaxed);
-            self.close();
-        }
-    }
-
     /// Reauthorizes the connection if permissions have changed or its credential has expired.
     ///
     /// Closes the connection if the credential is no longer valid. Otherwise removes the listeners
@@ -136,9 +122,16 @@ impl Connection {
                 && auth.caller.is_unrestricted();
             (auth.caller.clone(), was_auth_off)
         };
-        let Ok(caller) = access.reauthorize(&previous, self.origin()) else {
-            self.end_session(&previous);
-            return None;
+        let caller = match access.reauthorize(&previous, self.origin()) {
+            Ok(caller) => caller,
+            Err(invalid) => {
+                self.close_with(match invalid {
+                    CredentialInvalid::Revoked => CloseReason::CredentialRevoked,
+                    CredentialInvalid::Expired => CloseReason::CredentialExpired,
+                    CredentialInvalid::LoginExpired => CloseReason::Reauthentication,
+                });
+                return None;
+            }
         };
         {
             let mut auth = self.auth.lock();

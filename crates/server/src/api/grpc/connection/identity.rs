@@ -1,11 +1,10 @@
 //! The client behind a connection, as the model of applications needs it.
 
 use std::borrow::Cow;
-use std::sync::atomic::Ordering;
 
-use super::Connection;
+use super::{CloseReason, Connection};
 use crate::domain::applications::client_identity::ClientIdentity;
-use crate::domain::applications::model::facts::{ChannelFacts, connection_id};
+use crate::domain::applications::model::facts::{ChannelFacts, connection_id, credential_id};
 use crate::domain::applications::model::report::{ChannelKind, ClientChannel};
 
 impl Connection {
@@ -29,15 +28,19 @@ impl Connection {
                 it.subscribed.iter().map(|(key, it)| (key.clone(), it.clusters.clone()));
             (subscribed.collect(), it.published.iter().cloned().collect())
         })?;
+        let reason = self.close_reason();
         let channel = ClientChannel {
             id: connection_id(&self.id),
             omits_name: self.application().is_none(),
             source: Some(self.peer.ip().to_string()),
             opened_ms: self.created_ms,
             active_ms: self.is_closing().then(|| self.active_ms()),
-            is_moved: self.moving_since.get().is_some()
-                || self.is_reconnect_forced()
-                || self.is_revoked.load(Ordering::Relaxed),
+            credential: Some(credential_id(self.caller().identity().1)),
+            is_moved: reason.is_some(),
+            is_revoked: matches!(
+                reason,
+                Some(CloseReason::CredentialExpired | CloseReason::CredentialRevoked)
+            ),
             ..ClientChannel::new(ChannelKind::Connection, self.identity(), self.active_ms())
         };
         let history = self.history.lock().clone();

@@ -15,7 +15,7 @@ use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::nacos::users::is_permitted_or_local;
 use crate::api::http::request_sender::{Client, LOCAL_ONLY};
 use crate::api::http::response::{
-    EarlyResponse, PLAIN_JSON, Response, error_page, json as answer_json,
+    EarlyResponse, PLAIN_JSON, Response, error_page, json as answer_json, malformed, missing,
 };
 use crate::api::http::{body, client_address};
 use crate::api::native_types::access::{
@@ -29,8 +29,9 @@ use crate::auth::records::{AuthMode, Issuer, Permission, Role};
 use crate::auth::{AuthState, AuthUnavailable, DenialSummary, RECENT_MS};
 use crate::codec::bounded_json;
 use crate::codec::date::iso8601;
+use crate::codec::form::{Form, FormParams};
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
-use crate::domain::access::{import, issuers, mode, roles, typo_warnings, users};
+use crate::domain::access::{affected_clients, import, issuers, mode, roles, typo_warnings, users};
 use crate::domain::operation::peer_query::{PeerQuery, query_all, query_all_counting_failures};
 use crate::platform::clock;
 
@@ -44,6 +45,8 @@ pub(crate) enum AccessRoute {
     List,
     /// `GET /quorate/v1/access/refusals`: lists the requests that were denied or would be.
     Denials,
+    /// `GET /quorate/v1/access/clients`: counts the connected clients of a user.
+    Clients,
     /// `POST /quorate/v1/access`: applies one access control change.
     Change,
 }
@@ -82,6 +85,10 @@ where
             let (denials, unreachable) = denials(&app).await;
             Ok(json!(DenialList { refusals: denials, silent_nodes: unreachable }))
         }
+        AccessRoute::Clients => match user_parameter(&parts) {
+            Ok(user) => Ok(json!(affected_clients::count(&app.node, user).await)),
+            Err(rejection) => return *rejection,
+        },
         AccessRoute::Change => match bounded_json::parse(&buffered.bytes, IMPORT_MEMORY) {
             Ok(request) => {
                 change(&app, &client_address::actor(&app, &client, &parts.headers), request).await
@@ -103,6 +110,13 @@ where
             error_page(failure.status(), &text, path).with_code_of(&failure)
         }
     }
+}
+
+fn user_parameter(parts: &Parts) -> Result<String, EarlyResponse> {
+    let query = parts.uri.query().unwrap_or_default();
+    let params = FormParams::parse(query, Form::None).map_err(malformed)?;
+    let user = params.first("user").map_err(malformed)?.filter(|user| !user.is_empty());
+    Ok(user.ok_or_else(|| missing("user", parts.uri.path()))?.into_owned())
 }
 
 /// Returns the last use of each credential across all reachable nodes.

@@ -51,6 +51,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Context "/prometheus/namespaceId/{namespace}/service/{service}" Bare Targets, LIST;
     GET Root "/quorate/v1/access" Native Access(AccessRoute::List), read(Area::Access);
     POST Root "/quorate/v1/access" Native Access(AccessRoute::Change), write(Area::Access);
+    GET Root "/quorate/v1/access/clients" Native Access(AccessRoute::Clients), read(Area::Access);
     GET Root "/quorate/v1/access/refusals" Native Access(AccessRoute::Denials), read(Area::Access);
     GET Root "/quorate/v1/audit" Native Audit(AuditRoute::List), read(Area::Audit);
     GET Root "/quorate/v1/audit/check" Native Audit(AuditRoute::Check), read(Area::Audit);

@@ -3,6 +3,7 @@
 pub(super) mod args;
 pub(crate) mod import;
 mod listing;
+mod revocation;
 
 use std::io::IsTerminal;
 use std::path::PathBuf;
@@ -43,6 +44,8 @@ pub(crate) struct AccessChangeRequest {
     /// The request body, without the password.
     pub(crate) body: AccessChange,
     pub(crate) password: Option<Password>,
+    /// Whether to skip the confirmation prompt (`--yes`).
+    pub(crate) is_confirmed: bool,
     /// The message to print on success, such as `created user "ci"`.
     pub(crate) success: String,
     /// The error if the server reports that there was nothing to remove, or no user for a token.
@@ -132,12 +135,14 @@ impl AccessTask {
 }
 
 async fn apply(server: &ApiClient, is_json: bool, change: AccessChangeRequest) -> Result<String> {
-    let AccessChangeRequest { mut body, password: source, success, not_found } = change;
+    let AccessChangeRequest { mut body, password: source, is_confirmed, success, not_found } =
+        change;
     if let AccessChange::AddUser { password, .. } | AccessChange::SetPassword { password, .. } =
         &mut body
     {
         *password = source.map(read_password).transpose()?.flatten();
     }
+    revocation::confirm(server, &body, is_confirmed).await?;
     let result: Received<AccessChangeResult> = match server.post_json(PATH, &body).await {
         Err(error)
             if matches!(body, AccessChange::AddToken { .. })
@@ -203,9 +208,9 @@ async fn unknown_namespace(server: &ApiClient, resource: &str) -> Option<String>
 
 /// Returns the warning about running clients after a change that revokes login tokens.
 fn revocation_notice(change: &AccessChange) -> Option<String> {
-    const OLD_CLIENTS: &str = "Java clients older than 2.5 do not log in again after a 403. They recover at \
-        their next scheduled login, within 10 minutes (within token_ttl if they last logged in to an earlier \
-        release); restart them to recover sooner";
+    const OLD_CLIENTS: &str = "Go and Python clients, and Java clients older than 2.5, do not log in again \
+        after a 403. They recover at their next scheduled login, within token_ttl (Java: 10 minutes); restart \
+        them to recover sooner";
     let AccessChange::SetDisabled { is_disabled, .. } = change else { return None };
     Some(if *is_disabled {
         format!(

@@ -7,9 +7,9 @@ use quorate::codec::date::iso8601_seconds;
 use quorate::codec::form::encoded;
 use quorate::domain::applications::client_identity::NameSource;
 use quorate::domain::applications::clients::{
-    ClientFinding, ClientItem, ClientPage, ClientRow, ItemRelation, ItemStatus,
+    ClientFinding, ClientItem, ClientPage, ClientRow, ItemRelation, ItemStatus, ProcessEnd,
 };
-use quorate::domain::applications::config_client::{ClientEnd, EndKind};
+use quorate::domain::applications::config_client::EndKind;
 
 use super::command_context::CommandContext;
 use super::data_args::{LimitFlag, parameter};
@@ -123,11 +123,13 @@ fn format_list(page: &ClientPage) -> String {
     format!("{text}\n{}{}", truncation_note(page.next.is_some()), gaps(page))
 }
 
-fn format_end(end: ClientEnd) -> String {
+fn format_end(end: ProcessEnd) -> String {
     let kind = match end.kind {
+        EndKind::Unknown if end.cause.is_none() => "disconnected",
+        EndKind::Unknown | EndKind::Revoked => "credential revoked",
         EndKind::Deregistered => "deregistered",
         EndKind::ConnectionLost => "connection lost",
-        EndKind::NeverRegistered | EndKind::Unknown => "disconnected",
+        EndKind::NeverRegistered => "disconnected",
         EndKind::Replaced => "reconnected",
         EndKind::Moved => "moved by Quorate",
     };

@@ -6,13 +6,13 @@ use std::rc::Rc;
 
 use super::changes::HarmfulChanges;
 use super::diagnosis::{ChannelUses, ClientPhase, check_items};
-use super::row::{ClientItem, ClientRow, ProcessRow};
+use super::row::{ClientItem, ClientRow, ProcessEnd, ProcessRow};
 use super::suggest::Suggester;
 use crate::auth::{Action, Caller};
 use crate::domain::applications::client_identity::{ClientIdentity, NameSource};
 use crate::domain::applications::config_client::EndKind;
 use crate::domain::applications::finding::ClientFinding;
-use crate::domain::applications::item::{ClientItemKind, ItemRelation, NameDifference};
+use crate::domain::applications::item::{ClientItemKind, ItemRelation, ItemStatus, NameDifference};
 use crate::domain::applications::model::process::{ClientProcess, ReportedChannel};
 use crate::domain::applications::model::report::{ChannelKind, RECENT_REQUEST_MS};
 use crate::domain::applications::sdk;
@@ -37,6 +37,8 @@ pub(super) struct ClientGroup {
     /// The items that the viewer may read.
     pub(super) items: Rc<[ClientItem]>,
     processes: Vec<ProcessRow>,
+    /// The finding of a client whose credential was recently revoked.
+    revocation: Option<ClientFinding>,
 }
 
 impl ClientGroup {
@@ -54,7 +56,8 @@ impl ClientGroup {
     pub(super) fn findings(&self) -> BTreeSet<&ClientFinding> {
         // A client that tries several nodes has one problem, even if their ports differ.
         let login = self.channels.iter().filter_map(|it| it.finding.as_deref()).min();
-        self.items.iter().filter_map(|it| it.finding.as_deref()).chain(login).collect()
+        let items = self.items.iter().filter_map(|it| it.finding.as_deref());
+        items.chain(login).chain(&self.revocation).collect()
     }
 
     pub(super) fn has_problems(&self) -> bool {
@@ -127,16 +130,19 @@ pub(super) fn group(
     // Replicas share their item lists, so each combination is diagnosed once.
     let (now_ms, mut diagnosed, mut groups) = (clock::unix_ms(), HashMap::new(), Vec::new());
     for (id, mut all) in clients {
-        all.sort_by_cached_key(|it| it.end().map(|end| Reverse(end.time_ms)));
+        all.sort_by_cached_key(|it| ProcessEnd::new(it).map(|end| Reverse(end.time_ms)));
         let processes = all
             .iter()
-            .map(|it| ProcessRow { started_ms: it.started_ms(), end: it.end() })
+            .map(|it| ProcessRow { started_ms: it.started_ms(), end: ProcessEnd::new(it) })
             .collect();
         let Some(last) = all.first() else { continue };
         let (name, name_source) = last.name(viewer);
-        let (name, identity, end) = (name.to_owned(), last.identity.clone(), last.end());
+        let name = name.to_owned();
+        let identity = last.identity.clone();
+        let end = ProcessEnd::new(last);
+        let cause = end.and_then(|end| end.cause);
         let is_connected = all.iter().flat_map(|it| &it.channels).any(|it| it.is_open());
-        let phase = match end.filter(|_| !is_connected) {
+        let phase = match end.filter(|_| !is_connected || cause.is_some()) {
             None => ClientPhase::Running,
             Some(end) if end.time_ms + RECENT_REQUEST_MS >= now_ms => {
                 let is_restarted = last_starts.get(&identity) >= Some(&Some(end.time_ms));
@@ -146,7 +152,9 @@ pub(super) fn group(
                     ClientPhase::Stopped
                 }
             }
-            Some(end) if end.kind == EndKind::ConnectionLost => ClientPhase::Finished,
+            Some(end) if end.kind == EndKind::ConnectionLost || cause.is_some() => {
+                ClientPhase::Finished
+            }
             Some(_) => continue,
         };
         let is_running = phase == ClientPhase::Running;
@@ -171,7 +179,19 @@ pub(super) fn group(
                 let items = check_items(&uses, phase, changes, suggester).into_iter();
                 items.filter(|it| is_visible(it, viewer)).collect::<Rc<[_]>>()
             }));
-        groups.push(ClientGroup { id, identity, name, name_source, channels, items, processes });
+        let items = if cause.is_some() { deny_revoked(&items, &channels) } else { items };
+        let revocation = (cause.is_some() && phase == ClientPhase::Stopped)
+            .then(|| ClientFinding::LoginFailed { user: identity.user.clone(), cause });
+        groups.push(ClientGroup {
+            id,
+            identity,
+            name,
+            name_source,
+            channels,
+            items,
+            processes,
+            revocation,
+        });
     }
     groups.sort_by_cached_key(|it| {
         (
@@ -183,6 +203,18 @@ pub(super) fn group(
         )
     });
     groups
+}
+
+/// Marks the items that were in use on a connection with a revoked credential as denied.
+fn deny_revoked(items: &[ClientItem], channels: &[ReportedChannel]) -> Rc<[ClientItem]> {
+    let uses = channels.iter().filter(|it| it.is_revoked).flat_map(|it| it.uses.iter());
+    let revoked: HashSet<_> = uses.map(|(item, _)| &item.name).collect();
+    let mut items = items.to_vec();
+    for item in items.iter_mut().filter(|it| revoked.contains(&it.item)) {
+        item.status = ItemStatus::Denied;
+        item.finding = None;
+    }
+    items.into()
 }
 
 /// A request with a namespace's display name is visible to those who may read the intended item.

@@ -101,7 +101,7 @@ impl<'a> LoginEvidence<'a> {
             ContactKind::FailedLogin => {
                 let is_recent = times.last_ms + RECENT_REQUEST_MS >= self.now_ms;
                 (is_recent && last(ContactKind::Login, user, language) < times.last_ms)
-                    .then(|| ClientFinding::LoginFailed { user: user.clone() })
+                    .then(|| ClientFinding::LoginFailed { user: user.clone(), cause: None })
             }
             ContactKind::Login => {
                 let connected = |user| {

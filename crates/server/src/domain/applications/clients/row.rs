@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use quorate_core::naming::ChangeCause;
 use serde::{Deserialize, Serialize};
 
 use crate::domain::applications::client_identity::NameSource;
-use crate::domain::applications::config_client::ClientEnd;
+use crate::domain::applications::config_client::{ClientEnd, EndKind};
 use crate::domain::applications::finding::ClientFinding;
 use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus, ItemSuggestion};
+use crate::domain::applications::model::process::ClientProcess;
 
 /// A client. Its counts include only the items that the viewer may read.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -41,7 +43,7 @@ pub struct ClientRow {
     pub namespaces: BTreeSet<String>,
     /// The end of its last process, if none is running.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub end: Option<ClientEnd>,
+    pub end: Option<ProcessEnd>,
     /// Number of its processes that lost their connection while registered, in the last hour.
     pub crashes: usize,
     /// The running processes, and then the most recent ones.
@@ -52,7 +54,28 @@ pub struct ClientRow {
 #[serde(rename_all = "camelCase")]
 pub struct ProcessRow {
     pub started_ms: Option<u64>,
-    pub end: Option<ClientEnd>,
+    pub end: Option<ProcessEnd>,
+}
+
+/// The end of a process, or of its access to Quorate.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ProcessEnd {
+    pub kind: EndKind,
+    pub time_ms: u64,
+    /// Distinguishes [`EndKind::Revoked`] in JSON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<ChangeCause>,
+}
+
+impl ProcessEnd {
+    pub(super) fn new(process: &ClientProcess) -> Option<Self> {
+        if let Some(time_ms) = process.revoked_ms() {
+            let cause = Some(ChangeCause::PermissionRevoked);
+            return Some(Self { kind: EndKind::Revoked, time_ms, cause });
+        }
+        process.end().map(|ClientEnd { kind, time_ms }| Self { kind, time_ms, cause: None })
+    }
 }
 
 /// The clients with one name.

@@ -13,10 +13,11 @@ use quorate_core::naming::{ChangeCause, ClientId, ServiceKey};
 use quorate_core::subscribe::AllWaiters;
 use quorate_raft::node::Node;
 
-use super::facts::{ChannelFacts, ChannelHistory, FactStore, registrant_id};
+use super::facts::{ChannelFacts, ChannelHistory, FactStore, credential_id, registrant_id};
 use super::report::{
     ChannelKind, ClientChannel, Contact, ContactKind, ContactTimes, RECENT_REQUEST_MS,
 };
+use crate::auth::Caller;
 use crate::codec::fast_hash::FastHash;
 use crate::domain::applications::client_identity::ClientIdentity;
 use crate::domain::applications::finding::ClientFinding;
@@ -157,6 +158,7 @@ impl ClientActivity {
     pub(crate) fn record_poll<'a>(
         &self,
         client: ClientIdentity,
+        caller: &Caller,
         keys: impl Iterator<Item = &'a PolledKey>,
     ) {
         let (mut history, now_ms) = (ChannelHistory::default(), clock::unix_ms());
@@ -169,6 +171,7 @@ impl ClientActivity {
         let opened_ms = earlier.map_or(now_ms, |it| it.channel.opened_ms);
         let channel = ClientChannel {
             opened_ms,
+            credential: Some(credential_id(caller.identity().1)),
             ..ClientChannel::new(ChannelKind::HttpRequests, client, now_ms)
         };
         self.polls.insert(id, ChannelFacts { channel, history, ..ChannelFacts::default() });
@@ -202,12 +205,13 @@ impl ClientActivity {
         for (labels, history) in held.into_values() {
             let sender = ClientIdentity::new(labels.ip(), labels.app().unwrap_or(""), "", "");
             let id = self.poll_id(&sender, &history);
-            let (identity, opened_ms) = recorded
-                .get(&id)
-                .map_or((sender, 0), |it| (it.channel.identity.clone(), it.channel.opened_ms));
-            let channel = ClientChannel {
-                opened_ms,
-                ..ClientChannel::new(ChannelKind::LongPoll, identity, now_ms)
+            let channel = match recorded.get(&id) {
+                Some(last) => ClientChannel {
+                    kind: ChannelKind::LongPoll,
+                    last_ms: now_ms,
+                    ..last.channel.clone()
+                },
+                None => ClientChannel::new(ChannelKind::LongPoll, sender, now_ms),
             };
             seen.insert(id);
             all.extend(
@@ -262,7 +266,7 @@ impl HttpRegistrants {
         service: &ServiceKey,
         (ip, port): (&str, u16),
         cause: ChangeCause,
-        sender: Option<ClientIdentity>,
+        sender: Option<(ClientIdentity, &Caller)>,
     ) {
         let (id, now_ms) =
             (registrant_id(&ClientId::for_address(ip, port), service), clock::unix_ms());
@@ -270,12 +274,13 @@ impl HttpRegistrants {
         let mut facts =
             earlier.map_or_else(|| instance_channel(id, service, ip), Arc::unwrap_or_clone);
         let channel = &mut facts.channel;
-        if let Some(mut sender) =
-            sender.filter(|it| channel.opened_ms == 0 && !sdk::is_operator_tool(&it.sdk))
+        if let Some((mut sender, caller)) =
+            sender.filter(|(it, _)| channel.opened_ms == 0 && !sdk::is_operator_tool(&it.sdk))
         {
             channel.source =
                 Some(std::mem::replace(&mut sender.address, channel.identity.address.clone()));
             channel.identity = sender;
+            channel.credential = Some(credential_id(caller.identity().1));
         }
         channel.last_ms = now_ms;
         if cause == ChangeCause::ClientRequest {

@@ -31,6 +31,11 @@ pub(crate) fn connection_id(id: &str) -> u64 {
     FastHash::UNSEEDED.hash_one(id)
 }
 
+/// Returns the [`ClientChannel::credential`] for the ID of a password or API token.
+pub(crate) fn credential_id(id: &str) -> u64 {
+    FastHash::UNSEEDED.hash_one(id)
+}
+
 /// Returns the [`ClientChannel::id`] of the channel on which a client registers a service.
 pub(crate) fn registrant_id(client: &ClientId, service: &ServiceKey) -> u64 {
     let own = if client.uses_heartbeats() { FastHash::UNSEEDED.hash_one(service) } else { 0 };

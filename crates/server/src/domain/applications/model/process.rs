@@ -115,6 +115,15 @@ impl ClientProcess {
         self.end_of(all.max_by_key(|it| (it.is_open(), it.closed_ms))?)
     }
 
+    /// Returns the time at which a revoked credential closed its last connection, unless it has
+    /// authenticated again since. The process usually keeps running.
+    pub(crate) fn revoked_ms(&self) -> Option<u64> {
+        let revoked = self.channels.iter().filter(|it| it.is_revoked);
+        let revoked_ms = revoked.filter_map(|it| it.closed_ms).max()?;
+        let mut later = self.channels.iter().filter(|it| it.opened_ms >= revoked_ms);
+        later.all(|it| it.identity.user.is_empty()).then_some(revoked_ms)
+    }
+
     fn end_of(&self, channel: &ReportedChannel) -> Option<ClientEnd> {
         let registrants = self.channels.iter().filter(|it| it.services().next().is_some());
         let last =
@@ -123,6 +132,7 @@ impl ClientProcess {
             (last.and_then(|it| it.deregistered_ms), last.is_some_and(|it| it.is_moved));
         let (kind, time_ms) = match (deregistered, channel.closed_ms) {
             (Some(at), Some(closed)) if at <= closed => (EndKind::Deregistered, at),
+            (_, Some(closed)) if channel.is_revoked => (EndKind::Revoked, closed),
             (_, Some(closed)) if channel.is_moved => (EndKind::Moved, closed),
             (_, Some(closed)) if channel.is_replaced => (EndKind::Replaced, closed),
             (Some(at), _) => (EndKind::Deregistered, at),

@@ -160,9 +160,16 @@ pub(crate) struct ClientChannel {
     /// The last activity on a connection that timed out.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) active_ms: Option<u64>,
-    /// Whether Quorate closed it, or told the client to leave.
+    /// Whether Quorate closed it for any reason, or told the client to leave. Rollout gates do not
+    /// take such an end for a crash. Release 0.5 reads only this field.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_moved: bool,
+    /// Whether that reason was a revoked or expired credential.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_revoked: bool,
+    /// Identifies its password or API token. Release 0.5 does not report it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) credential: Option<u64>,
     /// Whether it listened with an MD5 before it read any config.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_resumed: bool,

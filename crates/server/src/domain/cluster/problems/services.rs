@@ -111,9 +111,10 @@ fn service_problem(
     let loss = format!("{lost} of {} instances failed and were not replaced", lost + instances);
     let (state, next_step) = match (instances, cause) {
         _ if lost > 0 => (&*loss, "Check the application's log, and replace the instances."),
-        (0, Some(ChangeCause::PermissionRevoked)) => {
-            ("No instance is left", "Restore the permission of the application's user.")
-        }
+        (0, Some(ChangeCause::PermissionRevoked)) => (
+            "No instance is left",
+            "Give the application a valid credential, or restore its user's permission.",
+        ),
         (0, Some(_)) => ("No instance is left", RESTART),
         (0, None) => ("No instance is registered", RESTART),
         _ if zero_weight > 0 => {

@@ -48,7 +48,7 @@ fn record_sender(
 ) {
     let NamingRequest { app, client, parts, .. } = request;
     let sender = client_address::identity(&parts.headers, client.peer, &client.caller);
-    app.timeline.registrants.record(key, address, cause, Some(sender));
+    app.timeline.registrants.record(key, address, cause, Some((sender, &client.caller)));
 }
 
 pub(super) async fn register(request: &NamingRequest) -> Result<Response, ApiError> {

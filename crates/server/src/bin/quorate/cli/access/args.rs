@@ -26,7 +26,13 @@ const fn get(kind: AccessListing, name: String) -> AccessAction {
 }
 
 fn change(body: AccessChange, success: String, not_found: String) -> AccessAction {
-    AccessAction::Change(Box::new(AccessChangeRequest { body, password: None, success, not_found }))
+    AccessAction::Change(Box::new(AccessChangeRequest {
+        body,
+        password: None,
+        is_confirmed: false,
+        success,
+        not_found,
+    }))
 }
 
 #[derive(Debug, Clone, Subcommand)]
@@ -100,16 +106,20 @@ pub(in crate::cli) enum UserCommand {
     Password {
         /// User name
         user: String,
-        /// Time for which the previous password stays valid [default: 0s]
+        /// Time for which the previous password stays valid; omit it for a leaked password [default: 0s]
         #[arg(long, value_name = "DURATION", value_parser = duration)]
         overlap: Option<Duration>,
         #[command(flatten)]
         password: PasswordFlags,
+        #[command(flatten)]
+        confirmation: ConfirmationFlag,
     },
     /// Block a user from logging in and from using its tokens
     Disable {
         /// User name
         user: String,
+        #[command(flatten)]
+        confirmation: ConfirmationFlag,
     },
     /// Enable a disabled user
     Enable {
@@ -121,6 +131,8 @@ pub(in crate::cli) enum UserCommand {
     Remove {
         /// User name
         user: String,
+        #[command(flatten)]
+        confirmation: ConfirmationFlag,
     },
     /// Assign a role to a user; same as `role bind`
     GrantRole {
@@ -136,6 +148,14 @@ pub(in crate::cli) enum UserCommand {
         /// Role name
         role: String,
     },
+}
+
+/// The flag of the commands that revoke a user's credentials.
+#[derive(Debug, Clone, Copy, Args)]
+pub(in crate::cli) struct ConfirmationFlag {
+    /// Skip the confirmation prompt, which appears if the user has connected clients
+    #[arg(short, long)]
+    yes: bool,
 }
 
 /// The flags that select the source of a new password.
@@ -165,10 +185,17 @@ impl From<PasswordFlags> for Password {
 
 impl From<UserCommand> for AccessAction {
     fn from(command: UserCommand) -> Self {
+        let is_confirmed = match &command {
+            UserCommand::Password { confirmation, .. }
+            | UserCommand::Disable { confirmation, .. }
+            | UserCommand::Remove { confirmation, .. } => confirmation.yes,
+            _ => false,
+        };
         let request = |verb: &str, user: &str, body, password: Option<PasswordFlags>| {
             Self::Change(Box::new(AccessChangeRequest {
                 body,
                 password: password.map(Into::into),
+                is_confirmed,
                 success: format!("{verb} user {user:?}"),
                 not_found: not_found("user", user),
             }))
@@ -181,7 +208,7 @@ impl From<UserCommand> for AccessAction {
                     AccessChange::AddUser { name: user.clone(), password: None, is_admin: admin };
                 request("created", &user, body, Some(password))
             }
-            UserCommand::Password { user, overlap, password } => {
+            UserCommand::Password { user, overlap, password, .. } => {
                 let overlap_seconds = overlap.unwrap_or_default().as_secs();
                 let body = AccessChange::SetPassword {
                     name: user.clone(),
@@ -190,7 +217,7 @@ impl From<UserCommand> for AccessAction {
                 };
                 request("changed the password of", &user, body, Some(password))
             }
-            UserCommand::Disable { user } => {
+            UserCommand::Disable { user, .. } => {
                 let body = AccessChange::SetDisabled { name: user.clone(), is_disabled: true };
                 request("disabled", &user, body, None)
             }
@@ -198,7 +225,7 @@ impl From<UserCommand> for AccessAction {
                 let body = AccessChange::SetDisabled { name: user.clone(), is_disabled: false };
                 request("enabled", &user, body, None)
             }
-            UserCommand::Remove { user } => {
+            UserCommand::Remove { user, .. } => {
                 request("deleted", &user, AccessChange::RemoveUser { name: user.clone() }, None)
             }
             UserCommand::GrantRole { user, role } => RoleCommand::Bind { role, user }.into(),

@@ -154,7 +154,9 @@ impl ConfigRoster {
         }
         let reports = input.config.clients.iter().filter(|it| it.connection.is_some());
         for report in reports.filter(|it| {
-            it.has_listened && it.end.is_none_or(|end| end.time_ms >= input.previous_ms)
+            let is_explained =
+                |end: ClientEnd| end.time_ms >= input.previous_ms || end.kind == EndKind::Revoked;
+            it.has_listened && it.end.is_none_or(is_explained)
         }) {
             let Some(runs) = roster.addresses.get_mut(&report.identity.address) else { continue };
             runs.sort_by_key(|it| it.client.application == report.application);
@@ -185,6 +187,11 @@ impl ConfigRoster {
     fn add(&mut self, report: &ConfigClient, input: RosterInput<'_>) {
         let (sample, md5) = (input.sample, input.config.md5);
         let runs = self.addresses.entry(report.identity.address.clone()).or_default();
+        // An operator has cut the client off. That says nothing about the change, and the client
+        // cannot be expected back.
+        if report.end_kind() == Some(EndKind::Revoked) {
+            return runs.retain(|it| it.client.connection != report.connection);
+        }
         let known = runs.iter_mut().filter(|it| it.is_run_of(report));
         let known =
             known.max_by_key(|it| (it.client.application == report.application, !it.is_stopped));

@@ -129,7 +129,7 @@ where
         Err(rejection) => return PollStep::Respond(rejection),
     };
     let keys = poll_form.keys.iter().filter(|it| client.caller.can(&it.key, Action::Read));
-    app.client_activity.record_poll(identity, keys);
+    app.client_activity.record_poll(identity, &client.caller, keys);
     let line = ip.map(|ip| {
         let number = |number| u32::try_from(number).unwrap_or(u32::MAX);
         let (keys, length) = (number(poll_form.count), number(poll_form.length));

@@ -41,3 +41,16 @@ helm_command() {
   fi
   echo "$prefix/bin/helm"
 }
+
+# Prints the directory that contains kube-apiserver, etcd and kubectl, or an error.
+control_plane_directory() {
+  local prefix=$tools/control-plane
+  if [ ! -e "$prefix/installed" ]; then
+    command -v micromamba >/dev/null || { echo 'no micromamba to install kube-apiserver and etcd'; return 1; }
+    rm -rf "$prefix"
+    timeout 600 micromamba create -y -q -p "$prefix" -c conda-forge kubernetes-server=1.34 kubernetes-client=1.34 etcd \
+      >"$tools/control-plane.log" 2>&1 || { echo "kube-apiserver: $(tail -n 1 "$tools/control-plane.log")"; return 1; }
+    touch "$prefix/installed"
+  fi
+  echo "$prefix/bin"
+}

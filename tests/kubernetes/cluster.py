@@ -43,6 +43,18 @@ def issue_certificate(directory: Path, names: str) -> None:
     )
 
 
+def kubeconfig_for(cluster: dict[str, str], token: str) -> dict[str, object]:
+    """Returns a kubeconfig with one context."""
+    return {
+        "apiVersion": "v1",
+        "kind": "Config",
+        "clusters": [{"name": "test", "cluster": cluster}],
+        "users": [{"name": "test", "user": {"token": token}}],
+        "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+        "current-context": "test",
+    }
+
+
 class Cluster:
     """Starts the components and points kubectl and Helm at them."""
 
@@ -97,15 +109,7 @@ class Cluster:
         ca, key = self._pki / "ca.crt", self._pki / "tls.key"
         token = secrets.token_hex(16)
         server = {"server": f"https://{NODE_ADDRESS}:6443", "certificate-authority": str(ca)}
-        kubeconfig = {
-            "apiVersion": "v1",
-            "kind": "Config",
-            "clusters": [{"name": "test", "cluster": server}],
-            "users": [{"name": "test", "user": {"token": token}}],
-            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
-            "current-context": "test",
-        }
-        self.write("kubeconfig", kubeconfig).chmod(0o600)
+        self.write("kubeconfig", kubeconfig_for(server, token)).chmod(0o600)
         os.environ["KUBECONFIG"] = str(self._kubeconfig)
         self.spawn("etcd", "--data-dir=/run/etcd")
         self.spawn(

@@ -6,12 +6,13 @@ metadata:
   labels:
     {{- include "quorate.labels" . | nindent 4 }}
 type: Opaque
-stringData:
-  cluster-secret: {{ .Values.clusterSecret.value | quote }}
+# With stringData, the API server would keep a key after its value is cleared.
+data:
+  cluster-secret: {{ .Values.clusterSecret.value | b64enc | quote }}
   {{- with .Values.clusterSecret.other }}
-  other-cluster-secret: {{ . | quote }}
+  other-cluster-secret: {{ . | b64enc | quote }}
   {{- end }}
   {{- with .Values.clusterSecret.firstPassword }}
-  first-password: {{ . | quote }}
+  first-password: {{ . | b64enc | quote }}
   {{- end }}
 {{- end }}

@@ -5,6 +5,7 @@ chart-0.4.0.tgz is the released chart, so that these tests need no Git history:
     git archive --format=tar.gz --prefix=quorate/ be1b0552:deploy/kubernetes/chart
 """
 
+import base64
 import json
 import os
 import shutil
@@ -74,6 +75,16 @@ def without_intended_changes(resources: dict[str, Any]) -> dict[str, Any]:
     return resources
 
 
+def with_secret_fixes(resources: dict[str, Any]) -> dict[str, Any]:
+    """Applies the intended changes to a rendering of 0.4.0 that has its own Secret and no rotation in progress."""
+    if secret := resources.get("Secret/quorate-cluster"):
+        secret["data"] = {key: base64.b64encode(it.encode()).decode() for key, it in secret.pop("stringData").items()}
+        volumes = resources["StatefulSet/quorate"]["spec"]["template"]["spec"]["volumes"]
+        [optional] = [it["secret"] for it in volumes if it["name"] == "optional-secrets"]
+        optional["items"].remove({"key": "other-cluster-secret", "path": "other-cluster-secret"})
+    return resources
+
+
 def documented_values() -> dict[str, Any]:
     """Returns all examples of the manual's section on managed clusters as one set of values."""
     page = (HERE.parents[1] / "docs/deployment/kubernetes.md").read_text()
@@ -95,7 +106,7 @@ class Rendering(unittest.TestCase):
         reused = shutil.copytree(CHART, self.scratch / "reused")
         (reused / "values.yaml").write_text(helm("show", "values", RELEASED))
         for values in EXISTING_VALUES:
-            expected = without_intended_changes(render(values, RELEASED))
+            expected = with_secret_fixes(without_intended_changes(render(values, RELEASED)))
             for chart in (CHART, reused):
                 with self.subTest(chart=chart.name, values=values):
                     self.assertEqual(without_intended_changes(render(values, chart)), expected)

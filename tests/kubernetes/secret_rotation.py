@@ -179,7 +179,9 @@ class Rotation(unittest.TestCase):
     def test_rotation_continues_after_upgrade_from_released_chart(self) -> None:
         install(RELEASED)
         shell(ADD, RELEASED)
+        before = pod_template()["spec"]["volumes"]
         upgrade()
+        self.assertEqual(pod_template()["spec"]["volumes"], before)
         self.assertEqual(accepted_secrets(), {OLD, NEW})
         shell(SWAP)
         shell(FINISH)

@@ -9,7 +9,7 @@ mod team;
 mod undo;
 mod verdicts;
 pub(crate) mod watch;
-mod webhooks;
+pub(crate) mod webhooks;
 
 use serde_json::{Value, json};
 

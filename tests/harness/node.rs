@@ -224,6 +224,12 @@ impl Node {
         }
     }
 
+    /// Omits a flag and its value from future starts.
+    pub(crate) fn remove_flag(&mut self, flag: &str) {
+        let at = self.flags.iter().position(|existing| existing == flag).expect("the flag is set");
+        self.flags.drain(at..at + 2);
+    }
+
     /// Uses another binary for future starts.
     pub(crate) fn set_binary(&mut self, path: &str) {
         self.binary = PathBuf::from(path);

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use super::fixture::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path};
+use super::fixture::{AuthCluster, PASSWORD, SECRET, admin_command, admin_ok, config_path};
 use crate::harness::{Cluster, Options, READY_TIMEOUT, wait_until};
 use crate::raft::cluster_secret::secret_file;
 
@@ -51,6 +51,25 @@ async fn node_warns_while_secret_is_rotated() {
             .with("--other-cluster-secret-file", secret_file(&home, other));
         let log = Cluster::start_standalone(&options).await.nodes()[0].log();
         assert_eq!(log.contains("wait for token_ttl"), expected, "{log}");
+    }
+}
+
+#[tokio::test]
+async fn login_token_is_rejected_once_old_cluster_secret_is_removed() {
+    let mut auth_cluster = AuthCluster::start(1).await;
+    let home = tempfile::tempdir().unwrap();
+    let old = home.path().join("old");
+    std::fs::write(&old, SECRET).unwrap();
+    let new = secret_file(&home, "new");
+    for (other, expected) in [(old.to_str().unwrap(), 200), (new.as_str(), 403)] {
+        let node = auth_cluster.cluster.node(0);
+        node.stop().await;
+        node.set_flag("--cluster-secret-file", &new);
+        node.set_flag("--other-cluster-secret-file", other);
+        node.start();
+        auth_cluster.cluster.wait_ready().await;
+        let (status, text) = auth_cluster.request_as("dev", "GET", &config_path("dev", "a")).await;
+        assert_eq!(status, expected, "{text}");
     }
 }
 

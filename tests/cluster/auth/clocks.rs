@@ -8,8 +8,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::console_session::Tab;
 use super::fixture::{AuthCluster, PASSWORD, admin_ok, config_path, log_in};
 use super::oidc_tokens::{MockIssuer, Signer, with_claim};
+use crate::events::webhooks::is_signed_with;
 use crate::harness::{
-    Client, Cluster, Options, READY_TIMEOUT, RaftState, Role, quorate, wait_until, wait_until_eq,
+    Client, Cluster, Options, READY_TIMEOUT, RaftState, Role, WebhookReceiver, quorate, wait_until,
+    wait_until_eq,
 };
 
 const HOUR: i64 = 3600;
@@ -159,6 +161,44 @@ async fn date_jump_of_whole_cluster_ends_logins_but_not_api_tokens() {
     set_clock(&dir, 0, 8 * HOUR);
     assert_status(&auth, &all[1..], 403).await;
     assert_status(&auth, &all[..1], 200).await;
+}
+
+#[tokio::test]
+#[ignore = "faults: injects wrong clocks"]
+async fn previous_signing_key_is_rejected_after_two_token_lifetimes() {
+    let (mut auth, dir) = with_shim(1).await;
+    // This token lasts for the default 5 hours, so only the end of its key can invalidate it.
+    let old = [Credential::Token(auth.token("dev").to_owned())];
+    auth.cluster.node(0).stop().await;
+    auth.cluster.node(0).set_flag("--token-ttl", "1h");
+    auth.cluster.node(0).start();
+    auth.cluster.wait_ready().await;
+    admin_ok(&auth.cluster, &["auth", "rotate-keys"]).await;
+    set_clock(&dir, 0, 3 * HOUR / 2);
+    assert_status(&auth, &old, 200).await;
+    set_clock(&dir, 0, 5 * HOUR / 2);
+    assert_status(&auth, &old, 403).await;
+    assert_status(&auth, &logins(auth.cluster.client(0)).await, 200).await;
+}
+
+#[tokio::test]
+#[ignore = "faults: injects wrong clocks"]
+async fn previous_webhook_secret_is_unused_after_24_hours() {
+    let (auth, dir) = with_shim(1).await;
+    let receiver = WebhookReceiver::start().await;
+    let printed_secret = async |args: &[&str]| {
+        let output = admin_ok(&auth.cluster, args).await;
+        output.split_whitespace().last().unwrap().to_owned()
+    };
+    let old = printed_secret(&["webhook", "create", "hook", "--url", &receiver.url()]).await;
+    let new = printed_secret(&["webhook", "rotate", "hook"]).await;
+    for (hours, is_old_used) in [(23, true), (25, false)] {
+        set_clock(&dir, 0, hours * HOUR);
+        admin_ok(&auth.cluster, &["webhook", "test", "hook"]).await;
+        let request = receiver.requests().pop().unwrap();
+        assert!(is_signed_with(&request, &new), "after {hours} hours");
+        assert_eq!(is_signed_with(&request, &old), is_old_used, "after {hours} hours");
+    }
 }
 
 async fn assert_stay_expired(auth: &mut AuthCluster, credentials: &[Credential], ttl: Duration) {

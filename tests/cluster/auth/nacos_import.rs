@@ -370,3 +370,24 @@ async fn nacos_tokens_are_valid_for_existing_users() {
     admin_ok(&guarded.cluster, &["user", "disable", "dev"]).await;
     assert_eq!(read(&token, &path).await.0, 403);
 }
+
+#[tokio::test]
+async fn nacos_tokens_are_rejected_after_token_key_file_is_removed() {
+    let home = tempfile::tempdir().unwrap();
+    let file = home.path().join("key");
+    // This key is not valid Base64, so its bytes are used verbatim.
+    let key = "the-key-of-a-Nacos-cluster-".repeat(3);
+    std::fs::write(&file, &key).unwrap();
+    let options = Options::default().with("--token-key-file", file.to_str().unwrap());
+    let mut guarded = AuthCluster::start_with(1, options).await;
+    let token = sign_token(key.as_bytes(), &json!({"sub": "dev", "exp": 4_102_444_800_u64}));
+    let path = format!("{}&accessToken={token}", config_path("dev", "a"));
+    assert_eq!(guarded.cluster.client(0).get_path(&path).await.unwrap().status, 200);
+    guarded.cluster.node(0).stop().await;
+    guarded.cluster.node(0).remove_flag("--token-key-file");
+    guarded.cluster.node(0).start();
+    guarded.cluster.wait_ready().await;
+    assert_eq!(guarded.cluster.client(0).get_path(&path).await.unwrap().status, 403);
+    // Quorate's own tokens stay valid.
+    assert_eq!(guarded.request_as("dev", "GET", &config_path("dev", "a")).await.0, 200);
+}

@@ -1,4 +1,4 @@
-//! The addresses from which a node accepts its operator key.
+//! The addresses from which a node accepts its operator key, and the key's lifetime.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -23,5 +23,23 @@ async fn operator_key_is_accepted_from_listen_address() {
         let path = "/nacos/v3/auth/user/list?pageNo=1&pageSize=1";
         let response = client.with_source_ip(source).get_with(path, &headers).await.unwrap();
         assert_eq!(response.status, status, "{source} {headers:?}");
+    }
+}
+
+#[tokio::test]
+async fn operator_key_is_replaced_at_restart() {
+    let mut fixture = AuthCluster::start(1).await;
+    let file = fixture.cluster.nodes()[0].data_dir().join("operator.key");
+    let old = std::fs::read_to_string(&file).unwrap();
+    fixture.cluster.node(0).stop().await;
+    fixture.cluster.node(0).start();
+    fixture.cluster.wait_ready().await;
+    let new = std::fs::read_to_string(&file).unwrap();
+    for (key, status) in [(old, 403), (new, 200)] {
+        let bearer = format!("Bearer {}", key.trim());
+        let headers = [("Authorization", bearer.as_str())];
+        let path = "/nacos/v3/auth/user/list?pageNo=1&pageSize=1";
+        let response = fixture.cluster.client(0).get_with(path, &headers).await.unwrap();
+        assert_eq!(response.status, status, "{response:?}");
     }
 }

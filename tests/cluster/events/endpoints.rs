@@ -40,6 +40,9 @@ async fn endpoint_sends_hidden_headers_and_keeps_token_behind_masked_url() {
     assert_eq!(request.headers["x-api-key"], "private-key");
     operator.assert_hidden(&["private-token", "private-tenant", "private-key"]).await;
 
+    set("token=***", " --header X-Api-Key:next-key").await.expect_success();
+    assert_eq!(send().await.headers["x-api-key"], "next-key");
+
     set("token=***", "").await.expect_success();
     assert_eq!(operator.get("endpoints/hook").await["headerNames"], json!([]));
     assert!(!send().await.headers.contains_key("x-api-key"));

@@ -16,7 +16,7 @@ use crate::harness::{
 use crate::raft::cluster_secret::secret_file;
 use crate::storage::backup::{backup, restore};
 
-fn is_signed_with(request: &ReceivedEvent, secret: &str) -> bool {
+pub(crate) fn is_signed_with(request: &ReceivedEvent, secret: &str) -> bool {
     let key = STANDARD.decode(secret.strip_prefix("whsec_").unwrap()).unwrap();
     let ReceivedEvent { headers, body, .. } = request;
     let message = format!("{}.{}.{body}", headers["webhook-id"], headers["webhook-timestamp"]);

@@ -25,7 +25,7 @@ use tonic::transport::Endpoint;
 
 use crate::auth::fixture::UNAUTHENTICATED;
 use crate::harness::{
-    Cluster, GrpcClient, Key, Options, READY_TIMEOUT, quorate, wait_until, within,
+    Cluster, GrpcClient, Key, Options, READY_TIMEOUT, quorate, wait_until, wait_until_eq, within,
 };
 
 pub(super) fn fixture(name: &str) -> PathBuf {
@@ -237,6 +237,44 @@ async fn certificate_is_reloaded_unless_invalid() {
     save("other");
     wait_until("the new certificate", READY_TIMEOUT, async || new.connect(http).await.ok()).await;
     assert!(old.connect(http).await.is_err());
+}
+
+#[tokio::test]
+#[ignore = "faults: waits for certificate reloads"]
+async fn replaced_client_ca_is_rejected_for_new_connections() {
+    let home = tempfile::tempdir().unwrap();
+    let file = home.path().join("ca.pem");
+    let trust = |names: &[&str]| {
+        let read = |name: &&str| std::fs::read_to_string(fixture(name)).unwrap();
+        let next = home.path().join("next");
+        std::fs::write(&next, names.iter().map(read).collect::<String>()).unwrap();
+        std::fs::rename(&next, &file).unwrap();
+    };
+    trust(&["ca.pem"]);
+    let options =
+        with_certificate().with("--tls", "required").with("--tls-client-ca-file", text(&file));
+    let cluster = Cluster::start_standalone(&options).await;
+    let is_accepted = async |certificate: &str| {
+        let client = TlsClient::new("ca.pem", Some(certificate), "http/1.1");
+        match client.connect(cluster.client(0).address()).await {
+            Ok(stream) => http_get(stream, HEALTH).await.is_ok_and(|it| it.contains(" 200 ")),
+            Err(_) => false,
+        }
+    };
+    let old_client = TlsClient::new("ca.pem", Some("client"), "h2");
+    let to = GrpcTlsConnector(old_client, cluster.nodes()[0].grpc());
+    let channel = Endpoint::from_static("http://localhost").connect_with_connector(to).await;
+    let mut connected = GrpcClient::set_up_on_channel(channel.unwrap()).await.unwrap();
+
+    // The certificate `node` is from another CA, and is also valid for clients.
+    trust(&["node-ca.pem"]);
+    wait_until_eq(true, async || is_accepted("node").await).await;
+    assert!(!is_accepted("client").await);
+    assert!(connected.publish(&Key::new("open"), "x").await.unwrap().is_success());
+
+    trust(&["ca.pem", "node-ca.pem"]);
+    wait_until_eq(true, async || is_accepted("client").await).await;
+    assert!(is_accepted("node").await);
 }
 
 /// Opens more idle connections than the limit on concurrent handshakes.

@@ -154,4 +154,15 @@ async fn secret_rotation_works_under_load() {
     for node in cluster.nodes() {
         assert!(!node.log().contains("cluster secret mismatch"), "{}", node.log());
     }
+
+    // The old secret no longer admits a node.
+    cluster.node(0).stop().await;
+    cluster.node(0).set_flag("--cluster-secret-file", &old);
+    cluster.node(0).set_flag("--other-cluster-secret-file", &old);
+    cluster.node(0).start();
+    wait_until("the rejection of the old secret", READY_TIMEOUT, async || {
+        cluster.nodes()[0].log().contains("cluster secret mismatch").then_some(())
+    })
+    .await;
+    assert!(!cluster.client(0).is_ready().await);
 }

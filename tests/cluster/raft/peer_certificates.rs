@@ -1,5 +1,5 @@
-//! Peer certificates: migration from the cluster secret, renewal, and rejection of other
-//! certificates.
+//! Peer certificates: migration from the cluster secret, renewal, replacement of the CA, and
+//! rejection of other certificates.
 
 use std::io::{Error, Result};
 use std::net::SocketAddr;
@@ -30,6 +30,7 @@ fn certificate(name: &str) -> CertificateDer<'static> {
 async fn connect_peer(to: SocketAddr, client_certificate: &str) -> Result<CertificateDer<'static>> {
     let mut roots = RootCertStore::empty();
     roots.add(certificate("node-ca")).unwrap();
+    roots.add(certificate("next-node-ca")).unwrap();
     let key = PrivateKeyDer::from_pem_file(fixture(&format!("{client_certificate}.key"))).unwrap();
     let mut config = ClientConfig::builder_with_provider(default_provider().into())
         .with_safe_default_protocol_versions()
@@ -109,4 +110,58 @@ async fn cluster_migrates_from_secret_to_certificates_under_load() {
             node.log().contains("issuer_ca_file: certificate \"CN=Quorate tests\" has expired")
         );
     }
+}
+
+/// Replaces a file with the concatenation of fixtures.
+fn install(file: &Path, fixtures: &[&str]) {
+    let read = |name: &&str| std::fs::read_to_string(fixture(name)).unwrap();
+    let next = file.with_extension("next");
+    std::fs::write(&next, fixtures.iter().map(read).collect::<String>()).unwrap();
+    std::fs::rename(&next, file).unwrap();
+}
+
+/// Follows "Replace a CA" in docs/security/tls.md.
+#[tokio::test]
+#[ignore = "faults: waits for certificate reloads"]
+async fn peer_ca_is_replaced_under_load() {
+    let home = tempfile::tempdir().unwrap();
+    let own = home.path().join("own.pem");
+    let ca = home.path().join("ca.pem");
+    install(&own, &["node.key", "node.pem"]);
+    install(&ca, &["node-ca.pem"]);
+    let options = Options::default()
+        .with("--cluster-secret-file", secret_file(&home, "secret"))
+        .with("--peer-certificate-file", own.to_str().unwrap())
+        .with("--peer-ca-file", ca.to_str().unwrap())
+        .with("--peer-tls", "required");
+    let mut cluster = Cluster::start_with(3, &options).await;
+    let writers = Writers::start(&cluster.clients(), 2);
+    let peers: Vec<_> = (0..3).map(|at| cluster.nodes()[at].peer_address()).collect();
+    // Waits until every node presents `expected` to a peer, or with `None` rejects it.
+    let wait_for_peers = async |peer_certificate: &str, expected: Option<&str>| {
+        let expected = expected.map(certificate);
+        for &to in &peers {
+            wait_until("a certificate reload", READY_TIMEOUT, async || {
+                (connect_peer(to, peer_certificate).await.ok() == expected).then_some(())
+            })
+            .await;
+        }
+    };
+
+    install(&ca, &["node-ca.pem", "next-node-ca.pem"]);
+    wait_for_peers("next-node", Some("node")).await;
+    install(&own, &["next-node.key", "next-node.pem"]);
+    wait_for_peers("node", Some("next-node")).await;
+    install(&ca, &["next-node-ca.pem"]);
+    wait_for_peers("node", None).await;
+    for at in 0..3 {
+        cluster.node(at).stop().await;
+        cluster.node(at).start();
+        cluster.wait_ready().await;
+        writers.progress(20, READY_TIMEOUT).await;
+    }
+    wait_for_peers("next-node", Some("next-node")).await;
+    let history = writers.stop().await;
+    cluster.wait_converged().await;
+    history.check(cluster.client(0)).await;
 }

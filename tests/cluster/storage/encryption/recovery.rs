@@ -2,27 +2,43 @@
 
 use std::fs;
 
-use super::fixtures::{KeyFiles, MARKER, files_with_marker, rotate};
-use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, wait_until, wait_until_eq};
+use super::fixtures::{KeyFiles, MARKER, files_with_marker, key_line, rotate};
+use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, quorate, wait_until, wait_until_eq};
 use crate::storage::recover::recover;
-use crate::storage::scheduled_backup::wait_for_backup;
+use crate::storage::scheduled_backup::{text, wait_for_backup};
 
 #[tokio::test]
 async fn first_backup_is_encrypted_and_rotation_takes_another() {
     let root = tempfile::tempdir().unwrap();
     let url = format!("file://{}", root.path().display());
     let mut cluster = Cluster::prepare(3, &Options::default().with("--backup-url", url)).await;
-    let _keys = KeyFiles::assign(&mut cluster, &[1, 2]);
+    let keys = KeyFiles::assign(&mut cluster, &[1, 2]);
     cluster.start_all();
     cluster.wait_ready().await;
     let key_id = async || wait_for_backup(cluster.client(0), 0).await["keyId"].to_string();
     assert_eq!(key_id().await, "\"k1\"");
+    let old_backup = wait_for_backup(cluster.client(0), 0).await;
     rotate(&cluster, "k2").await.expect_success();
     wait_until_eq("\"k2\"".to_owned(), key_id).await;
+    let new_backup = wait_for_backup(cluster.client(0), 0).await;
     let directory = fs::read_dir(root.path()).unwrap().next().unwrap().unwrap().path();
     for entry in fs::read_dir(directory).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
         assert!(name.contains("-k"), "{name} is not encrypted");
+    }
+
+    // Each key opens only the backups that were taken while it was active.
+    let key_file = keys.dir().join("one-key");
+    let flags = ["--encryption-key-file", key_file.to_str().unwrap()];
+    for (number, readable, unreadable) in
+        [(1, &old_backup, &new_backup), (2, &new_backup, &old_backup)]
+    {
+        fs::write(&key_file, key_line(number)).unwrap();
+        let verify =
+            async |url: &str| quorate(&[&["backup", "verify", url], &flags[..]].concat()).await;
+        verify(text(readable, "url")).await.expect_success();
+        let error = verify(text(unreadable, "url")).await.expect_failure();
+        assert!(error.contains("is missing"), "{error}");
     }
 }
 

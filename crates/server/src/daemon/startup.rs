@@ -389,7 +389,8 @@ fn auth_settings(settings: &Settings, node: &Node, metrics: &Metrics) -> auth::A
             token_ttl = ?settings.token_ttl,
             "cluster secret rotation in progress; after every node has the new secret as cluster_secret_file, wait \
              for token_ttl before you remove other_cluster_secret_file. Removing it earlier revokes login tokens, \
-             and Java clients older than 2.5 get 403 until their next scheduled login"
+             and Go clients, Python clients and Java clients older than 2.5 get 403 until their next \
+             scheduled login"
         );
     }
     if settings.token_key.is_some() {

@@ -49,23 +49,23 @@ pub(super) struct LoginAttempt<'a> {
 }
 
 /// A hash with a random key. It keeps passwords out of memory, also those typed as a user name.
-type Fingerprint = u64;
+type KeyedHash = u64;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct Source {
+struct GuessSource {
     network: IpAddr,
-    folded_name: Fingerprint,
+    folded_name: KeyedHash,
 }
 
 /// An exact user name and its valid passwords.
 #[derive(Clone, Copy)]
 struct AccountVersion {
-    name: Fingerprint,
-    hashes: Fingerprint,
+    name: KeyedHash,
+    hashes: KeyedHash,
 }
 
 struct Guess {
-    password: Fingerprint,
+    password: KeyedHash,
     account: AccountVersion,
     first_tried: Instant,
     /// Whether a check has rejected the password.
@@ -85,7 +85,7 @@ impl Guess {
     }
 }
 
-/// The passwords that count against one [`Source`].
+/// The passwords that count against one [`GuessSource`].
 #[derive(Default)]
 struct Guesses {
     list: Vec<Guess>,
@@ -95,9 +95,9 @@ struct Guesses {
 
 #[derive(Default)]
 struct GuessTable {
-    sources: HashMap<Source, Guesses>,
+    sources: HashMap<GuessSource, Guesses>,
     /// The folded names that have a local password or have logged in.
-    accounts: HashSet<Fingerprint>,
+    accounts: HashSet<KeyedHash>,
 }
 
 impl GuessTable {
@@ -118,7 +118,7 @@ impl GuessTable {
         }
     }
 
-    fn add_account(&mut self, folded_name: Fingerprint) {
+    fn add_account(&mut self, folded_name: KeyedHash) {
         if self.accounts.len() >= MAX_TRACKED {
             self.accounts.clear();
         }
@@ -139,9 +139,9 @@ impl LoginLimit {
         Self { hasher: RandomState::new(), table: Mutex::default(), blocks }
     }
 
-    fn source(&self, attempt: LoginAttempt<'_>) -> Source {
+    fn source(&self, attempt: LoginAttempt<'_>) -> GuessSource {
         let folded_name = self.hasher.hash_one(folded_name(attempt.name));
-        Source { network: network(attempt.from), folded_name }
+        GuessSource { network: network(attempt.from), folded_name }
     }
 
     fn account(&self, attempt: LoginAttempt<'_>) -> AccountVersion {
@@ -206,9 +206,9 @@ impl LoginLimit {
 #[must_use]
 pub(super) struct Admitted<'a> {
     limit: &'a LoginLimit,
-    source: Source,
+    source: GuessSource,
     from: IpAddr,
-    password: Fingerprint,
+    password: KeyedHash,
 }
 
 impl Admitted<'_> {

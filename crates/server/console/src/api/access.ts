@@ -37,6 +37,23 @@ export type AccessChangeResult = Schemas["AccessChanged"];
 export const changeAccess = async (json: AccessChange): Promise<AccessChangeResult> =>
   (await requestJson("POST", PATH, { json })) as AccessChangeResult;
 
+export interface ClientCounts {
+  clients: number;
+  instances: number;
+}
+
+/** The connected clients of a user, and the instances that they have registered. */
+interface ClientsOfUser {
+  all: ClientCounts;
+  /** Omits the clients that use a separate API token. */
+  withPassword: ClientCounts;
+  /** Whether a node did not respond. */
+  isPartial: boolean;
+}
+
+export const countClientsOfUser = async (user: string, signal: AbortSignal): Promise<ClientsOfUser> =>
+  (await requestJson("GET", `${PATH}/clients`, { params: { user }, signal })) as ClientsOfUser;
+
 /** The denied requests of one client for one resource and action. */
 export type Denial = Schemas["Denials"]["refusals"][number];
 

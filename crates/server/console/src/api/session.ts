@@ -6,6 +6,7 @@ import { BASE, PREFIX } from "../base_path.ts";
 import { isFromContextRoot } from "../bookmarks.ts";
 import { hasCallback } from "../oidc_callback.ts";
 import { endSession, hideSession, sessionCounts, stage, startSession, user } from "../session.ts";
+import { changeAccess } from "./access.ts";
 import { getSession, requestData, requestJson, SESSION_PATH, type SessionInfo } from "./client.ts";
 
 const PROBE_TIMEOUT_MS = 2000;
@@ -69,9 +70,13 @@ export async function logIn(username: string, password: string): Promise<void> {
   completeLogin(await requestJson("POST", SESSION_PATH, { json: { username, password }, isAnonymous: true }));
 }
 
-/** Changes the password and logs in again, because the change ends existing sessions. */
-export async function changePassword(username: string, newPassword: string): Promise<void> {
-  await requestData("PUT", "/v3/auth/user", { params: { username, newPassword } });
+/**
+ * Changes the user's own password and logs in again, because existing sessions end with the old password.
+ * Only an administrator may set an overlap.
+ */
+export async function changePassword(username: string, newPassword: string, overlapSeconds: number): Promise<void> {
+  if (overlapSeconds === 0) await requestData("PUT", "/v3/auth/user", { params: { username, newPassword } });
+  else await changeAccess({ setPassword: { name: username, password: newPassword, overlapSeconds } });
   await logIn(username, newPassword);
 }
 

@@ -104,6 +104,8 @@ export interface FormDialogProps {
   isWide?: boolean;
   isDangerous?: boolean;
   isReady?: boolean;
+  /** Runs before `onDone`. If it returns false, `onDone` does not run and the dialog stays open. */
+  confirm?: (() => Promise<boolean>) | undefined;
   /** Runs on submit. The dialog closes on success and shows the error on failure. */
   onDone: () => Promise<void>;
   onClose: () => void;
@@ -115,11 +117,16 @@ export function FormDialog(props: FormDialogProps): JSX.Element {
   const { title, action, isWide = false, isDangerous = false, isReady = true, onDone, onClose, children } = props;
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState("");
+  const run = async (): Promise<void> => {
+    if (props.confirm !== undefined && !(await props.confirm())) return setBusy(false);
+    await onDone();
+    onClose();
+  };
   const submit = (event: Event) => {
     event.preventDefault();
     setBusy(true);
     setError("");
-    onDone().then(onClose, (cause: unknown) => {
+    run().catch((cause: unknown) => {
       setError(errorMessage(cause));
       setBusy(false);
     });

@@ -46,10 +46,6 @@ export const ACCESS = {
 
   resetPassword: ["Reset password", "重置密码"],
   resetPasswordTitle: ["Reset password of {name}", "重置 {name} 的密码"],
-  resetPasswordDetail: [
-    "The current password and all logins of this user stop working immediately.",
-    "该用户的当前密码和所有登录会话将立即失效。",
-  ],
   passwordReset: ["Reset the password of {name}.", "已重置 {name} 的密码。"],
   generatePassword: ["Generate a password (recommended for applications)", "自动生成密码（推荐用于应用）"],
   generatedPasswordTitle: ["Password of {name}", "{name} 的密码"],
@@ -60,6 +56,48 @@ export const ACCESS = {
     "This password is easy to guess. Avoid the username, common words, repetition and digits alone.",
     "该密码容易被猜到。请避免使用用户名、常见单词、重复字符或纯数字。",
   ],
+
+  overlapLegend: ["Old password (choose one)", "旧密码（请选择一项）"],
+  overlapKeep: ["Routine change: keep it valid for an overlap", "例行更换：在过渡期内保持有效"],
+  overlapKeepDetail: [
+    "Applications stay connected. Give them the new password before the overlap ends. Until then, anyone who has the old password can still log in.",
+    "应用保持连接，请在过渡期结束前为其更新密码。在此之前，任何持有旧密码的人仍可登录。",
+  ],
+  overlapNone: ["Leaked password: revoke it now", "密码泄露：立即吊销"],
+  overlapNoneDetail: [
+    "No overlap. The old password and its logins stop working immediately, and applications that use it are disconnected.",
+    "没有过渡期。旧密码及其登录会话立即失效，使用旧密码的应用将被断开。",
+  ],
+  overlapPeriod: ["Overlap", "过渡期"],
+  overlapPeriod_hour: ["1 hour", "1 小时"],
+  overlapPeriod_day: ["24 hours (recommended)", "24 小时（推荐）"],
+  overlapPeriod_week: ["7 days", "7 天"],
+  overlapEnds: ["{message} The old password stays valid until {time}.", "{message}旧密码在 {time} 之前仍然有效。"],
+
+  revocationTitle: ["Disconnect the clients of {name}?", "断开 {name} 的客户端？"],
+  revocationClients: ["Connected clients", "已连接的客户端"],
+  revocationInstances: ["Registered instances", "已注册的实例"],
+  revocationAtLeast: ["At least {n}", "至少 {n}"],
+  revocationCountUnknown: ["Unknown", "未知"],
+  revocationPartial: [
+    "The counts are incomplete, because a node did not respond. More clients may be affected.",
+    "有节点未响应，统计不完整。实际受影响的客户端可能更多。",
+  ],
+  revocationUnavailable: [
+    "The counts are unavailable. Applications may still use this user's credentials.",
+    "无法获取统计数据。可能仍有应用在使用该用户的凭据。",
+  ],
+  revocationEffect: [
+    "The clients are disconnected immediately and their instances are removed, which can take services down.",
+    "客户端将被立即断开，其注册的实例将被移除，可能导致服务不可用。",
+  ],
+  revocationUseOverlap: [
+    "If the password has not leaked, cancel and choose an overlap.",
+    "如果密码没有泄露，请取消并选择过渡期。",
+  ],
+  revocationAction_password: ["Disconnect and change password", "断开并修改密码"],
+  revocationAction_disable: ["Disconnect and disable user", "断开并禁用用户"],
+  revocationAction_delete: ["Disconnect and delete user", "断开并删除用户"],
 
   roles: ["Roles", "角色"],
   roleName: ["Role", "角色"],

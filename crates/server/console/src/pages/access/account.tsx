@@ -15,8 +15,11 @@ import { isDark, switchTheme } from "../../preferences.ts";
 import { stage, user } from "../../session.ts";
 import { language, t, setLanguage } from "../../i18n.ts";
 import { passwordError } from "../../password_policy.ts";
+import { me } from "../../permissions.ts";
 import { confirmLeaving } from "../../unsaved_edits.ts";
+import { type Overlap, OverlapFields, overlapSeconds, withOverlapEnd } from "./overlap.tsx";
 import { MyPermissions } from "./permissions.tsx";
+import { useRevocationCheck } from "./revocation.tsx";
 
 export function DisplaySettings(): JSX.Element {
   const other = language.value === "zh" ? "en" : "zh";
@@ -36,32 +39,47 @@ function Password({ onClose }: { onClose: () => void }): JSX.Element {
   const [first, setFirst] = useState("");
   const [confirmation, setConfirmation] = useState("");
   const differ = confirmation !== "" && first !== confirmation;
+  // Only an administrator may set an overlap and count clients.
+  const isAdmin = me.value?.isAdmin === true;
+  const [overlap, setOverlap] = useState<Overlap | undefined>(undefined);
+  const { confirm, questionDialog } = useRevocationCheck("password", user.value);
   const change = async () => {
-    await changePassword(user.value, first);
-    showToast(t("passwordChanged"));
+    await changePassword(user.value, first, overlapSeconds(overlap ?? "none"));
+    showToast(withOverlapEnd(t("passwordChanged"), overlap ?? "none"));
   };
   const error = passwordError(first, user.value);
-  const isReady = error === undefined && first === confirmation;
+  const isReady = error === undefined && first === confirmation && (!isAdmin || overlap !== undefined);
   return (
-    <FormDialog title={t("changePassword")} action={t("save")} isReady={isReady} onDone={change} onClose={onClose}>
-      <Field
-        label={t("newPassword")}
-        type="password"
-        value={first}
-        onInput={setFirst}
-        autocomplete="new-password"
-        error={first === "" ? undefined : error}
-        isFirst
-      />
-      <Field
-        label={t("repeatPassword")}
-        type="password"
-        value={confirmation}
-        onInput={setConfirmation}
-        autocomplete="new-password"
-        error={differ ? t("passwordsDiffer") : undefined}
-      />
-    </FormDialog>
+    <>
+      <FormDialog
+        title={t("changePassword")}
+        action={t("save")}
+        isReady={isReady}
+        confirm={overlap === "none" ? confirm : undefined}
+        onDone={change}
+        onClose={onClose}
+      >
+        <Field
+          label={t("newPassword")}
+          type="password"
+          value={first}
+          onInput={setFirst}
+          autocomplete="new-password"
+          error={first === "" ? undefined : error}
+          isFirst
+        />
+        <Field
+          label={t("repeatPassword")}
+          type="password"
+          value={confirmation}
+          onInput={setConfirmation}
+          autocomplete="new-password"
+          error={differ ? t("passwordsDiffer") : undefined}
+        />
+        {isAdmin && <OverlapFields overlap={overlap} onChange={setOverlap} />}
+      </FormDialog>
+      {questionDialog}
+    </>
   );
 }
 

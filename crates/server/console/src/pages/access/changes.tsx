@@ -4,7 +4,7 @@ import type { ComponentChildren, JSX } from "preact";
 
 import { type Access, type AccessChange, changeAccess } from "../../api/access.ts";
 import { translateAccessWarning } from "../../api/diagnostics.ts";
-import { FormDialog } from "../../components/dialog.tsx";
+import { FormDialog, type FormDialogProps } from "../../components/dialog.tsx";
 import { showToast, showWarning } from "../../components/toast.tsx";
 import { t } from "../../i18n.ts";
 
@@ -43,6 +43,7 @@ interface ConfirmChangeProps extends Omit<AccessDialogProps, "access"> {
   change: AccessChange;
   /** Shown after the change succeeds. */
   message: string;
+  confirm?: FormDialogProps["confirm"];
   children: ComponentChildren;
 }
 

@@ -1,4 +1,4 @@
-// Dialogs that create a user, reset a password and assign roles.
+// Dialogs that create, disable and delete a user, reset a password and assign roles.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
@@ -12,7 +12,9 @@ import { showToast } from "../../components/toast.tsx";
 import { t } from "../../i18n.ts";
 import { MIN_PASSWORD_LENGTH, passwordError } from "../../password_policy.ts";
 import { user as currentUser } from "../../session.ts";
-import { type AccessDialogProps, applyChanges, nameError } from "./changes.tsx";
+import { type AccessDialogProps, applyChanges, ConfirmChange, nameError } from "./changes.tsx";
+import { type Overlap, OverlapFields, overlapSeconds, withOverlapEnd } from "./overlap.tsx";
+import { useRevocationCheck } from "./revocation.tsx";
 import { useSecretFlow } from "./secret.tsx";
 
 /** Returns the roles that can be assigned. Built-in roles apply to requests instead of users. */
@@ -90,29 +92,74 @@ export function ResetPasswordDialog({
 }: AccessDialogProps & { user: User }): JSX.Element {
   const [password, setPassword] = useState<NewPassword>("");
   const { secretDialog, showSecret, closeForm } = useSecretFlow(onClose);
+  const [overlap, setOverlap] = useState<Overlap | undefined>(undefined);
+  const { confirm, questionDialog } = useRevocationCheck("password", name);
   const reset = async () => {
-    const { secret } = await changeAccess({ setPassword: { name, password } });
-    // The change ends the user's sessions, including this one.
+    if (overlap === undefined) return;
+    const { secret } = await changeAccess({ setPassword: { name, password, overlapSeconds: overlapSeconds(overlap) } });
+    // The user's sessions, including this one, end with the old password.
     if (name === currentUser.value && password !== null) await logIn(name, password);
     if (secret !== null)
       showSecret({ title: t("generatedPasswordTitle", { name }), usage: t("secretUsage", { name }), secret });
-    showToast(t("passwordReset", { name }));
+    showToast(withOverlapEnd(t("passwordReset", { name }), overlap));
     onChange();
   };
   return (
     secretDialog ?? (
-      <FormDialog
-        title={t("resetPasswordTitle", { name })}
-        action={t("resetPassword")}
-        isDangerous
-        isReady={isAcceptable(password, name)}
-        onDone={reset}
-        onClose={closeForm}
-      >
-        <p>{t("resetPasswordDetail")}</p>
-        <PasswordFields username={name} password={password} onChange={setPassword} />
-      </FormDialog>
+      <>
+        <FormDialog
+          title={t("resetPasswordTitle", { name })}
+          action={t("resetPassword")}
+          isDangerous
+          isReady={isAcceptable(password, name) && overlap !== undefined}
+          confirm={overlap === "none" ? confirm : undefined}
+          onDone={reset}
+          onClose={closeForm}
+        >
+          <PasswordFields username={name} password={password} onChange={setPassword} />
+          <OverlapFields overlap={overlap} onChange={setOverlap} />
+        </FormDialog>
+        {questionDialog}
+      </>
     )
+  );
+}
+
+export function DisableUserDialog({ user: { name }, ...props }: AccessDialogProps & { user: User }): JSX.Element {
+  const { confirm, questionDialog } = useRevocationCheck("disable", name);
+  return (
+    <>
+      <ConfirmChange
+        title={t("disableUserTitle", { name })}
+        action={t("disableUserAction")}
+        change={{ setDisabled: { name, isDisabled: true } }}
+        message={t("userDisabledNotice", { name })}
+        confirm={confirm}
+        {...props}
+      >
+        <p>{t("disableUserDetail")}</p>
+      </ConfirmChange>
+      {questionDialog}
+    </>
+  );
+}
+
+export function DeleteUserDialog({ user: { name }, ...props }: AccessDialogProps & { user: User }): JSX.Element {
+  const { confirm, questionDialog } = useRevocationCheck("delete", name);
+  return (
+    <>
+      <ConfirmChange
+        title={t("deleteUserTitle", { name })}
+        action={t("deleteUser")}
+        change={{ removeUser: { name } }}
+        message={t("userDeleted", { name })}
+        confirm={confirm}
+        {...props}
+      >
+        <p>{t("deleteUserDetail")}</p>
+      </ConfirmChange>
+      {questionDialog}
+    </>
   );
 }
 

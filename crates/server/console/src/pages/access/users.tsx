@@ -12,9 +12,9 @@ import { writeAction } from "../../components/write_controls.tsx";
 import { formatNumber, t } from "../../i18n.ts";
 import { href } from "../../router.ts";
 import { user as currentUser } from "../../session.ts";
-import { type AccessDialogProps, type AccessProps, applyChanges, ConfirmChange } from "./changes.tsx";
+import { type AccessDialogProps, type AccessProps, applyChanges } from "./changes.tsx";
 import { RoleTags, UserPermissions } from "./permissions.tsx";
-import { EditRolesDialog, ResetPasswordDialog } from "./user_dialogs.tsx";
+import { DeleteUserDialog, DisableUserDialog, EditRolesDialog, ResetPasswordDialog } from "./user_dialogs.tsx";
 
 interface OpenDialog {
   kind: "permissions" | "roles" | "password" | "disable" | "delete";
@@ -22,7 +22,6 @@ interface OpenDialog {
 }
 
 function UserDialog({ kind, user, ...props }: OpenDialog & AccessDialogProps): JSX.Element {
-  const { name } = user;
   switch (kind) {
     case "permissions":
       return <UserPermissions user={user} roles={props.access.roles} onClose={props.onClose} />;
@@ -31,29 +30,9 @@ function UserDialog({ kind, user, ...props }: OpenDialog & AccessDialogProps): J
     case "password":
       return <ResetPasswordDialog user={user} {...props} />;
     case "disable":
-      return (
-        <ConfirmChange
-          title={t("disableUserTitle", { name })}
-          action={t("disableUserAction")}
-          change={{ setDisabled: { name, isDisabled: true } }}
-          message={t("userDisabledNotice", { name })}
-          {...props}
-        >
-          <p>{t("disableUserDetail")}</p>
-        </ConfirmChange>
-      );
+      return <DisableUserDialog user={user} {...props} />;
     case "delete":
-      return (
-        <ConfirmChange
-          title={t("deleteUserTitle", { name })}
-          action={t("deleteUser")}
-          change={{ removeUser: { name } }}
-          message={t("userDeleted", { name })}
-          {...props}
-        >
-          <p>{t("deleteUserDetail")}</p>
-        </ConfirmChange>
-      );
+      return <DeleteUserDialog user={user} {...props} />;
   }
 }
 

@@ -12,6 +12,10 @@ export type Application = NonNullable<ClientList["applications"]>[number];
 export type ClientQuery = Sent<QueryOf<"/quorate/v1/clients">>;
 export type ClientList = Schemas["ClientPage"];
 
+/** Returns whether a finding or the end of a process results from a revoked or expired credential. */
+export const isRevocation = (event: Finding | Client["end"]): boolean =>
+  event !== undefined && "cause" in event && event.cause === "permission_revoked";
+
 export const findClients = (params: ClientQuery, signal: AbortSignal): Promise<ClientList> =>
   requestJson("GET", "/quorate/v1/clients", { params, signal });
 

@@ -61,6 +61,12 @@ export const CLIENTS = {
   ],
   findingUnknownUser: ["Login failed: unknown user.", "登录失败：用户不存在。"],
   findingLoginFailed: ["Login failed for user {user}.", "用户 {user} 登录失败。"],
+  findingRevoked: ["The credential of user {user} was revoked or has expired.", "用户 {user} 的凭据已被吊销或已过期。"],
+  findingRevokedUnknownUser: ["The client's credential was revoked or has expired.", "客户端的凭据已被吊销或已过期。"],
+  findingRenewCredential: [
+    "Give the application the user's current password or token, or enable the user again.",
+    "请为应用配置该用户当前的密码或令牌，或重新启用该用户。",
+  ],
   findingNeverConnected: [
     "Logged in but never connected: gRPC port {port} may be blocked.",
     "已登录但从未建立连接：gRPC 端口 {port} 可能不通。",
@@ -132,6 +138,7 @@ export const CLIENTS = {
   clientEnd_replaced: ["Reconnected", "已重连"],
   clientEnd_moved: ["Moved by Quorate", "已由 Quorate 迁移"],
   clientEnd_unknown: ["Ended for an unknown reason", "已结束，原因未知"],
+  clientRevoked: ["Credential revoked", "凭据已吊销"],
   itemStatus_missing: ["Does not exist", "不存在"],
   itemBehind: [
     "Holds revision {revision}, current {current}",

@@ -44,7 +44,10 @@ export const PROBLEMS = {
     "Check the application's log and start it again. If the service is retired, delete it.",
     "检查应用日志并重新启动应用。如果服务已停用，请将其删除。",
   ],
-  problemRestorePermission: ["Restore the permission of the application's user.", "恢复应用所用账号的权限。"],
+  problemRestoreAccess: [
+    "Give the application a valid credential, or restore its user's permission.",
+    "为应用配置有效的凭据，或恢复其用户的权限。",
+  ],
   problemRepairInstance: ["Repair or enable an instance.", "修复或上线实例。"],
   problemOneClient: ["Client {names}", "客户端 {names}"],
   problemClients: ["{n} clients, including {names}", "{n} 个客户端，包括 {names}"],

@@ -43,7 +43,7 @@ export const SERVICE_EVENTS = {
   instanceCause_connection_closed: ["Connection closed", "连接已断开"],
   instanceCause_heartbeat_expired: ["Heartbeat expired", "心跳超时"],
   instanceCause_heartbeat_resumed: ["Heartbeat resumed", "心跳恢复"],
-  instanceCause_permission_revoked: ["Permission revoked", "权限被撤销"],
+  instanceCause_permission_revoked: ["Credential or permission revoked", "凭据或权限被撤销"],
   instanceCause_node_lost: ["Owner node lost", "所属节点失联"],
   instanceCause_health_check: ["Health check", "健康检查"],
   instanceCause_operator: ["Operator change", "运维操作"],

@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 
-import type { Client } from "../../api/clients.ts";
+import type { Client, ClientItem } from "../../api/clients.ts";
 import { type Change, listHistory } from "../../api/history.ts";
 import { AddressLink } from "../../components/application.tsx";
 import { Status } from "../../components/badge.tsx";
@@ -21,6 +21,10 @@ import { fullName } from "./findings.ts";
 const MAX_ROWS = 8;
 
 const newestFirst = (a: { time: number }, b: { time: number }): number => b.time - a.time;
+
+/** Returns whether a config is known to exist or to have existed. A denied client can still hold a revision. */
+const hasHistory = ({ isDeleted, revision, status }: ClientItem): boolean =>
+  isDeleted === true || revision !== undefined || !["absent", "missing", "denied"].includes(status);
 
 function ChangeCells({ change }: { change: Change }): JSX.Element {
   const revision = t("serviceEventRevision", { revision: String(change.revision) });
@@ -46,7 +50,7 @@ export function ActivityCard({ clients }: { clients: Client[] }): JSX.Element {
   // Each config costs a request, and the newest changes belong to those that are deleted or have the highest revisions.
   const configs = clients
     .flatMap((it) => it.items ?? [])
-    .filter((it) => it.kind === "config" && (it.isDeleted || !["absent", "missing", "denied"].includes(it.status)))
+    .filter((it) => it.kind === "config" && hasHistory(it))
     .toSorted((a, b) => (b.currentRevision ?? Number.MAX_VALUE) - (a.currentRevision ?? Number.MAX_VALUE));
   const keys = [...new Map(configs.map((it) => [fullName(it), it])).values()]
     .slice(0, MAX_ROWS)

@@ -3,7 +3,7 @@
 import { Fragment, type JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import type { Client, ClientList } from "../../api/clients.ts";
+import { type Client, type ClientList, isRevocation } from "../../api/clients.ts";
 import { AddressLink, ApplicationLink, nameOrigin, protocolName } from "../../components/application.tsx";
 import { Status } from "../../components/badge.tsx";
 import { NamespaceLabels } from "../../components/namespace.tsx";
@@ -25,9 +25,10 @@ const MAX_CLIENTS = 10_000;
 
 function ProcessStatus({ end, isConnected, lastSeenMs }: Client): JSX.Element {
   if (end) {
+    const isRevoked = isRevocation(end);
     return (
-      <Status tone={end.kind === "connectionLost" ? "bad" : "neutral"}>
-        {t(`clientEnd_${end.kind}`)} · {formatRelativeTime(end.timeMs)}
+      <Status tone={isRevoked || end.kind === "connectionLost" ? "bad" : "neutral"}>
+        {t(isRevoked ? "clientRevoked" : `clientEnd_${end.kind}`)} · {formatRelativeTime(end.timeMs)}
       </Status>
     );
   }

@@ -1,6 +1,6 @@
 // The translated cause and next step of a client's problem.
 
-import type { Finding, ItemName, Suggestion } from "../../api/clients.ts";
+import { type Finding, isRevocation, type ItemName, type Suggestion } from "../../api/clients.ts";
 import { displayName } from "../../display_name.ts";
 import { formatDateTime, t } from "../../i18n.ts";
 
@@ -15,6 +15,8 @@ export function suggestionText({ difference, item: { namespace, group, name } }:
 export function findingCause(finding: Finding): string {
   switch (finding.kind) {
     case "loginFailed":
+      if (isRevocation(finding) && finding.user === "") return t("findingRevokedUnknownUser");
+      if (isRevocation(finding)) return t("findingRevoked", { user: displayName(finding.user) });
       return finding.user === "" ? t("findingUnknownUser") : t("findingLoginFailed", finding);
     case "neverConnected":
       return t("findingNeverConnected", { port: String(finding.port) });
@@ -48,6 +50,7 @@ export function findingCause(finding: Finding): string {
 }
 
 export function findingNextStep(finding: Finding): string {
+  if (isRevocation(finding)) return t("findingRenewCredential");
   if (finding.kind === "denied" && finding.user === "") return t("findingStep_loginFailed");
   if (finding.kind === "missing" && finding.suggestion === null)
     return t(finding.item.kind === "config" ? "findingPublishConfig" : "findingStartProvider");

@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 
-import type { Client, ClientItem, Finding } from "../../api/clients.ts";
+import { type Client, type ClientItem, type Finding, isRevocation } from "../../api/clients.ts";
 import { AddressLink } from "../../components/application.tsx";
 import { Status, type Tone } from "../../components/badge.tsx";
 import { NamespaceLabel } from "../../components/namespace.tsx";
@@ -28,7 +28,7 @@ function sectionOf({ kind, relation, isRoutine, status }: ClientItem): (typeof S
 export function FindingText({ finding }: { finding: Finding }): JSX.Element {
   return (
     <div>
-      <Status tone={finding.kind === "down" ? "bad" : "warn"}>{findingCause(finding)}</Status>
+      <Status tone={finding.kind === "down" || isRevocation(finding) ? "bad" : "warn"}>{findingCause(finding)}</Status>
       <p class="cell-note">
         {findingNextStep(finding)}{" "}
         {finding.kind === "missing" && finding.suggestion && (
@@ -49,23 +49,32 @@ export function FindingText({ finding }: { finding: Finding }): JSX.Element {
 const isBehind = ({ revision, currentRevision }: ClientItem): boolean =>
   revision !== undefined && currentRevision !== undefined && revision !== currentRevision;
 
+/** Returns whether the client lost the item with its credential. Another of its processes may still be connected. */
+const isRevoked = ({ client, status }: Use): boolean =>
+  isRevocation(client.end) || (status === "denied" && client.findings.some(isRevocation));
+
+function relationText(use: Use): string {
+  if (isRevoked(use)) return t("clientRevoked");
+  if (use.client.end) return t("itemEnded");
+  return t(use.kind === "config" && use.relation === "reads" ? "notListening" : `itemUse_${use.relation}`);
+}
+
 /** Describes what a client holds and how it uses the item. */
 function factsOf(use: Use): string {
-  const { kind, relation, status, revision, currentRevision, grayRelease, isDeleted, isRoutine, finding } = use;
+  const { status, revision, currentRevision, grayRelease, isDeleted, isRoutine, finding } = use;
   const revisions = { revision: String(revision), current: String(currentRevision) };
   const facts = [
     status !== "ok" && !finding && t(isDeleted ? "operation_deleted" : `itemStatus_${status}`),
     revision !== undefined && t(isBehind(use) ? "itemBehind" : "serviceEventRevision", revisions),
     grayRelease && t("itemGray", { name: grayRelease }),
     isRoutine && t("itemRoutine"),
-    t(
-      use.client.end ? "itemEnded" : kind === "config" && relation === "reads" ? "notListening" : `itemUse_${relation}`,
-    ),
+    relationText(use),
   ];
   return facts.filter(Boolean).join(" · ");
 }
 
 function toneOf(use: Use): Tone {
+  if (isRevoked(use)) return "bad";
   if (use.client.end || isBehind(use) || use.status !== "ok") return "neutral";
   return use.grayRelease ? "info" : "good";
 }

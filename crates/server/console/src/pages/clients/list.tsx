@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import type { Application, ClientList, ClientQuery, Finding } from "../../api/clients.ts";
+import { type Application, type Client, type ClientList, type ClientQuery, isRevocation } from "../../api/clients.ts";
 import { Alert } from "../../components/alert.tsx";
 import { ApplicationLink } from "../../components/application.tsx";
 import { Status } from "../../components/badge.tsx";
@@ -22,8 +22,13 @@ const COLUMNS = ["application", "namespace", "navClients", "clientSdk", "state"]
 
 const isQuiet = ({ withProblems, crashes }: Application): boolean => withProblems + crashes === 0;
 
-function Row({ application, finding }: { application: Application; finding: Finding | undefined }): JSX.Element {
+function Row({ application, members }: { application: Application; members: Client[] }): JSX.Element {
   const { name, nameSource, namespaces, clients, connected, withProblems, crashes, sdks } = application;
+  const findings = members.flatMap((it) => it.findings);
+  const revocation = findings.find(isRevocation);
+  const finding = revocation ?? findings[0];
+  // The finding expires after a few minutes, but the application is locked out until a client connects again.
+  const isRevoked = revocation !== undefined || (connected === 0 && members.some((it) => isRevocation(it.end)));
   return (
     <tr>
       <td>
@@ -36,9 +41,12 @@ function Row({ application, finding }: { application: Application; finding: Find
       <td class="muted">{sdks.filter(Boolean).join(", ") || undefined}</td>
       <td class="grow">
         <span class="inline">
-          {withProblems > 0 && <Status tone="warn">{t("clientsWithProblems", { n: withProblems })}</Status>}
+          {isRevoked && <Status tone="bad">{t("clientRevoked")}</Status>}
+          {withProblems > 0 && (
+            <Status tone={isRevoked ? "bad" : "warn"}>{t("clientsWithProblems", { n: withProblems })}</Status>
+          )}
           {crashes > 0 && <Status tone="bad">{t("clientCrashes", { n: crashes })}</Status>}
-          {isQuiet(application) && (
+          {isQuiet(application) && !isRevoked && (
             <Status tone={connected > 0 ? "good" : "neutral"}>{t("clientsConnected", { n: connected })}</Status>
           )}
         </span>
@@ -54,7 +62,7 @@ function Applications({ filter }: { filter: ClientQuery }): JSX.Element {
     if (total === 0) return <EmptyState icon="search" title={t("noClients")} text={t("noClientsText")} />;
     if (applications === undefined) return <Alert tone="warn">{t("applicationsUnsupported")}</Alert>;
     const sorted = applications.toSorted((a, b) => Number(isQuiet(a)) - Number(isQuiet(b)));
-    const firstFinding = (name: string) => clients.find((it) => it.application === name)?.findings[0];
+    const byApplication = Map.groupBy(clients, (it) => it.application);
     return (
       <>
         <div class="inline">
@@ -70,7 +78,7 @@ function Applications({ filter }: { filter: ClientQuery }): JSX.Element {
         </div>
         <Table class="clients" label={t("navClients")} columns={COLUMNS}>
           {sorted.slice(skip, skip + PAGE_SIZE).map((it) => (
-            <Row key={it.name} application={it} finding={firstFinding(it.name)} />
+            <Row key={it.name} application={it} members={byApplication.get(it.name) ?? []} />
           ))}
         </Table>
         <Pager skip={skip} total={applications.length} onChange={setSkip} />

@@ -42,7 +42,8 @@ export function DownAlert({ service: { instances, outage } }: { service: Service
     <Alert tone="bad">
       {t(instances === 0 ? "outageNoInstances" : "serviceDownDetail")}{" "}
       {outage && t("outageSince", { time: formatDateTime(outage.sinceMs) })}{" "}
-      {outage?.cause && t("outageCause", { cause: causeText(outage.cause) })}
+      {outage?.cause && t("outageCause", { cause: causeText(outage.cause) })}{" "}
+      {outage?.cause === "permission_revoked" && t("problemRestoreAccess")}
     </Alert>
   );
 }

@@ -47,7 +47,7 @@ function outageText({ instances, zeroWeight, cause }: Subject<"service">): [stat
   if (zeroWeight > 0) return ["problemZeroWeight", "problemRaiseWeight"];
   if (instances > 0) return ["problemNoHealthyInstance", "problemRepairInstance"];
   if (cause === null) return ["problemNeverRegistered", "findingStartProvider"];
-  return ["problemNoInstance", cause === "permission_revoked" ? "problemRestorePermission" : "problemStartApplication"];
+  return ["problemNoInstance", cause === "permission_revoked" ? "problemRestoreAccess" : "problemStartApplication"];
 }
 
 function serviceText(code: string, subject: Subject<"service">): ProblemText {

@@ -149,7 +149,13 @@ export function FormDialog(props: FormDialogProps): JSX.Element {
           <button type="button" class="button" onClick={onClose}>
             {t("cancel")}
           </button>
-          <button type="submit" class={isDangerous ? "button danger" : "button primary"} disabled={isBusy || !isReady}>
+          <button
+            type="submit"
+            class={isDangerous ? "button danger" : "button primary"}
+            disabled={isBusy || !isReady}
+            // The second click of a double click would accept a confirmation that the first one has opened.
+            onClick={(event) => event.detail > 1 && event.preventDefault()}
+          >
             {action}
           </button>
         </footer>

@@ -47,7 +47,7 @@ interface ClientsOfUser {
   all: ClientCounts;
   /** Omits the clients that use a separate API token. */
   withPassword: ClientCounts;
-  /** Whether a node did not respond. */
+  /** Whether the counts are lower bounds. */
   isPartial: boolean;
 }
 

@@ -80,8 +80,8 @@ export const ACCESS = {
   revocationAtLeast: ["At least {n}", "至少 {n}"],
   revocationCountUnknown: ["Unknown", "未知"],
   revocationPartial: [
-    "The counts are incomplete, because a node did not respond. More clients may be affected.",
-    "有节点未响应，统计不完整。实际受影响的客户端可能更多。",
+    "The counts are incomplete, usually because a node did not respond. More clients may be affected.",
+    "统计不完整，通常是因为有节点未响应。受影响的客户端可能更多。",
   ],
   revocationUnavailable: [
     "The counts are unavailable. Applications may still use this user's credentials.",

@@ -76,6 +76,7 @@ test("a user is created with a strong password, then disabled and deleted after 
   await selectAction(page, "developer", "Reset password");
   const reset = dialog(page, "Reset password of developer");
   await reset.getByLabel("Generate a password").check();
+  await reset.getByRole("radio", { name: "Leaked password" }).check();
   await submit(reset, "Reset password");
   const credentials = { username: "developer", password: await takeSecret(page, "Password of developer") };
   assert.equal(await readStatus(credentials), 200);

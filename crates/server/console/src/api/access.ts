@@ -37,19 +37,10 @@ export type AccessChangeResult = Schemas["AccessChanged"];
 export const changeAccess = async (json: AccessChange): Promise<AccessChangeResult> =>
   (await requestJson("POST", PATH, { json })) as AccessChangeResult;
 
-export interface ClientCounts {
-  clients: number;
-  instances: number;
-}
+export type ClientCounts = Schemas["ClientCounts"];
 
 /** The connected clients of a user, and the instances that they have registered. */
-interface ClientsOfUser {
-  all: ClientCounts;
-  /** Omits the clients that use a separate API token. */
-  withPassword: ClientCounts;
-  /** Whether the counts are lower bounds. */
-  isPartial: boolean;
-}
+type ClientsOfUser = Schemas["AffectedClients"];
 
 export const countClientsOfUser = async (user: string, signal: AbortSignal): Promise<ClientsOfUser> =>
   (await requestJson("GET", `${PATH}/clients`, { params: { user }, signal })) as ClientsOfUser;

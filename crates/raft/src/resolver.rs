@@ -16,12 +16,16 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 /// The resolver for the members of the cluster.
-pub static PEERS: Resolver = Resolver::new(system_lookup, 16, Duration::ZERO);
+pub static PEERS: Resolver = Resolver::new(system_lookup, 16, Duration::ZERO, REMOVAL_DELAY);
 /// The resolver for the servers that operators configure, such as LDAP, OIDC, S3 and webhooks.
-pub static SERVERS: Resolver = Resolver::new(system_lookup, 16, Duration::ZERO);
+pub static SERVERS: Resolver = Resolver::new(system_lookup, 16, Duration::ZERO, Duration::ZERO);
 /// The resolver for the host names that clients register. The system resolver reports no TTL.
-pub static INSTANCES: Resolver = Resolver::new(system_lookup, 32, Duration::from_secs(5));
+pub static INSTANCES: Resolver =
+    Resolver::new(system_lookup, 32, Duration::from_secs(5), REMOVAL_DELAY);
 
+/// Time for which a peer or an instance keeps its addresses after "no such host". glibc reports a
+/// silent name server that way if another source follows `dns` in `nsswitch.conf`, as on RHEL.
+const REMOVAL_DELAY: Duration = Duration::from_mins(10);
 /// Maximum number of host names in one resolver, including those with a pending lookup.
 const MAX_HOSTS: usize = 8192;
 /// Time from the start of a lookup after which callers use the last addresses instead of waiting.
@@ -37,6 +41,8 @@ pub struct Resolver {
     max_threads: usize,
     /// Time for which a result is used without a new lookup.
     cache_time: Duration,
+    /// Time for which the last addresses of a name that does not exist are still used.
+    removal_delay: Duration,
     state: Mutex<ResolverState>,
 }
 
@@ -51,8 +57,8 @@ struct ResolverState {
 struct HostEntry {
     /// The result of the last successful lookup, with port 0.
     addresses: Vec<SocketAddr>,
-    /// Whether a later lookup found that the name does not exist.
-    is_removed: bool,
+    /// The time from which the name counts as removed, if later lookups found that it does not exist.
+    removed_at: Option<Instant>,
     /// The error of the last lookup.
     error: Option<io::Error>,
     resolved_at: Option<Instant>,
@@ -66,9 +72,14 @@ pub struct Lookup<'a> {
 }
 
 impl Resolver {
-    const fn new(look_up: LookupFn, max_threads: usize, cache_time: Duration) -> Self {
+    const fn new(
+        look_up: LookupFn,
+        max_threads: usize,
+        cache_time: Duration,
+        removal_delay: Duration,
+    ) -> Self {
         let state = ResolverState { hosts: BTreeMap::new(), waiting: VecDeque::new(), threads: 0 };
-        Self { look_up, max_threads, cache_time, state: Mutex::new(state) }
+        Self { look_up, max_threads, cache_time, removal_delay, state: Mutex::new(state) }
     }
 
     /// Starts to look up a host name, unless its result is cached or pending, or it is an IP address.
@@ -109,7 +120,7 @@ impl Resolver {
             }
         }
         lookup.entry.send_modify(|entry| {
-            if entry.is_removed {
+            if entry.is_removed() {
                 entry.addresses.clear();
             }
         });
@@ -154,7 +165,7 @@ impl Resolver {
             {
                 tracing::warn!(?host, %error, "cannot resolve a host name");
             }
-            entry.send_modify(|entry| entry.record(result));
+            entry.send_modify(|entry| entry.record(result, self.removal_delay));
         }
     }
 }
@@ -173,15 +184,24 @@ impl ResolverState {
 }
 
 impl HostEntry {
-    fn record(&mut self, result: io::Result<Vec<SocketAddr>>) {
-        (self.resolved_at, self.pending_since) = (Some(Instant::now()), None);
+    fn record(&mut self, result: io::Result<Vec<SocketAddr>>, removal_delay: Duration) {
+        let now = Instant::now();
+        (self.resolved_at, self.pending_since) = (Some(now), None);
         match result {
-            Ok(found) => (self.addresses, self.is_removed, self.error) = (found, false, None),
+            Ok(found) => (self.addresses, self.removed_at, self.error) = (found, None, None),
             Err(error) => {
-                self.is_removed |= error.kind() == io::ErrorKind::NotFound;
+                if error.kind() == io::ErrorKind::NotFound {
+                    let delay =
+                        if self.addresses.is_empty() { Duration::ZERO } else { removal_delay };
+                    self.removed_at.get_or_insert(now + delay);
+                }
                 self.error = Some(error);
             }
         }
+    }
+
+    fn is_removed(&self) -> bool {
+        self.removed_at.is_some_and(|at| at <= Instant::now())
     }
 }
 
@@ -195,7 +215,7 @@ impl Lookup<'_> {
     pub async fn addresses(&self, port: u16, timeout: Duration) -> io::Result<Vec<SocketAddr>> {
         self.wait(timeout).await;
         let addresses = self.last_addresses(port);
-        if addresses.is_empty() || self.entry.borrow().is_removed {
+        if addresses.is_empty() || self.entry.borrow().is_removed() {
             return Err(self.error());
         }
         Ok(addresses)
@@ -219,7 +239,7 @@ impl Lookup<'_> {
     fn error(&self) -> io::Error {
         let entry = self.entry.borrow();
         let (kind, reason) = match &entry.error {
-            Some(error) if entry.is_removed || entry.pending_since.is_none() => {
+            Some(error) if entry.removed_at.is_some() || entry.pending_since.is_none() => {
                 (error.kind(), error.to_string())
             }
             Some(_) | None => (io::ErrorKind::TimedOut, "the DNS lookup timed out".to_owned()),
@@ -230,7 +250,7 @@ impl Lookup<'_> {
 
 fn uncached(result: io::Result<Vec<SocketAddr>>) -> watch::Sender<HostEntry> {
     let mut entry = HostEntry::default();
-    entry.record(result);
+    entry.record(result, Duration::ZERO);
     watch::Sender::new(entry)
 }
 

@@ -100,7 +100,7 @@ async fn leader_follows_peers_that_swap_addresses_before_dns_does() {
 
 #[tokio::test]
 #[ignore = "system: needs root to replace the name server"]
-async fn instance_keeps_address_until_its_name_is_removed() {
+async fn instance_keeps_address_while_name_server_fails() {
     let (dns, allowed) = (NameServer::start().await, Ipv4Addr::LOCALHOST);
     let server = free_addresses(1)[0];
     let options = Options::default()
@@ -132,7 +132,8 @@ async fn instance_keeps_address_until_its_name_is_removed() {
     };
     wait_until_eq(true, has_address).await;
     // Each outage lasts longer than the cache time.
-    for mode in [DnsMode::Error(ResponseCode::ServFail), DnsMode::Silent] {
+    let [failure, denial] = [ResponseCode::ServFail, ResponseCode::NXDomain].map(DnsMode::Error);
+    for mode in [failure, DnsMode::Silent, denial] {
         dns.set_mode(mode);
         let is_usable = async || has_address().await && is_healthy().await;
         assert_holds("a usable instance", Duration::from_secs(8), is_usable).await;
@@ -144,11 +145,11 @@ async fn instance_keeps_address_until_its_name_is_removed() {
     cluster.wait_ready().await;
     assert_holds("a healthy instance", Duration::from_secs(8), is_healthy).await;
     let node = &cluster.nodes()[0];
-    dns.set_mode(DnsMode::Healthy);
-    wait_until_eq(true, has_address).await;
     dns.set_mode(DnsMode::Error(ResponseCode::NXDomain));
     wait_until_eq(false, has_address).await;
     wait_until_eq(false, is_healthy).await;
+    dns.set_mode(DnsMode::Healthy);
+    wait_until_eq(true, has_address).await;
 
     // The address filter applies to the name's new address.
     let forbidden = std::net::TcpListener::bind((free_addresses(1)[0].ip(), port)).unwrap();

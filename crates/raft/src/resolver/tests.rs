@@ -37,7 +37,7 @@ fn fake_lookup(host: &str) -> io::Result<Vec<SocketAddr>> {
 }
 
 fn resolver(max_threads: usize, cache_time: Duration) -> &'static Resolver {
-    Box::leak(Box::new(Resolver::new(fake_lookup, max_threads, cache_time)))
+    Box::leak(Box::new(Resolver::new(fake_lookup, max_threads, cache_time, Duration::ZERO)))
 }
 
 /// Waits for the end of a lookup, which callers of `addresses` do only briefly.
@@ -117,4 +117,33 @@ async fn connect_uses_address_of_removed_name_until_it_fails() {
     assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
     // Another process may have the address by now.
     assert_eq!(resolver.connect(&address, LONG).await.unwrap_err().kind(), io::ErrorKind::NotFound);
+}
+
+#[tokio::test]
+async fn addresses_outlast_no_such_host_for_removal_delay() {
+    let resolver =
+        Box::leak(Box::new(Resolver::new(fake_lookup, 1, Duration::ZERO, REMOVAL_DELAY)));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!("denied:{}", listener.local_addr().unwrap().port());
+    for (response, expected) in [
+        (Response::NoSuchHost, Err(io::ErrorKind::NotFound)),
+        (Response::Address(2), Ok("127.0.0.2:80")),
+        (Response::NoSuchHost, Ok("127.0.0.2:80")),
+        (Response::Address(1), Ok("127.0.0.1:80")),
+        (Response::NoSuchHost, Ok("127.0.0.1:80")),
+    ] {
+        respond("denied", response);
+        assert_eq!(result(finished(resolver, "denied").await).await, expected.map(Into::into));
+    }
+    // A peer that restarts during the outage refuses connections for a while.
+    resolver.connect("denied:0", LONG).await.unwrap_err();
+    resolver.connect(&address, LONG).await.unwrap();
+
+    // Further lookups do not postpone the removal.
+    let lookup = finished(resolver, "denied").await;
+    let removed_at = lookup.entry.borrow().removed_at;
+    assert_eq!(finished(resolver, "denied").await.entry.borrow().removed_at, removed_at);
+    tokio::time::pause();
+    tokio::time::advance(REMOVAL_DELAY).await;
+    assert_eq!(result(lookup).await, Err(io::ErrorKind::NotFound));
 }

@@ -22,9 +22,9 @@ use crate::node::identity::sync_directory_of;
 /// Minimum interval between writes of the cache file. It is written only if the registry has
 /// changed.
 const MIN_SAVE_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause after a write lasts at least this many times as long as the write, so that saving a
-/// large registry takes at most about 1% of the time.
-const IDLE_FACTOR: u32 = 100;
+/// The pause after a write, for each MiB of the file. It bounds the CPU time that a large registry
+/// takes. Unlike the duration of the write, the size does not depend on a slow moment of the disk.
+const PAUSE_PER_MIB: Duration = Duration::from_millis(500);
 const FILE_NAME: &str = "instances.known";
 /// The start of the file's first line. That line ends with the MD5 of everything after it: the
 /// write time in milliseconds since 1970, and then the deltas. Each delta is preceded by the
@@ -38,32 +38,32 @@ impl InstanceSync {
     pub(crate) async fn save_periodically(self: Arc<Self>) {
         let mut saved_change = 0;
         loop {
-            let started = Instant::now();
-            let now = self.registry.change();
-            if now != saved_change && self.save().await {
-                saved_change = now;
+            let change = self.registry.change();
+            let bytes = if change == saved_change { None } else { self.save().await };
+            if bytes.is_some() {
+                saved_change = change;
             }
-            sleep(MIN_SAVE_INTERVAL.max(started.elapsed() * IDLE_FACTOR)).await;
+            sleep(pause_after(bytes.unwrap_or_default())).await;
         }
     }
 
-    /// Writes the cache file, and returns whether it did. Writes nothing before the initial sync,
+    /// Writes the cache file, and returns its size if it did. Writes nothing before the initial sync,
     /// which loads the previous file.
-    pub(crate) async fn save(&self) -> bool {
+    pub(crate) async fn save(&self) -> Option<u64> {
         if !*self.initial_sync.borrow() {
-            return false;
+            return None;
         }
         let registry = Arc::clone(&self.registry);
         let path = self.directory.join(FILE_NAME);
         let now_ms = self.clock.date().0;
         let save = move || write_cache(&path, &registry, now_ms);
         match self.tasks.host().run_blocking(save).await {
-            Ok(Ok(())) => true,
+            Ok(Ok(bytes)) => Some(bytes),
             Ok(Err(error)) => {
                 tracing::warn!(%error, "failed to write the ephemeral instance cache file");
-                false
+                None
             }
-            Err(_) => false,
+            Err(_) => None,
         }
     }
 
@@ -89,13 +89,18 @@ impl InstanceSync {
     }
 }
 
+/// Returns the time between a write of this size and the next.
+fn pause_after(bytes: u64) -> Duration {
+    MIN_SAVE_INTERVAL.max(PAUSE_PER_MIB * u32::try_from(bytes >> 20).unwrap_or(u32::MAX))
+}
+
 /// Returns the first line that belongs to the rest of a file.
 fn header(file: &File) -> io::Result<String> {
     Ok(format!("{HEADER_PREFIX} {}\n", Md5::compute_file(file, HEADER_BYTES as u64)?))
 }
 
-/// Writes the cache file one delta at a time, because the registry can be large.
-fn write_cache(path: &Path, registry: &Registry, now_ms: u64) -> io::Result<()> {
+/// Writes the cache file one delta at a time, because the registry can be large. Returns its size.
+fn write_cache(path: &Path, registry: &Registry, now_ms: u64) -> io::Result<u64> {
     let temp_path = path.with_extension("tmp");
     let mut file =
         File::options().create(true).read(true).write(true).truncate(true).open(&temp_path)?;
@@ -114,7 +119,8 @@ fn write_cache(path: &Path, registry: &Registry, now_ms: u64) -> io::Result<()> 
     file.write_all_at(header(&file)?.as_bytes(), 0)?;
     file.sync_all()?;
     fs::rename(temp_path, path)?;
-    sync_directory_of(path)
+    sync_directory_of(path)?;
+    Ok(file.metadata()?.len())
 }
 
 fn read_number(mut file: &File) -> io::Result<u64> {

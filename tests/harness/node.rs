@@ -296,6 +296,16 @@ impl Node {
         pages.and_then(|kib| kib.parse::<u64>().ok()).expect("its resident size") * 1024
     }
 
+    /// Returns the CPU time that the process has used, in steps of 10 ms.
+    pub(crate) fn cpu_time(&self) -> Duration {
+        let stat =
+            fs::read_to_string(format!("/proc/{}/stat", self.id())).expect("the process's state");
+        let (_, fields) = stat.rsplit_once(") ").expect("the fields after the name");
+        let user_and_system = fields.split(' ').skip(11).take(2);
+        let ticks = user_and_system.map(|it| it.parse::<u64>().expect("a number"));
+        Duration::from_millis(10 * ticks.sum::<u64>())
+    }
+
     /// Waits until the node knows a leader and has caught up.
     pub(crate) async fn wait_ready(&self) {
         wait_until("readiness", READY_TIMEOUT, async || {

@@ -13,6 +13,7 @@ mod ai_support;
 mod client_admin;
 mod config;
 mod connection;
+mod connection_index;
 mod connection_services;
 mod driver;
 mod failover;
@@ -56,6 +57,7 @@ use tokio_util::task::TaskTracker;
 
 use self::admission::{AcceptPacer, Admission, Connecting};
 use self::connection::{Connection, Setup, SetupResult};
+use self::connection_index::ConnectionIndex;
 use self::driver::ConnectionDriver;
 use self::failover::GrpcFailover;
 use self::fuzzy_watch::FuzzyPatterns;
@@ -94,6 +96,7 @@ pub(crate) struct GrpcState {
     is_stopping: AtomicBool,
     /// Number of registered connections per reported client IP.
     by_ip: Mutex<HashMap<String, usize>>,
+    index: Mutex<ConnectionIndex>,
     patterns: FuzzyPatterns,
     /// The clients that wait for locks.
     lock_waiters: LockWaitQueue,
@@ -156,7 +159,9 @@ impl GrpcState {
         }
         // Undo the increment for a repeated or rejected setup. A first setup keeps its slot until
         // the connection closes.
-        if set_up != SetupResult::First {
+        if set_up == SetupResult::First {
+            self.index.lock().insert(connection);
+        } else {
             self.release_ip_slot(&ip);
         }
         set_up != SetupResult::Rejected
@@ -211,6 +216,7 @@ impl Server {
             connections: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             by_ip: Mutex::default(),
+            index: Mutex::default(),
             patterns: FuzzyPatterns::default(),
             lock_waiters: LockWaitQueue::default(),
             disconnected: Mutex::default(),
@@ -341,6 +347,7 @@ impl Drop for ConnectionGuard {
         server.patterns.unregister(server, connection, None);
         if let Some(setup) = connection.setup() {
             server.release_ip_slot(&setup.client_ip);
+            server.index.lock().remove(connection);
         }
     }
 }

@@ -15,7 +15,8 @@ use crate::api::grpc::Server;
 use crate::api::http::native::cluster::describe;
 use crate::api::state::App;
 use crate::domain::access::audit;
-use crate::domain::applications::model::local::{self, ClientSources};
+use crate::domain::applications::model::local;
+use crate::domain::applications::model::sources::ClientSources;
 use crate::domain::applications::usage::attribution;
 use crate::domain::applications::usage::callers::local_callers;
 use crate::domain::applications::usage::readers::{local_last_uses, local_readers};
@@ -79,6 +80,7 @@ async fn report_clients(
     server: &Server,
     address_hash: Option<String>,
     scope: Option<ClientScope>,
+    is_indexed: bool,
 ) -> Result<serde_json::Result<Vec<u8>>, QueryFailure> {
     let (app, server) = (server.app(), server.clone());
     let is_list = matches!(scope, None | Some(ClientScope::All));
@@ -90,13 +92,18 @@ async fn report_clients(
             usage: &app.usage,
             activity: &app.client_activity,
             registrants: &app.timeline.registrants,
-            connections: &|select| server.connection_facts(select),
+            connections: &server,
             down_since: &|key| outages::find(&app.naming, key).map(|it| it.since_ms),
             is_deleted: &|key| {
                 app.timeline.last_change(key).is_some_and(|it| it.kind == ServiceEventKind::Deleted)
             },
         };
-        serde_json::to_vec(&local::report(sources, scope.as_ref(), address_hash.as_deref()))
+        serde_json::to_vec(&match &scope {
+            Some(ClientScope::At(addresses)) if is_indexed => {
+                local::indexed_report(sources, addresses)
+            }
+            scope => local::report(sources, scope.as_ref(), address_hash.as_deref()),
+        })
     };
     if is_list {
         return Ok(app.scan_blocking(&app.searches, move |_, _| report()).await?);
@@ -141,8 +148,8 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
             });
             serde_json::to_vec(&found.await?)
         }
-        PeerQuery::Clients { address_hash, scope } => {
-            report_clients(server, address_hash, scope).await?
+        PeerQuery::Clients { address_hash, scope, is_indexed } => {
+            report_clients(server, address_hash, scope, is_indexed).await?
         }
         PeerQuery::RolloutListeners { keys, labels } => {
             let scope = SampleScope { keys: parse_versions(keys)?, labels, updates: 0 };

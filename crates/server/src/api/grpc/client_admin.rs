@@ -17,8 +17,6 @@ use super::Server;
 use super::connection::{CloseReason, Connection};
 use super::payload::{JsonObject, push};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
-use crate::domain::applications::model::facts::{ChannelFacts, connection_id};
-use crate::domain::applications::model::local::ChannelSelector;
 
 /// Timeout for a client to respond to a metrics query.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,18 +27,6 @@ impl Server {
     pub(super) fn registered_connections(&self) -> Vec<Arc<Connection>> {
         let all = self.connections.lock();
         all.values().filter(|connection| connection.setup().is_some()).cloned().collect()
-    }
-
-    pub(crate) fn connection_facts(&self, select: ChannelSelector<'_>) -> Vec<ChannelFacts> {
-        let mut all = self.registered_connections();
-        all.retain(|it| {
-            select(
-                connection_id(&it.id),
-                [&it.reported_address(), &it.peer.ip().to_string()],
-                &it.history.lock(),
-            )
-        });
-        all.iter().filter_map(|it| it.facts()).collect()
     }
 
     /// Returns the configs that the open connections have used.

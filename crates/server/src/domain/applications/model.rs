@@ -2,15 +2,18 @@
 //!
 //! 1. Each node keeps the [`facts`] of its channels: connections, long polls, HTTP instances and
 //!    requests. [`activity`] retains them after a channel has closed.
-//! 2. For a query, each node builds a [`report`] of them ([`local`]).
+//! 2. For a query, each node selects some from its [`sources`] ([`local`]), and builds a [`report`].
 //! 3. The querying node [`join`]s the channels of all nodes, and asks each [`process`].
 
 pub(crate) mod activity;
+pub(crate) mod address_index;
 pub(crate) mod facts;
 pub(crate) mod join;
 pub(crate) mod local;
 pub(crate) mod process;
 pub(crate) mod report;
+mod report_builder;
+pub(crate) mod sources;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -18,7 +21,7 @@ use std::time::Duration;
 
 use quorate_core::ip;
 use quorate_core::key::GroupKey;
-use quorate_core::model::kv::Table;
+use quorate_core::model::kv::{KvKey, Table};
 use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 use tokio::task::spawn_blocking;
@@ -26,6 +29,7 @@ use tokio::time::Instant;
 
 use self::process::{ClientProcess, ReportedChannel};
 use self::report::{ChannelKind, ClientChannel, ItemUse, NodeClients, ReportedItem};
+use self::report_builder::healthy_instances;
 use super::application::RegisteredInstance;
 use super::client_identity::ClientIdentity;
 use super::config_client::{ConfigClients, EndKind};
@@ -66,14 +70,16 @@ pub(crate) async fn clients_of(node: &Node, keys: &[GroupKey]) -> Vec<ConfigClie
     })
 }
 
-/// Returns the configs that a client recently read before it ended without having had an instance.
-pub(crate) async fn configs_of_unregistered_ends(node: &Node) -> Vec<GroupKey> {
-    let mut processes = find(node, ClientScope::ClosedReaders).await.processes;
+/// Returns the configs that a client recently read before it ended without having had an instance,
+/// and whether a node did not report all of its clients.
+pub(crate) async fn configs_of_unregistered_ends(node: &Node) -> (Vec<GroupKey>, bool) {
+    let ProcessSurvey { mut processes, silent_nodes, is_cut, .. } =
+        find(node, ClientScope::ClosedReaders).await;
     processes.retain(|it| it.end().is_some_and(|end| end.kind == EndKind::NeverRegistered));
     let uses = processes.iter().flat_map(|it| &it.channels).flat_map(ReportedChannel::allowed);
     let configs: BTreeSet<_> =
         uses.filter_map(|(item, _, read_ms)| read_ms.and(Some(item))).collect();
-    configs.into_iter().filter_map(ItemName::config_key).collect()
+    (configs.into_iter().filter_map(ItemName::config_key).collect(), silent_nodes > 0 || is_cut)
 }
 
 /// The processes that the nodes have reported.
@@ -101,22 +107,59 @@ async fn find(node: &Node, scope: ClientScope) -> ProcessSurvey {
     ProcessSurvey { silent_nodes: survey.silent_nodes.max(silent_nodes), ..survey }
 }
 
+/// The way in which the nodes find the processes at some addresses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ProcessSearch {
+    /// Every node visits all of its clients.
+    Complete,
+    /// Every node uses its indexes, so that the cost does not grow with the number of clients. See
+    /// [`local::indexed_report`]. Finding persistent instances takes a scan of their keys.
+    Indexed { with_persistent: bool },
+}
+
 /// Returns the processes at these addresses. It checks no permission.
 pub(crate) async fn processes_at(
     node: &Node,
     addresses: BTreeSet<String>,
     deadline: Instant,
 ) -> ProcessSurvey {
+    search(node, addresses, ProcessSearch::Complete, deadline).await
+}
+
+/// Like [`processes_at`], with a choice of the method.
+pub(crate) async fn search(
+    node: &Node,
+    addresses: BTreeSet<String>,
+    method: ProcessSearch,
+    deadline: Instant,
+) -> ProcessSurvey {
     if addresses.is_empty() {
         return ProcessSurvey::default();
     }
-    let scope =
-        ClientScope::At(addresses.iter().map(|it| ip::canonical(it).into_owned()).collect());
-    let (reports, silent_nodes) = reports(node, scope, None, Some(deadline)).await;
+    let addresses: BTreeSet<_> =
+        addresses.iter().map(|it| ip::canonical(it).into_owned()).collect();
+    let scope = Some(ClientScope::At(addresses.clone()));
+    let is_indexed = method != ProcessSearch::Complete;
+    let query = PeerQuery::Clients { address_hash: None, scope, is_indexed };
+    let (reports, silent_nodes) = query_reports(node, query, Some(deadline)).await;
     let (node, responding_nodes) = (node.clone(), reports.len());
     let observed_since_ms = reports.iter().map(|it| it.started_ms).max().unwrap_or_default();
     let is_cut = reports.iter().any(|it| it.is_cut);
-    let processes = spawn_blocking(move || processes(&node, reports)).await;
+    let join_all = move || {
+        let is_at_address = |key: &KvKey| {
+            records::instance_ip(key).is_some_and(|it| addresses.contains(&*ip::canonical(it)))
+        };
+        let mut channels = reported_channels(&node, reports);
+        channels.extend(match method {
+            ProcessSearch::Complete => persistent_channels(&node, |_| true),
+            ProcessSearch::Indexed { with_persistent: true } => {
+                persistent_channels(&node, is_at_address)
+            }
+            ProcessSearch::Indexed { with_persistent: false } => Vec::new(),
+        });
+        join::join(channels)
+    };
+    let processes = spawn_blocking(join_all).await;
     let is_cut = is_cut || processes.is_err();
     ProcessSurvey {
         processes: processes.unwrap_or_default(),
@@ -135,8 +178,16 @@ pub(crate) async fn reports(
     address_hash: Option<String>,
     deadline: Option<Instant>,
 ) -> (Vec<NodeClients>, usize) {
-    let (query, sent_ms) =
-        (PeerQuery::Clients { address_hash, scope: Some(scope) }, clock::unix_ms());
+    let query = PeerQuery::Clients { address_hash, scope: Some(scope), is_indexed: false };
+    query_reports(node, query, deadline).await
+}
+
+async fn query_reports(
+    node: &Node,
+    query: PeerQuery,
+    deadline: Option<Instant>,
+) -> (Vec<NodeClients>, usize) {
+    let sent_ms = clock::unix_ms();
     let (mut reports, silent_nodes) =
         query_all_counting_failures::<NodeClients>(node, query, deadline).await;
     for report in &mut reports {
@@ -147,10 +198,15 @@ pub(crate) async fn reports(
 
 /// Joins the reported channels and the persistent instances. Blocking.
 pub(crate) fn processes(node: &Node, reports: Vec<NodeClients>) -> Vec<ClientProcess> {
+    let mut channels = reported_channels(node, reports);
+    channels.extend(persistent_channels(node, |_| true));
+    join::join(channels)
+}
+
+fn reported_channels(node: &Node, reports: Vec<NodeClients>) -> Vec<ReportedChannel> {
     let (mut channels, mut healthy) = (Vec::new(), HashMap::new());
     let mut instances_at = |service: ServiceKey, address: &str| -> Vec<RegisteredInstance> {
-        let all =
-            healthy.entry(service).or_insert_with_key(|it| local::healthy_instances(node, it));
+        let all = healthy.entry(service).or_insert_with_key(|it| healthy_instances(node, it));
         all.get(address).cloned().unwrap_or_default()
     };
     for report in reports {
@@ -180,11 +236,19 @@ pub(crate) fn processes(node: &Node, reports: Vec<NodeClients>) -> Vec<ClientPro
             channels.push(it);
         }
     }
+    channels
+}
+
+/// Returns a channel for each address of the services that have a selected persistent instance.
+fn persistent_channels(node: &Node, is_selected: impl Fn(&KvKey) -> bool) -> Vec<ReportedChannel> {
+    let mut channels = Vec::new();
     let state = node.store().snapshot();
-    let stored = state.kv_entries_with_prefix(Table::Instance, "");
+    let stored =
+        state.kv_entries_with_prefix(Table::Instance, "").filter(|(key, _)| is_selected(key));
     for service in stored.filter_map(|(key, _)| key.service()).collect::<BTreeSet<_>>() {
         let used = ItemUse::new(0, ItemRelation::Registers, ItemStatus::Ok);
         let uses: Arc<[_]> = [(Arc::new(ReportedItem::new(ItemName::new(&service))), used)].into();
+        let mut healthy = healthy_instances(node, &service);
         let addresses = records::instances(&state, &service).into_iter().map(|it| it.value.ip);
         for address in addresses.collect::<BTreeSet<_>>() {
             let mut channel = ClientChannel::new(
@@ -192,8 +256,8 @@ pub(crate) fn processes(node: &Node, reports: Vec<NodeClients>) -> Vec<ClientPro
                 ClientIdentity::new(&address, "", "", ""),
                 0,
             );
-            (channel.is_persistent, channel.instances) =
-                (true, instances_at(service.clone(), &address));
+            channel.is_persistent = true;
+            channel.instances = healthy.remove(&*address).unwrap_or_default();
             channels.push(ReportedChannel {
                 channel,
                 uses: Arc::clone(&uses),
@@ -201,5 +265,5 @@ pub(crate) fn processes(node: &Node, reports: Vec<NodeClients>) -> Vec<ClientPro
             });
         }
     }
-    join::join(channels)
+    channels
 }

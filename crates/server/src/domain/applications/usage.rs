@@ -15,6 +15,7 @@ pub(crate) mod readers;
 mod record;
 mod table;
 
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -30,9 +31,13 @@ pub(crate) use self::record::{ClientRead, ReadProtocol, ReadSource, ReadVersion}
 use self::table::UsageTable;
 use crate::domain::operation::peer_query::{PeerQuery, UsageQuery, query_all_counting_failures};
 use crate::platform::clock;
+use crate::platform::recent_map::RecentMap;
 
 /// Timeout for the nodes to report their records.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum number of addresses whose latest HTTP reads are indexed, and of configs for each.
+const MAX_HTTP_READERS: usize = 10_000;
+const MAX_HTTP_READS: usize = 16;
 
 /// Returns the responses of all nodes, and the number of nodes without one.
 async fn query_nodes<T: DeserializeOwned>(node: &Node, query: UsageQuery) -> (Vec<T>, usize) {
@@ -45,6 +50,8 @@ async fn query_nodes<T: DeserializeOwned>(node: &Node, query: UsageQuery) -> (Ve
 pub(crate) struct Usage {
     pub(crate) configs: UsageTable<GroupKey>,
     pub(crate) services: UsageTable<ServiceKey>,
+    /// The configs of which each address has last read a new version over HTTP, newest first.
+    http_reads: Mutex<RecentMap<String, VecDeque<GroupKey>, MAX_HTTP_READERS>>,
     observation: Mutex<Observation>,
     /// Number of removed members that `observation` accounts for.
     removed_members: AtomicUsize,
@@ -58,7 +65,22 @@ impl Usage {
         source: &ReadSource<'_>,
         found: Option<ReadVersion>,
     ) {
-        self.configs.record(key, source, found, clock::unix_ms(), || found.is_some());
+        let is_first =
+            self.configs.record(key, source, found, clock::unix_ms(), || found.is_some());
+        if is_first && source.protocol == ReadProtocol::Http {
+            self.http_reads.lock().update(source.address.canonical(), |keys| {
+                let mut keys = keys.unwrap_or_default();
+                keys.retain(|other| other != key);
+                keys.truncate(MAX_HTTP_READS - 1);
+                keys.push_front(key.clone());
+                keys
+            });
+        }
+    }
+
+    /// Returns the configs of which an address has last read a new version over HTTP.
+    pub(crate) fn recent_http_reads(&self, address: &str) -> VecDeque<GroupKey> {
+        self.http_reads.lock().get(&address.to_owned()).cloned().unwrap_or_default()
     }
 
     /// Records a client's request for the instances of a service.

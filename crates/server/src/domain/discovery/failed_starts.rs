@@ -126,14 +126,22 @@ impl FailingProgram {
     }
 }
 
+/// The result of [`find`].
+pub(crate) struct FailedStarts {
+    pub(crate) programs: Vec<FailingProgram>,
+    /// Whether a node did not report all of its clients in time.
+    pub(crate) is_partial: bool,
+}
+
 /// Returns the programs that fail to start on a selected config, each with the newest such change.
 /// Returns `None` after a timeout.
 pub(crate) async fn find(
     naming: &Naming,
     is_selected: impl Fn(&GroupKey) -> bool,
-) -> Option<Vec<FailingProgram>> {
+) -> Option<FailedStarts> {
     let deadline = Instant::now() + TIMEOUT;
-    let mut keys = timeout_at(deadline, configs_of_unregistered_ends(&naming.node)).await.ok()?;
+    let (mut keys, is_partial) =
+        timeout_at(deadline, configs_of_unregistered_ends(&naming.node)).await.ok()?;
     let state = naming.node.store().snapshot();
     keys.retain(|key| {
         let is_edited =
@@ -141,11 +149,12 @@ pub(crate) async fn find(
         is_edited && is_selected(key)
     });
     if keys.is_empty() {
-        return Some(Vec::new());
+        return Some(FailedStarts { programs: Vec::new(), is_partial });
     }
     keys.sort_by_cached_key(|key| Reverse(state.config(key).map(|it| it.modify_revision())));
     let keys: Vec<_> = in_turns(keys, |it| it.namespace().to_owned()).take(MAX_CONFIGS).collect();
     let all = timeout_at(deadline, clients_of(&naming.node, &keys)).await.ok()?;
+    let is_partial = is_partial || all.iter().any(|it| it.silent_nodes > 0 || it.is_cut);
     let judge = move || {
         let (mut found, mut explained, now_ms) = (Vec::new(), BTreeSet::new(), clock::unix_ms());
         for (key, survey) in keys.iter().zip(&all) {
@@ -183,7 +192,7 @@ pub(crate) async fn find(
         }
         found
     };
-    Some(blocking::run(judge).await)
+    Some(FailedStarts { programs: blocking::run(judge).await, is_partial })
 }
 
 #[cfg(test)]

@@ -157,7 +157,7 @@ impl OutageMonitor {
         if !node.is_leader() || tracked.is_empty() && self.undecided.is_empty() {
             self.failing.clear();
         } else if let Some(failing) = failed_starts::find(&self.naming, |_| true).await {
-            self.failing = failing;
+            self.failing = failing.programs;
         }
         let unexplained = tracked.into_iter().filter(|service| {
             !self.failing.is_empty()

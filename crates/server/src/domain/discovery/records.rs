@@ -184,6 +184,12 @@ pub(crate) fn instance_key(service: &ServiceKey, ip: &str, port: u16) -> KvKey {
     KvKey::new(Table::Instance, &format!("{}{SEPARATOR}{ip}:{port}", service.as_str()))
 }
 
+/// Returns the IP address or host name in an [`instance_key`].
+pub(crate) fn instance_ip(key: &KvKey) -> Option<&str> {
+    let (_, address) = key.name.rsplit_once(SEPARATOR)?;
+    address.rsplit_once(':').map(|(ip, _)| ip)
+}
+
 /// Returns the key of an instance's override.
 pub(crate) fn override_key(service: &ServiceKey, ip: &str, port: u16, cluster: &str) -> KvKey {
     let name = format!("{}{SEPARATOR}{ip}:{port}:{cluster}", service.as_str());

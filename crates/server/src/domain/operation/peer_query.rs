@@ -59,7 +59,13 @@ pub(crate) enum PeerQuery {
     /// [`crate::domain::config::listener_clients::NodeListeners`].
     ClientsAtAddress { address: String, namespace: Option<String> },
     /// Returns the node's report of all clients, or of those whose address has this hash.
-    Clients { address_hash: Option<String>, scope: Option<ClientScope> },
+    Clients {
+        address_hash: Option<String>,
+        scope: Option<ClientScope>,
+        /// Whether a report of [`ClientScope::At`] may omit what no index finds. Release 0.5 ignores it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_indexed: bool,
+    },
     /// Returns a map of the metrics that the clients at an address report.
     ClientMetrics {
         ip: String,

@@ -1,6 +1,6 @@
 //! The facts about this node's recent clients that no connection or index retains.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher as _, Hash};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,9 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use quorate_core::ip;
+use quorate_core::key::GroupKey;
 use quorate_core::long_poll::PolledKey;
-use quorate_core::naming::{ChangeCause, ClientId, ServiceKey};
+use quorate_core::naming::{ChangeCause, ClientId, Instance, ServiceKey};
 use quorate_core::subscribe::AllWaiters;
+use quorate_core::watch::{ClientMd5, WaiterId};
 use quorate_raft::node::Node;
 
 use super::facts::{ChannelFacts, ChannelHistory, FactStore, credential_id, registrant_id};
@@ -154,6 +156,19 @@ impl ClientActivity {
             .collect()
     }
 
+    pub(super) fn closed_connection(&self, id: u64) -> Option<Arc<ChannelFacts>> {
+        self.closed.get(id)
+    }
+
+    pub(super) fn closed_at(
+        &self,
+        addresses: &BTreeSet<String>,
+        now_ms: u64,
+    ) -> impl Iterator<Item = Arc<ChannelFacts>> + use<> {
+        let idle = self.closed_idle.at(addresses, now_ms);
+        self.closed.at(addresses, now_ms).into_iter().chain(idle).map(|(_, it)| it)
+    }
+
     /// Records a long poll's authorized keys. The watch index has neither its user nor its SDK.
     pub(crate) fn record_poll<'a>(
         &self,
@@ -178,29 +193,43 @@ impl ClientActivity {
     }
 
     /// Returns the held long polls, and as requests the last poll of each client that has none.
+    /// With `addresses`, visits only the listeners of the configs that those addresses have polled.
     pub(super) fn poll_channels(
         &self,
         node: &Node,
-        select: &dyn Fn(&ChannelFacts) -> bool,
+        addresses: Option<&BTreeSet<String>>,
     ) -> Vec<ChannelFacts> {
         let waiters = AllWaiters { polls: node.polls(), subscribers: node.subscribers() };
         let (now_ms, mut held) = (clock::unix_ms(), HashMap::new());
-        let recorded: HashMap<_, _> = self.polls.all(now_ms).into_iter().collect();
-        if recorded.is_empty() {
-            return Vec::new();
-        }
-        node.watch_index().all_listeners(&mut |key, waiter, md5| {
-            if AllWaiters::is_poll(waiter) {
-                // A long poll can end during the scan, and another client's poll can reuse its number.
-                waiters.with_labels(waiter, |labels| {
-                    let new = || (labels.clone(), ChannelHistory::default());
-                    let (own, history) = held.entry(waiter.number()).or_insert_with(new);
-                    if *own == *labels {
-                        history.listen(key, md5.digest(), None);
-                    }
-                });
+        let recorded = match addresses {
+            Some(addresses) => self.polls.at(addresses, now_ms),
+            None => self.polls.all(now_ms),
+        };
+        let recorded: HashMap<_, _> = recorded.into_iter().collect();
+        let mut visit = |key: &GroupKey, waiter: WaiterId, md5: ClientMd5| {
+            if !AllWaiters::is_poll(waiter) {
+                return;
             }
-        });
+            waiters.with_labels(waiter, |labels| {
+                if addresses.is_some_and(|all| !all.contains(&*ip::canonical(labels.ip()))) {
+                    return;
+                }
+                // A long poll can end during the scan, and another client's poll can reuse its number.
+                let new = || (labels.clone(), ChannelHistory::default());
+                let (own, history) = held.entry(waiter.number()).or_insert_with(new);
+                if *own == *labels {
+                    history.listen(key, md5.digest(), None);
+                }
+            });
+        };
+        if addresses.is_some() {
+            let keys = recorded.values().flat_map(|it| it.history.configs.keys());
+            for key in keys.collect::<HashSet<_>>() {
+                node.watch_index().listeners_of(key, &mut |waiter, md5| visit(key, waiter, md5));
+            }
+        } else if !recorded.is_empty() {
+            node.watch_index().all_listeners(&mut visit);
+        }
         let (mut all, mut seen) = (Vec::new(), HashSet::new());
         for (labels, history) in held.into_values() {
             let sender = ClientIdentity::new(labels.ip(), labels.app().unwrap_or(""), "", "");
@@ -214,17 +243,14 @@ impl ClientActivity {
                 None => ClientChannel::new(ChannelKind::LongPoll, sender, now_ms),
             };
             seen.insert(id);
-            all.extend(
-                Some(ChannelFacts {
-                    channel,
-                    history,
-                    labels: Some(labels),
-                    ..ChannelFacts::default()
-                })
-                .filter(select),
-            );
+            all.push(ChannelFacts {
+                channel,
+                history,
+                labels: Some(labels),
+                ..ChannelFacts::default()
+            });
         }
-        let past = recorded.iter().filter(|(id, it)| !seen.contains(*id) && select(it));
+        let past = recorded.iter().filter(|(id, _)| !seen.contains(*id));
         all.extend(past.map(|(_, it)| ChannelFacts::clone(it)));
         all
     }
@@ -297,26 +323,75 @@ impl HttpRegistrants {
         self.0.insert(id, facts);
     }
 
+    pub(super) fn get(&self, id: u64) -> Option<Arc<ChannelFacts>> {
+        self.0.get(id)
+    }
+
     /// Returns the instances that this node owns, and those whose end it has seen.
     pub(super) fn channels(&self, node: &Node, now_ms: u64) -> impl Iterator<Item = ChannelFacts> {
-        let mut recorded: HashMap<_, _> = self.0.all(now_ms).into_iter().collect();
-        let (local_set, mut all) = (node.naming().local_set(), Vec::new());
-        for (client, set, service, instances) in node.naming().published(None) {
-            let Some(instance) =
-                instances.first().filter(|_| set == local_set && client.uses_heartbeats())
-            else {
-                continue;
-            };
-            let id = registrant_id(&client, &service);
-            let known = recorded.remove(&id).map(Arc::unwrap_or_clone);
-            let mut facts = known.unwrap_or_else(|| instance_channel(id, &service, &instance.ip));
-            if instance.healthy {
-                (facts.channel.closed_ms, facts.channel.last_ms) = (None, now_ms);
-                facts.history.deregistered.clear();
-            }
-            all.push(facts);
-        }
-        let ended = recorded.into_values().filter(|it| it.channel.closed_ms.is_some());
-        all.into_iter().chain(ended.map(Arc::unwrap_or_clone))
+        let local_set = node.naming().local_set();
+        let published = node.naming().published(None).into_iter();
+        let owned =
+            published.filter(|(client, set, ..)| *set == local_set && client.uses_heartbeats());
+        let owned = owned.map(|(client, _, service, instances)| OwnedInstance {
+            client,
+            service,
+            instances,
+        });
+        merge(self.0.all(now_ms), owned.collect(), now_ms)
     }
+
+    /// Like [`Self::channels`], for the recorded instances and senders at these addresses.
+    pub(super) fn channels_at(
+        &self,
+        node: &Node,
+        addresses: &BTreeSet<String>,
+        now_ms: u64,
+    ) -> impl Iterator<Item = ChannelFacts> + use<> {
+        let registry = node.naming();
+        let recorded = self.0.at(addresses, now_ms);
+        let ids: HashSet<_> = recorded.iter().map(|(id, _)| *id).collect();
+        let services: BTreeSet<_> = recorded.iter().flat_map(|(_, it)| &it.registered).collect();
+        let mut owned = Vec::new();
+        for service in services {
+            for (client, instances) in registry.publishers(service) {
+                if ids.contains(&registrant_id(&client, service))
+                    && registry.owner_set(service, &client) == Some(registry.local_set())
+                {
+                    owned.push(OwnedInstance { client, service: service.clone(), instances });
+                }
+            }
+        }
+        merge(recorded, owned, now_ms)
+    }
+}
+
+/// The registry's record of an HTTP instance that this node owns.
+struct OwnedInstance {
+    client: ClientId,
+    service: ServiceKey,
+    instances: Arc<[Instance]>,
+}
+
+/// Returns the channels of the owned instances, and the other recorded channels that have ended.
+fn merge(
+    recorded: Vec<(u64, Arc<ChannelFacts>)>,
+    owned: Vec<OwnedInstance>,
+    now_ms: u64,
+) -> impl Iterator<Item = ChannelFacts> {
+    let mut recorded: HashMap<_, _> = recorded.into_iter().collect();
+    let mut all = Vec::new();
+    for OwnedInstance { client, service, instances } in owned {
+        let Some(instance) = instances.first() else { continue };
+        let id = registrant_id(&client, &service);
+        let known = recorded.remove(&id).map(Arc::unwrap_or_clone);
+        let mut facts = known.unwrap_or_else(|| instance_channel(id, &service, &instance.ip));
+        if instance.healthy {
+            (facts.channel.closed_ms, facts.channel.last_ms) = (None, now_ms);
+            facts.history.deregistered.clear();
+        }
+        all.push(facts);
+    }
+    let ended = recorded.into_values().filter(|it| it.channel.closed_ms.is_some());
+    all.into_iter().chain(ended.map(Arc::unwrap_or_clone))
 }

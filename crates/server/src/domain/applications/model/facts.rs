@@ -1,7 +1,7 @@
 //! The facts that a node keeps about each channel, also after it has closed.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, Hash};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use quorate_core::key::GroupKey;
 use quorate_core::model::gray::ClientLabels;
 use quorate_core::naming::{ClientId, ServiceKey};
 
+use super::address_index::AddressIndex;
 use super::report::{ChannelKind, ClientChannel, HeldVersion};
 use crate::codec::fast_hash::FastHash;
 use crate::domain::applications::usage::ReadVersion;
@@ -142,6 +143,11 @@ impl ChannelFacts {
         configs.chain(services.map(|(it, more)| (it.namespace(), it.as_str().len() + more)))
     }
 
+    fn is_expired(&self, now_ms: u64) -> bool {
+        let is_registered = self.channel.kind == ChannelKind::Heartbeats && self.channel.is_open();
+        !is_registered && self.channel.last_ms + RETENTION_MS < now_ms
+    }
+
     fn bytes(&self) -> usize {
         let items: usize = self.items().map(|(_, bytes)| ITEM_BYTES + bytes).sum();
         size_of::<Self>() + self.channel.identity.bytes() + items
@@ -151,7 +157,17 @@ impl ChannelFacts {
 #[derive(Debug, Default)]
 struct StoredFacts {
     records: HashMap<u64, Arc<ChannelFacts>>,
+    index: AddressIndex,
     bytes: usize,
+}
+
+impl StoredFacts {
+    fn remove(&mut self, id: u64) {
+        if let Some(facts) = self.records.remove(&id) {
+            self.bytes -= facts.bytes();
+            facts.channel.host_addresses().for_each(|address| self.index.remove(address, id));
+        }
+    }
 }
 
 /// The facts of channels, in at most `MIB` MiB. When it is full, the user with the most data loses
@@ -165,31 +181,43 @@ impl<const MIB: usize> FactStore<MIB> {
     }
 
     pub(super) fn insert(&self, id: u64, facts: ChannelFacts) {
-        let StoredFacts { records, bytes } = &mut *self.0.lock();
-        *bytes += facts.bytes();
-        *bytes -= records.insert(id, Arc::new(facts)).map_or(0, |it| it.bytes());
-        if *bytes <= MIB << 20 {
+        let mut stored = self.0.lock();
+        stored.remove(id);
+        stored.bytes += facts.bytes();
+        facts.channel.host_addresses().for_each(|address| stored.index.insert(address, id));
+        stored.records.insert(id, Arc::new(facts));
+        if stored.bytes <= MIB << 20 {
             return;
         }
-        let mut all: Vec<_> = records.iter().map(|(id, it)| (*id, &**it)).collect();
+        let mut all: Vec<_> = stored.records.iter().map(|(id, it)| (*id, &**it)).collect();
         all.sort_unstable_by_key(|(_, it)| Reverse(it.channel.last_ms));
         sort_by_share(&mut all, |it| (&it.channel.identity.user, it.items().next().map(|it| it.0)));
         sort_by_share(&mut all, |it| &it.channel.identity.user);
         let mut ids: Vec<_> = all.into_iter().map(|(id, _)| id).collect();
-        while let Some(id) = ids.pop().filter(|_| *bytes > (MIB << 20) / 4 * 3) {
-            *bytes -= records.remove(&id).map_or(0, |it| it.bytes());
+        while let Some(id) = ids.pop().filter(|_| stored.bytes > (MIB << 20) / 4 * 3) {
+            stored.remove(id);
         }
     }
 
     /// Removes the expired records, and returns the others.
     pub(super) fn all(&self, now_ms: u64) -> Vec<(u64, Arc<ChannelFacts>)> {
-        let StoredFacts { records, bytes } = &mut *self.0.lock();
-        let expired = records.extract_if(|_, it| {
-            let is_registered = it.channel.kind == ChannelKind::Heartbeats && it.channel.is_open();
-            !is_registered && it.channel.last_ms + RETENTION_MS < now_ms
-        });
-        *bytes -= expired.map(|(_, it)| it.bytes()).sum::<usize>();
-        records.iter().map(|(id, it)| (*id, Arc::clone(it))).collect()
+        let mut stored = self.0.lock();
+        let all = stored.records.iter().map(|(id, it)| (*id, Arc::clone(it)));
+        let (expired, current): (Vec<_>, _) = all.partition(|(_, it)| it.is_expired(now_ms));
+        expired.into_iter().for_each(|(id, _)| stored.remove(id));
+        current
+    }
+
+    /// Returns the records at these addresses, without visiting the others.
+    pub(super) fn at(
+        &self,
+        addresses: &BTreeSet<String>,
+        now_ms: u64,
+    ) -> Vec<(u64, Arc<ChannelFacts>)> {
+        let stored = self.0.lock();
+        let ids = stored.index.ids(addresses).into_iter();
+        let found = ids.filter_map(|id| Some((id, Arc::clone(stored.records.get(&id)?))));
+        found.filter(|(_, it)| !it.is_expired(now_ms)).collect()
     }
 }
 
@@ -230,6 +258,7 @@ mod tests {
         assert!(store.0.lock().bytes <= 1 << 20);
         assert!(store.all(RETENTION_MS + 10_000).is_empty());
         assert_eq!(store.0.lock().bytes, 0);
+        assert!(store.0.lock().index.ids(&[String::new()].into()).is_empty());
     }
 
     #[test]

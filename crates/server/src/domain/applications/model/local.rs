@@ -1,57 +1,16 @@
-//! Builds this node's report of its channels. Blocking.
+//! Selects this node's channels for a report. Blocking.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::BTreeSet;
 
 use quorate_core::ip;
 use quorate_core::key::GroupKey;
-use quorate_core::model::gray::ClientLabels;
-use quorate_core::naming::filter::InstanceFilter;
-use quorate_core::naming::{Instance, ServiceKey};
-use quorate_core::store::ResolvedConfig;
-use quorate_raft::node::Node;
 
-use super::activity::{ClientActivity, HttpRegistrants};
-use super::facts::{ChannelFacts, ChannelHistory, ConfigFacts, connection_id, registrant_id};
-use super::report::{
-    ChannelKind, ClientChannel, HeldVersion, ItemUse, NodeClients, RECENT_REQUEST_MS, ReportedItem,
-    short_hash,
-};
-use crate::auth::{Action, Auth, ClientDenial, Resource, ResourceKind};
-use crate::domain::applications::application::RegisteredInstance;
-use crate::domain::applications::client_identity::ClientIdentity;
-use crate::domain::applications::finding::ClientFinding;
-use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus};
-use crate::domain::applications::sdk;
-use crate::domain::applications::usage::{ClientRead, ReadProtocol, ReadVersion, Usage};
-use crate::domain::discovery::records;
+use super::facts::{ChannelFacts, ChannelHistory};
+use super::report::{NodeClients, short_hash};
+use super::report_builder::ReportBuilder;
+use super::sources::ClientSources;
 use crate::domain::operation::peer_query::ClientScope;
 use crate::platform::clock;
-
-/// Time that a client has to fetch a change. Some SDKs act on notifications only every 5 s.
-const DELIVERY_GRACE_MS: u64 = 10_000;
-/// Limit on the estimated size of a report. It is half of the limit on a peer message.
-const MAX_REPORT_BYTES: usize = 32 << 20;
-/// Estimated size of an entry of a report in JSON, without its strings.
-const ENTRY_BYTES: usize = 80;
-/// Maximum number of instances that are reported for one channel.
-const MAX_INSTANCES: usize = 100;
-
-/// Selects a channel by its ID, its reported and socket addresses, and its history.
-pub(crate) type ChannelSelector<'a> = &'a dyn Fn(u64, [&str; 2], &ChannelHistory) -> bool;
-
-/// The parts of a node that know about its clients.
-#[derive(Clone, Copy)]
-pub(crate) struct ClientSources<'a> {
-    pub(crate) node: &'a Node,
-    pub(crate) auth: &'a Auth,
-    pub(crate) usage: &'a Usage,
-    pub(crate) activity: &'a ClientActivity,
-    pub(crate) registrants: &'a HttpRegistrants,
-    pub(crate) connections: &'a dyn Fn(ChannelSelector<'_>) -> Vec<ChannelFacts>,
-    /// Returns the start of a service's outage.
-    pub(crate) down_since: &'a dyn Fn(&ServiceKey) -> Option<u64>,
-    pub(crate) is_deleted: &'a dyn Fn(&ServiceKey) -> bool,
-}
 
 /// Returns the channels in a scope, or only their addresses. Release 0.4 sends no scope.
 pub(crate) fn report(
@@ -60,15 +19,8 @@ pub(crate) fn report(
     address_hash: Option<&str>,
 ) -> NodeClients {
     let ClientSources { node, activity, .. } = sources;
-    let (member, now_ms) = (node.status().local_member, clock::unix_ms());
-    let grpc_port = member.grpc.rsplit(':').next().and_then(|it| it.parse().ok()).unwrap_or(0);
-    let mut report = NodeClients {
-        node: member.http,
-        grpc_port,
-        now_ms: Some(now_ms),
-        started_ms: activity.started_ms,
-        ..NodeClients::default()
-    };
+    let now_ms = clock::unix_ms();
+    let mut builder = ReportBuilder::new(sources);
     let has_address = |address: &str| match scope {
         Some(ClientScope::At(addresses)) => addresses.contains(&*ip::canonical(address)),
         _ => address_hash.is_none_or(|hash| short_hash(&ip::canonical(address)) == hash),
@@ -81,399 +33,76 @@ pub(crate) fn report(
         Some(ClientScope::ClosedReaders) => {
             let mut closed = activity.closed(now_ms);
             closed.retain(|it| !it.history.configs.is_empty() && it.registered.is_empty());
-            report.addresses.extend(closed.iter().map(|it| it.channel.identity.address.clone()));
-            return report;
+            let addresses = closed.iter().map(|it| it.channel.identity.address.clone());
+            return builder.only_addresses(addresses);
+        }
+        Some(ClientScope::Channels(ids)) => {
+            return builder.only_addresses(ids.iter().flat_map(|id| addresses_of(sources, *id)));
         }
         _ => Vec::new(),
     };
-    let select = |id: u64, addresses: [&str; 2], history: &ChannelHistory| match scope {
+    let select = |addresses: [&str; 2], history: &ChannelHistory| match scope {
         Some(ClientScope::UsersOf(_)) => keys.iter().any(|key| history.configs.contains_key(key)),
-        Some(ClientScope::Channels(ids)) => ids.contains(&id),
         _ => addresses.into_iter().any(has_address),
     };
     let is_selected = |ChannelFacts { channel, history, .. }: &ChannelFacts| {
         let address = &channel.identity.address;
-        select(channel.id, [address, channel.source.as_ref().unwrap_or(address)], history)
+        select([address, channel.source.as_ref().unwrap_or(address)], history)
     };
-    let mut all = (sources.connections)(&select);
-    all.extend(
-        activity
-            .poll_channels(node, &is_selected)
-            .into_iter()
-            .filter(|it| !is_list || it.channel.is_open()),
-    );
+    let mut all = sources.connections.select(&select);
+    let polls = activity.poll_channels(node, None).into_iter().filter(is_selected);
+    all.extend(polls.filter(|it| !is_list || it.channel.is_open()));
     if keys.is_empty() {
         all.extend(sources.registrants.channels(node, now_ms).filter(is_selected));
     }
     // Read the closed connections last, so that one that is closing now is not missed.
     let closed = activity.closed(now_ms);
     all.extend(closed.iter().filter(|it| is_selected(it)).map(|it| ChannelFacts::clone(it)));
-    if matches!(scope, Some(ClientScope::UsersOf(_) | ClientScope::Channels(_))) {
-        report.addresses.extend(all.iter().map(|it| it.channel.identity.address.clone()));
-        let instances = all.into_iter().filter(|it| !it.channel.kind.is_grpc());
-        report.addresses.extend(instances.filter_map(|it| it.channel.source));
-        return report;
+    if matches!(scope, Some(ClientScope::UsersOf(_))) {
+        let addresses = all.iter().flat_map(|it| it.channel.host_addresses());
+        return builder.only_addresses(addresses.map(str::to_owned));
     }
     // Release 0.4 would take an ended channel's items for current ones.
     all.retain(|it| scope.is_some() || it.channel.is_open());
-    let (items, item_lists, services, instances, pending) = Default::default();
-    let mut builder = ReportBuilder {
-        sources,
-        now_ms,
-        report,
-        bytes: 0,
-        items,
-        item_lists,
-        services,
-        instances,
-        pending,
-    };
-    builder.add_reads(&has_address);
+    builder.add_reads(&has_address, None);
     if is_list {
         builder.add_denials(&all, &has_address);
-        builder.report.contacts = activity.contacts();
-        builder.report.contacts.retain(|(it, _)| has_address(&it.client.address));
-        builder.bytes += builder
-            .report
-            .contacts
-            .iter()
-            .map(|it| 2 * ENTRY_BYTES + it.0.client.bytes())
-            .sum::<usize>();
-        let limited = activity
-            .rate_limited(now_ms)
-            .into_iter()
-            .filter(|it| has_address(&it.identity.address));
+        builder.add_contacts(&has_address);
+        let limited = activity.rate_limited(now_ms).into_iter();
+        let limited = limited.filter(|it| has_address(&it.identity.address));
         all.extend(limited.map(|channel| ChannelFacts { channel, ..ChannelFacts::default() }));
     }
-    all.into_iter().for_each(|facts| builder.add_channel(facts));
-    for (sender, (channel, uses)) in std::mem::take(&mut builder.pending) {
-        if matches!(sender, UseSender::Requests(..)) {
-            builder.add(channel, uses);
-        }
-    }
-    builder.report
+    builder.finish(all)
 }
 
-/// Returns the healthy and enabled instances of a service, by IP address.
-pub(super) fn healthy_instances(
-    node: &Node,
-    service: &ServiceKey,
-) -> HashMap<String, Vec<RegisteredInstance>> {
-    let mut all = HashMap::<_, Vec<_>>::new();
-    for it in
-        records::snapshot(node, service).instances.iter().filter(|it| it.healthy && it.enabled)
-    {
-        let instance =
-            RegisteredInstance { service: service.clone(), ip: it.ip.to_string(), port: it.port };
-        all.entry(instance.ip.clone()).or_default().push(instance);
+/// Returns the addresses at which the process of a channel can be found.
+fn addresses_of(sources: ClientSources<'_>, id: u64) -> Vec<String> {
+    if let Some(address) = sources.connections.address_of(id) {
+        return vec![address];
     }
-    all
+    let facts = sources.activity.closed_connection(id).or_else(|| sources.registrants.get(id));
+    facts.iter().flat_map(|it| it.channel.host_addresses()).map(str::to_owned).collect()
 }
 
-/// The sender of a recorded request.
-#[derive(PartialEq, Eq, Hash)]
-enum UseSender {
-    Connection(u64),
-    Requests(ChannelKind, ClientIdentity),
-}
-
-/// Uses, each with the time of its first read, or 0.
-type TimedUses = Vec<(ItemUse, u64)>;
-
-struct ReportBuilder<'a> {
-    sources: ClientSources<'a>,
-    now_ms: u64,
-    report: NodeClients,
-    bytes: usize,
-    /// The indexes of the items and of the item lists in the report.
-    items: HashMap<ItemName, usize>,
-    item_lists: HashMap<Vec<ItemUse>, usize>,
-    /// The state of each service, as the callers with each cluster filter see it.
-    services: HashMap<(ServiceKey, Box<str>), ItemUse>,
-    /// The healthy instances of each service, by channel ID.
-    instances: HashMap<ServiceKey, HashMap<u64, Vec<RegisteredInstance>>>,
-    /// The requests that are not yet part of a reported channel.
-    pending: HashMap<UseSender, (ClientChannel, TimedUses)>,
-}
-
-impl ReportBuilder<'_> {
-    fn item(&mut self, key: &impl Resource, relation: ItemRelation, status: ItemStatus) -> ItemUse {
-        let item = *self.items.entry(ItemName::new(key)).or_insert_with_key(|name| {
-            self.bytes += ENTRY_BYTES + name.namespace.len() + name.group.len() + name.name.len();
-            self.report.items.push(ReportedItem::new(name.clone()));
-            self.report.items.len() - 1
-        });
-        ItemUse::new(item, relation, status)
-    }
-
-    fn config(
-        &mut self,
-        key: &GroupKey,
-        facts: ConfigFacts,
-        labels: &ClientLabels,
-        channel: &ClientChannel,
-    ) -> (ItemUse, u64) {
-        let (store, mut held) = (self.sources.node.store(), facts.held);
-        let (expected, _) = store.resolve(key, || labels);
-        let current = expected.as_ref().map(ReadVersion::from);
-        let is_current = current.map(|it| it.md5.0) == held.md5;
-        let changed_ms = || {
-            // The history also has the end of a gray release, which restores an older version.
-            let last = store.with_state(|it| it.config_history(key).next().map(|it| it.time.0));
-            last.max(expected.as_ref().map(|it| it.modified().0)).unwrap_or(0)
-        };
-        let listens = facts.is_listening && channel.is_open();
-        let status = match current {
-            None if listens || held.md5.is_none() => ItemStatus::Absent,
-            _ if is_current || !listens => ItemStatus::Ok,
-            _ if !channel.kind.is_grpc()
-                || self.now_ms < changed_ms().max(channel.opened_ms) + DELIVERY_GRACE_MS =>
-            {
-                ItemStatus::Updating
-            }
-            _ => ItemStatus::Outdated,
-        };
-        // Publishing the same content again does not make a client outdated.
-        let current_revision = current
-            .map(|it| if is_current && held.revision > 0 { held.revision } else { it.revision });
-        held.revision = current_revision.filter(|_| is_current).unwrap_or(held.revision);
-        let relation = if facts.is_listening { ItemRelation::Listens } else { ItemRelation::Reads };
-        let used = ItemUse {
-            held,
-            current_revision,
-            gray_release: match &expected {
-                Some(ResolvedConfig::Gray(release, _)) if is_current => {
-                    Some(release.name.to_string())
-                }
-                Some(_) | None => None,
-            },
-            is_withdrawn: listens && current.is_none() && changed_ms() > channel.opened_ms,
-            ..self.item(key, relation, status)
-        };
-        (used, facts.since_ms)
-    }
-
-    fn called_service(
-        &mut self,
-        lookup: (ServiceKey, Box<str>),
-        relation: ItemRelation,
-    ) -> ItemUse {
-        if let Some(cached) = self.services.get(&lookup) {
-            return ItemUse { relation, ..cached.clone() };
-        }
-        let (key, clusters) = &lookup;
-        let (service, down_since_ms) =
-            (records::snapshot(self.sources.node, key), (self.sources.down_since)(key));
-        let filter = InstanceFilter { clusters: clusters.clone(), healthy_only: true };
-        let status =
-            if filter.apply(&service.instances, None).instances.iter().any(|it| it.is_serving()) {
-                ItemStatus::Ok
-            } else if service.exists || down_since_ms.is_some() {
-                ItemStatus::Down
-            } else {
-                ItemStatus::Absent
-            };
-        let mut used = self.item(key, relation, status);
-        if status == ItemStatus::Down && service.instances.iter().any(Instance::is_serving) {
-            used.empty_clusters = Some(clusters.to_string());
-        }
-        used.is_withdrawn = status == ItemStatus::Absent && (self.sources.is_deleted)(key);
-        if let Some(item) = self.report.items.get_mut(used.item) {
-            item.down_since_ms = down_since_ms;
-        }
-        self.services.insert(lookup, used.clone());
-        used
-    }
-
-    fn instances(&mut self, service: &ServiceKey, channel: u64) -> Vec<RegisteredInstance> {
-        let node = self.sources.node;
-        let by_channel = self.instances.entry(service.clone()).or_insert_with(|| {
-            let healthy = healthy_instances(node, service);
-            let find = |own: &Instance| {
-                healthy.get(&*own.ip)?.iter().find(|it| it.port == own.port).cloned()
-            };
-            let publishers = node.naming().publishers(service).into_iter();
-            publishers
-                .map(|(client, own)| {
-                    (
-                        registrant_id(&client, service),
-                        own.iter().take(MAX_INSTANCES).filter_map(find).collect(),
-                    )
-                })
-                .collect()
-        });
-        by_channel.remove(&channel).unwrap_or_default()
-    }
-
-    fn add_channel(&mut self, facts: ChannelFacts) {
-        let ChannelFacts { mut channel, history, mut registered, subscribed, labels, .. } = facts;
-        registered.retain(|it| !history.deregistered.contains(it));
-        let labels = labels.unwrap_or_else(|| ClientLabels::new(&channel.identity.address, ""));
-        let (_, mut uses) =
-            self.pending.remove(&UseSender::Connection(channel.id)).unwrap_or_default();
-        uses.extend(
-            history.configs.iter().map(|(key, it)| self.config(key, *it, &labels, &channel)),
-        );
-        uses.extend(
-            subscribed.into_iter().map(|it| (self.called_service(it, ItemRelation::Subscribes), 0)),
-        );
-        for key in &registered {
-            uses.push((self.item(key, ItemRelation::Registers, ItemStatus::Ok), 0));
-            if channel.is_open() && channel.instances.len() < MAX_INSTANCES {
-                channel.instances.extend(self.instances(key, channel.id));
-            }
-        }
-        for key in &history.deregistered {
-            uses.push((
-                ItemUse {
-                    is_withdrawn: true,
-                    ..self.item(key, ItemRelation::Registers, ItemStatus::Ok)
-                },
-                0,
-            ));
-        }
-        channel.is_resumed = history.is_resumed;
-        channel.deregistered_ms = history.deregistered_ms.filter(|_| registered.is_empty());
-        self.add(channel, uses);
-    }
-
-    fn add(&mut self, mut channel: ClientChannel, mut uses: TimedUses) {
-        if self.bytes >= MAX_REPORT_BYTES {
-            self.report.is_cut |= channel.closed_ms.is_none();
-            return;
-        }
-        channel.source.take_if(|source| *source == ip::canonical(&channel.identity.address));
-        uses.sort_unstable();
-        uses.dedup();
-        let (uses, since_ms): (Vec<_>, Vec<_>) = uses.into_iter().unzip();
-        channel.item_list = *self.item_lists.entry(uses).or_insert_with_key(|uses| {
-            self.bytes += 3 * ENTRY_BYTES * uses.len();
-            self.report.item_lists.push(uses.clone());
-            self.report.item_lists.len() - 1
-        });
-        let instances = channel.instances.iter().map(|it| ENTRY_BYTES + it.service.as_str().len());
-        self.bytes += 3 * ENTRY_BYTES
-            + channel.identity.bytes()
-            + 14 * since_ms.len()
-            + instances.sum::<usize>();
-        self.report.channels.push(ClientChannel { since_ms, ..channel });
-    }
-
-    fn add_request(
-        &mut self,
-        sender: UseSender,
-        used: (ItemUse, u64),
-        [first_ms, last_ms]: [u64; 2],
-    ) {
-        let (channel, uses) = self.pending.entry(sender).or_insert_with_key(|sender| {
-            let UseSender::Requests(kind, client) = sender else { return Default::default() };
-            let omits_name = !kind.is_grpc() && !sdk::language(&client.sdk).is_empty();
-            (
-                ClientChannel {
-                    omits_name,
-                    opened_ms: first_ms,
-                    ..ClientChannel::new(*kind, client.clone(), 0)
-                },
-                Vec::new(),
-            )
-        });
-        (channel.opened_ms, channel.last_ms) =
-            (channel.opened_ms.min(first_ms), channel.last_ms.max(last_ms));
-        uses.push(used);
-    }
-
-    /// Adds the recent lookups and HTTP reads. The sender of a DNS query is only a resolver.
-    fn add_reads(&mut self, has_address: &dyn Fn(&str) -> bool) {
-        let ClientSources { usage, activity, .. } = self.sources;
-        let since_ms = self.now_ms.saturating_sub(RECENT_REQUEST_MS).max(activity.started_ms);
-        let sender = |read: &ClientRead| match read.protocol {
-            _ if !has_address(&read.client.address) => None,
-            ReadProtocol::Http => {
-                Some(UseSender::Requests(ChannelKind::HttpRequests, read.client.clone()))
-            }
-            ReadProtocol::Grpc if !read.connection.is_empty() => {
-                Some(UseSender::Connection(connection_id(&read.connection)))
-            }
-            ReadProtocol::Grpc | ReadProtocol::Dns => None,
-        };
-        let (mut configs, mut services) = (Vec::new(), Vec::new());
-        usage.configs.visit(since_ms, |key, read| {
-            configs.extend(sender(read).map(|it| (it, key.clone(), read.clone())))
-        });
-        usage.services.visit(since_ms, |key, read| {
-            let lookup = || (key.clone(), read.clusters.as_str().into());
-            services.extend(sender(read).map(|it| (it, lookup(), [read.first_ms, read.last_ms])));
-        });
-        for (sender, key, read) in configs {
-            let (md5, revision) = (read.md5.map(|it| it.0), read.revision.unwrap_or_default());
-            let held =
-                HeldVersion { md5, revision, is_update: read.is_update, ..HeldVersion::default() };
-            let facts = ConfigFacts { held, since_ms: read.first_ms, is_listening: false };
-            let used = self.config(
-                &key,
-                facts,
-                &ClientLabels::new(&read.client.address, ""),
-                &ClientChannel::default(),
-            );
-            self.add_request(sender, used, [read.first_ms, read.last_ms]);
-        }
-        for (sender, lookup, times) in services {
-            let used = self.called_service(lookup, ItemRelation::Reads);
-            self.add_request(sender, (used, 0), times);
-        }
-    }
-
-    fn add_denials(&mut self, channels: &[ChannelFacts], has_address: &dyn Fn(&str) -> bool) {
-        let sockets = channels
-            .iter()
-            .rev()
-            .filter_map(|it| Some(((it.socket?.ip(), Some(it.socket?.port())), &it.channel)));
-        let (sockets, mut seen): (HashMap<_, _>, _) = (sockets.collect(), HashSet::new());
-        let mut denials = self.sources.auth.unresolved_denials();
-        denials.sort_by_key(|(it, _)| !sockets.contains_key(&(it.address, it.port)));
-        for (
-            ClientDenial { address, application, user, sdk: agent, port, key, action, .. },
-            last_ms,
-        ) in denials
-        {
-            let client = ClientIdentity::new(&address.to_string(), &application, &user, &agent);
-            let resource = key.path().to_string();
-            // A denial on a known connection replaces those on the client's earlier ones.
-            let is_new = seen.insert((client.clone(), resource.clone(), action.letter()));
-            let is_recent = last_ms + RECENT_REQUEST_MS >= self.now_ms;
-            let sender = match sockets.get(&(address, port)) {
-                // A denial from before the client logged in no longer applies.
-                Some(it) if last_ms >= it.opened_ms && *user == *it.identity.user => {
-                    UseSender::Connection(it.id)
-                }
-                None if is_new
-                    && is_recent
-                    && !sdk::is_operator_tool(&agent)
-                    && has_address(&client.address) =>
-                {
-                    UseSender::Requests(
-                        port.map_or(ChannelKind::HttpRequests, |_| ChannelKind::GrpcRequests),
-                        client,
-                    )
-                }
-                Some(_) | None => continue,
-            };
-            let relation = match (action, key.path().kind) {
-                (Action::Read, _) => ItemRelation::Reads,
-                (_, ResourceKind::Naming) => ItemRelation::Registers,
-                _ => ItemRelation::Writes,
-            };
-            self.bytes += ENTRY_BYTES + user.len() + resource.len();
-            let finding = ClientFinding::Denied {
-                user: user.to_string(),
-                action: action.letter().into(),
-                resource,
-            };
-            let used = ItemUse {
-                denial: Some(Box::new(finding)),
-                ..self.item(&key.path(), relation, ItemStatus::Denied)
-            };
-            self.add_request(sender, (used, 0), [last_ms; 2]);
-        }
-    }
+/// Returns the channels at a few addresses, without visiting those at other addresses. Unlike
+/// [`report`], it omits service lookups, older HTTP reads, and HTTP instances of unknown senders.
+pub(crate) fn indexed_report(
+    sources: ClientSources<'_>,
+    addresses: &BTreeSet<String>,
+) -> NodeClients {
+    let ClientSources { node, activity, usage, .. } = sources;
+    let now_ms = clock::unix_ms();
+    let has_address = |address: &str| addresses.contains(&*ip::canonical(address));
+    let mut all = sources.connections.at(addresses);
+    let polls = activity.poll_channels(node, Some(addresses));
+    let mut keys: BTreeSet<_> =
+        addresses.iter().flat_map(|it| usage.recent_http_reads(it)).collect();
+    keys.extend(polls.iter().flat_map(|it| it.history.configs.keys()).cloned());
+    all.extend(polls);
+    all.extend(sources.registrants.channels_at(node, addresses, now_ms));
+    all.extend(activity.closed_at(addresses, now_ms).map(|it| ChannelFacts::clone(&it)));
+    all.retain(|it| it.channel.host_addresses().any(has_address));
+    let mut builder = ReportBuilder::new(sources);
+    builder.add_reads(&has_address, Some(&keys));
+    builder.finish(all)
 }

@@ -194,6 +194,12 @@ impl ClientChannel {
         is_lasting && self.closed_ms.is_none() && !self.is_persistent
     }
 
+    /// Iterates over the addresses at which its process can be. The socket address of a connection is
+    /// not one of them, because it can be that of a proxy.
+    pub(crate) fn host_addresses(&self) -> impl Iterator<Item = &str> {
+        self.addresses().take(if self.kind.is_grpc() { 1 } else { 2 })
+    }
+
     pub(crate) fn addresses(&self) -> impl Iterator<Item = &str> {
         [self.identity.address.as_str()].into_iter().chain(self.source.as_deref())
     }

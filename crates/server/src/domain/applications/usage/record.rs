@@ -72,6 +72,16 @@ pub(crate) enum SourceAddress<'a> {
     Socket(IpAddr),
 }
 
+impl SourceAddress<'_> {
+    /// Returns the address in its standard spelling.
+    pub(super) fn canonical(self) -> String {
+        match self {
+            Self::Reported(address) => quorate_core::ip::canonical(address).into_owned(),
+            Self::Socket(ip) => ip.to_canonical().to_string(),
+        }
+    }
+}
+
 impl<'a> ReadSource<'a> {
     /// Returns a source with only an address: the reported one, or else that of the socket.
     pub(crate) fn new(protocol: ReadProtocol, reported: Option<&'a str>, socket: IpAddr) -> Self {

@@ -63,20 +63,23 @@ impl<K: Clone + Eq + Hash> UsageShard<K> {
         Self { limits, records, reader_bytes: 0, allowance, evicted_ms: 0 }
     }
 
-    /// Records a read. Returns false if the key has no record.
+    /// Records a read. Returns `None` if the key has no record, and otherwise whether it has recorded
+    /// the reader's first read of this version.
     fn read(
         &mut self,
         key: &K,
         source: &ReadSource<'_>,
         version: Option<ReadVersion>,
         now_ms: u64,
-    ) -> bool {
-        let Some(record) = self.records.get_mut(key) else { return false };
+    ) -> Option<bool> {
+        let record = self.records.get_mut(key)?;
         record.read_ms = record.read_ms.max(now_ms);
         let fingerprint = source.fingerprint();
         let index = record.readers.partition_point(|(other, _)| *other < fingerprint);
         if let Some((_, read)) = record.readers.get_mut(index).filter(|it| it.0 == fingerprint) {
+            let is_first = read.revision != version.map(|it| it.revision);
             read.repeat(version, now_ms);
+            Some(is_first)
         } else if self.allowance.take(record.readers.len(), now_ms) {
             let read = Box::new(ClientRead::new(source, version, now_ms));
             self.reader_bytes += read.bytes();
@@ -85,10 +88,11 @@ impl<K: Clone + Eq + Hash> UsageShard<K> {
                 self.reader_bytes -= record.keep_newest(MAX_READERS / 4 * 3);
             }
             self.evict_readers(now_ms);
+            Some(true)
         } else {
             record.is_cut = true;
+            Some(false)
         }
-        true
     }
 
     /// Returns the record of a key, which is `initial` if there was none.
@@ -176,6 +180,7 @@ impl<K: Clone + Eq + Hash> UsageTable<K> {
     }
 
     /// Records a read. Calls `exists`, without a lock, only if the item is not known to have existed.
+    /// Returns whether it has recorded the reader's first read of this version of an existing item.
     pub(super) fn record(
         &self,
         key: &K,
@@ -183,21 +188,23 @@ impl<K: Clone + Eq + Hash> UsageTable<K> {
         version: Option<ReadVersion>,
         now_ms: u64,
         exists: impl FnOnce() -> bool,
-    ) {
-        if self.lock(key).existing.read(key, source, version, now_ms) {
-            return;
+    ) -> bool {
+        if let Some(is_first) = self.lock(key).existing.read(key, source, version, now_ms) {
+            return is_first;
         }
         let exists = exists();
         let mut pair = self.lock(key);
         if exists {
             pair.promote(key);
-            pair.existing.read(key, source, version, now_ms);
-        } else if !pair.missing.read(key, source, version, now_ms)
+            return pair.existing.read(key, source, version, now_ms) == Some(true);
+        }
+        if pair.missing.read(key, source, version, now_ms).is_none()
             && pair.missing.allowance.take(FEW_READERS, now_ms)
         {
             pair.missing.insert(key, UsageRecord::default());
             pair.missing.read(key, source, version, now_ms);
         }
+        false
     }
 
     /// Marks an existing item as in use until the next [`Self::settle_listeners`].
@@ -251,6 +258,16 @@ impl<K: Clone + Eq + Hash> UsageTable<K> {
     /// Visits the reads of existing and missing items from `since_ms` on. Blocking.
     pub(crate) fn visit(&self, since_ms: u64, mut visit: impl FnMut(&K, &ClientRead)) {
         self.visit_mut(since_ms, |key, read| visit(key, read));
+    }
+
+    /// Like [`Self::visit`], for one existing item.
+    pub(crate) fn visit_one(&self, key: &K, since_ms: u64, mut visit: impl FnMut(&K, &ClientRead)) {
+        if let Some(record) = self.lock(key).existing.records.get(key) {
+            record
+                .reads()
+                .filter(|read| read.last_ms >= since_ms)
+                .for_each(|read| visit(key, read));
+        }
     }
 
     /// Like [`Self::visit`]. The visitor must not change a read's [`ClientRead::bytes`].

@@ -46,7 +46,8 @@ pub(super) async fn check(query: &ProblemQuery<'_>) -> (Vec<Problem>, Vec<GapRea
     let ((mut activities, silent_nodes), mut turnover, failing) =
         tokio::join!(find_unhealthy, activity::turnover(node), find_starts);
     let gaps = [
-        (silent_nodes > 0 || failing.is_none()).then_some(GapReason::NoResponse),
+        (silent_nodes > 0 || failing.as_ref().is_none_or(|it| it.is_partial))
+            .then_some(GapReason::NoResponse),
         is_cut.then_some(GapReason::Truncated),
     ];
     turnover.retain(|key, _| is_listed(key));
@@ -61,7 +62,8 @@ pub(super) async fn check(query: &ProblemQuery<'_>) -> (Vec<Problem>, Vec<GapRea
     for key in down {
         activities.entry(key).or_default();
     }
-    let (state, failing) = (node.store().snapshot(), failing.unwrap_or_default());
+    let state = node.store().snapshot();
+    let failing = failing.map(|it| it.programs).unwrap_or_default();
     let received = |activity: &ServiceActivity| {
         let receipt = activity.preceding_receipt()?;
         let name = receipt.config.as_ref()?;
@@ -95,6 +97,8 @@ fn service_problem(
 ) -> Option<Problem> {
     const RESTART: &str =
         "Check the application's log and start it again. If the service is retired, delete it.";
+    const RESTORE: &str =
+        "Give the application a valid credential, or restore its user's permission.";
     let (verdict, cause, subscribers) = (facts.verdict()?, facts.last_cause, facts.callers);
     let [namespace, group, name] = [key.namespace(), key.group(), key.name()].map(str::to_owned);
     let path = format!("{namespace}/{group}/{name}");
@@ -110,11 +114,9 @@ fn service_problem(
     };
     let loss = format!("{lost} of {} instances failed and were not replaced", lost + instances);
     let (state, next_step) = match (instances, cause) {
+        (_, Some(ChangeCause::PermissionRevoked)) if lost > 0 => (&*loss, RESTORE),
         _ if lost > 0 => (&*loss, "Check the application's log, and replace the instances."),
-        (0, Some(ChangeCause::PermissionRevoked)) => (
-            "No instance is left",
-            "Give the application a valid credential, or restore its user's permission.",
-        ),
+        (0, Some(ChangeCause::PermissionRevoked)) => ("No instance is left", RESTORE),
         (0, Some(_)) => ("No instance is left", RESTART),
         (0, None) => ("No instance is registered", RESTART),
         _ if zero_weight > 0 => {
@@ -122,7 +124,9 @@ fn service_problem(
         }
         _ => ("No instance is healthy and enabled", "Repair or enable an instance."),
     };
-    let last_change = cause.filter(|_| lost == 0).map(|it| format!(" ({it})")).unwrap_or_default();
+    let is_revoked = cause == Some(ChangeCause::PermissionRevoked);
+    let last_change =
+        cause.filter(|_| lost == 0 || is_revoked).map(|it| format!(" ({it})")).unwrap_or_default();
     let suspect = change.as_ref().map(|it| format!(" {}", it.cause())).unwrap_or_default();
     let subcommand = if instances == 0 || lost > 0 { "events" } else { "get" };
     let is_critical = verdict == ServiceVerdict::Unavailable;

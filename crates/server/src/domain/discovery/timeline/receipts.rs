@@ -19,7 +19,7 @@ use crate::domain::applications::model::activity::HttpRegistrants;
 use crate::domain::applications::model::facts::registrant_id;
 use crate::domain::applications::model::process::{ClientProcess, ReportedChannel};
 use crate::domain::applications::model::report::HeldVersion;
-use crate::domain::applications::model::{processes_at, reports};
+use crate::domain::applications::model::{ProcessSearch, reports, search};
 use crate::domain::operation::peer_query::ClientScope;
 use crate::domain::operation::turns::in_turns;
 
@@ -92,7 +92,9 @@ pub(super) async fn find(node: &Node, incidents: Vec<Incident>) -> ReceiptLookup
     let scope = ClientScope::Channels(incidents.iter().filter_map(|it| it.channel).collect());
     let senders = reports(node, scope, None, None).await.0.into_iter().flat_map(|it| it.addresses);
     let addresses = senders.chain(incidents.iter().map(|it| it.ip.clone())).collect();
-    let survey = processes_at(node, addresses, Instant::now() + PEER_TIMEOUT).await;
+    let with_persistent = incidents.iter().any(|it| it.channel.is_none());
+    let method = ProcessSearch::Indexed { with_persistent };
+    let survey = search(node, addresses, method, Instant::now() + PEER_TIMEOUT).await;
     let (is_isolated, state) =
         (survey.silent_nodes >= survey.responding_nodes, node.store().snapshot());
     let events = spawn_blocking(move || match_receipts(&state, &incidents, &survey.processes));

@@ -35,8 +35,8 @@ fn set(node: &Node, resource: &'static str, report: Option<CapacityReport>, limi
             report.percent,
             report.describe_tenants()
         ),
-        remedy: "stop the application whose usage keeps growing, or raise the limit (see \
-                 docs/reference/limits.md)"
+        remedy: "find the application whose usage keeps growing with `quorate client list`, and \
+                 stop it, or raise the limit (see docs/reference/limits.md)"
             .to_owned(),
     });
     node.set_capacity_alarm(resource, alarm);

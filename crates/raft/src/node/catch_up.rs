@@ -1,5 +1,6 @@
 //! Decides when this node has caught up: enough to serve clients after its start, and enough to
-//! notify listeners after any time in which it may have missed writes.
+//! notify listeners after any time in which it may have missed writes. No other module sets the
+//! watch index's `may_be_behind`.
 //!
 //! The node must apply a read index, so that it has every write that was acknowledged before.
 //! Without a quorum there is none, and a starting node serves its last state after a delay. A node
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::time::Revision;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::base_parts::NodeContext;
 use super::data_dir_layout::CATCH_UP_MARKER;
@@ -24,8 +25,8 @@ use crate::membership::current_leader::Leadership;
 use crate::read::read_index::ReadIndex;
 use crate::types::revision_of;
 
-/// Maximum age of a read index when the node has applied it. After a longer catch-up, the node
-/// requests another.
+/// Maximum age of a read index when a starting or stale node has applied it. After a longer
+/// catch-up, the node requests another.
 const MAX_INDEX_AGE: Duration = Duration::from_secs(2);
 /// Time without a sign of newer data after which a node serves its last state. It covers an
 /// election and several handshakes.
@@ -97,7 +98,8 @@ impl CatchUp {
     async fn stay_current(&self) {
         let index = self.replica.notify_queue.index();
         loop {
-            if index.may_be_behind() || !self.readiness.keeps_up() {
+            let readiness = &self.readiness;
+            if index.may_be_behind() || !readiness.keeps_up() || readiness.may_miss_writes() {
                 index.set_may_be_behind(true);
                 tokio::select! {
                     biased;
@@ -133,9 +135,34 @@ impl CatchUp {
     async fn apply_read_index(&self) {
         loop {
             let revision = revision_of(self.read_index.get().await);
-            if timeout(MAX_INDEX_AGE, self.replica.progress.wait_for(revision)).await.is_ok() {
+            tokio::select! {
+                biased;
+                () = self.wait_until_index_is_outdated() => {}
+                () = self.replica.progress.wait_for(revision) => return,
+            }
+        }
+    }
+
+    /// Waits until a read index that has just arrived no longer shows that this node is current. For
+    /// a serving follower, that is never while it stays in contact with its leader: it may take
+    /// longer than `MAX_INDEX_AGE` to apply every index.
+    async fn wait_until_index_is_outdated(&self) {
+        let mut checked = Instant::now();
+        sleep(MAX_INDEX_AGE).await;
+        let mut interval = MAX_INDEX_AGE;
+        loop {
+            // After a pause of this process, a queued heartbeat can look like a recent contact.
+            let was_paused = checked.elapsed() > interval + self.lease;
+            let is_following = self.readiness.has_caught_up()
+                && !self.readiness.is_leader()
+                && !self.readiness.may_miss_writes()
+                && self.leadership.contact_age() < self.lease;
+            if was_paused || !is_following {
                 return;
             }
+            checked = Instant::now();
+            interval = CHECK_INTERVAL;
+            sleep(interval).await;
         }
     }
 

@@ -53,6 +53,8 @@ pub(crate) struct Readiness {
     has_caught_up: AtomicBool,
     /// An index into `CHECK_RESULTS`, which every request reads.
     check_result: AtomicUsize,
+    /// Whether the last check found this node isolated or behind, even if its clients may stay.
+    may_miss_writes: AtomicBool,
     /// The time at which this node started to serve, or was last stale.
     serving_since: Mutex<Instant>,
 }
@@ -71,6 +73,7 @@ impl Readiness {
             has_state: AtomicBool::new(false),
             has_caught_up: AtomicBool::new(false),
             check_result: AtomicUsize::new(0),
+            may_miss_writes: AtomicBool::new(false),
             serving_since: Mutex::new(Instant::now()),
         }
     }
@@ -155,9 +158,15 @@ impl Readiness {
         *CHECK_RESULTS.get(self.check_result.load(Ordering::Relaxed))?
     }
 
+    pub(super) fn may_miss_writes(&self) -> bool {
+        self.may_miss_writes.load(Ordering::Relaxed)
+    }
+
     /// Publishes the result of a check by [`super::staleness`]. With `ready_without_leader`, clients
     /// stay unless this node's disk keeps it from catching up.
     pub(super) fn set_staleness(&self, staleness: Option<Staleness>) {
+        let may_miss_writes = matches!(staleness, Some(Staleness::Isolated | Staleness::Behind));
+        self.may_miss_writes.store(may_miss_writes, Ordering::Relaxed);
         let staleness = staleness
             .filter(|it| !self.tolerates_no_leader || *it == Staleness::Behind && self.is_stuck());
         let before = self.staleness();

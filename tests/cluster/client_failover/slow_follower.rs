@@ -1,0 +1,47 @@
+//! The listeners of a follower that is ready, but always seconds behind its leader.
+
+use std::time::Duration;
+
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+use super::application::{Application, publish};
+use super::peer_links::roles;
+use crate::harness::{Key, Options, READY_TIMEOUT, wait_until};
+use crate::storage::disk_faults::with_shim;
+
+#[tokio::test]
+#[ignore = "long-faults: injects fsync faults, and pauses a node"]
+async fn slow_follower_resumes_notifying_after_pause() {
+    let dir = tempfile::tempdir().unwrap();
+    let (controls, cluster) = with_shim(dir.path(), &Options::default()).await;
+    let [leader, slow, _] = roles(&cluster).await;
+    let leader = cluster.client(leader);
+    publish(leader, "old").await;
+    let app = Application::grpc(&cluster, &[slow], 1);
+    app.wait_for_config("old").await;
+    std::fs::write(&controls[slow], "1000").unwrap();
+    let write_steadily = async {
+        let mut ticks = interval(Duration::from_millis(50));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        for number in 0_u64.. {
+            ticks.tick().await;
+            drop(leader.try_publish(&Key::new("filler"), &number.to_string()).await);
+        }
+    };
+    let check = async {
+        publish(leader, "slow").await;
+        app.wait_for_config("slow").await;
+        cluster.nodes()[slow].signal("STOP");
+        // The pause must outlast the lease of the listeners.
+        sleep(Duration::from_secs(2)).await;
+        cluster.nodes()[slow].signal("CONT");
+        let is_ready = async || cluster.client(slow).is_ready().await.then_some(());
+        wait_until("the follower to be ready", READY_TIMEOUT, is_ready).await;
+        publish(leader, "new").await;
+        app.wait_for_config("new").await;
+    };
+    tokio::select! {
+        () = write_steadily => {}
+        () = check => {}
+    }
+}

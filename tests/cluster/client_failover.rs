@@ -3,8 +3,10 @@
 mod application;
 mod listener_order;
 mod listener_repair;
+mod outage_grace;
 mod peer_links;
 mod rebalance;
 mod replaced_connection;
 mod restart;
+mod slow_follower;
 mod stale_node;

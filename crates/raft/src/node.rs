@@ -52,7 +52,7 @@ use bytes::Bytes;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use quorate_core::long_poll::PollService;
-use quorate_core::naming::Registry;
+use quorate_core::naming::{ChangeCause, ClientId, Registry, ServiceKey};
 use quorate_core::store::Store;
 use quorate_core::subscribe::Subscribers;
 use quorate_core::time::MonotonicTime;
@@ -65,6 +65,7 @@ use self::base_parts::NodeContext;
 use self::status::{MemberStatus, Role, Status};
 use self::supervisor::Supervisor;
 use self::version::{FEATURE_LEVEL, RELEASE};
+use crate::ephemeral::grace::Disconnect;
 use crate::ephemeral::sync::WorkAssignment;
 use crate::error::PeerQueryError;
 use crate::membership::feature_level::wait_for_level;
@@ -334,13 +335,23 @@ impl Node {
         self.inner.instances.is_current()
     }
 
-    /// Returns the time for which a disconnected client's instances are retained. If a pause of
-    /// this process may have caused the disconnect, the client gets as long to register again as
-    /// the clients of a lost node. The time can grow until [`Self::is_current`], so ask again
-    /// before removing the instances.
+    /// Returns whether a recent pause of this process may cause clients to disconnect.
     #[must_use]
-    pub fn disconnect_grace(&self) -> Duration {
-        self.inner.instances.grace()
+    pub fn was_paused(&self) -> bool {
+        self.inner.instances.was_paused()
+    }
+
+    /// Removes a disconnected client's instances of a service, now or after their
+    /// [grace period](crate::ephemeral::grace). The timeline then reports `cause`.
+    pub fn end_registration(
+        &self,
+        service: &ServiceKey,
+        client: &ClientId,
+        how: Disconnect,
+        cause: ChangeCause,
+    ) {
+        let instances = &self.inner.instances;
+        instances.grace.disconnect(service, client, how, cause, instances.is_current());
     }
 
     /// Waits until this node has synced the other nodes' instances, or until the deadline.
@@ -363,7 +374,7 @@ impl Node {
     /// unreachable, because removing them would take away too large a share of their service.
     #[must_use]
     pub fn retained_orphans(&self) -> usize {
-        self.inner.instances.retained_orphans()
+        self.inner.instances.grace.held_back()
     }
 
     /// Returns this node's current share of the background work, such as health checks, that the

@@ -176,7 +176,7 @@ async fn moved_instances_stay_listed_during_and_after_long_partition() {
 
 #[tokio::test]
 #[ignore = "long-faults: outlasts the grace period of a moved client"]
-async fn client_that_exited_during_partition_gets_no_second_grace_period() {
+async fn client_that_exited_during_partition_is_removed_after_grace_period() {
     let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
     let [_, stale, _] = roles(&cluster).await;
     let app = Application::grpc(&cluster, &[stale], 1);
@@ -190,7 +190,7 @@ async fn client_that_exited_during_partition_gets_no_second_grace_period() {
     cluster.wait_ready().await;
     for client in cluster.clients() {
         let is_empty = async || listed(&client).await.is_empty().then_some(());
-        wait_until("no instances", READY_TIMEOUT, is_empty).await;
+        wait_until("no instances", Duration::from_secs(65) + READY_TIMEOUT, is_empty).await;
     }
 }
 

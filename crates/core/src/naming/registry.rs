@@ -5,12 +5,14 @@
 //! ([`node_records`]). The view of a service merges all sets ([`view`]). The newest registration at
 //! each address wins, however often a client moved between nodes. [`liveness`] handles heartbeats
 //! and expiry, and [`orphans`] handles the records of unreachable nodes. [`journal`] records each
-//! change with its cause, and [`budget`] limits the memory.
+//! change with its cause, and [`budget`] limits the memory. [`lost_addresses`] counts the clients that
+//! return after an outage.
 
 mod budget;
 mod codec;
 pub mod journal;
 pub mod liveness;
+pub mod lost_addresses;
 pub mod node_records;
 pub mod orphans;
 mod registration;

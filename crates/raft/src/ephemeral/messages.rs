@@ -50,6 +50,10 @@ pub(super) struct OrphanedSets {
     /// been in a minority. Absent in earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) retained_ms: Option<u64>,
+    /// The milliseconds since the end of an outage, or 0 during it, if the responding node still
+    /// keeps the instances that the outage has separated. Absent in earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) outage_age_ms: Option<u64>,
     /// Whether the responding node has just resumed from a pause. Absent in earlier releases.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) was_paused: bool,

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,11 +16,11 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate_core::naming::Registry;
 use quorate_core::naming::registry::node_records::{Delta, SetId};
-use quorate_core::naming::registry::orphans::OrphanPolicy;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::DropGuard;
 
+use super::grace::{ClusterState, InstanceGrace, MAX_GRACE};
 use super::messages::{InstanceSyncError, OrphanedSets, SyncRequest};
 use super::routes::{LONG_POLL_TIMEOUT, RESPONSE_SLACK, SyncRoutes};
 use crate::node::base_parts::NodeContext;
@@ -49,21 +49,11 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// If the periodic check runs this much later than scheduled, the process is assumed to have been
 /// paused, for example by SIGSTOP or a suspended VM.
 const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
-/// For this long after a process pause, a disconnect is attributed to the pause, because clients
-/// are still abandoning the requests that stalled during it.
-const POST_PAUSE_WINDOW: Duration = Duration::from_secs(5);
 /// Time for which a node with a leader waits for its peers' instances at startup.
 const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time after startup at which a node that has not synced with its peers serves its cached
 /// instances.
 const CACHE_FALLBACK_DELAY: Duration = Duration::from_secs(10);
-/// Time after which an unreachable node's instances are removed, unless their clients appear on
-/// another node. It allows for nacos-sdk-python, which tries to register again only every 30 s and
-/// skips the attempt if it has not reconnected by then.
-const ORPHAN_GRACE: Duration = Duration::from_secs(45);
-/// Time after which all of an unreachable node's instances are removed, including those kept beyond
-/// `ORPHAN_GRACE` because their service would lose too many. Nacos uses the same limit.
-const MAX_ORPHAN_RETENTION: Duration = Duration::from_secs(180);
 
 /// The replicator of ephemeral instances, and its sync status.
 pub(crate) struct InstanceSync {
@@ -74,7 +64,7 @@ pub(crate) struct InstanceSync {
     pub(super) tasks: Arc<NodeTasks>,
     /// The directory of the instance cache file.
     pub(super) directory: PathBuf,
-    orphan_protect_percent: usize,
+    pub(crate) grace: InstanceGrace,
     /// Whether the initial sync has finished or timed out.
     pub(super) initial_sync: watch::Sender<bool>,
     /// Whether this node has synced with all peers, or has been ready for `INITIAL_SYNC_TIMEOUT`.
@@ -82,42 +72,38 @@ pub(crate) struct InstanceSync {
     /// Whether this node has fetched the orphaned record sets of a peer that had finished its
     /// initial sync, which shows that the cluster kept running while this node was down.
     has_peer_orphans: AtomicBool,
-    retained_orphans: AtomicUsize,
     /// The peers to which a request has timed out since their last response.
     timed_out: Mutex<BTreeSet<NodeId>>,
     /// The time of the last periodic check. After a process pause, it advances only once this node
     /// has caught up with its peers.
     last_check: watch::Sender<Instant>,
-    /// The last pause of this process.
-    last_pause: Mutex<Option<ProcessPause>>,
 }
 
-/// A period during which this process was paused.
+/// The readiness of the cluster's nodes.
 #[derive(Debug, Clone, Copy)]
-struct ProcessPause {
-    /// The end of the grace period of the clients that disconnected because of the pause.
-    grace_until: Instant,
-    /// The time at which the process was found running again.
-    ended: Instant,
+pub(crate) struct Availability {
+    /// Whether this node knows a leader and has caught up.
+    pub(crate) is_ready: bool,
+    /// The state of the cluster, provided that this node reaches a majority.
+    pub(crate) cluster: ClusterState,
 }
 
 impl InstanceSync {
     pub(crate) fn new(context: &NodeContext, settings: &NodeSettings) -> Self {
+        let registry = &context.replica.naming;
         Self {
             peers: Arc::clone(&context.peers),
             routes: SyncRoutes::new(context),
-            registry: Arc::clone(&context.replica.naming),
+            registry: Arc::clone(registry),
             clock: Arc::clone(&context.replica.clock),
             tasks: Arc::clone(&context.tasks),
             directory: settings.data_dir.clone(),
-            orphan_protect_percent: settings.orphan_protect_percent,
+            grace: InstanceGrace::new(Arc::clone(registry), settings.orphan_protect_percent),
             initial_sync: watch::Sender::new(false),
             is_synced: AtomicBool::new(false),
             has_peer_orphans: AtomicBool::new(false),
-            retained_orphans: AtomicUsize::new(0),
             timed_out: Mutex::default(),
             last_check: watch::Sender::new(Instant::now()),
-            last_pause: Mutex::new(None),
         }
     }
 
@@ -132,15 +118,9 @@ impl InstanceSync {
         self.is_synced.load(Ordering::Relaxed) && self.is_current()
     }
 
-    /// Returns how long to retain a disconnected client's instances: zero, except after a process
-    /// pause. See [`crate::node::Node::disconnect_grace`].
-    pub(crate) fn grace(&self) -> Duration {
-        if !self.is_current() {
-            // The peers have not been asked yet.
-            return STARTUP_CHECK_INTERVAL;
-        }
-        let pause = self.last_pause.lock().filter(|it| it.ended.elapsed() < POST_PAUSE_WINDOW);
-        pause.map_or(Duration::ZERO, |it| it.grace_until.saturating_duration_since(Instant::now()))
+    /// Returns whether a recent pause of this process may cause clients to disconnect.
+    pub(crate) fn was_paused(&self) -> bool {
+        !self.is_current() || self.grace.pause_grace_until(Instant::now()).is_some()
     }
 
     /// Waits until the initial sync, and the catch-up after a pause, have finished, or until the
@@ -150,12 +130,6 @@ impl InstanceSync {
         drop(timeout_at(deadline, initial_sync.wait_for(|initial_sync| *initial_sync)).await);
         let mut last_check = self.last_check.subscribe();
         drop(timeout_at(deadline, last_check.wait_for(is_recent)).await);
-    }
-
-    /// Returns the number of instances that are kept beyond the grace period although their node is
-    /// unreachable, because removing them would take away too large a share of their service.
-    pub(crate) fn retained_orphans(&self) -> usize {
-        self.retained_orphans.load(Ordering::Relaxed)
     }
 
     /// Returns whether a request to a peer has timed out since that peer's last response.
@@ -186,7 +160,7 @@ impl InstanceSync {
     }
 
     /// Runs a sync task for each peer and expires instances, until the node stops.
-    pub(crate) async fn run(self: Arc<Self>, is_ready: impl Fn() -> bool) {
+    pub(crate) async fn run(self: Arc<Self>, availability: impl Fn() -> Availability) {
         let (started, mut ready_since) = (Instant::now(), None);
         let mut sync_tasks: BTreeMap<NodeId, DropGuard> = BTreeMap::new();
         loop {
@@ -217,19 +191,16 @@ impl InstanceSync {
                 // The process was paused, and its clients may have sent their heartbeats to other
                 // nodes or moved there. Catch up with the peers before expiring any instance.
                 let paused_at = *self.last_check.borrow();
-                // If a majority kept running, it has counted the grace period from the start of the
-                // pause. Otherwise, the clients had nowhere to register until now.
-                let since = if self.catch_up_after_pause(&all).await { paused_at } else { now };
-                let grace_until = since + ORPHAN_GRACE;
-                self.last_pause.lock().replace(ProcessPause { grace_until, ended: now });
+                self.grace.resume(paused_at, now, self.catch_up_after_pause(&all).await);
                 registry.compensate_pause(paused_at.elapsed(), Instant::now());
             }
-            self.expire(now);
+            let Availability { is_ready, cluster } = availability();
+            self.grace.expire(self.cluster_state(cluster), now);
             self.last_check.send_replace(Instant::now());
             if self.is_synced.load(Ordering::Relaxed) {
                 continue;
             }
-            ready_since = if is_ready() { ready_since.or(Some(now)) } else { None };
+            ready_since = if is_ready { ready_since.or(Some(now)) } else { None };
             // Require this node in the member list, which is empty just after startup.
             let has_all = all.contains(&self.peers.id) && registry.is_synced_with(&all);
             let is_synced =
@@ -247,30 +218,27 @@ impl InstanceSync {
         }
         // If peers kept running, the age of the cache file counts toward expiry.
         let has_peer_orphans = self.has_peer_orphans.load(Ordering::SeqCst);
-        self.load(has_peer_orphans.then_some(MAX_ORPHAN_RETENTION)).await;
+        if !has_peer_orphans {
+            self.grace.begin_outage();
+        }
+        self.load(has_peer_orphans.then_some(MAX_GRACE)).await;
         self.initial_sync.send_replace(true);
     }
 
-    /// Expires instances, including those of unreachable nodes.
-    fn expire(&self, now: Instant) {
-        let registry = &self.registry;
+    /// Completes the [`Availability`] of the cluster with the peers that this node reaches.
+    fn cluster_state(&self, reported: ClusterState) -> ClusterState {
+        // A node that is still starting has not tried its peers yet.
+        if !self.is_settled() {
+            return ClusterState::Unready;
+        }
         let (membership, live) = (self.peers.membership(), self.live_nodes());
         let reached = membership.voter_ids().filter(|id| live.contains(id)).count();
-        // A node that is still starting has not tried its peers yet.
-        let is_minority = self.is_settled() && reached <= membership.voter_ids().count() / 2;
-        registry.set_minority(is_minority);
-        if is_minority {
-            // This node cannot tell a dead client from one that uses the other nodes.
-            registry.retain_until(now + ORPHAN_GRACE);
+        let is_minority = reached <= membership.voter_ids().count() / 2;
+        match reported {
+            _ if is_minority => ClusterState::Minority,
+            ClusterState::Ready if !self.is_synced.load(Ordering::Relaxed) => ClusterState::Unready,
+            reported => reported,
         }
-        registry.expire_instances(now);
-        let policy = OrphanPolicy {
-            grace: ORPHAN_GRACE,
-            protect_percent: self.orphan_protect_percent,
-            max_retention: MAX_ORPHAN_RETENTION,
-        };
-        let retained_orphans = registry.sweep_orphans(now, &policy);
-        self.retained_orphans.store(retained_orphans, Ordering::Relaxed);
     }
 
     /// Fetches the peers' latest changes. Skips peers that do not respond.
@@ -383,21 +351,23 @@ impl InstanceSync {
     /// before its restart. Returns the ID of the peer's current set, or `None` if the peer has not
     /// finished its initial sync and must be queried again.
     async fn fetch_orphaned_sets(&self, id: NodeId) -> Result<Option<SetId>, InstanceSyncError> {
-        let OrphanedSets { own, is_settled, sets, live, retained_ms, .. } =
+        let OrphanedSets { own, is_settled, sets, live, retained_ms, outage_age_ms, .. } =
             self.orphaned_sets(id).await?;
-        if let Some(retained_ms) = retained_ms.filter(|_| !self.is_settled()) {
-            // This node's start may end an outage, during which no client could change its owner.
-            let retained_for = Duration::from_millis(retained_ms).min(ORPHAN_GRACE);
-            self.registry.retain_until(Instant::now() + retained_for);
+        if !self.is_settled() {
+            let retained_for = Duration::from_millis(retained_ms.unwrap_or_default());
+            self.grace.adopt(
+                outage_age_ms.map(Duration::from_millis),
+                retained_for,
+                Instant::now(),
+            );
         }
-        let retains_all = !self.registry.retained_for(Instant::now()).is_zero();
         // The owner of a live set may have failed a moment ago, before this node could reach it.
         let unreached = live.into_iter().filter(|set| !self.registry.is_reachable(set.node));
         let unreached: Vec<_> = unreached.map(|set| (set, 0)).collect();
         // Fetch all sets before applying any. A client that moved has left one and is in another.
         let mut parts = Vec::new();
         for (set, orphaned_ms) in sets.into_iter().chain(unreached) {
-            if !retains_all && Duration::from_millis(orphaned_ms) >= MAX_ORPHAN_RETENTION {
+            if !self.grace.keeps_orphan(Duration::from_millis(orphaned_ms), Instant::now()) {
                 // A minority kept this set, which the majority has already removed.
                 continue;
             }
@@ -441,13 +411,15 @@ impl InstanceSync {
                 let live = known.clone().filter(|it| it.1.is_none()).map(|it| it.0).collect();
                 let sets = known.filter_map(|(set, since)| Some((set, ago(since?)))).collect();
                 let is_settled = *self.initial_sync.borrow();
+                let outage_age = self.grace.outage_age(Instant::now());
                 let orphaned = serde_json::to_vec(&OrphanedSets {
                     own: registry.local_set(),
                     is_settled,
                     sets,
                     live,
                     retained_ms: registry.retained_for(Instant::now()).as_millis().try_into().ok(),
-                    was_paused: !self.grace().is_zero(),
+                    outage_age_ms: outage_age.and_then(|age| age.as_millis().try_into().ok()),
+                    was_paused: self.was_paused(),
                 });
                 return Ok(Bytes::from(orphaned?));
             }

@@ -169,21 +169,21 @@ impl NodeState {
             peer_service: Arc::new(PeerService::new(&context, handlers)),
             context,
         };
-        state.spawn_notifications(api_runtime);
+        state.spawn_notifications(api_runtime, peers);
         (state, cluster_tasks)
     }
 
     /// Runs change notifications, long-poll deadlines and instance sync on the runtime of the API
     /// handlers, whose tasks they wake.
-    fn spawn_notifications(&self, runtime: &Handle) {
+    fn spawn_notifications(&self, runtime: &Handle, peers: Arc<PeerView>) {
         let (tasks, replica) = (self.context.tasks.on(runtime), Arc::clone(&self.context.replica));
         tasks.essential("notifications", Arc::clone(&self.notifications).dispatch(replica));
         let polls = Arc::clone(self.notifications.polls());
         tasks.essential("long-poll deadlines", async move { polls.run_deadlines().await });
         let (instances, readiness) = (Arc::clone(&self.instances), Arc::clone(&self.readiness));
-        let is_ready = move || readiness.is_ready();
+        let availability = move || peers.availability(&readiness);
         tasks.restartable("instance expiry", Arc::clone(&instances), move |it| {
-            it.run(is_ready.clone())
+            it.run(availability.clone())
         });
         tasks.restartable("instance cache", instances, InstanceSync::save_periodically);
     }

@@ -12,7 +12,8 @@ use super::readiness::{Readiness, Staleness};
 use super::state_machine::Replica;
 use super::stopped_peers::StoppedPeers;
 use super::tasks::NodeTasks;
-use crate::ephemeral::sync::InstanceSync;
+use crate::ephemeral::grace::ClusterState;
+use crate::ephemeral::sync::{Availability, InstanceSync};
 use crate::membership::current_leader::Leadership;
 use crate::membership::handshake::state::Handshakes;
 use crate::membership::handshake_results::PeerStatuses;
@@ -58,6 +59,20 @@ impl PeerView {
             (status.is_reachable && peer.is_ready).then_some(status.applied)
         };
         self.peers.members().into_iter().filter_map(revision).max()
+    }
+
+    /// Returns whether clients have a node to register with.
+    pub(super) fn availability(&self, readiness: &Readiness) -> Availability {
+        let cluster = match readiness.staleness() {
+            None if readiness.is_ready_for_clients() => ClusterState::Ready,
+            None | Some(Staleness::Isolated) => ClusterState::Unready,
+            Some(Staleness::Invalid) if self.ready_revision().is_none() => ClusterState::Rejecting,
+            // Another node is ready.
+            Some(Staleness::Invalid | Staleness::Leaderless | Staleness::Behind) => {
+                ClusterState::Ready
+            }
+        };
+        Availability { is_ready: readiness.is_ready(), cluster }
     }
 
     /// Returns whether too few other voters can be running to commit a write without this node.
@@ -193,9 +208,6 @@ impl StalenessMonitor {
                 revision: peers.replica.store.revision(),
                 ready_peer_revision: peers.ready_revision(),
             });
-            if matches!(staleness, Some(Staleness::Isolated | Staleness::Behind)) {
-                peers.replica.notify_queue.index().set_may_be_behind(true);
-            }
             readiness.set_staleness(staleness);
         }
     }

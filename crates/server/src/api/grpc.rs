@@ -62,7 +62,6 @@ use self::driver::ConnectionDriver;
 use self::failover::GrpcFailover;
 use self::fuzzy_watch::FuzzyPatterns;
 use self::lock::wait_queue::{self, LockWaitQueue};
-use self::naming_lifecycle::DisconnectedClients;
 use self::outbox::ConnectionHealth;
 use self::outbox::topic::Module;
 use self::push_scheduler::PushScheduler;
@@ -100,7 +99,6 @@ pub(crate) struct GrpcState {
     patterns: FuzzyPatterns,
     /// The clients that wait for locks.
     lock_waiters: LockWaitQueue,
-    disconnected: Mutex<DisconnectedClients>,
     failover: Mutex<GrpcFailover>,
     /// Maximum number of connections that report the same client IP in their setup request.
     max_per_ip: usize,
@@ -219,7 +217,6 @@ impl Server {
             index: Mutex::default(),
             patterns: FuzzyPatterns::default(),
             lock_waiters: LockWaitQueue::default(),
-            disconnected: Mutex::default(),
             failover: Mutex::default(),
             max_per_ip,
             connection_numbers: AtomicU64::new(0),
@@ -338,7 +335,7 @@ impl Drop for ConnectionGuard {
             let node = &server.app.node;
             facts.channel.is_moved |= server.is_stopping.load(Ordering::Relaxed)
                 || !node.may_serve()
-                || !node.disconnect_grace().is_zero();
+                || node.was_paused();
             server.app.client_activity.record_disconnect(facts);
         }
         server.connections.lock().remove(number);
@@ -379,7 +376,6 @@ async fn run_maintenance(server: Server) {
             (server.app.metrics.open_connections(), server.app.connection_limiter().client_limit());
         // A short request replaces a connection and leaves its slot free, which must not end the alarm.
         server.app.node.set_connection_alarm((open >= limit - limit / 64).then_some(limit));
-        naming_lifecycle::deregister_expired(&server, now);
         inactive = all;
         inactive.retain(|connection| connection.outbox.lock().renotify(now));
     }

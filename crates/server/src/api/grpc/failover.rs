@@ -112,11 +112,6 @@ pub(super) struct GrpcFailover {
 }
 
 impl GrpcFailover {
-    /// Returns whether a client that was sent away may still be trying its other servers.
-    pub(super) fn has_searching_client(&self) -> bool {
-        !self.closed.is_empty()
-    }
-
     /// Returns whether a new connection from `address` is accepted.
     fn admit(&mut self, address: u64, now: Instant) -> bool {
         let is_behind = self.staleness == Some(Staleness::Behind);

@@ -53,7 +53,8 @@ function outageText({ instances, zeroWeight, cause }: Subject<"service">): [stat
 function serviceText(code: string, subject: Subject<"service">): ProblemText {
   const { namespace, group, name, instances, subscribers, cause, lost, change } = subject;
   const isDown = code === "service_down";
-  const [state, step] = isDown ? outageText(subject) : (["problemLost", "problemReplaceInstances"] as const);
+  const repair = cause === "permission_revoked" ? "problemRestoreAccess" : "problemReplaceInstances";
+  const [state, step] = isDown ? outageText(subject) : (["problemLost", repair] as const);
   const facts = [
     t(state, { n: lost, all: lost + instances }),
     cause && causeText(cause),

@@ -142,7 +142,7 @@ impl Auth {
         let oidc_keys =
             OidcKeyCache::new(Arc::clone(&settings.issuer_files), settings.issuer_failures.clone());
         let passwords = Passwords::new(settings.password_checks.clone());
-        let login_limit = LoginLimit::new(settings.login_blocks.clone());
+        let login_limit = LoginLimit::new(settings.login_blocks.clone(), ldap.is_some());
         Self {
             node,
             settings,

@@ -147,6 +147,48 @@ async fn end_of_overlap_is_explained_as_revocation() {
 }
 
 #[tokio::test]
+async fn expired_heartbeats_are_explained_as_revocation_only_after_one() {
+    let auth = AuthCluster::start(1).await;
+    let other_team = auth.add_user("dev2", "dev:*:*", "rw").await;
+    let timeouts = "preserved.heart.beat.interval=1000,preserved.heart.beat.timeout=2000,\
+                    preserved.ip.delete.timeout=3000";
+    let client = auth.cluster.client(0);
+    let send = async |method, route: &str, name: &str, token: &str| {
+        let host = name.len();
+        let path = format!(
+            "/nacos/v1/ns/{route}?namespaceId=dev&groupName=g&serviceName={name}&ip=127.0.5.{host}\
+             &port=80&metadata={timeouts}"
+        );
+        let headers = [("accessToken", token), ("User-Agent", "Nacos-Java-Client:v1.4.8")];
+        client.call_with(method, &path, &headers).await.unwrap().status
+    };
+    assert_eq!(send("POST", "instance", "crashed", &other_team).await, 200);
+    assert_eq!(send("POST", "instance", "orders", auth.token("dev")).await, 200);
+    let beat_until_denied = wait_until("a denied heartbeat", READY_TIMEOUT, async || {
+        (send("PUT", "instance/beat", "orders", auth.token("dev")).await == 403).then_some(())
+    });
+    tokio::join!(beat_until_denied, admin_ok(&auth.cluster, &["user", "disable", "dev"]));
+
+    let events = wait_for_output(&auth, &["service", "events", SERVICE], "removed").await;
+    assert!(events.contains("credential or permission revoked"), "{events}");
+    let page = admin_ok(&auth.cluster, &["client", "show", "dev"]).await;
+    assert!(page.contains("credential revoked at") && !page.contains(" OK"), "{page}");
+    let events = wait_for_output(&auth, &["service", "events", "dev/g/crashed"], "removed").await;
+    assert!(events.contains("heartbeat expired") && !events.contains("revoked"), "{events}");
+}
+
+#[tokio::test]
+async fn observe_mode_reports_no_revocation() {
+    let auth = AuthCluster::start(1).await;
+    start_orders(&auth, 0, "127.0.5.1", auth.token("dev")).await;
+    admin_ok(&auth.cluster, &["auth", "observe"]).await;
+    let text = warning(&auth, &["user", "password", "dev", "--generate"]).await;
+    assert!(text.contains("0 connected clients"), "{text}");
+    let page = wait_for_output(&auth, &["client", "show", "orders"], "moved by Quorate").await;
+    assert!(!page.contains("revoked"), "{page}");
+}
+
+#[tokio::test]
 #[ignore = "faults: waits for a rollout's bake time"]
 async fn gates_ignore_revoked_clients() {
     const CONFIG: &str = "public/G/shared";

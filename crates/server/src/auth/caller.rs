@@ -517,6 +517,14 @@ impl Caller {
         }
     }
 
+    /// Returns the ID of the local password or API token, if access control is enforced.
+    pub(crate) fn local_credential(&self) -> Option<&str> {
+        let (_, id) = self.identity();
+        // The credential of a token that Nacos issued is a label with a hyphen.
+        let is_local = !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        (is_local && self.is_enforced()).then_some(id)
+    }
+
     /// Returns the authenticated user name.
     #[inline]
     pub(crate) fn user(&self) -> Option<&str> {

@@ -54,7 +54,7 @@ type KeyedHash = u64;
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct GuessSource {
     network: IpAddr,
-    folded_name: KeyedHash,
+    name: KeyedHash,
 }
 
 /// An exact user name and its valid passwords.
@@ -96,7 +96,7 @@ struct Guesses {
 #[derive(Default)]
 struct GuessTable {
     sources: HashMap<GuessSource, Guesses>,
-    /// The folded names that have a local password or have logged in.
+    /// The names that have a local password or have logged in.
     accounts: HashSet<KeyedHash>,
 }
 
@@ -111,37 +111,42 @@ impl GuessTable {
         // Free at least a tenth, so that a flood does not cause a scan per request.
         let target = MAX_TRACKED - MAX_TRACKED / 10;
         if self.sources.len() > target {
-            self.sources.retain(|source, _| self.accounts.contains(&source.folded_name));
+            self.sources.retain(|source, _| self.accounts.contains(&source.name));
         }
         if self.sources.len() > target {
             self.sources.clear();
         }
     }
 
-    fn add_account(&mut self, folded_name: KeyedHash) {
+    fn add_account(&mut self, name: KeyedHash) {
         if self.accounts.len() >= MAX_TRACKED {
             self.accounts.clear();
         }
-        self.accounts.insert(folded_name);
+        self.accounts.insert(name);
     }
 }
 
 /// The recent password guesses at this node.
 pub(super) struct LoginLimit {
     hasher: RandomState,
+    /// Whether names that differ only in case or spaces share a count, as LDAP requires.
+    folds_names: bool,
     table: Mutex<GuessTable>,
     blocks: Counter,
 }
 
 impl LoginLimit {
     /// Creates a limit. `blocks` counts the times that a name becomes blocked for an address.
-    pub(super) fn new(blocks: Counter) -> Self {
-        Self { hasher: RandomState::new(), table: Mutex::default(), blocks }
+    pub(super) fn new(blocks: Counter, folds_names: bool) -> Self {
+        Self { hasher: RandomState::new(), folds_names, table: Mutex::default(), blocks }
     }
 
     fn source(&self, attempt: LoginAttempt<'_>) -> GuessSource {
-        let folded_name = self.hasher.hash_one(folded_name(attempt.name));
-        GuessSource { network: network(attempt.from), folded_name }
+        let name = match self.folds_names {
+            true => self.hasher.hash_one(folded_name(attempt.name)),
+            false => self.hasher.hash_one(attempt.name),
+        };
+        GuessSource { network: network(attempt.from), name }
     }
 
     fn account(&self, attempt: LoginAttempt<'_>) -> AccountVersion {
@@ -158,7 +163,7 @@ impl LoginLimit {
         let mut table = self.table.lock();
         table.make_room();
         if !attempt.hashes.is_empty() {
-            table.add_account(source.folded_name);
+            table.add_account(source.name);
         }
         let guesses = table.sources.entry(source).or_default();
         guesses.list.retain(|guess| guess.counts_against(account));
@@ -216,7 +221,7 @@ impl Admitted<'_> {
     pub(super) fn finish(self, is_right: bool) {
         let mut table = self.limit.table.lock();
         if is_right {
-            table.add_account(self.source.folded_name);
+            table.add_account(self.source.name);
         }
         let Some(guesses) = table.sources.get_mut(&self.source) else { return };
         if is_right {
@@ -254,7 +259,7 @@ mod tests {
 
     #[test]
     fn block_applies_to_one_name_address_and_password() {
-        let limit = LoginLimit::new(Counter::default());
+        let limit = LoginLimit::new(Counter::default(), true);
         let old = ["old".to_owned()];
         let new = ["new".to_owned()];
         let me = attempt("me", &old);
@@ -272,8 +277,15 @@ mod tests {
     }
 
     #[test]
+    fn spellings_are_other_names_without_ldap() {
+        let limit = LoginLimit::new(Counter::default(), false);
+        fail(&limit, attempt("alice", &[]), 0..MAX_GUESSES);
+        assert!(!limit.is_blocked(attempt("Alice", &[])));
+    }
+
+    #[test]
     fn repeated_and_right_passwords_do_not_block() {
-        let limit = LoginLimit::new(Counter::default());
+        let limit = LoginLimit::new(Counter::default(), true);
         let me = attempt("me", &[]);
         for _ in 0..100 {
             fail(&limit, me, 0..MAX_GUESSES - 1);
@@ -289,7 +301,7 @@ mod tests {
 
     #[test]
     fn unfinished_checks_count() {
-        let limit = LoginLimit::new(Counter::default());
+        let limit = LoginLimit::new(Counter::default(), true);
         let me = attempt("me", &[]);
         let admitted = (0..100).filter_map(|guess| limit.admit(me, &guess.to_string()));
         assert_eq!(admitted.count(), MAX_GUESSES);
@@ -299,7 +311,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn each_guess_counts_for_ten_minutes() {
-        let limit = LoginLimit::new(Counter::default());
+        let limit = LoginLimit::new(Counter::default(), true);
         let me = attempt("me", &[]);
         fail(&limit, me, 0..1);
         advance(WINDOW / 2).await;
@@ -314,7 +326,7 @@ mod tests {
 
     #[test]
     fn flood_of_names_neither_lifts_nor_causes_a_block() {
-        let limit = LoginLimit::new(Counter::default());
+        let limit = LoginLimit::new(Counter::default(), true);
         let hashes = ["hash".to_owned()];
         let local = attempt("local", &hashes);
         let ldap = attempt("ldap", &[]);

@@ -233,6 +233,13 @@ pub(crate) fn read<T: DeserializeOwned>(state: &State, key: &KvKey) -> Option<T>
     serde_json::from_slice(&state.kv_entry(key)?.value).ok()
 }
 
+/// Returns whether a local user's password or API token with this ID is still valid.
+pub(crate) fn is_credential_valid(state: &State, user: &str, id: &str, now_ms: u64) -> bool {
+    let Some(user) = read::<User>(state, &user_key(user)) else { return false };
+    let is_password = user.credentials.iter().any(|it| it.id == id && it.is_valid_at(now_ms));
+    !user.is_disabled && (is_password || state.kv_entry(&token_key(id)).is_some())
+}
+
 /// Returns the name, value and modification revision of every record in a table.
 pub(crate) fn all<T: DeserializeOwned>(
     state: &State,

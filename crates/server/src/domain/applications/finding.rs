@@ -140,7 +140,11 @@ impl ClientFinding {
             Self::LoginFailed { cause: Some(_), .. } => {
                 "Give the application a current password or token, or enable its user again.".into()
             }
-            Self::LoginFailed { .. } => "Check the application's user name and password.".into(),
+            Self::LoginFailed { .. } => {
+                "Check the application's user name and password. Ten wrong \
+                                         passwords block a name at an address for 10 minutes."
+                    .into()
+            }
             Self::NeverConnected { .. } => {
                 "Open the HTTP port plus 1000 (by default, 9848) in firewalls and load balancers."
                     .into()

@@ -171,9 +171,10 @@ impl ServiceTimeline {
         let (now_ms, mut count, mut dropped) = (clock::unix_ms(), 0, journal.dropped);
         let (mut events, mut incidents) = (Vec::new(), Vec::new());
         for (service, changes) in journal.services {
-            for entry in changes.entries {
+            for mut entry in changes.entries {
                 count += 1;
-                incidents.extend(receipts::incident(&self.registrants, &service, &entry));
+                self.record_heartbeats(&service, &mut entry);
+                incidents.extend(receipts::incident(&service, &entry));
                 let check = self.failed_check(&service, &entry);
                 let user = self.operator(&service, &entry);
                 events.push((
@@ -203,6 +204,21 @@ impl ServiceTimeline {
             history.mark_dropped(now_ms);
         }
         count
+    }
+
+    /// Records that an instance's heartbeats have expired or resumed. If its credential was revoked,
+    /// that becomes the cause of the expiry.
+    fn record_heartbeats(&self, service: &ServiceKey, entry: &mut JournalEntry) {
+        if !matches!(entry.cause, ChangeCause::HeartbeatExpired | ChangeCause::HeartbeatResumed) {
+            return;
+        }
+        let address = (&*entry.address.ip, entry.address.port);
+        if entry.cause == ChangeCause::HeartbeatExpired
+            && self.registrants.is_revoked(&self.naming.node, service, address)
+        {
+            entry.cause = ChangeCause::PermissionRevoked;
+        }
+        self.registrants.record(service, address, entry.cause, None);
     }
 
     fn failed_check(&self, service: &ServiceKey, entry: &JournalEntry) -> Option<UnhealthyCause> {

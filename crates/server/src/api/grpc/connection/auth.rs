@@ -7,7 +7,7 @@ use quorate_core::naming::ServiceKey;
 use tokio::time::{Duration, Instant};
 
 use super::{CloseReason, Connection};
-use crate::auth::{Auth, Caller, CredentialInvalid, Read};
+use crate::auth::{Auth, AuthState, Caller, CredentialInvalid, Read};
 use crate::platform::clock;
 
 /// Maximum number of revoked resources that are recorded per connection. If the user regains access
@@ -126,6 +126,10 @@ impl Connection {
             Ok(caller) => caller,
             Err(invalid) => {
                 self.close_with(match invalid {
+                    // Observe mode also serves the client when it returns without a credential.
+                    _ if access.auth_state() == AuthState::Observing => {
+                        CloseReason::Reauthentication
+                    }
                     CredentialInvalid::Revoked => CloseReason::CredentialRevoked,
                     CredentialInvalid::Expired => CloseReason::CredentialExpired,
                     CredentialInvalid::LoginExpired => CloseReason::Reauthentication,

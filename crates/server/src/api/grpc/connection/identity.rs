@@ -49,6 +49,7 @@ impl Connection {
             history,
             registered,
             subscribed,
+            credential: None,
             socket: Some(self.peer),
             labels,
         })

@@ -30,6 +30,7 @@ use crate::auth::{AuthState, AuthUnavailable, DenialSummary, RECENT_MS};
 use crate::codec::bounded_json;
 use crate::codec::date::iso8601;
 use crate::codec::form::{Form, FormParams};
+use crate::domain::access::affected_clients::AffectedClients;
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
 use crate::domain::access::{affected_clients, import, issuers, mode, roles, typo_warnings, users};
 use crate::domain::operation::peer_query::{PeerQuery, query_all, query_all_counting_failures};
@@ -86,6 +87,9 @@ where
             Ok(json!(DenialList { refusals: denials, silent_nodes: unreachable }))
         }
         AccessRoute::Clients => match user_parameter(&parts) {
+            Ok(_) if app.auth.auth_state() != AuthState::Enforcing => {
+                Ok(json!(AffectedClients::default()))
+            }
             Ok(user) => Ok(json!(affected_clients::count(&app.node, user).await)),
             Err(rejection) => return *rejection,
         },

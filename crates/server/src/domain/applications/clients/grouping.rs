@@ -179,7 +179,7 @@ pub(super) fn group(
                 let items = check_items(&uses, phase, changes, suggester).into_iter();
                 items.filter(|it| is_visible(it, viewer)).collect::<Rc<[_]>>()
             }));
-        let items = if cause.is_some() { deny_revoked(&items, &channels) } else { items };
+        let items = if cause.is_some() { deny_all(&items) } else { items };
         let revocation = (cause.is_some() && phase == ClientPhase::Stopped)
             .then(|| ClientFinding::LoginFailed { user: identity.user.clone(), cause });
         groups.push(ClientGroup {
@@ -205,16 +205,14 @@ pub(super) fn group(
     groups
 }
 
-/// Marks the items that were in use on a connection with a revoked credential as denied.
-fn deny_revoked(items: &[ClientItem], channels: &[ReportedChannel]) -> Rc<[ClientItem]> {
-    let uses = channels.iter().filter(|it| it.is_revoked).flat_map(|it| it.uses.iter());
-    let revoked: HashSet<_> = uses.map(|(item, _)| &item.name).collect();
-    let mut items = items.to_vec();
-    for item in items.iter_mut().filter(|it| revoked.contains(&it.item)) {
-        item.status = ItemStatus::Denied;
-        item.finding = None;
-    }
-    items.into()
+/// Marks the items of a client with a revoked credential as denied.
+fn deny_all(items: &[ClientItem]) -> Rc<[ClientItem]> {
+    let deny = |item: &ClientItem| ClientItem {
+        status: ItemStatus::Denied,
+        finding: None,
+        ..item.clone()
+    };
+    items.iter().map(deny).collect()
 }
 
 /// A request with a namespace's display name is visible to those who may read the intended item.

@@ -20,6 +20,7 @@ use super::report::{
     ChannelKind, ClientChannel, Contact, ContactKind, ContactTimes, RECENT_REQUEST_MS,
 };
 use crate::auth::Caller;
+use crate::auth::records::is_credential_valid;
 use crate::codec::fast_hash::FastHash;
 use crate::domain::applications::client_identity::ClientIdentity;
 use crate::domain::applications::finding::ClientFinding;
@@ -286,7 +287,7 @@ fn instance_channel(id: u64, service: &ServiceKey, ip: &str) -> ChannelFacts {
 }
 
 impl HttpRegistrants {
-    /// Records a registration, a deregistration, or that heartbeats have expired or resumed.
+    /// Records a registration, a deregistration, or that heartbeats have expired, been denied or resumed.
     pub(crate) fn record(
         &self,
         service: &ServiceKey,
@@ -307,8 +308,11 @@ impl HttpRegistrants {
                 Some(std::mem::replace(&mut sender.address, channel.identity.address.clone()));
             channel.identity = sender;
             channel.credential = Some(credential_id(caller.identity().1));
+            facts.credential = caller.local_credential().map(Box::from);
         }
         channel.last_ms = now_ms;
+        channel.is_revoked = cause == ChangeCause::PermissionRevoked;
+        channel.is_moved = channel.is_revoked;
         if cause == ChangeCause::ClientRequest {
             channel.opened_ms = now_ms;
         } else {
@@ -321,6 +325,22 @@ impl HttpRegistrants {
             facts.history.deregister(service);
         }
         self.0.insert(id, facts);
+    }
+
+    /// Returns whether the credential that registered an instance is no longer valid, so that its
+    /// heartbeats are denied.
+    pub(crate) fn is_revoked(
+        &self,
+        node: &Node,
+        service: &ServiceKey,
+        (ip, port): (&str, u16),
+    ) -> bool {
+        let facts = self.0.get(registrant_id(&ClientId::for_address(ip, port), service));
+        let Some(ChannelFacts { channel, credential: Some(id), .. }) = facts.as_deref() else {
+            return false;
+        };
+        let user = &channel.identity.user;
+        !node.store().with_state(|state| is_credential_valid(state, user, id, clock::unix_ms()))
     }
 
     pub(super) fn get(&self, id: u64) -> Option<Arc<ChannelFacts>> {

@@ -129,6 +129,8 @@ pub(crate) struct ChannelFacts {
     pub(crate) registered: Vec<ServiceKey>,
     /// The subscribed services, each with its cluster filter.
     pub(crate) subscribed: Vec<(ServiceKey, Box<str>)>,
+    /// The ID of the local password or API token with which an HTTP instance was registered.
+    pub(crate) credential: Option<Box<str>>,
     pub(crate) socket: Option<SocketAddr>,
     /// The labels of an open connection or poll.
     pub(crate) labels: Option<ClientLabels>,

@@ -136,6 +136,9 @@ impl ClientProcess {
             (_, Some(closed)) if channel.is_moved => (EndKind::Moved, closed),
             (_, Some(closed)) if channel.is_replaced => (EndKind::Replaced, closed),
             (Some(at), _) => (EndKind::Deregistered, at),
+            (None, _) if last.is_some_and(|it| it.is_revoked) => {
+                (EndKind::Revoked, last?.closed_ms?)
+            }
             (None, Some(closed)) if is_moved => (EndKind::Moved, closed),
             (None, Some(closed)) if last.is_some() => (EndKind::ConnectionLost, closed),
             (None, Some(closed)) => (EndKind::NeverRegistered, closed),

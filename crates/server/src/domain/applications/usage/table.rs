@@ -357,8 +357,9 @@ mod tests {
     #[test]
     fn flood_of_readers_loses_no_read_time_or_first_reader() {
         let table = UsageTable::default();
-        (0..5000)
-            .for_each(|client| table.record(&0, &source(client), Some(version(1)), START, || true));
+        for client in 0..5000 {
+            table.record(&0, &source(client), Some(version(1)), START, || true);
+        }
         table.record(&0, &source(5000), Some(version(1)), START + 1, || true);
         assert_eq!((table.get(&0).read_ms, table.get(&0).is_cut), (START + 1, true));
         assert!(!has_reader(&table, 0, 5000));

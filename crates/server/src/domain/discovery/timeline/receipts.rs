@@ -15,7 +15,6 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::event::{ServiceEvent, ServiceEventKind};
-use crate::domain::applications::model::activity::HttpRegistrants;
 use crate::domain::applications::model::facts::registrant_id;
 use crate::domain::applications::model::process::{ClientProcess, ReportedChannel};
 use crate::domain::applications::model::report::HeldVersion;
@@ -41,20 +40,13 @@ pub(super) struct Incident {
     channel: Option<u64>,
 }
 
-/// Records expired heartbeats, and returns the incident of a change that a config could have caused.
-pub(super) fn incident(
-    registrants: &HttpRegistrants,
-    service: &ServiceKey,
-    entry: &JournalEntry,
-) -> Option<Incident> {
+/// Returns the incident of a change that a config could have caused.
+pub(super) fn incident(service: &ServiceKey, entry: &JournalEntry) -> Option<Incident> {
     let is_failure = matches!(entry.effect, ChangeEffect::Removed | ChangeEffect::Unhealthy);
     let is_external = matches!(
         entry.cause,
         ChangeCause::Operator | ChangeCause::NodeLost | ChangeCause::PermissionRevoked
     );
-    if matches!(entry.cause, ChangeCause::HeartbeatExpired | ChangeCause::HeartbeatResumed) {
-        registrants.record(service, (&entry.address.ip, entry.address.port), entry.cause, None);
-    }
     (is_failure && !is_external).then(|| Incident {
         service: service.clone(),
         time_ms: entry.time_ms,

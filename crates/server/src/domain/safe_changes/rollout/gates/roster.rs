@@ -190,7 +190,11 @@ impl ConfigRoster {
         // An operator has cut the client off. That says nothing about the change, and the client
         // cannot be expected back.
         if report.end_kind() == Some(EndKind::Revoked) {
-            return runs.retain(|it| it.client.connection != report.connection);
+            return runs.retain(|it| {
+                let is_other_poll =
+                    report.connection.is_none() && it.client.application != report.application;
+                is_other_poll || it.client.connection != report.connection
+            });
         }
         let known = runs.iter_mut().filter(|it| it.is_run_of(report));
         let known =

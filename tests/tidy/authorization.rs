@@ -16,8 +16,8 @@ const BY_SERVER: &[(&str, usize, &str)] = &[
     ("api/grpc/config.rs", 1, "keys that the caller was authorized to listen to"),
     (
         "api/grpc/naming_lifecycle.rs",
-        3,
-        "instances and subscriptions that are removed with their connection",
+        1,
+        "instances that are removed because their permission was revoked",
     ),
     ("domain/ai/catalog.rs", 1, "the namespaces that an operator has published to everyone"),
     ("domain/ai/changes.rs", 2, "the documents of an authorized MCP server or agent"),

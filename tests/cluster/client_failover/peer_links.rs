@@ -3,14 +3,15 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::harness::{Cluster, Options, READY_TIMEOUT, Role, free_addresses, wait_until};
 
@@ -25,12 +26,20 @@ pub(super) struct Cut {
     pub(super) only_to: Option<usize>,
 }
 
+/// The latency of the connections that have carried a marker.
+#[derive(Clone, Copy)]
+struct Latency {
+    marker: &'static str,
+    delay: Duration,
+}
+
 #[derive(Clone)]
 struct Link {
     node: usize,
     target: SocketAddr,
     cut: watch::Receiver<Cut>,
     remaining_bytes: Arc<AtomicI64>,
+    latency: Arc<OnceLock<Latency>>,
 }
 
 impl Link {
@@ -48,16 +57,33 @@ impl Link {
         peer.set_nodelay(true).and(node.set_nodelay(true))?;
         let (mut from_peer, mut to_peer) = peer.split();
         let (mut from_node, mut to_node) = node.split();
-        let inbound = async {
-            let mut buffer = vec![0; 16 << 10];
+        let (queue, mut queued) = mpsc::channel(1024);
+        let receive = async {
+            let (queue, mut buffer, mut delay) = (queue, vec![0; 16 << 10], Duration::ZERO);
             while let length @ 1.. = from_peer.read(&mut buffer).await? {
                 if self.remaining_bytes.fetch_sub(length.try_into()?, Ordering::Relaxed) < 0 {
                     break;
                 }
-                to_node.write_all(&buffer[..length]).await?;
+                let bytes = buffer[..length].to_vec();
+                if let Some(latency) = self.latency.get()
+                    && String::from_utf8_lossy(&bytes).contains(latency.marker)
+                {
+                    delay = latency.delay;
+                }
+                queue.send((Instant::now() + delay, bytes)).await?;
+            }
+            anyhow::Ok(())
+        };
+        let deliver = async {
+            while let Some((due, bytes)) = queued.recv().await {
+                if due > Instant::now() {
+                    sleep_until(due).await;
+                }
+                to_node.write_all(&bytes).await?;
             }
             Ok(())
         };
+        let inbound = async { tokio::try_join!(receive, deliver).map(drop) };
         let mut copy = pin!(async {
             tokio::select! {
                 result = inbound => result,
@@ -112,7 +138,8 @@ impl PeerLinks {
         for (node, address) in addresses.iter().enumerate() {
             let target = cluster.nodes()[node].peer_address();
             let remaining_bytes = Arc::new(AtomicI64::new(i64::MAX));
-            let link = Link { node, target, cut: cut.subscribe(), remaining_bytes };
+            let latency = Arc::default();
+            let link = Link { node, target, cut: cut.subscribe(), remaining_bytes, latency };
             proxies.spawn(link.clone().serve(TcpListener::bind(address).await.unwrap()));
             links.push(link);
             cluster.node(node).set_flag("--advertise", address);
@@ -126,6 +153,12 @@ impl PeerLinks {
 
     pub(super) fn set(&self, cut: Cut) {
         self.cut.send_replace(cut);
+    }
+
+    /// Delays all further data on each connection to a node that carries `marker`. With a data ID, that
+    /// delays replication but not heartbeats.
+    pub(super) fn delay_after(&self, node: usize, marker: &'static str, delay: Duration) {
+        assert!(self.links[node].latency.set(Latency { marker, delay }).is_ok());
     }
 
     /// Cuts the connections to a node after it has received this many more bytes.

@@ -5,23 +5,22 @@ use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::application::{Application, publish};
-use super::peer_links::roles;
+use super::peer_links::{PeerLinks, roles};
 use crate::harness::{Key, Options, READY_TIMEOUT, wait_until};
-use crate::storage::disk_faults::with_shim;
 
 #[tokio::test]
-#[ignore = "long-faults: injects fsync faults, and pauses a node"]
+#[ignore = "faults: delays replication, and pauses a node"]
 async fn slow_follower_resumes_notifying_after_pause() {
-    let dir = tempfile::tempdir().unwrap();
-    let (controls, cluster) = with_shim(dir.path(), &Options::default()).await;
+    let (cluster, links) = PeerLinks::start(3, &Options::default()).await;
     let [leader, slow, _] = roles(&cluster).await;
     let leader = cluster.client(leader);
     publish(leader, "old").await;
     let app = Application::grpc(&cluster, &[slow], 1);
     app.wait_for_config("old").await;
-    std::fs::write(&controls[slow], "1000").unwrap();
+    // A slow disk causes such a lag only within a narrow range of write rates.
+    links.delay_after(slow, "filler", Duration::from_millis(3500));
     let write_steadily = async {
-        let mut ticks = interval(Duration::from_millis(50));
+        let mut ticks = interval(Duration::from_millis(200));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for number in 0_u64.. {
             ticks.tick().await;

@@ -10,6 +10,7 @@ from contextlib import ExitStack
 from cluster import READY_SECONDS, Node
 from fleet import CONVERGENCE_SECONDS, SHARED_SERVICE, App, Fleet
 from network import GRPC_PORT, HTTP_PORT
+from outage import MOVE_GRACE_SECONDS
 from writer import INTERVALS
 
 DIVERGENCE = re.compile("diverge|state hash", re.IGNORECASE)
@@ -193,8 +194,8 @@ def _clients_follow(fleet: Fleet) -> None:
                 behind[app] = "has an old config"
         return behind
 
-    # An instance of a restarted application can stay listed for the grace period of 45 s.
-    fleet.timeline.expect("not-recovered", "fleet", READY_SECONDS, lagging)
+    # An instance of a restarted application can stay listed for the longer grace period.
+    fleet.timeline.expect("not-recovered", "fleet", MOVE_GRACE_SECONDS + 15, lagging)
     marker("DELETE")
     fleet.restart([app for app in fleet.apps if app in behind])
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from functools import partial
 
 import checks
+import outage
 from cluster import DISK_BYTES, READY_SECONDS, Node
 from damage import DAMAGE
 from fleet import CONVERGENCE_SECONDS, Fleet
@@ -27,10 +28,14 @@ NO_QUORUM_SECONDS = 140
 LONG_SECONDS = 200
 # The on-disk store is at most 10 s behind the log.
 STORE_DELAY_SECONDS = 12
+# After two minutes, every grace period that began with the outage has ended.
+OUTAGE_SECONDS = 130
+# Providers are killed this long before an outage ends.
+KILL_LEAD_SECONDS = 20
 
 
 class Scenario:
-    """One run of a fault. Only `FULL_RESTARTS` and `LOST_TAIL` kill or starve the steady node, n0."""
+    """One run of a fault. Only `FULL_RESTARTS`, `LOST_TAIL` and `SERVICE` kill or starve the steady node, n0."""
 
     def __init__(self, fleet: Fleet, rng: random.Random, seconds: int) -> None:
         self.fleet, self.rng, self.seconds = fleet, rng, seconds
@@ -289,6 +294,37 @@ class Scenario:
         with self._down([self.other]):
             time.sleep(30)
 
+    def hosts_vanish(self, restarts_all: bool = False) -> None:
+        """Takes two hosts away behind the Kubernetes Service, and kills providers meanwhile."""
+        fleet, gone = self.fleet, [self.victim, self.other]
+        doomed = fleet.spares + [app for app in fleet.apps if app.home is self.other]
+        # An earlier fault can have moved the survivor's clients.
+        fleet.restart([app for app in fleet.apps if app.home is self.steady and app.uses_grpc and app not in doomed])
+        self.cluster.elect(self.rng.choice(self.cluster.nodes))
+        with ExitStack() as counters:
+            with self.timeline.fault(f"hosts of {gone} gone", Effect.NO_QUORUM):
+                with self.victim.unplugged(), self.other.unplugged():
+                    for node in gone:
+                        node.stop()
+                    time.sleep(self.seconds - KILL_LEAD_SECONDS)
+                    self.timeline.log(f"killing the applications {doomed}")
+                    fleet.kill(doomed)
+                    time.sleep(KILL_LEAD_SECONDS)
+                    if restarts_all:
+                        self.steady.stop()
+                counters.enter_context(outage.counting_registrations(fleet))
+                for node in self.cluster.nodes if restarts_all else gone:
+                    node.start()
+                ended = outage.wait_for_end(fleet)
+            outage.follow_recovery(fleet, doomed, ended)
+        fleet.restart(doomed)
+
+    def kill_providers(self) -> None:
+        # Quorate briefly keeps the instances of a connection that lasted less than 4 s.
+        time.sleep(5)
+        outage.killed_providers_disappear(self.fleet, self.fleet.spares)
+        self.fleet.restart(self.fleet.spares)
+
 
 @dataclass(frozen=True)
 class Fault:
@@ -337,6 +373,13 @@ FULL_RESTARTS = {
     "rolling-restart": Fault(Scenario.rolling_restart, 120),
 }
 LOST_TAIL = {f"lost-tail-{kind}": Fault(partial(Scenario.lost_tail, kind=kind), 35) for kind in DAMAGE}
+# For these faults, the applications know only the address of a Kubernetes Service.
+SERVICE = {
+    "service-outage": Fault(Scenario.hosts_vanish, OUTAGE_SECONDS),
+    "service-long-outage": Fault(Scenario.hosts_vanish, 300),
+    "service-full-restart": Fault(partial(Scenario.hosts_vanish, restarts_all=True), OUTAGE_SECONDS),
+    "service-kill-providers": Fault(Scenario.kill_providers, 40),
+}
 
 GROUPS = {
     "short": SHORT,
@@ -347,5 +390,6 @@ GROUPS = {
     "second-faults": SECOND_FAULTS,
     "full-restarts": FULL_RESTARTS,
     "lost-tail": LOST_TAIL,
+    "service": SERVICE,
 }
 FAULTS = {name: fault for group in GROUPS.values() for name, fault in group.items()}

@@ -5,13 +5,14 @@ line, and repeats it after `DONE` or `FAILED`:
 
     LISTEN key                 prints `CONFIG key content` for each notification
     READ key                   prints `VALUE key content`
-    SUBSCRIBE service          prints `VIEW service port...` for each notification
+    SUBSCRIBE service          prints `VIEW service port...` for each notification, with `!` after an unhealthy port
     REGISTER service ip port
 
 It prints `WORKAROUND text` whenever it works around a bug in its SDK.
 """
 
 import itertools
+import math
 import os
 import subprocess
 import threading
@@ -23,14 +24,18 @@ from pathlib import Path
 
 from cluster import APP_USER, CONFIGS, GROUP, Cluster, Node
 from network import GRPC_PORT, HTTP_PORT, RESET, Host, connections
+from service import SERVICE_IP, KubernetesService
 from writer import INTERVALS, Writer
 
 # `java1` is the 1.x SDK, which uses HTTP long polls and heartbeats. The others use gRPC.
 SDKS = ("java", "go", "python", "java1")
 # All applications register in this service, and in one that is named after their first node.
+# Behind the Kubernetes Service, each is also the only provider of a service with its own name.
 SHARED_SERVICE = "shared"
 CONVERGENCE_SECONDS = 30
 START_SECONDS = 180
+# The 1.x SDK polls a list every 10 s, and backs off to this interval after errors or empty lists.
+MAX_POLL_SECONDS = 60
 
 
 @dataclass
@@ -41,11 +46,16 @@ class Session:
     port: int
     # Whether all nodes and subscribers have listed its instances. From then on, they always must.
     is_live: bool = False
+    # After an outage, the time from which its instances may be missing until it has registered again.
+    grace_ends: float = math.inf
+    # When a subscriber first lacked one of its instances after that time.
+    lost_at: float | None = None
     pending: set[str] = field(default_factory=set)
     listening_since: dict[str, float] = field(default_factory=dict)
     configs: dict[str, int] = field(default_factory=dict)
     reads: dict[str, int] = field(default_factory=dict)
     views: dict[str, set[int]] = field(default_factory=dict)
+    unhealthy: dict[str, set[int]] = field(default_factory=dict)
 
     def send(self, command: str) -> None:
         self.pending.add(command)
@@ -56,11 +66,11 @@ class Session:
 class App(Host):
     session: Session
 
-    def __init__(self, sdk: str, home: Node, number: int) -> None:
-        super().__init__(f"{sdk}-{home}", number)
+    def __init__(self, sdk: str, home: Node, number: int, suffix: str = "") -> None:
+        super().__init__(f"{sdk}-{home}{suffix}", number)
         self.sdk = sdk
         self.home = home
-        self.services = (SHARED_SERVICE, home.name)
+        self.services = [SHARED_SERVICE, home.name]
         self.uses_grpc = sdk != "java1"
 
     def connections(self) -> Counter[tuple[str, int]]:
@@ -78,13 +88,26 @@ class App(Host):
 
 
 class Fleet:
-    """One application per SDK and node. Each knows all three nodes."""
+    """One application per SDK and node. Each knows all three nodes, or only the Kubernetes Service."""
 
-    def __init__(self, cluster: Cluster, writer: Writer, sdks: list[str], tools: Path, directory: Path) -> None:
+    def __init__(
+        self, cluster: Cluster, writer: Writer, sdks: list[str], tools: Path, directory: Path, *, uses_service: bool
+    ) -> None:
         self.cluster, self.writer, self.timeline = cluster, writer, cluster.timeline
         self.services = [SHARED_SERVICE, *(node.name for node in cluster.nodes)]
         pairs = itertools.product(sdks, cluster.nodes)
         self.apps = [App(sdk, home, number) for number, (sdk, home) in enumerate(pairs, 11)]
+        # Behind the Kubernetes Service, n0 has a second application per SDK, for the faults to kill.
+        self.spares: list[App] = []
+        self.kubernetes: KubernetesService | None = None
+        if uses_service:
+            numbered = enumerate(sdks, 11 + len(self.apps))
+            self.spares = [App(sdk, cluster.nodes[0], number, "-spare") for number, sdk in numbered]
+            self.apps += self.spares
+            for app in self.apps:
+                app.services.append(app.name)
+                self.services.append(app.name)
+            self.kubernetes = KubernetesService(cluster, [*self.apps])
         self.notifications = 0
         self._tools, self._directory = tools, directory
         self._ports = itertools.count(1000)
@@ -93,8 +116,12 @@ class Fleet:
         self.timeline.repeat(1, self._check)
 
     def steer(self, apps: list[App], target: Node) -> ExitStack:
-        """Makes the other nodes refuse these applications until the returned context exits."""
+        """Lets these applications connect only to the target until the returned context exits."""
         stack = ExitStack()
+        if self.kubernetes:
+            for app in apps:
+                stack.enter_context(self.kubernetes.pinned(app, target))
+            return stack
         for node in self.cluster.others(target):
             for app in apps:
                 # Logins stay possible on every node for gRPC clients.
@@ -112,12 +139,15 @@ class Fleet:
         if not apps:
             return
         self.timeline.log(f"restarting the applications {apps}")
+        self.kill(apps)
+        self._start(apps)
+
+    def kill(self, apps: list[App]) -> None:
         for app in apps:
             with self._lock:
                 app.session.is_live = False
             app.session.process.kill()
             app.session.process.wait()
-        self._start(apps)
 
     def _start(self, apps: list[App]) -> bool:
         def starting() -> list[App]:
@@ -141,7 +171,9 @@ class Fleet:
                 stack.enter_context(self.steer([app], app.home))
                 self._spawn(app)
             has_started = self.timeline.expect("app-start", "fleet", START_SECONDS, starting)
-        is_listed = self.timeline.expect("stale-view", "new instances", CONVERGENCE_SECONDS, unlisted)
+        # Behind the Service, an application's own service was empty until now.
+        seconds = CONVERGENCE_SECONDS + (MAX_POLL_SECONDS if self.kubernetes else 0)
+        is_listed = self.timeline.expect("stale-view", "new instances", seconds, unlisted)
         for app in apps:
             app.session.is_live = True
         return has_started and is_listed
@@ -150,7 +182,8 @@ class Fleet:
         port = next(self._ports)
         directory = self._directory / "apps" / f"{app}-{port}"
         directory.mkdir(parents=True)
-        servers = ",".join(f"{node.ip}:{HTTP_PORT}" for node in self.cluster.nodes)
+        ips = [SERVICE_IP] if self.kubernetes else [node.ip for node in self.cluster.nodes]
+        servers = ",".join(f"{ip}:{HTTP_PORT}" for ip in ips)
         with (directory / "errors.log").open("w") as errors:
             process = subprocess.Popen(
                 [*app.wrapper, *app.command(self._tools), servers, APP_USER, self.cluster.password],
@@ -187,7 +220,8 @@ class Fleet:
             case ["VALUE", key, content]:
                 session.reads[key] = int(content)
             case ["VIEW", service, *ports]:
-                session.views[service] = set(map(int, ports))
+                session.views[service] = {int(port.removesuffix("!")) for port in ports}
+                session.unhealthy[service] = {int(port[:-1]) for port in ports if port.endswith("!")}
                 self._check_view(app, session, service)
             case ["DONE", "LISTEN", key]:
                 session.listening_since[key] = self.timeline.now()
@@ -200,14 +234,20 @@ class Fleet:
                 time.sleep(0.5)
                 session.send(" ".join(command))
 
+    def _providers(self, service: str) -> list[App]:
+        with self._lock:
+            return [app for app in self.apps if app.session.is_live and service in app.services]
+
     def live(self, service: str) -> dict[int, App]:
         """Returns the instances that must be listed, by port."""
+        now = self.timeline.elapsed()
         with self._lock:
-            return {app.session.port: app for app in self.apps if app.session.is_live and service in app.services}
+            return {app.session.port: app for app in self._providers(service) if now < app.session.grace_ends}
 
     def lists(self, service: str) -> dict[Host, set[int]]:
-        """Returns a service's instances according to each subscriber and each ready node."""
-        lists: dict[Host, set[int]] = {app: app.session.views.get(service, set()) for app in self.apps}
+        """Returns a service's instances according to each running subscriber and each ready node."""
+        running = [app for app in self.apps if app.session.process.returncode is None]
+        lists: dict[Host, set[int]] = {app: app.session.views.get(service, set()) for app in running}
         return lists | {node: node.instances(service) or set() for node in self.cluster.nodes if node.was_ready}
 
     def connections(self) -> Counter[tuple[str, int]]:
@@ -218,6 +258,8 @@ class Fleet:
         return [counts[node.ip, GRPC_PORT] for node in self.cluster.nodes]
 
     def _locate(self, app: App) -> str:
+        if self.kubernetes:
+            return "behind the Service"
         ips = {ip for ip, port in app.connections() if port == GRPC_PORT or not app.uses_grpc}
         return f"connected to {[node for node in self.cluster.nodes if node.ip in ips]}"
 
@@ -232,9 +274,17 @@ class Fleet:
             if not session.is_live:
                 return
             view = session.views.get(service, set())
-            missing = [owner for port, owner in self.live(service).items() if port not in view]
+            live = self.live(service)
+            missing = [owner for port, owner in live.items() if port not in view]
+            unhealthy = [owner for port, owner in live.items() if port in session.unhealthy.get(service, ())]
+            for late in (owner.session for owner in self._providers(service) if owner.session.port not in live):
+                if late.port not in view and late.lost_at is None:
+                    late.lost_at = self.timeline.elapsed()
         if missing:
             self.timeline.violation("missing-in-view", app, f"service {service} lacks {missing}")
+        # Callers do not use an unhealthy instance. The other faults can delay heartbeats for too long.
+        if unhealthy and self.kubernetes:
+            self.timeline.violation("unhealthy-in-view", app, f"service {service} has {unhealthy} as unhealthy")
 
     def _has_dropped_key(self, app: App, key: str) -> bool:
         """Returns whether a gRPC application follows `fast`, but is not registered for another key."""

@@ -44,6 +44,9 @@ def parse_arguments() -> argparse.Namespace:
         parser.error(f"unknown faults {sorted(unknown)}; choose from:\n{groups}")
     if bool(arguments.faults) == bool(arguments.soak):
         parser.error("name either faults or --soak")
+    arguments.uses_service = any(name in faults.SERVICE for name in arguments.faults)
+    if arguments.uses_service and set(arguments.faults) - faults.SERVICE.keys():
+        parser.error("the faults of the group service need a run of their own")
     return arguments
 
 
@@ -65,7 +68,10 @@ class Run:
         self.done: Counter[str] = Counter()
         self.cluster = Cluster(timeline, arguments.binary, directory)
         self.writer = Writer(self.cluster)
-        self.fleet = Fleet(self.cluster, self.writer, arguments.sdk or list(SDKS), arguments.tools, directory)
+        sdks = arguments.sdk or list(SDKS)
+        self.fleet = Fleet(
+            self.cluster, self.writer, sdks, arguments.tools, directory, uses_service=arguments.uses_service
+        )
         self.checkers = [checks.NodeChecker(self.fleet, node) for node in self.cluster.nodes]
         self.resources = Resources(self.fleet, directory)
         self.started, self._startup_cpu = timeline.elapsed(), cpu_seconds()
@@ -74,11 +80,13 @@ class Run:
 
     def report_progress(self) -> None:
         cores = (cpu_seconds() - self._startup_cpu) / (self.timeline.elapsed() - self.started)
+        # Behind the Service, an application's sockets do not show the node.
+        connections = "" if self.fleet.kubernetes else f", gRPC connections {self.fleet.grpc_connections()}"
         self.timeline.log(
             f"progress: {len(self.timeline.violations)} violations, {self.done.total()} faults, "
             f"{self.writer.count} writes, {self.fleet.notifications} notifications, "
-            f"{sum(checker.lists for checker in self.checkers)} lists, gRPC connections "
-            f"{self.fleet.grpc_connections()}; {self.resources}; {cores:.2f} cores, stalled {self.timeline.stalled:.0f} s"
+            f"{sum(checker.lists for checker in self.checkers)} lists{connections}; "
+            f"{self.resources}; {cores:.2f} cores, stalled {self.timeline.stalled:.0f} s"
         )
 
     def inject(self, name: str) -> None:

@@ -59,6 +59,17 @@ class Host:
         finally:
             self.run(f"iptables -D {rule}")
 
+    @contextmanager
+    def unplugged(self) -> Iterator[None]:
+        """Drops all packets, including those that would close a killed process's connections."""
+        for chain in ("INPUT", "OUTPUT"):
+            self.run(f"iptables -I {chain} -j DROP")
+        try:
+            yield
+        finally:
+            for chain in ("INPUT", "OUTPUT"):
+                self.run(f"iptables -D {chain} -j DROP")
+
     def matched_packets(self) -> Counter[str]:
         """Returns the number of packets that the current rules have matched, by source address."""
         packets: Counter[str] = Counter()

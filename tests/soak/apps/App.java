@@ -34,7 +34,7 @@ public class App {
       });
       case "SUBSCRIBE" -> naming.subscribe(name, event -> report("VIEW", name,
           ((NamingEvent) event).getInstances().stream()
-              .map(instance -> String.valueOf(instance.getPort()))
+              .map(instance -> instance.getPort() + (instance.isHealthy() ? "" : "!"))
               .collect(Collectors.joining(" "))));
       default -> throw new IllegalArgumentException(words[0]);
     }

@@ -47,7 +47,11 @@ func execute(configs config_client.IConfigClient, naming naming_client.INamingCl
 			SubscribeCallback: func(instances []model.Instance, _ error) {
 				line := []any{"VIEW", name}
 				for _, instance := range instances {
-					line = append(line, instance.Port)
+					port := strconv.FormatUint(instance.Port, 10)
+					if !instance.Healthy {
+						port += "!"
+					}
+					line = append(line, port)
 				}
 				fmt.Println(line...)
 			}})

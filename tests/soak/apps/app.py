@@ -22,7 +22,8 @@ async def execute(configs: NacosConfigService, naming: NacosNamingService, words
         print("CONFIG", key, content or "", flush=True)
 
     async def on_view(instances: list[Instance]) -> None:
-        print("VIEW", words[1], *(instance.port for instance in instances), flush=True)
+        ports = (f"{instance.port}{'' if instance.healthy else '!'}" for instance in instances)
+        print("VIEW", words[1], *ports, flush=True)
 
     match words:
         case ["READ", key]:

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-use super::application::{Application, keeping_instances, listed};
+use super::application::{Application, LIST, keeping_instances, listed};
 use super::peer_links::PeerLinks;
 use crate::harness::{Cluster, Options, READY_TIMEOUT, assert_holds, wait_until};
 use crate::storage::disk_faults::with_shim;
@@ -113,4 +113,30 @@ async fn slow_save_does_not_delay_later_saves_of_instance_cache() {
     cluster.wait_ready().await;
     let list = "/nacos/v1/ns/instance/list?serviceName=after-deployment";
     assert!(cluster.client(0).get_path(list).await.unwrap().text().contains("127.0.0.1"));
+}
+
+#[tokio::test]
+#[ignore = "faults: restarts all nodes repeatedly"]
+async fn node_with_older_cache_waits_for_caches_of_its_peers() {
+    let mut cluster = Cluster::start(3).await;
+    let file = cluster.nodes()[1].data_dir().join("instances.known");
+    // Without the wait, the result depends on the timing of the election.
+    for (round, started) in [3, 3, 3, 2].into_iter().enumerate() {
+        cluster.node(0).kill();
+        let ip = format!("127.0.9.{round}");
+        let path = format!("/nacos/v1/ns/instance?serviceName=app&ip={ip}&port=80");
+        assert_eq!(cluster.client(1).call("POST", &path).await.unwrap().text(), "ok");
+        wait_until("the instance to be saved", READY_TIMEOUT, async || {
+            String::from_utf8_lossy(&std::fs::read(&file).ok()?).contains(&ip).then_some(())
+        })
+        .await;
+        cluster.kill_all();
+        (0..started).for_each(|at| cluster.node(at).start());
+        let list = wait_until("the first list", READY_TIMEOUT, async || {
+            cluster.client(0).get_path(LIST).await.ok().filter(|it| it.status == 200)
+        })
+        .await;
+        assert!(list.text().contains(&ip), "round {round}: {list:?}");
+        cluster.wait_ready().await;
+    }
 }

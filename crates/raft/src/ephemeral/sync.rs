@@ -49,7 +49,8 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// If the periodic check runs this much later than scheduled, the process is assumed to have been
 /// paused, for example by SIGSTOP or a suspended VM.
 const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
-/// Time for which a node with a leader waits for its peers' instances at startup.
+/// Time for which a node with a leader waits for its peers' instances at startup, and then again for
+/// the instances in their cache files.
 const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time after startup at which a node that has not synced with its peers serves its cached
 /// instances.
@@ -67,11 +68,10 @@ pub(crate) struct InstanceSync {
     pub(crate) grace: InstanceGrace,
     /// Whether the initial sync has finished or timed out.
     pub(super) initial_sync: watch::Sender<bool>,
-    /// Whether this node has synced with all peers, or has been ready for `INITIAL_SYNC_TIMEOUT`.
+    /// Whether this node has the instances of its peers and of their cache files, or has timed out.
     is_synced: AtomicBool,
-    /// Whether this node has fetched the orphaned record sets of a peer that had finished its
-    /// initial sync, which shows that the cluster kept running while this node was down.
-    has_peer_orphans: AtomicBool,
+    /// The peers whose orphaned record sets this node has fetched after their initial sync.
+    orphans_from: Mutex<BTreeSet<NodeId>>,
     /// The peers to which a request has timed out since their last response.
     timed_out: Mutex<BTreeSet<NodeId>>,
     /// The time of the last periodic check. After a process pause, it advances only once this node
@@ -101,7 +101,7 @@ impl InstanceSync {
             grace: InstanceGrace::new(Arc::clone(registry), settings.orphan_protect_percent),
             initial_sync: watch::Sender::new(false),
             is_synced: AtomicBool::new(false),
-            has_peer_orphans: AtomicBool::new(false),
+            orphans_from: Mutex::default(),
             timed_out: Mutex::default(),
             last_check: watch::Sender::new(Instant::now()),
         }
@@ -203,13 +203,23 @@ impl InstanceSync {
             ready_since = if is_ready { ready_since.or(Some(now)) } else { None };
             // Require this node in the member list, which is empty just after startup.
             let has_all = all.contains(&self.peers.id) && registry.is_synced_with(&all);
-            let is_synced =
-                has_all || ready_since.is_some_and(|since| now >= since + INITIAL_SYNC_TIMEOUT);
-            if is_synced || now >= started + CACHE_FALLBACK_DELAY {
+            let has_waited = |timeout| ready_since.is_some_and(|since| now >= since + timeout);
+            let has_tried = has_all || has_waited(INITIAL_SYNC_TIMEOUT);
+            if has_tried || now >= started + CACHE_FALLBACK_DELAY {
                 self.settle().await;
             }
+            let is_synced =
+                has_tried && self.has_peer_caches() || has_waited(2 * INITIAL_SYNC_TIMEOUT);
             self.is_synced.store(is_synced, Ordering::Relaxed);
         }
+    }
+
+    /// Returns whether this node has what each reachable peer has loaded from its cache file. That
+    /// file is newer than this node's own if this node stopped first.
+    fn has_peer_caches(&self) -> bool {
+        let live = self.live_nodes();
+        let fetched = self.orphans_from.lock();
+        live.iter().all(|id| *id == self.peers.id || fetched.contains(id))
     }
 
     async fn settle(&self) {
@@ -217,7 +227,7 @@ impl InstanceSync {
             return;
         }
         // If peers kept running, the age of the cache file counts toward expiry.
-        let has_peer_orphans = self.has_peer_orphans.load(Ordering::SeqCst);
+        let has_peer_orphans = !self.orphans_from.lock().is_empty();
         if !has_peer_orphans {
             self.grace.begin_outage();
         }
@@ -341,7 +351,16 @@ impl InstanceSync {
         // Fetch the peer's orphaned sets at first contact, and after each outage or restart of the
         // peer, which may have sets that this node missed.
         if fetched_from.is_none_or(|fetched_from| fetched_from < known.set) {
-            *fetched_from = self.fetch_orphaned_sets(id).await.ok().flatten();
+            let fetched = self.fetch_orphaned_sets(id).await;
+            let is_starting = matches!(fetched, Ok(None));
+            *fetched_from = fetched.ok().flatten();
+            if is_starting && !self.is_synced.load(Ordering::Relaxed) {
+                // This node's readiness waits for the peer's cache, so a long poll would delay it.
+                sleep(STARTUP_CHECK_INTERVAL).await;
+                return Ok(Delta::decode(
+                    &self.routes.send(id, &SyncRequest::Now { known }).await?,
+                )?);
+            }
         }
         let beats = self.registry.take_pending_heartbeats(known.set);
         Ok(Delta::decode(&self.routes.send(id, &SyncRequest::Changes { known, beats }).await?)?)
@@ -351,7 +370,7 @@ impl InstanceSync {
     /// before its restart. Returns the ID of the peer's current set, or `None` if the peer has not
     /// finished its initial sync and must be queried again.
     async fn fetch_orphaned_sets(&self, id: NodeId) -> Result<Option<SetId>, InstanceSyncError> {
-        let OrphanedSets { own, is_settled, sets, live, retained_ms, outage_age_ms, .. } =
+        let OrphanedSets { own, is_settled, mut sets, live, retained_ms, outage_age_ms, .. } =
             self.orphaned_sets(id).await?;
         if !self.is_settled() {
             let retained_for = Duration::from_millis(retained_ms.unwrap_or_default());
@@ -363,10 +382,12 @@ impl InstanceSync {
         }
         // The owner of a live set may have failed a moment ago, before this node could reach it.
         let unreached = live.into_iter().filter(|set| !self.registry.is_reachable(set.node));
-        let unreached: Vec<_> = unreached.map(|set| (set, 0)).collect();
-        // Fetch all sets before applying any. A client that moved has left one and is in another.
+        sets.extend(unreached.map(|set| (set, 0)));
+        // A client that moved has left one set and is in another, which was orphaned later. Fetch all
+        // sets before applying any, and apply the later one first.
+        sets.sort_by_key(|(_, orphaned_ms)| *orphaned_ms);
         let mut parts = Vec::new();
-        for (set, orphaned_ms) in sets.into_iter().chain(unreached) {
+        for (set, orphaned_ms) in sets {
             if !self.grace.keeps_orphan(Duration::from_millis(orphaned_ms), Instant::now()) {
                 // A minority kept this set, which the majority has already removed.
                 continue;
@@ -388,7 +409,7 @@ impl InstanceSync {
             self.registry.restore_orphaned(part, since);
         }
         if is_settled {
-            self.has_peer_orphans.store(true, Ordering::SeqCst);
+            self.orphans_from.lock().insert(id);
         }
         Ok(is_settled.then_some(own))
     }

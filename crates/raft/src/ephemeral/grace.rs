@@ -192,7 +192,10 @@ impl InstanceGrace {
     /// Takes over a peer's [`Self::outage_age`], and the time for which that peer's heartbeats do not
     /// expire. A starting node has missed the outage, which its own start may end.
     pub(super) fn adopt(&self, outage_age: Option<Duration>, retained_for: Duration, now: Instant) {
-        self.registry.retain_until(now + retained_for.min(GRACE));
+        // A check that began a moment ago would extend even a deadline of `now`.
+        if !retained_for.is_zero() {
+            self.registry.retain_until(now + retained_for.min(GRACE));
+        }
         if let Some(age) = outage_age {
             self.outage.lock().adopt(age, now);
         }

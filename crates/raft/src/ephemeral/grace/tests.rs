@@ -167,6 +167,16 @@ async fn starting_node_continues_outage_of_its_peer() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn heartbeats_expire_as_usual_if_peer_retains_none() {
+    let node = TestNode::new();
+    let check_began = Instant::now();
+    tokio::time::advance(Duration::from_millis(1)).await;
+    node.0.adopt(Some(Duration::ZERO), Duration::ZERO, Instant::now());
+    node.0.expire(Unready, check_began);
+    assert_eq!(node.0.registry.retained_for(Instant::now()), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
 async fn pause_counts_only_if_majority_kept_running() {
     for (has_majority_run, expected) in [(true, 0), (false, 45)] {
         let node = TestNode::new();

@@ -19,6 +19,7 @@ pub mod masking;
 pub mod omissions;
 pub(crate) mod poll_switches;
 pub mod promotion;
+pub(crate) mod propose;
 pub(crate) mod read_tracker;
 pub mod redelivery;
 pub mod registry_check;
@@ -44,6 +45,7 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use self::listeners::{AwaitedListeners, DeliveryReport, Wait};
+use self::propose::{propose_config_write, propose_or_bypass};
 pub(crate) use self::request::{
     PublishRequest, clone_metadata, from_archive_item, into_change_items, read_metadata, rule,
     stored_metadata, to_archive_item,
@@ -51,9 +53,7 @@ pub(crate) use self::request::{
 use super::operation::error::{OperationError, Subject};
 use super::operation::propose::is_conflict;
 use super::safe_changes::policy::emergency::Emergency;
-use super::safe_changes::policy::enforce::{
-    PolicyOverride, propose_config_write, propose_or_bypass,
-};
+use super::safe_changes::policy::enforce::PolicyOverride;
 use crate::auth::{Allowed, MAX_AUTHOR_UNITS, Read, Write};
 
 /// The consistency level of a read.

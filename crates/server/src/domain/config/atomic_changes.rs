@@ -16,6 +16,7 @@ use quorate_raft::node::{MAX_COMMAND_BYTES, Node};
 use tokio::time::Instant;
 
 use super::listeners::{AwaitedListeners, DeliveryReport, Wait};
+use super::propose::{propose_or_bypass, rehearse};
 use super::validation::PublishedType;
 use super::{
     await_types, capacity, check_author, content_check, history, resolve_type, stored_metadata,
@@ -23,7 +24,7 @@ use super::{
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::safe_changes::policy::emergency::Emergency;
-use crate::domain::safe_changes::policy::enforce::{PolicyOverride, propose_or_bypass, rehearse};
+use crate::domain::safe_changes::policy::enforce::PolicyOverride;
 
 /// Maximum number of parts (publishes and deletions) in one atomic change. The state machine
 /// applies all of them in one step.

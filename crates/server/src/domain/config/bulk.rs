@@ -12,10 +12,11 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::atomic_changes::{self, MAX_PARTS};
+use super::propose::propose_config_write;
 use super::registry_check;
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::{OperationError, Subject};
-use crate::domain::safe_changes::policy::enforce::{check_changes, propose_config_write};
+use crate::domain::safe_changes::policy::enforce::check_changes;
 
 /// Maximum content bytes in a batch. A larger item gets a batch of its own.
 const MAX_BATCH_BYTES: usize = 8 * 1024 * 1024;

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::masking::SECRETS_DATA_ID;
 use super::masking::rules::SecretRules;
+use super::propose;
 use super::{PublishRequest, listeners, validation};
 use crate::auth::Caller;
 use crate::auth::permissions::RULES_GROUP;
@@ -21,7 +22,6 @@ use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::rule_patterns;
-use crate::domain::safe_changes::policy::enforce;
 use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
 
 /// The report of a dry run.
@@ -87,8 +87,8 @@ pub(crate) async fn predict(
         Ok(()) => config::check(node, &request).await,
         unknown => unknown,
     };
-    let enforce::GuardedCommand { command, verdict } =
-        enforce::guard(node, request.into_command(), deadline).await;
+    let propose::GuardedCommand { command, verdict } =
+        propose::guard(node, request.into_command(), deadline).await;
     let policy_reason = verdict
         .as_ref()
         .err()

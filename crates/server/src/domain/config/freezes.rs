@@ -12,12 +12,12 @@ use quorate_raft::node::Node;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::propose::propose_config_write;
 use super::{PublishRequest, check, stored_metadata};
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::is_conflict;
 use crate::domain::safe_changes::events::ring::{self, NewEvent};
-use crate::domain::safe_changes::policy::enforce::propose_config_write;
 use crate::domain::safe_changes::policy::fields::{InvalidPolicy, parse_json};
 use crate::domain::safe_changes::policy::parser::parse_freeze;
 use crate::domain::safe_changes::policy::stored::NamespacePolicy;

@@ -1,15 +1,9 @@
-//! The single path by which the server proposes direct config writes, as opposed to rollouts.
-//!
-//! This node checks a write against the policies that it has applied, and proposes it as a
-//! transaction that expects those policies. Apply rejects the write if a policy has been created,
-//! changed or deleted since. The node has then applied that change, so it decides again.
+//! Decides whether the policies that this node has applied allow a direct config write, as opposed
+//! to a rollout.
 
 use std::collections::BTreeMap;
 
-use quorate_core::codec::encode_command;
-use quorate_core::command::{
-    Cause, ChangeItem, Command, ExpectedPolicy, GrayChange, Outcome, Reply, Transaction,
-};
+use quorate_core::command::{Cause, ChangeItem, Command, ExpectedPolicy, GrayChange};
 use quorate_core::key::GroupKey;
 use quorate_core::model::policy::is_policy_key;
 use quorate_core::store::State;
@@ -22,15 +16,9 @@ use super::freeze_end;
 use super::parser::parse_stored;
 use super::stored::NamespacePolicy;
 use super::violation::{DirectWrite, PolicyViolation};
-use crate::domain::operation::error::{OperationError, Subject};
-use crate::domain::operation::propose::{
-    DELIVERY_LEVEL, check_level, check_quota, is_conflict, propose_in_turn, reply_to_result,
-};
-use crate::domain::safe_changes::events::ring::{self, NewEvent};
+use crate::domain::operation::error::OperationError;
+use crate::domain::operation::propose::DELIVERY_LEVEL;
 use crate::domain::safe_changes::strategy::Strategy;
-
-/// Maximum number of attempts of a write whose policy keeps changing.
-const MAX_ATTEMPTS: usize = 8;
 
 /// The exceptions to a policy that a write has requested.
 #[derive(Debug, Clone, Copy, Default)]
@@ -41,17 +29,17 @@ pub(crate) struct PolicyOverride<'a> {
 }
 
 /// The result of checking a write that the policies allow.
-struct PolicyDecision {
+pub(crate) struct PolicyDecision {
     /// The policy revisions on which the decision depends.
-    policies: Vec<ExpectedPolicy>,
+    pub(crate) policies: Vec<ExpectedPolicy>,
     /// A namespace whose freeze the write ends.
-    unfrozen: Option<String>,
+    pub(crate) unfrozen: Option<String>,
 }
 
 /// One config or gray release that a command writes.
 #[derive(Clone, Copy)]
-struct WrittenPart<'a> {
-    key: &'a GroupKey,
+pub(crate) struct WrittenPart<'a> {
+    pub(crate) key: &'a GroupKey,
     kind: PartKind<'a>,
 }
 
@@ -85,7 +73,7 @@ impl<'a> From<&'a GrayChange> for WrittenPart<'a> {
 }
 
 /// Returns the parts of a command in the order in which apply numbers them. Does not allocate.
-fn parts(command: &Command) -> impl Iterator<Item = WrittenPart<'_>> {
+pub(crate) fn parts(command: &Command) -> impl Iterator<Item = WrittenPart<'_>> {
     let (mut single, mut changes, mut grays) = (None, &[][..], &[][..]);
     match command {
         Command::Publish(it) => single = Some((&it.key, PartKind::Publish(&it.content, it.cause))),
@@ -107,30 +95,6 @@ fn parts(command: &Command) -> impl Iterator<Item = WrittenPart<'_>> {
     let single = single.map(|(key, kind)| WrittenPart { key, kind });
     let batched = changes.iter().map(WrittenPart::from).chain(grays.iter().map(WrittenPart::from));
     single.into_iter().chain(batched)
-}
-
-/// Returns a transaction with the same writes as a command.
-fn to_transaction(command: &Command) -> Transaction {
-    let mut transaction = Transaction::default();
-    match command.clone() {
-        Command::Publish(it) => transaction.changes.push(ChangeItem::Publish(it)),
-        Command::Remove(it) => transaction.changes.push(ChangeItem::Remove(it)),
-        Command::PublishGray(it) => transaction.grays.push(GrayChange::Publish(it)),
-        Command::RemoveGray(it) => transaction.grays.push(GrayChange::Remove(it)),
-        Command::Changes(items) => transaction.changes = items,
-        Command::Transaction(it) => transaction = *it,
-        // These write no config, so they never get here.
-        Command::RaiseLevel { .. }
-        | Command::Bootstrap { .. }
-        | Command::RetireNodes { .. }
-        | Command::Checkpoint
-        | Command::SetNamespace(_)
-        | Command::RemoveNamespace(_)
-        | Command::TrimHistory(_)
-        | Command::EvictHistory(_)
-        | Command::KvTransaction(_) => {}
-    }
-    transaction
 }
 
 impl WrittenPart<'_> {
@@ -255,7 +219,10 @@ fn decide<'a>(
 
 /// Like [`decide`], but catches up with the leader before it blocks a write, because the policy may
 /// have just been relaxed through another node.
-async fn decide_current<'a, P: Iterator<Item = WrittenPart<'a>>>(
+///
+/// # Errors
+/// [`OperationError::Policy`], or [`OperationError::Read`] if this node cannot catch up.
+pub(crate) async fn decide_current<'a, P: Iterator<Item = WrittenPart<'a>>>(
     node: &Node,
     parts: impl Fn() -> P,
     exceptions: PolicyOverride<'_>,
@@ -269,35 +236,9 @@ async fn decide_current<'a, P: Iterator<Item = WrittenPart<'a>>>(
 }
 
 /// Returns whether a policy is involved in a command.
-fn involves_policy(state: &State, command: &Command) -> bool {
+pub(crate) fn involves_policy(state: &State, command: &Command) -> bool {
     parts(command)
         .any(|part| part.publishes_policy() || state.policy(part.key.namespace()).is_some())
-}
-
-/// A write as a dry run evaluates it.
-pub(crate) struct GuardedCommand {
-    /// The command that would be proposed if the policies allow it.
-    pub(crate) command: Command,
-    /// Whether they do.
-    pub(crate) verdict: Result<(), OperationError>,
-}
-
-/// Checks a command against the policies without proposing it.
-pub(crate) async fn guard(node: &Node, command: Command, deadline: Instant) -> GuardedCommand {
-    if !node.store().with_state(|state| involves_policy(state, &command)) {
-        return GuardedCommand { command, verdict: Ok(()) };
-    }
-    let verdict = decide_current(node, || parts(&command), PolicyOverride::default(), deadline)
-        .await
-        .map(drop);
-    let expected = |part: WrittenPart<'_>| {
-        let namespace = part.key.namespace();
-        let revision = node.store().with_state(|state| state.policy_revision(namespace));
-        ExpectedPolicy { namespace: namespace.to_owned(), revision }
-    };
-    let policies = parts(&command).map(expected).collect();
-    let transaction = Transaction { policies, ..to_transaction(&command) };
-    GuardedCommand { command: Command::Transaction(Box::new(transaction)), verdict }
 }
 
 /// Checks changes against the policies without proposing them, so that a bulk change that needs
@@ -315,117 +256,4 @@ pub(crate) async fn check_changes(
         decide_current(node, parts, PolicyOverride::default(), deadline).await?;
     }
     Ok(())
-}
-
-/// Returns the error that [`propose_or_bypass`] would return for a transaction, without proposing it.
-/// A rollout's lock is reported only if nothing else blocks the write.
-///
-/// # Errors
-/// As [`propose_config_write`].
-pub(crate) async fn rehearse(
-    node: &Node,
-    subject: Subject,
-    command: &Command,
-    exceptions: PolicyOverride<'_>,
-    deadline: Instant,
-) -> Result<(), OperationError> {
-    let policies = decide_current(node, || parts(command), exceptions, deadline).await?.policies;
-    let command =
-        Command::Transaction(Box::new(Transaction { policies, ..to_transaction(command) }));
-    check_level(node, &command, deadline).await?;
-    check_quota(node, subject.clone(), &command)?;
-    reply_to_result(node.store().snapshot().dry_run(&command).0.reply, subject).map(drop)
-}
-
-/// Proposes a command that writes configs or gray releases, unless a policy blocks it.
-///
-/// # Errors
-/// [`OperationError::Policy`] means that nothing was written. Otherwise, the variant indicates
-/// whether the write may have been applied.
-pub(crate) async fn propose_config_write(
-    node: &Node,
-    subject: Subject,
-    command: Command,
-    deadline: Instant,
-) -> Result<Reply, OperationError> {
-    if !node.store().with_state(|state| involves_policy(state, &command)) {
-        check_level(node, &command, deadline).await?;
-        let reply = propose_in_turn(node, &subject, encode_command(&command), deadline).await?;
-        if reply.outcome != Outcome::PolicyChanged {
-            return reply_to_result(reply, subject);
-        }
-    }
-    // Boxed, so that this path does not enlarge the future of every plain write.
-    Box::pin(propose_transaction(node, subject, &command, PolicyOverride::default(), deadline))
-        .await
-}
-
-/// Like [`propose_config_write`], but with exceptions. An emergency bypasses the policies, and is
-/// recorded in the audit log and as an event.
-///
-/// # Errors
-/// As [`propose_config_write`].
-pub(crate) async fn propose_or_bypass(
-    node: &Node,
-    subject: Subject,
-    command: Command,
-    exceptions: PolicyOverride<'_>,
-    deadline: Instant,
-) -> Result<Reply, OperationError> {
-    if exceptions.emergency.is_none() && !exceptions.ends_freeze {
-        return propose_config_write(node, subject, command, deadline).await;
-    }
-    Box::pin(propose_transaction(node, subject, &command, exceptions, deadline)).await
-}
-
-fn unfrozen_event(namespace: String, changes: &[ChangeItem]) -> NewEvent {
-    let source = changes.first().map(|item| match item {
-        ChangeItem::Publish(publish) => &publish.source,
-        ChangeItem::Remove(remove) => &remove.source,
-    });
-    NewEvent {
-        kind: freeze_end::EVENT.to_owned(),
-        actor: source.map(|it| it.user.clone()).unwrap_or_default(),
-        namespace,
-        reason: source.map(|it| it.note.clone()).filter(|note| !note.is_empty()),
-        ..NewEvent::default()
-    }
-}
-
-async fn propose_transaction(
-    node: &Node,
-    subject: Subject,
-    command: &Command,
-    exceptions: PolicyOverride<'_>,
-    deadline: Instant,
-) -> Result<Reply, OperationError> {
-    let last_config_part = u64::try_from(parts(command).count()).unwrap_or(u64::MAX);
-    let (mut attempts, emergency) = (0, exceptions.emergency);
-    while attempts < MAX_ATTEMPTS {
-        let PolicyDecision { policies, unfrozen } =
-            decide_current(node, || parts(command), exceptions, deadline).await?;
-        let mut transaction = Transaction { policies, ..to_transaction(command) };
-        transaction.kv.extend(emergency.into_iter().flat_map(|it| it.record(node)));
-        // A revision has only one event, and an emergency must not lose its own.
-        if let Some(namespace) = unfrozen.filter(|_| emergency.is_none()) {
-            let event = unfrozen_event(namespace, &transaction.changes);
-            transaction.kv.push(ring::append(event));
-        }
-        let transaction = Command::Transaction(Box::new(transaction));
-        check_level(node, &transaction, deadline).await?;
-        let encoded = encode_command(&transaction);
-        drop(transaction);
-        let reply = propose_in_turn(node, &subject, encoded, deadline).await?;
-        match reply_to_result(reply, subject.clone()) {
-            Err(OperationError::PolicyChanged) => attempts += 1,
-            // Another write has advanced the audit log. Only one of several concurrent emergencies
-            // succeeds in each round, so only the deadline limits these retries.
-            Err(failure)
-                if emergency.is_some()
-                    && is_conflict(&failure)
-                    && failure.part() > last_config_part => {}
-            result => return result,
-        }
-    }
-    Err(OperationError::PolicyChanged)
 }

@@ -1,0 +1,188 @@
+//! The single path by which the server proposes direct config writes, as opposed to rollouts.
+//!
+//! This node checks a write against the policies that it has applied, and proposes it as a
+//! transaction that expects those policies. Apply rejects the write if a policy has been created,
+//! changed or deleted since. The node has then applied that change, so it decides again.
+
+use quorate_core::codec::encode_command;
+use quorate_core::command::{
+    ChangeItem, Command, ExpectedPolicy, GrayChange, Outcome, Reply, Transaction,
+};
+use quorate_raft::node::Node;
+use tokio::time::Instant;
+
+use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::operation::propose::{
+    check_level, check_quota, is_conflict, propose_in_turn, reply_to_result,
+};
+use crate::domain::safe_changes::events::ring::{self, NewEvent};
+use crate::domain::safe_changes::policy::enforce::{
+    PolicyDecision, PolicyOverride, WrittenPart, decide_current, involves_policy, parts,
+};
+use crate::domain::safe_changes::policy::freeze_end;
+
+/// Maximum number of attempts of a write whose policy keeps changing.
+const MAX_ATTEMPTS: usize = 8;
+
+/// Proposes a command that writes configs or gray releases, unless a policy blocks it.
+///
+/// # Errors
+/// [`OperationError::Policy`] means that nothing was written. Otherwise, the variant indicates
+/// whether the write may have been applied.
+pub(crate) async fn propose_config_write(
+    node: &Node,
+    subject: Subject,
+    command: Command,
+    deadline: Instant,
+) -> Result<Reply, OperationError> {
+    if !node.store().with_state(|state| involves_policy(state, &command)) {
+        check_level(node, &command, deadline).await?;
+        let reply = propose_in_turn(node, &subject, encode_command(&command), deadline).await?;
+        if reply.outcome != Outcome::PolicyChanged {
+            return reply_to_result(reply, subject);
+        }
+    }
+    // Boxed, so that this path does not enlarge the future of every plain write.
+    Box::pin(propose_transaction(node, subject, &command, PolicyOverride::default(), deadline))
+        .await
+}
+
+/// Like [`propose_config_write`], but with exceptions. An emergency bypasses the policies, and is
+/// recorded in the audit log and as an event.
+///
+/// # Errors
+/// As [`propose_config_write`].
+pub(crate) async fn propose_or_bypass(
+    node: &Node,
+    subject: Subject,
+    command: Command,
+    exceptions: PolicyOverride<'_>,
+    deadline: Instant,
+) -> Result<Reply, OperationError> {
+    if exceptions.emergency.is_none() && !exceptions.ends_freeze {
+        return propose_config_write(node, subject, command, deadline).await;
+    }
+    Box::pin(propose_transaction(node, subject, &command, exceptions, deadline)).await
+}
+
+fn unfrozen_event(namespace: String, changes: &[ChangeItem]) -> NewEvent {
+    let source = changes.first().map(|item| match item {
+        ChangeItem::Publish(publish) => &publish.source,
+        ChangeItem::Remove(remove) => &remove.source,
+    });
+    NewEvent {
+        kind: freeze_end::EVENT.to_owned(),
+        actor: source.map(|it| it.user.clone()).unwrap_or_default(),
+        namespace,
+        reason: source.map(|it| it.note.clone()).filter(|note| !note.is_empty()),
+        ..NewEvent::default()
+    }
+}
+
+async fn propose_transaction(
+    node: &Node,
+    subject: Subject,
+    command: &Command,
+    exceptions: PolicyOverride<'_>,
+    deadline: Instant,
+) -> Result<Reply, OperationError> {
+    let last_config_part = u64::try_from(parts(command).count()).unwrap_or(u64::MAX);
+    let (mut attempts, emergency) = (0, exceptions.emergency);
+    while attempts < MAX_ATTEMPTS {
+        let PolicyDecision { policies, unfrozen } =
+            decide_current(node, || parts(command), exceptions, deadline).await?;
+        let mut transaction = Transaction { policies, ..to_transaction(command) };
+        transaction.kv.extend(emergency.into_iter().flat_map(|it| it.record(node)));
+        // A revision has only one event, and an emergency must not lose its own.
+        if let Some(namespace) = unfrozen.filter(|_| emergency.is_none()) {
+            let event = unfrozen_event(namespace, &transaction.changes);
+            transaction.kv.push(ring::append(event));
+        }
+        let transaction = Command::Transaction(Box::new(transaction));
+        check_level(node, &transaction, deadline).await?;
+        let encoded = encode_command(&transaction);
+        drop(transaction);
+        let reply = propose_in_turn(node, &subject, encoded, deadline).await?;
+        match reply_to_result(reply, subject.clone()) {
+            Err(OperationError::PolicyChanged) => attempts += 1,
+            // Another write has advanced the audit log. Only one of several concurrent emergencies
+            // succeeds in each round, so only the deadline limits these retries.
+            Err(failure)
+                if emergency.is_some()
+                    && is_conflict(&failure)
+                    && failure.part() > last_config_part => {}
+            result => return result,
+        }
+    }
+    Err(OperationError::PolicyChanged)
+}
+
+/// Returns a transaction with the same writes as a command.
+fn to_transaction(command: &Command) -> Transaction {
+    let mut transaction = Transaction::default();
+    match command.clone() {
+        Command::Publish(it) => transaction.changes.push(ChangeItem::Publish(it)),
+        Command::Remove(it) => transaction.changes.push(ChangeItem::Remove(it)),
+        Command::PublishGray(it) => transaction.grays.push(GrayChange::Publish(it)),
+        Command::RemoveGray(it) => transaction.grays.push(GrayChange::Remove(it)),
+        Command::Changes(items) => transaction.changes = items,
+        Command::Transaction(it) => transaction = *it,
+        // These write no config, so they never get here.
+        Command::RaiseLevel { .. }
+        | Command::Bootstrap { .. }
+        | Command::RetireNodes { .. }
+        | Command::Checkpoint
+        | Command::SetNamespace(_)
+        | Command::RemoveNamespace(_)
+        | Command::TrimHistory(_)
+        | Command::EvictHistory(_)
+        | Command::KvTransaction(_) => {}
+    }
+    transaction
+}
+
+/// A write as a dry run evaluates it.
+pub(crate) struct GuardedCommand {
+    /// The command that would be proposed if the policies allow it.
+    pub(crate) command: Command,
+    /// Whether they do.
+    pub(crate) verdict: Result<(), OperationError>,
+}
+
+/// Checks a command against the policies without proposing it.
+pub(crate) async fn guard(node: &Node, command: Command, deadline: Instant) -> GuardedCommand {
+    if !node.store().with_state(|state| involves_policy(state, &command)) {
+        return GuardedCommand { command, verdict: Ok(()) };
+    }
+    let verdict = decide_current(node, || parts(&command), PolicyOverride::default(), deadline)
+        .await
+        .map(drop);
+    let expected = |part: WrittenPart<'_>| {
+        let namespace = part.key.namespace();
+        let revision = node.store().with_state(|state| state.policy_revision(namespace));
+        ExpectedPolicy { namespace: namespace.to_owned(), revision }
+    };
+    let policies = parts(&command).map(expected).collect();
+    let transaction = Transaction { policies, ..to_transaction(&command) };
+    GuardedCommand { command: Command::Transaction(Box::new(transaction)), verdict }
+}
+
+/// Returns the error that [`propose_or_bypass`] would return for a transaction, without proposing it.
+/// A rollout's lock is reported only if nothing else blocks the write.
+///
+/// # Errors
+/// As [`propose_config_write`].
+pub(crate) async fn rehearse(
+    node: &Node,
+    subject: Subject,
+    command: &Command,
+    exceptions: PolicyOverride<'_>,
+    deadline: Instant,
+) -> Result<(), OperationError> {
+    let policies = decide_current(node, || parts(command), exceptions, deadline).await?.policies;
+    let command =
+        Command::Transaction(Box::new(Transaction { policies, ..to_transaction(command) }));
+    check_level(node, &command, deadline).await?;
+    check_quota(node, subject.clone(), &command)?;
+    reply_to_result(node.store().snapshot().dry_run(&command).0.reply, subject).map(drop)
+}

@@ -1,6 +1,7 @@
 //! The warning before a user's credentials are revoked, and the explanation afterward.
 
 use serde_json::{Value, json};
+use tokio::task::JoinSet;
 
 use super::fixture::SdkConnection;
 use crate::auth::fixture::{AuthCluster, PASSWORD, admin_command, admin_ok, log_in};
@@ -11,15 +12,18 @@ use crate::raft::upgrade::old_binary;
 
 const SERVICE: &str = "dev/g/orders";
 
-/// Starts an application with a config connection and a naming connection.
-async fn start_orders(auth: &AuthCluster, node: usize, address: &str, token: &str) {
+/// Starts an application with a config connection and a naming connection. It runs until the result is
+/// dropped.
+async fn start_orders(auth: &AuthCluster, node: usize, address: &str, token: &str) -> JoinSet<()> {
     let node = &auth.cluster.nodes()[node];
     let mut configs = SdkConnection::open(node, address, "orders", token).await;
     configs.listen(&["dev/g/a"]).await;
     let mut naming = SdkConnection::open(node, address, "orders", token).await;
     assert!(naming.register_at(SERVICE, address).await.is_success());
-    tokio::spawn(configs.stay_connected());
-    tokio::spawn(naming.stay_connected());
+    let mut tasks = JoinSet::new();
+    tasks.spawn(configs.stay_connected());
+    tasks.spawn(naming.stay_connected());
+    tasks
 }
 
 async fn get(auth: &AuthCluster, path: &str) -> Value {
@@ -56,9 +60,9 @@ async fn counts_cover_all_nodes_and_protocols_but_only_affected_credentials() {
     let token = admin_ok(&auth.cluster, &["token", "add", "dev"]).await;
     let other_team = auth.add_user("dev2", "dev:*:*", "rw").await;
     auth.wait_applied().await;
-    start_orders(&auth, 1, "127.0.5.1", auth.token("dev")).await;
-    start_orders(&auth, 2, "127.0.5.2", token.trim()).await;
-    start_orders(&auth, 2, "127.0.5.3", &other_team).await;
+    let _orders = start_orders(&auth, 1, "127.0.5.1", auth.token("dev")).await;
+    let _orders = start_orders(&auth, 2, "127.0.5.2", token.trim()).await;
+    let _orders = start_orders(&auth, 2, "127.0.5.3", &other_team).await;
     let register = "/nacos/v1/ns/instance?namespaceId=dev&serviceName=old&ip=127.0.5.4&port=80";
     let headers = [("accessToken", auth.token("dev")), ("User-Agent", "Nacos-Java-Client:v1.4.8")];
     let response = auth.cluster.client(1).post_with(register, &headers).await.unwrap();
@@ -90,7 +94,7 @@ async fn counts_cover_all_nodes_and_protocols_but_only_affected_credentials() {
 #[tokio::test]
 async fn paused_node_does_not_hold_up_revocation() {
     let auth = AuthCluster::start_with(3, Options::default().stable_leader()).await;
-    start_orders(&auth, 0, "127.0.5.1", auth.token("dev")).await;
+    let _orders = start_orders(&auth, 0, "127.0.5.1", auth.token("dev")).await;
     publish_status(&auth.cluster).await;
     let paused = auth.cluster.followers().await.into_iter().find(|it| *it != 0).unwrap();
     auth.cluster.nodes()[paused].signal("STOP");
@@ -102,11 +106,12 @@ async fn paused_node_does_not_hold_up_revocation() {
 
 async fn check_explanation(change: &[&str]) {
     let auth = AuthCluster::start(1).await;
-    start_orders(&auth, 0, "127.0.5.1", auth.token("dev")).await;
+    let _orders = start_orders(&auth, 0, "127.0.5.1", auth.token("dev")).await;
     let node = &auth.cluster.nodes()[0];
     let mut caller = SdkConnection::open(node, "127.0.5.9", "web", auth.token("nacos")).await;
     caller.subscribe(SERVICE).await;
-    tokio::spawn(caller.stay_connected());
+    let mut tasks = JoinSet::new();
+    tasks.spawn(caller.stay_connected());
     admin_ok(&auth.cluster, change).await;
 
     let events = wait_for_output(&auth, &["service", "events", SERVICE], "removed").await;
@@ -126,7 +131,7 @@ async fn check_explanation(change: &[&str]) {
     // The problem ends when the application is back with a valid credential.
     admin_ok(&auth.cluster, &["user", "enable", "dev"]).await;
     let password = admin_ok(&auth.cluster, &["user", "password", "dev", "--generate"]).await;
-    start_orders(&auth, 0, "127.0.5.1", password.trim()).await;
+    let _orders = start_orders(&auth, 0, "127.0.5.1", password.trim()).await;
     wait_for_output(&auth, &["doctor"], "No problems found").await;
 }
 
@@ -180,7 +185,7 @@ async fn expired_heartbeats_are_explained_as_revocation_only_after_one() {
 #[tokio::test]
 async fn observe_mode_reports_no_revocation() {
     let auth = AuthCluster::start(1).await;
-    start_orders(&auth, 0, "127.0.5.1", auth.token("dev")).await;
+    let _orders = start_orders(&auth, 0, "127.0.5.1", auth.token("dev")).await;
     admin_ok(&auth.cluster, &["auth", "observe"]).await;
     let text = warning(&auth, &["user", "password", "dev", "--generate"]).await;
     assert!(text.contains("0 connected clients"), "{text}");
@@ -200,6 +205,7 @@ async fn gates_ignore_revoked_clients() {
     let key = Key::new("shared");
     admin_ok(cluster, &["role", "grant", "anonymous", "public:*:*", "rw"]).await;
     cluster.client(0).publish(&key, "v1").await.acknowledged();
+    let mut tasks = JoinSet::new();
     for (subnet, name) in ["pay", "web"].into_iter().enumerate() {
         let token = auth.add_user(name, "public:*:*", "rw").await;
         for host in 1..=3 {
@@ -207,7 +213,7 @@ async fn gates_ignore_revoked_clients() {
             let mut app = SdkConnection::open(&cluster.nodes()[0], &address, name, &token).await;
             app.listen(&[CONFIG]).await;
             assert!(app.register_at(&format!("public/G/{name}"), &address).await.is_success());
-            tokio::spawn(app.follow(CONFIG));
+            tasks.spawn(app.follow(CONFIG));
         }
     }
     let strategy = json!({"steps": [{"percent": 100, "bake": "8s"}]});
@@ -229,7 +235,7 @@ async fn earlier_release_does_not_take_revocation_for_crash() {
     cluster.wait_ready().await;
     let auth = AuthCluster::from_cluster(cluster, home).await;
     auth.wait_applied().await;
-    start_orders(&auth, 2, "127.0.5.1", auth.token("dev")).await;
+    let _orders = start_orders(&auth, 2, "127.0.5.1", auth.token("dev")).await;
     let text = warning(&auth, &["user", "disable", "dev"]).await;
     assert!(text.contains("cannot count"), "{text}");
     wait_for_output(&auth, &["client", "show", "orders"], "moved by Quorate").await;
@@ -261,7 +267,7 @@ async fn generated_password_cannot_be_set_again() {
 #[ignore = "system: needs script from util-linux"]
 async fn terminal_prompt_appears_only_for_connected_clients() {
     let auth = AuthCluster::start(1).await;
-    start_orders(&auth, 0, "127.0.5.1", auth.token("dev")).await;
+    let _orders = start_orders(&auth, 0, "127.0.5.1", auth.token("dev")).await;
     let server = format!("http://{}", auth.cluster.client(0).address());
     let variables = [("QUORATE_SERVER", &*server), ("QUORATE_TOKEN", auth.token("nacos"))];
     let run = async |line, reply| on_terminal(line, &variables, async {}, reply).await;
@@ -279,10 +285,11 @@ async fn terminal_prompt_appears_only_for_connected_clients() {
         ("redirected", "user password NAME --generate >/dev/null", false),
         ("confirmed", "user remove NAME", true),
     ];
+    let mut applications = Vec::new();
     for (number, (case, line, is_asked)) in cases.into_iter().enumerate() {
         let name = format!("user{number}");
         let token = auth.add_user(&name, "dev:*:*", "rw").await;
-        start_orders(&auth, 0, &format!("127.0.6.{number}"), &token).await;
+        applications.push(start_orders(&auth, 0, &format!("127.0.6.{number}"), &token).await);
         let line = line.replace("NAME", &name);
         let (is_success, output) = on_terminal(&line, &variables, async {}, "y\n").await;
         assert!(is_success && output.contains("1 connected client"), "{case}: {output}");

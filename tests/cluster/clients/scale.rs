@@ -137,7 +137,8 @@ async fn check_crashes(cluster: &Cluster) {
 }
 
 async fn check_rollout(cluster: &Cluster) {
-    let strategy = json!({"steps": [{"percent": 10, "bake": "1h"}, {"percent": 100}]});
+    let strategy =
+        json!({"steps": [{"percent": 10, "bake": "1h"}, {"percent": 100, "bake": "0s"}]});
     let rollout =
         StagedChange::start(cluster.client(0), &Key::new("shared"), "v2", &strategy).await;
     let start = Instant::now();

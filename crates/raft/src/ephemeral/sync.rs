@@ -244,10 +244,12 @@ impl InstanceSync {
         let (membership, live) = (self.peers.membership(), self.live_nodes());
         let reached = membership.voter_ids().filter(|id| live.contains(id)).count();
         let is_minority = reached <= membership.voter_ids().count() / 2;
-        match reported {
-            _ if is_minority => ClusterState::Minority,
-            ClusterState::Ready if !self.is_synced.load(Ordering::Relaxed) => ClusterState::Unready,
-            reported => reported,
+        if is_minority {
+            ClusterState::Minority
+        } else if reported == ClusterState::Ready && !self.is_synced.load(Ordering::Relaxed) {
+            ClusterState::Unready
+        } else {
+            reported
         }
     }
 

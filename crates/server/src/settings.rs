@@ -40,7 +40,7 @@ pub(crate) use self::backup::BackupSettings;
 use self::endpoint::Endpoint;
 pub(crate) use self::proxies::ProxyHeader;
 use self::proxies::networks;
-use self::reader::SettingsReader;
+use self::reader::{SettingsReader, parse_default};
 use self::schema::RawSettings;
 pub use self::secret::ClusterSecret;
 pub(crate) use self::source_names::SettingNames;
@@ -221,28 +221,26 @@ impl Settings {
     }
 
     fn read(reader: &mut SettingsReader) -> Self {
-        let data_dir = reader
-            .value("data_dir", data_directory)
-            .unwrap_or_else(|| PathBuf::from("./quorate-data"));
+        let data_dir = data_dir(reader);
         let (http_listen, peer_base) = reader.http_listen();
-        let context_path =
-            reader.value("context_path", context_path).unwrap_or_else(|| "/nacos".to_owned());
-        let http_idle_timeout = reader.duration("http_idle_timeout", 1000..=3_600_000, 90_000);
-        let trusted_proxies = reader.value("trusted_proxies", networks).unwrap_or_default();
-        let proxy_header = reader.value("client_address_header", ProxyHeader::parse);
+        let context_path = reader.value_or_default("context_path", context_path);
+        let http_idle_timeout = reader.duration("http_idle_timeout", 1000..=3_600_000);
+        let trusted_proxies = reader.value_or_default("trusted_proxies", networks);
+        let client_address_header =
+            reader.value_or_default("client_address_header", ProxyHeader::parse);
         let probe_networks = reader.value("probe_networks", networks).unwrap_or_default();
         let outbound_networks = reader.value("outbound_networks", networks).unwrap_or_default();
         let tls = reader.tls();
         let grpc_listen = reader.derived_listen("grpc_listen", &http_listen, 1000);
         let peers = reader.value("peers", peer_list).unwrap_or_default();
-        let join_only = reader.value("join_only", join_only).unwrap_or(JoinOnly::No);
+        let join_only = reader.value_or_default("join_only", join_only);
         let cluster_secret = reader.value("cluster_secret_file", ClusterSecret::read);
         let other_cluster_secret =
             reader.value("other_cluster_secret_file", ClusterSecret::read_if_exists).flatten();
         let peer_tls = reader.peer_tls(cluster_secret.is_some());
         let is_single = peers.is_empty() && join_only == JoinOnly::No;
         let (peer_listen, is_standalone) = reader.peer_listen(&peer_base, is_single);
-        let dns_listen = reader.value("dns_listen", optional_address).flatten();
+        let dns_listen = reader.value_or_default("dns_listen", optional_address);
         let ai = reader.ai();
         let mut listeners = vec![("http_listen", &http_listen), ("grpc_listen", &grpc_listen)];
         listeners.push(("peer_listen", &peer_listen));
@@ -262,21 +260,21 @@ impl Settings {
             JoinOnly::Yes => true,
             JoinOnly::Unlisted => !peers.contains(&advertise),
         };
-        let auto_replace = reader.value("auto_replace", units::parse_bool).unwrap_or(true);
-        let auto_replace_after = reader.duration("auto_replace_after", 1_000..=86_400_000, 30_000);
+        let auto_replace = reader.boolean("auto_replace");
+        let auto_replace_after = reader.duration("auto_replace_after", 1_000..=86_400_000);
         reader.require_secret(&peer_listen, cluster_secret.as_ref());
         let auth = initial_auth_mode(reader, peers.len() > 1 && cluster_secret.is_none());
         let first_password_file = reader.value("first_password_file", password_file);
-        let token_ttl = reader.duration("token_ttl", 60_000..=2_592_000_000, 18_000_000);
+        let token_ttl = reader.duration("token_ttl", 60_000..=2_592_000_000);
         let token_key = reader.value("token_key_file", secret::token_key);
         let audit = audit_retention(reader);
         let (issuer_authorities, issuer_files) = reader.issuers();
         let oidc_revalidation_interval =
-            reader.duration("issuer_revalidate_interval", 1_000..=86_400_000, 300_000);
+            reader.duration("issuer_revalidate_interval", 1_000..=86_400_000);
         let ldap = reader.ldap(&issuer_authorities);
-        let stays_ready = reader.value("ready_without_leader", units::parse_bool);
-        let log = reader.value("log", log::filter);
-        let log_format = reader.value("log_format", log::parse_format).unwrap_or(LogFormat::Text);
+        let ready_without_leader = reader.boolean("ready_without_leader");
+        let log = reader.value_or_default("log", log::filter);
+        let log_format = reader.value_or_default("log_format", log::parse_format);
         Self {
             key_file: reader.key_file(&data_dir),
             backup: reader.backup(&data_dir),
@@ -285,7 +283,7 @@ impl Settings {
             context_path,
             http_idle_timeout,
             trusted_proxies,
-            client_address_header: proxy_header.unwrap_or_default(),
+            client_address_header,
             probe_networks,
             outbound_networks,
             tls,
@@ -298,12 +296,13 @@ impl Settings {
             advertise_grpc,
             peers,
             join_only,
-            ready_without_leader: stays_ready.unwrap_or(false),
+            ready_without_leader,
             auto_replace,
             auto_replace_after,
-            hold_feature_level: reader.value("hold_feature_level", units::parse_bool) == Some(true),
+            hold_feature_level: reader.boolean("hold_feature_level"),
             history: reader.history(),
-            data_quota_bytes: reader.value("data_quota_bytes", value_parsers::data_quota).flatten(),
+            data_quota_bytes: reader
+                .value_or_default("data_quota_bytes", value_parsers::data_quota),
             ai,
             auth,
             first_password_file,
@@ -317,7 +316,7 @@ impl Settings {
             cluster_secret,
             peer_tls,
             other_cluster_secret,
-            log: log.unwrap_or_else(|| schema::default_value("log").to_owned()),
+            log,
             log_format,
             limits: LimitSettings::read(reader),
             raft: RaftSettings::read(reader),
@@ -330,6 +329,12 @@ impl Settings {
         let dns = self.dns_listen.as_ref().is_some_and(|dns| !dns.is_loopback());
         !self.http_listen.is_loopback() || !self.grpc_listen.is_loopback() || dns
     }
+}
+
+/// Reads `data_dir`. The default is not validated, because that depends on the file system.
+fn data_dir(reader: &mut SettingsReader) -> PathBuf {
+    let configured = reader.value("data_dir", data_directory);
+    configured.unwrap_or_else(|| PathBuf::from(schema::default_value("data_dir")))
 }
 
 /// Reads `auth`. A cluster of several nodes cannot enable authentication without a secret.
@@ -346,14 +351,14 @@ fn initial_auth_mode(reader: &mut SettingsReader, cluster_lacks_secret: bool) ->
 const MIB: u64 = 1024 * 1024;
 
 fn audit_retention(reader: &mut SettingsReader) -> AuditRetention {
-    let files = reader.value("audit_files", |text| units::count(text, &(0..=10_000)));
-    let bytes = reader.size("audit_file_bytes", 64 * 1024..=1024 * MIB, 64 * MIB);
-    AuditRetention { files: files.unwrap_or(8), bytes }
+    let files = reader.count("audit_files", 0..=10_000);
+    let bytes = reader.size("audit_file_bytes", 64 * 1024..=1024 * MIB);
+    AuditRetention { files, bytes }
 }
 
 impl LimitSettings {
     fn read(reader: &mut SettingsReader) -> Self {
-        let body_bytes = reader.size("form_body_max_bytes", 1024..=1024 * MIB, 32 * MIB);
+        let body_bytes = reader.size("form_body_max_bytes", 1024..=1024 * MIB);
         let limits = Self {
             max_held_polls: reader.optional_limit("max_held_polls"),
             max_grpc_connections: reader.optional_limit("max_grpc_connections"),
@@ -361,29 +366,17 @@ impl LimitSettings {
             max_requests_per_user: reader.optional_limit("max_requests_per_user"),
             max_requests_per_address: reader.optional_limit("max_requests_per_address"),
             max_metadata: reader.optional_limit("max_metadata"),
-            max_keys_per_poll: reader
-                .value("max_keys_per_poll", |text| units::count(text, &(1..=1_000_000)))
-                .unwrap_or(10_000),
+            max_keys_per_poll: reader.count("max_keys_per_poll", 1..=1_000_000),
             form_body_max_bytes: to_usize(body_bytes),
-            body_in_flight_max_bytes: to_usize(reader.size(
-                "body_in_flight_max_bytes",
-                1024..=64 * 1024 * MIB,
-                (memory_limit() / 8).max(2 * body_bytes).min(256 * MIB),
-            )),
-            proposal_deadline: reader.duration("proposal_deadline", 100..=60_000, 5000),
-            poll_hold_min: reader.duration("poll_hold_min", 1..=60_000, 10_000),
-            rollout_check_interval: reader.duration("rollout_check_interval", 100..=60_000, 5000),
-            push_merge_window: reader.duration("push_merge_window", 1..=60_000, 100),
-            held_back_percent: reader
-                .value("held_back_percent", |text| units::count(text, &(0..=100)))
-                .unwrap_or(50),
-            param_check: reader.value("param_check", units::parse_bool).unwrap_or(true),
-            compatibility_console: reader
-                .value("compatibility_console", units::parse_bool)
-                .unwrap_or(true),
-            compatibility_admin: reader
-                .value("compatibility_admin", units::parse_bool)
-                .unwrap_or(true),
+            body_in_flight_max_bytes: to_usize(body_in_flight_max_bytes(reader, body_bytes)),
+            proposal_deadline: reader.duration("proposal_deadline", 100..=60_000),
+            poll_hold_min: reader.duration("poll_hold_min", 1..=60_000),
+            rollout_check_interval: reader.duration("rollout_check_interval", 100..=60_000),
+            push_merge_window: reader.duration("push_merge_window", 1..=60_000),
+            held_back_percent: reader.count("held_back_percent", 0..=100),
+            param_check: reader.boolean("param_check"),
+            compatibility_console: reader.boolean("compatibility_console"),
+            compatibility_admin: reader.boolean("compatibility_admin"),
         };
         reader.check_order(
             ["form_body_max_bytes", "body_in_flight_max_bytes"],
@@ -394,6 +387,16 @@ impl LimitSettings {
     }
 }
 
+/// Reads `body_in_flight_max_bytes`. A small memory limit lowers the default.
+fn body_in_flight_max_bytes(reader: &mut SettingsReader, form_body_max_bytes: u64) -> u64 {
+    let key = "body_in_flight_max_bytes";
+    let parse = |text: &str| units::size_bytes(text, &(1024..=64 * 1024 * MIB));
+    reader.value(key, parse).unwrap_or_else(|| {
+        let memory_share = (memory_limit() / 8).max(2 * form_body_max_bytes);
+        memory_share.min(parse_default(key, parse))
+    })
+}
+
 /// Converts a size to `usize`, saturating.
 fn to_usize(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
@@ -402,21 +405,13 @@ fn to_usize(bytes: u64) -> usize {
 impl RaftSettings {
     fn read(reader: &mut SettingsReader) -> Self {
         let raft = Self {
-            heartbeat: reader.duration("raft_heartbeat", 10..=10_000, 100),
-            election_min: reader.duration("raft_election_min", 20..=60_000, 400),
-            election_max: reader.duration("raft_election_max", 30..=120_000, 800),
-            snapshot_every_bytes: reader.size(
-                "snapshot_every_bytes",
-                4096..=1024 * 1024 * MIB,
-                256 * MIB,
-            ),
-            snapshot_every: reader.duration(
-                "snapshot_every_seconds",
-                1000..=604_800_000,
-                3_600_000,
-            ),
-            log_keep_bytes: reader.size("raft_log_keep_bytes", 0..=1024 * 1024 * MIB, 64 * MIB),
-            segment_bytes: reader.size("raft_segment_bytes", 64 * 1024..=1024 * MIB, 64 * MIB),
+            heartbeat: reader.duration("raft_heartbeat", 10..=10_000),
+            election_min: reader.duration("raft_election_min", 20..=60_000),
+            election_max: reader.duration("raft_election_max", 30..=120_000),
+            snapshot_every_bytes: reader.size("snapshot_every_bytes", 4096..=1024 * 1024 * MIB),
+            snapshot_every: reader.duration("snapshot_every_seconds", 1000..=604_800_000),
+            log_keep_bytes: reader.size("raft_log_keep_bytes", 0..=1024 * 1024 * MIB),
+            segment_bytes: reader.size("raft_segment_bytes", 64 * 1024..=1024 * MIB),
         };
         reader.check_order(
             ["raft_heartbeat", "raft_election_min"],

@@ -48,10 +48,9 @@ pub(crate) struct McpRegistrySettings {
 
 impl SettingsReader {
     pub(super) fn ai(&mut self) -> AiSettings {
-        let is_enabled = self.value(ENABLED, units::parse_bool).unwrap_or(true);
-        let promotes_releases =
-            self.value("mcp_promote_releases", units::parse_bool).unwrap_or(false);
-        let listen = self.value(LISTEN, optional_address).flatten();
+        let is_enabled = self.boolean(ENABLED);
+        let promotes_releases = self.boolean("mcp_promote_releases");
+        let listen = self.value_or_default(LISTEN, optional_address);
         let namespaces = self.value(NAMESPACES, namespace_ids).unwrap_or_default();
         if listen.is_some() && !is_enabled {
             self.reject(LISTEN, "requires the AI registry; remove it, or set ai_registry to true");

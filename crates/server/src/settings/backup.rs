@@ -40,10 +40,10 @@ impl SettingsReader {
     /// `encryption_key_file` has been read.
     pub(super) fn backup(&mut self, data_dir: &Path) -> Option<BackupSettings> {
         let location = self.value(URL, StorageLocation::parse);
-        let interval = self.duration("backup_every", 1000..=30 * 86_400_000, 3_600_000);
-        let keep = self.value("backup_keep", |text| units::count(text, &(1..=10_000)));
-        let keep_daily = self.value("backup_keep_daily", |text| units::count(text, &(0..=10_000)));
-        let allows_plaintext = self.value(ALLOW_PLAINTEXT, units::parse_bool).unwrap_or(false);
+        let interval = self.duration("backup_every", 1000..=30 * 86_400_000);
+        let keep = self.count("backup_keep", 1..=10_000);
+        let keep_daily = self.count("backup_keep_daily", 0..=10_000);
+        let allows_plaintext = self.boolean(ALLOW_PLAINTEXT);
         let ca_file = |text: &str| {
             let path = PathBuf::from(text);
             authorities(&path).map(|_| path).map_err(|cause| cause.reason)
@@ -72,7 +72,6 @@ impl SettingsReader {
             }
             StorageLocation::S3 { .. } => self.require_s3_settings(allows_plaintext),
         }
-        let (keep, keep_daily) = (keep.unwrap_or(24), keep_daily.unwrap_or(30));
         Some(BackupSettings { location, s3, interval, keep, keep_daily, allows_plaintext })
     }
 

@@ -9,7 +9,6 @@ use rustls::pki_types::CertificateDer;
 
 use super::error::{SettingPathError, ValueError};
 use super::reader::SettingsReader;
-use super::units;
 use crate::auth::{BindAccount, LdapSettings};
 use crate::codec::text_encoding;
 use crate::platform::tls::files::client_config;
@@ -23,16 +22,14 @@ impl SettingsReader {
     pub(super) fn ldap(&mut self, authorities: &[CertificateDer<'static>]) -> Option<LdapSettings> {
         let url = self.value(URL, parse_url);
         let base = self.value("ldap_base", parse_dn);
-        let filter = self.value("ldap_filter", filter).unwrap_or_else(|| "(uid={})".to_owned());
+        let filter = self.value_or_default("ldap_filter", filter);
         let bind = self.value("ldap_bind", parse_dn);
         let password = self.value("ldap_password_file", password);
-        let revalidation_interval =
-            self.duration("ldap_revalidate_interval", 1_000..=86_400_000, 300_000);
+        let revalidation_interval = self.duration("ldap_revalidate_interval", 1_000..=86_400_000);
         let user_attribute =
             self.value(USER_ATTRIBUTE, |text| Ok::<_, Infallible>(text.trim().to_owned()));
         let group_base = self.value("ldap_group_base", parse_dn);
-        let depth = |text: &str| units::count(text, &(0..=MAX_NESTED_GROUP_DEPTH));
-        let nested_group_depth = self.value("ldap_nested_group_depth", depth).unwrap_or(0);
+        let nested_group_depth = self.count("ldap_nested_group_depth", 0..=MAX_NESTED_GROUP_DEPTH);
         if let Some(name) = user_attribute.as_ref().filter(|name| !is_attribute_name(name)) {
             self.reject(USER_ATTRIBUTE, &format!("{name:?} is not an attribute name, such as uid"));
         }

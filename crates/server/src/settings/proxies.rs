@@ -7,10 +7,9 @@ use ipnet::IpNet;
 use super::error::ValueError;
 
 /// The header in which trusted proxies report the client address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProxyHeader {
     /// `X-Forwarded-For`, or `X-Real-IP` if the request has no `X-Forwarded-For`.
-    #[default]
     Auto,
     XForwardedFor,
     XRealIp,

@@ -12,7 +12,7 @@ use quorate_raft::node::history_retention::HistoryRetention;
 
 use super::endpoint::Endpoint;
 use super::error::{SettingPathError, ValueError};
-use super::schema::RawSettings;
+use super::schema::{RawSettings, default_value};
 use super::source_names::SettingNames;
 use super::value_parsers::JoinOnly;
 use super::{ClusterSecret, units};
@@ -39,6 +39,7 @@ impl SettingsReader {
         Self { raw, errors, invalid, names: SettingNames::default() }
     }
 
+    /// Returns the value that the user set, or `None` if it is unset or invalid.
     pub(super) fn value<T, E: Display>(
         &mut self,
         key: &'static str,
@@ -56,32 +57,38 @@ impl SettingsReader {
         }
     }
 
-    pub(super) fn size(
+    /// Returns the value that the user set, or else the default from the catalog.
+    pub(super) fn value_or_default<T, E: Display>(
         &mut self,
         key: &'static str,
-        allowed: RangeInclusive<u64>,
-        default: u64,
-    ) -> u64 {
-        self.value(key, |text| units::size_bytes(text, &allowed)).unwrap_or(default)
+        parse: impl Fn(&str) -> Result<T, E>,
+    ) -> T {
+        self.value(key, &parse).unwrap_or_else(|| parse_default(key, &parse))
+    }
+
+    pub(super) fn boolean(&mut self, key: &'static str) -> bool {
+        self.value_or_default(key, units::parse_bool)
+    }
+
+    pub(super) fn count(&mut self, key: &'static str, allowed: RangeInclusive<usize>) -> usize {
+        self.value_or_default(key, |text| units::count(text, &allowed))
+    }
+
+    pub(super) fn size(&mut self, key: &'static str, allowed: RangeInclusive<u64>) -> u64 {
+        self.value_or_default(key, |text| units::size_bytes(text, &allowed))
     }
 
     /// Reads a limit for which 0 means unlimited.
     pub(super) fn optional_limit(&mut self, key: &'static str) -> Option<usize> {
-        let count = self.value(key, |text| units::count(text, &(0..=10_000_000)));
-        count.filter(|count| *count > 0)
+        let count = self.count(key, 0..=10_000_000);
+        (count > 0).then_some(count)
     }
 
-    /// Reads a duration. `allowed` and `default` are in milliseconds.
-    pub(super) fn duration(
-        &mut self,
-        key: &'static str,
-        allowed: RangeInclusive<u64>,
-        default: u64,
-    ) -> Duration {
+    /// Reads a duration. `allowed` is in milliseconds.
+    pub(super) fn duration(&mut self, key: &'static str, allowed: RangeInclusive<u64>) -> Duration {
         let (min, max) = allowed.into_inner();
         let allowed = Duration::from_millis(min)..=Duration::from_millis(max);
-        self.value(key, |text| units::duration(text, &allowed))
-            .unwrap_or(Duration::from_millis(default))
+        self.value_or_default(key, |text| units::duration(text, &allowed))
     }
 
     pub(super) fn are_valid(&self, keys: &[&'static str]) -> bool {
@@ -108,11 +115,13 @@ impl SettingsReader {
     /// `peer_listen` is derived. `listen_all` affects only the HTTP address, so it does not expose
     /// the peer port.
     pub(super) fn http_listen(&mut self) -> (Endpoint, Endpoint) {
-        let default = Endpoint::loopback(8848);
-        let all = self.value("listen_all", units::parse_bool).unwrap_or(false);
+        let default = parse_default("http_listen", Endpoint::parse);
+        let all = self.boolean("listen_all");
         match self.value("http_listen", Endpoint::parse) {
             Some(http) => (http.clone(), http),
-            None if all && self.are_valid(&["http_listen"]) => (Endpoint::wildcard(8848), default),
+            None if all && self.are_valid(&["http_listen"]) => {
+                (Endpoint::wildcard(default.port()), default)
+            }
             None => (default.clone(), default),
         }
     }
@@ -254,13 +263,9 @@ impl SettingsReader {
 
     /// Reads the retention settings of the configuration history.
     pub(super) fn history(&mut self) -> HistoryRetention {
-        let max = history::MAX_VERSIONS;
-        let HistoryRetention { max_age: keep, versions } = HistoryRetention::default();
-        let default = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
-        let keep = self.duration("history_keep", 60_000..=87_600 * 3_600_000, default);
-        let configured = self.value("history_versions", |text| units::count(text, &(1..=max)));
-        let versions = configured.and_then(|count| u32::try_from(count).ok()).unwrap_or(versions);
-        HistoryRetention { max_age: keep, versions }
+        let max_age = self.duration("history_keep", 60_000..=87_600 * 3_600_000);
+        let versions = self.count("history_versions", 1..=history::MAX_VERSIONS);
+        HistoryRetention { max_age, versions: u32::try_from(versions).unwrap_or(u32::MAX) }
     }
 
     /// Reads the TLS settings of the client ports and loads the certificates.
@@ -338,6 +343,18 @@ impl SettingsReader {
             }
         }
     }
+}
+
+/// Parses the default that the catalog states for a setting.
+///
+/// # Panics
+/// Panics if `parse` rejects the default, which is a bug in the catalog. `parse` must depend only on
+/// the text, so that every test that validates settings detects such a bug.
+pub(super) fn parse_default<T, E: Display>(
+    key: &str,
+    parse: impl FnOnce(&str) -> Result<T, E>,
+) -> T {
+    parse(default_value(key)).unwrap_or_else(|reason| panic!("invalid default of {key}: {reason}"))
 }
 
 /// Value of the `tls` and `peer_tls` settings.

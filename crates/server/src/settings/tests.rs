@@ -55,42 +55,11 @@ fn secret_file(content: &[u8]) -> tempfile::NamedTempFile {
 }
 
 #[test]
-fn defaults_match_catalog() {
+fn defaults_describe_single_node_on_loopback() {
     let settings = settings(&[]).unwrap();
-    let written = |key| SETTINGS.iter().find(|setting| setting.key == key).unwrap().default;
-    let size = |key| units::size_bytes(written(key), &(0..=u64::MAX)).unwrap();
-    let time = |key| units::duration(written(key), &(Duration::ZERO..=Duration::MAX)).unwrap();
-    assert_eq!(settings.data_dir.to_str(), Some(written("data_dir")));
-    assert_eq!(settings.http_listen.to_string(), written("http_listen"));
-    assert_eq!((settings.log.as_str(), settings.log_format), (written("log"), LogFormat::Text));
-    assert_eq!(written("log_format"), "text");
-    assert_eq!(settings.auto_replace.to_string(), written("auto_replace"));
-    assert_eq!(settings.auto_replace_after, time("auto_replace_after"));
-    assert_eq!(settings.history.max_age, time("history_keep"));
-    assert_eq!(settings.history.versions.to_string(), written("history_versions"));
     assert!(!settings.join_only && settings.peers.is_empty() && settings.cluster_secret.is_none());
     assert!(!settings.is_exposed());
-    assert_eq!((settings.limits.max_held_polls, written("max_held_polls")), (None, "0"));
-    assert_eq!(settings.limits.max_keys_per_poll.to_string(), written("max_keys_per_poll"));
-    let bytes = |count: usize| u64::try_from(count).unwrap();
-    assert_eq!(bytes(settings.limits.form_body_max_bytes), size("form_body_max_bytes"));
-    assert_eq!(bytes(settings.limits.body_in_flight_max_bytes), size("body_in_flight_max_bytes"));
-    assert_eq!(settings.limits.proposal_deadline, time("proposal_deadline"));
-    assert_eq!(settings.limits.poll_hold_min, time("poll_hold_min"));
-    assert_eq!(settings.limits.rollout_check_interval, time("rollout_check_interval"));
-    let old = (settings.limits.compatibility_console, settings.limits.compatibility_admin);
-    assert_eq!(old, (true, true));
-    assert_eq!(
-        (written("compatibility_console"), written("compatibility_admin")),
-        ("true", "true")
-    );
-    assert_eq!(settings.raft.heartbeat, time("raft_heartbeat"));
-    assert_eq!(settings.raft.election_min, time("raft_election_min"));
-    assert_eq!(settings.raft.election_max, time("raft_election_max"));
-    assert_eq!(settings.raft.snapshot_every_bytes, size("snapshot_every_bytes"));
-    assert_eq!(settings.raft.snapshot_every, time("snapshot_every_seconds"));
-    assert_eq!(settings.raft.log_keep_bytes, size("raft_log_keep_bytes"));
-    assert_eq!(settings.raft.segment_bytes, size("raft_segment_bytes"));
+    assert_eq!(settings.limits.max_held_polls, None);
 }
 
 #[test]

@@ -50,7 +50,8 @@ pub struct Setting {
     pub env: &'static str,
     /// Placeholder for the value in `--help`. Empty for a boolean flag.
     pub value: &'static str,
-    /// Default value, or a description of how it is derived.
+    /// Default value, which validation parses like a value that the user set. For a setting that is
+    /// optional or derived from others, it is a description instead.
     pub default: &'static str,
     /// Description. The first sentence must stand alone, because `-h` shows nothing else.
     pub help: &'static str,

@@ -307,7 +307,7 @@ fn crates_use_only_allowed_dependencies() {
     }
 }
 
-/// Returns the metric names in the sources: the first argument of each `.register(` call, with the
+/// Returns the metric names in the sources: the name in each call that registers a metric, with the
 /// prefix added, and every literal that has the prefix, except crate names. Counters get their
 /// `_total` suffix only when they are exported.
 fn registered_metrics() -> BTreeSet<String> {
@@ -327,7 +327,9 @@ fn registered_metrics() -> BTreeSet<String> {
             ends.iter().find_map(|end| text.strip_suffix(end)).unwrap_or(text).to_owned()
         };
         metrics.extend(literals.filter(is_name).map(family));
-        let calls = file.text.split(".register(").skip(1);
+        // The functions of `telemetry::registration` take the registry as their first argument.
+        let marker = if file.path.contains("/telemetry/") { "registry," } else { ".register(" };
+        let calls = file.text.split(marker).skip(1);
         for name in calls.filter_map(|call| call.trim_start().strip_prefix('"')?.split('"').next())
         {
             let bare = name.strip_prefix(PREFIX).unwrap_or(name);

@@ -153,7 +153,7 @@ impl GrpcState {
                 limit,
                 "gRPC connection rejected: too many connections from this address"
             );
-            self.app.metrics.grpc_rejected.inc();
+            self.app.metrics.grpc.connections_rejected.inc();
         }
         // Undo the increment for a repeated or rejected setup. A first setup keeps its slot until
         // the connection closes.
@@ -182,15 +182,15 @@ impl GrpcState {
     }
 
     fn count_sent(&self) {
-        self.app.metrics.pushes_sent.inc();
+        self.app.metrics.grpc.pushes_sent.inc();
     }
 
     fn count_acknowledged(&self, is_success: bool) {
         let metrics = &self.app.metrics;
         if is_success {
-            metrics.pushes_acknowledged.inc()
+            metrics.grpc.pushes_acknowledged.inc()
         } else {
-            metrics.pushes_lost.inc()
+            metrics.grpc.pushes_lost.inc()
         };
     }
 }
@@ -256,7 +256,7 @@ async fn serve(listener: TcpListener, server: Server, stop: CancellationToken) {
             () = stop.cancelled() => break,
         };
         let Some(permit) = permit else {
-            server.app.metrics.grpc_rejected.inc();
+            server.app.metrics.grpc.connections_rejected.inc();
             continue;
         };
         // Convert an IPv4-mapped IPv6 address to plain IPv4, the form that gray release rules use.
@@ -390,7 +390,7 @@ fn check_connection(server: &Server, connection: &Connection, now: Instant) -> u
             id = connection.id,
             "closing gRPC connection: client is too slow to send or receive a message"
         );
-        server.app.metrics.connections_timed_out.inc();
+        server.app.metrics.grpc.connections_timed_out.inc();
         connection.close();
         return 0;
     }
@@ -412,7 +412,7 @@ fn check_connection(server: &Server, connection: &Connection, now: Instant) -> u
     let (verdict, lost) = outbox.check_timeouts(now, active, server.ip(), || server.push_id());
     let pending = outbox.len();
     drop(outbox);
-    server.app.metrics.pushes_lost.inc_by(lost);
+    server.app.metrics.grpc.pushes_lost.inc_by(lost);
     if let ConnectionHealth::Close(reason) = verdict {
         let version = connection.setup().map_or("", |setup| setup.version.as_str());
         let app = connection.setup().and_then(|setup| setup.app()).unwrap_or("-");
@@ -423,7 +423,7 @@ fn check_connection(server: &Server, connection: &Connection, now: Instant) -> u
             why = reason,
             "closing unresponsive gRPC connection"
         );
-        server.app.metrics.connections_timed_out.inc();
+        server.app.metrics.grpc.connections_timed_out.inc();
         connection.close();
     }
     pending

@@ -111,7 +111,7 @@ impl Server {
     /// instances stay registered meanwhile.
     pub(super) fn mark_moving(&self, connection: &Connection) {
         if connection.set_close_reason(CloseReason::Moved { since: Instant::now() }) {
-            self.app.metrics.grpc_moved.inc();
+            self.app.metrics.grpc.connections_moved.inc();
         }
     }
 

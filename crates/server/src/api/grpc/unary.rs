@@ -270,7 +270,7 @@ fn identify(
     let namespace = (kind != RequestKind::Lock).then(|| requested_keys::namespace(fields));
     client_connections::set_tenant(caller, namespace.as_deref());
     client_connections::identify(server.app.limits.grpc_connections.as_ref()).map_err(|reason| {
-        server.app.metrics.grpc_rejected.inc();
+        server.app.metrics.grpc.connections_rejected.inc();
         connection.close();
         GrpcError::new(OVER_THRESHOLD, reason.to_string())
     })

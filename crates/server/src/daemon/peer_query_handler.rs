@@ -12,24 +12,44 @@ use quorate_raft::node::Node;
 use quorate_raft::peer::query::{PeerQueryHandler, QueryFuture};
 
 use crate::api::grpc::Server;
-use crate::api::http::native::cluster::describe;
+use crate::api::http::native::cluster::{LEADER_STATUS, describe};
 use crate::api::state::App;
-use crate::domain::access::audit;
-use crate::domain::applications::model::local;
+use crate::domain::access::activity::{CREDENTIAL_USES, DENIALS};
+use crate::domain::access::audit::{self, AUDIT_RECORDS, CHECK_AUDIT};
 use crate::domain::applications::model::sources::ClientSources;
+use crate::domain::applications::model::{CLIENTS, local};
 use crate::domain::applications::usage::attribution;
-use crate::domain::applications::usage::callers::local_callers;
-use crate::domain::applications::usage::readers::{local_last_uses, local_readers};
-use crate::domain::cluster::health;
-use crate::domain::config::{listener_clients, listeners};
+use crate::domain::applications::usage::callers::{CALLERS, local_callers};
+use crate::domain::applications::usage::readers::{
+    LAST_USES, READERS, local_last_uses, local_readers,
+};
+use crate::domain::cluster::grpc_connections::{
+    CLIENT_METRICS, CONNECTION_SHARE, CONNECTIONS, LOAD, RELOAD_TO, RESET,
+};
+use crate::domain::cluster::health::{self, ALARMS, PROGRESS};
+use crate::domain::config::listener_clients::{self, CLIENTS_AT_ADDRESS, CLIENTS_OF_KEY};
+use crate::domain::config::listeners::{
+    self, AFFECTED_LISTENERS, COUNT_LISTENERS, COUNT_LISTENERS_AT, LISTENERS_OF_IP,
+    LISTENERS_OF_KEY,
+};
+use crate::domain::discovery::activity::{self, SERVICE_ACTIVITY, TURNOVER};
+use crate::domain::discovery::outages;
+use crate::domain::discovery::services::REMOVE_SERVICE;
+use crate::domain::discovery::subscribe::SUBSCRIBERS;
 use crate::domain::discovery::timeline::event::ServiceEventKind;
-use crate::domain::discovery::{activity, outages, unhealthy_cause};
+use crate::domain::discovery::timeline::query::SERVICE_EVENTS;
+use crate::domain::discovery::unhealthy_cause::{self, UNHEALTHY_CAUSES};
 use crate::domain::operation::peer_query::{
-    ClientScope, Load, PeerQuery, TimelineQuery, UsageQuery,
+    AffectedListenersParams, ClientMetricsParams, ClientScope, ClientsAtAddressParams,
+    ClientsOfKeyParams, ClientsParams, CountListenersAtParams, LastUsesParams, Load, PeerQuery,
+    ReadersParams, ReloadToParams, ResetParams, RolloutListenersParams, TimelineQuery,
+    UnhealthyCausesParams, UsageQuery,
 };
 use crate::domain::safe_changes::rollout::gates::instances::count_by_connection;
 use crate::domain::safe_changes::rollout::gates::listeners::local_listeners;
+use crate::domain::safe_changes::rollout::gates::runner::ROLLOUT_LISTENERS;
 use crate::domain::safe_changes::rollout::gates::sample::SampleScope;
+use crate::domain::safe_changes::rollout::status::ROLLOUT_GATES;
 use crate::platform::blocking::FileThreads;
 use crate::platform::cpu_stats;
 
@@ -59,7 +79,7 @@ async fn sample_listeners(
     node: Node,
     scope: SampleScope,
 ) -> Result<serde_json::Result<Vec<u8>>, QueryFailure> {
-    let sample = move || serde_json::to_vec(&local_listeners(&node, &scope));
+    let sample = move || ROLLOUT_LISTENERS.encode(&local_listeners(&node, &scope));
     Ok(tokio::task::spawn_blocking(sample).await?)
 }
 
@@ -73,15 +93,14 @@ async fn count_listeners_at(
     for (key, counts) in keys.iter().zip(&mut counts) {
         app.read_tracker.mark_readers(key, revision, counts);
     }
-    Ok(serde_json::to_vec(&counts))
+    Ok(COUNT_LISTENERS_AT.encode(&counts))
 }
 
 async fn report_clients(
     server: &Server,
-    address_hash: Option<String>,
-    scope: Option<ClientScope>,
-    is_indexed: bool,
+    params: ClientsParams,
 ) -> Result<serde_json::Result<Vec<u8>>, QueryFailure> {
+    let ClientsParams { address_hash, scope, is_indexed } = params;
     let (app, server) = (server.app(), server.clone());
     let is_list = matches!(scope, None | Some(ClientScope::All));
     let report = move || {
@@ -98,7 +117,7 @@ async fn report_clients(
                 app.timeline.last_change(key).is_some_and(|it| it.kind == ServiceEventKind::Deleted)
             },
         };
-        serde_json::to_vec(&match &scope {
+        CLIENTS.encode(&match &scope {
             Some(ClientScope::At(addresses)) if is_indexed => {
                 local::indexed_report(sources, addresses)
             }
@@ -117,97 +136,98 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
     let key = |text: String| GroupKey::from_record(&text);
     let response = match query {
         PeerQuery::ListenersOfKey(config_key) => {
-            serde_json::to_vec(&listeners::local_by_key(node, &key(config_key)?))
+            LISTENERS_OF_KEY.encode(&listeners::local_by_key(node, &key(config_key)?))
         }
-        PeerQuery::RolloutGates(id) => serde_json::to_vec(&server.app().rollouts.local_gates(id)),
-        PeerQuery::ListenersOfIp(ip) => serde_json::to_vec(&listeners::local_by_ip(node, &ip)),
+        PeerQuery::RolloutGates(id) => ROLLOUT_GATES.encode(&server.app().rollouts.local_gates(id)),
+        PeerQuery::ListenersOfIp(ip) => LISTENERS_OF_IP.encode(&listeners::local_by_ip(node, &ip)),
         PeerQuery::CountListeners(keys) => {
             let keys = keys.into_iter().map(key).collect::<Result<Vec<_>, _>>()?;
             server.app().read_tracker.track(&keys);
-            serde_json::to_vec(&listeners::count_local(node, &keys))
+            COUNT_LISTENERS.encode(&listeners::count_local(node, &keys))
         }
-        PeerQuery::CountListenersAt { keys, revision } => {
+        PeerQuery::CountListenersAt(CountListenersAtParams { keys, revision }) => {
             let keys = keys.into_iter().map(key).collect::<Result<Vec<_>, _>>()?;
             count_listeners_at(server.app(), &keys, Revision(revision)).await?
         }
-        PeerQuery::AffectedListeners { key: config_key, md5, rule } => {
+        PeerQuery::AffectedListeners(AffectedListenersParams { key: config_key, md5, rule }) => {
             let md5 = Md5::parse(&md5).ok_or("invalid MD5 in peer query")?;
             let rule = rule.map(|(kind, expression)| match kind.as_str() {
                 "tag" => GrayRule::Tag(expression.into()),
                 _ => GrayRule::Beta(expression.into()),
             });
-            serde_json::to_vec(&listeners::affected_local(node, &key(config_key)?, md5, rule))
+            let counts = listeners::affected_local(node, &key(config_key)?, md5, rule);
+            AFFECTED_LISTENERS.encode(&counts)
         }
-        PeerQuery::ClientsOfKey { key: config_key, most: max } => {
-            serde_json::to_vec(&listener_clients::list_local(node, &key(config_key)?, max))
+        PeerQuery::ClientsOfKey(ClientsOfKeyParams { key: config_key, most: max }) => {
+            CLIENTS_OF_KEY.encode(&listener_clients::list_local(node, &key(config_key)?, max))
         }
-        PeerQuery::ClientsAtAddress { address, namespace } => {
+        PeerQuery::ClientsAtAddress(ClientsAtAddressParams { address, namespace }) => {
             let app = server.app();
             let found = app.scan_blocking(&app.searches, move |app, _| {
                 listener_clients::local_at_address(&app.node, &address, namespace.as_deref())
             });
-            serde_json::to_vec(&found.await?)
+            CLIENTS_AT_ADDRESS.encode(&found.await?)
         }
-        PeerQuery::Clients { address_hash, scope, is_indexed } => {
-            report_clients(server, address_hash, scope, is_indexed).await?
-        }
-        PeerQuery::RolloutListeners { keys, labels } => {
+        PeerQuery::Clients(params) => report_clients(server, params).await?,
+        PeerQuery::RolloutListeners(RolloutListenersParams { keys, labels }) => {
             let scope = SampleScope { keys: parse_versions(keys)?, labels, updates: 0 };
             sample_listeners(node.clone(), scope).await?
         }
         PeerQuery::InstancesByConnection => {
             let (node, server) = (node.clone(), server.clone());
             let count = move || count_by_connection(&node, &server.client_addresses());
+            // This release never sends the query, so it has no `PeerMethod`.
             serde_json::to_vec(&tokio::task::spawn_blocking(count).await?)
         }
-        PeerQuery::UnhealthyCauses { service, instances } => serde_json::to_vec(
-            &unhealthy_cause::local_causes(&server.app().naming, &service, &instances),
-        ),
-        PeerQuery::Progress => serde_json::to_vec(&health::local_progress(node)),
-        PeerQuery::LeaderStatus => serde_json::to_vec(&node.is_leader().then(|| describe(node))),
-        PeerQuery::Alarms => serde_json::to_vec(&health::local_alarms(node)),
-        PeerQuery::ClientMetrics { ip, key } => {
-            serde_json::to_vec(&server.client_metrics(&ip, key.as_deref()).await)
+        PeerQuery::UnhealthyCauses(UnhealthyCausesParams { service, instances }) => {
+            let causes = unhealthy_cause::local_causes(&server.app().naming, &service, &instances);
+            UNHEALTHY_CAUSES.encode(&causes)
+        }
+        PeerQuery::Progress => PROGRESS.encode(&health::local_progress(node)),
+        PeerQuery::LeaderStatus => LEADER_STATUS.encode(&node.is_leader().then(|| describe(node))),
+        PeerQuery::Alarms => ALARMS.encode(&health::local_alarms(node)),
+        PeerQuery::ClientMetrics(ClientMetricsParams { ip, key }) => {
+            CLIENT_METRICS.encode(&server.client_metrics(&ip, key.as_deref()).await)
         }
         PeerQuery::Refusals => {
             let refusals = Arc::clone(&server.app().auth.denials);
             let read = AUDIT_READERS.run(move || refusals.list());
-            serde_json::to_vec(&read.await??)
+            DENIALS.encode(&read.await??)
         }
-        PeerQuery::Uses => serde_json::to_vec(&server.app().auth.last_used()),
+        PeerQuery::Uses => CREDENTIAL_USES.encode(&server.app().auth.last_used()),
         PeerQuery::Audit(filter) => {
             let audit = Arc::clone(&server.app().audit);
             // Wait until the events recorded before this query are in the files.
             audit.flush().await;
             let read = AUDIT_READERS.run(move || audit::list_local(&audit, &filter));
-            serde_json::to_vec(&read.await??)
+            AUDIT_RECORDS.encode(&read.await??)
         }
         PeerQuery::CheckAudit => {
             let (node, audit) = (node.clone(), Arc::clone(&server.app().audit));
             audit.flush().await;
             let read = AUDIT_READERS.run(move || audit::check_local(&node, &audit));
-            serde_json::to_vec(&read.await??)
+            CHECK_AUDIT.encode(&read.await??)
         }
         PeerQuery::Subscribers(service) => {
-            serde_json::to_vec(&server.app().naming.subscriptions.subscribers_of(&service))
+            SUBSCRIBERS.encode(&server.app().naming.subscriptions.subscribers_of(&service))
         }
         PeerQuery::Usage(query) => Ok(report_usage(server, query).await?),
         PeerQuery::RemoveService(service) => {
             server.app().timeline.record_deletion(&service).await;
-            serde_json::to_vec(&())
+            REMOVE_SERVICE.encode(&())
         }
         PeerQuery::Timeline(query) => Ok(report_timeline(server.clone(), query).await?),
-        PeerQuery::Connections => serde_json::to_vec(&server.describe_connections()),
-        PeerQuery::ConnectionShare => serde_json::to_vec(&server.connection_share()),
-        PeerQuery::Load => serde_json::to_vec(&load(node, server)),
-        PeerQuery::Reset { id, redirect } => {
-            serde_json::to_vec(&server.reset(&id, redirect.as_deref()))
+        PeerQuery::Connections => CONNECTIONS.encode(&server.describe_connections()),
+        PeerQuery::ConnectionShare => CONNECTION_SHARE.encode(&server.connection_share()),
+        PeerQuery::Load => LOAD.encode(&load(node, server)),
+        PeerQuery::Reset(ResetParams { id, redirect }) => {
+            RESET.encode(&server.reset(&id, redirect.as_deref()))
         }
-        PeerQuery::ReloadTo { node: target, count, redirect } => {
+        PeerQuery::ReloadTo(ReloadToParams { node: target, count, redirect }) => {
             if target == node.status().id {
                 server.reload_to(count, redirect.as_deref());
             }
-            serde_json::to_vec(&())
+            RELOAD_TO.encode(&())
         }
     };
     Ok(response?)
@@ -215,29 +235,24 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
 
 async fn report_usage(server: &Server, query: UsageQuery) -> Result<Vec<u8>, QueryFailure> {
     let (app, server) = (server.app(), server.clone());
-    if !matches!(query, UsageQuery::LastUses { .. }) {
+    if !matches!(query, UsageQuery::LastUses(_)) {
         attribution::update(&app.node, &app.usage, 0).await;
     }
     let report = app.scan_blocking(&app.searches, move |app, _| -> Result<_, QueryFailure> {
         let (node, usage) = (&app.node, &app.usage);
         Ok(match query {
-            UsageQuery::Callers(service) => serde_json::to_vec(&local_callers(
-                node,
-                usage,
-                &app.naming.subscriptions,
-                &service,
-            ))?,
-            UsageQuery::Readers { keys, limit } => {
+            UsageQuery::Callers(service) => {
+                CALLERS.encode(&local_callers(node, usage, &app.naming.subscriptions, &service))?
+            }
+            UsageQuery::Readers(ReadersParams { keys, limit }) => {
                 let keys: Result<Vec<_>, _> =
                     keys.iter().map(|key| GroupKey::from_record(key)).collect();
-                serde_json::to_vec(&local_readers(node, usage, &keys?, limit))?
+                READERS.encode(&local_readers(node, usage, &keys?, limit))?
             }
-            UsageQuery::LastUses { namespace } => serde_json::to_vec(&local_last_uses(
-                node,
-                usage,
-                &server.held_configs(),
-                namespace.as_deref(),
-            ))?,
+            UsageQuery::LastUses(LastUsesParams { namespace }) => {
+                let held = server.held_configs();
+                LAST_USES.encode(&local_last_uses(node, usage, &held, namespace.as_deref()))?
+            }
         })
     });
     report.await?
@@ -249,17 +264,17 @@ async fn report_timeline(server: Server, query: TimelineQuery) -> Result<Vec<u8>
     if !matches!(query, TimelineQuery::ConfigReceipts(_)) {
         app.timeline.flush().await;
     }
-    let report =
-        move || match query {
-            TimelineQuery::ServiceEvents(service) => {
-                serde_json::to_vec(&app.timeline.local_events(&service))
-            }
-            TimelineQuery::Turnover => serde_json::to_vec(&app.timeline.local_turnover()),
-            TimelineQuery::ServiceActivity(services) => serde_json::to_vec(
-                &activity::local_activity(&app.naming, &app.timeline, &app.usage, services),
-            ),
-            TimelineQuery::ConfigReceipts(_) => Ok(b"{}".to_vec()),
-        };
+    let report = move || match query {
+        TimelineQuery::ServiceEvents(service) => {
+            SERVICE_EVENTS.encode(&app.timeline.local_events(&service))
+        }
+        TimelineQuery::Turnover => TURNOVER.encode(&app.timeline.local_turnover()),
+        TimelineQuery::ServiceActivity(services) => {
+            let found = activity::local_activity(&app.naming, &app.timeline, &app.usage, services);
+            SERVICE_ACTIVITY.encode(&found)
+        }
+        TimelineQuery::ConfigReceipts(_) => Ok(b"{}".to_vec()),
+    };
     Ok(tokio::task::spawn_blocking(report).await??)
 }
 

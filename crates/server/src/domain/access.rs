@@ -2,12 +2,14 @@
 //!
 //! - [`users`], [`roles`], [`issuers`], [`mode`]: users, tokens, roles, OIDC providers and the auth mode.
 //! - [`affected_clients`]: the connected clients that a revocation would affect.
+//! - [`activity`]: the denials and credential uses on each node.
 //! - [`name_rules`]: the rules for user and role names.
 //! - [`transaction`], [`audit`]: commit a change with its audit record, and query the audit log.
 //! - [`import`], [`typo_warnings`]: import from Nacos, and warnings about likely mistakes.
 //! - [`logout`]: ends a console session on all nodes.
 //! - [`oidc_refresh`], [`maintenance`]: background tasks.
 
+pub(crate) mod activity;
 pub mod affected_clients;
 pub mod audit;
 pub mod import;

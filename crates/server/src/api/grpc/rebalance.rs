@@ -9,11 +9,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::Server;
-use crate::domain::operation::peer_query::{ConnectionShare, PeerQuery, query_all};
+use crate::domain::cluster::grpc_connections::CONNECTION_SHARE;
+use crate::domain::operation::peer_query::ConnectionShare;
 
 /// Interval between rounds, in which the clients of the previous round reconnect.
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for which all voters must have served. A rolling restart may not be over before.
 const SETTLE_TIME: Duration = Duration::from_secs(15);
 /// Time after a recovery at which rebalancing ends.
@@ -49,8 +49,9 @@ impl RebalanceProgress {
             return 0;
         }
         // In a new cluster, the distribution is the clients' own choice.
-        self.is_needed |= newest.has_restarted
-            || voters.iter().any(|it| it.oldest_connection > newest.serving_for + QUERY_TIMEOUT);
+        let max_age = newest.serving_for + CONNECTION_SHARE.timeout;
+        self.is_needed |=
+            newest.has_restarted || voters.iter().any(|it| it.oldest_connection > max_age);
         let mut peers: BTreeMap<_, _> = voters.iter().map(|it| (it.node, it.connections)).collect();
         let own = peers.remove(&local).unwrap_or_default();
         if let Some(before) = self.before.take() {
@@ -100,9 +101,8 @@ impl Server {
 
 /// Returns the shares of all voters, or `None` if one is not ready or cannot report its share.
 async fn voter_shares(server: &Server) -> Option<Vec<ConnectionShare>> {
-    let (node, deadline) = (&server.app.node, Instant::now() + QUERY_TIMEOUT);
-    let shares: Vec<Option<ConnectionShare>> =
-        query_all(node, PeerQuery::ConnectionShare, Some(deadline)).await;
+    let node = &server.app.node;
+    let shares = CONNECTION_SHARE.query_all(node, ()).await.responses;
     let voters = node.status().members.into_iter().filter(|member| member.is_voter);
     voters.map(|voter| shares.iter().flatten().find(|it| it.node == voter.id).copied()).collect()
 }

@@ -22,7 +22,7 @@ use crate::audit::{
 };
 use crate::auth::Resource as _;
 use crate::domain::operation::error::{OperationError, Subject};
-use crate::domain::operation::peer_query::{PeerQuery, query_all_counting_failures};
+use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, PeerResponses};
 use crate::domain::operation::propose::propose;
 use crate::platform::clock;
 
@@ -31,8 +31,8 @@ pub(crate) const MAX_RECORDS: usize = 10_000;
 /// Maximum number and total size in bytes of the config history entries read for one response. The
 /// size needs a limit because each entry includes a config's content.
 const HISTORY_LIMITS: (usize, usize) = (2000, 64 << 20);
-/// Timeout for the responses of peers.
-const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for replicating a checkpoint of the audit log.
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for replicating the audit record of an operator's action. It is short because the action
 /// may have removed this node from the cluster, and then the write cannot succeed.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -54,6 +54,10 @@ pub struct AuditPage {
     pub(crate) next: Option<String>,
 }
 
+/// Returns the matching records in a node's files, and whether there are more.
+pub(crate) const AUDIT_RECORDS: PeerMethod<AuditFilter, (Vec<AuditRecord>, bool)> =
+    PeerMethod::new(PeerQuery::Audit, Duration::from_secs(10));
+
 /// Returns the matching records in this node's files, and whether there are more.
 pub(crate) fn list_local(
     audit: &AuditLog,
@@ -72,8 +76,7 @@ pub(crate) async fn list(
 ) -> AuditPage {
     let cursor_time = paging.and_then(|paging| paging.after).map(|cursor| cursor.time_ms);
     filter.until_ms = filter.until_ms.into_iter().chain(cursor_time).min();
-    let until = Some(Instant::now() + PEER_TIMEOUT);
-    let query = query_all_counting_failures(node, PeerQuery::Audit(filter.clone()), until);
+    let query = AUDIT_RECORDS.query_all(node, filter.clone());
     let (state, local_filter) = (node.store().snapshot(), filter.clone());
     let replicated = tokio::task::spawn_blocking(move || {
         let changes = replicated::records(&state).filter(|record| local_filter.matches(record));
@@ -81,8 +84,7 @@ pub(crate) async fn list(
         add_history(&state, &local_filter, &mut found);
         found
     });
-    let ((responses, unreachable_nodes), replicated) = tokio::join!(query, replicated);
-    let responses: Vec<(Vec<AuditRecord>, bool)> = responses;
+    let (PeerResponses { responses, silent_nodes }, replicated) = tokio::join!(query, replicated);
     let FoundRecords { mut records, mut horizons, mut is_cut } =
         replicated.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot read replicated audit records; the response is incomplete");
@@ -100,7 +102,7 @@ pub(crate) async fn list(
     AuditPage {
         records,
         is_cut: is_cut || excess > 0 || next.is_some(),
-        silent_nodes: unreachable_nodes,
+        silent_nodes,
         next: next.map(|cursor| cursor.to_string()),
     }
 }
@@ -216,23 +218,19 @@ pub struct ClusterAuditCheck {
     pub silent_nodes: usize,
 }
 
+/// Verifies a node's audit files.
+pub(crate) const CHECK_AUDIT: PeerMethod<(), NodeAuditCheck> =
+    PeerMethod::new(|()| PeerQuery::CheckAudit, Duration::from_secs(10));
+
 /// Verifies the replicated log and the files of all nodes.
 pub(crate) async fn check(node: &Node) -> ClusterAuditCheck {
-    let until = Some(Instant::now() + PEER_TIMEOUT);
-    let (nodes, unreachable_nodes) =
-        query_all_counting_failures(node, PeerQuery::CheckAudit, until).await;
-    let nodes: Vec<NodeAuditCheck> = nodes;
+    let PeerResponses { responses: nodes, silent_nodes } = CHECK_AUDIT.query_all(node, ()).await;
     let state = node.store().snapshot();
     let changes = tokio::task::spawn_blocking(move || replicated::check(&state)).await;
     let failed = |error: JoinError| ChainCheck { records: 0, fault: Some(error.to_string()) };
     let changes = changes.unwrap_or_else(failed);
     let is_whole = changes.fault.is_none() && nodes.iter().all(|it| it.checked.fault.is_none());
-    ClusterAuditCheck {
-        is_whole: is_whole && unreachable_nodes == 0,
-        changes,
-        nodes,
-        silent_nodes: unreachable_nodes,
-    }
+    ClusterAuditCheck { is_whole: is_whole && silent_nodes == 0, changes, nodes, silent_nodes }
 }
 
 async fn verify_local_log(node: &Node, audit: &Arc<AuditLog>) -> bool {
@@ -271,7 +269,7 @@ pub(crate) async fn run_checkpoints(node: Node, audit: Arc<AuditLog>) {
             continue;
         }
         let write = Command::KvTransaction(vec![replicated::store_checkpoint(&audit.node, &end)]);
-        match propose(&node, Subject::Access, write, Instant::now() + PEER_TIMEOUT).await {
+        match propose(&node, Subject::Access, write, Instant::now() + CHECKPOINT_TIMEOUT).await {
             Ok(_) => last_checkpoint = Some(end),
             Err(error) => {
                 tracing::debug!(%error, "cannot replicate the audit log checkpoint; will retry")

@@ -35,8 +35,14 @@ use super::client_identity::ClientIdentity;
 use super::config_client::{ConfigClients, EndKind};
 use super::item::{ItemName, ItemRelation, ItemStatus};
 use crate::domain::discovery::records;
-use crate::domain::operation::peer_query::{ClientScope, PeerQuery, query_all_counting_failures};
+use crate::domain::operation::peer_query::{
+    ClientScope, ClientsParams, PeerMethod, PeerQuery, PeerResponses,
+};
 use crate::platform::clock;
+
+/// Returns a node's report of its clients. Each caller sets its own deadline within the timeout.
+pub(crate) const CLIENTS: PeerMethod<ClientsParams, NodeClients> =
+    PeerMethod::new(PeerQuery::Clients, TIMEOUT);
 
 /// Timeout for both rounds of a query.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -140,8 +146,8 @@ pub(crate) async fn search(
         addresses.iter().map(|it| ip::canonical(it).into_owned()).collect();
     let scope = Some(ClientScope::At(addresses.clone()));
     let is_indexed = method != ProcessSearch::Complete;
-    let query = PeerQuery::Clients { address_hash: None, scope, is_indexed };
-    let (reports, silent_nodes) = query_reports(node, query, Some(deadline)).await;
+    let params = ClientsParams { address_hash: None, scope, is_indexed };
+    let (reports, silent_nodes) = query_reports(node, params, Some(deadline)).await;
     let (node, responding_nodes) = (node.clone(), reports.len());
     let observed_since_ms = reports.iter().map(|it| it.started_ms).max().unwrap_or_default();
     let is_cut = reports.iter().any(|it| it.is_cut);
@@ -178,18 +184,20 @@ pub(crate) async fn reports(
     address_hash: Option<String>,
     deadline: Option<Instant>,
 ) -> (Vec<NodeClients>, usize) {
-    let query = PeerQuery::Clients { address_hash, scope: Some(scope), is_indexed: false };
-    query_reports(node, query, deadline).await
+    let params = ClientsParams { address_hash, scope: Some(scope), is_indexed: false };
+    query_reports(node, params, deadline).await
 }
 
 async fn query_reports(
     node: &Node,
-    query: PeerQuery,
+    params: ClientsParams,
     deadline: Option<Instant>,
 ) -> (Vec<NodeClients>, usize) {
     let sent_ms = clock::unix_ms();
-    let (mut reports, silent_nodes) =
-        query_all_counting_failures::<NodeClients>(node, query, deadline).await;
+    let PeerResponses { responses: mut reports, silent_nodes } = match deadline {
+        Some(deadline) => CLIENTS.query_all_until(node, params, deadline).await,
+        None => CLIENTS.query_local(node, params).await,
+    };
     for report in &mut reports {
         report.correct_clock(sent_ms, clock::unix_ms());
     }

@@ -23,27 +23,18 @@ use parking_lot::Mutex;
 use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
-use serde::de::DeserializeOwned;
-use tokio::time::Instant;
 
 use self::observation::Observation;
 pub(crate) use self::record::{ClientRead, ReadProtocol, ReadSource, ReadVersion};
 use self::table::UsageTable;
-use crate::domain::operation::peer_query::{PeerQuery, UsageQuery, query_all_counting_failures};
 use crate::platform::clock;
 use crate::platform::recent_map::RecentMap;
 
 /// Timeout for the nodes to report their records.
-const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of addresses whose latest HTTP reads are indexed, and of configs for each.
 const MAX_HTTP_READERS: usize = 10_000;
 const MAX_HTTP_READS: usize = 16;
-
-/// Returns the responses of all nodes, and the number of nodes without one.
-async fn query_nodes<T: DeserializeOwned>(node: &Node, query: UsageQuery) -> (Vec<T>, usize) {
-    let deadline = Instant::now() + PEER_TIMEOUT;
-    query_all_counting_failures(node, PeerQuery::Usage(query), Some(deadline)).await
-}
 
 /// The usage records of this node.
 #[derive(Debug, Default)]

@@ -7,13 +7,17 @@ use quorate_raft::node::alarms::AlarmKind;
 use quorate_raft::node::status::Status;
 use quorate_raft::types::NodeId;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
 use crate::auth::{Action, Area, Caller};
-use crate::domain::operation::peer_query::{PeerQuery, query_all};
+use crate::domain::operation::peer_query::{PeerMethod, PeerQuery};
 
-/// Timeout for peers to report their progress, status or alarms.
-pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Returns a node's alarms.
+pub(crate) const ALARMS: PeerMethod<(), NodeAlarms> =
+    PeerMethod::new(|()| PeerQuery::Alarms, Duration::from_secs(1));
+
+/// Returns a node's position in the Raft log.
+pub(crate) const PROGRESS: PeerMethod<(), NodeProgress> =
+    PeerMethod::new(|()| PeerQuery::Progress, Duration::from_secs(1));
 
 /// The state of the quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -215,7 +219,7 @@ pub(crate) fn local_alarms(node: &Node) -> NodeAlarms {
 
 /// Returns the alarms of every node that responds.
 pub(crate) async fn alarms_of_all_nodes(node: &Node) -> Vec<NodeAlarms> {
-    query_all(node, PeerQuery::Alarms, Some(Instant::now() + PEER_TIMEOUT)).await
+    ALARMS.query_all(node, ()).await.responses
 }
 
 /// A node's position in the Raft log.
@@ -255,8 +259,7 @@ pub(crate) struct MemberLag {
 /// Returns each member's replication lag. It queries every member for its progress, so that it
 /// works on a follower as well as on the leader.
 pub(crate) async fn replication_lag(node: &Node) -> Vec<MemberLag> {
-    let until = Some(Instant::now() + PEER_TIMEOUT);
-    let responses: Vec<NodeProgress> = query_all(node, PeerQuery::Progress, until).await;
+    let responses = PROGRESS.query_all(node, ()).await.responses;
     let committed = responses.iter().map(|it| it.commit_index).max().unwrap_or_default();
     let lags = node.members().into_iter().map(|(id, _)| {
         let applied_index = responses.iter().find(|it| it.node == id).map(|it| it.applied_index);

@@ -17,10 +17,20 @@ use crate::domain::applications::client_identity::{ClientIdentity, NameSource};
 use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus};
 use crate::domain::applications::model::process::ClientProcess;
 use crate::domain::applications::model::processes_at;
-use crate::domain::operation::peer_query::{PeerQuery, query_all_counting_failures};
+use crate::domain::operation::peer_query::{
+    ClientsAtAddressParams, ClientsOfKeyParams, PeerMethod, PeerQuery, PeerResponses,
+};
 
-/// Timeout for the other cluster nodes to list their listeners.
-const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Lists a node's listeners of a config.
+pub(crate) const CLIENTS_OF_KEY: PeerMethod<ClientsOfKeyParams, ListenerList> =
+    PeerMethod::new(PeerQuery::ClientsOfKey, Duration::from_secs(3));
+
+/// Lists a node's listeners at a client address.
+pub(crate) const CLIENTS_AT_ADDRESS: PeerMethod<ClientsAtAddressParams, NodeListeners> =
+    PeerMethod::new(PeerQuery::ClientsAtAddress, Duration::from_secs(3));
+
+/// Timeout for finding the processes of the listeners.
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of listeners that one node reports for an address.
 const MAX_PER_ADDRESS: usize = 10_000;
 
@@ -105,11 +115,9 @@ pub(crate) async fn list_all(
     key: &Allowed<Read, GroupKey>,
     max: usize,
 ) -> (ListenerList, usize) {
-    let query = PeerQuery::ClientsOfKey { key: key.as_str().to_owned(), most: max };
-    let until = Some(Instant::now() + PEER_TIMEOUT);
-    let (responses, unreachable): (Vec<ListenerList>, _) =
-        query_all_counting_failures(node, query, until).await;
-    (merge(responses, max), unreachable)
+    let params = ClientsOfKeyParams { key: key.as_str().to_owned(), most: max };
+    let found = CLIENTS_OF_KEY.query_all(node, params).await;
+    (merge(found.responses, max), found.silent_nodes)
 }
 
 fn merge(responses: Vec<ListenerList>, max: usize) -> ListenerList {
@@ -202,7 +210,7 @@ pub(crate) async fn facts(
     static QUERIES: Semaphore = Semaphore::const_new(4);
     let _permit = QUERIES.acquire().await;
     let addresses = listeners.iter().map(|it| it.client.address.clone()).collect();
-    let survey = processes_at(node, addresses, Instant::now() + PEER_TIMEOUT / 3).await;
+    let survey = processes_at(node, addresses, Instant::now() + PROCESS_TIMEOUT).await;
     let mut known = HashMap::<_, Vec<_>>::new();
     for process in &survey.processes {
         for channel in process.channels.iter().filter(|it| it.is_open()) {
@@ -263,10 +271,9 @@ pub(crate) async fn at_address(
     namespace: Option<&NamespaceId>,
 ) -> AddressListeners {
     let namespace = namespace.map(|namespace| namespace.as_str().to_owned());
-    let query = PeerQuery::ClientsAtAddress { address: address.to_owned(), namespace };
-    let until = Some(Instant::now() + PEER_TIMEOUT);
-    let (responses, unreachable_nodes): (Vec<NodeListeners>, _) =
-        query_all_counting_failures(node, query, until).await;
+    let params = ClientsAtAddressParams { address: address.to_owned(), namespace };
+    let PeerResponses { responses, silent_nodes: unreachable_nodes } =
+        CLIENTS_AT_ADDRESS.query_all(node, params).await;
     let mut all = AddressListeners { listeners: Vec::new(), is_cut: false, unreachable_nodes };
     for NodeListeners { node, listeners, is_cut } in responses {
         all.is_cut |= is_cut;

@@ -19,10 +19,30 @@ use tokio::time::{Instant, timeout_at};
 
 use super::PublishRequest;
 use crate::auth::{Allowed, Caller, Read};
-use crate::domain::operation::peer_query::{PeerQuery, query_all, query_all_counting_failures};
+use crate::domain::operation::peer_query::{
+    AffectedListenersParams, CountListenersAtParams, NodeScope, PeerMethod, PeerQuery,
+    PeerResponses,
+};
 
-/// Timeout for the other cluster nodes to list their listeners.
-const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Lists a node's listeners of a config key.
+pub(crate) const LISTENERS_OF_KEY: PeerMethod<String, ClientHashes> =
+    PeerMethod::new(PeerQuery::ListenersOfKey, Duration::from_secs(3));
+
+/// Lists a node's listeners at an IP address.
+pub(crate) const LISTENERS_OF_IP: PeerMethod<String, ClientHashes> =
+    PeerMethod::new(PeerQuery::ListenersOfIp, Duration::from_secs(3));
+
+/// Counts a node's listeners of each config key.
+pub(crate) const COUNT_LISTENERS: PeerMethod<Vec<String>, Vec<ListenerCounts>> =
+    PeerMethod::new(PeerQuery::CountListeners, COUNT_TIMEOUT);
+
+/// Counts a node's listeners of each config key, once they have been notified of a revision.
+pub(crate) const COUNT_LISTENERS_AT: PeerMethod<CountListenersAtParams, Vec<ListenerCounts>> =
+    PeerMethod::new(PeerQuery::CountListenersAt, COUNT_TIMEOUT);
+
+/// Counts a node's listeners that a publish would affect.
+pub(crate) const AFFECTED_LISTENERS: PeerMethod<AffectedListenersParams, ListenerCounts> =
+    PeerMethod::new(PeerQuery::AffectedListeners, COUNT_TIMEOUT);
 
 /// A node counts as unreachable only if it failed to respond to a query that had at least this much
 /// time. The last query before a deadline can have less.
@@ -147,7 +167,9 @@ pub(crate) async fn by_key(
     key: &Allowed<Read, GroupKey>,
     is_aggregated: bool,
 ) -> ClientHashes {
-    merged(node, PeerQuery::ListenersOfKey(key.as_str().to_owned()), is_aggregated).await
+    let nodes = NodeScope::all_if(is_aggregated);
+    let found = LISTENERS_OF_KEY.query(node, key.as_str().to_owned(), nodes).await;
+    found.responses.into_iter().flatten().collect()
 }
 
 /// Returns the keys that clients at an address listen to, limited to those that the caller may
@@ -158,16 +180,12 @@ pub(crate) async fn by_ip(
     ip: &str,
     is_aggregated: bool,
 ) -> Vec<(GroupKey, String)> {
-    let all = merged(node, PeerQuery::ListenersOfIp(ip.to_owned()), is_aggregated).await;
+    let nodes = NodeScope::all_if(is_aggregated);
+    let found = LISTENERS_OF_IP.query(node, ip.to_owned(), nodes).await;
+    let all: ClientHashes = found.responses.into_iter().flatten().collect();
     let keys =
         all.into_iter().filter_map(|(key, md5)| Some((GroupKey::from_record(&key).ok()?, md5)));
     keys.filter(|(key, _)| caller.can_list(key)).collect()
-}
-
-async fn merged(node: &Node, query: PeerQuery, is_aggregated: bool) -> ClientHashes {
-    let deadline = is_aggregated.then(|| Instant::now() + PEER_TIMEOUT);
-    let responses: Vec<ClientHashes> = query_all(node, query, deadline).await;
-    responses.into_iter().flatten().collect()
 }
 
 /// Counts the listeners of each config key on all nodes. Also returns the number of nodes that did
@@ -182,20 +200,20 @@ async fn count(
     deadline: Instant,
 ) -> (Vec<ListenerCounts>, usize) {
     let keys = config_keys.iter().map(|it| it.as_str().to_owned()).collect();
-    let query = match after {
-        None => PeerQuery::CountListeners(keys),
-        Some(Revision(revision)) => PeerQuery::CountListenersAt { keys, revision },
+    let PeerResponses { responses, silent_nodes } = match after {
+        None => COUNT_LISTENERS.query_all_until(node, keys, deadline).await,
+        Some(Revision(revision)) => {
+            let params = CountListenersAtParams { keys, revision };
+            COUNT_LISTENERS_AT.query_all_until(node, params, deadline).await
+        }
     };
-    let deadline = deadline.min(Instant::now() + COUNT_TIMEOUT);
     let mut per_key = vec![Vec::new(); config_keys.len()];
-    let (responses, unreachable): (Vec<Vec<ListenerCounts>>, _) =
-        query_all_counting_failures(node, query, Some(deadline)).await;
     for (key_index, counts) in responses.into_iter().flat_map(|response| (0..).zip(response)) {
         if let Some(all) = per_key.get_mut::<usize>(key_index) {
             all.push(counts);
         }
     }
-    (per_key.into_iter().map(sum).collect(), unreachable)
+    (per_key.into_iter().map(sum).collect(), silent_nodes)
 }
 
 fn sum(responses: Vec<ListenerCounts>) -> ListenerCounts {
@@ -236,10 +254,9 @@ pub(crate) async fn affected(
 ) -> (ListenerCounts, usize) {
     let rule = rule.map(|rule| (rule.kind().to_owned(), rule.expression().to_owned()));
     let (key, md5) = (key.as_str().to_owned(), md5.to_string());
-    let query = PeerQuery::AffectedListeners { key, md5, rule };
-    let deadline = deadline.min(Instant::now() + COUNT_TIMEOUT);
-    let (responses, unreachable) = query_all_counting_failures(node, query, Some(deadline)).await;
-    (sum(responses), unreachable)
+    let params = AffectedListenersParams { key, md5, rule };
+    let found = AFFECTED_LISTENERS.query_all_until(node, params, deadline).await;
+    (sum(found.responses), found.silent_nodes)
 }
 
 /// The percentage of listeners that a publish waits for.

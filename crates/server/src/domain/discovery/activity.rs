@@ -6,7 +6,6 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use quorate_core::naming::{ChangeEffect, ServiceKey};
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
 use super::outage_record::Outage;
 use super::records::Service;
@@ -15,7 +14,7 @@ use super::timeline::event::{ServiceEvent, ServiceEventKind};
 use super::timeline::{QUERY_TIMEOUT, ServiceTimeline};
 use super::verdict::{ServiceFacts, Turnover};
 use crate::domain::applications::usage::{ClientRead, ReadProtocol, Usage};
-use crate::domain::operation::peer_query::{PeerQuery, TimelineQuery, query_all_counting_failures};
+use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, PeerResponses, TimelineQuery};
 use crate::platform::clock;
 
 /// Time for which a client that polled over HTTP or DNS counts as a caller.
@@ -116,13 +115,28 @@ impl ServiceActivity {
     }
 }
 
+type ActivityByService = BTreeMap<ServiceKey, ServiceActivity>;
+
+/// Returns the activity of each service on a node.
+pub(crate) const SERVICE_ACTIVITY: PeerMethod<Vec<ServiceKey>, ActivityByService> = PeerMethod::new(
+    |services| PeerQuery::Timeline(TimelineQuery::ServiceActivity(services)),
+    QUERY_TIMEOUT,
+);
+
+/// The turnover of each service, with its time in Unix milliseconds.
+type TurnoverByService = BTreeMap<ServiceKey, Vec<(u64, Turnover)>>;
+
+/// Returns the recent turnover of all services on a node.
+pub(crate) const TURNOVER: PeerMethod<(), TurnoverByService> =
+    PeerMethod::new(|()| PeerQuery::Timeline(TimelineQuery::Turnover), QUERY_TIMEOUT);
+
 /// Returns the activity on this node. Blocks.
 pub(crate) fn local_activity(
     naming: &Naming,
     timeline: &ServiceTimeline,
     usage: &Usage,
     services: Vec<ServiceKey>,
-) -> BTreeMap<ServiceKey, ServiceActivity> {
+) -> ActivityByService {
     let mut all = BTreeMap::new();
     for service in services {
         // A subscriber with a UDP port also polls.
@@ -149,20 +163,13 @@ pub(crate) fn local_activity(
 }
 
 /// Returns the activity on the nodes that respond, and the number of the other nodes.
-pub(crate) async fn gather(
-    node: &Node,
-    services: Vec<ServiceKey>,
-) -> (BTreeMap<ServiceKey, ServiceActivity>, usize) {
-    let mut all = BTreeMap::<ServiceKey, ServiceActivity>::new();
+pub(crate) async fn gather(node: &Node, services: Vec<ServiceKey>) -> (ActivityByService, usize) {
+    let mut all = ActivityByService::new();
     if services.is_empty() {
         return (all, 0);
     }
-    let (query, deadline) = (
-        PeerQuery::Timeline(TimelineQuery::ServiceActivity(services)),
-        Instant::now() + QUERY_TIMEOUT,
-    );
-    let (responses, silent_nodes): (Vec<BTreeMap<ServiceKey, ServiceActivity>>, _) =
-        query_all_counting_failures(node, query, Some(deadline)).await;
+    let PeerResponses { responses, silent_nodes } =
+        SERVICE_ACTIVITY.query_all(node, services).await;
     for (service, activity) in responses.into_iter().flatten() {
         all.entry(service).or_default().merge(activity);
     }
@@ -171,12 +178,11 @@ pub(crate) async fn gather(
 
 /// Returns the recent turnover of each service, oldest first. It is empty unless all nodes respond,
 /// because a replacement can register on any of them.
-pub(crate) async fn turnover(node: &Node) -> BTreeMap<ServiceKey, Vec<(u64, Turnover)>> {
-    let (query, mut all) = (PeerQuery::Timeline(TimelineQuery::Turnover), BTreeMap::new());
-    let (responses, silent_nodes): (Vec<BTreeMap<_, Vec<_>>>, _) =
-        query_all_counting_failures(node, query, Some(Instant::now() + QUERY_TIMEOUT)).await;
+pub(crate) async fn turnover(node: &Node) -> TurnoverByService {
+    let PeerResponses { responses, silent_nodes } = TURNOVER.query_all(node, ()).await;
+    let mut all = TurnoverByService::new();
     for (service, mut changes) in responses.into_iter().flatten().filter(|_| silent_nodes == 0) {
-        let merged: &mut Vec<(u64, Turnover)> = all.entry(service).or_default();
+        let merged = all.entry(service).or_default();
         merged.append(&mut changes);
         merged.sort_by_key(|(time_ms, _)| *time_ms);
     }

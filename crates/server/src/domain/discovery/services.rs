@@ -14,12 +14,13 @@ use super::{NamingCode, NamingError, outage_record, outages, write_kv};
 use crate::auth::{Allowed, Caller, Read, Write};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::kv;
-use crate::domain::operation::peer_query::{PeerQuery, query_all};
+use crate::domain::operation::peer_query::{PeerMethod, PeerQuery};
 use crate::domain::operation::propose::{DELIVERY_LEVEL, update_kv};
 use crate::domain::operation::scan_cancellation::Cancellation;
 
-/// Timeout for telling the other nodes that a service was deleted.
-const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
+/// Tells a node that an empty service was deleted.
+pub(crate) const REMOVE_SERVICE: PeerMethod<ServiceKey, ()> =
+    PeerMethod::new(PeerQuery::RemoveService, Duration::from_secs(1));
 
 /// Creates a service.
 pub(crate) async fn create(
@@ -155,9 +156,7 @@ pub(crate) async fn remove(
     write_kv(node, key, cells.map(delete).collect(), deadline).await?;
     // Each node keeps an empty service listed for a minute, so notify all nodes to drop it now. A node
     // that misses this message lists the service until the minute is over.
-    let peer_deadline = deadline.min(Instant::now() + NOTIFY_TIMEOUT);
-    query_all::<()>(node, PeerQuery::RemoveService(ServiceKey::clone(key)), Some(peer_deadline))
-        .await;
+    REMOVE_SERVICE.query_all_until(node, ServiceKey::clone(key), deadline).await;
     Ok(())
 }
 

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_core::capacity::{CapacityPool, PoolExhausted, Tenant};
 use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
-use tokio::time::Instant;
 
 use crate::auth::{Allowed, Read};
-use crate::domain::operation::peer_query::{PeerQuery, query_all_counting_failures};
+use crate::domain::operation::peer_query::{NodeScope, PeerMethod, PeerQuery, PeerResponses};
 
 /// Returns the memory of a subscription to a service that has no other subscriber.
 fn subscription_bytes(service: &ServiceKey) -> u64 {
@@ -138,16 +138,18 @@ impl Subscriptions {
     }
 }
 
-/// Returns a service's subscribers on this node and, if `peer_deadline` is set, on all peers. Also
-/// returns the number of nodes that did not respond.
+/// Lists a node's subscribers of a service.
+pub(crate) const SUBSCRIBERS: PeerMethod<ServiceKey, Vec<Subscriber>> =
+    PeerMethod::new(PeerQuery::Subscribers, Duration::from_secs(1));
+
+/// Returns a service's subscribers on `nodes`, and the number of nodes that did not respond.
 pub(crate) async fn list_subscribers(
     node: &Node,
     key: &Allowed<Read, ServiceKey>,
-    peer_deadline: Option<Instant>,
+    nodes: NodeScope,
 ) -> (Vec<Subscriber>, usize) {
-    let query = PeerQuery::Subscribers(ServiceKey::clone(key));
-    let (responses, silent): (Vec<Vec<Subscriber>>, _) =
-        query_all_counting_failures(node, query, peer_deadline).await;
+    let PeerResponses { responses, silent_nodes } =
+        SUBSCRIBERS.query(node, ServiceKey::clone(key), nodes).await;
     let mut all: Vec<Subscriber> = responses.into_iter().flatten().collect();
     // One process may subscribe through several connections, so ignore the client ID when removing
     // duplicates.
@@ -157,7 +159,7 @@ pub(crate) async fn list_subscribers(
     };
     all.sort_by_cached_key(identity);
     all.dedup_by_key(|it| identity(it));
-    (all, silent)
+    (all, silent_nodes)
 }
 
 #[cfg(test)]

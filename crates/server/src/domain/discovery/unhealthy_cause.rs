@@ -8,16 +8,18 @@ use std::time::Duration;
 use quorate_core::naming::{ClientId, Instance, InstanceAddress, ServiceKey};
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
 use super::health_check::failure::{CheckFailure, FailedCheck};
 use super::records::{self, Service};
 use super::state::Naming;
-use crate::domain::operation::peer_query::{PeerQuery, query_all_counting_failures};
+use crate::domain::operation::peer_query::{
+    PeerMethod, PeerQuery, PeerResponses, UnhealthyCausesParams,
+};
 use crate::platform::clock;
 
-/// Timeout for the other nodes to report why instances are unhealthy.
-const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Returns why each instance is unhealthy, if the node checks or owns it.
+pub(crate) const UNHEALTHY_CAUSES: PeerMethod<UnhealthyCausesParams, Vec<Option<UnhealthyCause>>> =
+    PeerMethod::new(PeerQuery::UnhealthyCauses, Duration::from_secs(1));
 
 /// A stable, machine-readable code for the reason that an instance is unhealthy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -144,16 +146,14 @@ pub(crate) async fn causes(
     if unhealthy.is_empty() {
         return vec![None; instances.len()];
     }
-    let query = PeerQuery::UnhealthyCauses { service: service.key.clone(), instances: unhealthy };
-    let until = Some(Instant::now() + PEER_TIMEOUT);
-    let (responses, unreachable): (Vec<Vec<Option<UnhealthyCause>>>, _) =
-        query_all_counting_failures(node, query, until).await;
+    let params = UnhealthyCausesParams { service: service.key.clone(), instances: unhealthy };
+    let PeerResponses { responses, silent_nodes } = UNHEALTHY_CAUSES.query_all(node, params).await;
     let mut responses: Vec<_> = responses.into_iter().map(Vec::into_iter).collect();
     let causes = instances.iter().map(|instance| {
         (!instance.healthy).then(|| {
             // Two nodes can report a cause just after a check is reassigned. Use the newer one.
             let reported = responses.iter_mut().filter_map(|response| response.next().flatten());
-            resolve(service, instance, reported.max_by_key(|cause| cause.time), unreachable)
+            resolve(service, instance, reported.max_by_key(|cause| cause.time), silent_nodes)
         })
     });
     causes.collect()

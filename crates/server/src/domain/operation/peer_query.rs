@@ -1,9 +1,13 @@
 //! JSON queries between nodes, outside Raft. A node returns an error for a query that it does not
 //! know, and the requester continues without that node's response.
+//!
+//! [`PeerQuery`] is the released format of the queries. A node sends a query through its
+//! [`PeerMethod`], a constant that states the response type and the timeout. Each constant is in the
+//! module that merges the responses, because this module is below the response types.
 
 use std::any::type_name;
-
 use std::collections::BTreeSet;
+use std::marker::PhantomData;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,76 +29,42 @@ const LOG_TARGET: &str = "quorate::domain::peer_query";
 /// `GroupKey::as_str`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum PeerQuery {
-    /// Returns the MD5s of this config's listeners by client address, as
-    /// [`crate::domain::config::listeners::ClientHashes`].
+    /// Returns the MD5s of this config's listeners by client address.
     ListenersOfKey(String),
-    /// Returns the MD5s of the listeners at this IP address by config key, as
-    /// [`crate::domain::config::listeners::ClientHashes`].
+    /// Returns the MD5s of the listeners at this IP address by config key.
     ListenersOfIp(String),
-    /// Returns [`crate::domain::config::listeners::ListenerCounts`] for each key.
+    /// Returns the listener counts of each key.
     CountListeners(Vec<String>),
-    /// Like `CountListeners`, but first waits until listeners have been notified of `revision`.
-    CountListenersAt {
-        /// The config keys.
-        keys: Vec<String>,
-        /// The revision to wait for.
-        revision: u64,
-    },
-    /// Returns the [`crate::domain::config::listeners::ListenerCounts`] for a dry run of a publish.
-    AffectedListeners {
-        key: String,
-        /// MD5 of the new content.
-        md5: String,
-        /// Kind and expression of a gray release's rule.
-        rule: Option<(String, String)>,
-    },
-    /// Returns the node's listeners of a config, as a
-    /// [`crate::domain::config::listener_clients::ListenerList`].
-    ClientsOfKey {
-        key: String,
-        /// Maximum number of clients to list.
-        most: usize,
-    },
-    /// Returns the node's listeners at a client address, as
-    /// [`crate::domain::config::listener_clients::NodeListeners`].
-    ClientsAtAddress { address: String, namespace: Option<String> },
-    /// Returns the node's report of all clients, or of those whose address has this hash.
-    Clients {
-        address_hash: Option<String>,
-        scope: Option<ClientScope>,
-        /// Whether a report of [`ClientScope::At`] may omit what no index finds. Release 0.5 ignores it.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        is_indexed: bool,
-    },
-    /// Returns a map of the metrics that the clients at an address report.
-    ClientMetrics {
-        ip: String,
-        /// The config to report on, written as `dataId+group+namespace`.
-        key: Option<String>,
-    },
-    /// Returns the node's listeners by address, as a [`crate::domain::safe_changes::rollout::gates::sample::NodeSample`].
-    RolloutListeners {
-        /// Each config key, with the MD5 of its new content.
-        keys: Vec<(String, String)>,
-        labels: Vec<LabelExpression>,
-    },
-    /// Returns the [`crate::domain::safe_changes::rollout::gates::instances::InstanceCounts`] of the node's gRPC connections.
+    /// Like `CountListeners`, but first waits until listeners have been notified of a revision.
+    CountListenersAt(CountListenersAtParams),
+    /// Returns the listener counts for a dry run of a publish.
+    AffectedListeners(AffectedListenersParams),
+    /// Returns the node's listeners of a config.
+    ClientsOfKey(ClientsOfKeyParams),
+    /// Returns the node's listeners at a client address.
+    ClientsAtAddress(ClientsAtAddressParams),
+    /// Returns the node's report of its clients.
+    Clients(ClientsParams),
+    /// Returns the metrics that the clients at an address report.
+    ClientMetrics(ClientMetricsParams),
+    /// Returns the node's listeners by address.
+    RolloutListeners(RolloutListenersParams),
+    /// Returns the instance counts of the node's gRPC connections. Only release 0.4 and earlier
+    /// send it.
     InstancesByConnection,
     /// Returns the node's subscribers of a service.
     Subscribers(ServiceKey),
     /// Returns a part of the node's usage records.
     Usage(UsageQuery),
-    /// Returns the [`crate::domain::discovery::unhealthy_cause::UnhealthyCause`] of each instance, or null if
-    /// the node neither checks nor owns it.
-    UnhealthyCauses { service: ServiceKey, instances: Vec<InstanceAddress> },
-    /// Returns the node's commit and applied indexes, as
-    /// [`crate::domain::cluster::health::NodeProgress`].
+    /// Returns why each instance is unhealthy, or null if the node neither checks nor owns it.
+    UnhealthyCauses(UnhealthyCausesParams),
+    /// Returns the node's commit and applied indexes.
     Progress,
     /// Returns the leader's response to `GET /quorate/v1/cluster`, or null.
     LeaderStatus,
-    /// Returns the node's [`crate::domain::cluster::health::NodeAlarms`].
+    /// Returns the node's alarms.
     Alarms,
-    /// Returns the leader's [`crate::domain::safe_changes::rollout::status::LiveGates`] of a rollout, or null.
+    /// Returns the leader's gate measurements for the rollout with this ID, or null.
     RolloutGates(u64),
     /// Queries the service timeline.
     Timeline(TimelineQuery),
@@ -104,31 +74,108 @@ pub(crate) enum PeerQuery {
     Refusals,
     /// Returns the time of each credential's last use, in Unix seconds, by credential ID.
     Uses,
-    /// Returns matching records from the node's audit files.
+    /// Returns matching records from the node's audit files, and whether there are more.
     Audit(AuditFilter),
     /// Verifies the node's audit files.
     CheckAudit,
     /// Returns the gRPC connections by ID.
     Connections,
-    /// Returns the node's [`ConnectionShare`], or null if it is not ready.
+    /// Returns the node's inputs for rebalancing, or null if it is not ready.
     ConnectionShare,
-    /// Returns the node's gRPC connection count and CPU load, as [`Load`].
+    /// Returns the node's gRPC connection count and CPU load.
     Load,
     /// Tells one gRPC client to reconnect elsewhere. Returns whether the connection exists.
-    Reset {
-        /// The connection ID.
-        id: String,
-        /// The address to reconnect to.
-        redirect: Option<String>,
-    },
-    /// Tells gRPC clients to reconnect elsewhere until `count` connections remain.
-    ReloadTo {
-        /// ID of the target node.
-        node: u64,
-        count: usize,
-        /// The address to reconnect to.
-        redirect: Option<String>,
-    },
+    Reset(ResetParams),
+    /// Tells gRPC clients to reconnect elsewhere until a number of connections remain.
+    ReloadTo(ReloadToParams),
+}
+
+/// The parameters of [`PeerQuery::CountListenersAt`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CountListenersAtParams {
+    /// The config keys.
+    pub(crate) keys: Vec<String>,
+    /// The revision to wait for.
+    pub(crate) revision: u64,
+}
+
+/// The parameters of [`PeerQuery::AffectedListeners`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AffectedListenersParams {
+    pub(crate) key: String,
+    /// MD5 of the new content.
+    pub(crate) md5: String,
+    /// Kind and expression of a gray release's rule.
+    pub(crate) rule: Option<(String, String)>,
+}
+
+/// The parameters of [`PeerQuery::ClientsOfKey`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClientsOfKeyParams {
+    pub(crate) key: String,
+    /// Maximum number of clients to list.
+    pub(crate) most: usize,
+}
+
+/// The parameters of [`PeerQuery::ClientsAtAddress`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClientsAtAddressParams {
+    pub(crate) address: String,
+    pub(crate) namespace: Option<String>,
+}
+
+/// The parameters of [`PeerQuery::Clients`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClientsParams {
+    /// Limits the report to the clients whose address has this hash.
+    pub(crate) address_hash: Option<String>,
+    pub(crate) scope: Option<ClientScope>,
+    /// Whether a report of [`ClientScope::At`] may omit what no index finds. Release 0.5 ignores it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_indexed: bool,
+}
+
+/// The parameters of [`PeerQuery::ClientMetrics`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClientMetricsParams {
+    pub(crate) ip: String,
+    /// The config to report on, written as `dataId+group+namespace`.
+    pub(crate) key: Option<String>,
+}
+
+/// The parameters of [`PeerQuery::RolloutListeners`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RolloutListenersParams {
+    /// Each config key, with the MD5 of its new content.
+    pub(crate) keys: Vec<(String, String)>,
+    pub(crate) labels: Vec<LabelExpression>,
+}
+
+/// The parameters of [`PeerQuery::UnhealthyCauses`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UnhealthyCausesParams {
+    pub(crate) service: ServiceKey,
+    pub(crate) instances: Vec<InstanceAddress>,
+}
+
+/// The parameters of [`PeerQuery::Reset`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ResetParams {
+    /// The connection ID.
+    pub(crate) id: String,
+    /// The address to reconnect to.
+    pub(crate) redirect: Option<String>,
+}
+
+/// The parameters of [`PeerQuery::ReloadTo`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReloadToParams {
+    /// ID of the target node.
+    pub(crate) node: u64,
+    /// Number of connections to keep.
+    pub(crate) count: usize,
+    /// The address to reconnect to.
+    pub(crate) redirect: Option<String>,
 }
 
 /// The part of its clients that a node reports. Release 0.4 ignores it.
@@ -149,12 +196,26 @@ pub(crate) enum ClientScope {
 /// A query about a node's usage records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum UsageQuery {
-    /// Returns the [`crate::domain::applications::usage::callers::NodeCallers`] of a service.
+    /// Returns the callers and dependencies of a service.
     Callers(ServiceKey),
-    /// Returns [`crate::domain::applications::usage::readers::NodeReaders`], with up to `limit` readers of each config.
-    Readers { keys: Vec<String>, limit: usize },
-    /// Returns [`crate::domain::applications::usage::readers::NodeLastUses`].
-    LastUses { namespace: Option<String> },
+    /// Returns the readers of each config.
+    Readers(ReadersParams),
+    /// Returns the time of each config's last use.
+    LastUses(LastUsesParams),
+}
+
+/// The parameters of [`UsageQuery::Readers`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReadersParams {
+    pub(crate) keys: Vec<String>,
+    /// Maximum number of readers of each config.
+    pub(crate) limit: usize,
+}
+
+/// The parameters of [`UsageQuery::LastUses`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LastUsesParams {
+    pub(crate) namespace: Option<String>,
 }
 
 /// A query for the timelines and outages of services.
@@ -162,9 +223,9 @@ pub(crate) enum UsageQuery {
 pub(crate) enum TimelineQuery {
     /// Returns the node's part of a service's timeline.
     ServiceEvents(ServiceKey),
-    /// Returns the [`crate::domain::discovery::activity::ServiceActivity`] of each service.
+    /// Returns the activity of each service.
     ServiceActivity(Vec<ServiceKey>),
-    /// Returns the recent [`crate::domain::discovery::verdict::Turnover`] of all services.
+    /// Returns the recent turnover of all services.
     Turnover,
     /// Returns an empty map. Only release 0.4 sends it.
     ConfigReceipts(BTreeSet<String>),
@@ -199,23 +260,91 @@ pub(crate) struct Load {
     pub(crate) cpu: f64,
 }
 
-/// Queries this node and, if `peer_deadline` is set, all peers. Nodes that do not respond by that
-/// deadline are omitted.
-pub(crate) async fn query_all<T: DeserializeOwned>(
-    node: &Node,
-    query: PeerQuery,
-    peer_deadline: Option<Instant>,
-) -> Vec<T> {
-    query_all_counting_failures(node, query, peer_deadline).await.0
+/// One kind of [`PeerQuery`], with the type of its parameters, the type of its response, and its
+/// timeout. The requester and the handler use the same constant, so they agree on the response type.
+pub(crate) struct PeerMethod<Params, Response> {
+    to_query: fn(Params) -> PeerQuery,
+    /// Maximum time to wait for the responses of all nodes.
+    pub(crate) timeout: Duration,
+    response: PhantomData<fn() -> Response>,
 }
 
-/// Like [`query_all`], but also returns the number of nodes without a valid response.
-pub(crate) async fn query_all_counting_failures<T: DeserializeOwned>(
+/// The nodes that receive a query.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NodeScope {
+    Local,
+    All,
+}
+
+impl NodeScope {
+    /// Returns the scope for a Nacos request, which can ask to aggregate over the cluster.
+    pub(crate) const fn all_if(is_aggregated: bool) -> Self {
+        if is_aggregated { Self::All } else { Self::Local }
+    }
+}
+
+/// The result of a query.
+pub(crate) struct PeerResponses<Response> {
+    /// One response from each node that responded in time, starting with this node.
+    pub(crate) responses: Vec<Response>,
+    /// Number of queried nodes without a valid response.
+    pub(crate) silent_nodes: usize,
+}
+
+impl<Params, Response: Serialize + DeserializeOwned> PeerMethod<Params, Response> {
+    pub(crate) const fn new(to_query: fn(Params) -> PeerQuery, timeout: Duration) -> Self {
+        Self { to_query, timeout, response: PhantomData }
+    }
+
+    /// Queries this node and all peers.
+    pub(crate) async fn query_all(&self, node: &Node, params: Params) -> PeerResponses<Response> {
+        send(node, (self.to_query)(params), Some(Instant::now() + self.timeout)).await
+    }
+
+    /// Like [`Self::query_all`], but stops waiting at `deadline` if that is before the timeout.
+    pub(crate) async fn query_all_until(
+        &self,
+        node: &Node,
+        params: Params,
+        deadline: Instant,
+    ) -> PeerResponses<Response> {
+        let deadline = deadline.min(Instant::now() + self.timeout);
+        send(node, (self.to_query)(params), Some(deadline)).await
+    }
+
+    /// Queries only this node. No timeout applies.
+    pub(crate) async fn query_local(&self, node: &Node, params: Params) -> PeerResponses<Response> {
+        send(node, (self.to_query)(params), None).await
+    }
+
+    /// Queries the nodes in a scope.
+    pub(crate) async fn query(
+        &self,
+        node: &Node,
+        params: Params,
+        nodes: NodeScope,
+    ) -> PeerResponses<Response> {
+        match nodes {
+            NodeScope::Local => self.query_local(node, params).await,
+            NodeScope::All => self.query_all(node, params).await,
+        }
+    }
+
+    /// Encodes this node's response to the query.
+    pub(crate) fn encode(&self, response: &Response) -> serde_json::Result<Vec<u8>> {
+        serde_json::to_vec(response)
+    }
+}
+
+/// Queries this node and, if `peer_deadline` is set, all peers.
+async fn send<T: DeserializeOwned>(
     node: &Node,
     query: PeerQuery,
     peer_deadline: Option<Instant>,
-) -> (Vec<T>, usize) {
-    let Ok(encoded) = serde_json::to_vec(&query).map(Bytes::from) else { return (Vec::new(), 0) };
+) -> PeerResponses<T> {
+    let Ok(encoded) = serde_json::to_vec(&query).map(Bytes::from) else {
+        return PeerResponses { responses: Vec::new(), silent_nodes: 0 };
+    };
     let peers = async {
         match peer_deadline {
             Some(deadline) => node.query_peers(&encoded, deadline).await,
@@ -260,6 +389,6 @@ pub(crate) async fn query_all_counting_failures<T: DeserializeOwned>(
         serde_json::from_slice(response).inspect_err(warn).ok()
     };
     let responses: Vec<T> = responses.iter().filter_map(parse).collect();
-    let failed = queried - responses.len();
-    (responses, failed)
+    let silent_nodes = queried - responses.len();
+    PeerResponses { responses, silent_nodes }
 }

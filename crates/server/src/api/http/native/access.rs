@@ -8,7 +8,6 @@ use hyper::StatusCode;
 use hyper::body::Body;
 use hyper::http::request::Parts;
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
 use crate::api::http::denial::forbidden;
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
@@ -30,10 +29,11 @@ use crate::auth::{AuthState, AuthUnavailable, DenialSummary, RECENT_MS};
 use crate::codec::bounded_json;
 use crate::codec::date::iso8601;
 use crate::codec::form::{Form, FormParams};
+use crate::domain::access::activity::{CREDENTIAL_USES, DENIALS};
 use crate::domain::access::affected_clients::AffectedClients;
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
 use crate::domain::access::{affected_clients, import, issuers, mode, roles, typo_warnings, users};
-use crate::domain::operation::peer_query::{PeerQuery, query_all, query_all_counting_failures};
+use crate::domain::operation::peer_query::PeerResponses;
 use crate::platform::clock;
 
 /// Maximum memory for parsing a change. An import of a Nacos database has all of its users.
@@ -52,8 +52,6 @@ pub(crate) enum AccessRoute {
     Change,
 }
 
-/// Timeout for other nodes to report their denials and credential usage.
-const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of denials listed in an error message.
 const MAX_LISTED_DENIALS: usize = 20;
 /// The query string that makes `GET /quorate/v1/access` also return when each token was last used.
@@ -125,11 +123,10 @@ fn user_parameter(parts: &Parts) -> Result<String, EarlyResponse> {
 
 /// Returns the last use of each credential across all reachable nodes.
 async fn last_used(app: &App) -> BTreeMap<String, u64> {
-    let until = Some(Instant::now() + PEER_TIMEOUT);
-    let responses: Vec<BTreeMap<String, u64>> = query_all(&app.node, PeerQuery::Uses, until).await;
+    let responses = CREDENTIAL_USES.query_all(&app.node, ()).await.responses;
     let mut latest = BTreeMap::new();
     for (id, used) in responses.into_iter().flatten() {
-        let existing = latest.entry(id).or_insert(used);
+        let existing = latest.entry(id.into_string()).or_insert(used);
         *existing = used.max(*existing);
     }
     latest
@@ -198,13 +195,10 @@ async fn list(app: &App, with_uses: bool) -> AccessList {
 /// denied, and those that observe mode allowed but enforce mode would deny. Also returns the number
 /// of nodes that did not respond.
 async fn denials(app: &App) -> (Vec<DenialSummary>, usize) {
-    let until = Some(Instant::now() + PEER_TIMEOUT);
-    let (responses, unreachable) =
-        query_all_counting_failures(&app.node, PeerQuery::Refusals, until).await;
-    let mut all: Vec<DenialSummary> =
-        responses.into_iter().flat_map(|it: Vec<DenialSummary>| it).collect();
+    let PeerResponses { responses, silent_nodes } = DENIALS.query_all(&app.node, ()).await;
+    let mut all: Vec<DenialSummary> = responses.into_iter().flatten().collect();
     all.sort_by_key(|denial| std::cmp::Reverse(denial.last_ms));
-    (all, unreachable)
+    (all, silent_nodes)
 }
 
 async fn change(

@@ -11,6 +11,7 @@ mod upgrade;
 
 use std::convert::identity;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::StatusCode;
@@ -40,8 +41,7 @@ use crate::api::state::App;
 use crate::auth::request_signing;
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::hex_and_address::hex;
-use crate::domain::cluster::health::PEER_TIMEOUT;
-use crate::domain::operation::peer_query::{PeerQuery, query_all};
+use crate::domain::operation::peer_query::{PeerMethod, PeerQuery};
 
 /// The cluster administration routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -241,15 +241,16 @@ async fn report_status(
         Ok(given) => given.unwrap_or(false),
         Err(rejection) => return *rejection,
     };
-    let leaders: Vec<Option<ClusterStatus>> = if prefers_leader {
-        query_all(node, PeerQuery::LeaderStatus, Some(Instant::now() + PEER_TIMEOUT)).await
-    } else {
-        Vec::new()
-    };
+    let leaders =
+        if prefers_leader { LEADER_STATUS.query_all(node, ()).await.responses } else { Vec::new() };
     // A former leader may not have noticed the election yet.
     let leader = leaders.into_iter().flatten().max_by_key(|status| status.term);
     json(StatusCode::OK, &PLAIN_JSON, &redact(leader.unwrap_or_else(|| describe(node))))
 }
+
+/// Returns the cluster status from a node that considers itself the leader.
+pub(crate) const LEADER_STATUS: PeerMethod<(), Option<ClusterStatus>> =
+    PeerMethod::new(|()| PeerQuery::LeaderStatus, Duration::from_secs(1));
 
 /// Returns this node's Raft state and its view of the members.
 pub(crate) fn describe(node: &Node) -> ClusterStatus {

@@ -12,13 +12,17 @@ use serde::{Deserialize, Serialize};
 use super::attribution::NamedReader;
 use super::observation::Observation;
 use super::record::{ClientRead, ReadProtocol};
-use super::{Usage, query_nodes};
+use super::{QUERY_TIMEOUT, Usage};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::applications::client_identity::ClientIdentity;
 use crate::domain::applications::frameworks::DUBBO_PROBE;
 use crate::domain::discovery::subscribe::{Subscriber, Subscriptions};
-use crate::domain::operation::peer_query::UsageQuery;
+use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, PeerResponses, UsageQuery};
 use crate::platform::clock;
+
+/// Returns the callers and dependencies of a service that a node has recorded.
+pub(crate) const CALLERS: PeerMethod<ServiceKey, NodeCallers> =
+    PeerMethod::new(|service| PeerQuery::Usage(UsageQuery::Callers(service)), QUERY_TIMEOUT);
 
 /// Maximum number of callers that one node reports.
 const MAX_CALLERS: usize = 20_000;
@@ -134,9 +138,9 @@ pub(crate) async fn describe(
     service: &Allowed<Read, ServiceKey>,
 ) -> ServiceUse {
     let service: &ServiceKey = service;
-    let query = UsageQuery::Callers(service.clone());
-    let (nodes, silent): (Vec<NodeCallers>, _) = query_nodes(node, query).await;
-    let observation = Observation::common(nodes.iter().map(|node| &node.observation), silent);
+    let PeerResponses { responses: nodes, silent_nodes } =
+        CALLERS.query_all(node, service.clone()).await;
+    let observation = Observation::common(nodes.iter().map(|node| &node.observation), silent_nodes);
     let is_cut = nodes.iter().any(|node| node.is_cut);
     let (mut callers, mut dependencies) = (Vec::new(), BTreeMap::new());
     for response in nodes {

@@ -10,11 +10,21 @@ use serde::{Deserialize, Serialize};
 use super::attribution::NamedReader;
 use super::observation::Observation;
 use super::record::UsageRecord;
-use super::{Usage, query_nodes};
+use super::{QUERY_TIMEOUT, Usage};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::config::kind::ConfigKind;
-use crate::domain::operation::peer_query::UsageQuery;
+use crate::domain::operation::peer_query::{
+    LastUsesParams, PeerMethod, PeerQuery, PeerResponses, ReadersParams, UsageQuery,
+};
 use crate::platform::clock;
+
+/// Returns the readers of each config that a node has recorded.
+pub(crate) const READERS: PeerMethod<ReadersParams, NodeReaders> =
+    PeerMethod::new(|params| PeerQuery::Usage(UsageQuery::Readers(params)), QUERY_TIMEOUT);
+
+/// Returns the time of each config's last use on a node.
+pub(crate) const LAST_USES: PeerMethod<LastUsesParams, NodeLastUses> =
+    PeerMethod::new(|params| PeerQuery::Usage(UsageQuery::LastUses(params)), QUERY_TIMEOUT);
 
 /// One node's listener count and record for each requested config.
 #[derive(Debug, Serialize, Deserialize)]
@@ -67,8 +77,8 @@ pub(crate) async fn describe(
     limit: usize,
 ) -> (Vec<ConfigUse>, Observation) {
     let names = keys.iter().map(|key| key.as_str().to_owned()).collect();
-    let query = UsageQuery::Readers { keys: names, limit };
-    let (nodes, silent): (Vec<NodeReaders>, _) = query_nodes(node, query).await;
+    let params = ReadersParams { keys: names, limit };
+    let PeerResponses { responses: nodes, silent_nodes } = READERS.query_all(node, params).await;
     let merge = |(index, key): (usize, &GroupKey)| {
         let (mut all, time) = (ConfigUse::default(), |ms: u64| (ms > 0).then_some(ms));
         for (listeners, record) in nodes.iter().filter_map(|node| node.configs.get(index)) {
@@ -85,7 +95,7 @@ pub(crate) async fn describe(
         all.readers.truncate(limit);
         all
     };
-    let observation = Observation::common(nodes.iter().map(|node| &node.observation), silent);
+    let observation = Observation::common(nodes.iter().map(|node| &node.observation), silent_nodes);
     (keys.iter().enumerate().map(merge).collect(), observation)
 }
 
@@ -128,10 +138,11 @@ impl UnusedFilter {
         period_ms: u64,
     ) -> Self {
         let since_ms = clock::unix_ms().saturating_sub(period_ms);
-        let query = UsageQuery::LastUses { namespace: namespace.map(|id| id.as_str().to_owned()) };
-        let (nodes, silent): (Vec<NodeLastUses>, _) = query_nodes(node, query).await;
+        let params = LastUsesParams { namespace: namespace.map(|id| id.as_str().to_owned()) };
+        let PeerResponses { responses: nodes, silent_nodes } =
+            LAST_USES.query_all(node, params).await;
         let mut observation =
-            Observation::common(nodes.iter().map(|node| &node.observation), silent);
+            Observation::common(nodes.iter().map(|node| &node.observation), silent_nodes);
         observation.gaps.retain(|gap| gap.to > since_ms);
         let mut last_uses = HashMap::new();
         for (key, used_ms) in nodes.into_iter().flat_map(|node| node.configs) {

@@ -6,7 +6,6 @@ use quorate_core::key::GroupKey;
 use quorate_core::naming::{ChangeCause, Instance, ServiceKey};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
-use tokio::time::Instant;
 
 use super::QUERY_TIMEOUT;
 use super::event::{ServiceEvent, ServiceEventKind};
@@ -15,7 +14,7 @@ use super::unconfirmed::remove_refuted;
 use crate::auth::{Action, Allowed, Caller, Read};
 use crate::domain::discovery::state::Naming;
 use crate::domain::discovery::{failed_starts, outages, services};
-use crate::domain::operation::peer_query::{PeerQuery, TimelineQuery, query_all_counting_failures};
+use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, PeerResponses, TimelineQuery};
 use crate::domain::safe_changes::events::event::{EventKey, EventService};
 use crate::domain::safe_changes::events::ring;
 
@@ -23,6 +22,12 @@ use crate::domain::safe_changes::events::ring;
 pub const MAX_LISTED_EVENTS: usize = 10_000;
 /// The time within which the records that several nodes make of one event are merged.
 const DUPLICATE_WINDOW_MS: u64 = 5 * 60_000;
+
+/// Returns a node's part of a service's timeline.
+pub(crate) const SERVICE_EVENTS: PeerMethod<ServiceKey, NodeEvents> = PeerMethod::new(
+    |service| PeerQuery::Timeline(TimelineQuery::ServiceEvents(service)),
+    QUERY_TIMEOUT,
+);
 
 /// The newest events of a service.
 #[derive(Debug, Serialize, Deserialize)]
@@ -44,10 +49,8 @@ pub(crate) async fn list(
     since_ms: u64,
     limit: usize,
 ) -> Option<ServiceEventList> {
-    let query = PeerQuery::Timeline(TimelineQuery::ServiceEvents(ServiceKey::clone(key)));
-    let deadline = Some(Instant::now() + QUERY_TIMEOUT);
-    let ((responses, silent_nodes), failing) = tokio::join!(
-        query_all_counting_failures::<NodeEvents>(&naming.node, query, deadline),
+    let (PeerResponses { responses, silent_nodes }, failing) = tokio::join!(
+        SERVICE_EVENTS.query_all(&naming.node, ServiceKey::clone(key)),
         failed_starts::find(naming, |it| caller.can(it, Action::Read))
     );
     let (mut events, mut gaps) = (Vec::new(), TimelineGaps::default());

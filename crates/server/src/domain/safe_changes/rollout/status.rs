@@ -15,18 +15,19 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use quorate_raft::node::alarms::Alarm;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
 use super::gates::report::{ClientsByVersion, GateResult};
 use super::progress::{PauseReason, RolloutState};
 use super::record::Rollout;
 use super::storage::RolloutPhase;
-use crate::domain::operation::peer_query::{PeerQuery, query_all};
+use crate::domain::operation::peer_query::{PeerMethod, PeerQuery};
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::rollout::status";
-/// Timeout for the leader to report its gate results.
-const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns the gate measurements for a rollout ID, which only the leader has.
+pub(crate) const ROLLOUT_GATES: PeerMethod<u64, Option<LiveGates>> =
+    PeerMethod::new(PeerQuery::RolloutGates, Duration::from_secs(1));
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct RolloutStateLabels {
@@ -156,8 +157,7 @@ impl RolloutStatus {
         } else if node.is_leader() {
             vec![self.local_gates(rollout.id)]
         } else {
-            let deadline = Instant::now() + PEER_TIMEOUT;
-            query_all(node, PeerQuery::RolloutGates(rollout.id), Some(deadline)).await
+            ROLLOUT_GATES.query_all(node, rollout.id).await.responses
         };
         found.into_iter().flatten().find(|it| it.step == rollout.progress.step).unwrap_or_default()
     }

@@ -1,33 +1,20 @@
 //! Handlers for gRPC connections: listing them, querying client metrics, and redirecting clients to
 //! other nodes.
 
-use std::time::Duration;
-
 use hyper::StatusCode;
-use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
-use tokio::time::Instant;
 
 use super::super::envelope::{ApiError, ApiVersion, ResultCode, bare, result, success};
 use super::{AdminRequest, ConfigOperation};
 use crate::api::http::response::{Response, TEXT, respond};
 use crate::api::params;
 use crate::codec::excerpt::excerpt;
-use crate::domain::operation::peer_query::{Load, PeerQuery, query_all};
-
-/// Timeout for a client metrics query: one second for the clients, plus the round trip between
-/// nodes.
-const METRICS_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for other nodes to report their connection counts and system load.
-const LOAD_TIMEOUT: Duration = Duration::from_secs(1);
-
-async fn query_nodes<T: DeserializeOwned>(
-    request: &AdminRequest,
-    query: PeerQuery,
-    peer_timeout: Option<Duration>,
-) -> Vec<T> {
-    query_all(&request.app.node, query, peer_timeout.map(|limit| Instant::now() + limit)).await
-}
+use crate::domain::cluster::grpc_connections::{
+    CLIENT_METRICS, CONNECTIONS, LOAD, RELOAD_TO, RESET,
+};
+use crate::domain::operation::peer_query::{
+    ClientMetricsParams, Load, NodeScope, ReloadToParams, ResetParams,
+};
 
 pub(super) async fn metrics(request: AdminRequest) -> Result<Response, ApiError> {
     let (ip, key) = {
@@ -45,23 +32,22 @@ pub(super) async fn metrics(request: AdminRequest) -> Result<Response, ApiError>
         };
         (ip.trim().to_owned(), key)
     };
-    let others = (request.operation == ConfigOperation::ClientMetrics).then_some(METRICS_TIMEOUT);
-    let query = PeerQuery::ClientMetrics { ip, key };
-    let responses: Vec<Map<String, Value>> = query_nodes(&request, query, others).await;
+    let nodes = NodeScope::all_if(request.operation == ConfigOperation::ClientMetrics);
+    let query = ClientMetricsParams { ip, key };
+    let responses = CLIENT_METRICS.query(&request.app.node, query, nodes).await.responses;
     let merged: Map<String, Value> = responses.into_iter().flatten().collect();
     Ok(if request.version == ApiVersion::V1 { bare(merged) } else { success(merged) })
 }
 
 pub(super) async fn current(request: &AdminRequest) -> Result<Response, ApiError> {
-    let mut rows: Vec<Map<String, Value>> =
-        query_nodes(request, PeerQuery::Connections, None).await;
+    let mut rows = CONNECTIONS.query_local(&request.app.node, ()).await.responses;
     let rows = rows.pop().unwrap_or_default();
     Ok(if request.version == ApiVersion::V2 { bare(rows) } else { success(rows) })
 }
 
 /// Returns the load of each reachable node, and the total number of members.
 async fn loads(request: &AdminRequest) -> (Vec<Load>, usize) {
-    let mut loads: Vec<Load> = query_nodes(request, PeerQuery::Load, Some(LOAD_TIMEOUT)).await;
+    let mut loads = LOAD.query_all(&request.app.node, ()).await.responses;
     loads.sort_by(|one, other| one.address.cmp(&other.address));
     (loads, request.app.node.status().members.len())
 }
@@ -127,8 +113,8 @@ pub(super) async fn reload(request: AdminRequest) -> Result<Response, ApiError> 
         (count, request.non_blank(&params, "redirectAddress")?)
     };
     let node = request.app.node.status().id;
-    let query = PeerQuery::ReloadTo { node, count, redirect };
-    let _responses: Vec<()> = query_nodes(&request, query, None).await;
+    let query = ReloadToParams { node, count, redirect };
+    RELOAD_TO.query_local(&request.app.node, query).await;
     Ok(done(request.version, "success"))
 }
 
@@ -136,9 +122,9 @@ pub(super) async fn reload_client(request: AdminRequest) -> Result<Response, Api
     let query = {
         let params = request.params()?;
         let id = request.required(&params, "connectionId")?;
-        PeerQuery::Reset { id, redirect: request.non_blank(&params, "redirectAddress")? }
+        ResetParams { id, redirect: request.non_blank(&params, "redirectAddress")? }
     };
-    let _responses: Vec<bool> = query_nodes(&request, query, None).await;
+    RESET.query_local(&request.app.node, query).await;
     Ok(done(request.version, "success"))
 }
 
@@ -169,8 +155,8 @@ pub(super) async fn reload_smart(request: AdminRequest) -> Result<Response, ApiE
     let average = total.div_ceil(members.max(1));
     for load in &loads {
         if exceeds(load.connections, average, factor) {
-            let query = PeerQuery::ReloadTo { node: load.node, count: average, redirect: None };
-            let _responses: Vec<()> = query_nodes(&request, query, Some(LOAD_TIMEOUT)).await;
+            let query = ReloadToParams { node: load.node, count: average, redirect: None };
+            RELOAD_TO.query_all(&request.app.node, query).await;
         }
     }
     Ok(done(request.version, "Ok"))

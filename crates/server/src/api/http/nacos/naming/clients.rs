@@ -6,19 +6,15 @@ use std::sync::Arc;
 
 use quorate_core::naming::{Instance, ServiceKey};
 use serde_json::{Map, Value, json};
-use tokio::time::Instant;
 
 use super::super::envelope::{ApiError, ApiVersion};
 use super::{NamingRequest, responses};
 use crate::api::http::response::Response;
 use crate::auth::{Allowed, Read};
+use crate::domain::cluster::grpc_connections::CONNECTIONS;
 use crate::domain::discovery::publishers::{self, Publisher};
 use crate::domain::discovery::subscribe::Subscriber;
-use crate::domain::operation::peer_query::{PeerQuery, query_all};
 use crate::domain::operation::scan_cancellation::Cancellation;
-
-/// Timeout for other nodes to report their connections.
-const PEER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Returns all subscriptions on this node.
 fn subscriptions(request: &NamingRequest) -> Vec<(ServiceKey, Subscriber)> {
@@ -62,9 +58,7 @@ fn not_found(id: &str) -> ApiError {
 
 pub(super) async fn get(request: &Arc<NamingRequest>) -> Result<Response, ApiError> {
     let ClientSummary { id, published, subscribed } = request.scan(find).await?;
-    let deadline = Instant::now() + PEER_TIMEOUT;
-    let connections: Vec<Map<String, Value>> =
-        query_all(&request.app.node, PeerQuery::Connections, Some(deadline)).await;
+    let connections = CONNECTIONS.query_all(&request.app.node, ()).await.responses;
     let connection = connections.iter().find_map(|rows| rows.get(&id));
     if let Some(connection) = connection {
         let info = |name: &str| connection.pointer(&format!("/metaInfo/{name}"));

@@ -2,11 +2,9 @@
 //! subscribers.
 
 use std::fmt::Display;
-use std::time::Duration;
 
 use quorate_core::naming::ServiceKey;
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
 use super::super::envelope::{ApiError, ApiVersion, rest};
 use super::parameters::NamingParams;
@@ -22,10 +20,8 @@ use crate::domain::discovery::checker::CheckerSpec;
 use crate::domain::discovery::records::{Checker, Cluster, Selector, ServiceSettings};
 use crate::domain::discovery::services::ServiceOptions;
 use crate::domain::discovery::{NamingCode, NamingError, services, subscribe};
+use crate::domain::operation::peer_query::NodeScope;
 use crate::domain::operation::scan_cancellation::Cancellation;
-
-/// Timeout for other nodes to report their subscribers.
-const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn create(request: &NamingRequest) -> Result<Response, ApiError> {
     let (key, settings) = {
@@ -168,8 +164,8 @@ pub(super) async fn subscribers(request: &NamingRequest) -> Result<Response, Api
         let key: Allowed<Read, _> = request.authorized_key(&parameters)?;
         (key, parameters.strict_flag("aggregation", true)?, parameters.page(size)?)
     };
-    let peer_deadline = is_aggregated.then(|| Instant::now() + PEER_TIMEOUT);
-    let (all, _) = subscribe::list_subscribers(&request.app.node, &key, peer_deadline).await;
+    let nodes = NodeScope::all_if(is_aggregated);
+    let (all, _) = subscribe::list_subscribers(&request.app.node, &key, nodes).await;
     let page = Page::select(all, page, size);
     let grouped = key.grouped_name();
     if request.is_v1() {

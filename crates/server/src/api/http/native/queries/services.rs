@@ -1,14 +1,12 @@
 //! Lists services, instances and subscribers, and updates instances.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use hyper::StatusCode;
 use hyper::http::request::Parts;
 use quorate_core::naming::{DEFAULT_CLUSTER, InstanceAddress, Metadata, ServiceKey};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
 use super::clients::closest_match;
 use super::configs::ROW_LIMITS;
@@ -32,10 +30,9 @@ use crate::domain::discovery::search::{
 use crate::domain::discovery::subscribe::{self, Subscriber};
 use crate::domain::discovery::timeline::query::{self as timeline, MAX_LISTED_EVENTS};
 use crate::domain::discovery::{draining, unhealthy_cause};
+use crate::domain::operation::peer_query::NodeScope;
 use crate::platform::clock;
 
-/// Timeout for other nodes to report their subscribers.
-const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 const DEFAULT_LISTED_EVENTS: usize = 500;
 /// Maximum number of instances in one update.
 const MAX_UPDATED_INSTANCES: usize = 1000;
@@ -282,8 +279,7 @@ pub(super) async fn subscribers(
     parameters: &ViewParameters<'_>,
 ) -> Result<Value, EarlyResponse> {
     let (key, (skip, max)) = (authorized_service(caller, parameters)?, slice_bounds(parameters)?);
-    let until = Some(Instant::now() + PEER_TIMEOUT);
-    let (all, unreachable) = subscribe::list_subscribers(&app.node, &key, until).await;
+    let (all, unreachable) = subscribe::list_subscribers(&app.node, &key, NodeScope::All).await;
     let row = |Subscriber { client: _, ip, port, agent, app, clusters }| json!({"ip": ip, "port": port, "app": app, "agent": agent, "clusters": clusters});
     let mut body = render_slice("subscribers", ListSlice::select(all, skip, max), row);
     if let Some(body) = body.as_object_mut() {

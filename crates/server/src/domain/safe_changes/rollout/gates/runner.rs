@@ -14,17 +14,19 @@ use super::monitor::GateMonitor;
 use super::probe::{self, ProbeOutcome, ProbePlan, ProbeTarget};
 use super::prometheus::{self, ValueBounds};
 use super::report::GateCode;
-use super::sample::{ClientSample, ConfigSample, SampleScope};
+use super::sample::{ClientSample, ConfigSample, NodeSample, SampleScope};
 use crate::domain::applications::model;
-use crate::domain::operation::peer_query::{PeerQuery, query_all_counting_failures};
+use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, RolloutListenersParams};
 use crate::domain::safe_changes::integrations::Integrations;
 use crate::domain::safe_changes::integrations::error::OutboundError;
 use crate::domain::safe_changes::integrations::instance_probe::InstanceProbeError;
 use crate::domain::safe_changes::strategy::gate_spec::GateSpec;
 use crate::platform::clock;
 
-/// Timeout for the nodes to report their clients.
-const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Samples a node's listeners of the configs in a rollout.
+pub(crate) const ROLLOUT_LISTENERS: PeerMethod<RolloutListenersParams, NodeSample> =
+    PeerMethod::new(PeerQuery::RolloutListeners, Duration::from_secs(3));
+
 /// The number of sample intervals between two measurements of a gate that calls an endpoint.
 pub(crate) const EXTERNAL_INTERVALS: u32 = 6;
 /// The same for a `probe` gate.
@@ -118,24 +120,24 @@ impl GateRunner {
 
     /// Returns a sample, and whether all nodes responded.
     async fn sample_nodes(&self, scope: &SampleScope) -> (ClientSample, bool) {
-        let deadline = Instant::now() + PEER_TIMEOUT;
         // One query for each config, because a node sums the listeners of the configs in a query.
         let listeners = join_all(scope.keys.iter().map(|(key, md5)| {
             let keys = vec![(key.as_str().to_owned(), md5.to_string())];
-            let query = PeerQuery::RolloutListeners { keys, labels: scope.labels.clone() };
-            query_all_counting_failures(&self.node, query, Some(deadline))
+            let params = RolloutListenersParams { keys, labels: scope.labels.clone() };
+            ROLLOUT_LISTENERS.query_all(&self.node, params)
         }));
         let keys: Vec<_> = scope.keys.iter().map(|(key, _)| key.clone()).collect();
         let (responses, clients) = tokio::join!(listeners, model::clients_of(&self.node, &keys));
         let namespace = keys.first().map_or("", |key| key.namespace());
         let mut sample = ClientSample::new(namespace, clock::unix_ms(), self.interval);
-        let is_complete = responses.iter().all(|(_, unreachable)| *unreachable == 0);
+        let is_complete = responses.iter().all(|it| it.silent_nodes == 0);
         let is_consistent =
-            responses.iter().zip(&clients).all(|(it, found)| found.silent_nodes <= it.1);
+            responses.iter().zip(&clients).all(|(it, found)| found.silent_nodes <= it.silent_nodes);
         let configs = scope.keys.iter().enumerate().zip(responses.into_iter().zip(clients));
-        for ((index, (key, md5)), ((responses, _), clients)) in configs {
+        for ((index, (key, md5)), (listeners, clients)) in configs {
             let previous = self.node.store().md5(key).filter(|_| index < scope.updates);
-            sample.add_config(ConfigSample::new(key.data_id(), *md5, previous), responses, clients);
+            let config = ConfigSample::new(key.data_id(), *md5, previous);
+            sample.add_config(config, listeners.responses, clients);
         }
         // A sample without any responding node makes the `clients` gate discard it.
         sample.processes.retain(|_| is_consistent);

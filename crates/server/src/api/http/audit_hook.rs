@@ -11,7 +11,7 @@ use super::nacos::admin::{ConfigOperation, ConfigRoute};
 use super::nacos::naming::{NamingOperation, NamingRoute};
 use super::native::cluster::ClusterRoute;
 use super::native::integrations::IntegrationRoute;
-use super::native::queries::ViewRoute;
+use super::native::pipeline::options::Auditing;
 use super::request_sender::Client;
 use super::response::Response;
 use super::routes::RouteSpec;
@@ -25,14 +25,18 @@ use crate::domain::access::audit;
 /// administrative actions, except for config changes, which the config history covers, and access
 /// control changes, which write their own audit records.
 pub(super) fn is_audited(route_spec: &RouteSpec) -> bool {
+    if let HandlerId::Native(route) = route_spec.route
+        && route.options.auditing != Auditing::ByPermission
+    {
+        return true;
+    }
     match route_spec.required_access {
         _ if route_spec.route == HandlerId::Cluster(ClusterRoute::RotateKey) => true,
         RequiredAccess::Area(area, action) => area != Area::Access && action != Action::Read,
         RequiredAccess::Keys(Action::Administer | Action::Review) => true,
         RequiredAccess::Ai(action) => action == Action::Write,
         RequiredAccess::Keys(Action::Write) => {
-            route_spec.route == HandlerId::View(ViewRoute::ChangeInstances)
-                || matches!(route_spec.route, HandlerId::Rollouts(_))
+            matches!(route_spec.route, HandlerId::Rollouts(_))
                 || matches!(route_spec.route, HandlerId::Naming(it) if it.operation.is_operator_action(it.version))
         }
         RequiredAccess::Keys(Action::Read | Action::MaskedRead)
@@ -48,6 +52,9 @@ pub(super) fn is_audited(route_spec: &RouteSpec) -> bool {
 /// or the encryption key. That state is replicated through Raft, and so is the audit record of the
 /// change.
 pub(super) const fn is_replicated(route: HandlerId) -> bool {
+    if let HandlerId::Native(native) = route {
+        return matches!(native.options.auditing, Auditing::Replicated);
+    }
     matches!(
         route,
         HandlerId::Cluster(

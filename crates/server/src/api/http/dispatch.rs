@@ -11,10 +11,10 @@ use super::nacos::config::{v1, v3};
 use super::nacos::{
     admin, agent, cluster_nodes, legacy_raft, login, mcp, naming, prometheus_sd, users,
 };
-use super::native::mcp as native_mcp;
+use super::native::pipeline::request::NativeRequest;
 use super::native::{
-    access, agent_endpoints, audit, changes, cluster, integrations, locks, oidc_login, policy,
-    queries, rollouts, session, watch,
+    access, agent_endpoints, audit, changes, cluster, integrations, locks, mcp as native_mcp,
+    oidc_login, policy, rollouts, session, watch,
 };
 use super::request_sender::Client;
 use super::response::{
@@ -63,6 +63,10 @@ where
         HandlerId::Changes(route) => {
             respond_later(app, spec, changes::handle(app.clone(), client, route, parts, body))
         }
+        HandlerId::Native(route) => {
+            let request = NativeRequest::new(app.clone(), client, parts);
+            respond_later(app, spec, route.serve(request, body))
+        }
         HandlerId::Agents(route) => {
             respond_later(app, spec, agent::handle(app.clone(), client, route, parts, body))
         }
@@ -105,12 +109,6 @@ where
         }
         HandlerId::Audit(route) => {
             respond_later(app, spec, audit::handle(app.clone(), client, route, parts))
-        }
-        HandlerId::View(route) => {
-            respond_later(app, spec, queries::handle(app.clone(), client, route, parts, body))
-        }
-        HandlerId::Events => {
-            respond_later(app, spec, queries::events::handle(app.clone(), client.caller, &parts))
         }
         HandlerId::Watch => {
             respond_later(app, spec, watch::handle(app.clone(), client.caller, parts))
@@ -225,6 +223,7 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::Listen
         | HandlerId::ConfigAdmin(_)
         | HandlerId::GetV3
+        | HandlerId::Native(_)
         | HandlerId::Agents(_)
         | HandlerId::AgentEndpoints
         | HandlerId::Mcp(_)
@@ -241,8 +240,6 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::Users(_)
         | HandlerId::Access(_)
         | HandlerId::Audit(_)
-        | HandlerId::View(_)
-        | HandlerId::Events
         | HandlerId::Watch
         | HandlerId::Integrations(_)
         | HandlerId::RaftDatum

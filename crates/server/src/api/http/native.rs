@@ -1,5 +1,6 @@
 //! Handlers of Quorate's own HTTP API, `/quorate/v1`.
 //!
+//! - [`pipeline`]: the steps that all routes share, and the request and result of a handler.
 //! - [`queries`]: read-only queries for the console and the CLI.
 //! - [`changes`], [`locks`]: atomic changes, rollback and locks.
 //! - [`rollouts`]: approved, scheduled and staged changes.
@@ -19,6 +20,7 @@ pub(super) mod integrations;
 pub(super) mod locks;
 pub(super) mod mcp;
 pub(crate) mod oidc_login;
+pub(super) mod pipeline;
 pub(super) mod policy;
 pub(super) mod queries;
 pub(super) mod rollouts;

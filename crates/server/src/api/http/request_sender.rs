@@ -6,7 +6,7 @@ use crate::auth::Caller;
 
 /// The caller of a request and its network addresses.
 #[derive(Debug, Clone)]
-pub(super) struct Client {
+pub(crate) struct Client {
     pub(super) peer: IpAddr,
     /// The client's verified address: `peer` (the socket's remote address), or the address that a
     /// trusted proxy reported.

@@ -10,6 +10,7 @@ pub(super) mod handler_id;
 mod integrations;
 mod mcp;
 mod naming;
+mod native;
 mod rollouts;
 mod route;
 
@@ -36,6 +37,7 @@ fn routes() -> impl Iterator<Item = &'static RouteSpec> {
         mcp::TABLE,
         agents::TABLE,
         naming::TABLE,
+        native::TABLE,
         rollouts::TABLE,
     ]
     .into_iter()

@@ -3,8 +3,8 @@
 use super::handler_id::HandlerId;
 use super::handler_id::HandlerId::*;
 use super::route::{
-    ADMINISTER, AUTHENTICATED, LIST, MASKED_LIST, MASKED_READ, OWN_ACCOUNT, PUBLIC, READ,
-    RouteSpec, WRITE, console, read, table, write,
+    ADMINISTER, AUTHENTICATED, LIST, MASKED_LIST, OWN_ACCOUNT, PUBLIC, READ, RouteSpec, WRITE,
+    console, read, table, write,
 };
 use crate::api::http::health::ProbeFormat;
 use crate::api::http::nacos::cluster_nodes::MembersRoute;
@@ -17,7 +17,6 @@ use crate::api::http::native::cluster::ClusterRoute;
 use crate::api::http::native::locks::LockRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
 use crate::api::http::native::policy::PolicyRoute;
-use crate::api::http::native::queries::ViewRoute;
 use crate::api::http::native::session::SessionRoute;
 use crate::auth::Area;
 
@@ -67,31 +66,10 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/cluster/finish-upgrade" Native Cluster(ClusterRoute::FinishUpgrade), write(Area::Members);
     POST Root "/quorate/v1/cluster/join" Native Cluster(ClusterRoute::Join), write(Area::Members);
     POST Root "/quorate/v1/cluster/keep" Native Cluster(ClusterRoute::Keep), write(Area::Members);
-    GET Root "/quorate/v1/cluster/replication" Native View(ViewRoute::Replication), read(Area::Members);
     POST Root "/quorate/v1/cluster/snapshot" Native Cluster(ClusterRoute::Snapshot), write(Area::Operations);
-    GET Root "/quorate/v1/configs" Native View(ViewRoute::Configs), MASKED_LIST;
-    POST Root "/quorate/v1/configs/check" Native View(ViewRoute::Draft), AUTHENTICATED;
-    GET Root "/quorate/v1/configs/clients" Native View(ViewRoute::Clients), READ;
-    GET Root "/quorate/v1/configs/diff" Native View(ViewRoute::Diff), MASKED_READ;
-    GET Root "/quorate/v1/configs/masking" Native View(ViewRoute::Masking), MASKED_READ;
-    POST Root "/quorate/v1/configs/promotion" Native View(ViewRoute::Promotion), READ;
-    GET Root "/quorate/v1/configs/readers" Native View(ViewRoute::Readers), READ;
-    POST Root "/quorate/v1/configs/readers" Native View(ViewRoute::BatchReaders), READ;
-    GET Root "/quorate/v1/configs/view" Native View(ViewRoute::Version), MASKED_READ;
-    GET Root "/quorate/v1/counts" Native View(ViewRoute::Counts), MASKED_LIST;
     GET Root "/quorate/v1/encryption" Native Cluster(ClusterRoute::Encryption), read(Area::State);
     POST Root "/quorate/v1/encryption/rotate" Native Cluster(ClusterRoute::RotateKey), write(Area::Access);
-    GET Root "/quorate/v1/events" Native Events, MASKED_LIST;
     POST Root "/quorate/v1/freezes" Native Policy(PolicyRoute::Freeze), ADMINISTER;
-    GET Root "/quorate/v1/gray" Native View(ViewRoute::GrayList), MASKED_LIST;
-    GET Root "/quorate/v1/gray/release" Native View(ViewRoute::GrayContent), READ;
-    PUT Root "/quorate/v1/gray/release" Native View(ViewRoute::StartGray), WRITE;
-    DELETE Root "/quorate/v1/gray/release" Native View(ViewRoute::StopGray), WRITE;
-    GET Root "/quorate/v1/history" Native View(ViewRoute::History), MASKED_LIST;
-    GET Root "/quorate/v1/clients" Native View(ViewRoute::ClientList), LIST;
-    GET Root "/quorate/v1/suggestion" Native View(ViewRoute::Suggestion), READ;
-    GET Root "/quorate/v1/listeners" Native View(ViewRoute::Listeners), LIST;
-    GET Root "/quorate/v1/locks" Native View(ViewRoute::Locks), LIST;
     POST Root "/quorate/v1/locks/acquire" Native Locks(LockRoute::Acquire), WRITE;
     POST Root "/quorate/v1/locks/release" Native Locks(LockRoute::Release), WRITE;
     POST Root "/quorate/v1/locks/renew" Native Locks(LockRoute::Renew), WRITE;
@@ -101,22 +79,9 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/session" Native Session(SessionRoute::Show), PUBLIC;
     POST Root "/quorate/v1/session" Native Session(SessionRoute::LogIn), PUBLIC;
     DELETE Root "/quorate/v1/session" Native Session(SessionRoute::LogOut), PUBLIC;
-    GET Root "/quorate/v1/me" Native View(ViewRoute::Me), AUTHENTICATED;
     GET Root "/quorate/v1/openapi.json" Native Changes(ChangesRoute::OpenApi), PUBLIC;
     GET Root "/quorate/v1/policy" Native Policy(PolicyRoute::Show), MASKED_LIST;
     POST Root "/quorate/v1/policy/check" Native Policy(PolicyRoute::Check), AUTHENTICATED;
-    GET Root "/quorate/v1/problems" Native View(ViewRoute::Problems), AUTHENTICATED;
-    POST Root "/quorate/v1/restore" Native View(ViewRoute::Restore), WRITE;
-    POST Root "/quorate/v1/restore/plan" Native View(ViewRoute::RestorePlan), LIST;
-    GET Root "/quorate/v1/search" Native View(ViewRoute::Search), MASKED_LIST;
-    GET Root "/quorate/v1/series" Native View(ViewRoute::Series), read(Area::Metrics);
-    GET Root "/quorate/v1/services" Native View(ViewRoute::Services), LIST;
-    GET Root "/quorate/v1/services/callers" Native View(ViewRoute::Callers), READ;
-    GET Root "/quorate/v1/services/events" Native View(ViewRoute::ServiceEvents), READ;
-    GET Root "/quorate/v1/services/instances" Native View(ViewRoute::Instances), READ;
-    POST Root "/quorate/v1/services/instances" Native View(ViewRoute::ChangeInstances), WRITE;
-    GET Root "/quorate/v1/services/subscribers" Native View(ViewRoute::Subscribers), READ;
-    GET Root "/quorate/v1/status" Native View(ViewRoute::Status), AUTHENTICATED;
     GET Context "/serverlist" Bare Members(MembersRoute::ServerList), PUBLIC;
     POST Both "/v1/auth/login" V1 Login, PUBLIC;
     POST Both "/v1/auth/permissions" V1 v1(UsersOperation::Grant), write(Area::Access), console("");

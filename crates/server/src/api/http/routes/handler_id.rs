@@ -17,8 +17,9 @@ use crate::api::http::native::integrations::IntegrationRoute;
 use crate::api::http::native::locks::LockRoute;
 use crate::api::http::native::mcp::NativeMcpRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
+use crate::api::http::native::pipeline::NativeRoute;
+use crate::api::http::native::pipeline::options::RouteAvailability;
 use crate::api::http::native::policy::PolicyRoute;
-use crate::api::http::native::queries::ViewRoute;
 use crate::api::http::native::rollouts::RolloutRoute;
 use crate::api::http::native::session::SessionRoute;
 
@@ -37,6 +38,8 @@ pub(crate) enum HandlerId {
     ConfigAdmin(ConfigRoute),
     /// `GET /nacos/v3/client/cs/config`: reads a config.
     GetV3,
+    /// A route whose row names its handler function, as all routes of `/quorate/v1` do.
+    Native(NativeRoute),
     /// Service discovery.
     Naming(NamingRoute),
     /// Nacos's routes for MCP servers.
@@ -82,10 +85,6 @@ pub(crate) enum HandlerId {
     Access(AccessRoute),
     /// The audit log.
     Audit(AuditRoute),
-    /// Quorate's JSON routes for the console and scripts.
-    View(ViewRoute),
-    /// `GET /quorate/v1/events`: a long poll for config and service changes.
-    Events,
     /// `GET /quorate/v1/watch`: a stream of config and rollout events.
     Watch,
     /// Endpoints and webhooks.
@@ -137,14 +136,14 @@ impl HandlerId {
             | Self::Rollouts(_)
             | Self::Policy(_)
             | Self::NativeMcp(_)
-            | Self::Events
             | Self::Watch
             | Self::Integrations(_)
             | Self::Locks(_)
             | Self::Targets
             | Self::RaftDatum => true,
-            // These routes stay available on a node that cannot serve data, because they explain why.
-            Self::View(route) => !matches!(route, ViewRoute::Status | ViewRoute::Problems),
+            Self::Native(route) => {
+                matches!(route.options.availability, RouteAvailability::WithData)
+            }
             Self::Readiness(_)
             | Self::Liveness(_)
             | Self::ServerState(_)
@@ -177,6 +176,9 @@ impl HandlerId {
     /// Returns whether responses bypass the memory budget, either because their bytes are in memory
     /// anyway or because operators need them most under memory pressure.
     pub(crate) const fn bypasses_budget(self) -> bool {
+        if let Self::Native(route) = self {
+            return route.options.bypasses_budget;
+        }
         matches!(
             self,
             Self::Console

@@ -1,23 +1,20 @@
 //! Lists and diagnoses clients, and suggests the item that a misspelled name refers to.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{ViewParameters, scan};
-use crate::api::http::response::EarlyResponse;
+use crate::api::http::native::pipeline::reply::NativeResult;
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::ClosestMatch;
-use crate::api::state::App;
-use crate::auth::{Allowed, Caller, Read, Resource};
+use crate::auth::{Allowed, Read, Resource};
 use crate::domain::applications::clients::{self, ClientFilter, ItemName, ItemSuggestion};
 
 /// Default and maximum number of clients per response, without and with their items.
 const ROW_LIMITS: (usize, usize) = (100, 10_000);
 const DETAIL_LIMITS: (usize, usize) = (20, 100);
 
-pub(super) async fn list(
-    app: &App,
-    caller: &Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
+/// Lists and diagnoses the clients of all nodes.
+pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+    let parameters = &request.parameters()?;
     let text = |name| parameters.text(name).map(|it| it.unwrap_or_default().trim().to_owned());
     let client = text("client")?;
     let (default, max) = if client.is_empty() { ROW_LIMITS } else { DETAIL_LIMITS };
@@ -34,26 +31,25 @@ pub(super) async fn list(
         skip: parameters.position()?,
         limit: parameters.number("limit", default, max)?,
     };
-    Ok(json!(clients::list(&app.node, caller, filter).await))
+    request.reply(&json!(clients::list(&request.app.node, request.caller(), filter).await))
 }
 
-pub(super) async fn suggestion(
-    app: &App,
-    caller: &Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
+/// Returns the closest match for a config or service.
+pub(crate) async fn suggestion(request: NativeRequest) -> NativeResult {
+    let caller = request.caller();
+    let parameters = &request.parameters()?;
     let suggestion = match parameters.service()? {
-        Some(key) => closest_match(app, caller, &caller.authorize(key)?).await?,
-        None => closest_match(app, caller, &caller.authorize(parameters.key()?)?).await?,
+        Some(key) => closest_match(&request, &caller.authorize(key)?).await?,
+        None => closest_match(&request, &caller.authorize(parameters.key()?)?).await?,
     };
-    Ok(json!(ClosestMatch { suggestion }))
+    request.reply(&json!(ClosestMatch { suggestion }))
 }
 
 pub(super) async fn closest_match<K: Resource + Sync>(
-    app: &App,
-    caller: &Caller,
+    request: &NativeRequest,
     key: &Allowed<Read, K>,
-) -> Result<Option<ItemSuggestion>, EarlyResponse> {
-    let (caller, item) = (caller.clone(), ItemName::new(&**key));
-    scan(app, move |app, _| clients::closest_match(&app.node, &caller, &item)).await
+) -> NativeResult<Option<ItemSuggestion>> {
+    let caller = request.caller().clone();
+    let item = ItemName::new(&**key);
+    request.scan(move |app, _| clients::closest_match(&app.node, &caller, &item)).await
 }

@@ -2,51 +2,47 @@
 
 use std::sync::Arc;
 
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
-use super::{
-    SEPARATOR, ViewParameters, bad_request, decode_cursor, encode_cursor, invalid_cursor, scan,
+use crate::api::http::native::pipeline::parameters::{
+    QueryParameters, ROW_LIMITS, SEPARATOR, decode_cursor, encode_cursor, invalid_cursor,
 };
+use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{ConfigList, ConfigSummary, UnusedBasis, UnusedEvidence};
 use crate::api::state::App;
-use crate::auth::Caller;
 use crate::codec::time::duration_ms;
 use crate::domain::applications::usage::readers::UnusedFilter;
 use crate::domain::config::list::{
     self, CatalogCursor, CatalogFilter, CatalogRow, Sort, SortValue,
 };
 use crate::domain::config::search::{ConfigFilter, NamespaceScope, TextMatcher, config_id};
-use crate::domain::operation::query_snapshot::QuerySnapshot;
 
-/// Default and maximum number of rows per response.
-pub(super) const ROW_LIMITS: (usize, usize) = (100, 1000);
-
-pub(super) async fn handle(
-    app: &App,
-    state: QuerySnapshot,
-    caller: Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Json, EarlyResponse> {
+/// Lists configs.
+pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+    let state = request.snapshot();
+    let caller = request.caller().clone();
+    let parameters = &request.parameters()?;
     let mut query = read(parameters)?;
-    let unused = unused_filter(app, parameters).await?;
+    let unused = unused_filter(&request.app, parameters).await?;
     query.unused.clone_from(&unused);
-    let page =
-        scan(app, move |_, cancellation| list::list_page(&state, &caller, &query, cancellation))
-            .await?;
+    let page = request
+        .scan(move |_, cancellation| list::list_page(&state, &caller, &query, cancellation))
+        .await?;
     let configs = page.rows.into_iter().map(|row| render(row, unused.as_deref())).collect();
     let next = page.next.as_ref().map(encode_list_cursor);
     let unused = unused.map(|it| UnusedBasis {
         is_conclusive: it.is_conclusive(),
         observation: it.observation.clone(),
     });
-    Ok(json!(ConfigList { total: page.total, configs, next, unused }))
+    request.reply(&json!(ConfigList { total: page.total, configs, next, unused }))
 }
 
 async fn unused_filter(
     app: &App,
-    parameters: &ViewParameters<'_>,
-) -> Result<Option<Arc<UnusedFilter>>, EarlyResponse> {
+    parameters: &QueryParameters<'_>,
+) -> NativeResult<Option<Arc<UnusedFilter>>> {
     let Some(period) = parameters.text("unused")? else { return Ok(None) };
     let period_ms = duration_ms(&period).filter(|ms| *ms > 0);
     let period_ms =
@@ -55,7 +51,7 @@ async fn unused_filter(
     Ok(Some(Arc::new(UnusedFilter::collect(&app.node, namespace.as_ref(), period_ms).await)))
 }
 
-fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, EarlyResponse> {
+fn read(parameters: &QueryParameters<'_>) -> NativeResult<CatalogFilter> {
     let like = |name| {
         Ok::<_, EarlyResponse>(TextMatcher::like(&parameters.text(name)?.unwrap_or_default()))
     };

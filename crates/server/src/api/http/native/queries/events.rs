@@ -5,18 +5,15 @@ use std::pin::pin;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use hyper::http::request::Parts;
 use quorate_core::key::GroupKey;
 use quorate_core::long_poll::PollRejected;
 use quorate_core::naming::registry::node_records::SetId;
 use quorate_core::time::Revision;
 use tokio::time::{Instant, sleep};
 
-use super::{SEPARATOR, ViewParameters, error_response, invalid_cursor};
-use crate::api::http::response::{
-    EarlyResponse, PLAIN_JSON, Response, json as answer_json, set_revision,
-};
-use crate::api::http::stale_header::mark_if_stale;
+use crate::api::http::native::pipeline::parameters::{QueryParameters, SEPARATOR, invalid_cursor};
+use crate::api::http::native::pipeline::reply::{NativeResult, error_response, ok};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::{ConfigEvent, EventList};
 use crate::api::state::App;
 use crate::auth::Caller;
@@ -28,32 +25,21 @@ use crate::domain::config::long_poll::{self, HoldError};
 /// Default and maximum wait, in milliseconds.
 const WAIT_LIMITS_MS: (usize, usize) = (30_000, 60_000);
 
-/// Handles an event poll. The request is parsed here, so that the returned future does not keep its
-/// headers.
-pub(crate) fn handle(
-    app: App,
-    caller: Caller,
-    parts: &Parts,
-) -> impl Future<Output = Response> + Send + use<> {
-    let request = read(parts);
-    async move {
-        let events = match request {
-            Ok((None, _)) => Ok(InvalidationBatch::empty(app.naming.invalidations.cursor())),
-            Ok((Some(cursor), hold)) => wait(&app, &caller, cursor, hold).await,
-            Err(rejection) => Err(rejection),
-        };
-        let mut response = match events {
-            Ok(events) => answer_json(StatusCode::OK, &PLAIN_JSON, &render(&events)),
-            Err(rejection) => *rejection,
-        };
-        set_revision(response.headers_mut(), app.node.store().revision());
-        mark_if_stale(&app.node, response.headers_mut());
-        response
-    }
+/// Waits for changes of configs and services.
+pub(crate) async fn poll(request: NativeRequest) -> NativeResult {
+    let (cursor, hold) = read(&request.parameters()?)?;
+    let app = request.app.clone();
+    let caller = request.caller().clone();
+    // The headers would keep the connection's read buffer alive while the poll waits.
+    drop(request);
+    let events = match cursor {
+        Some(cursor) => wait(&app, &caller, cursor, hold).await?,
+        None => InvalidationBatch::empty(app.naming.invalidations.cursor()),
+    };
+    Ok(ok(&render(&events)))
 }
 
-fn read(parts: &Parts) -> Result<(Option<InvalidationCursor>, Duration), EarlyResponse> {
-    let parameters = ViewParameters::read(parts)?;
+fn read(parameters: &QueryParameters<'_>) -> NativeResult<(Option<InvalidationCursor>, Duration)> {
     let ms = parameters.number("timeoutMs", WAIT_LIMITS_MS.0, WAIT_LIMITS_MS.1)?;
     let after = parameters.text("after")?;
     let cursor = after.map(|text| decode_cursor(&text).ok_or_else(invalid_cursor)).transpose()?;
@@ -65,7 +51,7 @@ async fn wait(
     caller: &Caller,
     mut cursor: InvalidationCursor,
     hold: Duration,
-) -> Result<InvalidationBatch, EarlyResponse> {
+) -> NativeResult<InvalidationBatch> {
     let deadline = Instant::now() + hold;
     let poll = match long_poll::hold(&app.node, &app.limits.listeners) {
         Ok(poll) => poll,

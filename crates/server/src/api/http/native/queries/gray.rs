@@ -2,18 +2,16 @@
 
 use hyper::StatusCode;
 use quorate_core::model::gray::GrayRule;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{ViewParameters, bad_request, error_response, scan};
-use crate::api::http::response::EarlyResponse;
+use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, error_response};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::{GrayPage, GrayRow, GrayWithContent};
-use crate::api::state::App;
 use crate::auth::Caller;
 use crate::domain::ListSlice;
 use crate::domain::config::gray_list::{self, ActiveGray, GrayFilter};
 use crate::domain::config::masking::ContentDigest;
 use crate::domain::config::search::TextMatcher;
-use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// Default number of releases per response.
 const DEFAULT_LIMIT: usize = 50;
@@ -21,12 +19,11 @@ const DEFAULT_LIMIT: usize = 50;
 /// take 64 KiB.
 const MAX_LIMIT: usize = 200;
 
-pub(super) async fn list(
-    app: &App,
-    state: QuerySnapshot,
-    caller: Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
+/// Lists gray releases.
+pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+    let state = request.snapshot();
+    let caller = request.caller().clone();
+    let parameters = &request.parameters()?;
     let filter = GrayFilter {
         namespace: parameters.namespace()?,
         group: TextMatcher::like(&parameters.text("group")?.unwrap_or_default()),
@@ -35,26 +32,31 @@ pub(super) async fn list(
         skip: parameters.position()?,
         limit: parameters.number("limit", DEFAULT_LIMIT, MAX_LIMIT)?,
     };
-    let ListSlice { total, items, next } = scan(app, move |_, cancellation| {
-        gray_list::list(&state, &caller, &filter, cancellation).map(|it| row(&caller, &it))
-    })
-    .await?;
-    Ok(json!(GrayPage { total, releases: items, next: next.map(|next| next.to_string()) }))
+    let ListSlice { total, items, next } = request
+        .scan(move |_, cancellation| {
+            gray_list::list(&state, &caller, &filter, cancellation).map(|it| row(&caller, &it))
+        })
+        .await?;
+    request.reply(&json!(GrayPage {
+        total,
+        releases: items,
+        next: next.map(|next| next.to_string())
+    }))
 }
 
-pub(super) fn get(
-    state: &QuerySnapshot,
-    caller: &Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
+/// Returns one gray release with its content.
+pub(crate) async fn get(request: NativeRequest) -> NativeResult {
+    let state = request.snapshot();
+    let caller = request.caller();
+    let parameters = &request.parameters()?;
     let key = caller.authorize(parameters.key()?)?;
     let name = parameters.text("name")?;
     let name = name.ok_or_else(|| bad_request("the name parameter is required"))?;
-    let gray = gray_list::get(state, &key, &name).ok_or_else(|| {
+    let gray = gray_list::get(&state, &key, &name).ok_or_else(|| {
         let text = format!("config {} has no active gray release named {name:?}", *key);
         error_response(StatusCode::NOT_FOUND, &text)
     })?;
-    Ok(json!(GrayWithContent {
+    request.reply(&json!(GrayWithContent {
         release: row(caller, &gray),
         content: String::from_utf8_lossy(&gray.release.content).into_owned(),
         encrypted_data_key: gray.release.encrypted_data_key.to_string(),

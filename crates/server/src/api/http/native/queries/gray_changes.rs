@@ -5,38 +5,33 @@ use std::iter::once;
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use hyper::http::request::Parts;
 use quorate_core::command::{ConfigMetadata, Outcome, WriteSource};
 use quorate_core::key::GroupKey;
 use quorate_core::model::gray::GrayRule;
 use quorate_core::model::label_expression::LabelExpression;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{ViewParameters, bad_request, error_response, failed, malformed};
-use crate::api::http::body::{self, BufferedBody};
-use crate::api::http::client_address;
+use crate::api::http::body;
 use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, is_dry_run};
 use crate::api::http::native::emergency;
-use crate::api::http::request_sender::Client;
-use crate::api::http::response::EarlyResponse;
+use crate::api::http::native::pipeline::parameters::{QueryParameters, malformed};
+use crate::api::http::native::pipeline::reply::{
+    NativeResult, bad_request, error_response, failed,
+};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::{GrayChangeResult, LabelReleaseRequest};
 use crate::api::params;
-use crate::api::state::App;
-use crate::auth::{Allowed, Write};
+use crate::auth::{Allowed, Caller, Write};
 use crate::codec::bounded_json::parse_measured;
 use crate::domain::config::{self, PublishRequest, read_note};
 
-pub(super) async fn start(
-    app: &App,
-    client: &Client,
-    parts: &Parts,
-    parameters: &ViewParameters<'_>,
-    buffered: BufferedBody,
-) -> Result<Value, EarlyResponse> {
-    let key = writable_key(client, parameters)?;
-    let (caller, ip) =
-        (client.caller.clone(), client_address::author_address(client, &parts.headers));
-    let (name, request) = body::parse_write(buffered.bytes.len(), move || {
+/// Starts or replaces a gray release by label expression.
+pub(crate) async fn start(mut request: NativeRequest) -> NativeResult {
+    let key = writable_key(request.caller(), &request.parameters()?)?;
+    let caller = request.caller().clone();
+    let ip = request.author_address();
+    let buffered = request.take_body();
+    let (name, publish) = body::parse_write(buffered.bytes.len(), move || {
         let LabelReleaseRequest { labels, content, encrypted_data_key, note, user } =
             parse_measured(&buffered.bytes)
                 .map_err(|error| bad_request(&format!("invalid request body: {error}")))?;
@@ -48,37 +43,38 @@ pub(super) async fn start(
             WriteSource { user: caller.author_name(user), ip, note: read_note(note.as_deref()) };
         let rule = GrayRule::Labels(labels);
         let name = rule.release_name();
-        let request = PublishRequest {
+        let publish = PublishRequest {
             rule: Some(rule),
             lacks_type: true,
             metadata: ConfigMetadata { encrypted_data_key, ..ConfigMetadata::default() },
             ..PublishRequest::new(key, content, source)
         };
-        Ok((name, request))
+        Ok((name, publish))
     })
     .await?;
-    let reply = config::publish(&app.node, request, app.deadline()).await;
-    Ok(json!(GrayChangeResult { name, revision: reply.map_err(|it| failed(&it))?.revision.0 }))
+    let reply = config::publish(&request.app.node, publish, request.app.deadline()).await;
+    request.reply(&json!(GrayChangeResult {
+        name,
+        revision: reply.map_err(|it| failed(&it))?.revision.0
+    }))
 }
 
-pub(super) async fn stop(
-    app: &App,
-    client: &Client,
-    parts: &Parts,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
-    let key = writable_key(client, parameters)?;
+/// Stops a gray release.
+pub(crate) async fn stop(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let parameters = &request.parameters()?;
+    let key = writable_key(request.caller(), parameters)?;
     let name = parameters.text("name")?;
     let name = name.ok_or_else(|| bad_request("the name parameter is required"))?.into_owned();
     let source = WriteSource {
-        user: client.caller.author_name(parameters.text("user")?.map(String::from)),
-        ip: client_address::author_address(client, &parts.headers),
+        user: request.caller().author_name(parameters.text("user")?.map(String::from)),
+        ip: request.author_address(),
         note: read_note(parameters.text("note")?.as_deref()),
     };
     let missing = format!("config {} has no gray release named {name:?}", *key);
-    let actor = client_address::actor(app, client, &parts.headers);
+    let actor = request.actor();
     let reason = parameters.0.first("emergency").map_err(malformed)?;
-    let emergency = emergency::authorize(&client.caller, &actor, reason.as_deref(), once(&*key))?;
+    let emergency = emergency::authorize(request.caller(), &actor, reason.as_deref(), once(&*key))?;
     let (names, deadline) = (vec![name.clone()], app.deadline());
     let stopped =
         config::stop_gray_or_bypass(&app.node, key, names, source, emergency.as_ref(), deadline);
@@ -86,14 +82,14 @@ pub(super) async fn stop(
     if reply.outcome == Outcome::Absent {
         return Err(error_response(StatusCode::NOT_FOUND, &missing));
     }
-    Ok(json!(GrayChangeResult { name, revision: reply.revision.0 }))
+    request.reply(&json!(GrayChangeResult { name, revision: reply.revision.0 }))
 }
 
 /// Authorizes the request's config, and rejects a dry run.
 fn writable_key(
-    client: &Client,
-    parameters: &ViewParameters<'_>,
-) -> Result<Allowed<Write, GroupKey>, EarlyResponse> {
-    let key = client.caller.authorize(parameters.key()?)?;
+    caller: &Caller,
+    parameters: &QueryParameters<'_>,
+) -> NativeResult<Allowed<Write, GroupKey>> {
+    let key = caller.authorize(parameters.key()?)?;
     if is_dry_run(&parameters.0) == Ok(false) { Ok(key) } else { Err(bad_request(NO_DRY_RUN)) }
 }

@@ -3,28 +3,26 @@
 use quorate_core::command::Cause;
 use quorate_core::model::history::Operation;
 use quorate_core::time::Revision;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{ViewParameters, bad_request, invalid_cursor, scan};
+use crate::api::http::native::pipeline::parameters::invalid_cursor;
+use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{HistoryList, HistoryOperation, HistoryRow, VersionAt};
-use crate::api::state::App;
-use crate::auth::Caller;
 use crate::domain::config::history::{self, HistoryFilter, LoadedEntry};
 use crate::domain::config::kind::ConfigKind;
 use crate::domain::config::restore::past_state::{PastVersion, UnknownReason, version_at};
 use crate::domain::config::search::TextMatcher;
-use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// The default and the maximum number of entries per response.
 const DEFAULT_AND_MAX_LIMIT: (usize, usize) = (50, 200);
 
-pub(super) async fn handle(
-    app: &App,
-    state: QuerySnapshot,
-    caller: Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
+/// Lists config changes.
+pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+    let state = request.snapshot();
+    let caller = request.caller().clone();
+    let parameters = &request.parameters()?;
     let like = |name| {
         Ok::<_, EarlyResponse>(TextMatcher::like(&parameters.text(name)?.unwrap_or_default()))
     };
@@ -50,16 +48,17 @@ pub(super) async fn handle(
         before: before.map(|text| text.parse().map_err(|_| invalid_cursor())).transpose()?,
         limit: parameters.number("limit", DEFAULT_AND_MAX_LIMIT.0, DEFAULT_AND_MAX_LIMIT.1)?,
     };
-    let ((records, next), located) = scan(app, move |_, cancellation| {
-        let located =
-            at.map(|(key, at)| version_at(&state, &key, Revision(at)).map(|it| to_location(&it)));
-        (history::scan_page(&state, &caller, &filter, cancellation), located)
-    })
-    .await?;
+    let ((records, next), located) = request
+        .scan(move |_, cancellation| {
+            let located = at
+                .map(|(key, at)| version_at(&state, &key, Revision(at)).map(|it| to_location(&it)));
+            (history::scan_page(&state, &caller, &filter, cancellation), located)
+        })
+        .await?;
     // `total` is the number of changes that the revision made. A client that receives fewer entries
     // knows that the others have expired or that it may not read them.
     let total = records.iter().filter_map(|(_, entry)| Some(entry.as_ref()?.parts)).max();
-    Ok(json!(HistoryList {
+    request.reply(&json!(HistoryList {
         records: records.iter().map(to_row).collect(),
         next: next.map(|id| id.to_string()),
         revision_changes: total.filter(|total| revision.is_some() && *total > 0).map(u64::from),

@@ -2,15 +2,13 @@
 
 use quorate_core::key::GroupKey;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::clients::closest_match;
-use super::configs::ROW_LIMITS;
-use super::{ViewParameters, bad_request};
-use crate::api::http::response::EarlyResponse;
+use crate::api::http::native::pipeline::parameters::ROW_LIMITS;
+use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::{ConfigListenerPage, ConfigListenerRow, ConfigName};
-use crate::api::state::App;
-use crate::auth::Caller;
 use crate::domain::ListSlice;
 use crate::domain::config::listener_clients::{
     self, AddressListeners, ConfigListener, ListenerFacts, ListeningClient,
@@ -19,11 +17,11 @@ use crate::domain::config::listener_clients::{
 /// Default and maximum number of clients per response.
 const CLIENT_LIMITS: (usize, usize) = (1000, 10_000);
 
-pub(super) async fn handle(
-    app: &App,
-    caller: &Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
+/// Lists the clients that listen to one config.
+pub(crate) async fn of_config(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let caller = request.caller();
+    let parameters = &request.parameters()?;
     let key = caller.authorize(parameters.key()?)?;
     let max = parameters.number("limit", CLIENT_LIMITS.0, CLIENT_LIMITS.1)?;
     let (all, unreachable_nodes) = listener_clients::list_all(&app.node, &key, max).await;
@@ -34,8 +32,8 @@ pub(super) async fn handle(
         listeners.into_iter().zip(facts).map(|(it, facts)| row(it, facts)).collect();
     let is_missing = listener_clients::is_missing(&app.node, &key);
     let suggestion =
-        if is_missing && all.total > 0 { closest_match(app, caller, &key).await? } else { None };
-    Ok(json!(ConfigListenerPage {
+        if is_missing && all.total > 0 { closest_match(&request, &key).await? } else { None };
+    request.reply(&json!(ConfigListenerPage {
         total: all.total,
         current: all.current,
         silent_nodes: unreachable_nodes,
@@ -68,11 +66,11 @@ struct ListenerRow {
     is_missing: bool,
 }
 
-pub(super) async fn at_address(
-    app: &App,
-    caller: &Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
+/// Lists the config listeners at one client address.
+pub(crate) async fn at_address(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let caller = request.caller();
+    let parameters = &request.parameters()?;
     let address = parameters.text("address")?;
     let address = address.ok_or_else(|| bad_request("the address parameter is required"))?;
     let (namespace, skip) = (parameters.namespace()?, parameters.position()?);
@@ -86,7 +84,7 @@ pub(super) async fn at_address(
         ListenerRow { config: (&it.key).into(), client: row(it, facts), is_missing }
     });
     let next = next.map(|next| next.to_string());
-    Ok(json!(ListenerPage {
+    request.reply(&json!(ListenerPage {
         total,
         listeners: rows.collect(),
         next,

@@ -1,12 +1,11 @@
 //! Lists the locks that are held.
 
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::configs::ROW_LIMITS;
-use super::{ViewParameters, scan};
-use crate::api::http::response::EarlyResponse;
-use crate::api::state::App;
+use crate::api::http::native::pipeline::parameters::ROW_LIMITS;
+use crate::api::http::native::pipeline::reply::NativeResult;
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::auth::Caller;
 use crate::domain::ListSlice;
 use crate::domain::lock::list::{self, HeldLock};
@@ -34,19 +33,19 @@ struct LockRow {
     may_write: bool,
 }
 
-pub(super) async fn handle(
-    app: &App,
-    caller: Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
+/// Lists the locks that are held.
+pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+    let caller = request.caller().clone();
+    let parameters = &request.parameters()?;
     let (name, skip) = (parameters.name_filter()?, parameters.position()?);
     let limit = parameters.number("limit", ROW_LIMITS.0, ROW_LIMITS.1)?;
-    let ListSlice { total, items, next } = scan(app, move |app, cancellation| {
-        let held = list::held(&app.node, &caller, &name, cancellation);
-        ListSlice::select(held, skip, limit).map(|lock| row(&caller, lock))
-    })
-    .await?;
-    Ok(json!(LockPage { total, locks: items, next: next.map(|next| next.to_string()) }))
+    let ListSlice { total, items, next } = request
+        .scan(move |app, cancellation| {
+            let held = list::held(&app.node, &caller, &name, cancellation);
+            ListSlice::select(held, skip, limit).map(|lock| row(&caller, lock))
+        })
+        .await?;
+    request.reply(&json!(LockPage { total, locks: items, next: next.map(|next| next.to_string()) }))
 }
 
 fn row(caller: &Caller, lock: HeldLock) -> LockRow {

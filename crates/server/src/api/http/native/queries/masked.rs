@@ -2,29 +2,24 @@
 
 use hyper::StatusCode;
 use quorate_core::key::{GroupKey, NamespaceId};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{ViewParameters, bad_request, error_response, failed, scan, scan_failed};
+use crate::api::http::native::pipeline::parameters::QueryParameters;
+use crate::api::http::native::pipeline::reply::{
+    NativeResult, bad_request, error_response, failed, scan_failed,
+};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{ConfigView, MaskingInfo};
 use crate::api::params;
-use crate::api::state::App;
-use crate::audit::Actor;
-use crate::auth::Caller;
 use crate::auth::permissions::RULES_GROUP;
 use crate::domain::config::masking::versions::{
     self, SelectedVersion, VersionError, VersionSelector,
 };
 use crate::domain::config::masking::{self, RevealAuditor, SECRETS_DATA_ID};
-use crate::domain::operation::query_snapshot::QuerySnapshot;
 
-impl ViewParameters<'_> {
-    /// Returns whether the request has `reveal=true`.
-    pub(super) fn is_reveal(&self) -> Result<bool, EarlyResponse> {
-        self.choice("reveal", [("false", false), ("true", true)])
-    }
-
-    fn version(&self, name: &str) -> Result<VersionSelector, EarlyResponse> {
+impl QueryParameters<'_> {
+    fn version(&self, name: &str) -> NativeResult<VersionSelector> {
         let Some(text) = self.text(name)? else { return Ok(VersionSelector::Current) };
         VersionSelector::parse(&text).ok_or_else(|| {
             bad_request(&format!("{name} must be one of: current, absent, history:ID, gray:NAME"))
@@ -32,7 +27,7 @@ impl ViewParameters<'_> {
     }
 
     /// Returns the key of a diff's second side. Each part defaults to that of the first side.
-    fn second_key(&self, first: &GroupKey) -> Result<GroupKey, EarlyResponse> {
+    fn second_key(&self, first: &GroupKey) -> NativeResult<GroupKey> {
         let [namespace, group, data_id] =
             ["toNamespace", "toGroup", "toDataId"].map(|name| self.text(name));
         let (namespace, group, data_id) = (namespace?, group?, data_id?);
@@ -56,13 +51,11 @@ fn version_error(error: VersionError) -> EarlyResponse {
     }
 }
 
-pub(super) async fn view(
-    app: &App,
-    state: QuerySnapshot,
-    caller: Caller,
-    actor: Actor,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
+/// Returns one version of a config.
+pub(crate) async fn view(request: NativeRequest) -> NativeResult {
+    let state = request.snapshot();
+    let caller = request.caller().clone();
+    let parameters = &request.parameters()?;
     let (key, selector) = (parameters.key()?, parameters.version("version")?);
     if selector == VersionSelector::Absent {
         return Err(bad_request("version must be one of: current, history:ID, gray:NAME"));
@@ -70,26 +63,28 @@ pub(super) async fn view(
     let (name, may_write) = ((&key).into(), caller.can_write(&key));
     let version = if parameters.is_reveal()? {
         let key = caller.authorize(key)?;
-        scan(app, move |app, _| {
-            let auditor = RevealAuditor { audit: &app.audit, actor };
-            versions::reveal(&state, &auditor, &key, &selector)
-        })
-        .await?
+        let actor = request.actor();
+        request
+            .scan(move |app, _| {
+                let auditor = RevealAuditor { audit: &app.audit, actor };
+                versions::reveal(&state, &auditor, &key, &selector)
+            })
+            .await?
     } else {
         let key = caller.authorize_masked(key)?;
-        let view = app.scan_documents(move |_, _| versions::view(&state, &caller, &key, &selector));
+        let view = request
+            .app
+            .scan_documents(move |_, _| versions::view(&state, &caller, &key, &selector));
         view.await.map_err(scan_failed)?
     };
-    Ok(json!(ConfigView { name, version: version.map_err(version_error)?, may_write }))
+    request.reply(&json!(ConfigView { name, version: version.map_err(version_error)?, may_write }))
 }
 
-pub(super) async fn diff(
-    app: &App,
-    state: QuerySnapshot,
-    caller: Caller,
-    actor: Actor,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
+/// Compares two versions.
+pub(crate) async fn diff(request: NativeRequest) -> NativeResult {
+    let state = request.snapshot();
+    let caller = request.caller().clone();
+    let parameters = &request.parameters()?;
     let first = parameters.key()?;
     let second = parameters.second_key(&first)?;
     let (from, to) = (parameters.version("from")?, parameters.version("to")?);
@@ -101,11 +96,13 @@ pub(super) async fn diff(
             SelectedVersion { key: caller.authorize(first)?, selector: from },
             SelectedVersion { key: caller.authorize(second)?, selector: to },
         ];
-        scan(app, move |app, _| {
-            let auditor = RevealAuditor { audit: &app.audit, actor };
-            versions::compare_revealed(&state, &auditor, &sides)
-        })
-        .await?
+        let actor = request.actor();
+        request
+            .scan(move |app, _| {
+                let auditor = RevealAuditor { audit: &app.audit, actor };
+                versions::compare_revealed(&state, &auditor, &sides)
+            })
+            .await?
     } else {
         let sides = [
             SelectedVersion { key: caller.authorize_masked(first)?, selector: from },
@@ -114,20 +111,19 @@ pub(super) async fn diff(
         if is_empty {
             versions::compare(&state, &caller, &sides)
         } else {
-            let diff = app.scan_documents(move |_, _| versions::compare(&state, &caller, &sides));
+            let diff =
+                request.app.scan_documents(move |_, _| versions::compare(&state, &caller, &sides));
             diff.await.map_err(scan_failed)?
         }
     };
-    Ok(json!(diff.map_err(version_error)?))
+    request.reply(&json!(diff.map_err(version_error)?))
 }
 
-pub(super) fn rules(
-    state: &QuerySnapshot,
-    caller: &Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
-    let namespace = parameters.namespace()?.unwrap_or_else(NamespaceId::public);
+/// Returns a namespace's masking rules.
+pub(crate) async fn rules(request: NativeRequest) -> NativeResult {
+    let state = request.snapshot();
+    let namespace = request.parameters()?.namespace()?.unwrap_or_else(NamespaceId::public);
     let key = GroupKey::parse(namespace.as_str(), RULES_GROUP, SECRETS_DATA_ID);
     let key = key.map_err(|reason| bad_request(&format!("invalid namespace: {reason}")))?;
-    Ok(json!(MaskingInfo { rules: masking::patterns(state, caller, &key)? }))
+    request.reply(&json!(MaskingInfo { rules: masking::patterns(&state, request.caller(), &key)? }))
 }

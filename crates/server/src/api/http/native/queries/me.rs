@@ -1,15 +1,14 @@
 //! Reports the caller's identity and permissions, and counts the resources that the caller can
 //! read.
 
-use hyper::http::request::Parts;
 use quorate_core::key::PUBLIC_NAMESPACE;
 use serde_json::{Map, Value, json};
 
-use super::{Client, ViewParameters, scan};
 use crate::api::http::client_address;
-use crate::api::http::response::EarlyResponse;
+use crate::api::http::native::pipeline::parameters::QueryParameters;
+use crate::api::http::native::pipeline::reply::NativeResult;
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::access::{CallerInfo, NamespacePermissions};
-use crate::api::state::App;
 use crate::auth::{Action, Area, AuthState, Caller, Resource, ResourceKind, ResourcePath};
 use crate::domain::cluster::resource_counts::{self, Counts};
 use crate::domain::namespace;
@@ -30,13 +29,10 @@ fn actions_for(caller: &Caller, kind: ResourceKind) -> &'static [Action] {
     if has_roles && kind == ResourceKind::Config { &Action::ALL } else { GENERAL_ACTIONS }
 }
 
-pub(super) fn handle(
-    app: &App,
-    client: &Client,
-    parts: &Parts,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
-    let Client { peer, caller: principal, .. } = client;
+/// Returns the caller's identity and permissions.
+pub(crate) async fn show(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let principal = request.caller();
     let mode = match app.auth.auth_state() {
         AuthState::Off => "off",
         AuthState::Pending => "starting",
@@ -45,8 +41,8 @@ pub(super) fn handle(
     };
     // Unless access control is enforced, anyone can read the cluster state, and only local callers
     // can change it.
-    let is_here = client_address::is_local(&parts.headers, *peer)
-        && client_address::has_loopback_host(&parts.headers);
+    let is_here = client_address::is_local(&request.parts.headers, request.client.peer)
+        && client_address::has_loopback_host(&request.parts.headers);
     let is_for_all = |area, action| {
         action == Action::Read && matches!(area, Area::Members | Area::Metrics | Area::State)
     };
@@ -81,13 +77,13 @@ pub(super) fn handle(
         is_administered: principal.administers(id),
     };
     let permissions = namespaces.keys().map(|id| (id.clone(), by_type(id))).collect();
-    Ok(json!(CallerInfo {
+    request.reply(&json!(CallerInfo {
         user: principal.user().unwrap_or_default().to_owned(),
         is_admin: principal.is_admin() || !principal.is_enforced() && is_here,
         mode: mode.to_owned(),
         areas,
         namespaces,
-        key: key_permissions(principal, parameters)?,
+        key: key_permissions(principal, &request.parameters()?)?,
         permissions,
         locks: on_kind(PUBLIC_NAMESPACE, ResourceKind::Lock),
         ai_registry: app.ai_settings.is_enabled,
@@ -103,8 +99,8 @@ fn permitted_actions(principal: &Caller, key: &impl Resource) -> String {
 /// Returns the permitted actions on the resource in the request, if it names one.
 fn key_permissions(
     principal: &Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Option<String>, EarlyResponse> {
+    parameters: &QueryParameters<'_>,
+) -> NativeResult<Option<String>> {
     if let Some(key) = parameters.service()? {
         return Ok(Some(permitted_actions(principal, &key)));
     }
@@ -117,16 +113,19 @@ fn key_permissions(
     has_key.then(|| parameters.key().map(|key| permitted_actions(principal, &key))).transpose()
 }
 
-pub(super) async fn counts(app: &App, principal: Caller) -> Result<Value, EarlyResponse> {
+/// Counts the resources that the caller can read.
+pub(crate) async fn counts(request: NativeRequest) -> NativeResult {
+    let principal = request.caller().clone();
     let may_read = principal.can_in_area(Area::Members, Action::Read);
-    let status = app.node.status();
+    let status = request.app.node.status();
     let reachable = status.members.iter().filter(|it| it.is_reachable).count();
-    let counts = scan(app, move |app, cancellation| {
-        resource_counts::count(&app.node, &app.naming, &principal, cancellation)
-    })
-    .await?;
+    let counts = request
+        .scan(move |app, cancellation| {
+            resource_counts::count(&app.node, &app.naming, &principal, cancellation)
+        })
+        .await?;
     let Counts { namespaces, configs, services, instances, healthy_instances } = counts;
-    Ok(json!({
+    request.reply(&json!({
         "configs": configs,
         "services": services,
         "instances": instances,

@@ -3,43 +3,41 @@
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
-use super::{ViewParameters, bad_request, error_response, scan_failed};
 use crate::api::http::body::BufferedBody;
-use crate::api::http::response::EarlyResponse;
+use crate::api::http::native::pipeline::reply::{
+    NativeResult, bad_request, error_response, scan_failed,
+};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::ConfigName;
 use crate::api::native_types::promotion::PromotionRequest;
 use crate::api::params;
-use crate::api::state::App;
-use crate::audit::Actor;
 use crate::auth::Caller;
 use crate::codec::bounded_json::parse_measured;
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::promotion::KeyPromotion;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 
-pub(super) async fn handle(
-    app: &App,
-    state: QuerySnapshot,
-    caller: Caller,
-    actor: Actor,
-    parameters: &ViewParameters<'_>,
-    body: BufferedBody,
-) -> Result<Value, EarlyResponse> {
-    let actor = parameters.is_reveal()?.then_some(actor);
+/// Plans the promotion of keys to another config.
+pub(crate) async fn plan(mut request: NativeRequest) -> NativeResult {
+    let state = request.snapshot();
+    let caller = request.caller().clone();
+    let actor = request.parameters()?.is_reveal()?.then(|| request.actor());
+    let body = request.take_body();
     // The body is parsed in the work queue, because only its bytes count against a budget.
-    let job = app.scan_documents(move |app, _| {
+    let job = request.app.scan_documents(move |app, _| {
         let auditor = actor.map(|actor| RevealAuditor { audit: &app.audit, actor });
-        plan(&state, &caller, auditor.as_ref(), &body)
+        parse_and_plan(&state, &caller, auditor.as_ref(), &body)
     });
-    job.await.map_err(scan_failed)?
+    let plan = job.await.map_err(scan_failed)??;
+    request.reply(&plan)
 }
 
-fn plan(
+fn parse_and_plan(
     state: &QuerySnapshot,
     caller: &Caller,
     reveal: Option<&RevealAuditor<'_>>,
     body: &BufferedBody,
-) -> Result<Value, EarlyResponse> {
+) -> NativeResult<Value> {
     let PromotionRequest { source, target, selection, with_content } =
         parse_measured(&body.bytes).map_err(|error| bad_request(&error.to_string()))?;
     let key = |name: &ConfigName| {

@@ -3,21 +3,19 @@
 use std::collections::BTreeSet;
 
 use hyper::StatusCode;
-use hyper::http::request::Parts;
 use quorate_core::command::{ChangeItem, ExpectedRevision, WriteSource};
 use quorate_core::content::ContentType;
 use quorate_core::key::{Group, NamespaceId};
 use quorate_core::time::{LogTime, Revision};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{bad_request, scan};
-use crate::api::http::body::{self, BufferedBody};
-use crate::api::http::client_address;
+use crate::api::http::body;
 use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::native::changes::{error_response, failed};
+use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::write_query::WriteQuery;
 use crate::api::http::native::{emergency, rollouts};
-use crate::api::http::request_sender::Client;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::cluster::HexId;
 use crate::api::native_types::restore::{
@@ -26,7 +24,6 @@ use crate::api::native_types::restore::{
 };
 use crate::api::params;
 use crate::api::state::App;
-use crate::auth::Caller;
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::excerpt::excerpt;
 use crate::domain::config::atomic_changes::{self, ChangeOptions, MAX_PARTS};
@@ -41,14 +38,15 @@ use crate::domain::safe_changes::rollout::create::{self, NewRollout, StrategyCho
 use crate::domain::safe_changes::rollout::error::RolloutError;
 
 /// Waits until this node has every acknowledged write, so that a plan misses none.
-async fn catch_up(app: &App) -> Result<(), EarlyResponse> {
+async fn catch_up(app: &App) -> NativeResult<()> {
     let caught_up = await_consistency(&app.node, Consistency::Linearizable, app.deadline()).await;
     caught_up.map_err(|failure| failed(&failure))
 }
 
-pub(super) async fn plan(app: &App, caller: Caller, bytes: &[u8]) -> Result<Value, EarlyResponse> {
-    let RestorePlanRequest { namespace, all, group, revision, time, prune } =
-        parse_measured(bytes).map_err(|error| bad_request(&error.to_string()))?;
+/// Plans a point-in-time restore.
+pub(crate) async fn plan(request: NativeRequest) -> NativeResult {
+    let caller = request.caller().clone();
+    let RestorePlanRequest { namespace, all, group, revision, time, prune } = request.json()?;
     if namespace.is_some() == all {
         return Err(bad_request("specify exactly one of namespace and all"));
     }
@@ -66,13 +64,14 @@ pub(super) async fn plan(app: &App, caller: Caller, bytes: &[u8]) -> Result<Valu
     if let Some(namespace) = &namespace {
         caller.authorize_namespace(namespace.as_str())?;
     }
-    catch_up(app).await?;
+    catch_up(&request.app).await?;
     let scope = RestoreScope { namespace, group, prunes: prune };
-    let planned = scan(app, move |app, cancellation| {
+    let planned = request.scan(move |app, cancellation| {
         restore::plan_on(&app.node, &caller, &scope, target, cancellation)
             .map(|it| json!(render(it, app.node.cluster_id().map(HexId))))
     });
-    planned.await?.map_err(|reason| target_error(&reason))
+    let plan = planned.await?.map_err(|reason| target_error(&reason))?;
+    request.reply(&plan)
 }
 
 /// Rejects a target, with the range of times or revisions to use instead.
@@ -146,10 +145,7 @@ fn read_part(part: RestorePart, query: &WriteQuery) -> Result<RestoreItem, Resto
     Ok(RestoreItem { expected: ExpectedRevision { key, revision }, origin })
 }
 
-fn read_parts(
-    parts: Vec<RestorePart>,
-    query: &WriteQuery,
-) -> Result<Vec<RestoreItem>, EarlyResponse> {
+fn read_parts(parts: Vec<RestorePart>, query: &WriteQuery) -> NativeResult<Vec<RestoreItem>> {
     if !(1..=MAX_PARTS).contains(&parts.len()) {
         return Err(bad_request(&format!("changes must have between 1 and {MAX_PARTS} entries")));
     }
@@ -175,37 +171,36 @@ fn batch_error(error: &RestoreBatchError) -> EarlyResponse {
     error_response(status, part, &error.to_string())
 }
 
-pub(super) async fn apply(
-    app: &App,
-    client: &Client,
-    parts: &Parts,
-    buffered: BufferedBody,
-) -> Result<Value, EarlyResponse> {
-    let query = WriteQuery::parse(parts).map_err(bad_request)?;
-    let bytes = buffered.bytes.clone();
-    let request = body::parse_write(bytes.len(), move || {
+/// Applies one batch of a restore.
+pub(crate) async fn apply(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let caller = request.caller();
+    let query = WriteQuery::parse(&request.parts).map_err(bad_request)?;
+    let bytes = request.shared_body();
+    let batch = body::parse_write(bytes.len(), move || {
         parse_measured::<RestoreRequest>(&bytes).map_err(|it| bad_request(&it.to_string()))
     });
-    let request = request.await?;
-    if request.request_approval && request.emergency.is_some() {
+    let batch = batch.await?;
+    if batch.request_approval && batch.emergency.is_some() {
         return Err(bad_request("specify at most one of requestApproval and emergency"));
     }
-    let (caller, revision) = (&client.caller, Revision(request.revision));
-    let note = Some(read_note(request.note.as_deref())).filter(|note| !note.is_empty());
+    let revision = Revision(batch.revision);
+    let note = Some(read_note(batch.note.as_deref())).filter(|note| !note.is_empty());
     let source = WriteSource {
-        user: caller.author_name(request.user),
-        ip: client_address::author_address(client, &parts.headers),
+        user: caller.author_name(batch.user),
+        ip: request.author_address(),
         note: note.unwrap_or_else(|| format!("Restore to revision {revision}")),
     };
     check_author(&source).map_err(|failure| bad_request(&failure.to_string()))?;
-    let items = caller.authorize_all(read_parts(request.changes, &query)?)?;
+    let items = caller.authorize_all(read_parts(batch.changes, &query)?)?;
     let expected: Vec<_> = items.iter().map(|item: &RestoreItem| item.expected.clone()).collect();
-    let actor = client_address::actor(app, client, &parts.headers);
+    let actor = request.actor();
     let keys = expected.iter().map(|expected| &expected.key);
-    let emergency = emergency::authorize(caller, &actor, request.emergency.as_deref(), keys)?;
+    let emergency = emergency::authorize(caller, &actor, batch.emergency.as_deref(), keys)?;
     catch_up(app).await?;
     let author = source.clone();
-    let built = scan(app, move |app, _| restore::build_batch(&app.node, revision, items, &source));
+    let built =
+        request.scan(move |app, _| restore::build_batch(&app.node, revision, items, &source));
     let changes = built.await?.map_err(|error| batch_error(&error))?;
     for (position, change) in (1..).zip(&changes) {
         if let ChangeItem::Publish(publish) = change
@@ -215,17 +210,17 @@ pub(super) async fn apply(
         }
     }
     let (count, items) = (changes.len(), caller.authorize_all(changes)?);
-    if !request.request_approval {
+    if !batch.request_approval {
         let options = ChangeOptions { expected: expected.clone(), emergency, ends_freeze: false };
         let (node, deadline) = (&app.node, app.deadline());
-        let revision = if request.dry_run {
+        let revision = if batch.dry_run {
             atomic_changes::dry_run(node, items, options, deadline)
                 .await
                 .map(|()| node.store().revision())
         } else {
             atomic_changes::change_with(node, items, options, deadline).await.map(|it| it.revision)
         };
-        return Ok(json!(RestoreResult {
+        return request.reply(&json!(RestoreResult {
             revision: revision.map_err(|failure| write_error(app, &failure, &expected))?.0,
             changes: count,
             rollout: None,
@@ -243,9 +238,9 @@ pub(super) async fn apply(
         person: caller.person(),
         is_auth_enforced: caller.is_enforced(),
         request_id: None,
-        attaches: request.attach,
+        attaches: batch.attach,
         ends_freeze: false,
-        is_dry_run: request.dry_run,
+        is_dry_run: batch.dry_run,
     };
     let created =
         create::create(&app.node, caller, rollout, app.deadline()).await.map_err(|error| {
@@ -254,9 +249,14 @@ pub(super) async fn apply(
             }
             rollouts::error_response(&error)
         })?;
-    let (revision, rollout) =
-        (app.node.store().revision().0, (!request.dry_run).then_some(created.rollout.id));
-    Ok(json!(RestoreResult { revision, changes: count, rollout, warnings: created.warnings }))
+    let revision = app.node.store().revision().0;
+    let rollout = (!batch.dry_run).then_some(created.rollout.id);
+    request.reply(&json!(RestoreResult {
+        revision,
+        changes: count,
+        rollout,
+        warnings: created.warnings
+    }))
 }
 
 fn write_error(

@@ -4,34 +4,35 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use hyper::http::request::Parts;
 use quorate_core::naming::{DEFAULT_CLUSTER, InstanceAddress, Metadata, ServiceKey};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::clients::closest_match;
-use super::configs::ROW_LIMITS;
-use super::{ViewParameters, bad_request, error_response, failed, malformed, scan};
+use crate::api::http::native::pipeline::parameters::{
+    QueryParameters, ROW_LIMITS, malformed, service_key,
+};
+use crate::api::http::native::pipeline::reply::{
+    NativeResult, bad_request, error_response, failed, ok,
+};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::write_query::WriteQuery;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::service::{
     InstanceList, InstanceRow, InstancesUpdated, ServiceList, ServiceRow,
 };
 use crate::api::params::naming as check;
-use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read};
-use crate::codec::bounded_json::parse_measured;
 use crate::codec::time;
 use crate::domain::ListSlice;
-use crate::domain::discovery::NamingError;
 use crate::domain::discovery::batch_update::{self, InstanceUpdate};
 use crate::domain::discovery::search::{
     self, InstanceSearch, MetadataFilter, ServiceFilter, ServiceStatus, ServiceSummary,
 };
 use crate::domain::discovery::subscribe::{self, Subscriber};
 use crate::domain::discovery::timeline::query::{self as timeline, MAX_LISTED_EVENTS};
-use crate::domain::discovery::{draining, unhealthy_cause};
+use crate::domain::discovery::{NamingError, draining, unhealthy_cause};
 use crate::platform::clock;
 
 /// Timeout for other nodes to report their subscribers.
@@ -47,15 +48,14 @@ fn render_slice<T>(name: &str, slice: ListSlice<T>, row: impl Fn(T) -> Value) ->
     json!({"total": total, name: rows, "next": next.map(|next| next.to_string())})
 }
 
-fn slice_bounds(parameters: &ViewParameters<'_>) -> Result<(usize, usize), EarlyResponse> {
+fn slice_bounds(parameters: &QueryParameters<'_>) -> NativeResult<(usize, usize)> {
     Ok((parameters.position()?, parameters.number("limit", ROW_LIMITS.0, ROW_LIMITS.1)?))
 }
 
-pub(super) async fn handle(
-    app: &App,
-    caller: Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
+/// Lists services.
+pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+    let caller = request.caller().clone();
+    let parameters = &request.parameters()?;
     let (skip, max) = slice_bounds(parameters)?;
     let filter = ServiceFilter {
         namespace: parameters.namespace()?.map(|namespace| namespace.as_str().to_owned()),
@@ -67,12 +67,15 @@ pub(super) async fn handle(
         skip,
         limit: max,
     };
-    let found = scan(app, move |app, cancellation| {
-        search::find(&app.naming, &caller, &filter, cancellation)
-    })
-    .await?;
+    let found = request
+        .scan(move |app, cancellation| search::find(&app.naming, &caller, &filter, cancellation))
+        .await?;
     let ListSlice { total, items, next } = found.map(service_row);
-    Ok(json!(ServiceList { total, services: items, next: next.map(|next| next.to_string()) }))
+    request.reply(&json!(ServiceList {
+        total,
+        services: items,
+        next: next.map(|next| next.to_string())
+    }))
 }
 
 fn service_row(summary: ServiceSummary) -> ServiceRow {
@@ -107,14 +110,14 @@ fn service_row(summary: ServiceSummary) -> ServiceRow {
     }
 }
 
-fn metadata_filter(parameters: &ViewParameters<'_>) -> Result<MetadataFilter, EarlyResponse> {
+fn metadata_filter(parameters: &QueryParameters<'_>) -> NativeResult<MetadataFilter> {
     let conditions = parameters.0.all("metadata").map(|text| Ok(text?.trim().to_owned()));
     let mut conditions = conditions.collect::<Result<Vec<_>, _>>().map_err(malformed)?;
     conditions.retain(|condition| !condition.is_empty());
     Ok(MetadataFilter(conditions))
 }
 
-fn statuses(parameters: &ViewParameters<'_>) -> Result<Vec<ServiceStatus>, EarlyResponse> {
+fn statuses(parameters: &QueryParameters<'_>) -> NativeResult<Vec<ServiceStatus>> {
     let parse = |name: String| {
         serde_json::from_value(name.into())
             .map_err(|_| bad_request("status must list any of: down, degraded, ok, empty"))
@@ -125,27 +128,27 @@ fn statuses(parameters: &ViewParameters<'_>) -> Result<Vec<ServiceStatus>, Early
 /// Returns the key of the requested service, authorized for reading.
 pub(super) fn authorized_service(
     caller: &Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Allowed<Read, ServiceKey>, EarlyResponse> {
+    parameters: &QueryParameters<'_>,
+) -> NativeResult<Allowed<Read, ServiceKey>> {
     let key =
         parameters.service()?.ok_or_else(|| bad_request("the service parameter is required"))?;
     Ok(caller.authorize(key)?)
 }
 
-async fn not_found(app: &App, caller: &Caller, key: &Allowed<Read, ServiceKey>) -> EarlyResponse {
+async fn not_found(request: &NativeRequest, key: &Allowed<Read, ServiceKey>) -> EarlyResponse {
     let (namespace, group, name) = (key.namespace(), key.group(), key.name());
-    let suggestion = closest_match(app, caller, key).await.unwrap_or_default();
+    let suggestion = closest_match(request, key).await.unwrap_or_default();
     let hint = suggestion.map(|it| format!("; {}", it.hint(name))).unwrap_or_default();
     let text =
         format!("service {name:?} not found in namespace {namespace:?}, group {group:?}{hint}");
     error_response(StatusCode::NOT_FOUND, &text)
 }
 
-pub(super) async fn instances(
-    app: &App,
-    caller: &Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
+/// Lists the instances of a service.
+pub(crate) async fn instances(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let caller = request.caller();
+    let parameters = &request.parameters()?;
     let key = authorized_service(caller, parameters)?;
     let (cluster, address) = (parameters.text("cluster")?, parameters.text("address")?);
     let (skip, limit) = slice_bounds(parameters)?;
@@ -158,7 +161,7 @@ pub(super) async fn instances(
     };
     let found = search::instances(&app.naming, &key, &filter);
     let Some((service, ListSlice { total, items, next })) = found else {
-        return Err(not_found(app, caller, &key).await);
+        return Err(not_found(&request, &key).await);
     };
     let causes = unhealthy_cause::causes(&app.node, &service, &items).await;
     let protected = service.protected_clusters();
@@ -179,7 +182,7 @@ pub(super) async fn instances(
             && protected.contains(it.cluster()),
         overrides: draining::overrides(&app.node, &key, it),
     });
-    Ok(json!(InstanceList {
+    request.reply(&json!(InstanceList {
         total,
         instances: rows.collect(),
         next: next.map(|next| next.to_string()),
@@ -187,20 +190,19 @@ pub(super) async fn instances(
     }))
 }
 
-pub(super) async fn events(
-    app: &App,
-    caller: &Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
+/// Returns the timeline of a service.
+pub(crate) async fn events(request: NativeRequest) -> NativeResult {
+    let caller = request.caller();
+    let parameters = &request.parameters()?;
     let key = authorized_service(caller, parameters)?;
     let since = parameters.text("since")?.map(|text| time::parse_since(&text, clock::unix_ms()));
     let since =
         since.transpose().map_err(|error| bad_request(&format!("invalid since: {error}")))?;
     let since_ms = since.map_or(0, time::ZonedTime::unix_ms);
     let limit = parameters.number("limit", DEFAULT_LISTED_EVENTS, MAX_LISTED_EVENTS)?;
-    match timeline::list(&app.naming, caller, &key, since_ms, limit).await {
-        Some(list) => Ok(json!(list)),
-        None => Err(not_found(app, caller, &key).await),
+    match timeline::list(&request.app.naming, caller, &key, since_ms, limit).await {
+        Some(list) => request.reply(&json!(list)),
+        None => Err(not_found(&request, &key).await),
     }
 }
 
@@ -231,18 +233,15 @@ fn default_cluster() -> Box<str> {
     DEFAULT_CLUSTER.into()
 }
 
-pub(super) async fn change(
-    app: &App,
-    caller: &Caller,
-    parts: &Parts,
-    bytes: &[u8],
-) -> Result<Value, EarlyResponse> {
-    let query = WriteQuery::parse(parts).map_err(bad_request)?;
-    let update: InstancesForm =
-        parse_measured(bytes).map_err(|error| bad_request(&error.to_string()))?;
+/// Updates instances of a service.
+pub(crate) async fn update_instances(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let caller = request.caller();
+    let query = WriteQuery::parse(&request.parts).map_err(bad_request)?;
+    let update: InstancesForm = request.json()?;
     let InstancesForm { namespace, group, service, instances, weight, is_enabled, metadata } =
         update;
-    let key = caller.authorize::<_, ServiceKey>(super::service(
+    let key = caller.authorize::<_, ServiceKey>(service_key(
         query.namespace(&namespace),
         &group,
         &service,
@@ -273,21 +272,20 @@ pub(super) async fn change(
         NamingError::Rejected { status, text, .. } => error_response(status, &text),
         NamingError::Failed(failure) => failed(&failure),
     })?;
-    Ok(json!(InstancesUpdated { revision: revision.0, instances: addresses.len() }))
+    Ok(ok(&InstancesUpdated { revision: revision.0, instances: addresses.len() }))
 }
 
-pub(super) async fn subscribers(
-    app: &App,
-    caller: &Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
-    let (key, (skip, max)) = (authorized_service(caller, parameters)?, slice_bounds(parameters)?);
+/// Lists the subscribers of a service.
+pub(crate) async fn subscribers(request: NativeRequest) -> NativeResult {
+    let parameters = &request.parameters()?;
+    let key = authorized_service(request.caller(), parameters)?;
+    let (skip, max) = slice_bounds(parameters)?;
     let until = Some(Instant::now() + PEER_TIMEOUT);
-    let (all, unreachable) = subscribe::list_subscribers(&app.node, &key, until).await;
+    let (all, unreachable) = subscribe::list_subscribers(&request.app.node, &key, until).await;
     let row = |Subscriber { client: _, ip, port, agent, app, clusters }| json!({"ip": ip, "port": port, "app": app, "agent": agent, "clusters": clusters});
     let mut body = render_slice("subscribers", ListSlice::select(all, skip, max), row);
     if let Some(body) = body.as_object_mut() {
         body.insert("silentNodes".to_owned(), unreachable.into());
     }
-    Ok(body)
+    request.reply(&body)
 }

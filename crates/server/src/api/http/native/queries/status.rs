@@ -1,48 +1,46 @@
 //! Reports the cluster's quorum, alarms and problems, the replication lag, and this node's traffic.
 
-use hyper::http::request::Parts;
 use quorate_core::key::NamespaceId;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::api::http::client_address;
-use crate::api::http::request_sender::Client;
-use crate::api::state::App;
+use crate::api::http::native::pipeline::reply::NativeResult;
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::auth::AuthState;
 use crate::domain::cluster::health::{self, AlarmDetail, MemberLag};
 use crate::domain::cluster::problems::{self, ProblemQuery};
 use crate::domain::cluster::traffic_history::{self, TrafficPoint};
 
 /// Returns whether the caller's permissions in cluster areas apply: see [`ProblemQuery::is_trusted`].
-fn is_trusted(client: &Client, parts: &Parts) -> bool {
-    client.caller.is_enforced()
-        || client.caller.is_admin()
-        || client_address::is_local(&parts.headers, client.peer)
+fn is_trusted(request: &NativeRequest) -> bool {
+    request.caller().is_enforced()
+        || request.caller().is_admin()
+        || client_address::is_local(&request.parts.headers, request.client.peer)
 }
 
-pub(super) fn handle(app: &App, client: &Client, parts: &Parts) -> Value {
-    let detail = AlarmDetail::new(&client.caller, is_trusted(client, parts));
-    json!(health::health(&app.node, detail))
+/// Reports the quorum and the alarms.
+pub(crate) async fn show(request: NativeRequest) -> NativeResult {
+    let detail = AlarmDetail::new(request.caller(), is_trusted(&request));
+    request.reply(&json!(health::health(&request.app.node, detail)))
 }
 
-pub(super) async fn list_problems(
-    app: &App,
-    client: &Client,
-    parts: &Parts,
-    namespace: Option<NamespaceId>,
-) -> Value {
+/// Lists the problems of the cluster, its services and its clients.
+pub(crate) async fn problems(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let namespace = request.parameters()?.namespace()?;
     let query = ProblemQuery {
         node: &app.node,
         naming: &app.naming,
         integrations: &app.integrations,
-        viewer: &client.caller,
+        viewer: request.caller(),
         namespace: namespace.as_ref().map(NamespaceId::as_str),
-        is_trusted: is_trusted(client, parts),
+        is_trusted: is_trusted(&request),
         serves_data: app.node.may_serve() && app.auth.auth_state() != AuthState::Pending,
         has_scheduled_backups: app.backup.is_some(),
     };
     let report = problems::list(&query).await;
-    json!(report)
+    request.reply(&json!(report))
 }
 
 /// The response of `GET /quorate/v1/cluster/replication`.
@@ -51,9 +49,10 @@ struct ReplicationReport {
     nodes: Vec<MemberLag>,
 }
 
-pub(super) async fn replication(app: &App) -> Value {
-    let nodes = health::replication_lag(&app.node).await;
-    json!(ReplicationReport { nodes })
+/// Reports each member's replication lag.
+pub(crate) async fn replication(request: NativeRequest) -> NativeResult {
+    let nodes = health::replication_lag(&request.app.node).await;
+    request.reply(&json!(ReplicationReport { nodes }))
 }
 
 /// The response of `GET /quorate/v1/series`.
@@ -64,6 +63,8 @@ struct TrafficReport {
     points: Vec<TrafficPoint>,
 }
 
-pub(super) fn series(app: &App) -> Value {
-    json!(TrafficReport { interval_ms: traffic_history::INTERVAL_MS, points: app.traffic.points() })
+/// Returns this node's recent traffic as a time series.
+pub(crate) async fn series(request: NativeRequest) -> NativeResult {
+    let points = request.app.traffic.points();
+    request.reply(&json!(TrafficReport { interval_ms: traffic_history::INTERVAL_MS, points }))
 }

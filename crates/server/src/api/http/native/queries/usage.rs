@@ -4,12 +4,12 @@ use std::collections::HashSet;
 
 use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::configs::ROW_LIMITS;
 use super::services::authorized_service;
-use super::{ViewParameters, bad_request, scan};
-use crate::api::http::response::EarlyResponse;
+use crate::api::http::native::pipeline::parameters::ROW_LIMITS;
+use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::usage::{
     CallersReport, CallingApplication, ConfigUseRow, DependencyRow, MAX_CLIENT_ROWS,
     MAX_READERS_CONFIGS, ReadersReport, ReadersRequest,
@@ -17,7 +17,6 @@ use crate::api::native_types::usage::{
 use crate::api::params;
 use crate::api::state::App;
 use crate::auth::Caller;
-use crate::codec::bounded_json::parse_measured;
 use crate::domain::applications::usage::callers::{self, ServiceUse};
 use crate::domain::applications::usage::readers;
 use crate::domain::discovery::records;
@@ -26,41 +25,35 @@ use crate::domain::discovery::search::{self, ServiceStatus};
 /// Number of readers of each config in the response to a batch.
 const BATCH_READERS: usize = 3;
 
-pub(super) async fn readers_of_one(
-    app: &App,
-    caller: &Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
+/// Lists the readers of a config.
+pub(crate) async fn readers_of_one(request: NativeRequest) -> NativeResult {
+    let parameters = &request.parameters()?;
     let limit = parameters.number("limit", ROW_LIMITS.0, MAX_CLIENT_ROWS)?;
-    report_readers(app, caller, vec![parameters.key()?], limit).await
+    report_readers(&request, vec![parameters.key()?], limit).await
 }
 
-pub(super) async fn readers_of_many(
-    app: &App,
-    caller: &Caller,
-    body: &[u8],
-) -> Result<Value, EarlyResponse> {
-    let ReadersRequest { configs } =
-        parse_measured(body).map_err(|error| bad_request(&error.to_string()))?;
+/// Lists the last readers of several configs.
+pub(crate) async fn readers_of_many(request: NativeRequest) -> NativeResult {
+    let ReadersRequest { configs } = request.json()?;
     if !(1..=MAX_READERS_CONFIGS).contains(&configs.len()) {
         let text = format!("configs must have between 1 and {MAX_READERS_CONFIGS} entries");
         return Err(bad_request(&text));
     }
     let keys = configs.iter().map(|it| params::checked_key(&it.namespace, &it.data_id, &it.group));
     let keys = keys.collect::<Result<_, _>>().map_err(|reason| bad_request(&reason.to_string()))?;
-    report_readers(app, caller, keys, BATCH_READERS).await
+    report_readers(&request, keys, BATCH_READERS).await
 }
 
 async fn report_readers(
-    app: &App,
-    caller: &Caller,
+    request: &NativeRequest,
     keys: Vec<GroupKey>,
     limit: usize,
-) -> Result<Value, EarlyResponse> {
+) -> NativeResult {
+    let caller = request.caller();
     let keys = caller.authorize_all(keys)?;
-    let (uses, observation) = readers::describe(&app.node, caller, &keys, limit).await;
+    let (uses, observation) = readers::describe(&request.app.node, caller, &keys, limit).await;
     let rows = keys.iter().zip(uses).map(|(key, usage)| ConfigUseRow { name: key.into(), usage });
-    Ok(json!(ReadersReport { configs: rows.collect(), observation }))
+    request.reply(&json!(ReadersReport { configs: rows.collect(), observation }))
 }
 
 /// Returns the status of a service, unless it neither exists nor is listed as down.
@@ -70,24 +63,25 @@ fn status_of(app: &App, caller: &Caller, key: &ServiceKey) -> Option<ServiceStat
     (service.exists || status == ServiceStatus::Down).then_some(status)
 }
 
-pub(super) async fn callers_of(
-    app: &App,
-    caller: Caller,
-    parameters: &ViewParameters<'_>,
-) -> Result<Value, EarlyResponse> {
+/// Lists the callers and dependencies of a service.
+pub(crate) async fn callers_of(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let caller = request.caller().clone();
+    let parameters = &request.parameters()?;
     let key = authorized_service(&caller, parameters)?;
     let limit = parameters.number("limit", ROW_LIMITS.0, MAX_CLIENT_ROWS)?;
     let ServiceUse { observation, mut callers, dependencies, is_cut } =
         callers::describe(&app.node, &caller, &key).await;
     let exists = status_of(app, &caller, &key).is_some();
-    let dependencies = scan(app, move |app, cancellation| {
-        let row = |(key, last_seen): (ServiceKey, u64)| {
-            let status = status_of(app, &caller, &key);
-            DependencyRow { name: (&key).into(), status, last_seen }
-        };
-        cancellation.until_canceled(dependencies).map(row).collect()
-    })
-    .await?;
+    let dependencies = request
+        .scan(move |app, cancellation| {
+            let row = |(key, last_seen): (ServiceKey, u64)| {
+                let status = status_of(app, &caller, &key);
+                DependencyRow { name: (&key).into(), status, last_seen }
+            };
+            cancellation.until_canceled(dependencies).map(row).collect()
+        })
+        .await?;
     let mut names = HashSet::new();
     let applications = (callers.iter().filter(|it| names.insert(&it.client.application)))
         .map(|it| CallingApplication {
@@ -97,7 +91,7 @@ pub(super) async fn callers_of(
         .collect();
     let total = callers.len();
     callers.truncate(limit);
-    Ok(json!(CallersReport {
+    request.reply(&json!(CallersReport {
         exists,
         total,
         callers,

@@ -2,11 +2,11 @@
 
 use quorate_core::content::ContentType;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{bad_request, failed};
 use crate::api::http::body::BufferedBody;
-use crate::api::http::response::EarlyResponse;
+use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, failed};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::{SyntaxCheck, SyntaxProblem};
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::excerpt::excerpt;
@@ -22,7 +22,9 @@ struct DraftForm {
     content: String,
 }
 
-pub(super) async fn handle(buffered: BufferedBody) -> Result<Value, EarlyResponse> {
+/// Checks the syntax of unpublished content.
+pub(crate) async fn check_draft(mut request: NativeRequest) -> NativeResult {
+    let buffered = request.take_body();
     let bytes = buffered.bytes.len();
     let check = move |memory| check(&buffered, memory);
     let job = WORK_QUEUE.run_growing(WorkClass::Draft, bytes, check, |found| {
@@ -34,10 +36,10 @@ pub(super) async fn handle(buffered: BufferedBody) -> Result<Value, EarlyRespons
             (Some(SyntaxProblem { line, column, text }), Vec::new())
         }
     };
-    Ok(json!(SyntaxCheck { mistake, warnings }))
+    request.reply(&json!(SyntaxCheck { mistake, warnings }))
 }
 
-fn check(buffered: &BufferedBody, memory: usize) -> Result<Inspection, EarlyResponse> {
+fn check(buffered: &BufferedBody, memory: usize) -> NativeResult<Inspection> {
     let DraftForm { r#type: kind, content } =
         parse_measured(&buffered.bytes).map_err(|error| bad_request(&error.to_string()))?;
     let known = ContentType::parse_or_text(&kind);

@@ -1,0 +1,139 @@
+//! The steps that every route of `/quorate/v1` shares.
+//!
+//! A row of the route table names a handler, which is an
+//! `async fn(NativeRequest) -> NativeResult`, and its [`RouteOptions`]. [`NativeRoute::serve`] reads
+//! the body, calls the handler, and sets the `Quorate-Revision` and `Quorate-Stale` headers.
+//!
+//! - [`options`]: the properties of a row.
+//! - [`request`], [`parameters`]: the input of a handler.
+//! - [`reply`]: its responses and errors.
+
+pub(crate) mod options;
+pub(crate) mod parameters;
+pub(crate) mod reply;
+pub(crate) mod request;
+
+use std::any::type_name;
+use std::fmt;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use hyper::body::Body;
+
+use self::options::{BodyMode, RevisionHeader, RouteOptions};
+use self::reply::NativeResult;
+use self::request::NativeRequest;
+use crate::api::http::audit_subject::AuditSubject;
+use crate::api::http::body::{self, BufferedBody};
+use crate::api::http::response::{Response, set_default_revision};
+use crate::api::http::stale_header::mark_if_stale;
+
+/// A handler function. Each `async fn` has its own type, so the table holds them as trait objects.
+pub(crate) trait NativeHandler: Sync {
+    fn call(&self, request: NativeRequest) -> BoxFuture<'static, NativeResult>;
+
+    /// Returns the path of the function.
+    fn name(&self) -> &'static str;
+}
+
+impl<F, R> NativeHandler for F
+where
+    F: Fn(NativeRequest) -> R + Sync,
+    R: Future<Output = NativeResult> + Send + 'static,
+{
+    fn call(&self, request: NativeRequest) -> BoxFuture<'static, NativeResult> {
+        Box::pin(self(request))
+    }
+
+    fn name(&self) -> &'static str {
+        type_name::<F>()
+    }
+}
+
+/// The handler and the options of a row.
+#[derive(Clone, Copy)]
+pub(crate) struct NativeRoute {
+    pub(crate) handler: &'static dyn NativeHandler,
+    pub(crate) options: &'static RouteOptions,
+}
+
+impl NativeRoute {
+    /// Serves a request that has passed the row's authorization check.
+    pub(crate) async fn serve<B>(self, mut request: NativeRequest, body: B) -> Response
+    where
+        B: Body<Data = Bytes> + Unpin,
+    {
+        if let Err(rejection) = self.receive(&mut request, body).await {
+            return *rejection;
+        }
+        let app = request.app.clone();
+        let subject = if self.options.audits_body {
+            AuditSubject::from_body(&request.client, request.body())
+        } else {
+            None
+        };
+        let mut response = self.run(request).await;
+        AuditSubject::attach(subject, &mut response);
+        if self.options.revision != RevisionHeader::Omitted {
+            // This keeps a revision that the handler or `run` has set.
+            set_default_revision(response.headers_mut(), app.node.store().revision());
+        }
+        mark_if_stale(&app.node, response.headers_mut());
+        response
+    }
+
+    /// Runs the row's checks, and reads the body into `request`.
+    async fn receive<B>(self, request: &mut NativeRequest, body: B) -> NativeResult<()>
+    where
+        B: Body<Data = Bytes> + Unpin,
+    {
+        if let Some(check) = self.options.check_before_body {
+            check(request)?;
+        }
+        let buffered = match self.options.body {
+            BodyMode::Ignored => BufferedBody::default(),
+            BodyMode::Bytes => body::read(&request.app, body, request.path()).await?,
+            BodyMode::Json => body::read_json(&request.app, body, request.path()).await?,
+        };
+        request.set_body(buffered);
+        if let Some(check) = self.options.check_after_body {
+            check(request)?;
+        }
+        Ok(())
+    }
+
+    /// Calls the handler. For a read, also sets the revision of the state that it read.
+    async fn run(self, request: NativeRequest) -> Response {
+        if self.options.awaits_consistency
+            && let Err(rejection) = await_consistency(&request).await
+        {
+            return *rejection;
+        }
+        let revision_before = request.app.node.store().revision();
+        let snapshot_revision = request.snapshot_revision();
+        let mut response = self.handler.call(request).await.unwrap_or_else(|rejection| *rejection);
+        if self.options.revision == RevisionHeader::BeforeHandler {
+            let revision = snapshot_revision.get().copied().unwrap_or(revision_before);
+            set_default_revision(response.headers_mut(), revision);
+        }
+        response
+    }
+}
+
+async fn await_consistency(request: &NativeRequest) -> NativeResult<()> {
+    request.parameters()?.await_freshness(&request.app).await
+}
+
+impl fmt::Debug for NativeRoute {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.handler.name())
+    }
+}
+
+impl PartialEq for NativeRoute {
+    fn eq(&self, other: &Self) -> bool {
+        self.handler.name() == other.handler.name()
+    }
+}
+
+impl Eq for NativeRoute {}

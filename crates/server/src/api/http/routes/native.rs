@@ -1,0 +1,88 @@
+//! The routes of `/quorate/v1`, and Nacos's Raft commands, which are cluster administration too.
+//! docs/contributing/add-a-route.md shows how to add one.
+
+use super::handler_id::HandlerId;
+use super::route::{
+    AUTHENTICATED, LIST, MASKED_LIST, MASKED_READ, READ, RouteSpec, WRITE, read, table,
+};
+use crate::api::http::native::pipeline::options::{
+    Auditing, BodyMode, RevisionHeader, RouteAvailability, RouteOptions,
+};
+use crate::api::http::native::pipeline::{NativeHandler, NativeRoute};
+use crate::api::http::native::queries::{
+    self, clients, configs, events, gray, gray_changes, history, listeners, masked, me, promotion,
+    restore, search, services, status, usage, validate,
+};
+use crate::auth::Area;
+
+pub(super) const TABLE: &[RouteSpec] = table! {
+    GET Root "/quorate/v1/clients" Native call(&clients::list, &QUERY), LIST;
+    GET Root "/quorate/v1/cluster/replication" Native call(&status::replication, &QUERY), read(Area::Members);
+    GET Root "/quorate/v1/configs" Native call(&configs::list, &QUERY), MASKED_LIST;
+    POST Root "/quorate/v1/configs/check" Native call(&validate::check_draft, &SYNCED_COMMAND), AUTHENTICATED;
+    GET Root "/quorate/v1/configs/clients" Native call(&listeners::of_config, &QUERY), READ;
+    GET Root "/quorate/v1/configs/diff" Native call(&masked::diff, &QUERY), MASKED_READ;
+    GET Root "/quorate/v1/configs/masking" Native call(&masked::rules, &QUERY), MASKED_READ;
+    POST Root "/quorate/v1/configs/promotion" Native call(&promotion::plan, &QUERY), READ;
+    GET Root "/quorate/v1/configs/readers" Native call(&usage::readers_of_one, &QUERY), READ;
+    POST Root "/quorate/v1/configs/readers" Native call(&usage::readers_of_many, &SYNCED_COMMAND), READ;
+    GET Root "/quorate/v1/configs/view" Native call(&masked::view, &QUERY), MASKED_READ;
+    GET Root "/quorate/v1/counts" Native call(&me::counts, &QUERY), MASKED_LIST;
+    GET Root "/quorate/v1/events" Native call(&events::poll, &STREAM), MASKED_LIST;
+    GET Root "/quorate/v1/gray" Native call(&gray::list, &QUERY), MASKED_LIST;
+    GET Root "/quorate/v1/gray/release" Native call(&gray::get, &QUERY), READ;
+    PUT Root "/quorate/v1/gray/release" Native call(&gray_changes::start, &SYNCED_COMMAND), WRITE;
+    DELETE Root "/quorate/v1/gray/release" Native call(&gray_changes::stop, &SYNCED_COMMAND), WRITE;
+    GET Root "/quorate/v1/history" Native call(&history::list, &QUERY), MASKED_LIST;
+    GET Root "/quorate/v1/listeners" Native call(&listeners::at_address, &QUERY), LIST;
+    GET Root "/quorate/v1/locks" Native call(&queries::locks::list, &QUERY), LIST;
+    GET Root "/quorate/v1/me" Native call(&me::show, &QUERY), AUTHENTICATED;
+    GET Root "/quorate/v1/problems" Native call(&status::problems, &DIAGNOSIS), AUTHENTICATED;
+    POST Root "/quorate/v1/restore" Native call(&restore::apply, &SYNCED_COMMAND), WRITE;
+    POST Root "/quorate/v1/restore/plan" Native call(&restore::plan, &QUERY), LIST;
+    GET Root "/quorate/v1/search" Native call(&search::search, &QUERY), MASKED_LIST;
+    GET Root "/quorate/v1/series" Native call(&status::series, &QUERY), read(Area::Metrics);
+    GET Root "/quorate/v1/services" Native call(&services::list, &QUERY), LIST;
+    GET Root "/quorate/v1/services/callers" Native call(&usage::callers_of, &QUERY), READ;
+    GET Root "/quorate/v1/services/events" Native call(&services::events, &QUERY), READ;
+    GET Root "/quorate/v1/services/instances" Native call(&services::instances, &QUERY), READ;
+    POST Root "/quorate/v1/services/instances" Native call(&services::update_instances, &INSTANCE_UPDATE), WRITE;
+    GET Root "/quorate/v1/services/subscribers" Native call(&services::subscribers, &QUERY), READ;
+    GET Root "/quorate/v1/status" Native call(&status::show, &DIAGNOSIS), AUTHENTICATED;
+    GET Root "/quorate/v1/suggestion" Native call(&clients::suggestion, &QUERY), READ;
+};
+
+const fn call(handler: &'static dyn NativeHandler, options: &'static RouteOptions) -> HandlerId {
+    HandlerId::Native(NativeRoute { handler, options })
+}
+
+/// A write, or another request with a JSON body.
+const COMMAND: RouteOptions = RouteOptions {
+    check_before_body: None,
+    body: BodyMode::Json,
+    check_after_body: None,
+    audits_body: false,
+    awaits_consistency: false,
+    revision: RevisionHeader::AfterHandler,
+    auditing: Auditing::ByPermission,
+    availability: RouteAvailability::WithData,
+    bypasses_budget: false,
+};
+
+/// A read that honors the `consistency` and `min-revision` parameters.
+const QUERY: RouteOptions =
+    RouteOptions { awaits_consistency: true, revision: RevisionHeader::BeforeHandler, ..COMMAND };
+
+/// A read that explains why a node cannot serve data, and so is available there.
+const DIAGNOSIS: RouteOptions =
+    RouteOptions { availability: RouteAvailability::WithoutData, ..QUERY };
+
+/// A command that honors the `consistency` and `min-revision` parameters.
+const SYNCED_COMMAND: RouteOptions = RouteOptions { awaits_consistency: true, ..COMMAND };
+
+/// A long poll or an event stream.
+const STREAM: RouteOptions = RouteOptions { body: BodyMode::Ignored, ..COMMAND };
+
+/// An operator's update of instances, which the config history does not cover.
+const INSTANCE_UPDATE: RouteOptions =
+    RouteOptions { audits_body: true, auditing: Auditing::Always, ..SYNCED_COMMAND };

@@ -13,8 +13,8 @@ use super::nacos::{
 };
 use super::native::pipeline::request::NativeRequest;
 use super::native::{
-    access, agent_endpoints, audit, changes, cluster, integrations, locks, mcp as native_mcp,
-    oidc_login, policy, rollouts, session, watch,
+    access, agent_endpoints, audit, changes, cluster, integrations, mcp as native_mcp, oidc_login,
+    policy, rollouts, session, watch,
 };
 use super::request_sender::Client;
 use super::response::{
@@ -84,9 +84,6 @@ where
         }
         HandlerId::Rollouts(route) => {
             respond_later(app, spec, rollouts::handle(app.clone(), client, route, parts, body))
-        }
-        HandlerId::Locks(route) => {
-            respond_later(app, spec, locks::handle(app.clone(), client.caller, route, parts, body))
         }
         HandlerId::Targets => {
             let future =
@@ -231,7 +228,6 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::Rollouts(_)
         | HandlerId::Policy(_)
         | HandlerId::NativeMcp(_)
-        | HandlerId::Locks(_)
         | HandlerId::Targets
         | HandlerId::Naming(_)
         | HandlerId::Login

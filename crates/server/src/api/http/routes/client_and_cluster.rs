@@ -14,7 +14,6 @@ use crate::api::http::native::access::AccessRoute;
 use crate::api::http::native::audit::AuditRoute;
 use crate::api::http::native::changes::ChangesRoute;
 use crate::api::http::native::cluster::ClusterRoute;
-use crate::api::http::native::locks::LockRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
 use crate::api::http::native::policy::PolicyRoute;
 use crate::api::http::native::session::SessionRoute;
@@ -70,9 +69,6 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/encryption" Native Cluster(ClusterRoute::Encryption), read(Area::State);
     POST Root "/quorate/v1/encryption/rotate" Native Cluster(ClusterRoute::RotateKey), write(Area::Access);
     POST Root "/quorate/v1/freezes" Native Policy(PolicyRoute::Freeze), ADMINISTER;
-    POST Root "/quorate/v1/locks/acquire" Native Locks(LockRoute::Acquire), WRITE;
-    POST Root "/quorate/v1/locks/release" Native Locks(LockRoute::Release), WRITE;
-    POST Root "/quorate/v1/locks/renew" Native Locks(LockRoute::Renew), WRITE;
     GET Root "/quorate/v1/login" Native Oidc(OidcRoute::Issuers), PUBLIC;
     POST Root "/quorate/v1/login/begin" Native Oidc(OidcRoute::Begin), PUBLIC;
     POST Root "/quorate/v1/login/end" Native Oidc(OidcRoute::End), PUBLIC;

@@ -14,7 +14,6 @@ use crate::api::http::native::audit::AuditRoute;
 use crate::api::http::native::changes::ChangesRoute;
 use crate::api::http::native::cluster::ClusterRoute;
 use crate::api::http::native::integrations::IntegrationRoute;
-use crate::api::http::native::locks::LockRoute;
 use crate::api::http::native::mcp::NativeMcpRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
 use crate::api::http::native::pipeline::NativeRoute;
@@ -56,8 +55,6 @@ pub(crate) enum HandlerId {
     Rollouts(RolloutRoute),
     /// Namespace policies and freezes.
     Policy(PolicyRoute),
-    /// Quorate's HTTP routes that acquire, renew and release locks.
-    Locks(LockRoute),
     /// `GET /nacos/prometheus` and its subpaths: lists instances as Prometheus targets.
     Targets,
     /// `GET /nacos/v1/console/health/readiness` and its aliases
@@ -138,7 +135,6 @@ impl HandlerId {
             | Self::NativeMcp(_)
             | Self::Watch
             | Self::Integrations(_)
-            | Self::Locks(_)
             | Self::Targets
             | Self::RaftDatum => true,
             Self::Native(route) => {

@@ -5,6 +5,7 @@ use super::handler_id::HandlerId;
 use super::route::{
     AUTHENTICATED, LIST, MASKED_LIST, MASKED_READ, READ, RouteSpec, WRITE, read, table,
 };
+use crate::api::http::native::locks;
 use crate::api::http::native::pipeline::options::{
     Auditing, BodyMode, RevisionHeader, RouteAvailability, RouteOptions,
 };
@@ -36,6 +37,9 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/history" Native call(&history::list, &QUERY), MASKED_LIST;
     GET Root "/quorate/v1/listeners" Native call(&listeners::at_address, &QUERY), LIST;
     GET Root "/quorate/v1/locks" Native call(&queries::locks::list, &QUERY), LIST;
+    POST Root "/quorate/v1/locks/acquire" Native call(&locks::acquire, &COMMAND), WRITE;
+    POST Root "/quorate/v1/locks/release" Native call(&locks::release, &COMMAND), WRITE;
+    POST Root "/quorate/v1/locks/renew" Native call(&locks::renew, &COMMAND), WRITE;
     GET Root "/quorate/v1/me" Native call(&me::show, &QUERY), AUTHENTICATED;
     GET Root "/quorate/v1/problems" Native call(&status::problems, &DIAGNOSIS), AUTHENTICATED;
     POST Root "/quorate/v1/restore" Native call(&restore::apply, &SYNCED_COMMAND), WRITE;

@@ -13,8 +13,8 @@ use super::nacos::{
 };
 use super::native::pipeline::request::NativeRequest;
 use super::native::{
-    access, agent_endpoints, audit, changes, cluster, integrations, mcp as native_mcp, oidc_login,
-    policy, rollouts, session, watch,
+    access, agent_endpoints, audit, cluster, integrations, mcp as native_mcp, oidc_login, policy,
+    rollouts, session, watch,
 };
 use super::request_sender::Client;
 use super::response::{
@@ -59,9 +59,6 @@ where
         },
         HandlerId::Cluster(route) => {
             respond_later(app, spec, cluster::handle(app.clone(), client, route, parts, body))
-        }
-        HandlerId::Changes(route) => {
-            respond_later(app, spec, changes::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Native(route) => {
             let request = NativeRequest::new(app.clone(), client, parts);
@@ -224,7 +221,6 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::Agents(_)
         | HandlerId::AgentEndpoints
         | HandlerId::Mcp(_)
-        | HandlerId::Changes(_)
         | HandlerId::Rollouts(_)
         | HandlerId::Policy(_)
         | HandlerId::NativeMcp(_)

@@ -20,6 +20,7 @@ pub(super) mod integrations;
 pub(super) mod locks;
 pub(super) mod mcp;
 pub(crate) mod oidc_login;
+pub(super) mod openapi;
 pub(super) mod pipeline;
 pub(super) mod policy;
 pub(super) mod queries;

@@ -1,13 +1,11 @@
 //! `/quorate/v1/changes`: atomic changes to several configs, and rollback. Requests and responses
-//! are JSON, as described in `docs/openapi.json`, which this module also serves.
+//! are JSON, as described in `docs/openapi.json`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use hyper::body::Body;
-use hyper::http::request::Parts;
 use quorate_core::command::{
     Cause, ChangeItem, ConfigMetadata, ExpectedMd5, Presence, Publish, Remove, WriteSource,
 };
@@ -18,18 +16,18 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::emergency;
+use crate::api::http::body;
 use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::nacos::config::publish_options::WAIT_MS;
-use crate::api::http::native::write_query::WriteQuery;
-use crate::api::http::request_sender::Client;
-use crate::api::http::response::{
-    PLAIN_JSON, Response, json as answer_json, respond, set_revision,
+use crate::api::http::native::pipeline::reply::{
+    NativeResult, bad_request, error_response, failure_text, ok,
 };
-use crate::api::http::{body, client_address};
+use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::native::write_query::WriteQuery;
+use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON};
 use crate::api::native_types::config::ChangesResult;
 use crate::api::params;
 use crate::api::state::App;
-use crate::audit::Actor;
 use crate::auth::{Caller, Denied};
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::excerpt::excerpt;
@@ -38,17 +36,6 @@ use crate::domain::config::listeners::{DeliveryReport, ListenerPercent, Wait};
 use crate::domain::config::masking::write_check::authorize_comparisons;
 use crate::domain::config::{check_author, check_fields, read_note, redelivery, write_report};
 use crate::domain::operation::error::OperationError;
-
-/// The routes of this module.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ChangesRoute {
-    /// `POST /quorate/v1/changes`: publishes and deletes several configs atomically.
-    Apply,
-    /// `POST /quorate/v1/changes/rollback`
-    Rollback,
-    /// `GET /quorate/v1/openapi.json`: returns the OpenAPI description of Quorate's own API.
-    OpenApi,
-}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -146,68 +133,36 @@ struct InvalidChange {
     text: String,
 }
 
-/// Handles a change, rollback or OpenAPI request.
-pub(crate) async fn handle<B>(
-    app: App,
-    client: Client,
-    route: ChangesRoute,
-    parts: Parts,
-    body: B,
-) -> Response
-where
-    B: Body<Data = Bytes> + Unpin,
-{
-    if route == ChangesRoute::OpenApi {
-        return respond(
-            StatusCode::OK,
-            &PLAIN_JSON,
-            include_str!("../../../../../../docs/openapi.json"),
-        );
+/// Rejects a malformed query string or a dry run, before the body is read.
+pub(crate) fn check_query(request: &NativeRequest) -> NativeResult<()> {
+    WriteQuery::parse(&request.parts).map_err(bad_request)?;
+    Ok(())
+}
+
+/// Returns an error that names the entry of `changes` at position `part`, unless that is 0.
+pub(super) fn change_error(status: StatusCode, part: u64, text: &str) -> EarlyResponse {
+    if part == 0 {
+        return error_response(status, text);
     }
-    let query = match WriteQuery::parse(&parts) {
-        Ok(query) => query,
-        Err(reason) => return *error_response(StatusCode::BAD_REQUEST, 0, reason),
-    };
-    let buffered = match body::read_json(&app, body, parts.uri.path()).await {
-        Ok(buffered) => buffered,
-        Err(rejection) => return *rejection,
-    };
-    let ip = client_address::author_address(&client, &parts.headers);
-    let actor = client_address::actor(&app, &client, &parts.headers);
-    let result = match route {
-        ChangesRoute::Apply => apply(&app, &client.caller, &actor, ip, query, buffered).await,
-        ChangesRoute::Rollback | ChangesRoute::OpenApi => {
-            rollback(&app, &client.caller, &actor, ip, &buffered.bytes).await
-        }
-    };
-    let mut response = result.unwrap_or_else(|response| *response);
-    set_revision(response.headers_mut(), app.node.store().revision());
-    response
+    Box::new(response::json(status, &PLAIN_JSON, &json!({"error": text, "change": part})))
 }
 
-pub(super) fn error_response(status: StatusCode, part: u64, text: &str) -> Box<Response> {
-    let body =
-        if part == 0 { json!({"error": text}) } else { json!({"error": text, "change": part}) };
-    Box::new(answer_json(status, &PLAIN_JSON, &body))
-}
-
-pub(super) fn failed(failure: &OperationError) -> Box<Response> {
+/// Returns the error for a failed atomic change.
+pub(super) fn change_failed(failure: &OperationError) -> EarlyResponse {
     let part = failure.part();
     let is_conflict = part > 0
         && !matches!(failure, OperationError::Invalid { .. } | OperationError::OverCapacity { .. });
     let status = if is_conflict { StatusCode::CONFLICT } else { failure.status() };
-    let text = failure.client_message().unwrap_or_else(|| failure.to_string());
-    Box::new(error_response(status, part, &text).with_code_of(failure))
+    Box::new(change_error(status, part, &failure_text(failure)).with_code_of(failure))
 }
 
-async fn apply(
-    app: &App,
-    caller: &Caller,
-    actor: &Actor,
-    ip: String,
-    query: WriteQuery,
-    buffered: body::BufferedBody,
-) -> Result<Response, Box<Response>> {
+/// Publishes and deletes several configs atomically.
+pub(crate) async fn apply(mut request: NativeRequest) -> NativeResult {
+    let buffered = request.take_body();
+    let app = &request.app;
+    let caller = request.caller();
+    let query = WriteQuery::parse(&request.parts).map_err(bad_request)?;
+    let ip = request.author_address();
     let bytes = buffered.bytes.len();
     let write_source = caller.clone();
     let read = body::parse_write(bytes, move || {
@@ -215,19 +170,19 @@ async fn apply(
     });
     let ParsedChanges { items, wait, emergency: reason, ends_freeze } =
         read.await?.map_err(|InvalidChange { part, text }| {
-            error_response(StatusCode::BAD_REQUEST, u64::try_from(part).unwrap_or(u64::MAX), &text)
+            change_error(StatusCode::BAD_REQUEST, u64::try_from(part).unwrap_or(u64::MAX), &text)
         })?;
     let written = items.iter().map(|item| item.key().clone()).collect();
     let items = caller.authorize_all(items)?;
     authorize_comparisons(&app.node, caller, &items)?;
     let keys = items.iter().map(ChangeItem::key);
-    let emergency = emergency::authorize(caller, actor, reason.as_deref(), keys)?;
+    let emergency = emergency::authorize(caller, &request.actor(), reason.as_deref(), keys)?;
     let options = ChangeOptions { emergency, ends_freeze, ..ChangeOptions::default() };
-    let request =
+    let changed =
         atomic_changes::change_and_wait(&app.node, items, options, wait, app.deadline()).await;
-    let (reply, delivery) = request.map_err(|it| failed(&it))?;
+    let (reply, delivery) = changed.map_err(|it| change_failed(&it))?;
     let result = done(app, caller, reply.revision, written, delivery).await;
-    Ok(answer_json(StatusCode::OK, &PLAIN_JSON, &result))
+    Ok(ok(&result))
 }
 
 async fn done(
@@ -397,28 +352,26 @@ pub(super) fn read_part(
     }
 }
 
-async fn rollback(
-    app: &App,
-    caller: &Caller,
-    actor: &Actor,
-    ip: String,
-    bytes: &[u8],
-) -> Result<Response, Box<Response>> {
-    let bad = |text: &str| error_response(StatusCode::BAD_REQUEST, 0, text);
-    let request: RollbackRequest =
-        parse_measured(bytes).map_err(|error| bad(&error.to_string()))?;
-    let undo = match (request.revision, request.history, request.redeliver) {
+/// Reverts a revision or a history entry.
+pub(crate) async fn rollback(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let caller = request.caller();
+    let rollback: RollbackRequest = request.json()?;
+    let undo = match (rollback.revision, rollback.history, rollback.redeliver) {
         (Some(revision), None, None) | (None, None, Some(revision)) => {
             RollbackTarget::Revision(Revision(revision))
         }
         (None, Some(id), None) => RollbackTarget::Record(id),
-        _ => return Err(bad("specify exactly one of revision and history")),
+        _ => return Err(bad_request("specify exactly one of revision and history")),
     };
-    if request.expected_revision.is_some() && !(request.force && request.history.is_some()) {
-        return Err(bad("expectedRevision requires history and force"));
+    if rollback.expected_revision.is_some() && !(rollback.force && rollback.history.is_some()) {
+        return Err(bad_request("expectedRevision requires history and force"));
     }
-    let (user, note) = (caller.author_name(Some(request.user)), read_note(request.note.as_deref()));
-    let write_source = WriteSource { user, ip, note };
+    let write_source = WriteSource {
+        user: caller.author_name(Some(rollback.user)),
+        ip: request.author_address(),
+        note: read_note(rollback.note.as_deref()),
+    };
     let target = match undo {
         RollbackTarget::Revision(revision) => format!("revision {revision}"),
         RollbackTarget::Record(id) => format!("history entry {id}"),
@@ -429,27 +382,28 @@ async fn rollback(
                 "cannot roll back {target}: its history is missing or incomplete, or it changed \
                  only gray releases"
             );
-            return error_response(StatusCode::NOT_FOUND, 0, &text);
+            return change_error(StatusCode::NOT_FOUND, 0, &text);
         }
         if let OperationError::CasMismatch { part } = failure {
-            if request.expected_revision.is_some() {
+            if rollback.expected_revision.is_some() {
                 let text = "the config does not have expectedRevision; read it again";
-                return error_response(StatusCode::CONFLICT, part, text);
+                return change_error(StatusCode::CONFLICT, part, text);
             }
             let effect = match undo {
                 RollbackTarget::Revision(_) => "overwrite the later change",
                 RollbackTarget::Record(_) => "restore the content that this entry shows",
             };
             let text = format!("the config changed after {target}; use force to {effect}");
-            return error_response(StatusCode::CONFLICT, part, &text);
+            return change_error(StatusCode::CONFLICT, part, &text);
         }
-        failed(&failure)
+        change_failed(&failure)
     };
     let (node, deadline) = (&app.node, app.deadline());
     let records = atomic_changes::find(node, undo, deadline).await.map_err(to_response)?;
     let records = caller.authorize_all(records).map_err(Denied::redacted)?;
-    if request.dry_run {
-        let revision = request.redeliver.ok_or_else(|| bad("dryRun requires redeliver"))?;
+    if rollback.dry_run {
+        let revision =
+            rollback.redeliver.ok_or_else(|| bad_request("dryRun requires redeliver"))?;
         let (restart_addresses, redelivery) =
             redelivery::advice(node, caller, Revision(revision)).await;
         let result = ChangesResult {
@@ -458,13 +412,13 @@ async fn rollback(
             revision: Some(revision),
             ..Default::default()
         };
-        return Ok(answer_json(StatusCode::OK, &PLAIN_JSON, &result));
+        return Ok(ok(&result));
     }
     check_author(&write_source).map_err(to_response)?;
-    let items = match request.redeliver {
+    let items = match rollback.redeliver {
         Some(revision) => redelivery::plan(node, caller, Revision(revision), &write_source).await,
         None => {
-            atomic_changes::build_rollback(node, undo, records, request.force, &write_source).await
+            atomic_changes::build_rollback(node, undo, records, rollback.force, &write_source).await
         }
     };
     let mut items = items.map_err(to_response)?;
@@ -473,23 +427,24 @@ async fn rollback(
             "cannot redeliver {target}: its configs must be unchanged since, be unencrypted, and \
              keep their values with a newline appended. Restart the clients instead"
         );
-        return Err(error_response(StatusCode::CONFLICT, 0, &text));
+        return Err(change_error(StatusCode::CONFLICT, 0, &text));
     }
-    if let Some(expected) = request.expected_revision {
+    if let Some(expected) = rollback.expected_revision {
         let expected = (expected > 0).then_some(Revision(expected));
         atomic_changes::require_revision(node, &mut items, expected).map_err(to_response)?;
     }
     let written = items.iter().map(|item| item.key().clone()).collect();
     let items = caller.authorize_all(items).map_err(Denied::redacted)?;
     let keys = items.iter().map(ChangeItem::key);
-    let emergency = emergency::authorize(caller, actor, request.emergency.as_deref(), keys)?;
+    let emergency =
+        emergency::authorize(caller, &request.actor(), rollback.emergency.as_deref(), keys)?;
     let options = ChangeOptions { emergency, ..ChangeOptions::default() };
     let reply = atomic_changes::change_with(node, items, options, deadline).await;
     let reply = reply.map_err(to_response)?;
     let mut result = done(app, caller, reply.revision, written, None).await;
-    if request.redeliver.is_none() {
+    if rollback.redeliver.is_none() {
         (result.restart_addresses, result.redelivery) =
             redelivery::advice(node, caller, reply.revision).await;
     }
-    Ok(answer_json(StatusCode::OK, &PLAIN_JSON, &result))
+    Ok(ok(&result))
 }

@@ -1,10 +1,8 @@
 //! Authorizes the `emergency` field of a write request.
 
-use hyper::StatusCode;
 use quorate_core::key::GroupKey;
-use serde_json::json;
 
-use crate::api::http::response::{EarlyResponse, PLAIN_JSON, json as json_response};
+use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
 use crate::audit::Actor;
 use crate::auth::Caller;
 use crate::domain::safe_changes::policy::emergency::Emergency;
@@ -18,11 +16,10 @@ pub(super) fn authorize<'a>(
     actor: &Actor,
     reason: Option<&str>,
     keys: impl Iterator<Item = &'a GroupKey>,
-) -> Result<Option<Emergency>, EarlyResponse> {
+) -> NativeResult<Option<Emergency>> {
     let Some(reason) = reason else { return Ok(None) };
     let keys = caller.authorize_all(keys.cloned().collect())?;
-    Emergency::new(reason, actor.clone(), keys).map(Some).map_err(|error| {
-        let body = json!({"error": error.to_string()});
-        Box::new(json_response(StatusCode::BAD_REQUEST, &PLAIN_JSON, &body))
-    })
+    Emergency::new(reason, actor.clone(), keys)
+        .map(Some)
+        .map_err(|error| bad_request(&error.to_string()))
 }

@@ -105,7 +105,7 @@ pub(crate) fn error_response(error: &RolloutError) -> Box<Response> {
         }
         RolloutError::Review(_) => respond(StatusCode::FORBIDDEN, ApiErrorCode::PermissionDenied),
         RolloutError::Denied(denied) => return EarlyResponse::from(denied.clone()),
-        RolloutError::Failed(failure) => return super::changes::failed(failure),
+        RolloutError::Failed(failure) => return super::changes::change_failed(failure),
     })
 }
 
@@ -223,7 +223,7 @@ async fn act(
 /// Returns the response to a query, with the revision of the state that it read.
 fn queried(app: &App, context: ActionContext<'_>, body: &impl Serialize) -> Response {
     let mut response = json_within_budget(app, &PLAIN_JSON, body)
-        .unwrap_or_else(|failure| *super::changes::failed(&failure));
+        .unwrap_or_else(|failure| *super::changes::change_failed(&failure));
     set_revision(response.headers_mut(), context.state.header().revision);
     response
 }

@@ -12,7 +12,6 @@ use crate::api::http::nacos::envelope::ApiVersion;
 use crate::api::http::nacos::users::{UsersOperation, UsersRoute};
 use crate::api::http::native::access::AccessRoute;
 use crate::api::http::native::audit::AuditRoute;
-use crate::api::http::native::changes::ChangesRoute;
 use crate::api::http::native::cluster::ClusterRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
 use crate::api::http::native::policy::PolicyRoute;
@@ -57,8 +56,6 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/backup" Native Cluster(ClusterRoute::BeginBackup), write(Area::Backup);
     GET Root "/quorate/v1/backups" Native Cluster(ClusterRoute::Backups), read(Area::Backup);
     POST Root "/quorate/v1/backups" Native Cluster(ClusterRoute::RunBackup), write(Area::Backup);
-    POST Root "/quorate/v1/changes" Native Changes(ChangesRoute::Apply), WRITE;
-    POST Root "/quorate/v1/changes/rollback" Native Changes(ChangesRoute::Rollback), WRITE;
     GET Root "/quorate/v1/cluster" Native Cluster(ClusterRoute::Status), read(Area::Members);
     POST Root "/quorate/v1/cluster/change" Native Cluster(ClusterRoute::Change), write(Area::Members);
     POST Root "/quorate/v1/cluster/check" Native Cluster(ClusterRoute::Check), write(Area::Operations);
@@ -75,7 +72,6 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/session" Native Session(SessionRoute::Show), PUBLIC;
     POST Root "/quorate/v1/session" Native Session(SessionRoute::LogIn), PUBLIC;
     DELETE Root "/quorate/v1/session" Native Session(SessionRoute::LogOut), PUBLIC;
-    GET Root "/quorate/v1/openapi.json" Native Changes(ChangesRoute::OpenApi), PUBLIC;
     GET Root "/quorate/v1/policy" Native Policy(PolicyRoute::Show), MASKED_LIST;
     POST Root "/quorate/v1/policy/check" Native Policy(PolicyRoute::Check), AUTHENTICATED;
     GET Context "/serverlist" Bare Members(MembersRoute::ServerList), PUBLIC;

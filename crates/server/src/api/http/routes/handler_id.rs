@@ -11,7 +11,6 @@ use crate::api::http::nacos::naming::{NamingOperation, NamingRoute};
 use crate::api::http::nacos::users::UsersRoute;
 use crate::api::http::native::access::AccessRoute;
 use crate::api::http::native::audit::AuditRoute;
-use crate::api::http::native::changes::ChangesRoute;
 use crate::api::http::native::cluster::ClusterRoute;
 use crate::api::http::native::integrations::IntegrationRoute;
 use crate::api::http::native::mcp::NativeMcpRoute;
@@ -47,8 +46,6 @@ pub(crate) enum HandlerId {
     Agents(AgentRoute),
     /// `GET /quorate/v1/agent-cards/endpoints`: lists an agent's live endpoints.
     AgentEndpoints,
-    /// Atomic changes to several configs.
-    Changes(ChangesRoute),
     /// Quorate's routes for MCP servers.
     NativeMcp(NativeMcpRoute),
     /// Approved, scheduled and staged changes.
@@ -129,7 +126,6 @@ impl HandlerId {
             | Self::Mcp(_)
             | Self::Agents(_)
             | Self::AgentEndpoints
-            | Self::Changes(_)
             | Self::Rollouts(_)
             | Self::Policy(_)
             | Self::NativeMcp(_)

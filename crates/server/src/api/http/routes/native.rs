@@ -3,9 +3,8 @@
 
 use super::handler_id::HandlerId;
 use super::route::{
-    AUTHENTICATED, LIST, MASKED_LIST, MASKED_READ, READ, RouteSpec, WRITE, read, table,
+    AUTHENTICATED, LIST, MASKED_LIST, MASKED_READ, PUBLIC, READ, RouteSpec, WRITE, read, table,
 };
-use crate::api::http::native::locks;
 use crate::api::http::native::pipeline::options::{
     Auditing, BodyMode, RevisionHeader, RouteAvailability, RouteOptions,
 };
@@ -14,9 +13,12 @@ use crate::api::http::native::queries::{
     self, clients, configs, events, gray, gray_changes, history, listeners, masked, me, promotion,
     restore, search, services, status, usage, validate,
 };
+use crate::api::http::native::{changes, locks, openapi};
 use crate::auth::Area;
 
 pub(super) const TABLE: &[RouteSpec] = table! {
+    POST Root "/quorate/v1/changes" Native call(&changes::apply, &CHANGE), WRITE;
+    POST Root "/quorate/v1/changes/rollback" Native call(&changes::rollback, &CHANGE), WRITE;
     GET Root "/quorate/v1/clients" Native call(&clients::list, &QUERY), LIST;
     GET Root "/quorate/v1/cluster/replication" Native call(&status::replication, &QUERY), read(Area::Members);
     GET Root "/quorate/v1/configs" Native call(&configs::list, &QUERY), MASKED_LIST;
@@ -41,6 +43,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/locks/release" Native call(&locks::release, &COMMAND), WRITE;
     POST Root "/quorate/v1/locks/renew" Native call(&locks::renew, &COMMAND), WRITE;
     GET Root "/quorate/v1/me" Native call(&me::show, &QUERY), AUTHENTICATED;
+    GET Root "/quorate/v1/openapi.json" Native call(&openapi::document, &BARE_READ), PUBLIC;
     GET Root "/quorate/v1/problems" Native call(&status::problems, &DIAGNOSIS), AUTHENTICATED;
     POST Root "/quorate/v1/restore" Native call(&restore::apply, &SYNCED_COMMAND), WRITE;
     POST Root "/quorate/v1/restore/plan" Native call(&restore::plan, &QUERY), LIST;
@@ -87,6 +90,14 @@ const SYNCED_COMMAND: RouteOptions = RouteOptions { awaits_consistency: true, ..
 /// A long poll or an event stream.
 const STREAM: RouteOptions = RouteOptions { body: BodyMode::Ignored, ..COMMAND };
 
+/// A read that has a revision only if its handler sets one.
+const BARE_READ: RouteOptions =
+    RouteOptions { body: BodyMode::Ignored, revision: RevisionHeader::Omitted, ..COMMAND };
+
 /// An operator's update of instances, which the config history does not cover.
 const INSTANCE_UPDATE: RouteOptions =
     RouteOptions { audits_body: true, auditing: Auditing::Always, ..SYNCED_COMMAND };
+
+/// An atomic change or a rollback.
+const CHANGE: RouteOptions =
+    RouteOptions { check_before_body: Some(changes::check_query), ..COMMAND };

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::api::http::body;
 use crate::api::http::error_code::WithErrorCode;
-use crate::api::http::native::changes::{error_response, failed};
+use crate::api::http::native::changes::{change_error, change_failed};
 use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::write_query::WriteQuery;
@@ -40,7 +40,7 @@ use crate::domain::safe_changes::rollout::error::RolloutError;
 /// Waits until this node has every acknowledged write, so that a plan misses none.
 async fn catch_up(app: &App) -> NativeResult<()> {
     let caught_up = await_consistency(&app.node, Consistency::Linearizable, app.deadline()).await;
-    caught_up.map_err(|failure| failed(&failure))
+    caught_up.map_err(|failure| change_failed(&failure))
 }
 
 /// Plans a point-in-time restore.
@@ -155,7 +155,7 @@ fn read_parts(parts: Vec<RestorePart>, query: &WriteQuery) -> NativeResult<Vec<R
             let is_new = keys.insert(item.expected.key.clone());
             is_new.then_some(item).ok_or(RestorePartError::Repeated)
         });
-        item.map_err(|error| error_response(StatusCode::BAD_REQUEST, position, &error.to_string()))
+        item.map_err(|error| change_error(StatusCode::BAD_REQUEST, position, &error.to_string()))
     };
     (1..).zip(parts).map(read).collect()
 }
@@ -168,7 +168,7 @@ fn batch_error(error: &RestoreBatchError) -> EarlyResponse {
         }
         RestoreBatchError::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, 0),
     };
-    error_response(status, part, &error.to_string())
+    change_error(status, part, &error.to_string())
 }
 
 /// Applies one batch of a restore.
@@ -206,7 +206,7 @@ pub(crate) async fn apply(request: NativeRequest) -> NativeResult {
         if let ChangeItem::Publish(publish) = change
             && let Err(failure) = check_fields(&publish.metadata, &publish.source)
         {
-            return Err(error_response(StatusCode::BAD_REQUEST, position, &failure.to_string()));
+            return Err(change_error(StatusCode::BAD_REQUEST, position, &failure.to_string()));
         }
     }
     let (count, items) = (changes.len(), caller.authorize_all(changes)?);
@@ -265,14 +265,14 @@ fn write_error(
     expected: &[ExpectedRevision],
 ) -> EarlyResponse {
     if !matches!(failure, OperationError::CasMismatch { .. }) {
-        return failed(failure);
+        return change_failed(failure);
     }
     // The reply does not name the conflicting config, but this node has now applied that change.
     match restore::find_conflict(&app.node, expected) {
         Some(conflict) => batch_error(&conflict),
         None => {
             let text = "a config changed after the restore was planned; plan it again";
-            error_response(StatusCode::CONFLICT, 0, text)
+            change_error(StatusCode::CONFLICT, 0, text)
         }
     }
 }

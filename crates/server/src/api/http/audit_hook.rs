@@ -36,8 +36,7 @@ pub(super) fn is_audited(route_spec: &RouteSpec) -> bool {
         RequiredAccess::Keys(Action::Administer | Action::Review) => true,
         RequiredAccess::Ai(action) => action == Action::Write,
         RequiredAccess::Keys(Action::Write) => {
-            matches!(route_spec.route, HandlerId::Rollouts(_))
-                || matches!(route_spec.route, HandlerId::Naming(it) if it.operation.is_operator_action(it.version))
+            matches!(route_spec.route, HandlerId::Naming(it) if it.operation.is_operator_action(it.version))
         }
         RequiredAccess::Keys(Action::Read | Action::MaskedRead)
         | RequiredAccess::Public

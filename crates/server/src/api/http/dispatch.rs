@@ -14,7 +14,7 @@ use super::nacos::{
 use super::native::pipeline::request::NativeRequest;
 use super::native::{
     access, agent_endpoints, audit, cluster, integrations, mcp as native_mcp, oidc_login, policy,
-    rollouts, session, watch,
+    session, watch,
 };
 use super::request_sender::Client;
 use super::response::{
@@ -27,7 +27,6 @@ use super::{ai_support, body, console, console_path, context_path, health, respo
 use crate::api::state::App;
 
 /// Calls the handler for a request that passed the route's authorization check.
-#[expect(clippy::too_many_lines, reason = "one arm for each handler")]
 pub(super) fn serve<B>(
     app: &App,
     client: Client,
@@ -78,9 +77,6 @@ where
         }
         HandlerId::Policy(route) => {
             respond_later(app, spec, policy::handle(app.clone(), client, route, parts, body))
-        }
-        HandlerId::Rollouts(route) => {
-            respond_later(app, spec, rollouts::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Targets => {
             let future =
@@ -221,7 +217,6 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::Agents(_)
         | HandlerId::AgentEndpoints
         | HandlerId::Mcp(_)
-        | HandlerId::Rollouts(_)
         | HandlerId::Policy(_)
         | HandlerId::NativeMcp(_)
         | HandlerId::Targets

@@ -11,7 +11,6 @@ mod integrations;
 mod mcp;
 mod naming;
 mod native;
-mod rollouts;
 mod route;
 
 use std::collections::HashMap;
@@ -38,7 +37,6 @@ fn routes() -> impl Iterator<Item = &'static RouteSpec> {
         agents::TABLE,
         naming::TABLE,
         native::TABLE,
-        rollouts::TABLE,
     ]
     .into_iter()
     .flatten()

@@ -4,28 +4,24 @@
 mod request;
 mod view;
 
-use bytes::Bytes;
 use hyper::StatusCode;
-use hyper::body::Body;
 use hyper::http::request::Parts;
 use quorate_core::time::Revision;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::api::http::audit_subject::AuditSubject;
+use crate::api::http::body;
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::nacos::config::publish_options::is_dry_run;
+use crate::api::http::native::changes::change_failed;
+use crate::api::http::native::pipeline::reply::{NativeResult, coded_error, scan_failed};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::write_query::WriteQuery;
-use crate::api::http::request_sender::Client;
-use crate::api::http::response::{
-    self, EarlyResponse, PLAIN_JSON, Response, set_default_revision, set_revision,
-};
+use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON, Response, set_revision};
 use crate::api::http::response_budget::json_within_budget;
-use crate::api::http::stale_header::mark_if_stale;
-use crate::api::http::{body, client_address};
 use crate::api::native_types::rollout::{OpenChangeList, OpenChangeRow, RolloutList, RolloutView};
-use crate::api::state::{App, ScanError};
-use crate::auth::Caller;
+use crate::api::state::App;
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::masking::write_check::authorize_comparisons;
@@ -36,54 +32,9 @@ use crate::domain::safe_changes::rollout::open::{self, OpenChange};
 use crate::domain::safe_changes::rollout::storage::StoredRollout;
 use crate::domain::safe_changes::rollout::{query, recovery};
 
-/// The rollout routes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RolloutRoute {
-    /// `POST /quorate/v1/rollouts`
-    Create,
-    /// `GET /quorate/v1/rollouts`
-    List,
-    /// `GET /quorate/v1/configs/rollouts`
-    OpenChanges,
-    /// `GET /quorate/v1/rollouts/{id}`
-    Show,
-    /// `POST /quorate/v1/rollouts/{id}/ACTION`
-    Act(RolloutAction),
-}
-
-/// Handles a rollout request.
-pub(crate) async fn handle<B>(
-    app: App,
-    client: Client,
-    route: RolloutRoute,
-    parts: Parts,
-    body: B,
-) -> Response
-where
-    B: Body<Data = Bytes> + Unpin,
-{
-    let buffered = match body::read_json(&app, body, parts.uri.path()).await {
-        Ok(buffered) => buffered,
-        Err(rejection) => return *rejection,
-    };
-    let result = match route {
-        RolloutRoute::Create => create(&app, &client, &parts, buffered).await,
-        RolloutRoute::List => list(&app, client.caller.clone(), &parts).await,
-        RolloutRoute::OpenChanges => open_changes(&app, client.caller.clone(), &parts).await,
-        RolloutRoute::Show => show(&app, &client, &parts).await,
-        RolloutRoute::Act(action) => act(&app, &client, action, &parts, &buffered.bytes).await,
-    };
-    let mut response = result.unwrap_or_else(|response| *response);
-    set_default_revision(response.headers_mut(), app.node.store().revision());
-    mark_if_stale(&app.node, response.headers_mut());
-    response
-}
-
 /// Returns the response for a failed operation on a rollout.
-pub(crate) fn error_response(error: &RolloutError) -> Box<Response> {
-    let respond = |status, code| {
-        response::json(status, &PLAIN_JSON, &json!({"error": error.to_string()})).with_code(code)
-    };
+pub(super) fn rollout_error(error: &RolloutError) -> EarlyResponse {
+    let respond = |status, code| *coded_error(status, code, &error.to_string());
     Box::new(match error {
         RolloutError::NotFound(id) => respond(StatusCode::NOT_FOUND, ApiErrorCode::NotFound)
             .with_detail("kind", "rollout")
@@ -105,26 +56,18 @@ pub(crate) fn error_response(error: &RolloutError) -> Box<Response> {
         }
         RolloutError::Review(_) => respond(StatusCode::FORBIDDEN, ApiErrorCode::PermissionDenied),
         RolloutError::Denied(denied) => return EarlyResponse::from(denied.clone()),
-        RolloutError::Failed(failure) => return super::changes::change_failed(failure),
+        RolloutError::Failed(failure) => return change_failed(failure),
     })
 }
 
 impl From<RolloutError> for EarlyResponse {
     fn from(error: RolloutError) -> Self {
-        error_response(&error)
+        rollout_error(&error)
     }
 }
 
 fn respond(status: StatusCode, body: &impl Serialize) -> Response {
     response::json(status, &PLAIN_JSON, body)
-}
-
-fn scan_failed(error: ScanError) -> EarlyResponse {
-    let status = match error {
-        ScanError::Overloaded => StatusCode::SERVICE_UNAVAILABLE,
-        ScanError::Internal => StatusCode::INTERNAL_SERVER_ERROR,
-    };
-    Box::new(respond(status, &json!({"error": error.to_string()})))
 }
 
 fn parse_query(parts: &Parts) -> Result<FormParams<'_>, RolloutError> {
@@ -154,14 +97,13 @@ fn reject_dry_run(parts: &Parts) -> Result<(), RolloutError> {
 
 /// Returns the response to a write, with the rollout as this node has it now.
 async fn written(
-    app: &App,
-    client: &Client,
+    request: &NativeRequest,
     status: StatusCode,
     id: u64,
     warnings: Vec<String>,
 ) -> Result<Response, RolloutError> {
-    let redelivery = recovery::redelivery(&app.node, &client.caller, id).await;
-    ActionContext::with_current(&app.node, &client.caller, |context| {
+    let redelivery = recovery::redelivery(&request.app.node, request.caller(), id).await;
+    ActionContext::with_current(&request.app.node, request.caller(), |context| {
         Ok(respond(
             status,
             &RolloutView { redelivery, warnings, ..view::detail(context, &context.find(id)?) },
@@ -169,71 +111,96 @@ async fn written(
     })
 }
 
-async fn create(
-    app: &App,
-    client: &Client,
-    parts: &Parts,
-    buffered: body::BufferedBody,
-) -> Result<Response, EarlyResponse> {
-    reject_dry_run(parts)?;
-    let (caller, ip) =
-        (client.caller.clone(), client_address::author_address(client, &parts.headers));
+/// Creates a rollout.
+pub(crate) async fn create(mut request: NativeRequest) -> NativeResult {
+    reject_dry_run(&request.parts)?;
+    let buffered = request.take_body();
+    let app = &request.app;
+    let caller = request.caller().clone();
+    let ip = request.author_address();
     let bytes = buffered.bytes.len();
-    let query = WriteQuery::parse(parts).map_err(|it| RolloutError::invalid("query", it))?;
+    let query =
+        WriteQuery::parse(&request.parts).map_err(|it| RolloutError::invalid("query", it))?;
     let parse = move || Ok(request::new_rollout(&buffered.bytes, &query, &caller, ip)?);
-    let request = body::parse_write(bytes, parse).await?;
-    authorize_comparisons(&app.node, &client.caller, &request.items)?;
-    let is_dry_run = request.is_dry_run;
+    let new_rollout = body::parse_write(bytes, parse).await?;
+    authorize_comparisons(&app.node, request.caller(), &new_rollout.items)?;
+    let is_dry_run = new_rollout.is_dry_run;
     let Created { rollout, is_new, warnings } =
-        create::create(&app.node, &client.caller, request, app.deadline()).await?;
+        create::create(&app.node, request.caller(), new_rollout, app.deadline()).await?;
     // The request body has config content, which must not reach the audit log.
     let subject = json!({"id": rollout.id, "namespace": rollout.namespace, "dryRun": is_dry_run});
     let mut response = if rollout.id == 0 {
         let stored = StoredRollout { rollout, revision: Revision(0), phase_revision: Revision(0) };
-        let view = ActionContext::with_current(&app.node, &client.caller, |context| {
+        let view = ActionContext::with_current(&app.node, request.caller(), |context| {
             view::detail(context, &stored)
         });
         respond(StatusCode::OK, &RolloutView { actions: Vec::new(), warnings, ..view })
     } else {
         let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-        written(app, client, status, rollout.id, warnings).await?
+        written(&request, status, rollout.id, warnings).await?
     };
-    let subject = AuditSubject::from_body(client, subject.to_string().as_bytes());
+    let subject = AuditSubject::from_body(&request.client, subject.to_string().as_bytes());
     AuditSubject::attach(subject, &mut response);
     Ok(response)
 }
 
-async fn act(
-    app: &App,
-    client: &Client,
-    action: RolloutAction,
-    parts: &Parts,
-    bytes: &[u8],
-) -> Result<Response, EarlyResponse> {
-    reject_dry_run(parts)?;
-    let (id, caller) = (parse_id(parts)?, &client.caller);
-    let ip = client_address::author_address(client, &parts.headers);
-    let request = request::action(id, action, bytes, caller, ip)?;
-    take_action(&app.node, &app.rollouts, &request, app.deadline()).await?;
-    let mut response = written(app, client, StatusCode::OK, id, Vec::new()).await?;
-    AuditSubject::attach(AuditSubject::from_body(client, bytes), &mut response);
+pub(crate) async fn abort(request: NativeRequest) -> NativeResult {
+    act(&request, RolloutAction::Abort).await
+}
+
+pub(crate) async fn approve(request: NativeRequest) -> NativeResult {
+    act(&request, RolloutAction::Approve).await
+}
+
+pub(crate) async fn pause(request: NativeRequest) -> NativeResult {
+    act(&request, RolloutAction::Pause).await
+}
+
+pub(crate) async fn promote(request: NativeRequest) -> NativeResult {
+    act(&request, RolloutAction::Promote).await
+}
+
+pub(crate) async fn reject(request: NativeRequest) -> NativeResult {
+    act(&request, RolloutAction::Reject).await
+}
+
+pub(crate) async fn resume(request: NativeRequest) -> NativeResult {
+    act(&request, RolloutAction::Resume).await
+}
+
+pub(crate) async fn revert(request: NativeRequest) -> NativeResult {
+    act(&request, RolloutAction::Revert).await
+}
+
+/// Takes an action on the rollout in the path, and returns the rollout.
+async fn act(request: &NativeRequest, action: RolloutAction) -> NativeResult {
+    let app = &request.app;
+    reject_dry_run(&request.parts)?;
+    let id = parse_id(&request.parts)?;
+    let ip = request.author_address();
+    let action = request::action(id, action, request.body(), request.caller(), ip)?;
+    take_action(&app.node, &app.rollouts, &action, app.deadline()).await?;
+    let mut response = written(request, StatusCode::OK, id, Vec::new()).await?;
+    AuditSubject::attach(AuditSubject::from_body(&request.client, request.body()), &mut response);
     Ok(response)
 }
 
 /// Returns the response to a query, with the revision of the state that it read.
 fn queried(app: &App, context: ActionContext<'_>, body: &impl Serialize) -> Response {
     let mut response = json_within_budget(app, &PLAIN_JSON, body)
-        .unwrap_or_else(|failure| *super::changes::change_failed(&failure));
+        .unwrap_or_else(|failure| *change_failed(&failure));
     set_revision(response.headers_mut(), context.state.header().revision);
     response
 }
 
-async fn list(app: &App, caller: Caller, parts: &Parts) -> Result<Response, EarlyResponse> {
+/// Lists rollouts.
+pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+    let caller = request.caller().clone();
     let (filter, limit) = {
-        let query = parse_query(parts)?;
+        let query = parse_query(&request.parts)?;
         (request::filter(&query)?, request::page_size(&query)?)
     };
-    let scan = app.scan_blocking(&app.searches, move |app, _| {
+    let scan = request.scan(move |app, _| {
         ActionContext::with_current(&app.node, &caller, |context| {
             let found = query::list(context.state, context.caller, &filter, limit + 1);
             let rollouts: Vec<_> =
@@ -243,18 +210,20 @@ async fn list(app: &App, caller: Caller, parts: &Parts) -> Result<Response, Earl
             queried(app, context, &RolloutList { rollouts, next })
         })
     });
-    scan.await.map_err(scan_failed)
+    scan.await
 }
 
-async fn open_changes(app: &App, caller: Caller, parts: &Parts) -> Result<Response, EarlyResponse> {
+/// Lists the configs that open rollouts change.
+pub(crate) async fn open_changes(request: NativeRequest) -> NativeResult {
+    let caller = request.caller().clone();
     let (namespace, is_local) = {
-        let query = parse_query(parts)?;
+        let query = parse_query(&request.parts)?;
         (request::namespace(&query)?, query.is("consistency", "local"))
     };
     if !is_local {
-        open::catch_up(&app.node, app.deadline()).await?;
+        open::catch_up(&request.app.node, request.app.deadline()).await?;
     }
-    let scan = app.scan_blocking(&app.searches, move |app, _| {
+    let scan = request.scan(move |app, _| {
         ActionContext::with_current(&app.node, &caller, |context| {
             let row = |OpenChange { key, operation, rollout, state }: OpenChange| OpenChangeRow {
                 name: (&key).into(),
@@ -266,20 +235,22 @@ async fn open_changes(app: &App, caller: Caller, parts: &Parts) -> Result<Respon
             queried(app, context, &OpenChangeList { changes: found.into_iter().map(row).collect() })
         })
     });
-    scan.await.map_err(scan_failed)
+    scan.await
 }
 
-async fn show(app: &App, client: &Client, parts: &Parts) -> Result<Response, EarlyResponse> {
-    let id = parse_id(parts)?;
+/// Returns one rollout.
+pub(crate) async fn show(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let id = parse_id(&request.parts)?;
     let (has_diff, is_revealed) = {
-        let query = parse_query(parts)?;
+        let query = parse_query(&request.parts)?;
         (request::flag(&query, "diff")?, request::flag(&query, "reveal")?)
     };
-    let caller = client.caller.clone();
+    let caller = request.caller().clone();
     let rollout = query::find_visible(&app.node, &caller, id, app.deadline()).await?;
     let live = app.rollouts.gates(&app.node, &rollout).await;
     let redelivery = recovery::redelivery(&app.node, &caller, id).await;
-    let actor = client_address::actor(app, client, &parts.headers);
+    let actor = request.actor();
     let render = move |app: &App| {
         ActionContext::with_current(&app.node, &caller, |context| -> Result<_, RolloutError> {
             // The rollout may have advanced while the leader was queried.

@@ -18,7 +18,6 @@ use crate::api::http::native::oidc_login::OidcRoute;
 use crate::api::http::native::pipeline::NativeRoute;
 use crate::api::http::native::pipeline::options::RouteAvailability;
 use crate::api::http::native::policy::PolicyRoute;
-use crate::api::http::native::rollouts::RolloutRoute;
 use crate::api::http::native::session::SessionRoute;
 
 /// The handler of a request.
@@ -48,8 +47,6 @@ pub(crate) enum HandlerId {
     AgentEndpoints,
     /// Quorate's routes for MCP servers.
     NativeMcp(NativeMcpRoute),
-    /// Approved, scheduled and staged changes.
-    Rollouts(RolloutRoute),
     /// Namespace policies and freezes.
     Policy(PolicyRoute),
     /// `GET /nacos/prometheus` and its subpaths: lists instances as Prometheus targets.
@@ -126,7 +123,6 @@ impl HandlerId {
             | Self::Mcp(_)
             | Self::Agents(_)
             | Self::AgentEndpoints
-            | Self::Rollouts(_)
             | Self::Policy(_)
             | Self::NativeMcp(_)
             | Self::Watch

@@ -13,8 +13,8 @@ use crate::api::http::native::queries::{
     self, clients, configs, events, gray, gray_changes, history, listeners, masked, me, promotion,
     restore, search, services, status, usage, validate,
 };
-use crate::api::http::native::{changes, locks, openapi};
-use crate::auth::Area;
+use crate::api::http::native::{changes, locks, openapi, rollouts};
+use crate::auth::{Action, Area, RequiredAccess};
 
 pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/changes" Native call(&changes::apply, &CHANGE), WRITE;
@@ -29,6 +29,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/configs/promotion" Native call(&promotion::plan, &QUERY), READ;
     GET Root "/quorate/v1/configs/readers" Native call(&usage::readers_of_one, &QUERY), READ;
     POST Root "/quorate/v1/configs/readers" Native call(&usage::readers_of_many, &SYNCED_COMMAND), READ;
+    GET Root "/quorate/v1/configs/rollouts" Native call(&rollouts::open_changes, &PLAIN_QUERY), MASKED_LIST;
     GET Root "/quorate/v1/configs/view" Native call(&masked::view, &QUERY), MASKED_READ;
     GET Root "/quorate/v1/counts" Native call(&me::counts, &QUERY), MASKED_LIST;
     GET Root "/quorate/v1/events" Native call(&events::poll, &STREAM), MASKED_LIST;
@@ -47,6 +48,16 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/problems" Native call(&status::problems, &DIAGNOSIS), AUTHENTICATED;
     POST Root "/quorate/v1/restore" Native call(&restore::apply, &SYNCED_COMMAND), WRITE;
     POST Root "/quorate/v1/restore/plan" Native call(&restore::plan, &QUERY), LIST;
+    GET Root "/quorate/v1/rollouts" Native call(&rollouts::list, &PLAIN_QUERY), MASKED_LIST;
+    POST Root "/quorate/v1/rollouts" Native call(&rollouts::create, &ROLLOUT_WRITE), WRITE;
+    GET Root "/quorate/v1/rollouts/{id}" Native call(&rollouts::show, &PLAIN_QUERY), MASKED_READ;
+    POST Root "/quorate/v1/rollouts/{id}/abort" Native call(&rollouts::abort, &ROLLOUT_WRITE), WRITE;
+    POST Root "/quorate/v1/rollouts/{id}/approve" Native call(&rollouts::approve, &ROLLOUT_WRITE), REVIEW;
+    POST Root "/quorate/v1/rollouts/{id}/pause" Native call(&rollouts::pause, &ROLLOUT_WRITE), WRITE;
+    POST Root "/quorate/v1/rollouts/{id}/promote" Native call(&rollouts::promote, &ROLLOUT_WRITE), WRITE;
+    POST Root "/quorate/v1/rollouts/{id}/reject" Native call(&rollouts::reject, &ROLLOUT_WRITE), REVIEW;
+    POST Root "/quorate/v1/rollouts/{id}/resume" Native call(&rollouts::resume, &ROLLOUT_WRITE), WRITE;
+    POST Root "/quorate/v1/rollouts/{id}/revert" Native call(&rollouts::revert, &ROLLOUT_WRITE), WRITE;
     GET Root "/quorate/v1/search" Native call(&search::search, &QUERY), MASKED_LIST;
     GET Root "/quorate/v1/series" Native call(&status::series, &QUERY), read(Area::Metrics);
     GET Root "/quorate/v1/services" Native call(&services::list, &QUERY), LIST;
@@ -62,6 +73,8 @@ pub(super) const TABLE: &[RouteSpec] = table! {
 const fn call(handler: &'static dyn NativeHandler, options: &'static RouteOptions) -> HandlerId {
     HandlerId::Native(NativeRoute { handler, options })
 }
+
+const REVIEW: RequiredAccess = RequiredAccess::Keys(Action::Review);
 
 /// A write, or another request with a JSON body.
 const COMMAND: RouteOptions = RouteOptions {
@@ -79,6 +92,9 @@ const COMMAND: RouteOptions = RouteOptions {
 /// A read that honors the `consistency` and `min-revision` parameters.
 const QUERY: RouteOptions =
     RouteOptions { awaits_consistency: true, revision: RevisionHeader::BeforeHandler, ..COMMAND };
+
+/// A read whose handler waits for the cluster itself, if it needs to.
+const PLAIN_QUERY: RouteOptions = RouteOptions { awaits_consistency: false, ..QUERY };
 
 /// A read that explains why a node cannot serve data, and so is available there.
 const DIAGNOSIS: RouteOptions =
@@ -101,3 +117,6 @@ const INSTANCE_UPDATE: RouteOptions =
 /// An atomic change or a rollback.
 const CHANGE: RouteOptions =
     RouteOptions { check_before_body: Some(changes::check_query), ..COMMAND };
+
+/// A write of a rollout. Its handler names the audit subject, because the body can hold content.
+const ROLLOUT_WRITE: RouteOptions = RouteOptions { auditing: Auditing::Always, ..COMMAND };

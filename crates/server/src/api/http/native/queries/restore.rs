@@ -247,7 +247,7 @@ pub(crate) async fn apply(request: NativeRequest) -> NativeResult {
             if let RolloutError::Failed(failure) = &error {
                 return write_error(app, failure, &expected);
             }
-            rollouts::error_response(&error)
+            rollouts::rollout_error(&error)
         })?;
     let revision = app.node.store().revision().0;
     let rollout = (!batch.dry_run).then_some(created.rollout.id);

@@ -13,8 +13,8 @@ use super::nacos::{
 };
 use super::native::pipeline::request::NativeRequest;
 use super::native::{
-    access, agent_endpoints, audit, cluster, integrations, mcp as native_mcp, oidc_login, policy,
-    session, watch,
+    access, agent_endpoints, audit, cluster, integrations, mcp as native_mcp, oidc_login, session,
+    watch,
 };
 use super::request_sender::Client;
 use super::response::{
@@ -74,9 +74,6 @@ where
         }
         HandlerId::NativeMcp(route) => {
             respond_later(app, spec, native_mcp::handle(app.clone(), client, route, parts, body))
-        }
-        HandlerId::Policy(route) => {
-            respond_later(app, spec, policy::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Targets => {
             let future =
@@ -217,7 +214,6 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::Agents(_)
         | HandlerId::AgentEndpoints
         | HandlerId::Mcp(_)
-        | HandlerId::Policy(_)
         | HandlerId::NativeMcp(_)
         | HandlerId::Targets
         | HandlerId::Naming(_)

@@ -3,8 +3,7 @@
 use super::handler_id::HandlerId;
 use super::handler_id::HandlerId::*;
 use super::route::{
-    ADMINISTER, AUTHENTICATED, LIST, MASKED_LIST, OWN_ACCOUNT, PUBLIC, READ, RouteSpec, WRITE,
-    console, read, table, write,
+    LIST, OWN_ACCOUNT, PUBLIC, READ, RouteSpec, WRITE, console, read, table, write,
 };
 use crate::api::http::health::ProbeFormat;
 use crate::api::http::nacos::cluster_nodes::MembersRoute;
@@ -14,7 +13,6 @@ use crate::api::http::native::access::AccessRoute;
 use crate::api::http::native::audit::AuditRoute;
 use crate::api::http::native::cluster::ClusterRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
-use crate::api::http::native::policy::PolicyRoute;
 use crate::api::http::native::session::SessionRoute;
 use crate::auth::Area;
 
@@ -65,15 +63,12 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/cluster/snapshot" Native Cluster(ClusterRoute::Snapshot), write(Area::Operations);
     GET Root "/quorate/v1/encryption" Native Cluster(ClusterRoute::Encryption), read(Area::State);
     POST Root "/quorate/v1/encryption/rotate" Native Cluster(ClusterRoute::RotateKey), write(Area::Access);
-    POST Root "/quorate/v1/freezes" Native Policy(PolicyRoute::Freeze), ADMINISTER;
     GET Root "/quorate/v1/login" Native Oidc(OidcRoute::Issuers), PUBLIC;
     POST Root "/quorate/v1/login/begin" Native Oidc(OidcRoute::Begin), PUBLIC;
     POST Root "/quorate/v1/login/end" Native Oidc(OidcRoute::End), PUBLIC;
     GET Root "/quorate/v1/session" Native Session(SessionRoute::Show), PUBLIC;
     POST Root "/quorate/v1/session" Native Session(SessionRoute::LogIn), PUBLIC;
     DELETE Root "/quorate/v1/session" Native Session(SessionRoute::LogOut), PUBLIC;
-    GET Root "/quorate/v1/policy" Native Policy(PolicyRoute::Show), MASKED_LIST;
-    POST Root "/quorate/v1/policy/check" Native Policy(PolicyRoute::Check), AUTHENTICATED;
     GET Context "/serverlist" Bare Members(MembersRoute::ServerList), PUBLIC;
     POST Both "/v1/auth/login" V1 Login, PUBLIC;
     POST Both "/v1/auth/permissions" V1 v1(UsersOperation::Grant), write(Area::Access), console("");

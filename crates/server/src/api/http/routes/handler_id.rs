@@ -17,7 +17,6 @@ use crate::api::http::native::mcp::NativeMcpRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
 use crate::api::http::native::pipeline::NativeRoute;
 use crate::api::http::native::pipeline::options::RouteAvailability;
-use crate::api::http::native::policy::PolicyRoute;
 use crate::api::http::native::session::SessionRoute;
 
 /// The handler of a request.
@@ -47,8 +46,6 @@ pub(crate) enum HandlerId {
     AgentEndpoints,
     /// Quorate's routes for MCP servers.
     NativeMcp(NativeMcpRoute),
-    /// Namespace policies and freezes.
-    Policy(PolicyRoute),
     /// `GET /nacos/prometheus` and its subpaths: lists instances as Prometheus targets.
     Targets,
     /// `GET /nacos/v1/console/health/readiness` and its aliases
@@ -123,7 +120,6 @@ impl HandlerId {
             | Self::Mcp(_)
             | Self::Agents(_)
             | Self::AgentEndpoints
-            | Self::Policy(_)
             | Self::NativeMcp(_)
             | Self::Watch
             | Self::Integrations(_)

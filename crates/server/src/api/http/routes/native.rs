@@ -3,7 +3,8 @@
 
 use super::handler_id::HandlerId;
 use super::route::{
-    AUTHENTICATED, LIST, MASKED_LIST, MASKED_READ, PUBLIC, READ, RouteSpec, WRITE, read, table,
+    ADMINISTER, AUTHENTICATED, LIST, MASKED_LIST, MASKED_READ, PUBLIC, READ, RouteSpec, WRITE,
+    read, table,
 };
 use crate::api::http::native::pipeline::options::{
     Auditing, BodyMode, RevisionHeader, RouteAvailability, RouteOptions,
@@ -13,7 +14,7 @@ use crate::api::http::native::queries::{
     self, clients, configs, events, gray, gray_changes, history, listeners, masked, me, promotion,
     restore, search, services, status, usage, validate,
 };
-use crate::api::http::native::{changes, locks, openapi, rollouts};
+use crate::api::http::native::{changes, locks, openapi, policy, rollouts};
 use crate::auth::{Action, Area, RequiredAccess};
 
 pub(super) const TABLE: &[RouteSpec] = table! {
@@ -33,6 +34,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/configs/view" Native call(&masked::view, &QUERY), MASKED_READ;
     GET Root "/quorate/v1/counts" Native call(&me::counts, &QUERY), MASKED_LIST;
     GET Root "/quorate/v1/events" Native call(&events::poll, &STREAM), MASKED_LIST;
+    POST Root "/quorate/v1/freezes" Native call(&policy::freeze, &FREEZE), ADMINISTER;
     GET Root "/quorate/v1/gray" Native call(&gray::list, &QUERY), MASKED_LIST;
     GET Root "/quorate/v1/gray/release" Native call(&gray::get, &QUERY), READ;
     PUT Root "/quorate/v1/gray/release" Native call(&gray_changes::start, &SYNCED_COMMAND), WRITE;
@@ -45,6 +47,8 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/locks/renew" Native call(&locks::renew, &COMMAND), WRITE;
     GET Root "/quorate/v1/me" Native call(&me::show, &QUERY), AUTHENTICATED;
     GET Root "/quorate/v1/openapi.json" Native call(&openapi::document, &BARE_READ), PUBLIC;
+    GET Root "/quorate/v1/policy" Native call(&policy::show, &PLAIN_QUERY), MASKED_LIST;
+    POST Root "/quorate/v1/policy/check" Native call(&policy::check, &COMMAND), AUTHENTICATED;
     GET Root "/quorate/v1/problems" Native call(&status::problems, &DIAGNOSIS), AUTHENTICATED;
     POST Root "/quorate/v1/restore" Native call(&restore::apply, &SYNCED_COMMAND), WRITE;
     POST Root "/quorate/v1/restore/plan" Native call(&restore::plan, &QUERY), LIST;
@@ -120,3 +124,5 @@ const CHANGE: RouteOptions =
 
 /// A write of a rollout. Its handler names the audit subject, because the body can hold content.
 const ROLLOUT_WRITE: RouteOptions = RouteOptions { auditing: Auditing::Always, ..COMMAND };
+
+const FREEZE: RouteOptions = RouteOptions { audits_body: true, ..COMMAND };

@@ -12,10 +12,7 @@ use super::nacos::{
     admin, agent, cluster_nodes, legacy_raft, login, mcp, naming, prometheus_sd, users,
 };
 use super::native::pipeline::request::NativeRequest;
-use super::native::{
-    access, agent_endpoints, audit, cluster, integrations, mcp as native_mcp, oidc_login, session,
-    watch,
-};
+use super::native::{access, audit, cluster, integrations, oidc_login, session, watch};
 use super::request_sender::Client;
 use super::response::{
     Response, TEXT, default_to_no_store, error_page, respond, set_retry_after, value,
@@ -66,14 +63,8 @@ where
         HandlerId::Agents(route) => {
             respond_later(app, spec, agent::handle(app.clone(), client, route, parts, body))
         }
-        HandlerId::AgentEndpoints => {
-            respond_later(app, spec, agent_endpoints::handle(app.clone(), client.caller, parts))
-        }
         HandlerId::Mcp(route) => {
             respond_later(app, spec, mcp::handle(app.clone(), client, route, parts, body))
-        }
-        HandlerId::NativeMcp(route) => {
-            respond_later(app, spec, native_mcp::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Targets => {
             let future =
@@ -212,9 +203,7 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::GetV3
         | HandlerId::Native(_)
         | HandlerId::Agents(_)
-        | HandlerId::AgentEndpoints
         | HandlerId::Mcp(_)
-        | HandlerId::NativeMcp(_)
         | HandlerId::Targets
         | HandlerId::Naming(_)
         | HandlerId::Login

@@ -1,6 +1,6 @@
 //! The routes for A2A agents.
 
-use super::handler_id::HandlerId::{AgentEndpoints, Agents};
+use super::handler_id::HandlerId::Agents;
 use super::route::{AI_LIST, AI_READ, AI_WRITE, RouteSpec, table};
 use crate::api::http::nacos::agent::AgentRoute;
 
@@ -17,5 +17,4 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     DELETE Both "/v3/console/ai/a2a" V3Console Agents(AgentRoute::Delete), AI_WRITE;
     GET Both "/v3/console/ai/a2a/list" V3Console Agents(AgentRoute::List), AI_LIST;
     GET Both "/v3/console/ai/a2a/version/list" V3Console Agents(AgentRoute::Versions), AI_READ;
-    GET Root "/quorate/v1/agent-cards/endpoints" Native AgentEndpoints, AI_READ;
 };

@@ -13,7 +13,6 @@ use crate::api::http::native::access::AccessRoute;
 use crate::api::http::native::audit::AuditRoute;
 use crate::api::http::native::cluster::ClusterRoute;
 use crate::api::http::native::integrations::IntegrationRoute;
-use crate::api::http::native::mcp::NativeMcpRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
 use crate::api::http::native::pipeline::NativeRoute;
 use crate::api::http::native::pipeline::options::RouteAvailability;
@@ -42,10 +41,6 @@ pub(crate) enum HandlerId {
     Mcp(McpRoute),
     /// Nacos's routes for A2A agents.
     Agents(AgentRoute),
-    /// `GET /quorate/v1/agent-cards/endpoints`: lists an agent's live endpoints.
-    AgentEndpoints,
-    /// Quorate's routes for MCP servers.
-    NativeMcp(NativeMcpRoute),
     /// `GET /nacos/prometheus` and its subpaths: lists instances as Prometheus targets.
     Targets,
     /// `GET /nacos/v1/console/health/readiness` and its aliases
@@ -119,8 +114,6 @@ impl HandlerId {
             | Self::ConfigAdmin(_)
             | Self::Mcp(_)
             | Self::Agents(_)
-            | Self::AgentEndpoints
-            | Self::NativeMcp(_)
             | Self::Watch
             | Self::Integrations(_)
             | Self::Targets

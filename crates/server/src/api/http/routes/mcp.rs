@@ -1,9 +1,8 @@
 //! The routes for MCP servers.
 
-use super::handler_id::HandlerId::{Mcp, NativeMcp};
+use super::handler_id::HandlerId::Mcp;
 use super::route::{AI_LIST, AI_READ, AI_WRITE, RouteSpec, table};
 use crate::api::http::nacos::mcp::McpRoute::{Create, Delete, Get, List, Update};
-use crate::api::http::native::mcp::NativeMcpRoute;
 
 pub(super) const TABLE: &[RouteSpec] = table! {
     GET Context "/v3/admin/ai/mcp" V3Admin Mcp(Get), AI_READ;
@@ -16,6 +15,4 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     PUT Both "/v3/console/ai/mcp" V3Console Mcp(Update), AI_WRITE;
     DELETE Both "/v3/console/ai/mcp" V3Console Mcp(Delete), AI_WRITE;
     GET Both "/v3/console/ai/mcp/list" V3Console Mcp(List), AI_LIST;
-    GET Root "/quorate/v1/mcp/diff" Native NativeMcp(NativeMcpRoute::Diff), AI_READ;
-    POST Root "/quorate/v1/mcp/update" Native NativeMcp(NativeMcpRoute::Update), AI_WRITE;
 };

@@ -3,8 +3,8 @@
 
 use super::handler_id::HandlerId;
 use super::route::{
-    ADMINISTER, AUTHENTICATED, LIST, MASKED_LIST, MASKED_READ, PUBLIC, READ, RouteSpec, WRITE,
-    read, table,
+    ADMINISTER, AI_READ, AI_WRITE, AUTHENTICATED, LIST, MASKED_LIST, MASKED_READ, PUBLIC, READ,
+    RouteSpec, WRITE, read, table,
 };
 use crate::api::http::native::pipeline::options::{
     Auditing, BodyMode, RevisionHeader, RouteAvailability, RouteOptions,
@@ -14,10 +14,11 @@ use crate::api::http::native::queries::{
     self, clients, configs, events, gray, gray_changes, history, listeners, masked, me, promotion,
     restore, search, services, status, usage, validate,
 };
-use crate::api::http::native::{changes, locks, openapi, policy, rollouts};
+use crate::api::http::native::{agent_endpoints, changes, locks, mcp, openapi, policy, rollouts};
 use crate::auth::{Action, Area, RequiredAccess};
 
 pub(super) const TABLE: &[RouteSpec] = table! {
+    GET Root "/quorate/v1/agent-cards/endpoints" Native call(&agent_endpoints::list, &BARE_READ), AI_READ;
     POST Root "/quorate/v1/changes" Native call(&changes::apply, &CHANGE), WRITE;
     POST Root "/quorate/v1/changes/rollback" Native call(&changes::rollback, &CHANGE), WRITE;
     GET Root "/quorate/v1/clients" Native call(&clients::list, &QUERY), LIST;
@@ -45,6 +46,8 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/locks/acquire" Native call(&locks::acquire, &COMMAND), WRITE;
     POST Root "/quorate/v1/locks/release" Native call(&locks::release, &COMMAND), WRITE;
     POST Root "/quorate/v1/locks/renew" Native call(&locks::renew, &COMMAND), WRITE;
+    GET Root "/quorate/v1/mcp/diff" Native call(&mcp::diff, &MCP_QUERY), AI_READ;
+    POST Root "/quorate/v1/mcp/update" Native call(&mcp::update, &MCP_UPDATE), AI_WRITE;
     GET Root "/quorate/v1/me" Native call(&me::show, &QUERY), AUTHENTICATED;
     GET Root "/quorate/v1/openapi.json" Native call(&openapi::document, &BARE_READ), PUBLIC;
     GET Root "/quorate/v1/policy" Native call(&policy::show, &PLAIN_QUERY), MASKED_LIST;
@@ -126,3 +129,10 @@ const CHANGE: RouteOptions =
 const ROLLOUT_WRITE: RouteOptions = RouteOptions { auditing: Auditing::Always, ..COMMAND };
 
 const FREEZE: RouteOptions = RouteOptions { audits_body: true, ..COMMAND };
+
+/// The MCP routes have their own, small limit on the body.
+const MCP_QUERY: RouteOptions =
+    RouteOptions { body: BodyMode::Bytes, check_after_body: Some(mcp::check_size), ..PLAIN_QUERY };
+
+const MCP_UPDATE: RouteOptions =
+    RouteOptions { audits_body: true, revision: RevisionHeader::AfterHandler, ..MCP_QUERY };

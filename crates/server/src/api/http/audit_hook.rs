@@ -10,7 +10,6 @@ use super::client_address;
 use super::nacos::admin::{ConfigOperation, ConfigRoute};
 use super::nacos::naming::{NamingOperation, NamingRoute};
 use super::native::cluster::ClusterRoute;
-use super::native::integrations::IntegrationRoute;
 use super::native::pipeline::options::Auditing;
 use super::request_sender::Client;
 use super::response::Response;
@@ -67,15 +66,7 @@ pub(super) const fn is_replicated(route: HandlerId) -> bool {
                 | ConfigOperation::NamespaceRemove
                 | ConfigOperation::SetCapacity,
             ..
-        }) | HandlerId::Integrations(
-            IntegrationRoute::SetEndpoint
-                | IntegrationRoute::DeleteEndpoint
-                | IntegrationRoute::SetWebhook
-                | IntegrationRoute::DeleteWebhook
-                | IntegrationRoute::Resume
-                | IntegrationRoute::Rotate
-                | IntegrationRoute::Skip
-        ) | HandlerId::Naming(NamingRoute { operation: NamingOperation::SetSwitch, .. })
+        }) | HandlerId::Naming(NamingRoute { operation: NamingOperation::SetSwitch, .. })
     )
 }
 

@@ -12,7 +12,7 @@ use super::nacos::{
     admin, agent, cluster_nodes, legacy_raft, login, mcp, naming, prometheus_sd, users,
 };
 use super::native::pipeline::request::NativeRequest;
-use super::native::{access, audit, cluster, integrations, oidc_login, session, watch};
+use super::native::{access, audit, cluster, oidc_login, session};
 use super::request_sender::Client;
 use super::response::{
     Response, TEXT, default_to_no_store, error_page, respond, set_retry_after, value,
@@ -87,12 +87,6 @@ where
         }
         HandlerId::Audit(route) => {
             respond_later(app, spec, audit::handle(app.clone(), client, route, parts))
-        }
-        HandlerId::Watch => {
-            respond_later(app, spec, watch::handle(app.clone(), client.caller, parts))
-        }
-        HandlerId::Integrations(route) => {
-            respond_later(app, spec, integrations::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Login => {
             respond_later(app, spec, login::handle(app.clone(), client.peer, parts, body))
@@ -212,8 +206,6 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::Users(_)
         | HandlerId::Access(_)
         | HandlerId::Audit(_)
-        | HandlerId::Watch
-        | HandlerId::Integrations(_)
         | HandlerId::RaftDatum
         | HandlerId::Cluster(_) => {
             let hint = context_path::hint(&app.http.context_path, &parts.method, path);

@@ -17,6 +17,7 @@ pub(super) mod changes;
 pub(crate) mod cluster;
 mod emergency;
 pub(super) mod integrations;
+pub(super) mod local_only;
 pub(super) mod locks;
 pub(super) mod mcp;
 pub(crate) mod oidc_login;

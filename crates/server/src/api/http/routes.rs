@@ -7,7 +7,6 @@ mod client_and_cluster;
 mod configs;
 pub(super) mod deprecated;
 pub(super) mod handler_id;
-mod integrations;
 mod mcp;
 mod naming;
 mod native;
@@ -32,7 +31,6 @@ fn routes() -> impl Iterator<Item = &'static RouteSpec> {
     [
         client_and_cluster::TABLE,
         configs::TABLE,
-        integrations::TABLE,
         mcp::TABLE,
         agents::TABLE,
         naming::TABLE,

@@ -11,16 +11,14 @@ use hyper::http::request::Parts;
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
-use crate::api::http::response::{
-    EarlyResponse, PLAIN_JSON, Response, json as json_response, respond, set_revision,
-};
+use crate::api::http::error_code::ApiErrorCode;
+use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, coded_error, failed};
+use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::response::{EarlyResponse, respond};
 use crate::api::http::response_body::attach_stream;
 use crate::api::state::App;
-use crate::auth::Caller;
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::long_poll;
-use crate::domain::operation::error::OperationError;
 use crate::domain::safe_changes::events::cursor::EventId;
 use crate::domain::safe_changes::events::filter::FeedFilter;
 use crate::domain::safe_changes::events::watch::{FeedWatch, WatchEnd, WatchItem, WatchStartError};
@@ -32,27 +30,6 @@ static PROXY_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering"
 /// Maximum lifetime of a stream. A held poll needs a deadline, and the client resumes anyway.
 const MAX_STREAM_TIME: Duration = Duration::from_hours(24);
 
-/// Handles a watch request.
-pub(crate) async fn handle(app: App, caller: Caller, parts: Parts) -> Response {
-    let mut response = open(&app, caller, &parts).await.unwrap_or_else(|rejection| *rejection);
-    set_revision(response.headers_mut(), app.node.store().revision());
-    response
-}
-
-fn rejection(status: StatusCode, code: ApiErrorCode, text: &str) -> EarlyResponse {
-    Box::new(json_response(status, &PLAIN_JSON, &json!({"error": text})).with_code(code))
-}
-
-fn bad_request(text: &str) -> EarlyResponse {
-    rejection(StatusCode::BAD_REQUEST, ApiErrorCode::InvalidRequest, text)
-}
-
-fn failed(failure: &OperationError) -> EarlyResponse {
-    let text = failure.client_message().unwrap_or_else(|| failure.to_string());
-    let response = json_response(failure.status(), &PLAIN_JSON, &json!({"error": text}));
-    Box::new(response.with_code_of(failure))
-}
-
 fn start_failed(error: &WatchStartError) -> EarlyResponse {
     let (status, code) = match error {
         WatchStartError::OtherCluster(_) | WatchStartError::Expired { .. } => {
@@ -61,7 +38,7 @@ fn start_failed(error: &WatchStartError) -> EarlyResponse {
         WatchStartError::NoLeader => (StatusCode::SERVICE_UNAVAILABLE, ApiErrorCode::NoLeader),
         WatchStartError::Behind(failure) => return failed(failure),
     };
-    rejection(status, code, &error.to_string())
+    coded_error(status, code, &error.to_string())
 }
 
 /// The parameters of a watch.
@@ -71,12 +48,12 @@ struct WatchRequest {
 }
 
 impl WatchRequest {
-    fn parse(parts: &Parts) -> Result<Self, EarlyResponse> {
+    fn parse(parts: &Parts) -> NativeResult<Self> {
         let malformed =
             |_| bad_request("the query is not valid percent-encoded UTF-8, or too long");
         let query = parts.uri.query().unwrap_or_default();
         let params = FormParams::parse(query, Form::None).map_err(malformed)?;
-        let text = |name: &str| -> Result<Option<String>, EarlyResponse> {
+        let text = |name: &str| -> NativeResult<Option<String>> {
             let value = params.first(name).map_err(malformed)?;
             Ok(value.filter(|it| !it.is_empty()).map(std::borrow::Cow::into_owned))
         };
@@ -99,13 +76,15 @@ impl WatchRequest {
     }
 }
 
-async fn open(app: &App, caller: Caller, parts: &Parts) -> Result<Response, EarlyResponse> {
-    let WatchRequest { filter, after } = WatchRequest::parse(parts)?;
+/// Starts the stream.
+pub(crate) async fn open(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let WatchRequest { filter, after } = WatchRequest::parse(&request.parts)?;
     app.integrations.require_level(app.deadline()).await.map_err(|failure| failed(&failure))?;
     let poll = long_poll::hold(&app.node, &app.limits.listeners).map_err(|reason| {
-        rejection(StatusCode::SERVICE_UNAVAILABLE, ApiErrorCode::Unavailable, &reason.to_string())
+        coded_error(StatusCode::SERVICE_UNAVAILABLE, ApiErrorCode::Unavailable, &reason.to_string())
     })?;
-    let watch = FeedWatch::start(&app.node, caller, filter, after).await;
+    let watch = FeedWatch::start(&app.node, request.caller().clone(), filter, after).await;
     let watch = OpenStream::new(app, watch.map_err(|error| start_failed(&error))?);
     let chunks = stream::unfold(Some(watch), |watch| async move {
         let mut watch = watch?;

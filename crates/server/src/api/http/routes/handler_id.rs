@@ -12,7 +12,6 @@ use crate::api::http::nacos::users::UsersRoute;
 use crate::api::http::native::access::AccessRoute;
 use crate::api::http::native::audit::AuditRoute;
 use crate::api::http::native::cluster::ClusterRoute;
-use crate::api::http::native::integrations::IntegrationRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
 use crate::api::http::native::pipeline::NativeRoute;
 use crate::api::http::native::pipeline::options::RouteAvailability;
@@ -68,10 +67,6 @@ pub(crate) enum HandlerId {
     Access(AccessRoute),
     /// The audit log.
     Audit(AuditRoute),
-    /// `GET /quorate/v1/watch`: a stream of config and rollout events.
-    Watch,
-    /// Endpoints and webhooks.
-    Integrations(IntegrationRoute),
     /// Nacos's cluster member routes.
     Members(MembersRoute),
     /// `GET …/v1/ns/raft/state`: this node's Raft state, in the format of Nacos 1.x.
@@ -114,8 +109,6 @@ impl HandlerId {
             | Self::ConfigAdmin(_)
             | Self::Mcp(_)
             | Self::Agents(_)
-            | Self::Watch
-            | Self::Integrations(_)
             | Self::Targets
             | Self::RaftDatum => true,
             Self::Native(route) => {

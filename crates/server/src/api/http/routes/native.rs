@@ -4,8 +4,9 @@
 use super::handler_id::HandlerId;
 use super::route::{
     ADMINISTER, AI_READ, AI_WRITE, AUTHENTICATED, LIST, MASKED_LIST, MASKED_READ, PUBLIC, READ,
-    RouteSpec, WRITE, read, table,
+    RouteSpec, WRITE, read, table, write,
 };
+use crate::api::http::native::local_only::require_permitted_or_local;
 use crate::api::http::native::pipeline::options::{
     Auditing, BodyMode, RevisionHeader, RouteAvailability, RouteOptions,
 };
@@ -14,7 +15,9 @@ use crate::api::http::native::queries::{
     self, clients, configs, events, gray, gray_changes, history, listeners, masked, me, promotion,
     restore, search, services, status, usage, validate,
 };
-use crate::api::http::native::{agent_endpoints, changes, locks, mcp, openapi, policy, rollouts};
+use crate::api::http::native::{
+    agent_endpoints, changes, integrations, locks, mcp, openapi, policy, rollouts, watch,
+};
 use crate::auth::{Action, Area, RequiredAccess};
 
 pub(super) const TABLE: &[RouteSpec] = table! {
@@ -34,6 +37,10 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/configs/rollouts" Native call(&rollouts::open_changes, &PLAIN_QUERY), MASKED_LIST;
     GET Root "/quorate/v1/configs/view" Native call(&masked::view, &QUERY), MASKED_READ;
     GET Root "/quorate/v1/counts" Native call(&me::counts, &QUERY), MASKED_LIST;
+    GET Root "/quorate/v1/endpoints" Native call(&integrations::list_endpoints, &INTEGRATION_QUERY), read(Area::Integrations);
+    GET Root "/quorate/v1/endpoints/{name}" Native call(&integrations::get_endpoint, &INTEGRATION_QUERY), read(Area::Integrations);
+    PUT Root "/quorate/v1/endpoints/{name}" Native call(&integrations::set_endpoint, &INTEGRATION_WRITE), write(Area::Integrations);
+    DELETE Root "/quorate/v1/endpoints/{name}" Native call(&integrations::delete_endpoint, &INTEGRATION_WRITE), write(Area::Integrations);
     GET Root "/quorate/v1/events" Native call(&events::poll, &STREAM), MASKED_LIST;
     POST Root "/quorate/v1/freezes" Native call(&policy::freeze, &FREEZE), ADMINISTER;
     GET Root "/quorate/v1/gray" Native call(&gray::list, &QUERY), MASKED_LIST;
@@ -75,6 +82,15 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/services/subscribers" Native call(&services::subscribers, &QUERY), READ;
     GET Root "/quorate/v1/status" Native call(&status::show, &DIAGNOSIS), AUTHENTICATED;
     GET Root "/quorate/v1/suggestion" Native call(&clients::suggestion, &QUERY), READ;
+    GET Root "/quorate/v1/watch" Native call(&watch::open, &STREAM), LIST;
+    GET Root "/quorate/v1/webhooks" Native call(&integrations::list_webhooks, &INTEGRATION_QUERY), read(Area::Integrations);
+    GET Root "/quorate/v1/webhooks/{name}" Native call(&integrations::get_webhook, &INTEGRATION_QUERY), read(Area::Integrations);
+    PUT Root "/quorate/v1/webhooks/{name}" Native call(&integrations::set_webhook, &INTEGRATION_WRITE), write(Area::Integrations);
+    DELETE Root "/quorate/v1/webhooks/{name}" Native call(&integrations::delete_webhook, &INTEGRATION_WRITE), write(Area::Integrations);
+    POST Root "/quorate/v1/webhooks/{name}/resume" Native call(&integrations::resume_webhook, &INTEGRATION_WRITE), write(Area::Integrations);
+    POST Root "/quorate/v1/webhooks/{name}/rotate" Native call(&integrations::rotate_secret, &INTEGRATION_WRITE), write(Area::Integrations);
+    POST Root "/quorate/v1/webhooks/{name}/skip" Native call(&integrations::skip_events, &INTEGRATION_WRITE), write(Area::Integrations);
+    POST Root "/quorate/v1/webhooks/{name}/test" Native call(&integrations::test_webhook, &WEBHOOK_TEST), write(Area::Integrations);
 };
 
 const fn call(handler: &'static dyn NativeHandler, options: &'static RouteOptions) -> HandlerId {
@@ -136,3 +152,16 @@ const MCP_QUERY: RouteOptions =
 
 const MCP_UPDATE: RouteOptions =
     RouteOptions { audits_body: true, revision: RevisionHeader::AfterHandler, ..MCP_QUERY };
+
+/// An endpoint makes the cluster send requests, so it is restricted even without access control.
+const INTEGRATION_QUERY: RouteOptions =
+    RouteOptions { check_before_body: Some(require_permitted_or_local), ..PLAIN_QUERY };
+
+const WEBHOOK_TEST: RouteOptions =
+    RouteOptions { revision: RevisionHeader::AfterHandler, ..INTEGRATION_QUERY };
+
+const INTEGRATION_WRITE: RouteOptions = RouteOptions {
+    revision: RevisionHeader::AfterHandler,
+    auditing: Auditing::Replicated,
+    ..INTEGRATION_QUERY
+};

@@ -12,7 +12,7 @@ use super::nacos::{
     admin, agent, cluster_nodes, legacy_raft, login, mcp, naming, prometheus_sd, users,
 };
 use super::native::pipeline::request::NativeRequest;
-use super::native::{access, audit, cluster, oidc_login, session};
+use super::native::{cluster, oidc_login, session};
 use super::request_sender::Client;
 use super::response::{
     Response, TEXT, default_to_no_store, error_page, respond, set_retry_after, value,
@@ -81,12 +81,6 @@ where
         HandlerId::GetV3 => respond_later(app, spec, v3::get(app.clone(), client, parts)),
         HandlerId::Users(route) => {
             respond_later(app, spec, users::handle(app.clone(), client, route, parts, body))
-        }
-        HandlerId::Access(route) => {
-            respond_later(app, spec, access::handle(app.clone(), client, route, parts, body))
-        }
-        HandlerId::Audit(route) => {
-            respond_later(app, spec, audit::handle(app.clone(), client, route, parts))
         }
         HandlerId::Login => {
             respond_later(app, spec, login::handle(app.clone(), client.peer, parts, body))
@@ -204,8 +198,6 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::Oidc(_)
         | HandlerId::Session(_)
         | HandlerId::Users(_)
-        | HandlerId::Access(_)
-        | HandlerId::Audit(_)
         | HandlerId::RaftDatum
         | HandlerId::Cluster(_) => {
             let hint = context_path::hint(&app.http.context_path, &parts.method, path);

@@ -3,21 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::Bytes;
 use hyper::StatusCode;
-use hyper::body::Body;
 use hyper::http::request::Parts;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::api::http::denial::forbidden;
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
-use crate::api::http::nacos::users::is_permitted_or_local;
-use crate::api::http::request_sender::{Client, LOCAL_ONLY};
-use crate::api::http::response::{
-    EarlyResponse, PLAIN_JSON, Response, error_page, json as answer_json, malformed, missing,
-};
-use crate::api::http::{body, client_address};
+use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::response::{EarlyResponse, malformed, missing};
 use crate::api::native_types::access::{
     AccessChange, AccessChangeResult, AccessList, DenialList, IssuerSummary, PermissionSummary,
     RoleSummary, TokenSummary, UserSummary,
@@ -30,27 +24,14 @@ use crate::auth::{AuthState, AuthUnavailable, DenialSummary, RECENT_MS};
 use crate::codec::bounded_json;
 use crate::codec::date::iso8601;
 use crate::codec::form::{Form, FormParams};
-use crate::domain::access::affected_clients::AffectedClients;
+use crate::domain::access::affected_clients::{self, AffectedClients};
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
-use crate::domain::access::{affected_clients, import, issuers, mode, roles, typo_warnings, users};
+use crate::domain::access::{import, issuers, mode, roles, typo_warnings, users};
 use crate::domain::operation::peer_query::{PeerQuery, query_all, query_all_counting_failures};
 use crate::platform::clock;
 
 /// Maximum memory for parsing a change. An import of a Nacos database has all of its users.
 const IMPORT_MEMORY: usize = 64 << 20;
-
-/// The access control routes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AccessRoute {
-    /// `GET /quorate/v1/access`: lists the users, roles, tokens and OIDC providers.
-    List,
-    /// `GET /quorate/v1/access/refusals`: lists the requests that were denied or would be.
-    Denials,
-    /// `GET /quorate/v1/access/clients`: counts the connected clients of a user.
-    Clients,
-    /// `POST /quorate/v1/access`: applies one access control change.
-    Change,
-}
 
 /// Timeout for other nodes to report their denials and credential usage.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -61,62 +42,50 @@ const WITH_USES: &str = "uses=true";
 const NO_SECRET: &str = "cannot enforce access control without a cluster secret, because nodes would reject each \
      other's tokens; set cluster_secret_file on every node first";
 
-/// Handles an access control request.
-pub(crate) async fn handle<B>(
-    app: App,
-    client: Client,
-    route: AccessRoute,
-    parts: Parts,
-    body: B,
-) -> Response
-where
-    B: Body<Data = Bytes> + Unpin,
-{
-    let path = parts.uri.path();
-    if !client.caller.is_enforced() && !is_permitted_or_local(&client, &parts) {
-        return forbidden(LOCAL_ONLY, path);
+/// Lists the users, roles, tokens and OIDC providers.
+pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+    let with_uses = request.query() == WITH_USES;
+    Ok(ok(&json!(summarize(&request.app, with_uses).await)))
+}
+
+/// Lists the requests that were denied or would be.
+pub(crate) async fn list_denials(request: NativeRequest) -> NativeResult {
+    let (denials, unreachable) = denials(&request.app).await;
+    Ok(ok(&json!(DenialList { refusals: denials, silent_nodes: unreachable })))
+}
+
+/// Counts the connected clients of a user.
+pub(crate) async fn count_clients(request: NativeRequest) -> NativeResult {
+    let user = user_parameter(&request.parts)?;
+    if request.app.auth.auth_state() != AuthState::Enforcing {
+        return Ok(ok(&json!(AffectedClients::default())));
     }
-    let buffered = match body::read(&app, body, path).await {
-        Ok(buffered) => buffered,
-        Err(rejection) => return *rejection,
+    Ok(ok(&json!(affected_clients::count(&request.app.node, user).await)))
+}
+
+/// Applies one access control change.
+pub(crate) async fn change(request: NativeRequest) -> NativeResult {
+    let result = match bounded_json::parse(request.body(), IMPORT_MEMORY) {
+        Ok(change) => apply(&request.app, &request.actor(), change).await,
+        Err(error) => Err(AccessChangeError::Invalid(error.to_string())),
     };
-    let result = match route {
-        AccessRoute::List => Ok(json!(list(&app, parts.uri.query() == Some(WITH_USES)).await)),
-        AccessRoute::Denials => {
-            let (denials, unreachable) = denials(&app).await;
-            Ok(json!(DenialList { refusals: denials, silent_nodes: unreachable }))
+    result.map(|body| ok(&body)).map_err(|error| change_error(&request, error))
+}
+
+fn change_error(request: &NativeRequest, error: AccessChangeError) -> EarlyResponse {
+    match error {
+        AccessChangeError::Invalid(text) => {
+            request.coded_page(StatusCode::CONFLICT, ApiErrorCode::InvalidRequest, &text)
         }
-        AccessRoute::Clients => match user_parameter(&parts) {
-            Ok(_) if app.auth.auth_state() != AuthState::Enforcing => {
-                Ok(json!(AffectedClients::default()))
-            }
-            Ok(user) => Ok(json!(affected_clients::count(&app.node, user).await)),
-            Err(rejection) => return *rejection,
-        },
-        AccessRoute::Change => match bounded_json::parse(&buffered.bytes, IMPORT_MEMORY) {
-            Ok(request) => {
-                change(&app, &client_address::actor(&app, &client, &parts.headers), request).await
-            }
-            Err(error) => Err(AccessChangeError::Invalid(error.to_string())),
-        },
-    };
-    match result {
-        Ok(body) => answer_json(StatusCode::OK, &PLAIN_JSON, &body),
-        Err(AccessChangeError::Invalid(text)) => {
-            error_page(StatusCode::CONFLICT, &text, path).with_code(ApiErrorCode::InvalidRequest)
+        AccessChangeError::Record(record) => {
+            Box::new(request.error_page(StatusCode::CONFLICT, &record.message).with_record(&record))
         }
-        Err(AccessChangeError::Record(record)) => {
-            error_page(StatusCode::CONFLICT, &record.message, path).with_record(&record)
-        }
-        Err(AccessChangeError::Busy) => *EarlyResponse::from(AuthUnavailable),
-        Err(AccessChangeError::Failed(failure)) => {
-            let text = failure.client_message().unwrap_or_else(|| failure.to_string());
-            error_page(failure.status(), &text, path).with_code_of(&failure)
-        }
+        AccessChangeError::Busy => AuthUnavailable.into(),
+        AccessChangeError::Failed(failure) => request.failure_page(&failure),
     }
 }
 
-fn user_parameter(parts: &Parts) -> Result<String, EarlyResponse> {
+fn user_parameter(parts: &Parts) -> NativeResult<String> {
     let query = parts.uri.query().unwrap_or_default();
     let params = FormParams::parse(query, Form::None).map_err(malformed)?;
     let user = params.first("user").map_err(malformed)?.filter(|user| !user.is_empty());
@@ -135,7 +104,7 @@ async fn last_used(app: &App) -> BTreeMap<String, u64> {
     latest
 }
 
-async fn list(app: &App, with_uses: bool) -> AccessList {
+async fn summarize(app: &App, with_uses: bool) -> AccessList {
     let last_used = if with_uses { last_used(app).await } else { BTreeMap::new() };
     let users::AccessRecords { mode, users, roles, tokens } = users::list(&app.node);
     let passwords = tokens.iter().filter(|(_, token)| token.is_password);
@@ -207,7 +176,7 @@ async fn denials(app: &App) -> (Vec<DenialSummary>, usize) {
     (all, unreachable)
 }
 
-async fn change(
+async fn apply(
     app: &App,
     actor: &Actor,
     request: AccessChange,

@@ -3,15 +3,10 @@
 use std::time::Duration;
 
 use hyper::StatusCode;
-use hyper::http::request::Parts;
 
-use crate::api::http::denial::forbidden;
-use crate::api::http::nacos::users::is_permitted_or_local;
-use crate::api::http::request_sender::{Client, LOCAL_ONLY};
-use crate::api::http::response::{
-    EarlyResponse, PLAIN_JSON, Response, error_page, json, malformed,
-};
-use crate::api::state::App;
+use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::response::{EarlyResponse, error_page, malformed};
 use crate::audit::AuditFilter;
 use crate::audit::paging::{AuditCursor, AuditPaging};
 use crate::codec::form::{Form, FormParams};
@@ -19,33 +14,17 @@ use crate::domain::access::audit;
 use crate::platform::clock;
 use crate::settings::duration;
 
-/// The audit log routes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AuditRoute {
-    /// `GET /quorate/v1/audit`: lists the records that match filters such as `since=24h` and
-    /// `user`.
-    List,
-    /// `GET /quorate/v1/audit/check`: verifies the audit log's hash chain.
-    Check,
-}
-
 const DAY: Duration = Duration::from_hours(24);
 
-/// Handles an audit log request.
-pub(crate) async fn handle(app: App, client: Client, route: AuditRoute, parts: Parts) -> Response {
-    let path = parts.uri.path();
-    if !client.caller.is_enforced() && !is_permitted_or_local(&client, &parts) {
-        return forbidden(LOCAL_ONLY, path);
-    }
-    match route {
-        AuditRoute::Check => json(StatusCode::OK, &PLAIN_JSON, &audit::check(&app.node).await),
-        AuditRoute::List => match parse_query(parts.uri.query().unwrap_or_default(), path) {
-            Ok(AuditQuery { filter, paging }) => {
-                json(StatusCode::OK, &PLAIN_JSON, &audit::list(&app.node, filter, paging).await)
-            }
-            Err(rejection) => *rejection,
-        },
-    }
+/// Lists the records that match filters such as `since=24h` and `user`.
+pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+    let AuditQuery { filter, paging } = parse_query(request.query(), request.path())?;
+    Ok(ok(&audit::list(&request.app.node, filter, paging).await))
+}
+
+/// Verifies the audit log's hash chain.
+pub(crate) async fn check(request: NativeRequest) -> NativeResult {
+    Ok(ok(&audit::check(&request.app.node).await))
 }
 
 /// The parameters of a list request.
@@ -54,7 +33,7 @@ struct AuditQuery {
     paging: Option<AuditPaging>,
 }
 
-fn parse_query(query: &str, path: &str) -> Result<AuditQuery, EarlyResponse> {
+fn parse_query(query: &str, path: &str) -> NativeResult<AuditQuery> {
     let params = FormParams::parse(query, Form::None).map_err(malformed)?;
     let text = |name| {
         let text = params.first(name).map_err(malformed)?;

@@ -9,8 +9,6 @@ use crate::api::http::nacos::envelope::ApiVersion;
 use crate::api::http::nacos::mcp::McpRoute;
 use crate::api::http::nacos::naming::{NamingOperation, NamingRoute};
 use crate::api::http::nacos::users::UsersRoute;
-use crate::api::http::native::access::AccessRoute;
-use crate::api::http::native::audit::AuditRoute;
 use crate::api::http::native::cluster::ClusterRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
 use crate::api::http::native::pipeline::NativeRoute;
@@ -63,10 +61,6 @@ pub(crate) enum HandlerId {
     Session(SessionRoute),
     /// Nacos's user, role and permission routes.
     Users(UsersRoute),
-    /// Quorate's access control routes.
-    Access(AccessRoute),
-    /// The audit log.
-    Audit(AuditRoute),
     /// Nacos's cluster member routes.
     Members(MembersRoute),
     /// `GET …/v1/ns/raft/state`: this node's Raft state, in the format of Nacos 1.x.
@@ -124,8 +118,6 @@ impl HandlerId {
             | Self::Oidc(_)
             | Self::Session(_)
             | Self::Users(_)
-            | Self::Access(_)
-            | Self::Audit(_)
             | Self::Members(_)
             | Self::RaftState
             | Self::RaftLeader

@@ -16,12 +16,19 @@ use crate::api::http::native::queries::{
     restore, search, services, status, usage, validate,
 };
 use crate::api::http::native::{
-    agent_endpoints, changes, integrations, locks, mcp, openapi, policy, rollouts, watch,
+    access, agent_endpoints, audit, changes, integrations, locks, mcp, openapi, policy, rollouts,
+    watch,
 };
 use crate::auth::{Action, Area, RequiredAccess};
 
 pub(super) const TABLE: &[RouteSpec] = table! {
+    GET Root "/quorate/v1/access" Native call(&access::list, &ACCESS), read(Area::Access);
+    POST Root "/quorate/v1/access" Native call(&access::change, &ACCESS), write(Area::Access);
+    GET Root "/quorate/v1/access/clients" Native call(&access::count_clients, &ACCESS), read(Area::Access);
+    GET Root "/quorate/v1/access/refusals" Native call(&access::list_denials, &ACCESS), read(Area::Access);
     GET Root "/quorate/v1/agent-cards/endpoints" Native call(&agent_endpoints::list, &BARE_READ), AI_READ;
+    GET Root "/quorate/v1/audit" Native call(&audit::list, &AUDIT_LOG), read(Area::Audit);
+    GET Root "/quorate/v1/audit/check" Native call(&audit::check, &AUDIT_LOG), read(Area::Audit);
     POST Root "/quorate/v1/changes" Native call(&changes::apply, &CHANGE), WRITE;
     POST Root "/quorate/v1/changes/rollback" Native call(&changes::rollback, &CHANGE), WRITE;
     GET Root "/quorate/v1/clients" Native call(&clients::list, &QUERY), LIST;
@@ -165,3 +172,14 @@ const INTEGRATION_WRITE: RouteOptions = RouteOptions {
     auditing: Auditing::Replicated,
     ..INTEGRATION_QUERY
 };
+
+/// Access control. An import may need more memory than `BodyMode::Json` allows.
+const ACCESS: RouteOptions = RouteOptions {
+    check_before_body: Some(require_permitted_or_local),
+    body: BodyMode::Bytes,
+    revision: RevisionHeader::Omitted,
+    availability: RouteAvailability::WithoutData,
+    ..COMMAND
+};
+
+const AUDIT_LOG: RouteOptions = RouteOptions { body: BodyMode::Ignored, ..ACCESS };

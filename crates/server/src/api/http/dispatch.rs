@@ -12,7 +12,7 @@ use super::nacos::{
     admin, agent, cluster_nodes, legacy_raft, login, mcp, naming, prometheus_sd, users,
 };
 use super::native::pipeline::request::NativeRequest;
-use super::native::{cluster, oidc_login, session};
+use super::native::{cluster, oidc_login};
 use super::request_sender::Client;
 use super::response::{
     Response, TEXT, default_to_no_store, error_page, respond, set_retry_after, value,
@@ -84,13 +84,6 @@ where
         }
         HandlerId::Login => {
             respond_later(app, spec, login::handle(app.clone(), client.peer, parts, body))
-        }
-        HandlerId::Oidc(route) => {
-            let future = oidc_login::handle(app.clone(), client.peer, route, parts, body);
-            respond_later(app, spec, future)
-        }
-        HandlerId::Session(route) => {
-            respond_later(app, spec, session::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Unknown => match ai_support::unsupported_feature(parts.uri.path()) {
             Some(feature) => {
@@ -195,8 +188,6 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::Targets
         | HandlerId::Naming(_)
         | HandlerId::Login
-        | HandlerId::Oidc(_)
-        | HandlerId::Session(_)
         | HandlerId::Users(_)
         | HandlerId::RaftDatum
         | HandlerId::Cluster(_) => {

@@ -1,42 +1,27 @@
 //! The console's JSON routes for the OIDC authorization code flow: list the providers, begin a
 //! login, and complete it.
 
-use std::net::IpAddr;
-
-use bytes::Bytes;
 use hyper::StatusCode;
-use hyper::body::Body;
 use hyper::header::{HeaderMap, HeaderValue, LOCATION, ORIGIN, REFERRER_POLICY};
-use hyper::http::request::Parts;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::super::response::{
-    EarlyResponse, PLAIN_JSON, Response, STARTING, TEXT, default_to_no_store, error_page,
-    json as json_response, respond, unavailable,
-};
-use super::super::{body, client_address};
 use super::session::{require_console, start_session};
+use crate::api::http::client_address;
 use crate::api::http::console_request::{CONSOLE, ConsoleRequest};
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::nacos::login::{audit_login, login_response};
+use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::response::{
+    EarlyResponse, Response, STARTING, TEXT, default_to_no_store, error_page, respond, unavailable,
+};
 use crate::api::state::App;
 use crate::audit::Actor;
 use crate::auth::{AuthState, AuthUnavailable, AuthorizationResponse, LoggedIn, OidcLoginError};
 use crate::codec::bounded_json::parse_measured;
 use crate::domain::access::oidc_refresh;
-
-/// The OIDC login routes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OidcRoute {
-    /// `GET /quorate/v1/login`: lists the OIDC providers that users can log in with.
-    Issuers,
-    /// `POST /quorate/v1/login/begin`: starts a login with one provider.
-    Begin,
-    /// `POST /quorate/v1/login/end`: completes a login with the provider's authorization response.
-    End,
-}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -44,54 +29,27 @@ struct BeginLoginRequest {
     issuer: String,
 }
 
-/// Handles an OIDC login request.
-pub(crate) async fn handle<B>(
-    app: App,
-    peer: IpAddr,
-    route: OidcRoute,
-    parts: Parts,
-    body: B,
-) -> Response
-where
-    B: Body<Data = Bytes> + Unpin,
-{
-    let buffered = match body::read_json(&app, body, parts.uri.path()).await {
-        Ok(buffered) => buffered,
-        Err(rejection) => return *rejection,
-    };
-    let result = match route {
-        OidcRoute::Issuers => {
-            let issuers = json!({"issuers": app.auth.login_issuers()});
-            Ok(json_response(StatusCode::OK, &PLAIN_JSON, &issuers))
-        }
-        OidcRoute::Begin => begin(&app, peer, &parts, &buffered.bytes).await,
-        OidcRoute::End => end(&app, peer, &parts, &buffered.bytes).await,
-    };
-    let mut response = result.unwrap_or_else(|rejection| *rejection);
-    default_to_no_store(response.headers_mut());
-    response
+/// Lists the OIDC providers that users can log in with.
+pub(crate) async fn issuers(request: NativeRequest) -> NativeResult {
+    Ok(ok(&json!({"issuers": request.app.auth.login_issuers()})))
 }
 
-async fn begin(
-    app: &App,
-    peer: IpAddr,
-    parts: &Parts,
-    bytes: &[u8],
-) -> Result<Response, EarlyResponse> {
-    let requested: OidcRequest<BeginLoginRequest> = read(peer, parts, bytes)?;
+/// Starts a login with one provider.
+pub(crate) async fn begin(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let requested: OidcRequest<BeginLoginRequest> = read(&request)?;
     let redirect = app.auth.begin_login(&requested.body.issuer, &requested.base_url).await;
-    let redirect = redirect.map_err(|reason| login_error(reason, parts.uri.path()))?;
-    Ok(json_response(StatusCode::OK, &PLAIN_JSON, &redirect))
+    let redirect = redirect.map_err(|reason| login_error(reason, request.path()))?;
+    Ok(ok(&redirect))
 }
 
-async fn end(
-    app: &App,
-    peer: IpAddr,
-    parts: &Parts,
-    bytes: &[u8],
-) -> Result<Response, EarlyResponse> {
+/// Completes a login with the provider's authorization response.
+pub(crate) async fn end(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let parts = &request.parts;
+    let peer = request.client.peer;
     let OidcRequest::<AuthorizationResponse> { base_url, console, body: authorization } =
-        read(peer, parts, bytes)?;
+        read(&request)?;
     // Return 503 while the node is starting, because it may not have replicated the providers and
     // roles yet.
     if !app.node.has_started() || app.auth.auth_state() == AuthState::Pending {
@@ -157,14 +115,10 @@ struct OidcRequest<T> {
     body: T,
 }
 
-fn read<T: DeserializeOwned>(
-    peer: IpAddr,
-    parts: &Parts,
-    bytes: &[u8],
-) -> Result<OidcRequest<T>, EarlyResponse> {
-    let path = parts.uri.path();
-    let bad = |status, text: &str| Box::new(error_page(status, text, path));
-    if client_address::is_cross_site(&parts.headers, peer) {
+fn read<T: DeserializeOwned>(request: &NativeRequest) -> NativeResult<OidcRequest<T>> {
+    let parts = &request.parts;
+    let bad = |status, text: &str| request.error_page(status, text);
+    if client_address::is_cross_site(&parts.headers, request.client.peer) {
         let text = "cross-site request rejected: a page from another site cannot log in";
         return Err(Box::new(bad(StatusCode::FORBIDDEN, text).with_code(ApiErrorCode::CrossSite)));
     }
@@ -174,7 +128,7 @@ fn read<T: DeserializeOwned>(
             "missing Origin header: OIDC login must be started from the console in a browser",
         )
     })?;
-    let parsed = parse_measured(bytes);
+    let parsed = parse_measured(request.body());
     let body = parsed.map_err(|error| bad(StatusCode::BAD_REQUEST, &error.to_string()))?;
     let console =
         parts.headers.contains_key(&CONSOLE).then(|| require_console(parts)).transpose()?;

@@ -1,10 +1,6 @@
 //! The console's routes to log in, read its session and log out. Their responses never contain a token.
 
-use std::net::IpAddr;
-
-use bytes::Bytes;
 use hyper::StatusCode;
-use hyper::body::Body;
 use hyper::header::ORIGIN;
 use hyper::http::request::Parts;
 use serde::{Deserialize, Serialize};
@@ -12,28 +8,15 @@ use serde::{Deserialize, Serialize};
 use crate::api::http::console_request::{CONSOLE, ConsoleRequest};
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::nacos::login::{self, LoginOutcome};
-use crate::api::http::request_sender::Client;
-use crate::api::http::response::{
-    EarlyResponse, PLAIN_JSON, Response, STARTING, error_page, json, unavailable,
-};
+use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::response::{Response, STARTING, error_page, unavailable};
 use crate::api::http::session_cookie::{SessionCookie, cluster_tag};
-use crate::api::http::{body, client_address};
 use crate::api::state::App;
 use crate::audit::{Actor, AuditEvent, Outcome};
 use crate::auth::{AuthUnavailable, Credentials, LoggedIn};
 use crate::codec::bounded_json::parse_measured;
 use crate::domain::access::logout;
-
-/// The session routes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SessionRoute {
-    /// `GET /quorate/v1/session`: returns the logged-in user, if any.
-    Show,
-    /// `POST /quorate/v1/session`: logs in with a password and sets the session cookie.
-    LogIn,
-    /// `DELETE /quorate/v1/session`: logs out and deletes the session cookie.
-    LogOut,
-}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -51,38 +34,14 @@ struct SessionBody<'a> {
     cluster: String,
 }
 
-/// Handles a session request.
-pub(crate) async fn handle<B>(
-    app: App,
-    client: Client,
-    route: SessionRoute,
-    parts: Parts,
-    body: B,
-) -> Response
-where
-    B: Body<Data = Bytes> + Unpin,
-{
-    let console = match require_console(&parts) {
-        Ok(console) => console,
-        Err(rejection) => return *rejection,
-    };
-    match route {
-        SessionRoute::Show => show(&app, &console, &parts),
-        SessionRoute::LogOut => log_out(&app, &client, &console, &parts).await,
-        SessionRoute::LogIn => {
-            let result = match body::read_json(&app, body, parts.uri.path()).await {
-                Ok(buffered) => log_in(&app, client.peer, &console, &parts, &buffered.bytes).await,
-                Err(rejection) => Err(rejection),
-            };
-            result.unwrap_or_else(|rejection| *rejection)
-        }
-    }
+/// Rejects a request that does not come from the console, before the body is read.
+pub(crate) fn check_console(request: &NativeRequest) -> NativeResult<()> {
+    require_console(&request.parts)?;
+    Ok(())
 }
 
 /// Parses the `Quorate-Console` header. Fails if the request does not come from the console.
-pub(in crate::api::http) fn require_console(
-    parts: &Parts,
-) -> Result<ConsoleRequest, EarlyResponse> {
+pub(in crate::api::http) fn require_console(parts: &Parts) -> NativeResult<ConsoleRequest> {
     ConsoleRequest::read(&parts.headers).ok_or_else(|| {
         let path = parts.uri.path();
         Box::new(if parts.headers.contains_key(&CONSOLE) {
@@ -98,37 +57,39 @@ pub(in crate::api::http) fn require_console(
 }
 
 fn session_response(app: &App, user: Option<&str>) -> Response {
-    json(StatusCode::OK, &PLAIN_JSON, &SessionBody { user, cluster: cluster_tag(app) })
+    ok(&SessionBody { user, cluster: cluster_tag(app) })
 }
 
-fn show(app: &App, console: &ConsoleRequest, parts: &Parts) -> Response {
+/// Returns the logged-in user, if any.
+pub(crate) async fn show(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let parts = &request.parts;
+    let console = &require_console(parts)?;
     let session = SessionCookie::new(app, console, &parts.headers).session();
     let session = session.filter(|session| app.auth.is_console_session_valid(session));
     // Return 503 instead of "logged out", because a starting node may not have replicated the user
     // yet.
     if session.is_none() && !app.node.has_state() {
-        return unavailable(STARTING);
+        return Err(Box::new(unavailable(STARTING)));
     }
-    session_response(app, session.as_ref().map(|session| &*session.user))
+    Ok(session_response(app, session.as_ref().map(|session| &*session.user)))
 }
 
-async fn log_in(
-    app: &App,
-    peer: IpAddr,
-    console: &ConsoleRequest,
-    parts: &Parts,
-    bytes: &[u8],
-) -> Result<Response, EarlyResponse> {
-    let invalid =
-        |text: &str| Box::new(error_page(StatusCode::BAD_REQUEST, text, parts.uri.path()));
+/// Logs in with a password, and sets the session cookie.
+pub(crate) async fn log_in(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let parts = &request.parts;
+    let console = &require_console(parts)?;
+    let invalid = |text: &str| request.error_page(StatusCode::BAD_REQUEST, text);
     // Require `Origin`, because its scheme determines whether the cookie is marked `Secure`.
     if !parts.headers.contains_key(ORIGIN) {
         return Err(invalid("missing Origin header: log in from the console in a browser"));
     }
     let PasswordLogin { username, password } =
-        parse_measured(bytes).map_err(|error| invalid(&error.to_string()))?;
+        parse_measured(request.body()).map_err(|error| invalid(&error.to_string()))?;
     let credentials = Credentials::Password { name: username.into(), password: password.into() };
-    let LoginOutcome { name, logged_in } = login::verify(app, peer, parts, &credentials).await?;
+    let LoginOutcome { name, logged_in } =
+        login::verify(app, request.client.peer, parts, &credentials).await?;
     let logged_in = logged_in.map_err(|reason| Box::new(login::rejection(app, reason)))?;
     start_session(app, console, parts, &name, &logged_in)
 }
@@ -140,7 +101,7 @@ pub(in crate::api::http) fn start_session(
     parts: &Parts,
     user: &str,
     logged_in: &LoggedIn,
-) -> Result<Response, EarlyResponse> {
+) -> NativeResult {
     let sealed = app.auth.seal_console_session(user, logged_in).ok_or(AuthUnavailable)?;
     let mut response = session_response(app, Some(user));
     let cookie = SessionCookie::new(app, console, &parts.headers);
@@ -153,31 +114,30 @@ pub(in crate::api::http) fn start_session(
 }
 
 /// Ends the session. The browser deletes the cookie even if the logout cannot be replicated.
-async fn log_out(app: &App, client: &Client, console: &ConsoleRequest, parts: &Parts) -> Response {
+pub(crate) async fn log_out(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let parts = &request.parts;
+    let console = &require_console(parts)?;
     let cookie = SessionCookie::new(app, console, &parts.headers);
     let mut response = session_response(app, None);
     if let Some(session) = cookie.session() {
         // The cookie belongs to another user, who has logged in since this tab was loaded. Leave
         // that session alone.
         if session.user != console.user {
-            return response;
+            return Ok(response);
         }
         let result = logout::log_out(&app.node, &session, app.deadline()).await;
         let ConsoleRequest { user, .. } = console;
         app.audit.record(AuditEvent {
-            actor: Actor {
-                user: user.clone(),
-                ..client_address::actor(app, client, &parts.headers)
-            },
+            actor: Actor { user: user.clone(), ..request.actor() },
             action: "logout".to_owned(),
             resource: user.clone(),
             outcome: if result.is_ok() { Outcome::Done } else { Outcome::Failed },
         });
         if let Err(failure) = result {
-            let text = failure.client_message().unwrap_or_else(|| failure.to_string());
-            response = error_page(failure.status(), &text, parts.uri.path()).with_code_of(&failure);
+            response = *request.failure_page(&failure);
         }
     }
     cookie.remove(response.headers_mut());
-    response
+    Ok(response)
 }

@@ -10,8 +10,6 @@ use crate::api::http::nacos::cluster_nodes::MembersRoute;
 use crate::api::http::nacos::envelope::ApiVersion;
 use crate::api::http::nacos::users::{UsersOperation, UsersRoute};
 use crate::api::http::native::cluster::ClusterRoute;
-use crate::api::http::native::oidc_login::OidcRoute;
-use crate::api::http::native::session::SessionRoute;
 use crate::auth::Area;
 
 /// Returns the handler of a v1 user operation.
@@ -55,12 +53,6 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/cluster/snapshot" Native Cluster(ClusterRoute::Snapshot), write(Area::Operations);
     GET Root "/quorate/v1/encryption" Native Cluster(ClusterRoute::Encryption), read(Area::State);
     POST Root "/quorate/v1/encryption/rotate" Native Cluster(ClusterRoute::RotateKey), write(Area::Access);
-    GET Root "/quorate/v1/login" Native Oidc(OidcRoute::Issuers), PUBLIC;
-    POST Root "/quorate/v1/login/begin" Native Oidc(OidcRoute::Begin), PUBLIC;
-    POST Root "/quorate/v1/login/end" Native Oidc(OidcRoute::End), PUBLIC;
-    GET Root "/quorate/v1/session" Native Session(SessionRoute::Show), PUBLIC;
-    POST Root "/quorate/v1/session" Native Session(SessionRoute::LogIn), PUBLIC;
-    DELETE Root "/quorate/v1/session" Native Session(SessionRoute::LogOut), PUBLIC;
     GET Context "/serverlist" Bare Members(MembersRoute::ServerList), PUBLIC;
     POST Both "/v1/auth/login" V1 Login, PUBLIC;
     POST Both "/v1/auth/permissions" V1 v1(UsersOperation::Grant), write(Area::Access), console("");

@@ -10,10 +10,8 @@ use crate::api::http::nacos::mcp::McpRoute;
 use crate::api::http::nacos::naming::{NamingOperation, NamingRoute};
 use crate::api::http::nacos::users::UsersRoute;
 use crate::api::http::native::cluster::ClusterRoute;
-use crate::api::http::native::oidc_login::OidcRoute;
 use crate::api::http::native::pipeline::NativeRoute;
 use crate::api::http::native::pipeline::options::RouteAvailability;
-use crate::api::http::native::session::SessionRoute;
 
 /// The handler of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,10 +53,6 @@ pub(crate) enum HandlerId {
     Announcement { is_v1: bool },
     /// `POST /nacos/v1/auth/login` and its aliases
     Login,
-    /// OIDC login.
-    Oidc(OidcRoute),
-    /// The console's routes to log in, read its session and log out.
-    Session(SessionRoute),
     /// Nacos's user, role and permission routes.
     Users(UsersRoute),
     /// Nacos's cluster member routes.
@@ -115,8 +109,6 @@ impl HandlerId {
             | Self::Console
             | Self::Announcement { .. }
             | Self::Login
-            | Self::Oidc(_)
-            | Self::Session(_)
             | Self::Users(_)
             | Self::Members(_)
             | Self::RaftState

@@ -16,8 +16,8 @@ use crate::api::http::native::queries::{
     restore, search, services, status, usage, validate,
 };
 use crate::api::http::native::{
-    access, agent_endpoints, audit, changes, integrations, locks, mcp, openapi, policy, rollouts,
-    watch,
+    access, agent_endpoints, audit, changes, integrations, locks, mcp, oidc_login, openapi, policy,
+    rollouts, session, watch,
 };
 use crate::auth::{Action, Area, RequiredAccess};
 
@@ -60,6 +60,9 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/locks/acquire" Native call(&locks::acquire, &COMMAND), WRITE;
     POST Root "/quorate/v1/locks/release" Native call(&locks::release, &COMMAND), WRITE;
     POST Root "/quorate/v1/locks/renew" Native call(&locks::renew, &COMMAND), WRITE;
+    GET Root "/quorate/v1/login" Native call(&oidc_login::issuers, &LOGIN), PUBLIC;
+    POST Root "/quorate/v1/login/begin" Native call(&oidc_login::begin, &LOGIN), PUBLIC;
+    POST Root "/quorate/v1/login/end" Native call(&oidc_login::end, &LOGIN), PUBLIC;
     GET Root "/quorate/v1/mcp/diff" Native call(&mcp::diff, &MCP_QUERY), AI_READ;
     POST Root "/quorate/v1/mcp/update" Native call(&mcp::update, &MCP_UPDATE), AI_WRITE;
     GET Root "/quorate/v1/me" Native call(&me::show, &QUERY), AUTHENTICATED;
@@ -87,6 +90,9 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/services/instances" Native call(&services::instances, &QUERY), READ;
     POST Root "/quorate/v1/services/instances" Native call(&services::update_instances, &INSTANCE_UPDATE), WRITE;
     GET Root "/quorate/v1/services/subscribers" Native call(&services::subscribers, &QUERY), READ;
+    GET Root "/quorate/v1/session" Native call(&session::show, &SESSION), PUBLIC;
+    POST Root "/quorate/v1/session" Native call(&session::log_in, &PASSWORD_LOGIN), PUBLIC;
+    DELETE Root "/quorate/v1/session" Native call(&session::log_out, &SESSION), PUBLIC;
     GET Root "/quorate/v1/status" Native call(&status::show, &DIAGNOSIS), AUTHENTICATED;
     GET Root "/quorate/v1/suggestion" Native call(&clients::suggestion, &QUERY), READ;
     GET Root "/quorate/v1/watch" Native call(&watch::open, &STREAM), LIST;
@@ -183,3 +189,14 @@ const ACCESS: RouteOptions = RouteOptions {
 };
 
 const AUDIT_LOG: RouteOptions = RouteOptions { body: BodyMode::Ignored, ..ACCESS };
+
+const LOGIN: RouteOptions = RouteOptions {
+    revision: RevisionHeader::Omitted,
+    availability: RouteAvailability::WithoutData,
+    ..COMMAND
+};
+
+const PASSWORD_LOGIN: RouteOptions =
+    RouteOptions { check_before_body: Some(session::check_console), ..LOGIN };
+
+const SESSION: RouteOptions = RouteOptions { body: BodyMode::Ignored, ..LOGIN };

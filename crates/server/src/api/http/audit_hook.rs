@@ -9,7 +9,6 @@ use super::audit_subject::{AuditSubject, FailedMarker};
 use super::client_address;
 use super::nacos::admin::{ConfigOperation, ConfigRoute};
 use super::nacos::naming::{NamingOperation, NamingRoute};
-use super::native::cluster::ClusterRoute;
 use super::native::pipeline::options::Auditing;
 use super::request_sender::Client;
 use super::response::Response;
@@ -30,7 +29,6 @@ pub(super) fn is_audited(route_spec: &RouteSpec) -> bool {
         return true;
     }
     match route_spec.required_access {
-        _ if route_spec.route == HandlerId::Cluster(ClusterRoute::RotateKey) => true,
         RequiredAccess::Area(area, action) => area != Area::Access && action != Action::Read,
         RequiredAccess::Keys(Action::Administer | Action::Review) => true,
         RequiredAccess::Ai(action) => action == Action::Write,
@@ -55,12 +53,7 @@ pub(super) const fn is_replicated(route: HandlerId) -> bool {
     }
     matches!(
         route,
-        HandlerId::Cluster(
-            ClusterRoute::Change
-                | ClusterRoute::RotateKey
-                | ClusterRoute::Ops
-                | ClusterRoute::OpsV3
-        ) | HandlerId::ConfigAdmin(ConfigRoute {
+        HandlerId::ConfigAdmin(ConfigRoute {
             operation: ConfigOperation::NamespaceCreate
                 | ConfigOperation::NamespaceEdit
                 | ConfigOperation::NamespaceRemove

@@ -353,10 +353,8 @@ fn count_to_tenant(
         return Ok(());
     }
     // Operators must reach a full node, and a request without a tenant may be that of any team.
-    let is_admin = matches!(
-        route_spec.route,
-        HandlerId::Cluster(_) | HandlerId::RaftState | HandlerId::Metrics
-    );
+    let is_admin = route_spec.route.is_cluster_administration()
+        || matches!(route_spec.route, HandlerId::RaftState | HandlerId::Metrics);
     match client_connections::identify(None) {
         Err(reason) if is_admin || reason.tenant == Tenant::Unassigned => Ok(()),
         result => result,

@@ -11,8 +11,8 @@ use super::nacos::config::{v1, v3};
 use super::nacos::{
     admin, agent, cluster_nodes, legacy_raft, login, mcp, naming, prometheus_sd, users,
 };
+use super::native::oidc_login;
 use super::native::pipeline::request::NativeRequest;
-use super::native::{cluster, oidc_login};
 use super::request_sender::Client;
 use super::response::{
     Response, TEXT, default_to_no_store, error_page, respond, set_retry_after, value,
@@ -53,9 +53,6 @@ where
             Some(response) => respond_now(app, spec, response),
             None => respond_later(app, spec, v1::get_later(app.clone(), client, parts)),
         },
-        HandlerId::Cluster(route) => {
-            respond_later(app, spec, cluster::handle(app.clone(), client, route, parts, body))
-        }
         HandlerId::Native(route) => {
             let request = NativeRequest::new(app.clone(), client, parts);
             respond_later(app, spec, route.serve(request, body))
@@ -189,8 +186,7 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         | HandlerId::Naming(_)
         | HandlerId::Login
         | HandlerId::Users(_)
-        | HandlerId::RaftDatum
-        | HandlerId::Cluster(_) => {
+        | HandlerId::RaftDatum => {
             let hint = context_path::hint(&app.http.context_path, &parts.method, path);
             let message = format!("No static resource {}.{hint}", path.trim_start_matches('/'));
             error_page(StatusCode::NOT_FOUND, &message, path)

@@ -159,8 +159,8 @@ where
             | HandlerId::ServerState(_)
             | HandlerId::RaftState
             | HandlerId::Metrics
-            | HandlerId::Cluster(_)
-    ) {
+    ) || spec.route.is_cluster_administration()
+    {
         return handle(app, peer, &LastCaller::default(), request);
     }
     app.metrics.connections_rejected.inc();

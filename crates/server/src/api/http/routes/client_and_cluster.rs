@@ -1,4 +1,4 @@
-//! The routes for config clients, authentication, the cluster, health probes and Quorate's own API.
+//! The routes for config clients, authentication, the cluster and health probes.
 
 use super::handler_id::HandlerId;
 use super::handler_id::HandlerId::*;
@@ -9,7 +9,6 @@ use crate::api::http::health::ProbeFormat;
 use crate::api::http::nacos::cluster_nodes::MembersRoute;
 use crate::api::http::nacos::envelope::ApiVersion;
 use crate::api::http::nacos::users::{UsersOperation, UsersRoute};
-use crate::api::http::native::cluster::ClusterRoute;
 use crate::auth::Area;
 
 /// Returns the handler of a v1 user operation.
@@ -40,19 +39,6 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Context "/prometheus" Bare Targets, LIST;
     GET Context "/prometheus/namespaceId/{namespace}" Bare Targets, LIST;
     GET Context "/prometheus/namespaceId/{namespace}/service/{service}" Bare Targets, LIST;
-    GET Root "/quorate/v1/backup" Native Cluster(ClusterRoute::BackupPart), read(Area::Backup);
-    POST Root "/quorate/v1/backup" Native Cluster(ClusterRoute::BeginBackup), write(Area::Backup);
-    GET Root "/quorate/v1/backups" Native Cluster(ClusterRoute::Backups), read(Area::Backup);
-    POST Root "/quorate/v1/backups" Native Cluster(ClusterRoute::RunBackup), write(Area::Backup);
-    GET Root "/quorate/v1/cluster" Native Cluster(ClusterRoute::Status), read(Area::Members);
-    POST Root "/quorate/v1/cluster/change" Native Cluster(ClusterRoute::Change), write(Area::Members);
-    POST Root "/quorate/v1/cluster/check" Native Cluster(ClusterRoute::Check), write(Area::Operations);
-    POST Root "/quorate/v1/cluster/finish-upgrade" Native Cluster(ClusterRoute::FinishUpgrade), write(Area::Members);
-    POST Root "/quorate/v1/cluster/join" Native Cluster(ClusterRoute::Join), write(Area::Members);
-    POST Root "/quorate/v1/cluster/keep" Native Cluster(ClusterRoute::Keep), write(Area::Members);
-    POST Root "/quorate/v1/cluster/snapshot" Native Cluster(ClusterRoute::Snapshot), write(Area::Operations);
-    GET Root "/quorate/v1/encryption" Native Cluster(ClusterRoute::Encryption), read(Area::State);
-    POST Root "/quorate/v1/encryption/rotate" Native Cluster(ClusterRoute::RotateKey), write(Area::Access);
     GET Context "/serverlist" Bare Members(MembersRoute::ServerList), PUBLIC;
     POST Both "/v1/auth/login" V1 Login, PUBLIC;
     POST Both "/v1/auth/permissions" V1 v1(UsersOperation::Grant), write(Area::Access), console("");
@@ -81,7 +67,6 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Context "/v1/core/cluster/server/leave" V1 Members(MembersRoute::ChangeV1), write(Area::Members);
     GET Context "/v1/core/cluster/simple/nodes" V1 Members(MembersRoute::Reachable), read(Area::Members);
     POST Context "/v1/core/cluster/switch/lookup" V1 Members(MembersRoute::ChangeV1), write(Area::Members);
-    POST Context "/v1/core/ops/raft" V1 Cluster(ClusterRoute::Ops), write(Area::Members);
     GET Context "/v1/cs/communication/configWatchers" V1 Members(MembersRoute::Internal), PUBLIC;
     GET Context "/v1/cs/communication/dataChange" V1 Members(MembersRoute::Internal), PUBLIC;
     GET Context "/v1/cs/communication/watcherConfigs" V1 Members(MembersRoute::Internal), PUBLIC;
@@ -101,12 +86,10 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Context "/v2/core/cluster/node/self" V2 Members(MembersRoute::SelfV2), read(Area::Members);
     GET Context "/v2/core/cluster/node/self/health" V2 Members(MembersRoute::Health), PUBLIC;
     DELETE Context "/v2/core/cluster/nodes" V2 Members(MembersRoute::Change), write(Area::Members);
-    POST Context "/v2/core/ops/raft" V2 Cluster(ClusterRoute::Ops), write(Area::Members);
     PUT Context "/v3/admin/core/cluster/lookup" V3Admin Members(MembersRoute::Change), write(Area::Members);
     GET Context "/v3/admin/core/cluster/node/list" V3Admin Members(MembersRoute::List), read(Area::Members);
     PUT Context "/v3/admin/core/cluster/node/list" V3Admin Members(MembersRoute::Change), write(Area::Members);
     GET Context "/v3/admin/core/cluster/node/self" V3Admin Members(MembersRoute::SelfV2), read(Area::Members);
-    POST Context "/v3/admin/core/ops/raft" V3Admin Cluster(ClusterRoute::OpsV3), write(Area::Members);
     GET Both "/v3/admin/core/ops/readiness" V3Admin Readiness(ProbeFormat::Result), PUBLIC;
     GET Both "/v3/admin/core/state" V3Admin ServerState(true), PUBLIC;
     GET Both "/v3/admin/core/state/liveness" V3Admin Liveness(ProbeFormat::Result), PUBLIC;

@@ -9,7 +9,6 @@ use crate::api::http::nacos::envelope::ApiVersion;
 use crate::api::http::nacos::mcp::McpRoute;
 use crate::api::http::nacos::naming::{NamingOperation, NamingRoute};
 use crate::api::http::nacos::users::UsersRoute;
-use crate::api::http::native::cluster::ClusterRoute;
 use crate::api::http::native::pipeline::NativeRoute;
 use crate::api::http::native::pipeline::options::RouteAvailability;
 
@@ -67,8 +66,6 @@ pub(crate) enum HandlerId {
     RaftDatum,
     /// `GET /metrics`: the node's metrics, for Prometheus.
     Metrics,
-    /// Cluster administration.
-    Cluster(ClusterRoute),
     /// A known path with an unsupported method.
     WrongMethod,
     /// An unknown path.
@@ -115,10 +112,14 @@ impl HandlerId {
             | Self::RaftLeader
             | Self::RaftPeer
             | Self::Metrics
-            | Self::Cluster(_)
             | Self::WrongMethod
             | Self::Unknown => false,
         }
+    }
+
+    /// Returns whether the route is a native one that is served beyond the connection limits.
+    pub(crate) const fn is_cluster_administration(self) -> bool {
+        matches!(self, Self::Native(route) if matches!(route.options.availability, RouteAvailability::Always))
     }
 
     /// Returns whether responses forbid caching by default. The v1 client routes for configs set
@@ -137,7 +138,6 @@ impl HandlerId {
             self,
             Self::Console
                 | Self::Metrics
-                | Self::Cluster(ClusterRoute::BackupPart)
                 | Self::Naming(NamingRoute {
                     version: ApiVersion::V1,
                     operation: NamingOperation::List,

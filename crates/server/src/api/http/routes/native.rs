@@ -6,6 +6,9 @@ use super::route::{
     ADMINISTER, AI_READ, AI_WRITE, AUTHENTICATED, LIST, MASKED_LIST, MASKED_READ, PUBLIC, READ,
     RouteSpec, WRITE, read, table, write,
 };
+use crate::api::http::native::cluster::{
+    self, backup, encryption, operator, scheduled_backups, upgrade,
+};
 use crate::api::http::native::local_only::require_permitted_or_local;
 use crate::api::http::native::pipeline::options::{
     Auditing, BodyMode, RevisionHeader, RouteAvailability, RouteOptions,
@@ -29,10 +32,21 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/agent-cards/endpoints" Native call(&agent_endpoints::list, &BARE_READ), AI_READ;
     GET Root "/quorate/v1/audit" Native call(&audit::list, &AUDIT_LOG), read(Area::Audit);
     GET Root "/quorate/v1/audit/check" Native call(&audit::check, &AUDIT_LOG), read(Area::Audit);
+    GET Root "/quorate/v1/backup" Native call(&backup::download, &BACKUP_DOWNLOAD), read(Area::Backup);
+    POST Root "/quorate/v1/backup" Native call(&backup::begin, &CLUSTER), write(Area::Backup);
+    GET Root "/quorate/v1/backups" Native call(&scheduled_backups::report, &CLUSTER), read(Area::Backup);
+    POST Root "/quorate/v1/backups" Native call(&scheduled_backups::run_now, &CLUSTER), write(Area::Backup);
     POST Root "/quorate/v1/changes" Native call(&changes::apply, &CHANGE), WRITE;
     POST Root "/quorate/v1/changes/rollback" Native call(&changes::rollback, &CHANGE), WRITE;
     GET Root "/quorate/v1/clients" Native call(&clients::list, &QUERY), LIST;
+    GET Root "/quorate/v1/cluster" Native call(&cluster::status, &CLUSTER_STATUS), read(Area::Members);
+    POST Root "/quorate/v1/cluster/change" Native call(&cluster::change, &CLUSTER_CHANGE), write(Area::Members);
+    POST Root "/quorate/v1/cluster/check" Native call(&cluster::check, &CLUSTER), write(Area::Operations);
+    POST Root "/quorate/v1/cluster/finish-upgrade" Native call(&upgrade::finish, &CLUSTER), write(Area::Members);
+    POST Root "/quorate/v1/cluster/join" Native call(&cluster::join, &CLUSTER), write(Area::Members);
+    POST Root "/quorate/v1/cluster/keep" Native call(&cluster::keep, &CLUSTER), write(Area::Members);
     GET Root "/quorate/v1/cluster/replication" Native call(&status::replication, &QUERY), read(Area::Members);
+    POST Root "/quorate/v1/cluster/snapshot" Native call(&cluster::snapshot, &CLUSTER), write(Area::Operations);
     GET Root "/quorate/v1/configs" Native call(&configs::list, &QUERY), MASKED_LIST;
     POST Root "/quorate/v1/configs/check" Native call(&validate::check_draft, &SYNCED_COMMAND), AUTHENTICATED;
     GET Root "/quorate/v1/configs/clients" Native call(&listeners::of_config, &QUERY), READ;
@@ -44,6 +58,8 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/configs/rollouts" Native call(&rollouts::open_changes, &PLAIN_QUERY), MASKED_LIST;
     GET Root "/quorate/v1/configs/view" Native call(&masked::view, &QUERY), MASKED_READ;
     GET Root "/quorate/v1/counts" Native call(&me::counts, &QUERY), MASKED_LIST;
+    GET Root "/quorate/v1/encryption" Native call(&encryption::status, &CLUSTER), read(Area::State);
+    POST Root "/quorate/v1/encryption/rotate" Native call(&encryption::rotate, &CLUSTER_CHANGE), write(Area::Access);
     GET Root "/quorate/v1/endpoints" Native call(&integrations::list_endpoints, &INTEGRATION_QUERY), read(Area::Integrations);
     GET Root "/quorate/v1/endpoints/{name}" Native call(&integrations::get_endpoint, &INTEGRATION_QUERY), read(Area::Integrations);
     PUT Root "/quorate/v1/endpoints/{name}" Native call(&integrations::set_endpoint, &INTEGRATION_WRITE), write(Area::Integrations);
@@ -104,6 +120,9 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/webhooks/{name}/rotate" Native call(&integrations::rotate_secret, &INTEGRATION_WRITE), write(Area::Integrations);
     POST Root "/quorate/v1/webhooks/{name}/skip" Native call(&integrations::skip_events, &INTEGRATION_WRITE), write(Area::Integrations);
     POST Root "/quorate/v1/webhooks/{name}/test" Native call(&integrations::test_webhook, &WEBHOOK_TEST), write(Area::Integrations);
+    POST Context "/v1/core/ops/raft" V1 call(&cluster::raft_command, &CLUSTER_CHANGE), write(Area::Members);
+    POST Context "/v2/core/ops/raft" V2 call(&cluster::raft_command, &CLUSTER_CHANGE), write(Area::Members);
+    POST Context "/v3/admin/core/ops/raft" V3Admin call(&cluster::raft_command_v3, &CLUSTER_CHANGE), write(Area::Members);
 };
 
 const fn call(handler: &'static dyn NativeHandler, options: &'static RouteOptions) -> HandlerId {
@@ -200,3 +219,25 @@ const PASSWORD_LOGIN: RouteOptions =
     RouteOptions { check_before_body: Some(session::check_console), ..LOGIN };
 
 const SESSION: RouteOptions = RouteOptions { body: BodyMode::Ignored, ..LOGIN };
+
+/// Cluster administration.
+const CLUSTER: RouteOptions = RouteOptions {
+    check_before_body: Some(operator::check_headers),
+    check_after_body: Some(operator::check_request),
+    audits_body: true,
+    revision: RevisionHeader::Omitted,
+    availability: RouteAvailability::Always,
+    ..COMMAND
+};
+
+/// The status, which anyone may read unless access control is enforced.
+const CLUSTER_STATUS: RouteOptions = RouteOptions {
+    check_before_body: Some(operator::check_headers_if_enforced),
+    check_after_body: Some(operator::check_request_if_enforced),
+    ..CLUSTER
+};
+
+/// A change of the members or of the encryption key.
+const CLUSTER_CHANGE: RouteOptions = RouteOptions { auditing: Auditing::Replicated, ..CLUSTER };
+
+const BACKUP_DOWNLOAD: RouteOptions = RouteOptions { bypasses_budget: true, ..CLUSTER };

@@ -5,11 +5,10 @@ use hyper::header::HeaderValue;
 use quorate_raft::admin::backup::{Backup, BackupError, MAX_CHUNK_BYTES};
 
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
-use crate::api::http::response::{
-    EarlyResponse, PLAIN_JSON, Response, error_page, json, malformed, missing, respond,
-};
+use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::response::{EarlyResponse, error_page, malformed, missing, respond};
 use crate::api::native_types::cluster::{BackupInfo, BackupStaleness};
-use crate::api::state::App;
 use crate::codec::boolean;
 use crate::codec::form::{Form, FormParams};
 use crate::domain::cluster::backup::schedule::millis;
@@ -18,40 +17,40 @@ use crate::platform::clock;
 
 static BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
-fn failed(error: &BackupError, path: &str) -> Response {
+fn backup_error(request: &NativeRequest, error: &BackupError) -> EarlyResponse {
     let status = match error {
         BackupError::Read(_) => StatusCode::SERVICE_UNAVAILABLE,
         BackupError::Io(_) => StatusCode::INTERNAL_SERVER_ERROR,
         BackupError::NotFound(_) => StatusCode::NOT_FOUND,
     };
-    let response = error_page(status, &error.to_string(), path);
-    let BackupError::Read(cause) = error else { return response };
-    response.with_code(ApiErrorCode::for_read(cause))
+    let page = request.error_page(status, &error.to_string());
+    let BackupError::Read(cause) = error else { return page };
+    Box::new(page.with_code(ApiErrorCode::for_read(cause)))
 }
 
 /// Returns the value of an optional boolean query parameter.
 pub(super) fn boolean_param(
-    query: &str,
+    request: &NativeRequest,
     key: &'static str,
-    path: &str,
-) -> Result<Option<bool>, EarlyResponse> {
-    let params = FormParams::parse(query, Form::None).map_err(malformed)?;
+) -> NativeResult<Option<bool>> {
+    let params = FormParams::parse(request.query(), Form::None).map_err(malformed)?;
     let Some(text) = params.first(key).map_err(malformed)? else { return Ok(None) };
     let message = || format!("{key} must be true or false");
-    let rejection = || Box::new(error_page(StatusCode::BAD_REQUEST, &message(), path));
+    let rejection = || request.error_page(StatusCode::BAD_REQUEST, &message());
     boolean::parse(&text).map(Some).ok_or_else(rejection)
 }
 
-/// Handles `POST`: creates a backup. With `stale=true`, it needs no leader.
-pub(super) async fn begin(app: &App, query: &str, path: &str) -> Response {
-    let is_stale = match boolean_param(query, "stale", path) {
-        Ok(given) => given.unwrap_or(false),
-        Err(rejection) => return *rejection,
-    };
+/// Creates a backup. With `stale=true`, it needs no leader.
+pub(crate) async fn begin(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let is_stale = boolean_param(&request, "stale")?.unwrap_or(false);
     if is_stale && !app.node.has_state() {
         let message = "cannot take a stale backup: this node has not copied the cluster's data yet";
-        return error_page(StatusCode::SERVICE_UNAVAILABLE, message, path)
-            .with_code(ApiErrorCode::Starting);
+        return Err(request.coded_page(
+            StatusCode::SERVICE_UNAVAILABLE,
+            ApiErrorCode::Starting,
+            message,
+        ));
     }
     let stale = is_stale.then(|| {
         let age = app.node.leader_contact_age();
@@ -67,22 +66,18 @@ pub(super) async fn begin(app: &App, query: &str, path: &str) -> Response {
     };
     match begun {
         Ok(Backup { name, size_bytes, index }) => {
-            json(StatusCode::OK, &PLAIN_JSON, &BackupInfo { name, size_bytes, index, stale })
+            Ok(ok(&BackupInfo { name, size_bytes, index, stale }))
         }
-        Err(error) => failed(&error, path),
+        Err(error) => Err(backup_error(&request, &error)),
     }
 }
 
-/// Handles `GET`: returns a byte range of a backup.
-pub(super) async fn part(app: &App, query: &str, path: &str) -> Response {
-    let (name, offset, length) = match BackupRange::parse(query, path) {
-        Ok(BackupRange { name, offset, length }) => (name, offset, length),
-        Err(rejection) => return *rejection,
-    };
-    match app.node.read_backup(&name, offset, length).await {
-        Ok(bytes) => respond(StatusCode::OK, &BYTES, bytes),
-        Err(error) => failed(&error, path),
-    }
+/// Returns a byte range of a backup.
+pub(crate) async fn download(request: NativeRequest) -> NativeResult {
+    let BackupRange { name, offset, length } = BackupRange::parse(request.query(), request.path())?;
+    let read = request.app.node.read_backup(&name, offset, length).await;
+    let bytes = read.map_err(|error| backup_error(&request, &error))?;
+    Ok(respond(StatusCode::OK, &BYTES, bytes))
 }
 
 struct BackupRange {
@@ -92,7 +87,7 @@ struct BackupRange {
 }
 
 impl BackupRange {
-    fn parse(query: &str, path: &str) -> Result<Self, EarlyResponse> {
+    fn parse(query: &str, path: &str) -> NativeResult<Self> {
         let params = FormParams::parse(query, Form::None).map_err(malformed)?;
         let text = |key: &'static str| {
             let text = params.first(key).map_err(malformed)?;

@@ -5,18 +5,19 @@ use quorate_core::encryption::KeyFingerprint;
 use quorate_raft::encryption::report::Leftover;
 use quorate_raft::encryption::rotation::MemberKeys;
 
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
-use crate::api::http::response::{PLAIN_JSON, Response, error_page, json};
+use super::parse_body;
+use crate::api::http::error_code::ApiErrorCode;
+use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::encryption::{
     EncryptionStatus, KeyRotated, LeftoverDirectory, NodeEncryption, RotateKey,
 };
-use crate::api::state::App;
-use crate::codec::bounded_json::parse_measured;
 use crate::domain::cluster::backup::status::retained_key_ids;
 use crate::domain::cluster::encryption::{self, NodeEncryptionState, RotateKeyError};
 
-/// Handles `GET`.
-pub(super) async fn status(app: &App) -> Response {
+/// Reports on encryption at rest.
+pub(crate) async fn status(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
     let members = app.node.member_keys().await;
     // Read the active key last, so that no member can have seen a newer one than this node had.
     let active = app.node.active_key();
@@ -30,7 +31,7 @@ pub(super) async fn status(app: &App) -> Response {
         backup_keys: backups.into_iter().flatten().collect(),
         nodes,
     };
-    json(StatusCode::OK, &PLAIN_JSON, &status)
+    Ok(ok(&status))
 }
 
 fn describe(active: Option<&KeyFingerprint>, member: MemberKeys) -> NodeEncryption {
@@ -61,27 +62,23 @@ fn describe(active: Option<&KeyFingerprint>, member: MemberKeys) -> NodeEncrypti
     }
 }
 
-/// Handles `POST /rotate`. It responds when the new key is active, before any file is rewritten.
-pub(super) async fn rotate(app: &App, body: &[u8], path: &str) -> Response {
-    let key_id = match parse_measured(body) {
-        Ok(RotateKey { key_id }) => key_id,
-        Err(error) => return error_page(StatusCode::BAD_REQUEST, &error.to_string(), path),
-    };
+/// Changes the active key. It responds when the new key is active, before any file is rewritten.
+pub(crate) async fn rotate(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let RotateKey { key_id } = parse_body(&request)?;
     match encryption::rotate(&app.node, &key_id, app.deadline()).await {
         Ok(revision) => {
             let rotated = KeyRotated { active_key: key_id.to_string(), revision: revision.0 };
-            json(StatusCode::OK, &PLAIN_JSON, &rotated)
+            Ok(ok(&rotated))
         }
-        Err(RotateKeyError::Read(cause)) => {
-            error_page(StatusCode::SERVICE_UNAVAILABLE, &cause.to_string(), path)
-                .with_code(ApiErrorCode::for_read(&cause))
-        }
+        Err(RotateKeyError::Read(cause)) => Err(request.coded_page(
+            StatusCode::SERVICE_UNAVAILABLE,
+            ApiErrorCode::for_read(&cause),
+            &cause.to_string(),
+        )),
         Err(RotateKeyError::Rejected(reason)) => {
-            error_page(StatusCode::CONFLICT, &reason.to_string(), path)
+            Err(request.error_page(StatusCode::CONFLICT, &reason.to_string()))
         }
-        Err(RotateKeyError::Write(failure)) => {
-            let message = failure.client_message().unwrap_or_else(|| failure.to_string());
-            error_page(failure.status(), &message, path).with_code_of(&failure)
-        }
+        Err(RotateKeyError::Write(failure)) => Err(request.failure_page(&failure)),
     }
 }

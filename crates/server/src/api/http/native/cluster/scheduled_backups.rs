@@ -9,11 +9,10 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::backup::boolean_param;
-use crate::api::http::error_code::WithErrorCode;
-use crate::api::http::response::{PLAIN_JSON, Response, error_page, json};
+use super::parse_body;
+use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::backup::{BackupReport, BackupRequested, BackupRow};
-use crate::api::state::App;
-use crate::codec::bounded_json::parse_measured;
 use crate::domain::cluster::backup::schedule;
 use crate::domain::cluster::backup::status::{self, BackupStatus};
 use crate::platform::backup_storage::BackupStorage;
@@ -32,14 +31,12 @@ static LISTINGS: Semaphore = Semaphore::const_new(2);
 #[serde(deny_unknown_fields)]
 struct RunBackupBody {}
 
-/// Handles `GET`.
-pub(super) async fn report(app: &App, query: &str, path: &str) -> Response {
-    let wants_list = match boolean_param(query, "list", path) {
-        Ok(given) => given.unwrap_or(true),
-        Err(rejection) => return *rejection,
-    };
+/// Reports on scheduled backups.
+pub(crate) async fn report(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let wants_list = boolean_param(&request, "list")?.unwrap_or(true);
     let Some(settings) = &app.backup else {
-        return json(StatusCode::OK, &PLAIN_JSON, &BackupReport::default());
+        return Ok(ok(&BackupReport::default()));
     };
     let (mut backups, mut list_error) = (None, None);
     if wants_list && let Some(cluster_id) = app.node.cluster_id() {
@@ -71,7 +68,7 @@ pub(super) async fn report(app: &App, query: &str, path: &str) -> Response {
         backups,
         list_error,
     };
-    json(StatusCode::OK, &PLAIN_JSON, &report)
+    Ok(ok(&report))
 }
 
 async fn list(
@@ -86,25 +83,19 @@ async fn list(
     Ok(backups.into_iter().map(|backup| BackupRow::new(&directory, backup)).collect())
 }
 
-/// Handles `POST`. It responds when the request is replicated, because a backup can take minutes.
-pub(super) async fn request(app: &App, body: &[u8], path: &str) -> Response {
-    if !body.is_empty()
-        && let Err(error) = parse_measured::<Option<RunBackupBody>>(body)
-    {
-        return error_page(StatusCode::BAD_REQUEST, &error.to_string(), path);
+/// Requests a backup. It responds when the request is replicated, because a backup can take minutes.
+pub(crate) async fn run_now(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    if !request.body().is_empty() {
+        parse_body::<Option<RunBackupBody>>(&request)?;
     }
     if app.backup.is_none() {
         let message = "scheduled backups are not configured: set backup_url on every voter, or \
                        download a backup with `quorate backup FILE`";
-        return error_page(StatusCode::CONFLICT, message, path);
+        return Err(request.error_page(StatusCode::CONFLICT, message));
     }
     match status::request(&app.node, app.deadline()).await {
-        Ok(revision) => {
-            json(StatusCode::OK, &PLAIN_JSON, &BackupRequested { request_revision: revision.0 })
-        }
-        Err(failure) => {
-            let message = failure.client_message().unwrap_or_else(|| failure.to_string());
-            error_page(failure.status(), &message, path).with_code_of(&failure)
-        }
+        Ok(revision) => Ok(ok(&BackupRequested { request_revision: revision.0 })),
+        Err(failure) => Err(request.failure_page(&failure)),
     }
 }

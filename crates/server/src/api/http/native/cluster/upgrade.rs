@@ -3,13 +3,15 @@
 use hyper::StatusCode;
 use quorate_raft::membership::UpgradeError;
 
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
-use crate::api::http::response::{PLAIN_JSON, Response, error_page, json};
+use crate::api::http::error_code::ApiErrorCode;
+use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::cluster::ChangeBody;
-use crate::api::state::App;
 
-pub(super) async fn finish(app: &App, path: &str) -> Response {
-    let success = |done| json(StatusCode::OK, &PLAIN_JSON, &ChangeBody { done, cluster_id: None });
+/// Raises the feature level, if it is held.
+pub(crate) async fn finish(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let success = |done| Ok(ok(&ChangeBody { done, cluster_id: None }));
     match app.node.finish_upgrade(app.deadline()).await {
         Ok(Some(level)) => success(format!("raised the feature level to {level}")),
         Ok(None) => {
@@ -17,15 +19,17 @@ pub(super) async fn finish(app: &App, path: &str) -> Response {
             success(format!("nothing to do: the cluster is at feature level {level}"))
         }
         Err(error @ (UpgradeError::Unreachable(_) | UpgradeError::NotUpgraded(_))) => {
-            error_page(StatusCode::CONFLICT, &error.to_string(), path)
+            Err(request.error_page(StatusCode::CONFLICT, &error.to_string()))
         }
-        Err(UpgradeError::Read(cause)) => {
-            error_page(StatusCode::SERVICE_UNAVAILABLE, &cause.to_string(), path)
-                .with_code(ApiErrorCode::for_read(&cause))
-        }
-        Err(UpgradeError::Write(cause)) => {
-            error_page(StatusCode::SERVICE_UNAVAILABLE, &cause.to_string(), path)
-                .with_code(ApiErrorCode::for_proposal(&cause))
-        }
+        Err(UpgradeError::Read(cause)) => Err(request.coded_page(
+            StatusCode::SERVICE_UNAVAILABLE,
+            ApiErrorCode::for_read(&cause),
+            &cause.to_string(),
+        )),
+        Err(UpgradeError::Write(cause)) => Err(request.coded_page(
+            StatusCode::SERVICE_UNAVAILABLE,
+            ApiErrorCode::for_proposal(&cause),
+            &cause.to_string(),
+        )),
     }
 }

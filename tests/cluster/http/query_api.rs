@@ -6,6 +6,7 @@ mod gray_and_listeners;
 mod notes;
 mod revision_header;
 mod services;
+mod stale_header;
 mod status;
 
 use serde_json::{Value, json};

@@ -11,7 +11,7 @@ use super::nacos::config::{v1, v3};
 use super::nacos::{
     admin, agent, cluster_nodes, legacy_raft, login, mcp, naming, prometheus_sd, users,
 };
-use super::native::oidc_login;
+use super::native::access::oidc_login;
 use super::native::pipeline::request::NativeRequest;
 use super::request_sender::Client;
 use super::response::{

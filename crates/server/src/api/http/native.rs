@@ -1,31 +1,26 @@
 //! Handlers of Quorate's own HTTP API, `/quorate/v1`.
 //!
 //! - [`pipeline`]: the steps that all routes share, and the request and result of a handler.
-//! - [`queries`]: read-only queries for the console and the CLI.
-//! - [`changes`], [`locks`]: atomic changes, rollback and locks.
+//! - [`configs`], [`services`], [`locks`], [`ai`]: the kinds of data.
+//! - [`changes`]: atomic changes, rollback and point-in-time restore.
 //! - [`rollouts`]: approved, scheduled and staged changes.
-//! - [`policy`], [`emergency`]: namespace policies, freezes and the emergency bypass.
-//! - [`access`], [`oidc_login`], [`audit`]: access control, OIDC login and the audit log.
-//! - [`watch`], [`integrations`]: the event stream, endpoints and webhooks.
-//! - [`mcp`]: tool diffs and small updates of MCP servers. [`agent_endpoints`]: an agent's live endpoints.
-//! - [`cluster`]: status, membership and backups.
+//! - [`policy`]: namespace policies, freezes and the emergency bypass.
+//! - [`clients`]: clients, and their use of configs and services.
+//! - [`events`]: the long poll, the event stream, endpoints and webhooks.
+//! - [`access`]: access control, logins and the audit log.
+//! - [`cluster`]: status, membership, backups and encryption.
+//! - [`openapi`]: the description of these routes.
 
 pub(super) mod access;
-pub(super) mod agent_endpoints;
-pub(super) mod audit;
+pub(super) mod ai;
 pub(super) mod changes;
+pub(super) mod clients;
 pub(crate) mod cluster;
-mod emergency;
-pub(super) mod integrations;
-pub(super) mod local_only;
+pub(super) mod configs;
+pub(super) mod events;
 pub(super) mod locks;
-pub(super) mod mcp;
-pub(crate) mod oidc_login;
 pub(super) mod openapi;
 pub(super) mod pipeline;
 pub(super) mod policy;
-pub(super) mod queries;
 pub(super) mod rollouts;
-pub(super) mod session;
-pub(super) mod watch;
-mod write_query;
+pub(super) mod services;

@@ -1,4 +1,15 @@
 //! `/quorate/v1/access`: the JSON API behind `quorate user`, `role`, `token`, `issuer` and `auth`.
+//!
+//! - [`me`]: the caller's own permissions.
+//! - [`session`], [`oidc_login`]: the console's logins.
+//! - [`audit`]: the audit log.
+//! - [`local_only`]: the restriction of administration while access control is not enforced.
+
+pub(crate) mod audit;
+pub(crate) mod local_only;
+pub(crate) mod me;
+pub(crate) mod oidc_login;
+pub(crate) mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

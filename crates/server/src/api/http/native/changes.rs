@@ -1,6 +1,8 @@
 //! `/quorate/v1/changes`: atomic changes to several configs, and rollback. Requests and responses
 //! are JSON, as described in `docs/openapi.json`.
 
+pub(crate) mod restore;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -15,7 +17,7 @@ use quorate_core::time::Revision;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::emergency;
+use super::policy::emergency;
 use crate::api::http::body;
 use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::nacos::config::publish_options::WAIT_MS;
@@ -23,7 +25,7 @@ use crate::api::http::native::pipeline::reply::{
     NativeResult, bad_request, error_response, failure_text, ok,
 };
 use crate::api::http::native::pipeline::request::NativeRequest;
-use crate::api::http::native::write_query::WriteQuery;
+use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON};
 use crate::api::native_types::config::ChangesResult;
 use crate::api::params;

@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod encryption;
+pub(crate) mod health;
 pub(crate) mod operator;
 pub(crate) mod scheduled_backups;
 pub(crate) mod upgrade;

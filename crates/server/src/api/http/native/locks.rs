@@ -1,6 +1,8 @@
 //! `/quorate/v1/locks`: locks that only their holder can renew and release. Requests and responses
 //! are JSON, as described in `docs/openapi.json`.
 
+pub(crate) mod held;
+
 use std::time::Duration;
 
 use hyper::StatusCode;

@@ -5,13 +5,14 @@
 //! the body, calls the handler, and sets the `Quorate-Revision` and `Quorate-Stale` headers.
 //!
 //! - [`options`]: the properties of a row.
-//! - [`request`], [`parameters`]: the input of a handler.
+//! - [`request`], [`parameters`], [`write_query`]: the input of a handler.
 //! - [`reply`]: its responses and errors.
 
 pub(crate) mod options;
 pub(crate) mod parameters;
 pub(crate) mod reply;
 pub(crate) mod request;
+pub(crate) mod write_query;
 
 use std::any::type_name;
 use std::fmt;

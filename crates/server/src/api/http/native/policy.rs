@@ -1,6 +1,7 @@
 //! The routes for namespace policies: what applies to a config, validation of a draft, and freezes.
 //! They are described in `docs/openapi.json`.
 
+pub(crate) mod emergency;
 mod report;
 
 use quorate_core::command::WriteSource;
@@ -14,7 +15,7 @@ use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
 use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, failed, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
-use crate::api::http::native::write_query::WriteQuery;
+use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::http::response::set_revision;
 use crate::api::native_types::policy::{FreezeRequest, FreezeResult, StoredFreeze};
 use crate::api::params;

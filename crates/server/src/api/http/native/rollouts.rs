@@ -17,7 +17,7 @@ use crate::api::http::nacos::config::publish_options::is_dry_run;
 use crate::api::http::native::changes::change_failed;
 use crate::api::http::native::pipeline::reply::{NativeResult, coded_error, scan_failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
-use crate::api::http::native::write_query::WriteQuery;
+use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON, Response, set_revision};
 use crate::api::http::response_budget::json_within_budget;
 use crate::api::native_types::rollout::{OpenChangeList, OpenChangeRow, RolloutList, RolloutView};

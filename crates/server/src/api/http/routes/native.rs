@@ -6,22 +6,24 @@ use super::route::{
     ADMINISTER, AI_READ, AI_WRITE, AUTHENTICATED, LIST, MASKED_LIST, MASKED_READ, PUBLIC, READ,
     RouteSpec, WRITE, read, table, write,
 };
+use crate::api::http::native::access::local_only::require_permitted_or_local;
+use crate::api::http::native::access::{self, audit, me, oidc_login, session};
+use crate::api::http::native::ai::{agent_endpoints, mcp};
+use crate::api::http::native::changes::{self, restore};
+use crate::api::http::native::clients::{self, usage};
 use crate::api::http::native::cluster::{
-    self, backup, encryption, operator, scheduled_backups, upgrade,
+    self, backup, encryption, health, operator, scheduled_backups, upgrade,
 };
-use crate::api::http::native::local_only::require_permitted_or_local;
+use crate::api::http::native::configs::{
+    self, gray, gray_changes, history, listeners, masked, promotion, search, validate,
+};
+use crate::api::http::native::events::{self, integrations, watch};
+use crate::api::http::native::locks::{self, held};
 use crate::api::http::native::pipeline::options::{
     Auditing, BodyMode, RevisionHeader, RouteAvailability, RouteOptions,
 };
 use crate::api::http::native::pipeline::{NativeHandler, NativeRoute};
-use crate::api::http::native::queries::{
-    self, clients, configs, events, gray, gray_changes, history, listeners, masked, me, promotion,
-    restore, search, services, status, usage, validate,
-};
-use crate::api::http::native::{
-    access, agent_endpoints, audit, changes, integrations, locks, mcp, oidc_login, openapi, policy,
-    rollouts, session, watch,
-};
+use crate::api::http::native::{openapi, policy, rollouts, services};
 use crate::auth::{Action, Area, RequiredAccess};
 
 pub(super) const TABLE: &[RouteSpec] = table! {
@@ -45,7 +47,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/cluster/finish-upgrade" Native call(&upgrade::finish, &CLUSTER), write(Area::Members);
     POST Root "/quorate/v1/cluster/join" Native call(&cluster::join, &CLUSTER), write(Area::Members);
     POST Root "/quorate/v1/cluster/keep" Native call(&cluster::keep, &CLUSTER), write(Area::Members);
-    GET Root "/quorate/v1/cluster/replication" Native call(&status::replication, &QUERY), read(Area::Members);
+    GET Root "/quorate/v1/cluster/replication" Native call(&health::replication, &QUERY), read(Area::Members);
     POST Root "/quorate/v1/cluster/snapshot" Native call(&cluster::snapshot, &CLUSTER), write(Area::Operations);
     GET Root "/quorate/v1/configs" Native call(&configs::list, &QUERY), MASKED_LIST;
     POST Root "/quorate/v1/configs/check" Native call(&validate::check_draft, &SYNCED_COMMAND), AUTHENTICATED;
@@ -72,7 +74,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     DELETE Root "/quorate/v1/gray/release" Native call(&gray_changes::stop, &SYNCED_COMMAND), WRITE;
     GET Root "/quorate/v1/history" Native call(&history::list, &QUERY), MASKED_LIST;
     GET Root "/quorate/v1/listeners" Native call(&listeners::at_address, &QUERY), LIST;
-    GET Root "/quorate/v1/locks" Native call(&queries::locks::list, &QUERY), LIST;
+    GET Root "/quorate/v1/locks" Native call(&held::list, &QUERY), LIST;
     POST Root "/quorate/v1/locks/acquire" Native call(&locks::acquire, &COMMAND), WRITE;
     POST Root "/quorate/v1/locks/release" Native call(&locks::release, &COMMAND), WRITE;
     POST Root "/quorate/v1/locks/renew" Native call(&locks::renew, &COMMAND), WRITE;
@@ -85,7 +87,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/openapi.json" Native call(&openapi::document, &BARE_READ), PUBLIC;
     GET Root "/quorate/v1/policy" Native call(&policy::show, &PLAIN_QUERY), MASKED_LIST;
     POST Root "/quorate/v1/policy/check" Native call(&policy::check, &COMMAND), AUTHENTICATED;
-    GET Root "/quorate/v1/problems" Native call(&status::problems, &DIAGNOSIS), AUTHENTICATED;
+    GET Root "/quorate/v1/problems" Native call(&health::problems, &DIAGNOSIS), AUTHENTICATED;
     POST Root "/quorate/v1/restore" Native call(&restore::apply, &SYNCED_COMMAND), WRITE;
     POST Root "/quorate/v1/restore/plan" Native call(&restore::plan, &QUERY), LIST;
     GET Root "/quorate/v1/rollouts" Native call(&rollouts::list, &PLAIN_QUERY), MASKED_LIST;
@@ -99,7 +101,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/rollouts/{id}/resume" Native call(&rollouts::resume, &ROLLOUT_WRITE), WRITE;
     POST Root "/quorate/v1/rollouts/{id}/revert" Native call(&rollouts::revert, &ROLLOUT_WRITE), WRITE;
     GET Root "/quorate/v1/search" Native call(&search::search, &QUERY), MASKED_LIST;
-    GET Root "/quorate/v1/series" Native call(&status::series, &QUERY), read(Area::Metrics);
+    GET Root "/quorate/v1/series" Native call(&health::series, &QUERY), read(Area::Metrics);
     GET Root "/quorate/v1/services" Native call(&services::list, &QUERY), LIST;
     GET Root "/quorate/v1/services/callers" Native call(&usage::callers_of, &QUERY), READ;
     GET Root "/quorate/v1/services/events" Native call(&services::events, &QUERY), READ;
@@ -109,7 +111,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/session" Native call(&session::show, &SESSION), PUBLIC;
     POST Root "/quorate/v1/session" Native call(&session::log_in, &PASSWORD_LOGIN), PUBLIC;
     DELETE Root "/quorate/v1/session" Native call(&session::log_out, &SESSION), PUBLIC;
-    GET Root "/quorate/v1/status" Native call(&status::show, &DIAGNOSIS), AUTHENTICATED;
+    GET Root "/quorate/v1/status" Native call(&health::show, &DIAGNOSIS), AUTHENTICATED;
     GET Root "/quorate/v1/suggestion" Native call(&clients::suggestion, &QUERY), READ;
     GET Root "/quorate/v1/watch" Native call(&watch::open, &STREAM), LIST;
     GET Root "/quorate/v1/webhooks" Native call(&integrations::list_webhooks, &INTEGRATION_QUERY), read(Area::Integrations);

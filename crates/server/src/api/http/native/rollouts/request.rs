@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::api::http::native::changes::{ChangePart, read_part};
-use crate::api::http::native::write_query::WriteQuery;
+use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::auth::Caller;
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::form::FormParams;

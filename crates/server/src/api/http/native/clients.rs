@@ -1,5 +1,7 @@
 //! Lists and diagnoses clients, and suggests the item that a misspelled name refers to.
 
+pub(crate) mod usage;
+
 use serde_json::json;
 
 use crate::api::http::native::pipeline::reply::NativeResult;

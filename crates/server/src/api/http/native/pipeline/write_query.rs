@@ -6,13 +6,13 @@ use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, is_dry_run};
 use crate::codec::form::{Form, FormParams};
 
 /// The parameters that a write must not ignore.
-pub(super) struct WriteQuery {
+pub(crate) struct WriteQuery {
     namespace: String,
 }
 
 impl WriteQuery {
     /// Fails if the query is malformed or asks for a dry run.
-    pub(super) fn parse(parts: &Parts) -> Result<Self, &'static str> {
+    pub(crate) fn parse(parts: &Parts) -> Result<Self, &'static str> {
         let malformed = |_| "the query string is malformed";
         let query = parts.uri.query().unwrap_or_default();
         let params = FormParams::parse(query, Form::None).map_err(malformed)?;
@@ -24,7 +24,7 @@ impl WriteQuery {
     }
 
     /// Returns the namespace in the body or, if that is blank, the one in the query.
-    pub(super) fn namespace<'a>(&'a self, in_body: &'a str) -> &'a str {
+    pub(crate) fn namespace<'a>(&'a self, in_body: &'a str) -> &'a str {
         if in_body.trim().is_empty() { &self.namespace } else { in_body }
     }
 }

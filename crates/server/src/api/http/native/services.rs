@@ -17,7 +17,7 @@ use crate::api::http::native::pipeline::reply::{
     NativeResult, bad_request, error_response, failed, ok,
 };
 use crate::api::http::native::pipeline::request::NativeRequest;
-use crate::api::http::native::write_query::WriteQuery;
+use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::service::{
     InstanceList, InstanceRow, InstancesUpdated, ServiceList, ServiceRow,

@@ -13,12 +13,12 @@ use serde_json::json;
 
 use crate::api::http::body;
 use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, is_dry_run};
-use crate::api::http::native::emergency;
 use crate::api::http::native::pipeline::parameters::{QueryParameters, malformed};
 use crate::api::http::native::pipeline::reply::{
     NativeResult, bad_request, error_response, failed,
 };
 use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::native::policy::emergency;
 use crate::api::native_types::config::{GrayChangeResult, LabelReleaseRequest};
 use crate::api::params;
 use crate::auth::{Allowed, Caller, Write};

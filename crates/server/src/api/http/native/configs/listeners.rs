@@ -4,7 +4,7 @@ use quorate_core::key::GroupKey;
 use serde::Serialize;
 use serde_json::json;
 
-use super::clients::closest_match;
+use crate::api::http::native::clients::closest_match;
 use crate::api::http::native::pipeline::parameters::ROW_LIMITS;
 use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
 use crate::api::http::native::pipeline::request::NativeRequest;

@@ -6,10 +6,10 @@ use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
 use serde_json::json;
 
-use super::services::authorized_service;
 use crate::api::http::native::pipeline::parameters::ROW_LIMITS;
 use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
 use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::native::services::authorized_service;
 use crate::api::native_types::usage::{
     CallersReport, CallingApplication, ConfigUseRow, DependencyRow, MAX_CLIENT_ROWS,
     MAX_READERS_CONFIGS, ReadersReport, ReadersRequest,

@@ -78,7 +78,7 @@ pub(crate) async fn end(request: NativeRequest) -> NativeResult {
         }
         Err(reason) => {
             if let OidcLoginError::Provider(text) = &reason {
-                tracing::warn!(error = text, "OIDC login failed");
+                tracing::warn!(target: "quorate::api::http::native::oidc_login", error = text, "OIDC login failed");
             }
             if reason != OidcLoginError::Busy {
                 // Record only a configured provider name, never arbitrary client input.

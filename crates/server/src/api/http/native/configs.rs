@@ -1,4 +1,18 @@
 //! Lists configs with filtering, sorting and pagination.
+//!
+//! - [`masked`], [`history`], [`search`]: versions, changes and content.
+//! - [`listeners`]: the clients that listen to a config.
+//! - [`gray`], [`gray_changes`]: gray releases.
+//! - [`validate`], [`promotion`]: checks and plans that precede a publish.
+
+pub(crate) mod gray;
+pub(crate) mod gray_changes;
+pub(crate) mod history;
+pub(crate) mod listeners;
+pub(crate) mod masked;
+pub(crate) mod promotion;
+pub(crate) mod search;
+pub(crate) mod validate;
 
 use std::sync::Arc;
 

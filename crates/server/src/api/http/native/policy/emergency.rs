@@ -11,7 +11,7 @@ use crate::domain::safe_changes::policy::emergency::Emergency;
 ///
 /// # Errors
 /// 403 unless the caller may administer every key, and 400 for an invalid reason.
-pub(super) fn authorize<'a>(
+pub(crate) fn authorize<'a>(
     caller: &Caller,
     actor: &Actor,
     reason: Option<&str>,

@@ -1,5 +1,10 @@
 //! Handles `GET /quorate/v1/events`, a long poll for changes. A waiting request keeps only its
 //! caller and cursor in memory, and counts against the limit on long polls.
+//!
+//! [`watch`] streams the event feed, and [`integrations`] manages the webhooks that deliver it.
+
+pub(crate) mod integrations;
+pub(crate) mod watch;
 
 use std::pin::pin;
 use std::time::Duration;

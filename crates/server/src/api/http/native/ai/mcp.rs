@@ -14,7 +14,7 @@ use crate::api::http::native::pipeline::reply::{
     NativeResult, bad_request, error_response, ok, scan_failed,
 };
 use crate::api::http::native::pipeline::request::NativeRequest;
-use crate::api::http::native::write_query::WriteQuery;
+use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::mcp::{McpUpdateAction, McpUpdateRequest, McpUpdateResult};
 use crate::auth::{AiName, Allowed, Read};
@@ -52,11 +52,11 @@ pub(crate) fn check_size(request: &NativeRequest) -> NativeResult<()> {
 }
 
 /// Returns a 400 error. Its text is shortened, because it can quote the request.
-pub(super) fn invalid(reason: &dyn Display) -> EarlyResponse {
+pub(crate) fn invalid(reason: &dyn Display) -> EarlyResponse {
     bad_request(&shortened(&reason.to_string()))
 }
 
-pub(super) fn ai_failed(error: AiError) -> EarlyResponse {
+pub(crate) fn ai_failed(error: AiError) -> EarlyResponse {
     let response = *error_response(error.status(), &error.client_message());
     Box::new(match error {
         AiError::Denied(denied) => return denied.into(),

@@ -50,16 +50,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("api protocols", &["api::dns", "api::grpc", "api::http"]),
     (
         "api routing and dispatch",
-        &[
-            "api::http::audit_hook",
-            "api::http::auth",
-            "api::http::connection",
-            "api::http::context_path",
-            "api::http::dispatch",
-            "api::http::entry",
-            "api::http::response_future",
-            "api::http::routes",
-        ],
+        &["api::http::connection", "api::http::middleware", "api::http::routes"],
     ),
     ("daemon", &["daemon"]),
     ("terminal", &["terminal"]),

@@ -1,6 +1,9 @@
 //! HTTP connections: accepts them up to a limit, serves them with hyper's `http1`, and shuts them
 //! down gracefully.
 
+mod header_timer;
+mod parse_errors;
+
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr};
 use std::pin::pin;
@@ -21,12 +24,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, info};
 
-use super::credentials::has_operator_key;
-use super::entry::{handle, handle_overflow};
-use super::header_timer::HeaderTimer;
-use super::parse_errors::ErrorBodyStream;
-use super::response_body::SentBody;
-use super::response_future::SentResponseFuture;
+use self::header_timer::HeaderTimer;
+use self::parse_errors::ErrorBodyStream;
+use super::middleware::entry::{handle, handle_overflow};
+use super::middleware::response_future::SentResponseFuture;
+use super::request::credentials::has_operator_key;
+use super::response::stream::SentBody;
 use crate::api::state::App;
 use crate::auth::LastCaller;
 use crate::platform::fd_limit::is_localhost;

@@ -2,6 +2,10 @@
 //! Only these static files are public. The console gets its data from the same routes as any other
 //! client.
 
+pub(crate) mod path_prefix;
+pub(crate) mod request;
+pub(crate) mod session_cookie;
+
 use std::io::Read;
 use std::sync::OnceLock;
 
@@ -13,7 +17,7 @@ use hyper::header::{
     HeaderMap, HeaderName, HeaderValue, IF_NONE_MATCH, LOCATION, REFERRER_POLICY, VARY,
 };
 
-use super::client_address::header;
+use super::request::client_address::header;
 use super::response::{Response, TEXT, error_page, respond, value};
 
 /// URL path of the console.

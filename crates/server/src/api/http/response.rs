@@ -2,6 +2,17 @@
 //!
 //! Known differences from Nacos: the status line has the standard reason phrase instead of none,
 //! and a body always has a `Content-Length`.
+//!
+//! - [`error_code`], [`denial`], [`stale_header`]: the headers that Quorate adds.
+//! - [`budget`], [`stream`]: large and streamed bodies.
+//! - [`audit_subject`]: the details that a response carries to the audit log.
+
+pub(crate) mod audit_subject;
+pub(crate) mod budget;
+pub(crate) mod denial;
+pub(crate) mod error_code;
+pub(crate) mod stale_header;
+pub(crate) mod stream;
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
@@ -18,7 +29,7 @@ use quorate_core::capacity::PoolExhausted;
 use quorate_core::time::Revision;
 use serde::Serialize;
 
-use super::error_code::{ApiErrorCode, WithErrorCode};
+use self::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::params::allowed;
 use crate::auth::Denied;
 use crate::codec::date::iso8601;

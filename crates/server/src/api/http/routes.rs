@@ -19,10 +19,11 @@ use hyper::Method;
 use hyper::http::request::Parts;
 
 use self::handler_id::HandlerId;
-pub(super) use self::route::RouteSpec;
 use self::route::{ApiFamily, PathRoot};
-use super::body;
+use super::request::body;
 use crate::codec::form::{Form, FormParams};
+
+pub(super) use self::route::RouteSpec;
 
 /// The default context path of Nacos clients. The route table always uses this one.
 pub(super) const DEFAULT_CONTEXT_PATH: &str = "/nacos";

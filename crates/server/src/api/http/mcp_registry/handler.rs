@@ -13,10 +13,10 @@ use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::request::{client_address, forwarded};
+use crate::api::http::response::budget::charge_to_budget;
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{PLAIN_JSON, Response, STARTING, json, respond, set_retry_after};
-use crate::api::http::response_budget::charge_to_budget;
-use crate::api::http::{client_address, forwarded};
 use crate::api::rate_limit::RATE_LIMITED;
 use crate::api::state::{App, ScanError};
 use crate::codec::form::{Form, FormParams};

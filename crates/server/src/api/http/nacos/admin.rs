@@ -24,17 +24,16 @@ use hyper::http::request::Parts;
 use quorate_core::command::WriteSource;
 use quorate_core::key::{GroupKey, NamespaceId};
 
-pub(crate) use self::operation::{ConfigOperation, ConfigRoute};
 use super::config::publish_options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
 use super::envelope::{ApiError, ApiVersion, ResultCode};
 use super::param_check;
-use crate::api::http::audit_subject::AuditSubject;
-use crate::api::http::body::{self, BufferedBody};
-use crate::api::http::client_address;
-use crate::api::http::denial::with_reason;
-use crate::api::http::request_sender::{Client, LOCAL_ONLY};
+use crate::api::http::request::body::{self, BufferedBody};
+use crate::api::http::request::client_address;
+use crate::api::http::request::sender::{Client, LOCAL_ONLY};
+use crate::api::http::response::audit_subject::AuditSubject;
+use crate::api::http::response::denial::with_reason;
+use crate::api::http::response::stale_header::mark_if_stale;
 use crate::api::http::response::{Response, malformed, set_revision};
-use crate::api::http::stale_header::mark_if_stale;
 use crate::api::params;
 use crate::api::state::App;
 use crate::auth::{ActionMarker, Allowed};
@@ -42,6 +41,8 @@ use crate::codec::boolean;
 use crate::codec::form::FormParams;
 use crate::domain::config::{await_consistency, read_note};
 use crate::domain::operation::error::OperationError;
+
+pub(crate) use self::operation::{ConfigOperation, ConfigRoute};
 
 /// A config administration request with its buffered body.
 pub(crate) struct AdminRequest {

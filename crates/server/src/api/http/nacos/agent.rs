@@ -6,7 +6,7 @@ use hyper::http::request::Parts;
 
 use super::ai_request::{AiRequest, serve, written};
 use super::envelope::{ApiError, PageBody, success};
-use crate::api::http::request_sender::Client;
+use crate::api::http::request::sender::Client;
 use crate::api::http::response::Response;
 use crate::api::state::App;
 use crate::auth::{AiName, Allowed, Read};

@@ -12,13 +12,12 @@ use quorate_core::time::Revision;
 
 use super::config::publish_options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
 use super::envelope::{ApiError, ApiVersion, ResultCode, success};
-use crate::api::http::audit_subject::AuditSubject;
-use crate::api::http::body;
-use crate::api::http::client_address;
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
-use crate::api::http::request_sender::Client;
+use crate::api::http::request::sender::Client;
+use crate::api::http::request::{body, client_address};
+use crate::api::http::response::audit_subject::AuditSubject;
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::response::stale_header::mark_if_stale;
 use crate::api::http::response::{Response, malformed, set_revision};
-use crate::api::http::stale_header::mark_if_stale;
 use crate::api::params::NAMESPACE;
 use crate::api::state::App;
 use crate::auth::AiName;

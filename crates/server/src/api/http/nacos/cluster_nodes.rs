@@ -7,7 +7,7 @@ use hyper::{Method, StatusCode};
 use quorate_raft::node::status::{MemberStatus, Status};
 use serde::Serialize;
 
-use crate::api::http::audit_subject::FailedMarker;
+use crate::api::http::response::audit_subject::FailedMarker;
 use crate::api::http::response::{
     PLAIN_JSON, Response, TEXT, error_page, json, malformed, respond,
 };

@@ -6,11 +6,11 @@ use std::borrow::Cow;
 use hyper::StatusCode;
 use serde::{Serialize, Serializer};
 
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::response::budget::json_within_budget;
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{
     JSON, PLAIN_JSON, Response, failed, json, respond, set_allowed_header, with_cause,
 };
-use crate::api::http::response_budget::json_within_budget;
 use crate::api::params::ParamError;
 use crate::api::state::{App, ScanError};
 use crate::auth::Denied;

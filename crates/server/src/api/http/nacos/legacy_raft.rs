@@ -9,9 +9,8 @@ use quorate_raft::node::status::{Role, Status};
 use serde::Serialize;
 
 use crate::api::http::response::{
-    EarlyResponse, Response, error_page, failed, json, malformed, missing, set_revision,
+    EarlyResponse, Response, budget, error_page, failed, json, malformed, missing, set_revision,
 };
-use crate::api::http::response_budget;
 use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read};
 use crate::codec::form::{Form, FormParams};
@@ -200,7 +199,7 @@ pub(crate) async fn datum(app: App, caller: Caller, uri: Uri) -> Response {
         set_revision(response.headers_mut(), revision);
         response
     };
-    let written = response_budget::with_content(&app, bytes, write).await;
+    let written = budget::with_content(&app, bytes, write).await;
     written.unwrap_or_else(|failure| failed(&failure))
 }
 

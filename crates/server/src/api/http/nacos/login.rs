@@ -12,13 +12,13 @@ use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT};
 use hyper::http::request::Parts;
 use serde::Serialize;
 
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
-use crate::api::http::request_sender::Client;
+use crate::api::http::request::sender::Client;
+use crate::api::http::request::{body, client_address, credentials};
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{
-    EarlyResponse, PLAIN_JSON, Response, STARTING, TEXT, json, malformed, missing, respond,
+    EarlyResponse, PLAIN_JSON, Response, STARTING, TEXT, denial, json, malformed, missing, respond,
     unavailable,
 };
-use crate::api::http::{body, client_address, credentials, denial};
 use crate::api::state::App;
 use crate::audit::{AuditEvent, Outcome};
 use crate::auth::{

@@ -10,9 +10,8 @@ use serde_json::Value;
 
 use super::ai_request::{AiRequest, serve, written};
 use super::envelope::{ApiError, ApiVersion, PageBody, success};
-use crate::api::http::request_sender::Client;
-use crate::api::http::response::Response;
-use crate::api::http::response_budget;
+use crate::api::http::request::sender::Client;
+use crate::api::http::response::{Response, budget};
 use crate::api::state::App;
 use crate::auth::{ActionMarker, AiName, Allowed};
 use crate::domain::ai::changes::{AiWrite, AiWritten};
@@ -115,7 +114,7 @@ async fn get(request: &AiRequest) -> Result<Response, ApiError> {
         }
         Err(error) => ApiError::from(error).render(ApiVersion::Admin),
     };
-    Ok(response_budget::with_content(app, bytes, render).await?)
+    Ok(budget::with_content(app, bytes, render).await?)
 }
 
 async fn update(request: &AiRequest) -> Result<Response, ApiError> {

@@ -23,15 +23,14 @@ use hyper::http::request::Parts;
 use quorate_core::naming::ServiceKey;
 use serde::Serialize;
 
-pub(crate) use self::operation::{NamingOperation, NamingRoute};
 use self::parameters::NamingParams;
 use super::envelope::{ApiError, ApiVersion, ResultCode, success};
-use crate::api::http::audit_subject::AuditSubject;
-use crate::api::http::body::{self, BufferedBody};
-use crate::api::http::client_address;
-use crate::api::http::denial::with_reason;
-use crate::api::http::error_code::WithErrorCode;
-use crate::api::http::request_sender::{Client, LOCAL_ONLY};
+use crate::api::http::request::body::{self, BufferedBody};
+use crate::api::http::request::client_address;
+use crate::api::http::request::sender::{Client, LOCAL_ONLY};
+use crate::api::http::response::audit_subject::AuditSubject;
+use crate::api::http::response::denial::with_reason;
+use crate::api::http::response::error_code::WithErrorCode;
 use crate::api::http::response::{
     PLAIN_JSON, Response, TEXT, error_page, json, malformed, plain_error, respond,
 };
@@ -43,6 +42,8 @@ use crate::auth::{ActionMarker, Allowed};
 use crate::codec::form::FormParams;
 use crate::domain::discovery::{NamingCode, NamingError};
 use crate::domain::operation::scan_cancellation::Cancellation;
+
+pub(crate) use self::operation::{NamingOperation, NamingRoute};
 
 /// A service discovery request.
 pub(crate) struct NamingRequest {

@@ -7,8 +7,8 @@ use quorate_core::naming::instance::authority;
 use quorate_core::naming::{Instance, ServiceKey};
 use serde::Serialize;
 
+use crate::api::http::response::budget::reserve_instances;
 use crate::api::http::response::{JSON, Response, STARTING, failed, json, unavailable};
-use crate::api::http::response_budget::reserve_instances;
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::codec::form::decode;

@@ -11,8 +11,8 @@ use quorate_raft::types::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::super::audit_subject::FailedMarker;
 use super::super::response::{PLAIN_JSON, Response, json};
+use crate::api::http::response::audit_subject::FailedMarker;
 use crate::api::state::App;
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::form::{Form, FormParams};

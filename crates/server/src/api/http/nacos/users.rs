@@ -10,10 +10,10 @@ use hyper::http::request::Parts;
 use serde_json::{Value, json};
 
 use super::envelope::{ApiError, ApiVersion, PageBody, ResultCode, bare, rest, result, success};
-use crate::api::http::error_code::WithErrorCode;
-use crate::api::http::request_sender::Client;
+use crate::api::http::request::sender::Client;
+use crate::api::http::request::{body, client_address};
+use crate::api::http::response::error_code::WithErrorCode;
 use crate::api::http::response::{Response, malformed, with_cause};
-use crate::api::http::{body, client_address};
 use crate::api::state::App;
 use crate::auth::records::{Permission, Role};
 use crate::auth::tokens::random_string;
@@ -78,7 +78,7 @@ pub(in crate::api::http) fn is_permitted_or_local(client: &Client, parts: &Parts
 
 fn forbidden(reason: &str, version: ApiVersion) -> Response {
     let error = ApiError::Status(StatusCode::FORBIDDEN, ResultCode::DENIED, reason.to_owned());
-    crate::api::http::denial::with_reason(error.render(version), reason)
+    crate::api::http::response::denial::with_reason(error.render(version), reason)
 }
 
 /// Handles a user, role or permission request.
@@ -98,7 +98,7 @@ where
         && !client.caller.is_enforced()
         && !is_permitted_or_local(&client, &parts)
     {
-        return forbidden(crate::api::http::request_sender::LOCAL_ONLY, version);
+        return forbidden(crate::api::http::request::sender::LOCAL_ONLY, version);
     }
     let buffered = match body::read(&app, body, path).await {
         Ok(buffered) => buffered,

@@ -19,9 +19,9 @@ use hyper::http::request::Parts;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::native::pipeline::reply::{NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{EarlyResponse, malformed, missing};
 use crate::api::native_types::access::{
     AccessChange, AccessChangeResult, AccessList, DenialList, IssuerSummary, PermissionSummary,

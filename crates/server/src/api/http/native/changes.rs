@@ -18,14 +18,14 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::policy::emergency;
-use crate::api::http::body;
-use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::nacos::config::publish_options::WAIT_MS;
 use crate::api::http::native::pipeline::reply::{
     NativeResult, bad_request, error_response, failure_text, ok,
 };
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
+use crate::api::http::request::body;
+use crate::api::http::response::error_code::WithErrorCode;
 use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON};
 use crate::api::native_types::config::ChangesResult;
 use crate::api::params;

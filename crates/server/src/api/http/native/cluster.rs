@@ -15,12 +15,12 @@ use quorate_raft::node::status::{MemberStatus, Status};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::api::http::error_code::ApiErrorCode;
 use crate::api::http::nacos::legacy_raft::{address, role};
 use crate::api::http::nacos::raft_ops::{self, CHANGE_TIMEOUT};
 use crate::api::http::native::pipeline::reply::{NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::EarlyResponse;
+use crate::api::http::response::error_code::ApiErrorCode;
 use crate::api::native_types::cluster::{
     ChangeBody, CheckedMember, ClusterCheck, ClusterStatus, HexId, Join, MemberBody, MembersChange,
     Snapshot,

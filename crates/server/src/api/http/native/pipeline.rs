@@ -24,10 +24,10 @@ use hyper::body::Body;
 use self::options::{BodyMode, RevisionHeader, RouteOptions};
 use self::reply::NativeResult;
 use self::request::NativeRequest;
-use crate::api::http::audit_subject::AuditSubject;
-use crate::api::http::body::{self, BufferedBody};
+use crate::api::http::request::body::{self, BufferedBody};
+use crate::api::http::response::audit_subject::AuditSubject;
+use crate::api::http::response::stale_header::mark_if_stale;
 use crate::api::http::response::{Response, set_default_revision};
-use crate::api::http::stale_header::mark_if_stale;
 
 /// A handler function. Each `async fn` has its own type, so the table holds them as trait objects.
 pub(crate) trait NativeHandler: Sync {

@@ -11,11 +11,11 @@ use serde::Deserialize;
 use serde_json::json;
 
 use self::report::{DraftReport, PolicyReport};
-use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
 use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, failed, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
+use crate::api::http::response::error_code::WithErrorCode;
 use crate::api::http::response::set_revision;
 use crate::api::native_types::policy::{FreezeRequest, FreezeResult, StoredFreeze};
 use crate::api::params;

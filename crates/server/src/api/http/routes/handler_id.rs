@@ -1,5 +1,5 @@
 //! Handler identifiers. Each row of the [`table`](super) names one, and
-//! [`dispatch`](crate::api::http::dispatch) calls the handler.
+//! [`dispatch`](crate::api::http::middleware::dispatch) calls the handler.
 
 use crate::api::http::health::ProbeFormat;
 use crate::api::http::nacos::admin::ConfigRoute;

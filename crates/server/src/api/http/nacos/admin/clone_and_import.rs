@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use super::super::envelope::{ApiError, ApiVersion, ResultCode, rest, result};
 use super::AdminRequest;
 use super::scan::{namespace_scope, scan};
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{self, PLAIN_JSON, Response};
 use crate::api::params;
 use crate::auth::{Allowed, Denied, Write};

@@ -20,11 +20,10 @@ use super::super::envelope::{
 use super::clone_and_import::change_all;
 use super::scan::{namespace_scope, scan};
 use super::{AdminRequest, responses};
-use crate::api::http::error_code::WithErrorCode;
-use crate::api::http::read_source;
+use crate::api::http::request::{body, client_address, read_source};
+use crate::api::http::response::budget::with_content;
+use crate::api::http::response::error_code::WithErrorCode;
 use crate::api::http::response::{JSON, Response, malformed};
-use crate::api::http::response_budget::with_content;
-use crate::api::http::{body, client_address};
 use crate::api::params;
 use crate::api::state::App;
 use crate::auth::{Caller, Denied};

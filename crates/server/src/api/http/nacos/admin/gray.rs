@@ -7,7 +7,7 @@ use quorate_core::model::gray::BETA;
 use super::super::envelope::{ApiError, ApiVersion, ResultCode, rest, result, success};
 use super::{AdminRequest, responses};
 use crate::api::http::response::Response;
-use crate::api::http::response_budget::with_content;
+use crate::api::http::response::budget::with_content;
 use crate::auth::{Allowed, Read};
 use crate::codec::json_size::escaped_bytes;
 use crate::domain::config;

@@ -16,7 +16,7 @@ use super::super::param_check;
 use super::clone_and_import::{CopyOutcome, publish_all, read_policy, target};
 use super::scan::{namespace_scope, scan};
 use super::{AdminRequest, ConfigOperation, config};
-use crate::api::http::body;
+use crate::api::http::request::body;
 use crate::api::http::response::{Response, attach_permit, malformed, respond};
 use crate::api::params;
 use crate::api::state::App;

@@ -19,16 +19,15 @@ use quorate_core::model::gray::GrayRule;
 use quorate_core::store::ResolvedConfig;
 use quorate_core::time::Revision;
 
-pub(crate) use self::publish::publish;
 use super::publish_options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
-use crate::api::http::body::{self, BufferedBody};
 use crate::api::http::nacos::param_check;
-use crate::api::http::request_sender::Client;
+use crate::api::http::request::body::{self, BufferedBody};
+use crate::api::http::request::sender::Client;
+use crate::api::http::request::{client_address, read_source};
 use crate::api::http::response::{
     EarlyResponse, JSON, REVISION, Response, TEXT, disable_sniffing, failed, forbid_caching,
     invalid, malformed, missing, respond, set_revision, value,
 };
-use crate::api::http::{client_address, read_source};
 use crate::api::state::App;
 use crate::auth::{Read, Write};
 use crate::codec::date::rfc1123;
@@ -37,6 +36,8 @@ use crate::domain::config::{self, Consistency};
 use crate::domain::operation::error::OperationError;
 use crate::platform::clock;
 use crate::telemetry::client_log::{self, PersistLine, RequestLine};
+
+pub(crate) use self::publish::publish;
 
 static CONFIG_TYPE: HeaderName = HeaderName::from_static("config-type");
 static CONTENT_MD5: HeaderName = HeaderName::from_static("content-md5");

@@ -12,11 +12,11 @@ use serde_json::Value;
 use super::v1;
 use crate::api::http::nacos::envelope::{ResultCode, result, success};
 use crate::api::http::nacos::param_check;
-use crate::api::http::request_sender::Client;
+use crate::api::http::request::sender::Client;
+use crate::api::http::request::{client_address, read_source};
 use crate::api::http::response::{
-    EarlyResponse, Response, failed, invalid, malformed, set_revision,
+    EarlyResponse, Response, budget, failed, invalid, malformed, set_revision,
 };
-use crate::api::http::{client_address, read_source, response_budget};
 use crate::api::state::App;
 use crate::codec::form::{Form, FormParams};
 use crate::codec::json_size::escaped_bytes;
@@ -98,6 +98,6 @@ async fn read(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
         return Ok(result(StatusCode::OK, ResultCode::NOT_FOUND, Value::Null));
     };
     let bytes = escaped_bytes(&resolved.content());
-    let written = response_budget::with_content(app, bytes, move || found(&resolved)).await;
+    let written = budget::with_content(app, bytes, move || found(&resolved)).await;
     written.map_err(|failure| Box::new(failed(&failure)))
 }

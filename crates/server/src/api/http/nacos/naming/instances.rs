@@ -11,7 +11,7 @@ use serde_json::json;
 use super::super::envelope::{ApiError, ApiVersion, result};
 use super::param_values::{self, BeatInfo};
 use super::{NamingOperation, NamingParams, NamingRequest, code};
-use crate::api::http::client_address;
+use crate::api::http::request::client_address;
 use crate::api::http::response::{PLAIN_JSON, Response, TEXT, check_failed, respond, unavailable};
 use crate::api::http_failover::STALE;
 use crate::api::params::naming as check;

@@ -10,9 +10,9 @@ use serde_json::json;
 
 use super::super::envelope::ApiError;
 use super::{NamingOperation, NamingParams, NamingRequest, bare, param_values};
-use crate::api::http::forwarded::is_forwarded;
+use crate::api::http::request::forwarded::is_forwarded;
+use crate::api::http::request::{client_address, read_source};
 use crate::api::http::response::{PLAIN_JSON, Response, malformed, respond};
-use crate::api::http::{client_address, read_source};
 use crate::api::params::naming as check;
 use crate::auth::{Allowed, Read};
 use crate::codec::form::decode;

@@ -13,15 +13,15 @@ use super::parameters::NamingParams;
 use super::responses::{self, NamingPage};
 use super::{NamingRequest, bare};
 use crate::api::http::response::Response;
-use crate::api::http::response_budget::reserve_instances;
+use crate::api::http::response::budget::reserve_instances;
 use crate::auth::{Allowed, Read};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::form::decode;
 use crate::domain::Page;
 use crate::domain::discovery::checker::CheckerSpec;
 use crate::domain::discovery::records::{Checker, Cluster, Selector, ServiceSettings};
-use crate::domain::discovery::services::ServiceOptions;
-use crate::domain::discovery::{NamingCode, NamingError, services, subscribe};
+use crate::domain::discovery::services::{self, ServiceOptions};
+use crate::domain::discovery::{NamingCode, NamingError, subscribe};
 use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// Timeout for other nodes to report their subscribers.

@@ -4,10 +4,10 @@
 use quorate_core::key::PUBLIC_NAMESPACE;
 use serde_json::{Map, Value, json};
 
-use crate::api::http::client_address;
 use crate::api::http::native::pipeline::parameters::QueryParameters;
 use crate::api::http::native::pipeline::reply::NativeResult;
 use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::request::client_address;
 use crate::api::native_types::access::{CallerInfo, NamespacePermissions};
 use crate::auth::{Action, Area, AuthState, Caller, Resource, ResourceKind, ResourcePath};
 use crate::domain::cluster::resource_counts::{self, Counts};

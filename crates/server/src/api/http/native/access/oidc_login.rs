@@ -8,12 +8,12 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::session::{require_console, start_session};
-use crate::api::http::client_address;
-use crate::api::http::console_request::{CONSOLE, ConsoleRequest};
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::console::request::{CONSOLE, ConsoleRequest};
 use crate::api::http::nacos::login::{audit_login, login_response};
 use crate::api::http::native::pipeline::reply::{NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::request::client_address;
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{
     EarlyResponse, Response, STARTING, TEXT, default_to_no_store, error_page, respond, unavailable,
 };

@@ -5,13 +5,13 @@ use hyper::header::ORIGIN;
 use hyper::http::request::Parts;
 use serde::{Deserialize, Serialize};
 
-use crate::api::http::console_request::{CONSOLE, ConsoleRequest};
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::console::request::{CONSOLE, ConsoleRequest};
+use crate::api::http::console::session_cookie::{SessionCookie, cluster_tag};
 use crate::api::http::nacos::login::{self, LoginOutcome};
 use crate::api::http::native::pipeline::reply::{NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{Response, STARTING, error_page, unavailable};
-use crate::api::http::session_cookie::{SessionCookie, cluster_tag};
 use crate::api::state::App;
 use crate::audit::{Actor, AuditEvent, Outcome};
 use crate::auth::{AuthUnavailable, Credentials, LoggedIn};

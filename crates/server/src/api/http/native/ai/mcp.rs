@@ -8,7 +8,6 @@ use quorate_core::key::NamespaceId;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
 use crate::api::http::native::pipeline::reply::{
     NativeResult, bad_request, error_response, ok, scan_failed,
@@ -16,6 +15,7 @@ use crate::api::http::native::pipeline::reply::{
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::http::response::EarlyResponse;
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::native_types::mcp::{McpUpdateAction, McpUpdateRequest, McpUpdateResult};
 use crate::auth::{AiName, Allowed, Read};
 use crate::codec::bounded_json::parse_measured;

@@ -9,15 +9,15 @@ use quorate_core::key::{Group, NamespaceId};
 use quorate_core::time::{LogTime, Revision};
 use serde_json::json;
 
-use crate::api::http::body;
-use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::native::changes::{change_error, change_failed};
 use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::http::native::policy::emergency;
 use crate::api::http::native::rollouts;
+use crate::api::http::request::body;
 use crate::api::http::response::EarlyResponse;
+use crate::api::http::response::error_code::WithErrorCode;
 use crate::api::native_types::cluster::HexId;
 use crate::api::native_types::restore::{
     RestorePart, RestorePlanReport, RestorePlanRequest, RestoreRequest, RestoreResult, RestoreRow,

@@ -4,9 +4,9 @@ use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use quorate_raft::admin::backup::{Backup, BackupError, MAX_CHUNK_BYTES};
 
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::native::pipeline::reply::{NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{EarlyResponse, error_page, malformed, missing, respond};
 use crate::api::native_types::cluster::{BackupInfo, BackupStaleness};
 use crate::codec::boolean;

@@ -6,9 +6,9 @@ use quorate_raft::encryption::report::Leftover;
 use quorate_raft::encryption::rotation::MemberKeys;
 
 use super::parse_body;
-use crate::api::http::error_code::ApiErrorCode;
 use crate::api::http::native::pipeline::reply::{NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::response::error_code::ApiErrorCode;
 use crate::api::native_types::encryption::{
     EncryptionStatus, KeyRotated, LeftoverDirectory, NodeEncryption, RotateKey,
 };

@@ -4,9 +4,9 @@ use quorate_core::key::NamespaceId;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::api::http::client_address;
 use crate::api::http::native::pipeline::reply::NativeResult;
 use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::request::client_address;
 use crate::auth::AuthState;
 use crate::domain::cluster::health::{self, AlarmDetail, MemberLag};
 use crate::domain::cluster::problems::{self, ProblemQuery};

@@ -7,10 +7,10 @@
 use hyper::header::AUTHORIZATION;
 use subtle::ConstantTimeEq;
 
-use crate::api::http::denial::forbidden;
 use crate::api::http::native::pipeline::reply::NativeResult;
 use crate::api::http::native::pipeline::request::NativeRequest;
-use crate::api::http::{client_address, credentials};
+use crate::api::http::request::{client_address, credentials};
+use crate::api::http::response::denial::forbidden;
 use crate::auth::request_signing::SignedRequest;
 
 /// Error for a non-local request without the cluster secret.

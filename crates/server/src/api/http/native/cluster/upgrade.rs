@@ -3,9 +3,9 @@
 use hyper::StatusCode;
 use quorate_raft::membership::UpgradeError;
 
-use crate::api::http::error_code::ApiErrorCode;
 use crate::api::http::native::pipeline::reply::{NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::response::error_code::ApiErrorCode;
 use crate::api::native_types::cluster::ChangeBody;
 
 /// Raises the feature level, if it is held.

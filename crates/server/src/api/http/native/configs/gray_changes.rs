@@ -11,7 +11,6 @@ use quorate_core::model::gray::GrayRule;
 use quorate_core::model::label_expression::LabelExpression;
 use serde_json::json;
 
-use crate::api::http::body;
 use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, is_dry_run};
 use crate::api::http::native::pipeline::parameters::{QueryParameters, malformed};
 use crate::api::http::native::pipeline::reply::{
@@ -19,6 +18,7 @@ use crate::api::http::native::pipeline::reply::{
 };
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::policy::emergency;
+use crate::api::http::request::body;
 use crate::api::native_types::config::{GrayChangeResult, LabelReleaseRequest};
 use crate::api::params;
 use crate::auth::{Allowed, Caller, Write};

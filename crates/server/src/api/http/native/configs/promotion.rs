@@ -3,11 +3,11 @@
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
-use crate::api::http::body::BufferedBody;
 use crate::api::http::native::pipeline::reply::{
     NativeResult, bad_request, error_response, scan_failed,
 };
 use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::request::body::BufferedBody;
 use crate::api::native_types::config::ConfigName;
 use crate::api::native_types::promotion::PromotionRequest;
 use crate::api::params;

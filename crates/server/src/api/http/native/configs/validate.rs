@@ -4,9 +4,9 @@ use quorate_core::content::ContentType;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::api::http::body::BufferedBody;
 use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::request::body::BufferedBody;
 use crate::api::native_types::config::{SyntaxCheck, SyntaxProblem};
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::excerpt::excerpt;

@@ -6,10 +6,10 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::api::http::audit_subject::AuditSubject;
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::native::pipeline::reply::{NativeResult, coded_error, failed, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::response::audit_subject::AuditSubject;
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{EarlyResponse, Response};
 use crate::codec::bounded_json::parse_measured;
 use crate::domain::safe_changes::events::filter::FilterError;

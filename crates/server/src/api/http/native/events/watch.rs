@@ -11,11 +11,11 @@ use hyper::http::request::Parts;
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::api::http::error_code::ApiErrorCode;
 use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, coded_error, failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::response::error_code::ApiErrorCode;
+use crate::api::http::response::stream::attach_stream;
 use crate::api::http::response::{EarlyResponse, respond};
-use crate::api::http::response_body::attach_stream;
 use crate::api::state::App;
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::long_poll;

@@ -25,7 +25,7 @@ pub(crate) struct RouteOptions {
     pub(crate) bypasses_budget: bool,
 }
 
-/// The way a request body is read. The limits in [`crate::api::http::body`] apply to it.
+/// The way a request body is read. The limits in [`crate::api::http::request::body`] apply to it.
 #[derive(Clone, Copy)]
 pub(crate) enum BodyMode {
     /// The body is not read.

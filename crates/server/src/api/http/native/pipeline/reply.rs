@@ -7,7 +7,7 @@ use hyper::StatusCode;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON, Response};
 use crate::api::state::ScanError;
 use crate::domain::operation::error::OperationError;

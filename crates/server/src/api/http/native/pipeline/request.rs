@@ -12,12 +12,12 @@ use serde::de::DeserializeOwned;
 
 use super::parameters::QueryParameters;
 use super::reply::{NativeResult, bad_request, failed, failure_text, scan_failed};
-use crate::api::http::body::BufferedBody;
-use crate::api::http::client_address;
-use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
-use crate::api::http::request_sender::Client;
+use crate::api::http::request::body::BufferedBody;
+use crate::api::http::request::client_address;
+use crate::api::http::request::sender::Client;
+use crate::api::http::response::budget::json_within_budget;
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{EarlyResponse, PLAIN_JSON, error_page};
-use crate::api::http::response_budget::json_within_budget;
 use crate::api::state::App;
 use crate::audit::Actor;
 use crate::auth::Caller;

@@ -24,12 +24,12 @@ use tokio::time::{Instant, sleep};
 use super::super::listening_configs::{self, ListenLine, write_changed};
 use crate::api::client_connections;
 use crate::api::http::nacos::param_check;
-use crate::api::http::request_sender::Client;
+use crate::api::http::request::sender::Client;
+use crate::api::http::request::{body, client_address};
 use crate::api::http::response::{
     EarlyResponse, JSON, Response, connection_rejected, error_page, forbid_caching, invalid,
     malformed, respond, set_revision, unavailable, value,
 };
-use crate::api::http::{body, client_address};
 use crate::api::http_failover::STALE;
 use crate::api::state::App;
 use crate::auth::{Action, Allowed, Caller, Read, Resource};

@@ -12,10 +12,10 @@ use quorate_core::key::GroupKey;
 
 use super::super::publish_options::{self, InvalidOption, PublishOptions};
 use super::{done, failure_response, optional, required, write_source};
-use crate::api::http::body::{self, BufferedBody};
-use crate::api::http::client_address;
 use crate::api::http::nacos::param_check;
-use crate::api::http::request_sender::Client;
+use crate::api::http::request::body::{self, BufferedBody};
+use crate::api::http::request::client_address;
+use crate::api::http::request::sender::Client;
 use crate::api::http::response::{
     EarlyResponse, JSON, Response, invalid, json, malformed, set_revision,
 };

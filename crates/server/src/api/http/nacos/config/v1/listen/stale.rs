@@ -4,7 +4,7 @@ use quorate_raft::node::Staleness;
 use tokio::time::sleep;
 
 use super::{PollForm, PollStep, deny};
-use crate::api::http::request_sender::Client;
+use crate::api::http::request::sender::Client;
 use crate::api::http::response::{Response, unavailable};
 use crate::api::http_failover::{ClientSearch, POLL_THROTTLE, STALE};
 use crate::api::state::App;

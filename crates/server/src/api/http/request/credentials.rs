@@ -6,8 +6,8 @@ use hyper::Request;
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName};
 
 use super::client_address::header;
-use super::console_request::ConsoleRequest;
-use super::session_cookie::SessionCookie;
+use crate::api::http::console::request::ConsoleRequest;
+use crate::api::http::console::session_cookie::SessionCookie;
 use crate::api::state::App;
 use crate::auth::Credentials;
 use crate::auth::request_signing::SCHEME;
@@ -27,7 +27,7 @@ fn authorization<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
 /// Returns the credentials in the headers and query. A parameter takes precedence over a header of
 /// the same name.
 #[inline]
-pub(super) fn from_headers<B>(request: &Request<B>) -> Credentials<'_> {
+pub(crate) fn from_headers<B>(request: &Request<B>) -> Credentials<'_> {
     let query = request.uri().query().unwrap_or_default();
     extract(request.headers(), |name| first_query_value(query, name))
 }
@@ -42,7 +42,7 @@ fn first_query_value<'a>(query: &'a str, name: &str) -> Option<Cow<'a, str>> {
 }
 
 /// Returns the credentials in the headers and parsed parameters, including the form.
-pub(super) fn from_form<'a>(headers: &'a HeaderMap, params: &FormParams<'a>) -> Credentials<'a> {
+pub(crate) fn from_form<'a>(headers: &'a HeaderMap, params: &FormParams<'a>) -> Credentials<'a> {
     extract(headers, |name| params.first(name).ok().flatten())
 }
 
@@ -59,7 +59,7 @@ fn extract<'a>(
 
 /// Returns the token in the session cookie, or `None` unless the request comes from a logged-in console.
 #[inline]
-pub(super) fn from_session(app: &App, headers: &HeaderMap) -> Option<Credentials<'static>> {
+pub(crate) fn from_session(app: &App, headers: &HeaderMap) -> Option<Credentials<'static>> {
     let console = ConsoleRequest::read(headers).filter(|console| !console.user.is_empty())?;
     // Browser tabs share the cookie, so another user may have logged in since this tab was loaded.
     // Accept the session only if it belongs to the user that the tab shows.
@@ -72,7 +72,7 @@ pub(super) fn from_session(app: &App, headers: &HeaderMap) -> Option<Credentials
 
 /// Returns HTTP Basic credentials, which Prometheus sends. They are accepted only for reads,
 /// because a browser adds them automatically, even to a request that another site causes.
-pub(super) fn basic(headers: &HeaderMap) -> Credentials<'static> {
+pub(crate) fn basic(headers: &HeaderMap) -> Credentials<'static> {
     let text = authorization(headers, "Basic ").and_then(base64::decode);
     let Some(text) = text.and_then(|bytes| String::from_utf8(bytes).ok()) else {
         return Credentials::None;
@@ -87,12 +87,12 @@ pub(super) fn basic(headers: &HeaderMap) -> Credentials<'static> {
 }
 
 /// Returns whether the bearer token is this node's operator key.
-pub(super) fn has_operator_key(app: &App, headers: &HeaderMap) -> bool {
+pub(crate) fn has_operator_key(app: &App, headers: &HeaderMap) -> bool {
     authorization(headers, "Bearer ").is_some_and(|token| app.auth.is_operator(token))
 }
 
 /// Returns the request signature made with the cluster secret, if present.
-pub(super) fn signature(headers: &HeaderMap) -> Option<&str> {
+pub(crate) fn signature(headers: &HeaderMap) -> Option<&str> {
     authorization(headers, SCHEME)
 }
 

@@ -6,9 +6,9 @@ use hyper::StatusCode;
 use hyper::body::Body;
 use tokio::time::timeout_at;
 
-use super::error_code::{ApiErrorCode, WithErrorCode};
-use super::nacos::envelope::{ResultCode, result};
-use super::response::{Response, error_page};
+use crate::api::http::nacos::envelope::{ResultCode, result};
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::response::{Response, error_page};
 use crate::api::state::App;
 use crate::settings::AiSettings;
 

@@ -12,14 +12,17 @@ use tokio::time::{Instant, sleep};
 
 use super::auth::{self, RequestBody};
 use super::dispatch::respond_now;
-use super::error_code::{ApiErrorCode, WithErrorCode};
-use super::response::{
+use super::response_future::ResponseFuture;
+use super::{ai_support, context_path};
+use crate::api::http::console::{self, path_prefix};
+use crate::api::http::health;
+use crate::api::http::request::{client_address, forwarded};
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::response::{
     Response, STARTING, TEXT, error_page, respond, set_retry_after, unavailable,
 };
-use super::response_future::ResponseFuture;
-use super::routes::handler_id::HandlerId;
-use super::routes::{self, RouteSpec};
-use super::{ai_support, client_address, console, console_path, context_path, health};
+use crate::api::http::routes::handler_id::HandlerId;
+use crate::api::http::routes::{self, RouteSpec};
 use crate::api::http_failover::{POLL_THROTTLE, STALE};
 use crate::api::state::App;
 use crate::auth::LastCaller;
@@ -30,7 +33,7 @@ const START_WAIT: Duration = Duration::from_secs(1);
 const START_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Handles one HTTP request. `peer` is the remote address of its connection.
-pub(super) fn handle<B>(
+pub(crate) fn handle<B>(
     app: &App,
     peer: IpAddr,
     last: &LastCaller,
@@ -39,7 +42,7 @@ pub(super) fn handle<B>(
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    super::forwarded::normalize(&mut request, peer, &app.http);
+    forwarded::normalize(&mut request, peer, &app.http);
     if !context_path::needs_rewrite(&app.http.context_path, &request) {
         return handle_canonical(app, peer, last, request);
     }
@@ -106,7 +109,7 @@ fn find_route<B>(request: &Request<B>) -> &'static RouteSpec {
     let spec = routes::find(method, uri.path(), uri.query());
     if spec.route != HandlerId::Unknown {
         spec
-    } else if console_path::page_path(uri.path()).is_some() {
+    } else if path_prefix::page_path(uri.path()).is_some() {
         routes::find(method, console::PATH, None)
     } else if uri.path() == "/" && console::is_browser(request.headers()) {
         routes::find(method, routes::DEFAULT_CONTEXT_PATH, None)
@@ -145,7 +148,7 @@ fn reject_early<B>(
 
 /// Handles a request on an overflow connection, which is one that was accepted after the client
 /// connection limit was reached. Only health probes, metrics and cluster administration are served.
-pub(super) fn handle_overflow<B>(app: &App, peer: IpAddr, request: Request<B>) -> ResponseFuture
+pub(crate) fn handle_overflow<B>(app: &App, peer: IpAddr, request: Request<B>) -> ResponseFuture
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {

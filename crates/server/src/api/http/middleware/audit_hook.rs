@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use hyper::Request;
 
-use super::audit_subject::{AuditSubject, FailedMarker};
-use super::client_address;
-use super::nacos::admin::{ConfigOperation, ConfigRoute};
-use super::nacos::naming::{NamingOperation, NamingRoute};
-use super::native::pipeline::options::Auditing;
-use super::request_sender::Client;
-use super::response::Response;
-use super::routes::RouteSpec;
-use super::routes::handler_id::HandlerId;
+use crate::api::http::nacos::admin::{ConfigOperation, ConfigRoute};
+use crate::api::http::nacos::naming::{NamingOperation, NamingRoute};
+use crate::api::http::native::pipeline::options::Auditing;
+use crate::api::http::request::client_address;
+use crate::api::http::request::sender::Client;
+use crate::api::http::response::Response;
+use crate::api::http::response::audit_subject::{AuditSubject, FailedMarker};
+use crate::api::http::routes::RouteSpec;
+use crate::api::http::routes::handler_id::HandlerId;
 use crate::api::state::App;
 use crate::audit::{AuditEvent, AuditLog, Outcome};
 use crate::auth::{Action, Area, Denied, RequiredAccess};

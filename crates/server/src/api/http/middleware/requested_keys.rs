@@ -2,8 +2,8 @@
 
 use hyper::http::request::Parts;
 
-use super::body;
-use super::nacos::config::listening_configs::{checked_lines, decode_again};
+use crate::api::http::nacos::config::listening_configs::{checked_lines, decode_again};
+use crate::api::http::request::body;
 use crate::auth::{RequestedKey, ResourceKind};
 use crate::codec::form::FormParams;
 

@@ -3,9 +3,9 @@
 use cookie::{Cookie, SameSite};
 use hyper::header::{COOKIE, HeaderMap, ORIGIN, SET_COOKIE};
 
-use super::client_address::header;
-use super::console_request::ConsoleRequest;
-use super::response::value;
+use super::request::ConsoleRequest;
+use crate::api::http::request::client_address::header;
+use crate::api::http::response::value;
 use crate::api::state::App;
 use crate::auth::ConsoleSession;
 use crate::auth::tokens::token_digest;
@@ -20,7 +20,7 @@ const PART_BYTES: usize = 3800;
 const MAX_PARTS: usize = 7;
 
 /// Returns a short hash that identifies the cluster without revealing its ID.
-pub(super) fn cluster_tag(app: &App) -> String {
+pub(crate) fn cluster_tag(app: &App) -> String {
     // Without a cluster secret, a session is valid only on the node that created it, so the hash
     // includes the node ID.
     let node = if app.auth.has_shared_token_key() { 0 } else { app.node.id() };
@@ -57,7 +57,7 @@ fn join(cookies: &[Cookie<'_>], name: &str) -> Option<String> {
 }
 
 /// The session cookie of one cluster and path prefix.
-pub(super) struct SessionCookie<'a> {
+pub(crate) struct SessionCookie<'a> {
     app: &'a App,
     request: &'a HeaderMap,
     /// The cookie's name. It depends on the cluster, because browsers do not separate cookies by
@@ -67,7 +67,7 @@ pub(super) struct SessionCookie<'a> {
 }
 
 impl<'a> SessionCookie<'a> {
-    pub(super) fn new(app: &'a App, console: &ConsoleRequest, request: &'a HeaderMap) -> Self {
+    pub(crate) fn new(app: &'a App, console: &ConsoleRequest, request: &'a HeaderMap) -> Self {
         let scope = short_hash(&format!("{} {}", cluster_tag(app), console.prefix));
         let (name, path) = (format!("quorate-{scope}"), format!("{}/", console.prefix));
         Self { app, request, name, path }
@@ -89,7 +89,7 @@ impl<'a> SessionCookie<'a> {
     }
 
     /// Returns the request's session, unless it has expired or is logged out.
-    pub(super) fn session(&self) -> Option<ConsoleSession> {
+    pub(crate) fn session(&self) -> Option<ConsoleSession> {
         let cookies = self.received();
         let names = [format!("{SECURE_PREFIX}{}", self.name), self.name.clone()];
         let mut values = names.iter().filter_map(|name| join(&cookies, name));
@@ -97,7 +97,7 @@ impl<'a> SessionCookie<'a> {
     }
 
     /// Adds the `Set-Cookie` headers for an encrypted session. Returns `None` if it is too large.
-    pub(super) fn set(&self, sealed: &str, response: &mut HeaderMap) -> Option<()> {
+    pub(crate) fn set(&self, sealed: &str, response: &mut HeaderMap) -> Option<()> {
         // The page's origin shows whether the browser uses TLS, also if a proxy terminates it.
         let is_secure = header(self.request, &ORIGIN).is_some_and(|it| it.starts_with("https://"));
         let name = format!("{}{}", if is_secure { SECURE_PREFIX } else { "" }, self.name);
@@ -109,7 +109,7 @@ impl<'a> SessionCookie<'a> {
     }
 
     /// Adds the headers that delete the cookie.
-    pub(super) fn remove(&self, response: &mut HeaderMap) {
+    pub(crate) fn remove(&self, response: &mut HeaderMap) {
         for received in self.received().iter().take(2 * MAX_PARTS) {
             let mut cookie = self.build(received.name().to_owned(), String::new());
             cookie.make_removal();

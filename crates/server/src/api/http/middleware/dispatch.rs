@@ -6,25 +6,28 @@ use hyper::header::ALLOW;
 use hyper::http::request::Parts;
 use hyper::{Method, Request, StatusCode};
 
-use super::error_code::WithErrorCode;
-use super::nacos::config::{v1, v3};
-use super::nacos::{
+use super::response_future::ResponseFuture;
+use super::{ai_support, context_path};
+use crate::api::http::console::{self, path_prefix};
+use crate::api::http::health;
+use crate::api::http::nacos::config::{v1, v3};
+use crate::api::http::nacos::{
     admin, agent, cluster_nodes, legacy_raft, login, mcp, naming, prometheus_sd, users,
 };
-use super::native::access::oidc_login;
-use super::native::pipeline::request::NativeRequest;
-use super::request_sender::Client;
-use super::response::{
-    Response, TEXT, default_to_no_store, error_page, respond, set_retry_after, value,
+use crate::api::http::native::access::oidc_login;
+use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::request::body;
+use crate::api::http::request::sender::Client;
+use crate::api::http::response::error_code::WithErrorCode;
+use crate::api::http::response::{
+    Response, TEXT, budget, default_to_no_store, error_page, respond, set_retry_after, value,
 };
-use super::response_future::ResponseFuture;
-use super::routes::handler_id::HandlerId;
-use super::routes::{self, RouteSpec, deprecated};
-use super::{ai_support, body, console, console_path, context_path, health, response_budget};
+use crate::api::http::routes::handler_id::HandlerId;
+use crate::api::http::routes::{self, RouteSpec, deprecated};
 use crate::api::state::App;
 
 /// Calls the handler for a request that passed the route's authorization check.
-pub(super) fn serve<B>(
+pub(crate) fn serve<B>(
     app: &App,
     client: Client,
     spec: &'static RouteSpec,
@@ -149,7 +152,7 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
         HandlerId::ServerState(is_enveloped) => health::state(app, &client.caller, is_enveloped),
         HandlerId::Welcome => console::welcome(&parts.headers, &app.http.context_path, path),
         HandlerId::Console => {
-            let path = console_path::page_path(path).unwrap_or(path);
+            let path = path_prefix::page_path(path).unwrap_or(path);
             oidc_login::redirect_callback(app, path, query)
                 .unwrap_or_else(|| console::handle(&parts.headers, path))
         }
@@ -194,16 +197,16 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
     }
 }
 
-pub(super) fn respond_now(app: &App, spec: &RouteSpec, response: Response) -> ResponseFuture {
+pub(crate) fn respond_now(app: &App, spec: &RouteSpec, response: Response) -> ResponseFuture {
     ResponseFuture::from_ready(finish(app, spec, response))
 }
 
 /// Applies cache headers, the response memory budget, `Retry-After`, metrics and the error code to a response.
-pub(super) fn finish(app: &App, spec: &RouteSpec, mut response: Response) -> Response {
+pub(crate) fn finish(app: &App, spec: &RouteSpec, mut response: Response) -> Response {
     if spec.route.is_uncacheable() {
         default_to_no_store(response.headers_mut());
         if spec.needs_budget() {
-            response = response_budget::charge_to_budget(app, response);
+            response = budget::charge_to_budget(app, response);
         }
     }
     if response.status() == StatusCode::SERVICE_UNAVAILABLE {

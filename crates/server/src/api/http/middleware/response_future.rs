@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 
 use hyper::Uri;
 
-use super::response::Response;
-use super::response_body::{SentBody, into_sent};
+use crate::api::http::response::Response;
+use crate::api::http::response::stream::{SentBody, into_sent};
 use crate::api::state::App;
 
 /// A response that is ready or pending. hyper reserves space for one in every connection, so the
@@ -21,18 +21,18 @@ enum ResponseState {
 }
 
 impl ResponseFuture {
-    pub(super) const fn from_ready(response: Response) -> Self {
+    pub(crate) const fn from_ready(response: Response) -> Self {
         Self(ResponseState::Ready(Some(response)))
     }
 
-    pub(super) fn pending(future: impl Future<Output = Response> + Send + 'static) -> Self {
+    pub(crate) fn pending(future: impl Future<Output = Response> + Send + 'static) -> Self {
         Self(ResponseState::Pending(Box::pin(future)))
     }
 }
 
 impl ResponseFuture {
     /// Waits for the response.
-    pub(super) async fn response(self) -> Response {
+    pub(crate) async fn response(self) -> Response {
         match self.await {
             Ok(response) => response,
             Err(never) => match never {},
@@ -42,7 +42,7 @@ impl ResponseFuture {
     /// Like [`Self::map`], for a transformation that needs the application state and the request
     /// path. A response that is already ready, as nearly all are, is changed in place.
     #[inline]
-    pub(super) fn map_in_place(
+    pub(crate) fn map_in_place(
         &mut self,
         app: &App,
         uri: &Uri,
@@ -69,7 +69,7 @@ impl ResponseFuture {
     }
 
     /// Transforms the response once it is ready.
-    pub(super) fn map(self, change: impl FnOnce(Response) -> Response + Send + 'static) -> Self {
+    pub(crate) fn map(self, change: impl FnOnce(Response) -> Response + Send + 'static) -> Self {
         match self.0 {
             ResponseState::Ready(response) => Self(ResponseState::Ready(response.map(change))),
             ResponseState::Pending(future) => Self::pending(async move { change(future.await) }),
@@ -91,7 +91,7 @@ impl Future for ResponseFuture {
 }
 
 /// A [`ResponseFuture`] whose response has the body type that hyper sends.
-pub(super) struct SentResponseFuture(pub(super) ResponseFuture);
+pub(crate) struct SentResponseFuture(pub(crate) ResponseFuture);
 
 impl Future for SentResponseFuture {
     type Output = Result<hyper::Response<SentBody>, Infallible>;

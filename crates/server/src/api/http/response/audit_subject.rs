@@ -3,9 +3,9 @@
 use hyper::http::request::Parts;
 use serde_json::Value;
 
-use super::body;
-use super::request_sender::Client;
-use super::response::Response;
+use super::Response;
+use crate::api::http::request::body;
+use crate::api::http::request::sender::Client;
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::form::FormParams;
 
@@ -46,11 +46,11 @@ const SECRET_FIELDS: [&str; 4] = ["metadata", "username", "password", "accessTok
 
 /// A description of the resource, carried in the response's extensions.
 #[derive(Clone)]
-pub(super) struct AuditSubject(String);
+pub(crate) struct AuditSubject(String);
 
 impl AuditSubject {
     /// Describes a request by its parameters. Returns `None` if the request is not audited.
-    pub(super) fn from_params(client: &Client, parts: &Parts, bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn from_params(client: &Client, parts: &Parts, bytes: &[u8]) -> Option<Self> {
         if !client.is_audited {
             return None;
         }
@@ -69,21 +69,21 @@ impl AuditSubject {
     }
 
     /// Describes a request by its JSON body. Other bodies are not recorded, because a form may hold credentials.
-    pub(super) fn from_body(client: &Client, bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn from_body(client: &Client, bytes: &[u8]) -> Option<Self> {
         client.is_audited.then(|| describe_body(bytes)).flatten().map(Self)
     }
 
-    pub(super) const fn from_text(text: String) -> Self {
+    pub(crate) const fn from_text(text: String) -> Self {
         Self(text)
     }
 
-    pub(super) fn attach(subject: Option<Self>, response: &mut Response) {
+    pub(crate) fn attach(subject: Option<Self>, response: &mut Response) {
         if let Some(subject) = subject {
             response.extensions_mut().insert(subject);
         }
     }
 
-    pub(super) fn into_text(self) -> String {
+    pub(crate) fn into_text(self) -> String {
         self.0
     }
 }
@@ -128,15 +128,15 @@ fn redact(value: &mut Value, is_secret: bool) -> bool {
 /// A response extension that makes the audit log record a failure. It is needed because older API
 /// versions report some errors with HTTP 200.
 #[derive(Clone, Copy)]
-pub(super) struct FailedMarker;
+pub(crate) struct FailedMarker;
 
 impl FailedMarker {
-    pub(super) fn mark(mut response: Response) -> Response {
+    pub(crate) fn mark(mut response: Response) -> Response {
         response.extensions_mut().insert(Self);
         response
     }
 
-    pub(super) fn is_marked(response: &Response) -> bool {
+    pub(crate) fn is_marked(response: &Response) -> bool {
         response.extensions().get::<Self>().is_some()
     }
 }

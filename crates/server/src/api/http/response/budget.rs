@@ -7,8 +7,8 @@ use hyper::header::HeaderValue;
 use quorate_core::naming::ServiceKey;
 use serde::Serialize;
 
-use super::body::LARGE_BYTES;
-use super::response::{HasPermit, Response, attach_permit, error_page, failed, respond};
+use super::{HasPermit, Response, attach_permit, error_page, failed, respond};
+use crate::api::http::request::body::LARGE_BYTES;
 use crate::api::state::App;
 use crate::auth::{Allowed, Read};
 use crate::codec::json_size::{MeasuredJson, escaped_bytes};
@@ -21,7 +21,7 @@ use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
 ///
 /// # Errors
 /// [`OperationError::ResponsesInFlight`] if no budget became available before the deadline.
-pub(super) async fn with_content(
+pub(crate) async fn with_content(
     app: &App,
     bytes: usize,
     write: impl FnOnce() -> Response + Send + 'static,
@@ -62,7 +62,7 @@ fn reserve_now(app: &App, bytes: usize) -> Result<BudgetPermit, OperationError> 
 ///
 /// # Errors
 /// [`OperationError::ResponsesInFlight`] if it does not fit.
-pub(super) fn json_within_budget(
+pub(crate) fn json_within_budget(
     app: &App,
     content_type: &HeaderValue,
     body: &impl Serialize,
@@ -81,7 +81,7 @@ pub(super) fn json_within_budget(
 ///
 /// # Errors
 /// [`OperationError::ResponsesInFlight`] if it does not fit.
-pub(super) fn reserve_instances(
+pub(crate) fn reserve_instances(
     app: &App,
     keys: &[Allowed<Read, ServiceKey>],
 ) -> Result<BudgetPermit, OperationError> {
@@ -101,7 +101,7 @@ pub(super) fn reserve_instances(
 
 /// Charges a finished response to the budget unless it already has a reservation. Replaces it with
 /// an error if the budget is exhausted.
-pub(super) fn charge_to_budget(app: &App, response: Response) -> Response {
+pub(crate) fn charge_to_budget(app: &App, response: Response) -> Response {
     let bytes = body_size(&response);
     if bytes <= COUNTED_BYTES || response.extensions().get::<HasPermit>().is_some() {
         return response;

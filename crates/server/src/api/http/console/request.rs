@@ -5,26 +5,27 @@
 
 use hyper::header::HeaderMap;
 
-pub(super) use super::client_address::CONSOLE;
-use super::client_address::{header, is_same_origin};
+use crate::api::http::request::client_address::{header, is_same_origin};
 use crate::codec::form::{Form, FormParams};
+
+pub(crate) use crate::api::http::request::client_address::CONSOLE;
 
 const MAX_PREFIX_BYTES: usize = 512;
 
 /// The content of the `Quorate-Console` header.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct ConsoleRequest {
+pub(crate) struct ConsoleRequest {
     /// The part of the page's URL path before `/console/`, as the browser sees it.
-    pub(super) prefix: String,
+    pub(crate) prefix: String,
     /// The logged-in user that the page displays. Empty if there is none.
-    pub(super) user: String,
+    pub(crate) user: String,
 }
 
 impl ConsoleRequest {
     /// Parses the `Quorate-Console` header. Returns `None` if it is missing or malformed, or if the
     /// request comes from another origin.
     #[inline]
-    pub(super) fn read(headers: &HeaderMap) -> Option<Self> {
+    pub(crate) fn read(headers: &HeaderMap) -> Option<Self> {
         let params = FormParams::parse(header(headers, &CONSOLE)?, Form::None).ok()?;
         let prefix = params.first("prefix").ok()??.into_owned();
         let user = params.first("user").ok()?.unwrap_or_default().into_owned();

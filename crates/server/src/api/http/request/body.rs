@@ -9,15 +9,16 @@ use hyper::body::{Body, Frame};
 use hyper::header::{CONTENT_TYPE, HeaderMap};
 use tokio::time::{Instant, timeout_at};
 
-use super::response::{EarlyResponse, error_page, failed};
+use crate::api::http::response::{EarlyResponse, error_page, failed};
 use crate::api::state::App;
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::form::Form;
 use crate::domain::operation::error::OperationError;
 use crate::platform::blocking;
-pub(crate) use crate::platform::blocking::LARGE_BYTES;
 use crate::platform::memory_budget::{Budget, BudgetPermit};
 use crate::platform::work_queue::{WORK_QUEUE, WorkClass};
+
+pub(crate) use crate::platform::blocking::LARGE_BYTES;
 
 /// Maximum total time to receive a body, even if data keeps arriving.
 const MAX_BODY_TIME: Duration = Duration::from_mins(10);
@@ -93,7 +94,7 @@ where
 ///
 /// # Errors
 /// See [`read`].
-pub(super) async fn read_unauthenticated<B>(
+pub(crate) async fn read_unauthenticated<B>(
     app: &App,
     body: B,
     path: &str,
@@ -228,7 +229,7 @@ pub(crate) fn form<'a>(headers: &'a HeaderMap, body: &'a [u8]) -> Form<'a> {
 }
 
 /// Returns whether the `Content-Type` is a form type.
-pub(super) fn has_form(headers: &HeaderMap) -> bool {
+pub(crate) fn has_form(headers: &HeaderMap) -> bool {
     !matches!(form(headers, b""), Form::None)
 }
 
@@ -241,8 +242,8 @@ mod tests {
 
     use tokio::time::{Sleep, sleep};
 
-    use super::super::response::tests::response_parts;
     use super::*;
+    use crate::api::http::response::tests::response_parts;
 
     /// A body of unknown length that yields the given frames.
     struct Frames(VecDeque<&'static str>);

@@ -285,8 +285,8 @@ mod tests {
 
     #[test]
     fn every_code_is_documented_and_known_to_console() {
-        let reference = include_str!("../../../../../docs/reference/error-codes.md");
-        let console = include_str!("../../../console/src/api/error_codes.ts");
+        let reference = include_str!("../../../../../../docs/reference/error-codes.md");
+        let console = include_str!("../../../../console/src/api/error_codes.ts");
         for name in ApiErrorCode::ALL.iter().map(|code| code.as_str()) {
             assert!(reference.contains(&format!("| `{name}` |")), "{name}");
             assert!(console.contains(&format!("| \"{name}\"")), "{name}");

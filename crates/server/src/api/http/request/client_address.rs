@@ -8,7 +8,7 @@ use hyper::header::{HOST, HeaderMap, HeaderName, HeaderValue, ORIGIN, USER_AGENT
 use quorate_core::model::gray::ClientLabels;
 
 use super::forwarded::{FORWARDED_FOR, REAL_IP, is_forwarded};
-use super::request_sender::Client;
+use super::sender::Client;
 use crate::api::state::App;
 use crate::audit::Actor;
 use crate::auth::Caller;
@@ -16,7 +16,7 @@ use crate::codec::hex_and_address;
 use crate::domain::applications::client_identity::ClientIdentity;
 use crate::platform::fd_limit::is_localhost;
 
-pub(super) static CONSOLE: HeaderName = HeaderName::from_static("quorate-console");
+pub(crate) static CONSOLE: HeaderName = HeaderName::from_static("quorate-console");
 static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 static VIPSERVER_TAG: HeaderName = HeaderName::from_static("vipserver-tag");
 static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-version");
@@ -27,7 +27,7 @@ const MAX_IP_BYTES: usize = 64;
 
 /// Returns the first value of a header. A request has so few headers that a scan costs less than
 /// hashing the name, and every read looks for several that are usually absent.
-pub(super) fn find_header<'a>(
+pub(crate) fn find_header<'a>(
     headers: &'a HeaderMap,
     name: &HeaderName,
 ) -> Option<&'a HeaderValue> {
@@ -47,7 +47,7 @@ pub(crate) fn ip(headers: &HeaderMap, peer: IpAddr) -> Cow<'_, str> {
 }
 
 /// Returns the client address in the request's headers.
-pub(super) fn reported_ip(headers: &HeaderMap) -> Option<&str> {
+pub(crate) fn reported_ip(headers: &HeaderMap) -> Option<&str> {
     let first = |name| {
         let value = header(headers, name)?;
         let first = value.split(',').next().unwrap_or_default().trim();
@@ -69,7 +69,7 @@ pub(crate) fn verified_address(app: &App, headers: &HeaderMap, peer: IpAddr) -> 
 /// Returns the client address to store with a config change. While access control is off, this is
 /// the address that the client reports, as in Nacos. Otherwise it is the verified address, because
 /// the audit log shows it.
-pub(super) fn author_address(client: &Client, headers: &HeaderMap) -> String {
+pub(crate) fn author_address(client: &Client, headers: &HeaderMap) -> String {
     if client.caller.is_unrestricted() {
         ip(headers, client.peer).into_owned()
     } else {
@@ -78,7 +78,7 @@ pub(super) fn author_address(client: &Client, headers: &HeaderMap) -> String {
 }
 
 /// Returns the caller's identity for the audit log.
-pub(super) fn actor(app: &App, client: &Client, headers: &HeaderMap) -> Actor {
+pub(crate) fn actor(app: &App, client: &Client, headers: &HeaderMap) -> Actor {
     let (user, credential) = client.caller.identity();
     Actor {
         user: user.to_owned(),
@@ -112,7 +112,7 @@ fn is_from_remote_page(headers: &HeaderMap) -> bool {
 
 /// Returns false if `Sec-Fetch-Site` or `Origin` shows that a page of another origin sent the
 /// request. Another port of the same host is another origin.
-pub(super) fn is_same_origin(headers: &HeaderMap) -> bool {
+pub(crate) fn is_same_origin(headers: &HeaderMap) -> bool {
     if let Some(site) = find_header(headers, &FETCH_SITE) {
         return site == "same-origin";
     }

@@ -12,26 +12,26 @@ use http_body_util::Full;
 use hyper::body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 
-use super::response::Response;
+use super::Response;
 
 /// A stream in the extensions of a response, which must be `Clone` and `Sync`.
 #[derive(Clone)]
 struct AttachedStream(Arc<Mutex<Option<BoxStream<'static, Bytes>>>>);
 
 /// Makes `stream` the body that is sent with `response`.
-pub(super) fn attach_stream(response: &mut Response, stream: BoxStream<'static, Bytes>) {
+pub(crate) fn attach_stream(response: &mut Response, stream: BoxStream<'static, Bytes>) {
     response.extensions_mut().insert(AttachedStream(Arc::new(Mutex::new(Some(stream)))));
 }
 
 /// The body that hyper sends.
-pub(super) enum SentBody {
+pub(crate) enum SentBody {
     Complete(Full<Bytes>),
     Streamed(BoxStream<'static, Bytes>),
 }
 
 /// Returns the response with its attached stream as the body, if it has one.
 #[inline]
-pub(super) fn into_sent(mut response: Response) -> hyper::Response<SentBody> {
+pub(crate) fn into_sent(mut response: Response) -> hyper::Response<SentBody> {
     let attached = response.extensions_mut().remove::<AttachedStream>();
     let stream = attached.and_then(|attached| attached.0.lock().take());
     response.map(|body| stream.map_or(SentBody::Complete(body), SentBody::Streamed))

@@ -3,13 +3,13 @@
 use hyper::header::HeaderMap;
 
 use super::client_address;
-use super::console_request::CONSOLE;
-use super::request_sender::Client;
+use super::sender::Client;
+use crate::api::http::console::request::CONSOLE;
 use crate::domain::applications::usage::{ReadProtocol, ReadSource};
 
 /// Returns the sender of a read, or `None` for the console and Quorate's own commands. `address` is
 /// the client address in the request's parameters.
-pub(super) fn identify<'a>(
+pub(crate) fn identify<'a>(
     client: &'a Client,
     headers: &'a HeaderMap,
     address: Option<&'a str>,

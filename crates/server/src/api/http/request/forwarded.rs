@@ -14,11 +14,11 @@ use ipnet::IpNet;
 use crate::api::state::HttpSettings;
 use crate::settings::ProxyHeader;
 
-pub(super) static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-pub(super) static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
+pub(crate) static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+pub(crate) static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
 /// Returns whether a request has any header that proxies add, whatever its value.
-pub(super) fn is_forwarded(headers: &HeaderMap) -> bool {
+pub(crate) fn is_forwarded(headers: &HeaderMap) -> bool {
     headers.keys().any(|name| {
         name == FORWARDED
             || name == VIA
@@ -29,13 +29,13 @@ pub(super) fn is_forwarded(headers: &HeaderMap) -> bool {
 
 /// Adds a `Via` header, so that a request known to have passed through a proxy is not treated as
 /// local.
-pub(super) fn mark_forwarded(headers: &mut HeaderMap) {
+pub(crate) fn mark_forwarded(headers: &mut HeaderMap) {
     headers.append(VIA, HeaderValue::from_static("1.0 unknown"));
 }
 
 /// Marks HTTP/1.0 requests as forwarded and, if `trusted_proxies` is set, replaces the forwarding
 /// headers with the verified client address. Must run before anything else reads those headers.
-pub(super) fn normalize<B>(request: &mut Request<B>, peer: IpAddr, settings: &HttpSettings) {
+pub(crate) fn normalize<B>(request: &mut Request<B>, peer: IpAddr, settings: &HttpSettings) {
     // Treat HTTP/1.0 as a sign of a proxy. With only `proxy_pass` configured, nginx adds no header
     // and rewrites `Host`, so the HTTP version is all that distinguishes its requests from a local
     // client's.
@@ -99,6 +99,7 @@ fn warn_about_real_ip() {
     static WARNED: Once = Once::new();
     WARNED.call_once(|| {
         tracing::warn!(
+            target: "quorate::api::http::forwarded",
             "a trusted proxy sent X-Real-IP without X-Forwarded-For, so its clients can forge their address; \
              set client_address_header to X-Real-IP, or make the proxy set X-Forwarded-For"
         );

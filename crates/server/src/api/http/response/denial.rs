@@ -4,7 +4,7 @@ use hyper::StatusCode;
 use hyper::header::HeaderName;
 
 use super::error_code::{ApiErrorCode, WithErrorCode};
-use super::response::{Response, error_page, value};
+use super::{Response, error_page, value};
 use crate::auth::Denied;
 use crate::codec::form::encode;
 
@@ -16,11 +16,11 @@ const MAX_REASON_BYTES: usize = 1024;
 
 /// Adds the `quorate-denied` header and the error code to the denial of a request that is allowed
 /// only from the node's own host.
-pub(super) fn with_reason(response: Response, reason: &str) -> Response {
+pub(crate) fn with_reason(response: Response, reason: &str) -> Response {
     with_denied_header(response, reason).with_code(ApiErrorCode::LocalOnly)
 }
 
-pub(super) fn with_denied_header(mut response: Response, reason: &str) -> Response {
+pub(crate) fn with_denied_header(mut response: Response, reason: &str) -> Response {
     let mut header = String::new();
     for (_, character) in reason.char_indices().take_while(|(at, _)| *at < MAX_REASON_BYTES) {
         // Printable ASCII stays readable. `+` is encoded so that a form decoder gives the same result.
@@ -35,7 +35,7 @@ pub(super) fn with_denied_header(mut response: Response, reason: &str) -> Respon
 }
 
 /// Returns a 403 error page with the same reason in the message and the header.
-pub(super) fn forbidden(reason: &str, path: &str) -> Response {
+pub(crate) fn forbidden(reason: &str, path: &str) -> Response {
     with_reason(error_page(StatusCode::FORBIDDEN, reason, path), reason)
 }
 
@@ -43,7 +43,7 @@ pub(super) fn forbidden(reason: &str, path: &str) -> Response {
 ///
 /// The message always starts with Nacos's text, which SDKs match on. Only Quorate's own routes
 /// append the reason to it.
-pub(super) fn page(denied: &Denied, path: &str) -> Response {
+pub(crate) fn page(denied: &Denied, path: &str) -> Response {
     let reason = denied.reason();
     let is_native = path.starts_with("/quorate/");
     let message = if is_native { format!("{denied} Reason: {reason}") } else { denied.to_string() };

@@ -15,17 +15,18 @@ use hyper::{Request, StatusCode};
 use quorate_core::capacity::{PoolExhausted, Tenant};
 
 use super::audit_hook::{AuditGuard, is_audited, is_replicated};
-use super::error_code::{ApiErrorCode, WithErrorCode};
-use super::request_sender::Client;
-use super::response::{
-    EarlyResponse, Response, STARTING, connection_rejected, set_retry_after, unavailable,
+use super::response_future::ResponseFuture;
+use super::{dispatch, requested_keys};
+use crate::api::client_connections;
+use crate::api::http::request::sender::Client;
+use crate::api::http::request::{body, client_address, credentials};
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::response::{
+    EarlyResponse, Response, STARTING, connection_rejected, denial, set_retry_after, unavailable,
     with_cause,
 };
-use super::response_future::ResponseFuture;
-use super::routes::RouteSpec;
-use super::routes::handler_id::HandlerId;
-use super::{body, client_address, credentials, denial, dispatch, requested_keys};
-use crate::api::client_connections;
+use crate::api::http::routes::RouteSpec;
+use crate::api::http::routes::handler_id::HandlerId;
 use crate::api::rate_limit::{ADDRESS_LIMIT, RATE_LIMITED, USER_LIMIT};
 use crate::api::state::App;
 use crate::auth::{

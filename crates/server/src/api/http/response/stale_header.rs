@@ -8,7 +8,7 @@ use crate::domain::cluster::health::Quorum;
 static STALE: HeaderName = HeaderName::from_static("quorate-stale");
 
 /// Adds `quorate-stale: true` if this node has no leader or no quorum, or is catching up.
-pub(super) fn mark_if_stale(node: &Node, headers: &mut HeaderMap) {
+pub(crate) fn mark_if_stale(node: &Node, headers: &mut HeaderMap) {
     if Quorum::new(&node.status()).is_stale {
         headers.insert(&STALE, HeaderValue::from_static("true"));
     }

@@ -8,12 +8,13 @@ use http_body_util::Full;
 use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Request, Uri};
 
-use super::client_address::find_header;
-use super::console_request::CONSOLE;
-use super::response::{ErrorPageMark, Response, body_bytes};
-use super::routes::handler_id::HandlerId;
-use super::routes::{self, DEFAULT_CONTEXT_PATH};
-use super::{console, console_path, forwarded};
+use crate::api::http::console::request::CONSOLE;
+use crate::api::http::console::{self, path_prefix};
+use crate::api::http::request::client_address::find_header;
+use crate::api::http::request::forwarded;
+use crate::api::http::response::{ErrorPageMark, Response, body_bytes};
+use crate::api::http::routes::handler_id::HandlerId;
+use crate::api::http::routes::{self, DEFAULT_CONTEXT_PATH};
 
 /// Maps a path below `context` to the same path below [`DEFAULT_CONTEXT_PATH`]. Returns `None` if the path stays
 /// unchanged.
@@ -56,10 +57,10 @@ pub(super) fn needs_rewrite<B>(context: &str, request: &Request<B>) -> bool {
 pub(super) fn rewrite_request<B>(context: &str, request: &mut Request<B>) {
     let (path, is_console) =
         (request.uri().path(), find_header(request.headers(), &CONSOLE).is_some());
-    let from_console = if is_console { console_path::api_path(context, path) } else { None };
+    let from_console = if is_console { path_prefix::api_path(context, path) } else { None };
     let is_proxied = from_console
         .as_deref()
-        .is_some_and(|route| console_path::has_proxy_prefix(context, path, route));
+        .is_some_and(|route| path_prefix::has_proxy_prefix(context, path, route));
     let Some(path) = from_console.or_else(|| canonical_path(context, path)) else { return };
     // The prefix shows that the request passed through a proxy, which may run on this host and add
     // no header. Mark the request as forwarded, so that it cannot reach the routes that accept only
@@ -120,9 +121,9 @@ pub(super) fn hint(context: &str, method: &Method, path: &str) -> String {
 mod tests {
     use hyper::StatusCode;
 
-    use super::super::response::tests::response_parts;
-    use super::super::response::{TEXT, error_page, respond};
     use super::*;
+    use crate::api::http::response::tests::response_parts;
+    use crate::api::http::response::{TEXT, error_page, respond};
 
     #[test]
     fn routes_follow_context_path() {

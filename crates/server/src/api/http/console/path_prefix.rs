@@ -26,7 +26,7 @@ fn is_prefix(prefix: &str) -> bool {
 
 /// If `path` addresses a console page or file below an allowed prefix, returns it without that
 /// prefix, starting at `/console`.
-pub(super) fn page_path(path: &str) -> Option<&str> {
+pub(crate) fn page_path(path: &str) -> Option<&str> {
     path.match_indices("/console").find_map(|(at, name)| {
         let (prefix, page) = path.split_at_checked(at)?;
         let rest = page.strip_prefix(name)?;
@@ -36,7 +36,7 @@ pub(super) fn page_path(path: &str) -> Option<&str> {
 
 /// Converts the path of an API request from the console to the form that the route table uses.
 /// Returns `None` if it is not a v3 or native API path below an allowed prefix.
-pub(super) fn api_path(context: &str, path: &str) -> Option<String> {
+pub(crate) fn api_path(context: &str, path: &str) -> Option<String> {
     let is_api = |rest: &&str| rest.starts_with(NATIVE_API) || rest.starts_with(V3_API);
     let route = match path.strip_prefix(context).filter(is_api) {
         Some(route) => route,
@@ -53,7 +53,7 @@ pub(super) fn api_path(context: &str, path: &str) -> Option<String> {
 
 /// Returns whether the request path `path` has a prefix that the console uses only behind a proxy.
 /// `context` is the context path, and `route` is the result of [`api_path`] for `path`.
-pub(super) fn has_proxy_prefix(context: &str, path: &str, route: &str) -> bool {
+pub(crate) fn has_proxy_prefix(context: &str, path: &str, route: &str) -> bool {
     match route.strip_prefix("/nacos") {
         Some(v3) => path != route && path != v3 && path.strip_prefix(context) != Some(v3),
         None => path != route,

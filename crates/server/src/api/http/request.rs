@@ -1,0 +1,12 @@
+//! The parts of a request that handlers of all APIs read.
+//!
+//! - [`body`]: buffers the body within its limits.
+//! - [`credentials`], [`sender`]: the caller.
+//! - [`client_address`], [`forwarded`], [`read_source`]: the client's address and application.
+
+pub(crate) mod body;
+pub(crate) mod client_address;
+pub(crate) mod credentials;
+pub(crate) mod forwarded;
+pub(crate) mod read_source;
+pub(crate) mod sender;

@@ -7,10 +7,9 @@ mod client_and_cluster;
 mod configs;
 pub(super) mod deprecated;
 pub(super) mod handler_id;
-mod integrations;
 mod mcp;
 mod naming;
-mod rollouts;
+mod native;
 mod route;
 
 use std::collections::HashMap;
@@ -20,10 +19,11 @@ use hyper::Method;
 use hyper::http::request::Parts;
 
 use self::handler_id::HandlerId;
-pub(super) use self::route::RouteSpec;
 use self::route::{ApiFamily, PathRoot};
-use super::body;
+use super::request::body;
 use crate::codec::form::{Form, FormParams};
+
+pub(super) use self::route::RouteSpec;
 
 /// The default context path of Nacos clients. The route table always uses this one.
 pub(super) const DEFAULT_CONTEXT_PATH: &str = "/nacos";
@@ -32,11 +32,10 @@ fn routes() -> impl Iterator<Item = &'static RouteSpec> {
     [
         client_and_cluster::TABLE,
         configs::TABLE,
-        integrations::TABLE,
         mcp::TABLE,
         agents::TABLE,
         naming::TABLE,
-        rollouts::TABLE,
+        native::TABLE,
     ]
     .into_iter()
     .flatten()

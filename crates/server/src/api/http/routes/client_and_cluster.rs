@@ -1,24 +1,14 @@
-//! The routes for config clients, authentication, the cluster, health probes and Quorate's own API.
+//! The routes for config clients, authentication, the cluster and health probes.
 
 use super::handler_id::HandlerId;
 use super::handler_id::HandlerId::*;
 use super::route::{
-    ADMINISTER, AUTHENTICATED, LIST, MASKED_LIST, MASKED_READ, OWN_ACCOUNT, PUBLIC, READ,
-    RouteSpec, WRITE, console, read, table, write,
+    LIST, OWN_ACCOUNT, PUBLIC, READ, RouteSpec, WRITE, console, read, table, write,
 };
 use crate::api::http::health::ProbeFormat;
 use crate::api::http::nacos::cluster_nodes::MembersRoute;
 use crate::api::http::nacos::envelope::ApiVersion;
 use crate::api::http::nacos::users::{UsersOperation, UsersRoute};
-use crate::api::http::native::access::AccessRoute;
-use crate::api::http::native::audit::AuditRoute;
-use crate::api::http::native::changes::ChangesRoute;
-use crate::api::http::native::cluster::ClusterRoute;
-use crate::api::http::native::locks::LockRoute;
-use crate::api::http::native::oidc_login::OidcRoute;
-use crate::api::http::native::policy::PolicyRoute;
-use crate::api::http::native::queries::ViewRoute;
-use crate::api::http::native::session::SessionRoute;
 use crate::auth::Area;
 
 /// Returns the handler of a v1 user operation.
@@ -49,74 +39,6 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Context "/prometheus" Bare Targets, LIST;
     GET Context "/prometheus/namespaceId/{namespace}" Bare Targets, LIST;
     GET Context "/prometheus/namespaceId/{namespace}/service/{service}" Bare Targets, LIST;
-    GET Root "/quorate/v1/access" Native Access(AccessRoute::List), read(Area::Access);
-    POST Root "/quorate/v1/access" Native Access(AccessRoute::Change), write(Area::Access);
-    GET Root "/quorate/v1/access/clients" Native Access(AccessRoute::Clients), read(Area::Access);
-    GET Root "/quorate/v1/access/refusals" Native Access(AccessRoute::Denials), read(Area::Access);
-    GET Root "/quorate/v1/audit" Native Audit(AuditRoute::List), read(Area::Audit);
-    GET Root "/quorate/v1/audit/check" Native Audit(AuditRoute::Check), read(Area::Audit);
-    GET Root "/quorate/v1/backup" Native Cluster(ClusterRoute::BackupPart), read(Area::Backup);
-    POST Root "/quorate/v1/backup" Native Cluster(ClusterRoute::BeginBackup), write(Area::Backup);
-    GET Root "/quorate/v1/backups" Native Cluster(ClusterRoute::Backups), read(Area::Backup);
-    POST Root "/quorate/v1/backups" Native Cluster(ClusterRoute::RunBackup), write(Area::Backup);
-    POST Root "/quorate/v1/changes" Native Changes(ChangesRoute::Apply), WRITE;
-    POST Root "/quorate/v1/changes/rollback" Native Changes(ChangesRoute::Rollback), WRITE;
-    GET Root "/quorate/v1/cluster" Native Cluster(ClusterRoute::Status), read(Area::Members);
-    POST Root "/quorate/v1/cluster/change" Native Cluster(ClusterRoute::Change), write(Area::Members);
-    POST Root "/quorate/v1/cluster/check" Native Cluster(ClusterRoute::Check), write(Area::Operations);
-    POST Root "/quorate/v1/cluster/finish-upgrade" Native Cluster(ClusterRoute::FinishUpgrade), write(Area::Members);
-    POST Root "/quorate/v1/cluster/join" Native Cluster(ClusterRoute::Join), write(Area::Members);
-    POST Root "/quorate/v1/cluster/keep" Native Cluster(ClusterRoute::Keep), write(Area::Members);
-    GET Root "/quorate/v1/cluster/replication" Native View(ViewRoute::Replication), read(Area::Members);
-    POST Root "/quorate/v1/cluster/snapshot" Native Cluster(ClusterRoute::Snapshot), write(Area::Operations);
-    GET Root "/quorate/v1/configs" Native View(ViewRoute::Configs), MASKED_LIST;
-    POST Root "/quorate/v1/configs/check" Native View(ViewRoute::Draft), AUTHENTICATED;
-    GET Root "/quorate/v1/configs/clients" Native View(ViewRoute::Clients), READ;
-    GET Root "/quorate/v1/configs/diff" Native View(ViewRoute::Diff), MASKED_READ;
-    GET Root "/quorate/v1/configs/masking" Native View(ViewRoute::Masking), MASKED_READ;
-    POST Root "/quorate/v1/configs/promotion" Native View(ViewRoute::Promotion), READ;
-    GET Root "/quorate/v1/configs/readers" Native View(ViewRoute::Readers), READ;
-    POST Root "/quorate/v1/configs/readers" Native View(ViewRoute::BatchReaders), READ;
-    GET Root "/quorate/v1/configs/view" Native View(ViewRoute::Version), MASKED_READ;
-    GET Root "/quorate/v1/counts" Native View(ViewRoute::Counts), MASKED_LIST;
-    GET Root "/quorate/v1/encryption" Native Cluster(ClusterRoute::Encryption), read(Area::State);
-    POST Root "/quorate/v1/encryption/rotate" Native Cluster(ClusterRoute::RotateKey), write(Area::Access);
-    GET Root "/quorate/v1/events" Native Events, MASKED_LIST;
-    POST Root "/quorate/v1/freezes" Native Policy(PolicyRoute::Freeze), ADMINISTER;
-    GET Root "/quorate/v1/gray" Native View(ViewRoute::GrayList), MASKED_LIST;
-    GET Root "/quorate/v1/gray/release" Native View(ViewRoute::GrayContent), READ;
-    PUT Root "/quorate/v1/gray/release" Native View(ViewRoute::StartGray), WRITE;
-    DELETE Root "/quorate/v1/gray/release" Native View(ViewRoute::StopGray), WRITE;
-    GET Root "/quorate/v1/history" Native View(ViewRoute::History), MASKED_LIST;
-    GET Root "/quorate/v1/clients" Native View(ViewRoute::ClientList), LIST;
-    GET Root "/quorate/v1/suggestion" Native View(ViewRoute::Suggestion), READ;
-    GET Root "/quorate/v1/listeners" Native View(ViewRoute::Listeners), LIST;
-    GET Root "/quorate/v1/locks" Native View(ViewRoute::Locks), LIST;
-    POST Root "/quorate/v1/locks/acquire" Native Locks(LockRoute::Acquire), WRITE;
-    POST Root "/quorate/v1/locks/release" Native Locks(LockRoute::Release), WRITE;
-    POST Root "/quorate/v1/locks/renew" Native Locks(LockRoute::Renew), WRITE;
-    GET Root "/quorate/v1/login" Native Oidc(OidcRoute::Issuers), PUBLIC;
-    POST Root "/quorate/v1/login/begin" Native Oidc(OidcRoute::Begin), PUBLIC;
-    POST Root "/quorate/v1/login/end" Native Oidc(OidcRoute::End), PUBLIC;
-    GET Root "/quorate/v1/session" Native Session(SessionRoute::Show), PUBLIC;
-    POST Root "/quorate/v1/session" Native Session(SessionRoute::LogIn), PUBLIC;
-    DELETE Root "/quorate/v1/session" Native Session(SessionRoute::LogOut), PUBLIC;
-    GET Root "/quorate/v1/me" Native View(ViewRoute::Me), AUTHENTICATED;
-    GET Root "/quorate/v1/openapi.json" Native Changes(ChangesRoute::OpenApi), PUBLIC;
-    GET Root "/quorate/v1/policy" Native Policy(PolicyRoute::Show), MASKED_LIST;
-    POST Root "/quorate/v1/policy/check" Native Policy(PolicyRoute::Check), AUTHENTICATED;
-    GET Root "/quorate/v1/problems" Native View(ViewRoute::Problems), AUTHENTICATED;
-    POST Root "/quorate/v1/restore" Native View(ViewRoute::Restore), WRITE;
-    POST Root "/quorate/v1/restore/plan" Native View(ViewRoute::RestorePlan), LIST;
-    GET Root "/quorate/v1/search" Native View(ViewRoute::Search), MASKED_LIST;
-    GET Root "/quorate/v1/series" Native View(ViewRoute::Series), read(Area::Metrics);
-    GET Root "/quorate/v1/services" Native View(ViewRoute::Services), LIST;
-    GET Root "/quorate/v1/services/callers" Native View(ViewRoute::Callers), READ;
-    GET Root "/quorate/v1/services/events" Native View(ViewRoute::ServiceEvents), READ;
-    GET Root "/quorate/v1/services/instances" Native View(ViewRoute::Instances), READ;
-    POST Root "/quorate/v1/services/instances" Native View(ViewRoute::ChangeInstances), WRITE;
-    GET Root "/quorate/v1/services/subscribers" Native View(ViewRoute::Subscribers), READ;
-    GET Root "/quorate/v1/status" Native View(ViewRoute::Status), AUTHENTICATED;
     GET Context "/serverlist" Bare Members(MembersRoute::ServerList), PUBLIC;
     POST Both "/v1/auth/login" V1 Login, PUBLIC;
     POST Both "/v1/auth/permissions" V1 v1(UsersOperation::Grant), write(Area::Access), console("");
@@ -145,7 +67,6 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Context "/v1/core/cluster/server/leave" V1 Members(MembersRoute::ChangeV1), write(Area::Members);
     GET Context "/v1/core/cluster/simple/nodes" V1 Members(MembersRoute::Reachable), read(Area::Members);
     POST Context "/v1/core/cluster/switch/lookup" V1 Members(MembersRoute::ChangeV1), write(Area::Members);
-    POST Context "/v1/core/ops/raft" V1 Cluster(ClusterRoute::Ops), write(Area::Members);
     GET Context "/v1/cs/communication/configWatchers" V1 Members(MembersRoute::Internal), PUBLIC;
     GET Context "/v1/cs/communication/dataChange" V1 Members(MembersRoute::Internal), PUBLIC;
     GET Context "/v1/cs/communication/watcherConfigs" V1 Members(MembersRoute::Internal), PUBLIC;
@@ -165,12 +86,10 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Context "/v2/core/cluster/node/self" V2 Members(MembersRoute::SelfV2), read(Area::Members);
     GET Context "/v2/core/cluster/node/self/health" V2 Members(MembersRoute::Health), PUBLIC;
     DELETE Context "/v2/core/cluster/nodes" V2 Members(MembersRoute::Change), write(Area::Members);
-    POST Context "/v2/core/ops/raft" V2 Cluster(ClusterRoute::Ops), write(Area::Members);
     PUT Context "/v3/admin/core/cluster/lookup" V3Admin Members(MembersRoute::Change), write(Area::Members);
     GET Context "/v3/admin/core/cluster/node/list" V3Admin Members(MembersRoute::List), read(Area::Members);
     PUT Context "/v3/admin/core/cluster/node/list" V3Admin Members(MembersRoute::Change), write(Area::Members);
     GET Context "/v3/admin/core/cluster/node/self" V3Admin Members(MembersRoute::SelfV2), read(Area::Members);
-    POST Context "/v3/admin/core/ops/raft" V3Admin Cluster(ClusterRoute::OpsV3), write(Area::Members);
     GET Both "/v3/admin/core/ops/readiness" V3Admin Readiness(ProbeFormat::Result), PUBLIC;
     GET Both "/v3/admin/core/state" V3Admin ServerState(true), PUBLIC;
     GET Both "/v3/admin/core/state/liveness" V3Admin Liveness(ProbeFormat::Result), PUBLIC;

@@ -1,5 +1,5 @@
 //! Handler identifiers. Each row of the [`table`](super) names one, and
-//! [`dispatch`](crate::api::http::dispatch) calls the handler.
+//! [`dispatch`](crate::api::http::middleware::dispatch) calls the handler.
 
 use crate::api::http::health::ProbeFormat;
 use crate::api::http::nacos::admin::ConfigRoute;
@@ -9,18 +9,8 @@ use crate::api::http::nacos::envelope::ApiVersion;
 use crate::api::http::nacos::mcp::McpRoute;
 use crate::api::http::nacos::naming::{NamingOperation, NamingRoute};
 use crate::api::http::nacos::users::UsersRoute;
-use crate::api::http::native::access::AccessRoute;
-use crate::api::http::native::audit::AuditRoute;
-use crate::api::http::native::changes::ChangesRoute;
-use crate::api::http::native::cluster::ClusterRoute;
-use crate::api::http::native::integrations::IntegrationRoute;
-use crate::api::http::native::locks::LockRoute;
-use crate::api::http::native::mcp::NativeMcpRoute;
-use crate::api::http::native::oidc_login::OidcRoute;
-use crate::api::http::native::policy::PolicyRoute;
-use crate::api::http::native::queries::ViewRoute;
-use crate::api::http::native::rollouts::RolloutRoute;
-use crate::api::http::native::session::SessionRoute;
+use crate::api::http::native::pipeline::NativeRoute;
+use crate::api::http::native::pipeline::options::RouteAvailability;
 
 /// The handler of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,24 +27,14 @@ pub(crate) enum HandlerId {
     ConfigAdmin(ConfigRoute),
     /// `GET /nacos/v3/client/cs/config`: reads a config.
     GetV3,
+    /// A route whose row names its handler function, as all routes of `/quorate/v1` do.
+    Native(NativeRoute),
     /// Service discovery.
     Naming(NamingRoute),
     /// Nacos's routes for MCP servers.
     Mcp(McpRoute),
     /// Nacos's routes for A2A agents.
     Agents(AgentRoute),
-    /// `GET /quorate/v1/agent-cards/endpoints`: lists an agent's live endpoints.
-    AgentEndpoints,
-    /// Atomic changes to several configs.
-    Changes(ChangesRoute),
-    /// Quorate's routes for MCP servers.
-    NativeMcp(NativeMcpRoute),
-    /// Approved, scheduled and staged changes.
-    Rollouts(RolloutRoute),
-    /// Namespace policies and freezes.
-    Policy(PolicyRoute),
-    /// Quorate's HTTP routes that acquire, renew and release locks.
-    Locks(LockRoute),
     /// `GET /nacos/prometheus` and its subpaths: lists instances as Prometheus targets.
     Targets,
     /// `GET /nacos/v1/console/health/readiness` and its aliases
@@ -72,24 +52,8 @@ pub(crate) enum HandlerId {
     Announcement { is_v1: bool },
     /// `POST /nacos/v1/auth/login` and its aliases
     Login,
-    /// OIDC login.
-    Oidc(OidcRoute),
-    /// The console's routes to log in, read its session and log out.
-    Session(SessionRoute),
     /// Nacos's user, role and permission routes.
     Users(UsersRoute),
-    /// Quorate's access control routes.
-    Access(AccessRoute),
-    /// The audit log.
-    Audit(AuditRoute),
-    /// Quorate's JSON routes for the console and scripts.
-    View(ViewRoute),
-    /// `GET /quorate/v1/events`: a long poll for config and service changes.
-    Events,
-    /// `GET /quorate/v1/watch`: a stream of config and rollout events.
-    Watch,
-    /// Endpoints and webhooks.
-    Integrations(IntegrationRoute),
     /// Nacos's cluster member routes.
     Members(MembersRoute),
     /// `GET …/v1/ns/raft/state`: this node's Raft state, in the format of Nacos 1.x.
@@ -102,8 +66,6 @@ pub(crate) enum HandlerId {
     RaftDatum,
     /// `GET /metrics`: the node's metrics, for Prometheus.
     Metrics,
-    /// Cluster administration.
-    Cluster(ClusterRoute),
     /// A known path with an unsupported method.
     WrongMethod,
     /// An unknown path.
@@ -132,19 +94,11 @@ impl HandlerId {
             | Self::ConfigAdmin(_)
             | Self::Mcp(_)
             | Self::Agents(_)
-            | Self::AgentEndpoints
-            | Self::Changes(_)
-            | Self::Rollouts(_)
-            | Self::Policy(_)
-            | Self::NativeMcp(_)
-            | Self::Events
-            | Self::Watch
-            | Self::Integrations(_)
-            | Self::Locks(_)
             | Self::Targets
             | Self::RaftDatum => true,
-            // These routes stay available on a node that cannot serve data, because they explain why.
-            Self::View(route) => !matches!(route, ViewRoute::Status | ViewRoute::Problems),
+            Self::Native(route) => {
+                matches!(route.options.availability, RouteAvailability::WithData)
+            }
             Self::Readiness(_)
             | Self::Liveness(_)
             | Self::ServerState(_)
@@ -152,20 +106,20 @@ impl HandlerId {
             | Self::Console
             | Self::Announcement { .. }
             | Self::Login
-            | Self::Oidc(_)
-            | Self::Session(_)
             | Self::Users(_)
-            | Self::Access(_)
-            | Self::Audit(_)
             | Self::Members(_)
             | Self::RaftState
             | Self::RaftLeader
             | Self::RaftPeer
             | Self::Metrics
-            | Self::Cluster(_)
             | Self::WrongMethod
             | Self::Unknown => false,
         }
+    }
+
+    /// Returns whether the route is a native one that is served beyond the connection limits.
+    pub(crate) const fn is_cluster_administration(self) -> bool {
+        matches!(self, Self::Native(route) if matches!(route.options.availability, RouteAvailability::Always))
     }
 
     /// Returns whether responses forbid caching by default. The v1 client routes for configs set
@@ -177,11 +131,13 @@ impl HandlerId {
     /// Returns whether responses bypass the memory budget, either because their bytes are in memory
     /// anyway or because operators need them most under memory pressure.
     pub(crate) const fn bypasses_budget(self) -> bool {
+        if let Self::Native(route) = self {
+            return route.options.bypasses_budget;
+        }
         matches!(
             self,
             Self::Console
                 | Self::Metrics
-                | Self::Cluster(ClusterRoute::BackupPart)
                 | Self::Naming(NamingRoute {
                     version: ApiVersion::V1,
                     operation: NamingOperation::List,

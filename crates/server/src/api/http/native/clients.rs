@@ -1,0 +1,57 @@
+//! Lists and diagnoses clients, and suggests the item that a misspelled name refers to.
+
+pub(crate) mod usage;
+
+use serde_json::json;
+
+use crate::api::http::native::pipeline::reply::NativeResult;
+use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::native_types::config::ClosestMatch;
+use crate::auth::{Allowed, Read, Resource};
+use crate::domain::applications::clients::{self, ClientFilter, ItemName, ItemSuggestion};
+
+/// Default and maximum number of clients per response, without and with their items.
+const ROW_LIMITS: (usize, usize) = (100, 10_000);
+const DETAIL_LIMITS: (usize, usize) = (20, 100);
+
+/// Lists and diagnoses the clients of all nodes.
+pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+    let parameters = &request.parameters()?;
+    let text = |name| parameters.text(name).map(|it| it.unwrap_or_default().trim().to_owned());
+    let client = text("client")?;
+    let (default, max) = if client.is_empty() { ROW_LIMITS } else { DETAIL_LIMITS };
+    let filter = ClientFilter {
+        client,
+        search: text("q")?.to_lowercase(),
+        application: text("application")?.to_lowercase(),
+        address: text("address")?.to_lowercase(),
+        user: text("user")?.to_lowercase(),
+        sdk: text("sdk")?.to_lowercase(),
+        namespace: parameters.namespace()?.map(|id| id.as_str().to_owned()),
+        only_problems: parameters.choice("problems", [("false", false), ("true", true)])?,
+        has_summary: parameters.choice("summary", [("false", false), ("true", true)])?,
+        skip: parameters.position()?,
+        limit: parameters.number("limit", default, max)?,
+    };
+    request.reply(&json!(clients::list(&request.app.node, request.caller(), filter).await))
+}
+
+/// Returns the closest match for a config or service.
+pub(crate) async fn suggestion(request: NativeRequest) -> NativeResult {
+    let caller = request.caller();
+    let parameters = &request.parameters()?;
+    let suggestion = match parameters.service()? {
+        Some(key) => closest_match(&request, &caller.authorize(key)?).await?,
+        None => closest_match(&request, &caller.authorize(parameters.key()?)?).await?,
+    };
+    request.reply(&json!(ClosestMatch { suggestion }))
+}
+
+pub(super) async fn closest_match<K: Resource + Sync>(
+    request: &NativeRequest,
+    key: &Allowed<Read, K>,
+) -> NativeResult<Option<ItemSuggestion>> {
+    let caller = request.caller().clone();
+    let item = ItemName::new(&**key);
+    request.scan(move |app, _| clients::closest_match(&app.node, &caller, &item)).await
+}

@@ -1,0 +1,103 @@
+//! Lists the listeners of a config or at a client address.
+
+use quorate_core::key::GroupKey;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::api::http::native::clients::closest_match;
+use crate::api::http::native::pipeline::parameters::ROW_LIMITS;
+use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
+use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::native_types::config::{ConfigListenerPage, ConfigListenerRow, ConfigName};
+use crate::domain::ListSlice;
+use crate::domain::config::listener_clients::{
+    self, AddressListeners, ConfigListener, ListenerFacts, ListeningClient,
+};
+
+/// Default and maximum number of clients per response.
+const CLIENT_LIMITS: (usize, usize) = (1000, 10_000);
+
+/// Lists the clients that listen to one config.
+pub(crate) async fn of_config(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let caller = request.caller();
+    let parameters = &request.parameters()?;
+    let key = caller.authorize(parameters.key()?)?;
+    let max = parameters.number("limit", CLIENT_LIMITS.0, CLIENT_LIMITS.1)?;
+    let (all, unreachable_nodes) = listener_clients::list_all(&app.node, &key, max).await;
+    let listener = |(node, client)| ConfigListener { key: GroupKey::clone(&key), node, client };
+    let listeners: Vec<_> = all.clients.into_iter().map(listener).collect();
+    let facts = listener_clients::facts(&app.node, caller, &listeners).await;
+    let clients: Vec<_> =
+        listeners.into_iter().zip(facts).map(|(it, facts)| row(it, facts)).collect();
+    let is_missing = listener_clients::is_missing(&app.node, &key);
+    let suggestion =
+        if is_missing && all.total > 0 { closest_match(&request, &key).await? } else { None };
+    request.reply(&json!(ConfigListenerPage {
+        total: all.total,
+        current: all.current,
+        silent_nodes: unreachable_nodes,
+        is_cut: clients.len() < all.total,
+        clients,
+        is_missing,
+        suggestion,
+    }))
+}
+
+/// The response of `GET /quorate/v1/listeners`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ListenerPage {
+    total: usize,
+    listeners: Vec<ListenerRow>,
+    next: Option<String>,
+    is_cut: bool,
+    silent_nodes: usize,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ListenerRow {
+    #[serde(flatten)]
+    config: ConfigName,
+    #[serde(flatten)]
+    client: ConfigListenerRow,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_missing: bool,
+}
+
+/// Lists the config listeners at one client address.
+pub(crate) async fn at_address(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let caller = request.caller();
+    let parameters = &request.parameters()?;
+    let address = parameters.text("address")?;
+    let address = address.ok_or_else(|| bad_request("the address parameter is required"))?;
+    let (namespace, skip) = (parameters.namespace()?, parameters.position()?);
+    let limit = parameters.number("limit", ROW_LIMITS.0, ROW_LIMITS.1)?;
+    let AddressListeners { listeners, is_cut, unreachable_nodes } =
+        listener_clients::at_address(&app.node, caller, address.trim(), namespace.as_ref()).await;
+    let ListSlice { total, items, next } = ListSlice::select(listeners, skip, limit);
+    let facts = listener_clients::facts(&app.node, caller, &items).await;
+    let rows = items.into_iter().zip(facts).map(|(it, facts)| {
+        let is_missing = listener_clients::is_missing(&app.node, &it.key);
+        ListenerRow { config: (&it.key).into(), client: row(it, facts), is_missing }
+    });
+    let next = next.map(|next| next.to_string());
+    request.reply(&json!(ListenerPage {
+        total,
+        listeners: rows.collect(),
+        next,
+        is_cut,
+        silent_nodes: unreachable_nodes
+    }))
+}
+
+fn row(
+    ConfigListener { node, client, .. }: ConfigListener,
+    facts: ListenerFacts,
+) -> ConfigListenerRow {
+    let ListeningClient { address, app, tag, polls, md5, is_current } = client;
+    let protocol = if polls { "http" } else { "grpc" }.to_owned();
+    ConfigListenerRow { address, app, tag, protocol, node, md5, is_current, facts }
+}

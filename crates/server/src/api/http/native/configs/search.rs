@@ -1,0 +1,61 @@
+//! Searches data IDs and config content.
+
+use serde_json::json;
+
+use crate::api::http::native::pipeline::parameters::encode_cursor;
+use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, scan_failed};
+use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::native_types::config::{MatchList, SearchMatch};
+use crate::domain::config::content_search::{self, LineMatch, LineQuery, MatchedLine, Needle};
+use crate::domain::config::masking::RevealAuditor;
+
+/// Default and maximum number of matches per response. `LINE_LIMITS` is the default and maximum
+/// number of matching lines per config.
+const MATCH_LIMITS: (usize, usize) = (100, 500);
+const LINE_LIMITS: (usize, usize) = (5, 100);
+
+/// Searches data IDs and config content.
+pub(crate) async fn search(request: NativeRequest) -> NativeResult {
+    let state = request.snapshot();
+    let caller = request.caller().clone();
+    let actor = request.actor();
+    let parameters = &request.parameters()?;
+    let text = parameters.text("text")?.unwrap_or_default();
+    let allowed = || format!("text must be a single line of 1 to {} characters", Needle::MAX_CHARS);
+    let query = LineQuery {
+        needle: Needle::new(&text).ok_or_else(|| bad_request(&allowed()))?,
+        within: parameters.namespace()?,
+        group: parameters.text("group")?.map(String::from),
+        after: parameters.after()?,
+        matches: parameters.number("limit", MATCH_LIMITS.0, MATCH_LIMITS.1)?,
+        lines: parameters.number("lines", LINE_LIMITS.0, LINE_LIMITS.1)?,
+    };
+    let is_reveal = parameters.is_reveal()?;
+    let found = request.app.scan_documents(move |app, cancellation| {
+        let auditor = is_reveal.then(|| RevealAuditor { audit: &app.audit, actor });
+        content_search::find(&state, &caller, &query, auditor.as_ref(), cancellation)
+    });
+    let found = found.await.map_err(scan_failed)?;
+    let matches = found.matches.into_iter().map(render).collect();
+    request.reply(&json!(MatchList {
+        matches,
+        unsearched: Some(found.unsearched).filter(|count| *count > 0),
+        next: found.next.as_ref().map(encode_cursor)
+    }))
+}
+
+fn render(line_match: LineMatch) -> SearchMatch {
+    let LineMatch { key, content_type, line, is_masked } = line_match;
+    let MatchedLine { number, column, before, found, after, is_truncated } = line;
+    SearchMatch {
+        name: (&key).into(),
+        r#type: content_type.as_str().to_owned(),
+        line: number,
+        column,
+        before,
+        r#match: found,
+        after,
+        is_cut: is_truncated,
+        is_masked,
+    }
+}

@@ -1,0 +1,50 @@
+//! Checks draft content for syntax errors and likely mistakes.
+
+use quorate_core::content::ContentType;
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, failed};
+use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::request::body::BufferedBody;
+use crate::api::native_types::config::{SyntaxCheck, SyntaxProblem};
+use crate::codec::bounded_json::parse_measured;
+use crate::codec::excerpt::excerpt;
+use crate::document::error::SyntaxError;
+use crate::document::format::DocumentFormat;
+use crate::domain::config::validation::{Inspection, inspect, is_over_limit};
+use crate::platform::work_queue::{WORK_QUEUE, WorkClass};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DraftForm {
+    r#type: String,
+    content: String,
+}
+
+/// Checks the syntax of unpublished content.
+pub(crate) async fn check_draft(mut request: NativeRequest) -> NativeResult {
+    let buffered = request.take_body();
+    let bytes = buffered.bytes.len();
+    let check = move |memory| check(&buffered, memory);
+    let job = WORK_QUEUE.run_growing(WorkClass::Draft, bytes, check, |found| {
+        found.as_ref().is_ok_and(is_over_limit)
+    });
+    let (mistake, warnings) = match job.await.map_err(|error| failed(&error.into()))?? {
+        Ok(warnings) => (None, warnings),
+        Err(SyntaxError { text, line, column, .. }) => {
+            (Some(SyntaxProblem { line, column, text }), Vec::new())
+        }
+    };
+    request.reply(&json!(SyntaxCheck { mistake, warnings }))
+}
+
+fn check(buffered: &BufferedBody, memory: usize) -> NativeResult<Inspection> {
+    let DraftForm { r#type: kind, content } =
+        parse_measured(&buffered.bytes).map_err(|error| bad_request(&error.to_string()))?;
+    let known = ContentType::parse_or_text(&kind);
+    if known.as_str() != kind {
+        return Err(bad_request(&format!("unknown config type {kind:?}", kind = excerpt(&kind))));
+    }
+    Ok(inspect(DocumentFormat::named(known), content.as_bytes(), memory))
+}

@@ -1,0 +1,190 @@
+//! `/quorate/v1/endpoints` and `/quorate/v1/webhooks`. Requests and responses are JSON, as described
+//! in `docs/openapi.json`.
+
+use hyper::StatusCode;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::api::http::native::pipeline::reply::{NativeResult, coded_error, failed, ok};
+use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::response::audit_subject::AuditSubject;
+use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::response::{EarlyResponse, Response};
+use crate::codec::bounded_json::parse_measured;
+use crate::domain::safe_changes::events::filter::FilterError;
+use crate::domain::safe_changes::integrations::endpoint::EndpointSummary;
+use crate::domain::safe_changes::integrations::error::IntegrationError;
+use crate::domain::safe_changes::integrations::webhook::SkipScope;
+use crate::platform::http_client::Url;
+
+/// Maximum size of a request body, which exceeds the sum of the limits of its fields.
+const MAX_BODY_BYTES: usize = 64 << 10;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RotateRequest {
+    secret: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SkipRequest {
+    #[serde(default)]
+    all: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NoParameters {}
+
+/// Returns the name that follows `/quorate/v1/endpoints/` or `/quorate/v1/webhooks/`.
+fn name(request: &NativeRequest) -> &str {
+    request.path().split('/').nth(4).unwrap_or_default()
+}
+
+/// Returns a response with the details for the audit record. The request body is not recorded,
+/// because it holds secrets.
+fn audited(request: &NativeRequest, body: &Value, details: &Value) -> Response {
+    let mut response = ok(body);
+    let subject = AuditSubject::from_body(&request.client, details.to_string().as_bytes());
+    AuditSubject::attach(subject, &mut response);
+    response
+}
+
+/// Parses a JSON body. An empty body is an empty object.
+fn parse<T: DeserializeOwned>(request: &NativeRequest) -> NativeResult<T> {
+    let bytes = request.body();
+    if bytes.len() > MAX_BODY_BYTES {
+        let text = format!("the request body exceeds {MAX_BODY_BYTES} bytes");
+        return Err(coded_error(StatusCode::PAYLOAD_TOO_LARGE, ApiErrorCode::TooLarge, &text));
+    }
+    parse_measured(if bytes.is_empty() { b"{}".as_slice() } else { bytes }).map_err(|error| {
+        let text = format!("invalid request body: {error}");
+        coded_error(StatusCode::BAD_REQUEST, ApiErrorCode::InvalidRequest, &text)
+    })
+}
+
+pub(crate) async fn list_endpoints(request: NativeRequest) -> NativeResult {
+    Ok(ok(&json!({"endpoints": request.app.integrations.endpoints()})))
+}
+
+pub(crate) async fn get_endpoint(request: NativeRequest) -> NativeResult {
+    let endpoint = request.app.integrations.endpoint(name(&request))?;
+    Ok(ok(&json!(endpoint)))
+}
+
+pub(crate) async fn set_endpoint(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let settings = parse(&request)?;
+    let endpoint = app.integrations.set_endpoint(name(&request), &settings, app.deadline()).await?;
+    Ok(audited(&request, &json!(endpoint), &audited_endpoint(&endpoint)))
+}
+
+pub(crate) async fn delete_endpoint(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let name = name(&request);
+    app.integrations.delete_endpoint(name, app.deadline()).await?;
+    Ok(ok(&json!({"name": name})))
+}
+
+pub(crate) async fn list_webhooks(request: NativeRequest) -> NativeResult {
+    Ok(ok(&json!({"webhooks": request.app.integrations.webhooks()})))
+}
+
+pub(crate) async fn get_webhook(request: NativeRequest) -> NativeResult {
+    let webhook = request.app.integrations.webhook(name(&request))?;
+    Ok(ok(&json!(webhook)))
+}
+
+pub(crate) async fn set_webhook(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let settings = parse(&request)?;
+    let webhook = app.integrations.set_webhook(name(&request), settings, app.deadline()).await?;
+    let details = json!({
+        "endpoint": webhook.endpoint, "filter": webhook.filter, "format": webhook.format,
+    });
+    Ok(audited(&request, &json!(webhook), &details))
+}
+
+pub(crate) async fn delete_webhook(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let name = name(&request);
+    app.integrations.delete_webhook(name, app.deadline()).await?;
+    Ok(ok(&json!({"name": name})))
+}
+
+pub(crate) async fn resume_webhook(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let NoParameters {} = parse(&request)?;
+    let webhook = app.integrations.resume_webhook(name(&request), app.deadline()).await?;
+    Ok(ok(&json!(webhook)))
+}
+
+pub(crate) async fn rotate_secret(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let RotateRequest { secret } = parse(&request)?;
+    let webhook =
+        app.integrations.rotate_secret(name(&request), secret.as_deref(), app.deadline()).await?;
+    Ok(ok(&json!(webhook)))
+}
+
+pub(crate) async fn skip_events(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let SkipRequest { all } = parse(&request)?;
+    let scope = if all { SkipScope::Backlog } else { SkipScope::NextEvent };
+    let webhook = app.integrations.skip_events(name(&request), scope, app.deadline()).await?;
+    Ok(audited(&request, &json!(webhook), &json!({"cursor": webhook.cursor})))
+}
+
+pub(crate) async fn test_webhook(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let NoParameters {} = parse(&request)?;
+    let user = request.caller().user();
+    let result = app.integrations.test_webhook(name(&request), user, app.deadline()).await?;
+    Ok(ok(&json!(result)))
+}
+
+/// Describes an endpoint by its origin, because some services put a token in the URL's path.
+fn audited_endpoint(endpoint: &EndpointSummary) -> Value {
+    let origin = Url::parse(&endpoint.url).ok().map(|url| url.origin().ascii_serialization());
+    json!({"origin": origin, "namespaces": endpoint.namespaces, "headers": endpoint.header_names})
+}
+
+impl From<IntegrationError> for EarlyResponse {
+    fn from(error: IntegrationError) -> Self {
+        Self::new(render_error(&error))
+    }
+}
+
+fn render_error(error: &IntegrationError) -> Response {
+    let render = |status, code| *coded_error(status, code, &error.to_string());
+    let invalid = || render(StatusCode::BAD_REQUEST, ApiErrorCode::InvalidRequest);
+    match error {
+        IntegrationError::Invalid { field, .. }
+        | IntegrationError::Filter(FilterError::Pattern(field)) => {
+            invalid().with_detail("kind", "integration").with_detail("field", field)
+        }
+        IntegrationError::Filter(_) => {
+            invalid().with_detail("kind", "integration").with_detail("field", "types")
+        }
+        IntegrationError::NotFound { kind, name } => {
+            let response = render(StatusCode::NOT_FOUND, ApiErrorCode::NotFound);
+            response.with_detail("kind", kind).with_detail("name", name)
+        }
+        IntegrationError::InUse { .. } => {
+            render(StatusCode::CONFLICT, ApiErrorCode::InUse).with_detail("kind", "endpoint")
+        }
+        IntegrationError::Limit { kind, .. } => {
+            render(StatusCode::CONFLICT, ApiErrorCode::QuotaExceeded).with_detail("limit", kind)
+        }
+        IntegrationError::NothingToSkip(_) => render(StatusCode::CONFLICT, ApiErrorCode::Conflict)
+            .with_detail("kind", "nothing_to_skip"),
+        IntegrationError::NoClusterSecret => render(StatusCode::CONFLICT, ApiErrorCode::Conflict)
+            .with_detail("kind", "no_cluster_secret"),
+        IntegrationError::Random => {
+            render(StatusCode::INTERNAL_SERVER_ERROR, ApiErrorCode::Internal)
+        }
+        IntegrationError::Operation(failure) => *failed(failure),
+    }
+}

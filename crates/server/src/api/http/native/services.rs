@@ -1,0 +1,287 @@
+//! Lists services, instances and subscribers, and updates instances.
+
+use std::collections::BTreeMap;
+
+use hyper::StatusCode;
+use quorate_core::naming::{DEFAULT_CLUSTER, InstanceAddress, Metadata, ServiceKey};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::clients::closest_match;
+use crate::api::http::native::pipeline::parameters::{
+    QueryParameters, ROW_LIMITS, malformed, service_key,
+};
+use crate::api::http::native::pipeline::reply::{
+    NativeResult, bad_request, error_response, failed, ok,
+};
+use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::native::pipeline::write_query::WriteQuery;
+use crate::api::http::response::EarlyResponse;
+use crate::api::native_types::service::{
+    InstanceList, InstanceRow, InstancesUpdated, ServiceList, ServiceRow,
+};
+use crate::api::params::naming as check;
+use crate::auth::{Allowed, Caller, Read};
+use crate::codec::time;
+use crate::domain::ListSlice;
+use crate::domain::discovery::batch_update::{self, InstanceUpdate};
+use crate::domain::discovery::search::{
+    self, InstanceSearch, MetadataFilter, ServiceFilter, ServiceStatus, ServiceSummary,
+};
+use crate::domain::discovery::subscribe::{self, Subscriber};
+use crate::domain::discovery::timeline::query::{self as timeline, MAX_LISTED_EVENTS};
+use crate::domain::discovery::{NamingError, draining, unhealthy_cause};
+use crate::domain::operation::peer_query::NodeScope;
+use crate::platform::clock;
+
+const DEFAULT_LISTED_EVENTS: usize = 500;
+/// Maximum number of instances in one update.
+const MAX_UPDATED_INSTANCES: usize = 1000;
+
+/// Renders one page of a list, with the rows in the field `name`.
+fn render_slice<T>(name: &str, slice: ListSlice<T>, row: impl Fn(T) -> Value) -> Value {
+    let ListSlice { total, items, next } = slice;
+    let rows: Vec<Value> = items.into_iter().map(row).collect();
+    json!({"total": total, name: rows, "next": next.map(|next| next.to_string())})
+}
+
+fn slice_bounds(parameters: &QueryParameters<'_>) -> NativeResult<(usize, usize)> {
+    Ok((parameters.position()?, parameters.number("limit", ROW_LIMITS.0, ROW_LIMITS.1)?))
+}
+
+/// Lists services.
+pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+    let caller = request.caller().clone();
+    let parameters = &request.parameters()?;
+    let (skip, max) = slice_bounds(parameters)?;
+    let filter = ServiceFilter {
+        namespace: parameters.namespace()?.map(|namespace| namespace.as_str().to_owned()),
+        name: parameters.name_filter()?,
+        address: parameters.text("address")?.unwrap_or_default().into_owned(),
+        metadata: metadata_filter(parameters)?,
+        statuses: statuses(parameters)?,
+        is_by_health: parameters.choice("sort", [("name", false), ("health", true)])?,
+        skip,
+        limit: max,
+    };
+    let found = request
+        .scan(move |app, cancellation| search::find(&app.naming, &caller, &filter, cancellation))
+        .await?;
+    let ListSlice { total, items, next } = found.map(service_row);
+    request.reply(&json!(ServiceList {
+        total,
+        services: items,
+        next: next.map(|next| next.to_string())
+    }))
+}
+
+fn service_row(summary: ServiceSummary) -> ServiceRow {
+    let ServiceSummary {
+        key,
+        clusters,
+        instances,
+        healthy,
+        unchecked,
+        enabled,
+        available,
+        status,
+        outage,
+        is_ephemeral,
+        is_protected,
+        may_write,
+    } = summary;
+    ServiceRow {
+        name: (&key).into(),
+        clusters,
+        instances,
+        healthy,
+        unchecked,
+        enabled,
+        disabled: instances - enabled,
+        available,
+        status: Some(status),
+        outage,
+        is_ephemeral,
+        is_protected,
+        may_write,
+    }
+}
+
+fn metadata_filter(parameters: &QueryParameters<'_>) -> NativeResult<MetadataFilter> {
+    let conditions = parameters.0.all("metadata").map(|text| Ok(text?.trim().to_owned()));
+    let mut conditions = conditions.collect::<Result<Vec<_>, _>>().map_err(malformed)?;
+    conditions.retain(|condition| !condition.is_empty());
+    Ok(MetadataFilter(conditions))
+}
+
+fn statuses(parameters: &QueryParameters<'_>) -> NativeResult<Vec<ServiceStatus>> {
+    let parse = |name: String| {
+        serde_json::from_value(name.into())
+            .map_err(|_| bad_request("status must list any of: down, degraded, ok, empty"))
+    };
+    parameters.list("status")?.into_iter().map(parse).collect()
+}
+
+/// Returns the key of the requested service, authorized for reading.
+pub(super) fn authorized_service(
+    caller: &Caller,
+    parameters: &QueryParameters<'_>,
+) -> NativeResult<Allowed<Read, ServiceKey>> {
+    let key =
+        parameters.service()?.ok_or_else(|| bad_request("the service parameter is required"))?;
+    Ok(caller.authorize(key)?)
+}
+
+async fn not_found(request: &NativeRequest, key: &Allowed<Read, ServiceKey>) -> EarlyResponse {
+    let (namespace, group, name) = (key.namespace(), key.group(), key.name());
+    let suggestion = closest_match(request, key).await.unwrap_or_default();
+    let hint = suggestion.map(|it| format!("; {}", it.hint(name))).unwrap_or_default();
+    let text =
+        format!("service {name:?} not found in namespace {namespace:?}, group {group:?}{hint}");
+    error_response(StatusCode::NOT_FOUND, &text)
+}
+
+/// Lists the instances of a service.
+pub(crate) async fn instances(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let caller = request.caller();
+    let parameters = &request.parameters()?;
+    let key = authorized_service(caller, parameters)?;
+    let (cluster, address) = (parameters.text("cluster")?, parameters.text("address")?);
+    let (skip, limit) = slice_bounds(parameters)?;
+    let filter = InstanceSearch {
+        cluster: cluster.as_deref(),
+        address: address.as_deref().unwrap_or_default(),
+        metadata: metadata_filter(parameters)?,
+        skip,
+        limit,
+    };
+    let found = search::instances(&app.naming, &key, &filter);
+    let Some((service, ListSlice { total, items, next })) = found else {
+        return Err(not_found(&request, &key).await);
+    };
+    let causes = unhealthy_cause::causes(&app.node, &service, &items).await;
+    let protected = service.protected_clusters();
+    let rows = items.iter().zip(causes).map(|(it, unhealthy)| InstanceRow {
+        ip: it.ip.to_string(),
+        port: it.port,
+        cluster: it.cluster().to_owned(),
+        weight: it.weight,
+        is_healthy: it.healthy,
+        is_enabled: it.enabled,
+        is_ephemeral: service.is_ephemeral,
+        metadata: it.metadata.iter().map(|(key, value)| (key.to_owned(), value.into())).collect(),
+        unhealthy,
+        is_checked: Some(service.is_checked(it)),
+        is_protected: !it.healthy
+            && it.enabled
+            && it.weight > 0.0
+            && protected.contains(it.cluster()),
+        overrides: draining::overrides(&app.node, &key, it),
+    });
+    request.reply(&json!(InstanceList {
+        total,
+        instances: rows.collect(),
+        next: next.map(|next| next.to_string()),
+        service: Some(service_row(search::summarize(&app.naming, caller, &service))),
+    }))
+}
+
+/// Returns the timeline of a service.
+pub(crate) async fn events(request: NativeRequest) -> NativeResult {
+    let caller = request.caller();
+    let parameters = &request.parameters()?;
+    let key = authorized_service(caller, parameters)?;
+    let since = parameters.text("since")?.map(|text| time::parse_since(&text, clock::unix_ms()));
+    let since =
+        since.transpose().map_err(|error| bad_request(&format!("invalid since: {error}")))?;
+    let since_ms = since.map_or(0, time::ZonedTime::unix_ms);
+    let limit = parameters.number("limit", DEFAULT_LISTED_EVENTS, MAX_LISTED_EVENTS)?;
+    match timeline::list(&request.app.naming, caller, &key, since_ms, limit).await {
+        Some(list) => request.reply(&json!(list)),
+        None => Err(not_found(&request, &key).await),
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct InstancesForm {
+    #[serde(default)]
+    namespace: String,
+    group: String,
+    service: String,
+    instances: Vec<InstanceRef>,
+    weight: Option<f64>,
+    is_enabled: Option<bool>,
+    #[serde(default)]
+    metadata: BTreeMap<String, Option<String>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct InstanceRef {
+    ip: Box<str>,
+    port: u16,
+    #[serde(default = "default_cluster")]
+    cluster: Box<str>,
+}
+
+fn default_cluster() -> Box<str> {
+    DEFAULT_CLUSTER.into()
+}
+
+/// Updates instances of a service.
+pub(crate) async fn update_instances(request: NativeRequest) -> NativeResult {
+    let app = &request.app;
+    let caller = request.caller();
+    let query = WriteQuery::parse(&request.parts).map_err(bad_request)?;
+    let update: InstancesForm = request.json()?;
+    let InstancesForm { namespace, group, service, instances, weight, is_enabled, metadata } =
+        update;
+    let key = caller.authorize::<_, ServiceKey>(service_key(
+        query.namespace(&namespace),
+        &group,
+        &service,
+    )?)?;
+    if !(1..=MAX_UPDATED_INSTANCES).contains(&instances.len()) {
+        return Err(bad_request(&format!(
+            "instances must have between 1 and {MAX_UPDATED_INSTANCES} entries"
+        )));
+    }
+    if weight.is_some_and(|weight| !(0.0..=10_000.0).contains(&weight)) {
+        return Err(bad_request("weight must be between 0 and 10000"));
+    }
+    let mut addresses: Vec<InstanceAddress> = instances
+        .into_iter()
+        .map(|InstanceRef { ip, port, cluster }| InstanceAddress { ip, port, cluster })
+        .collect();
+    addresses.sort_unstable();
+    addresses.dedup();
+    let some = metadata.iter().filter_map(|(name, text)| Some((&**name, text.as_deref()?)));
+    let none = metadata.iter().filter(|(_, text)| text.is_none()).map(|(name, _)| (&**name, ""));
+    let (put, removed): (Metadata, Metadata) = (some.collect(), none.collect());
+    let max = app.limits.metadata.unwrap_or(check::METADATA_OVER_HTTP);
+    let update = InstanceUpdate { weight, enabled: is_enabled, put, removed };
+    app.timeline.note_operator(&key, caller.author_name(None));
+    let changed =
+        batch_update::change(&app.node, &key, &addresses, &update, max, app.deadline()).await;
+    let revision = changed.map_err(|invalid| match invalid {
+        NamingError::Rejected { status, text, .. } => error_response(status, &text),
+        NamingError::Failed(failure) => failed(&failure),
+    })?;
+    Ok(ok(&InstancesUpdated { revision: revision.0, instances: addresses.len() }))
+}
+
+/// Lists the subscribers of a service.
+pub(crate) async fn subscribers(request: NativeRequest) -> NativeResult {
+    let parameters = &request.parameters()?;
+    let key = authorized_service(request.caller(), parameters)?;
+    let (skip, max) = slice_bounds(parameters)?;
+    let (all, unreachable) = subscribe::list_subscribers(&request.app.node, &key, NodeScope::All).await;
+    let row = |Subscriber { client: _, ip, port, agent, app, clusters }| json!({"ip": ip, "port": port, "app": app, "agent": agent, "clusters": clusters});
+    let mut body = render_slice("subscribers", ListSlice::select(all, skip, max), row);
+    if let Some(body) = body.as_object_mut() {
+        body.insert("silentNodes".to_owned(), unreachable.into());
+    }
+    request.reply(&body)
+}

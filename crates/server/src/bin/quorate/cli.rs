@@ -1,4 +1,4 @@
-//! The command line. This file parses it into an [`Invocation`].
+//! The command line. This file parses it and runs the command.
 //!
 //! A command's module executes it, and its `args` submodule defines and parses its arguments.
 //!
@@ -66,10 +66,11 @@ mod usage;
 mod watch_loop;
 
 use std::ffi::OsString;
+use std::io::{self, Write as _};
+use std::process::ExitCode;
 
 use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
-use quorate::settings::schema::RawSettings;
 
 use self::access::AccessTask;
 use self::access::args::tokens_and_issuers::{IssuerCommand, TokenCommand};
@@ -78,33 +79,28 @@ use self::access::import::args::AccessImportCommand;
 use self::agent_card::args::AgentCardArgs;
 use self::args::{Nested, RemoteArgs};
 use self::audit::args::AuditArgs;
-use self::backup::FileTask;
 use self::backup::args::{BackupArgs, CheckArgs, RestoreArgs};
 use self::cluster::ClusterCommand;
 use self::cluster::args::{ClusterAction, ClusterSubcommand};
 use self::config::args::ConfigCommand;
 use self::config::transfer::args::ApplyArgs;
 use self::connection_args::{ClientFlags, Environment};
-use self::data_command::DataTask;
 use self::data_command::args::{
     self as data, ClientArgs, NamespaceArgs, RevealArgs, RolloutArgs, ScopedArgs,
 };
 use self::doctor::{DoctorArgs, DoctorCommand};
 use self::encryption::EncryptionTask;
 use self::encryption::args::EncryptionAction;
-use self::health::HealthCheck;
 use self::health::args::HealthArgs;
 use self::init_secrets::InitSecretsArgs;
 use self::integrations::IntegrationTask;
 use self::integrations::args::{EndpointCommand, WatchArgs, WebhookCommand};
 use self::kubernetes::{KubernetesAction, KubernetesCommand};
 use self::mcp::args::McpArgs;
-use self::migrate::MigrateTask;
 use self::migrate::args::MigrateCommand;
 use self::output_args::json_help;
 use self::serve::ServeArgs;
 use self::service::args::ServiceCommand;
-use self::session::SessionTask;
 use self::session::args::{LoginArgs, LogoutArgs};
 
 const DATA_JSON_HELP: &str = "Print JSON instead of a table";
@@ -124,7 +120,7 @@ struct CommandLine {
     command: RootCommand,
 }
 
-#[derive(Subcommand)]
+#[derive(Debug, Subcommand)]
 enum RootCommand {
     /// Run a Quorate node
     Serve(ServeArgs),
@@ -224,43 +220,11 @@ enum RootCommand {
     Version(RemoteArgs<()>),
 }
 
-/// A parsed command line.
-#[derive(Debug)]
-pub(crate) enum Invocation {
-    /// Run a node.
-    Serve(RawSettings),
-    /// Check whether a node is ready.
-    Health(HealthCheck),
-    /// Inspect the cluster or change its membership.
-    Cluster(ClusterCommand),
-    /// List the current problems.
-    Doctor(DoctorCommand),
-    /// Generate the secret files of a new cluster.
-    InitSecrets(InitSecretsArgs),
-    /// Run an upgrade hook in a Kubernetes pod.
-    Kubernetes(KubernetesCommand),
-    /// Manage access control or read the audit log.
-    Access(AccessTask),
-    /// Manage configurations, services and namespaces.
-    Data(DataTask),
-    /// Manage endpoints and webhooks, or watch events.
-    Integration(IntegrationTask),
-    /// Migrate from a Nacos cluster.
-    Migrate(MigrateTask),
-    /// Back up, restore or verify data.
-    Files(FileTask),
-    /// Manage encryption at rest.
-    Encryption(EncryptionTask),
-    /// Log in or out, or show the current user or the version.
-    Session(SessionTask),
-    /// Print a shell completion script.
-    Complete(Shell),
-}
-
-/// Parses the process's arguments and environment. Prints a message and exits for `--help`,
-/// `--version` and invalid arguments.
-pub(crate) fn invocation() -> Invocation {
-    read(std::env::args_os(), variable).unwrap_or_else(|error| error.exit())
+/// Runs the command in the process's arguments. Prints a message and exits for `--help`, `--version`
+/// and usage errors.
+pub(crate) fn run() -> ExitCode {
+    let parsed = parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    parsed.run(&variable).unwrap_or_else(|error| error.format(&mut command()).exit())
 }
 
 /// Reads an environment variable. Invalid UTF-8 is replaced, so that the value is rejected later rather
@@ -269,85 +233,85 @@ fn variable(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
 }
 
-fn read(
-    arguments: impl IntoIterator<Item = OsString>,
-    environment: impl Fn(&str) -> Option<String>,
-) -> Result<Invocation, clap::Error> {
+fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<RootCommand, clap::Error> {
     let arguments = argument_rewrite::expand(arguments);
     let matches = command().try_get_matches_from(&arguments);
     let mut matches = matches.map_err(|error| suggestions::refine(error, &arguments))?;
-    CommandLine::from_arg_matches_mut(&mut matches)
-        .and_then(|line| line.command.invocation(&environment))
-        .map_err(|error| error.format(&mut command()))
+    let line = CommandLine::from_arg_matches_mut(&mut matches);
+    Ok(line.map_err(|error| error.format(&mut command()))?.command)
 }
 
 impl RootCommand {
-    fn invocation(self, env: Environment<'_>) -> Result<Invocation, clap::Error> {
-        Ok(match self {
-            Self::Serve(args) => Invocation::Serve(args.settings(env)),
-            Self::Config(args) => Invocation::Data(args.task(env, data::config)?),
-            Self::Service(args) => Invocation::Data(args.task(env, data::service)?),
-            Self::Client(args) => Invocation::Data(args.task(env, data::client)?),
-            Self::Mcp(args) => Invocation::Data(args.task(env, data::mcp)?),
-            Self::AgentCard(args) => Invocation::Data(args.task(env, data::agent_card)?),
-            Self::Namespace(args) => Invocation::Data(args.task(env, data::namespace)?),
-            Self::Apply(args) => Invocation::Data(args.task(env, data::apply)?),
-            Self::Rollout(args) => Invocation::Data(args.task(env, data::rollout)?),
-            Self::Watch(args) => Invocation::Integration(args.task(env, IntegrationTask::new)?),
-            Self::Endpoint(args) => Invocation::Integration(args.task(env, IntegrationTask::new)?),
-            Self::Webhook(args) => Invocation::Integration(args.task(env, IntegrationTask::new)?),
-            Self::Completion { shell } => Invocation::Complete(shell),
-            Self::Health(args) => Invocation::Health(health::args::task(args, env)?),
-            Self::Status(args) => Invocation::Cluster(
-                args.task(env, |(), flags| ClusterCommand::new(ClusterAction::Status, flags))?,
-            ),
-            Self::Doctor(args) => Invocation::Doctor(args.task(env, DoctorCommand::new)?),
-            Self::Cluster(args) => args.task(env, |args, flags| match args.command {
-                ClusterSubcommand::Remote(action) => {
-                    Ok(Invocation::Cluster(ClusterCommand::new(action, flags)))
-                }
-                ClusterSubcommand::Recover(args) => args.task(flags).map(Invocation::Files),
-            })??,
-            Self::InitSecrets(args) => Invocation::InitSecrets(args),
-            Self::Kubernetes(args) => Invocation::Kubernetes(
-                args.task(env, |args, flags| KubernetesCommand::new(args.command, flags))?,
-            ),
-            Self::Backup(args) => Invocation::Files(args.task(env, BackupArgs::task)??),
-            Self::Restore(args) => Invocation::Files(args.task()?),
-            Self::Check(args) => Invocation::Files(args.task()?),
-            Self::Encryption(args) => Invocation::Encryption(
-                args.task(env, |args, flags| EncryptionTask::new(args.command, flags))?,
-            ),
-            Self::Auth(args) => args.task(env, access_invocation)?,
-            Self::User(args) => args.task(env, access_invocation)?,
-            Self::Role(args) => args.task(env, access_invocation)?,
-            Self::Token(args) => args.task(env, access_invocation)?,
-            Self::Issuer(args) => args.task(env, access_invocation)?,
-            Self::Access(args) => args.task(env, access_invocation)?,
-            Self::Audit(args) => Invocation::Access(args.task(env, AccessTask::new)?),
-            Self::Migrate(args) => {
-                Invocation::Migrate(args.task(env, |args, flags| args.command.task(flags))?)
+    /// Runs the command, prints its result and returns its exit code.
+    ///
+    /// # Errors
+    /// A usage error that clap cannot detect. The command has not prompted or sent a request.
+    fn run(self, env: Environment<'_>) -> Result<ExitCode, clap::Error> {
+        match self {
+            Self::Serve(args) => Ok(args.run(env)),
+            Self::Config(args) => Ok(args.run(env, data::config)?.run()),
+            Self::Service(args) => Ok(args.run(env, data::service)?.run()),
+            Self::Client(args) => Ok(args.run(env, data::client)?.run()),
+            Self::Mcp(args) => Ok(args.run(env, data::mcp)?.run()),
+            Self::AgentCard(args) => Ok(args.run(env, data::agent_card)?.run()),
+            Self::Namespace(args) => Ok(args.run(env, data::namespace)?.run()),
+            Self::Apply(args) => Ok(args.run(env, data::apply)?.run()),
+            Self::Rollout(args) => Ok(args.run(env, data::rollout)?.run()),
+            Self::Watch(args) => Ok(args.run(env, IntegrationTask::new)?.run()),
+            Self::Endpoint(args) => Ok(args.run(env, IntegrationTask::new)?.run()),
+            Self::Webhook(args) => Ok(args.run(env, IntegrationTask::new)?.run()),
+            Self::Completion { shell } => Ok(print_completion(shell)),
+            // A probe must not depend on the default profile.
+            Self::Health(args) => {
+                Ok(args.run_without_default_profile(env, health::args::check)?.run())
             }
-            Self::Login(args) => Invocation::Session(args.task(env, LoginArgs::task)?),
-            Self::Logout(args) => Invocation::Session(args.task(env, LogoutArgs::task)?),
-            Self::Whoami(args) => Invocation::Session(args.task(env, session::args::whoami)?),
-            Self::Version(args) => Invocation::Session(args.task(env, session::args::version)?),
-        })
+            Self::Status(args) => {
+                args.run(env, |(), flags| ClusterCommand::new(ClusterAction::Status, flags).run())
+            }
+            Self::Doctor(args) => Ok(args.run(env, DoctorCommand::new)?.run()),
+            Self::Cluster(args) => args.run(env, |args, flags| match args.command {
+                ClusterSubcommand::Remote(action) => Ok(ClusterCommand::new(action, flags).run()),
+                ClusterSubcommand::Recover(args) => Ok(args.task(flags)?.run()),
+            })?,
+            Self::Backup(args) => Ok(args.run(env, BackupArgs::task)??.run()),
+            Self::Restore(args) => Ok(args.task()?.run()),
+            Self::Check(args) => Ok(args.task()?.run()),
+            Self::Encryption(args) => {
+                args.run(env, |args, flags| EncryptionTask::new(args.command, flags).run())
+            }
+            Self::Auth(args) => args.run(env, run_access),
+            Self::User(args) => args.run(env, run_access),
+            Self::Role(args) => args.run(env, run_access),
+            Self::Token(args) => args.run(env, run_access),
+            Self::Issuer(args) => args.run(env, run_access),
+            Self::Audit(args) => Ok(args.run(env, AccessTask::new)?.run()),
+            Self::Migrate(args) => args.run(env, |args, flags| args.command.task(flags).run()),
+            Self::Access(args) => args.run(env, run_access),
+            Self::InitSecrets(args) => Ok(args.run()),
+            Self::Kubernetes(args) => {
+                args.run(env, |args, flags| KubernetesCommand::new(args.command, flags).run())
+            }
+            Self::Login(args) => Ok(args.run(env, LoginArgs::task)?.run()),
+            Self::Logout(args) => Ok(args.run(env, LogoutArgs::task)?.run()),
+            Self::Whoami(args) => Ok(args.run(env, session::args::whoami)?.run()),
+            Self::Version(args) => Ok(args.run(env, session::args::version)?.run()),
+        }
     }
 }
 
-fn access_invocation<S: Subcommand + Into<access::AccessAction>>(
+fn run_access<S: Subcommand + Into<access::AccessAction>>(
     args: Nested<S>,
     flags: &ClientFlags<'_>,
-) -> Invocation {
-    Invocation::Access(AccessTask::new(args.command, flags))
+) -> ExitCode {
+    AccessTask::new(args.command, flags).run()
 }
 
-/// Returns the completion script for a shell.
-pub(crate) fn completion(shell: Shell) -> Vec<u8> {
-    let mut text = Vec::new();
-    clap_complete::generate(shell, &mut command(), "quorate", &mut text);
-    text
+fn print_completion(shell: Shell) -> ExitCode {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut command(), "quorate", &mut script);
+    // Ignore write errors, because a closed pipe, as with `| head`, is not a failure.
+    drop(io::stdout().lock().write_all(&script));
+    ExitCode::SUCCESS
 }
 
 fn command() -> Command {

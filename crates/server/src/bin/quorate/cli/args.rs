@@ -20,16 +20,29 @@ pub(super) struct RemoteArgs<A: Args> {
 }
 
 impl<A: Args> RemoteArgs<A> {
-    /// Loads the selected profile and passes the command's own arguments to `build`.
-    pub(super) fn task<T>(
+    /// Loads the selected profile, and calls `command` with its own arguments and the common flags.
+    pub(super) fn run<T>(
         self,
         environment: Environment<'_>,
-        build: impl FnOnce(A, &ClientFlags<'_>) -> T,
+        command: impl FnOnce(A, &ClientFlags<'_>) -> T,
     ) -> Result<T, clap::Error> {
         let flags = ClientFlags::new(self.connection, self.output.is_json()?, environment);
         let flags = flags.with_profile();
         let flags = flags.map_err(|error| clap::Error::raw(ErrorKind::Io, format!("{error:#}")))?;
-        Ok(build(self.args, &flags))
+        Ok(command(self.args, &flags))
+    }
+
+    /// Like [`Self::run`], but loads a profile only if `--profile` names one.
+    pub(super) fn run_without_default_profile<T>(
+        self,
+        environment: Environment<'_>,
+        command: impl FnOnce(A, &ClientFlags<'_>) -> T,
+    ) -> Result<T, clap::Error> {
+        if self.connection.profile.is_some() {
+            return self.run(environment, command);
+        }
+        let flags = ClientFlags::new(self.connection, self.output.is_json()?, environment);
+        Ok(command(self.args, &flags))
     }
 }
 

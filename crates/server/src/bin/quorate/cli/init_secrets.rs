@@ -5,11 +5,13 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::Args;
 use quorate::auth::tokens::random_string;
 
+use crate::terminal::exit_code::exit_with_error;
 use crate::terminal::output;
 
 /// The name of each file, and the number of characters in its generated secret.
@@ -25,11 +27,18 @@ pub(crate) struct InitSecretsArgs {
 }
 
 impl InitSecretsArgs {
+    pub(super) fn run(&self) -> ExitCode {
+        match self.write_files() {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => exit_with_error(&format!("{error:#}")),
+        }
+    }
+
     /// Restores or generates the missing files, and copies both files.
     ///
     /// # Errors
     /// A file cannot be read or written.
-    pub(crate) fn run(&self) -> Result<()> {
+    fn write_files(&self) -> Result<()> {
         let write = |directory: &Path, name: &str, secret: &[u8]| {
             write_private(directory, name, secret)
                 .with_context(|| format!("cannot write {name} in {}", directory.display()))

@@ -1,11 +1,15 @@
-//! Flags of `quorate serve`, one for each setting.
+//! `quorate serve`, which has one flag for each setting.
 
 use std::collections::BTreeMap;
+use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use quorate::daemon;
+use quorate::settings::Settings;
 use quorate::settings::schema::{self, RawSettings, SETTINGS, Setting};
 
 use super::connection_args::Environment;
+use crate::terminal::exit_code::exit_with_error;
 
 /// Settings that `-h` shows. `--help` shows all settings.
 const COMMON_SETTINGS: [&str; 11] = [
@@ -34,6 +38,17 @@ pub(super) struct ServeArgs {
 }
 
 impl ServeArgs {
+    /// Runs a node. The settings are validated here rather than by clap, so that all invalid values
+    /// are reported together.
+    pub(super) fn run(self, environment: Environment<'_>) -> ExitCode {
+        match Settings::from_raw(self.settings(environment)) {
+            Ok(settings) => daemon::serve(settings).unwrap_or_else(|error| {
+                exit_with_error(&format!("cannot start a thread: {error}"))
+            }),
+            Err(errors) => exit_with_error(&format!("invalid settings:\n{errors}")),
+        }
+    }
+
     /// Merges the flags with the environment and the settings file.
     pub(super) fn settings(self, environment: Environment<'_>) -> RawSettings {
         let file = schema::file_path(self.config, environment);

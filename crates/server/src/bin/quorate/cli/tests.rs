@@ -1,5 +1,6 @@
 //! Tests of parsing the command line.
 
+use std::net::TcpListener;
 use std::time::Duration;
 
 use clap::error::ErrorKind;
@@ -8,18 +9,25 @@ use quorate::settings::schema::default_value;
 
 use super::*;
 
-fn parse(words: &[&str], environment: &[(&str, &str)]) -> Result<Invocation, clap::Error> {
-    let words = std::iter::once("quorate").chain(words.iter().copied()).map(OsString::from);
-    read(words, |name| {
-        let found = environment.iter().find(|(key, _)| *key == name);
+fn parse_words(words: &[&str]) -> Result<RootCommand, clap::Error> {
+    parse(std::iter::once("quorate").chain(words.iter().copied()).map(OsString::from))
+}
+
+fn parse_line(line: &str) -> RootCommand {
+    parse_words(&line.split(' ').collect::<Vec<_>>()).expect(line)
+}
+
+fn lookup(variables: &[(&str, &str)]) -> impl Fn(&str) -> Option<String> {
+    move |name| {
+        let found = variables.iter().find(|(key, _)| *key == name);
         found.map(|(_, value)| (*value).to_owned())
-    })
+    }
 }
 
 fn serve(words: &[&str], environment: &[(&str, &str)]) -> Settings {
-    let invocation = parse(&[&["serve"], words].concat(), environment).expect("known flags");
-    let Invocation::Serve(settings) = invocation else { panic!("{invocation:?}") };
-    Settings::from_raw(settings).expect("valid settings")
+    let parsed = parse_words(&[&["serve"], words].concat()).expect("known flags");
+    let RootCommand::Serve(args) = parsed else { panic!("{parsed:?}") };
+    Settings::from_raw(args.settings(&lookup(environment))).expect("valid settings")
 }
 
 #[test]
@@ -82,9 +90,9 @@ fn boolean_flag_needs_no_value() {
 #[test]
 fn health_prefers_own_node_to_server_variable() {
     let health = |words: &[&str], environment: &[(&str, &str)]| {
-        let invocation = parse(&[&["health"], words].concat(), environment).unwrap();
-        let Invocation::Health(check) = invocation else { panic!("{invocation:?}") };
-        check
+        let parsed = parse_words(&[&["health"], words].concat()).unwrap();
+        let RootCommand::Health(args) = parsed else { panic!("{parsed:?}") };
+        args.run_without_default_profile(&lookup(environment), health::args::check).unwrap()
     };
     let check = health(&["--http", "127.0.0.1:1", "--timeout", "300ms"], &[]);
     assert_eq!(check.server.as_deref(), Some("127.0.0.1:1"));
@@ -109,14 +117,18 @@ fn output_flag_sets_json_in_any_position() {
         ("config ls -o table", false),
         ("config ls", false),
     ] {
-        let words: Vec<_> = line.split(' ').chain(["--server", "127.0.0.1:1"]).collect();
-        let Invocation::Data(task) = parse(&words, &[]).unwrap() else { panic!("{line}") };
-        assert_eq!(task.is_json, expected, "{line}");
+        let RootCommand::Config(args) = parse_line(line) else { panic!("{line}") };
+        let is_json = args.run(&lookup(&[]), |_, flags| flags.is_json).unwrap();
+        assert_eq!(is_json, expected, "{line}");
     }
 }
 
 #[test]
 fn invalid_arguments_are_rejected() {
+    // A command that is accepted by mistake must not reach a node at the default address.
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = listener.local_addr().unwrap().to_string();
+    let variables = [("QUORATE_SERVER", server.as_str())];
     for (words, expected) in [
         (vec![], ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand),
         (vec!["--help"], ErrorKind::DisplayHelp),
@@ -134,7 +146,8 @@ fn invalid_arguments_are_rejected() {
         (vec!["role", "add", "r", "dev:*:*"], ErrorKind::MissingRequiredArgument),
         (vec!["health", "--timeout", "soon"], ErrorKind::ValueValidation),
     ] {
-        let error = parse(&words, &[]).expect_err("should be refused");
+        let result = parse_words(&words).and_then(|parsed| parsed.run(&lookup(&variables)));
+        let error = result.expect_err("should be refused");
         assert_eq!(error.kind(), expected, "{words:?}: {error}");
     }
 }
@@ -151,7 +164,7 @@ fn help_lists_every_command_once_under_a_heading() {
     let hidden = root.get_subcommands().filter(|it| it.is_hide_set()).map(Command::get_name);
     assert_eq!(hidden.collect::<Vec<_>>(), ["restore"]);
     for words in [&["--help"][..], &["-h"], &["help"], &[]] {
-        let help = parse(words, &[]).unwrap_err().to_string();
+        let help = parse_words(words).unwrap_err().to_string();
         assert!(
             help.contains("\nAccess control:\n  auth ") && !help.contains("Commands:"),
             "{help}"
@@ -165,9 +178,10 @@ fn help_lists_every_command_once_under_a_heading() {
 
 #[test]
 fn released_spellings_parse_like_current_ones() {
-    let parsed = |line: &str| {
-        let words: Vec<_> = line.split(' ').collect();
-        format!("{:?}", parse(&words, &[("QUORATE_SERVER", "127.0.0.1:1")]).expect(line))
+    // A restore has several spellings of the same arguments, so compare their effect.
+    let parsed = |line: &str| match parse_line(line) {
+        RootCommand::Restore(args) => format!("{:?}", args.task().unwrap()),
+        other => format!("{other:?}"),
     };
     for (released, current) in [
         ("auth refusals", "auth denials"),
@@ -185,7 +199,7 @@ fn released_spellings_parse_like_current_ones() {
         assert_eq!(parsed(released), parsed(current));
     }
     let words = ["backup", "restore", "f", "--data-dir", "d", "--server", "127.0.0.1:1"];
-    assert_eq!(parse(&words, &[]).unwrap_err().kind(), ErrorKind::UnknownArgument);
+    assert_eq!(parse_words(&words).unwrap_err().kind(), ErrorKind::UnknownArgument);
 }
 
 #[test]
@@ -199,7 +213,7 @@ fn time_flags_accept_the_same_forms() {
     ] {
         let parsed = |time| {
             let words: Vec<_> = line.split(' ').chain([time]).collect();
-            parse(&words, &[("QUORATE_SERVER", "127.0.0.1:1")]).map(|it| format!("{it:?}"))
+            parse_words(&words).map(|it| format!("{it:?}"))
         };
         for time in ["2026-03-01T06:30:00Z", "2026-03-01 14:30 +08:00"] {
             assert!(parsed(time).unwrap().contains("1772346600000"), "{line} {time}");

@@ -1,5 +1,6 @@
 //! Turns the result of a command into its output and exit code.
 
+use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
@@ -39,6 +40,13 @@ pub(crate) fn run_command_with_code(
             ExitCode::from(error_code)
         }
     }
+}
+
+/// Prints an error of a command that has no other output, and returns exit code 1.
+pub(crate) fn exit_with_error(text: &str) -> ExitCode {
+    // Ignore a write error. The exit code reports the failure even if standard error is closed.
+    drop(writeln!(io::stderr().lock(), "quorate: {text}"));
+    ExitCode::FAILURE
 }
 
 /// The output of a command that ran to completion.

@@ -6,8 +6,7 @@ use clap::Args;
 use quorate::settings::probe_timeout;
 
 use super::HealthCheck;
-use crate::cli::args::RemoteArgs;
-use crate::cli::connection_args::{ClientFlags, Environment, local_node};
+use crate::cli::connection_args::{ClientFlags, local_node};
 
 #[derive(Debug, Clone, Args)]
 #[command(
@@ -28,19 +27,7 @@ pub(in crate::cli) struct HealthArgs {
     voter: bool,
 }
 
-pub(in crate::cli) fn task(
-    remote: RemoteArgs<HealthArgs>,
-    environment: Environment<'_>,
-) -> Result<HealthCheck, clap::Error> {
-    if remote.connection.profile.is_some() {
-        return remote.task(environment, check);
-    }
-    // Without --profile, load no profile, because a probe must not depend on the default one.
-    let flags = ClientFlags::new(remote.connection, remote.output.is_json()?, environment);
-    Ok(check(remote.args, &flags))
-}
-
-fn check(args: HealthArgs, flags: &ClientFlags<'_>) -> HealthCheck {
+pub(in crate::cli) fn check(args: HealthArgs, flags: &ClientFlags<'_>) -> HealthCheck {
     let has_data_dir =
         flags.connection.node_data_dir.is_some() || flags.variable("QUORATE_DATA_DIR").is_some();
     let connect_options = flags.explicit_connect_options();

@@ -88,7 +88,7 @@ use self::connection_args::{ClientFlags, Environment};
 use self::data_command::args::{
     self as data, ClientArgs, NamespaceArgs, RevealArgs, RolloutArgs, ScopedArgs,
 };
-use self::doctor::{DoctorArgs, DoctorCommand};
+use self::doctor::DoctorArgs;
 use self::encryption::EncryptionTask;
 use self::encryption::args::EncryptionAction;
 use self::health::args::HealthArgs;
@@ -268,7 +268,7 @@ impl RootCommand {
             Self::Status(args) => {
                 args.run(env, |(), flags| ClusterCommand::new(ClusterAction::Status, flags).run())
             }
-            Self::Doctor(args) => Ok(args.run(env, DoctorCommand::new)?.run()),
+            Self::Doctor(args) => args.run(env, DoctorArgs::run),
             Self::Cluster(args) => args.run(env, |args, flags| match args.command {
                 ClusterSubcommand::Remote(action) => Ok(ClusterCommand::new(action, flags).run()),
                 ClusterSubcommand::Recover(args) => Ok(args.task(flags)?.run()),

@@ -1,4 +1,4 @@
-//! The API client and the global options of the data commands.
+//! The API client and the global options of a running command.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,7 @@ use quorate::codec::form::encoded;
 use quorate::domain::config::masking::NamespaceSecrets;
 use serde::Serialize;
 
+use super::connection_args::ClientFlags;
 use crate::client::ApiClient;
 use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::terminal::output::pretty_json;
@@ -16,7 +17,12 @@ use crate::terminal::output::pretty_json;
 pub(super) struct CommandContext {
     pub(super) server: ApiClient,
     pub(super) is_json: bool,
+    /// The value of `--namespace`. Without it, names default to `public` and lists are unfiltered.
     pub(super) namespace: Option<String>,
+    /// The value of `--group` as it was given, which can be empty.
+    pub(super) group_flag: Option<String>,
+    /// The server's context path, if the environment or the profile sets it.
+    pub(super) context_path: Option<String>,
     /// The value of `--note`, which is recorded in the history with each change.
     pub(super) note: Option<String>,
     /// The value of `--emergency`, the reason for bypassing the policy.
@@ -28,9 +34,48 @@ pub(super) struct CommandContext {
 }
 
 impl CommandContext {
-    /// Parses the name of a configuration, applying `--namespace`.
+    /// Opens the API client, which prompts for the password of `--username`. The options that only
+    /// some commands have are unset.
+    pub(super) fn open(flags: &ClientFlags<'_>) -> Result<Self> {
+        Ok(Self {
+            server: ApiClient::open(&flags.connect_options())?,
+            is_json: flags.is_json,
+            namespace: None,
+            group_flag: None,
+            context_path: flags.variable("QUORATE_CONTEXT_PATH"),
+            note: None,
+            emergency: None,
+            is_revealed: false,
+            secrets: Mutex::default(),
+        })
+    }
+
+    /// Returns the value of `--group`, unless it is absent or empty.
+    pub(super) fn group(&self) -> Option<&str> {
+        self.group_flag.as_deref().filter(|group| !group.is_empty())
+    }
+
+    /// Prefixes the name of a configuration or a service with `--group`, unless the name already
+    /// includes a group.
+    pub(super) fn with_group(&self, name: &str) -> String {
+        match self.group() {
+            Some(group) if !name.contains('/') => format!("{group}/{name}"),
+            Some(_) | None => name.to_owned(),
+        }
+    }
+
+    /// Parses the name of a configuration, applying `--namespace` and `--group`.
     pub(super) fn name(&self, text: &str) -> Result<ResourceName> {
-        ResourceName::parse(text, self.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE))
+        ResourceName::parse(&self.with_group(text), self.default_namespace())
+    }
+
+    /// Parses the name of a service, applying `--namespace` and `--group`.
+    pub(super) fn service_name(&self, text: &str) -> Result<ResourceName> {
+        ResourceName::parse_service(&self.with_group(text), self.default_namespace())
+    }
+
+    fn default_namespace(&self) -> &str {
+        self.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE)
     }
 
     /// Returns the query parameter that limits a list to `--namespace`, or "".

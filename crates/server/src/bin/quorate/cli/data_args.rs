@@ -3,6 +3,7 @@
 use clap::Args;
 use quorate::codec::form::encoded;
 
+use super::command_context::CommandContext;
 use super::connection_args::ClientFlags;
 use super::output_args::OUTPUT_ORDER;
 
@@ -85,9 +86,9 @@ pub(super) struct ContextPathFlag {
 
 impl ContextPathFlag {
     /// Returns the context path with a leading slash and no trailing slash, or "" for the root.
-    pub(super) fn resolve(self, flags: &ClientFlags<'_>) -> String {
-        let path = self.context_path.or_else(|| flags.variable("QUORATE_CONTEXT_PATH"));
-        let segments = path.as_deref().unwrap_or("/nacos").split('/').filter(|it| !it.is_empty());
+    pub(super) fn resolve(&self, ctx: &CommandContext) -> String {
+        let path = self.context_path.as_deref().or(ctx.context_path.as_deref());
+        let segments = path.unwrap_or("/nacos").split('/').filter(|it| !it.is_empty());
         segments.map(|segment| format!("/{}", encoded(segment))).collect()
     }
 }

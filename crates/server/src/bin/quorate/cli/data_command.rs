@@ -18,7 +18,7 @@ use super::mcp::args::McpCommand;
 use super::namespace::args::NamespaceTask;
 use super::namespace_check;
 use super::rollout::args::RolloutCommand;
-use super::service::ServiceTask;
+use super::service::args::ServiceCommand;
 use crate::client::{ApiClient, ConnectOptions};
 use crate::terminal::exit_code::{
     CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code,
@@ -27,14 +27,14 @@ use crate::terminal::text_file;
 
 /// A parsed command.
 #[derive(Debug, Clone)]
-pub(crate) enum DataCommand {
+pub(super) enum DataCommand {
     Config(ConfigTask),
     Revert(RollbackTask),
     Rollback(RollbackTask),
     Restore(Box<ConfigRestoreTask>),
     Gray(GrayTask),
     Rollout(RolloutCommand),
-    Service(ServiceTask),
+    Service(ServiceCommand),
     Client(ClientCommand),
     Mcp(Box<McpCommand>),
     AgentCard(AgentCardCommand),
@@ -89,13 +89,15 @@ pub(crate) struct DataTask {
     pub(crate) is_json: bool,
     /// The value of `--namespace`. Without it, names default to `public` and lists are unfiltered.
     pub(crate) namespace: Option<String>,
+    pub(crate) group_flag: Option<String>,
+    pub(crate) context_path: Option<String>,
     /// The value of `--note`, which is recorded in the history with each change.
     pub(crate) note: Option<String>,
     /// The value of `--emergency`, the reason for bypassing the policy.
     pub(crate) emergency: Option<String>,
     /// Whether `--reveal` was passed.
     pub(crate) is_revealed: bool,
-    pub(crate) command: DataCommand,
+    pub(super) command: DataCommand,
 }
 
 impl DataTask {
@@ -111,8 +113,17 @@ impl DataTask {
     }
 
     async fn perform(self) -> Result<CommandOutput> {
-        let Self { connect_options, is_json, namespace, note, emergency, is_revealed, command } =
-            self;
+        let Self {
+            connect_options,
+            is_json,
+            namespace,
+            group_flag,
+            context_path,
+            note,
+            emergency,
+            is_revealed,
+            command,
+        } = self;
         // Standard input cannot supply both the password and the content: the first line of the
         // content would be taken as the password.
         if connect_options.username.is_some()
@@ -128,6 +139,8 @@ impl DataTask {
             server: ApiClient::open(&connect_options)?,
             is_json,
             namespace,
+            group_flag,
+            context_path,
             note,
             emergency,
             is_revealed,

@@ -4,7 +4,6 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 use clap::Args;
-use parking_lot::Mutex;
 use quorate::codec::date;
 use serde::Deserialize;
 
@@ -12,9 +11,8 @@ use super::command_context::CommandContext;
 use super::connection_args::ClientFlags;
 use super::{namespace_check, seen_namespaces};
 use crate::client::response::{Received, error_status};
-use crate::client::{ApiClient, ConnectOptions};
 use crate::terminal::exit_code::{CommandOutput, run_command};
-use crate::terminal::output::{escape_control_chars, pluralize, pretty_json};
+use crate::terminal::output::{escape_control_chars, pluralize};
 
 /// The printed fields of `GET /quorate/v1/problems`. Codes are strings, so that the command also
 /// prints the problems of a newer server.
@@ -67,6 +65,30 @@ impl DoctorReport {
             omitted => format!("{found} found{scope}; {omitted} not shown."),
         }
     }
+
+    /// Formats the report. Each suggested command ends with the connection `flags`.
+    fn format(&self, flags: &str) -> String {
+        let mut lines = Vec::new();
+        for problem in &self.problems {
+            let DoctorProblem { code, severity, summary, cause, next_step, command, time } =
+                problem;
+            lines.push(format!("{:8}  {summary} [{code}]", severity.to_uppercase()));
+            lines.extend(time.map(|time| format!("  time    {}", date::iso8601_seconds(time))));
+            lines.push(format!("  cause   {cause}"));
+            lines.push(format!("  next    {next_step}"));
+            lines.extend(command.iter().map(|command| format!("  see     {command}{flags}")));
+            lines.push(String::new());
+        }
+        for DoctorGap { checks, message, .. } in &self.incomplete {
+            lines.push(format!("Not fully checked ({}): {message}.", checks.join(", ")));
+        }
+        if !self.unresponsive_nodes.is_empty() {
+            lines.push(format!("No response from {}.", self.unresponsive_nodes.join(", ")));
+        }
+        lines.push(self.conclusion());
+        // Clients choose their own names, which must not be able to forge a line.
+        lines.iter().map(|line| escape_control_chars(line).replace('\n', "\\n") + "\n").collect()
+    }
 }
 
 #[derive(Debug, Clone, Args)]
@@ -77,48 +99,21 @@ pub(crate) struct DoctorArgs {
     namespace: Option<String>,
 }
 
-/// A `quorate doctor` command.
-#[derive(Debug)]
-pub(crate) struct DoctorCommand {
-    connect_options: ConnectOptions,
-    /// The connection flags of this command, which the suggested commands repeat.
-    connection_flags: String,
-    namespace: Option<String>,
-    is_json: bool,
-}
-
-impl DoctorCommand {
-    pub(super) fn new(args: DoctorArgs, flags: &ClientFlags<'_>) -> Self {
-        Self {
-            connect_options: flags.connect_options(),
-            connection_flags: flags.connection.to_shell_words(),
-            namespace: args.namespace.filter(|id| !id.is_empty()),
-            is_json: flags.is_json,
-        }
+impl DoctorArgs {
+    pub(super) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
+        run_command(self.perform(flags))
     }
 
-    /// Runs the command, prints the result and returns the exit code.
-    pub(crate) fn run(&self) -> ExitCode {
-        run_command(self.perform())
-    }
-
-    async fn perform(&self) -> Result<CommandOutput> {
-        let ctx = CommandContext {
-            server: ApiClient::open(&self.connect_options)?,
-            is_json: self.is_json,
-            namespace: self.namespace.clone(),
-            note: None,
-            emergency: None,
-            is_revealed: false,
-            secrets: Mutex::default(),
-        };
+    async fn perform(self, flags: &ClientFlags<'_>) -> Result<CommandOutput> {
+        let namespace = self.namespace.filter(|id| !id.is_empty());
+        let ctx = CommandContext { namespace, ..CommandContext::open(flags)? };
         // A mistyped namespace would look healthy.
-        if let Some(id) = &self.namespace
+        if let Some(id) = &ctx.namespace
             && let Some(advice) = namespace_check::suggestion(&ctx, id).await
         {
             bail!("namespace {id:?} not found. {advice}");
         }
-        let note = async { self.namespace.iter().for_each(|id| seen_namespaces::note(id)) };
+        let note = async { ctx.namespace.iter().for_each(|id| seen_namespaces::note(id)) };
         namespace_check::scope(&ctx, note).await;
         let path = format!("/quorate/v1/problems?{}", ctx.namespace_query());
         let report: Received<DoctorReport> = match ctx.server.get_json(&path).await {
@@ -129,30 +124,7 @@ impl DoctorCommand {
             }
             response => response?,
         };
-        let text = if self.is_json { pretty_json(&report) } else { self.format(&report) };
+        let text = ctx.format_result(&report, report.format(&flags.connection.to_shell_words()));
         Ok(CommandOutput { text, is_success: report.problems.is_empty() && report.is_complete() })
-    }
-
-    fn format(&self, report: &DoctorReport) -> String {
-        let (mut lines, flags) = (Vec::new(), &self.connection_flags);
-        for problem in &report.problems {
-            let DoctorProblem { code, severity, summary, cause, next_step, command, time } =
-                problem;
-            lines.push(format!("{:8}  {summary} [{code}]", severity.to_uppercase()));
-            lines.extend(time.map(|time| format!("  time    {}", date::iso8601_seconds(time))));
-            lines.push(format!("  cause   {cause}"));
-            lines.push(format!("  next    {next_step}"));
-            lines.extend(command.iter().map(|command| format!("  see     {command}{flags}")));
-            lines.push(String::new());
-        }
-        for DoctorGap { checks, message, .. } in &report.incomplete {
-            lines.push(format!("Not fully checked ({}): {message}.", checks.join(", ")));
-        }
-        if !report.unresponsive_nodes.is_empty() {
-            lines.push(format!("No response from {}.", report.unresponsive_nodes.join(", ")));
-        }
-        lines.push(report.conclusion());
-        // Clients choose their own names, which must not be able to forge a line.
-        lines.iter().map(|line| escape_control_chars(line).replace('\n', "\\n") + "\n").collect()
     }
 }

@@ -14,50 +14,23 @@ use quorate::domain::discovery::search::ServiceStatus;
 use quorate_core::naming::DEFAULT_CLUSTER;
 use serde_json::{Value, json};
 
+use self::args::{RegisterArgs, ServiceCommand, ServiceListArgs};
 use self::instances::{address, all};
-use self::settings::ServiceUpdateFlags;
 use super::command_context::CommandContext;
+use super::data_args::parameter;
 use super::paging::RowList;
 use super::{seen_namespaces, usage};
 use crate::client::ApiResponse;
-use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
+use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, parse_response};
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pluralize, print_error, row, table, truncation_note};
 
-/// A `service` subcommand. Names have the form `[[NAMESPACE/]GROUP/]SERVICE`.
-#[derive(Debug, Clone)]
-pub(crate) enum ServiceTask {
-    List { query: String, group: Option<String>, limit: usize },
-    Get { name: String },
-    AllInstances { group: Option<String>, limit: usize },
-    Events { name: String, since: Option<String>, limit: usize },
-    Watch { name: String },
-    Subscribers { name: String, limit: usize },
-    Create { name: String },
-    Update { name: String, flags: ServiceUpdateFlags },
-    Delete { name: String },
-    Register { name: String, instance: Registration, context_path: String },
-    Deregister { name: String, addresses: Vec<String>, context_path: String },
-    Change { name: String, addresses: Vec<String>, change: InstanceChange },
-}
-
 /// An override of the values that an instance registered.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum InstanceChange {
+enum InstanceChange {
     Enabled(bool),
     Weight(f64),
-}
-
-/// An instance to register.
-#[derive(Debug, Clone)]
-pub(crate) struct Registration {
-    /// `IP:PORT`, with an IPv6 address in brackets.
-    pub(crate) address: String,
-    pub(crate) cluster: Option<String>,
-    pub(crate) weight: f64,
-    pub(crate) metadata: BTreeMap<String, String>,
-    pub(crate) is_ephemeral: bool,
 }
 
 const PATH: &str = "/quorate/v1/services";
@@ -65,52 +38,65 @@ const NACOS_SERVICE: &str = "/v3/console/ns/service";
 /// The path of Nacos's instance route, which is served only below the context path.
 const NACOS_INSTANCE: &str = "/v3/admin/ns/instance";
 
-impl ServiceTask {
+impl ServiceCommand {
     pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let text = match self {
-            Self::List { query, group, limit } => {
-                let path = format!("{PATH}?{}{query}", ctx.namespace_query());
-                let RowList { rows, is_truncated } =
-                    ctx.rows_in_group(&path, limit, group.as_deref()).await?;
-                ctx.format_rows(&rows, |rows| {
-                    format!("{}{}", format_table(rows), truncation_note(is_truncated))
-                })
+            Self::List(args) => list(ctx, args).await?,
+            Self::Get(service) => instances::show(ctx, &service.resolve(ctx)?).await?,
+            Self::Instances { name, service, limit } => match name.or(service) {
+                Some(name) => instances::show(ctx, &ctx.service_name(&name)?).await?,
+                None => instances::list(ctx, limit.rows).await?,
+            },
+            Self::Events { service, since, limit } => {
+                events::show(ctx, &service.resolve(ctx)?, since, limit.rows).await?
             }
-            Self::Get { name } => instances::show(ctx, &service(ctx, &name)?).await?,
-            Self::AllInstances { group, limit } => {
-                instances::list(ctx, group.as_deref(), limit).await?
+            Self::Watch(service) => return watch(ctx, &service.resolve(ctx)?).await,
+            Self::Subscribers { service, limit } => {
+                usage::callers(ctx, &service.resolve(ctx)?, limit.rows).await?
             }
-            Self::Events { name, since, limit } => {
-                events::show(ctx, &service(ctx, &name)?, since, limit).await?
+            Self::Create(service) => create(ctx, &service.resolve(ctx)?).await?,
+            Self::Update { service, flags } => {
+                settings::update(ctx, &service.resolve(ctx)?, flags).await?
             }
-            Self::Watch { name } => return watch(ctx, &service(ctx, &name)?).await,
-            Self::Subscribers { name, limit } => {
-                usage::callers(ctx, &service(ctx, &name)?, limit).await?
+            Self::Delete(service) => delete(ctx, &service.resolve(ctx)?).await?,
+            Self::Register(args) => register(ctx, args).await?,
+            Self::Deregister { service, instances, context_path } => {
+                let name = service.resolve(ctx)?;
+                deregister(ctx, &name, &instances.addresses, &context_path.resolve(ctx)).await?
             }
-            Self::Create { name } => {
-                let name = service(ctx, &name)?;
-                let form = name.v3_query("serviceName");
-                let result: Value =
-                    parse_response(&ctx.server.post_form(NACOS_SERVICE, form).await?)?;
-                seen_namespaces::note(&name.namespace);
-                ctx.format_result(&result, format!("created service {name}\n"))
+            Self::Enable { service, instances } => {
+                let change = InstanceChange::Enabled(true);
+                update(ctx, &service.resolve(ctx)?, &instances.addresses, change).await?
             }
-            Self::Update { name, flags } => {
-                settings::update(ctx, &service(ctx, &name)?, flags).await?
+            Self::Disable { service, instances } => {
+                let change = InstanceChange::Enabled(false);
+                update(ctx, &service.resolve(ctx)?, &instances.addresses, change).await?
             }
-            Self::Delete { name } => delete(ctx, &service(ctx, &name)?).await?,
-            Self::Register { name, instance, context_path } => {
-                register(ctx, &service(ctx, &name)?, &instance, &context_path).await?
-            }
-            Self::Deregister { name, addresses, context_path } => {
-                deregister(ctx, &service(ctx, &name)?, &addresses, &context_path).await?
-            }
-            Self::Change { name, addresses, change } => {
-                update(ctx, &service(ctx, &name)?, &addresses, change).await?
+            Self::Weight { service, weight, instances } => {
+                let change = InstanceChange::Weight(weight);
+                update(ctx, &service.resolve(ctx)?, &instances.addresses, change).await?
             }
         };
         Ok(text.into())
     }
+}
+
+async fn list(ctx: &CommandContext, args: ServiceListArgs) -> Result<String> {
+    let name = parameter("name", args.text);
+    let address = parameter("address", args.address);
+    let sort = if args.unhealthy_first { "sort=health&" } else { "" };
+    let status = if args.down { "status=down&" } else { "" };
+    let path = format!("{PATH}?{}{name}{address}{sort}{status}", ctx.namespace_query());
+    let RowList { rows, is_truncated } =
+        ctx.rows_in_group(&path, args.limit.rows, ctx.group()).await?;
+    Ok(ctx.format_rows(&rows, |rows| format_table(rows) + truncation_note(is_truncated)))
+}
+
+async fn create(ctx: &CommandContext, name: &ResourceName) -> Result<String> {
+    let form = name.v3_query("serviceName");
+    let result: Value = parse_response(&ctx.server.post_form(NACOS_SERVICE, form).await?)?;
+    seen_namespaces::note(&name.namespace);
+    Ok(ctx.format_result(&result, format!("created service {name}\n")))
 }
 
 async fn watch(ctx: &CommandContext, name: &ResourceName) -> Result<CommandOutput> {
@@ -155,17 +141,17 @@ fn split_address(address: &str) -> Option<(&str, u16)> {
     Some((host, port.parse().ok()?)).filter(|_| !host.is_empty())
 }
 
-async fn register(
-    ctx: &CommandContext,
-    name: &ResourceName,
-    instance: &Registration,
-    context_path: &str,
-) -> Result<String> {
-    let Registration { address, cluster, weight, metadata, is_ephemeral } = instance;
-    let (ip, port) = split_address(address)
+async fn register(ctx: &CommandContext, args: RegisterArgs) -> Result<String> {
+    let RegisterArgs { service, address, weight, cluster, metadata, ephemeral, context_path } =
+        args;
+    let name = service.resolve(ctx)?;
+    let weight = weight.unwrap_or(1.0);
+    let metadata = BTreeMap::from_iter(metadata);
+    let context_path = context_path.resolve(ctx);
+    let (ip, port) = split_address(&address)
         .with_context(|| format!("invalid address {address:?}: expected IP:PORT or [IPV6]:PORT"))?;
     let form = format!(
-        "{}&ip={}&port={port}&clusterName={}&weight={weight}&ephemeral={is_ephemeral}&metadata={}",
+        "{}&ip={}&port={port}&clusterName={}&weight={weight}&ephemeral={ephemeral}&metadata={}",
         name.v3_query("serviceName"),
         encoded(ip),
         encoded(cluster.as_deref().unwrap_or(DEFAULT_CLUSTER)),
@@ -175,7 +161,7 @@ async fn register(
     let result = instance_result(&response)
         .with_context(|| format!("cannot register {address} in service {name}"))?;
     seen_namespaces::note(&name.namespace);
-    let kind = if *is_ephemeral {
+    let kind = if ephemeral {
         print_error(
             "warning: the CLI sends no heartbeats. Unless another program does, the instance \
              becomes unhealthy and expires (by default after 15 and 30 seconds)",
@@ -281,10 +267,6 @@ fn format_table(rows: &[Received<ServiceRow>]) -> String {
         row([ResourceName::from(&it.name).to_string(), healthy, enabled, instances, status])
     }));
     table(&lines)
-}
-
-fn service(ctx: &CommandContext, text: &str) -> Result<ResourceName> {
-    ResourceName::parse_service(text, ctx.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE))
 }
 
 /// Returns the instances at `addresses`, in all Nacos clusters (`clusterName`) of the service.

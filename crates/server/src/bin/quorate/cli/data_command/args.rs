@@ -70,6 +70,8 @@ fn task(command: DataCommand, namespace: NamespaceFlag, flags: &ClientFlags<'_>)
         connect_options,
         is_json: flags.is_json,
         namespace,
+        group_flag: None,
+        context_path: flags.variable("QUORATE_CONTEXT_PATH"),
         note: None,
         emergency: None,
         is_revealed: false,
@@ -155,8 +157,8 @@ pub(in crate::cli) fn service(
     scoped: ScopedArgs<Nested<ServiceCommand>>,
     flags: &ClientFlags<'_>,
 ) -> DataTask {
-    let command = DataCommand::Service(scoped.args.command.task(&scoped.group, flags));
-    task(command, scoped.namespace, flags)
+    let command = DataCommand::Service(scoped.args.command);
+    DataTask { group_flag: scoped.group.group, ..task(command, scoped.namespace, flags) }
 }
 
 pub(in crate::cli) fn client(args: ClientArgs, flags: &ClientFlags<'_>) -> DataTask {

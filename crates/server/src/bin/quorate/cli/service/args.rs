@@ -3,10 +3,10 @@
 use clap::{Args, Subcommand};
 
 use super::settings::ServiceUpdateFlags;
-use super::{InstanceChange, Registration, ServiceTask};
-use crate::cli::connection_args::ClientFlags;
-use crate::cli::data_args::{ContextPathFlag, GroupFlag, LimitFlag, parameter};
+use crate::cli::command_context::CommandContext;
+use crate::cli::data_args::{ContextPathFlag, LimitFlag};
 use crate::cli::time_arg;
+use crate::client::resource_name::ResourceName;
 
 const WEIGHT_HELP: &str = "Weight from 0 (no traffic) to 10000; instances start with 1";
 
@@ -14,21 +14,7 @@ const WEIGHT_HELP: &str = "Weight from 0 (no traffic) to 10000; instances start 
 pub(in crate::cli) enum ServiceCommand {
     /// List services
     #[command(visible_alias = "ls")]
-    List {
-        /// Text that the name or group must contain
-        text: Option<String>,
-        /// List only services with an instance there
-        #[arg(long, value_name = "IP[:PORT]")]
-        address: Option<String>,
-        /// List services with unhealthy instances first
-        #[arg(long)]
-        unhealthy_first: bool,
-        /// List only services that are down
-        #[arg(long)]
-        down: bool,
-        #[command(flatten)]
-        limit: LimitFlag,
-    },
+    List(ServiceListArgs),
     /// List the instances of a service
     #[command(visible_alias = "show", alias = "describe")]
     Get(ServiceNameArg),
@@ -117,16 +103,40 @@ pub(in crate::cli) enum ServiceCommand {
 }
 
 #[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct ServiceListArgs {
+    /// Text that the name or group must contain
+    pub(super) text: Option<String>,
+    /// List only services with an instance there
+    #[arg(long, value_name = "IP[:PORT]")]
+    pub(super) address: Option<String>,
+    /// List services with unhealthy instances first
+    #[arg(long)]
+    pub(super) unhealthy_first: bool,
+    /// List only services that are down
+    #[arg(long)]
+    pub(super) down: bool,
+    #[command(flatten)]
+    pub(super) limit: LimitFlag,
+}
+
+#[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct ServiceNameArg {
     /// Service, as [[NAMESPACE/]GROUP/]SERVICE
     name: String,
+}
+
+impl ServiceNameArg {
+    /// Parses the name, applying `--namespace` and `--group`.
+    pub(super) fn resolve(&self, ctx: &CommandContext) -> anyhow::Result<ResourceName> {
+        ctx.service_name(&self.name)
+    }
 }
 
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct AddressesArg {
     /// Instance addresses, as `service get` prints them
     #[arg(value_name = "IP:PORT", required = true)]
-    addresses: Vec<String>,
+    pub(super) addresses: Vec<String>,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -137,87 +147,27 @@ pub(in crate::cli) struct AddressesArg {
 )]
 pub(in crate::cli) struct RegisterArgs {
     #[command(flatten)]
-    service: ServiceNameArg,
+    pub(super) service: ServiceNameArg,
     /// Instance address
     #[arg(value_name = "IP:PORT")]
-    address: String,
+    pub(super) address: String,
     #[arg(long, help = WEIGHT_HELP)]
-    weight: Option<f64>,
+    pub(super) weight: Option<f64>,
     /// Cluster name [default: DEFAULT]
     #[arg(long, value_name = "NAME")]
-    cluster: Option<String>,
+    pub(super) cluster: Option<String>,
     /// Instance metadata; can be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
-    metadata: Vec<(String, String)>,
+    pub(super) metadata: Vec<(String, String)>,
     /// Register an ephemeral instance. The CLI sends no heartbeats, so it expires after 30 seconds
     /// unless another program sends them
     #[arg(long)]
-    ephemeral: bool,
+    pub(super) ephemeral: bool,
     #[command(flatten)]
-    context_path: ContextPathFlag,
+    pub(super) context_path: ContextPathFlag,
 }
 
 fn parse_pair(pair: &str) -> Result<(String, String), &'static str> {
     let pair = pair.split_once('=').filter(|(key, _)| !key.is_empty());
     pair.map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or("expected KEY=VALUE")
-}
-
-impl ServiceCommand {
-    pub(in crate::cli) fn task(self, group: &GroupFlag, flags: &ClientFlags<'_>) -> ServiceTask {
-        let name = |service: ServiceNameArg| group.qualify(&service.name);
-        let change = |service, instances: AddressesArg, change| ServiceTask::Change {
-            name: name(service),
-            addresses: instances.addresses,
-            change,
-        };
-        match self {
-            Self::List { text, address, unhealthy_first, down, limit } => {
-                let status = if down { "status=down&" } else { "" };
-                let sort = if unhealthy_first { "sort=health&" } else { "" };
-                let query =
-                    parameter("name", text) + &parameter("address", address) + sort + status;
-                ServiceTask::List { query, group: group.selected(), limit: limit.rows }
-            }
-            Self::Get(service) => ServiceTask::Get { name: name(service) },
-            Self::Events { service, since, limit } => {
-                ServiceTask::Events { name: name(service), since, limit: limit.rows }
-            }
-            Self::Watch(service) => ServiceTask::Watch { name: name(service) },
-            Self::Subscribers { service, limit } => {
-                ServiceTask::Subscribers { name: name(service), limit: limit.rows }
-            }
-            Self::Create(service) => ServiceTask::Create { name: name(service) },
-            Self::Instances { name, service, limit } => match name.or(service) {
-                Some(name) => ServiceTask::Get { name: group.qualify(&name) },
-                None => ServiceTask::AllInstances { group: group.selected(), limit: limit.rows },
-            },
-            Self::Update { service, flags } => ServiceTask::Update { name: name(service), flags },
-            Self::Delete(service) => ServiceTask::Delete { name: name(service) },
-            Self::Register(args) => ServiceTask::Register {
-                name: name(args.service),
-                instance: Registration {
-                    address: args.address,
-                    cluster: args.cluster,
-                    weight: args.weight.unwrap_or(1.0),
-                    metadata: args.metadata.into_iter().collect(),
-                    is_ephemeral: args.ephemeral,
-                },
-                context_path: args.context_path.resolve(flags),
-            },
-            Self::Deregister { service, instances, context_path } => ServiceTask::Deregister {
-                name: name(service),
-                addresses: instances.addresses,
-                context_path: context_path.resolve(flags),
-            },
-            Self::Enable { service, instances } => {
-                change(service, instances, InstanceChange::Enabled(true))
-            }
-            Self::Disable { service, instances } => {
-                change(service, instances, InstanceChange::Enabled(false))
-            }
-            Self::Weight { service, weight, instances } => {
-                change(service, instances, InstanceChange::Weight(weight))
-            }
-        }
-    }
 }

@@ -66,13 +66,9 @@ pub(super) async fn show(ctx: &CommandContext, name: &ResourceName) -> Result<St
 }
 
 /// Lists up to `limit` instances of all services.
-pub(super) async fn list(
-    ctx: &CommandContext,
-    group: Option<&str>,
-    limit: usize,
-) -> Result<String> {
+pub(super) async fn list(ctx: &CommandContext, limit: usize) -> Result<String> {
     let path = format!("{PATH}?{}", ctx.namespace_query());
-    let services: RowList<ServiceRow> = ctx.rows_in_group(&path, usize::MAX, group).await?;
+    let services: RowList<ServiceRow> = ctx.rows_in_group(&path, usize::MAX, ctx.group()).await?;
     let (mut rows, mut lines) = (Vec::new(), vec![[row(["SERVICE"]), row(COLUMNS)].concat()]);
     let mut is_truncated = false;
     'services: for service in services.rows.iter().filter(|it| it.instances > 0) {

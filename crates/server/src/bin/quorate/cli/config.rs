@@ -19,7 +19,6 @@ pub(super) mod rollback;
 pub(crate) mod transfer;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
 use anyhow::{Result, anyhow, bail};
 use quorate::api::native_types::config::{
@@ -29,8 +28,8 @@ use quorate::codec::date::iso8601;
 use quorate::codec::form::encoded;
 use serde_json::{Value, json};
 
-use self::promote::args::{CopyConfigArgs, NamespacePair, PromoteKeysArgs};
-use self::publishing::{PublishTask, correct_advice};
+use self::args::{ConfigCommand, ConfigListArgs, content_type};
+use self::publishing::{PublishMode, correct_advice};
 use super::clients::config_not_found;
 use super::command_context::CommandContext;
 use super::data_args::parameter;
@@ -51,48 +50,10 @@ use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{
     plain_text, pluralize, pretty_json, print_error, row, table, truncation_note, yes_or_no,
 };
+use crate::terminal::text_file;
 
 const NOTES_UNSUPPORTED: &str =
     "the server does not support change notes: upgrade it, or omit --note";
-
-/// A file that holds the content of a configuration.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ContentSource {
-    /// `-` is standard input.
-    pub(crate) file: PathBuf,
-    /// A WHATWG encoding label. A byte order mark in the file takes precedence.
-    pub(crate) encoding: Option<String>,
-}
-
-/// A `config` subcommand. Names have the form `[[NAMESPACE/]GROUP/]DATA-ID`.
-#[derive(Debug, Clone)]
-pub(crate) enum ConfigTask {
-    List { query: String, unused: Option<String>, limit: usize },
-    Get { name: String, revision: Option<u64>, key: Option<String> },
-    View { name: String, id: Option<u64> },
-    Publish(Box<PublishTask>),
-    Promote(Box<PromoteKeysArgs>),
-    Copy(Box<CopyConfigArgs>),
-    Delete { names: Vec<String>, rollout: RolloutFlags, is_dry_run: bool },
-    Edit { name: String, is_confirmed: bool },
-    Diff { name: String, target: DiffTarget, namespaces: NamespacePair },
-    History { name: Option<String>, group: Option<String>, only_deleted: bool, limit: usize },
-    Search { text: String, group: Option<String>, limit: usize },
-    Listeners { name: String },
-    Readers { name: String, limit: usize },
-    Watch { name: String },
-}
-
-/// The version that `config diff` compares a configuration against.
-#[derive(Debug, Clone)]
-pub(crate) enum DiffTarget {
-    Config(String),
-    File(ContentSource),
-    /// The content at a revision.
-    Revision(u64),
-    /// The content before the last change.
-    Last,
-}
 
 impl CommandContext {
     async fn fetch_details(&self, name: &ResourceName) -> Result<Option<Received<CurrentConfig>>> {
@@ -219,50 +180,58 @@ fn explain_note(error: anyhow::Error) -> anyhow::Error {
     error
 }
 
-impl ConfigTask {
+impl ConfigCommand {
     pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let text = match self {
-            Self::List { query, unused, limit } => {
-                list(ctx, &query, unused.as_deref(), limit).await?
+            Self::List(args) => list(ctx, args).await?,
+            Self::Get { config, revision, key } => {
+                get(ctx, &config.resolve(ctx)?, revision, key).await?
             }
-            Self::Get { name, revision, key } => get(ctx, &ctx.name(&name)?, revision, key).await?,
-            Self::View { name, id } => masked_diff::view(ctx, &ctx.name(&name)?, id).await?,
-            Self::Publish(task) if task.assignments.is_empty() => return task.perform(ctx).await,
-            Self::Publish(task) => return correct_advice(task.perform(ctx).await),
-            Self::Delete { names, rollout, is_dry_run } => {
-                return delete(ctx, &names, &rollout, is_dry_run).await;
+            Self::View { config, id } => masked_diff::view(ctx, &config.resolve(ctx)?, id).await?,
+            Self::Publish(args) => return args.perform(ctx, PublishMode::Replace).await,
+            Self::Set { args, assignments } => {
+                return publishing::set(ctx, args, assignments).await;
             }
-            Self::Edit { name, is_confirmed } => {
-                publishing::edit_and_publish(ctx, &ctx.name(&name)?, is_confirmed).await?
+            Self::Create(args) => return args.perform(ctx, PublishMode::Create).await,
+            Self::Delete { names, rollout, dry_run, .. } => {
+                return delete(ctx, &names, &rollout, dry_run).await;
             }
+            Self::Edit { config, yes, .. } => {
+                publishing::edit_and_publish(ctx, &config.resolve(ctx)?, yes).await?
+            }
+            Self::Diff(args) => return history::diff(ctx, args).await,
             Self::Promote(args) => return correct_advice(promote::promote(ctx, &args).await),
             Self::Copy(args) => return correct_advice(promote::copy(ctx, &args).await),
-            Self::Diff { name, namespaces, .. } if namespaces.to.is_some() => {
-                let [from, to] = namespaces.resolve(ctx, &name, None)?;
-                return history::diff(ctx, &from, DiffTarget::Config(to.to_string())).await;
+            Self::History { config, removed, limit } => {
+                history::history(ctx, config.resolve(ctx)?, removed, limit.rows).await?
             }
-            Self::Diff { name, target, .. } => {
-                return history::diff(ctx, &ctx.name(&name)?, target).await;
+            Self::Revert(args) => args.perform(ctx).await?,
+            Self::Rollback(args) => {
+                args.warn_if_revert();
+                args.perform(ctx).await?
             }
-            Self::History { name, group, only_deleted, limit } => {
-                let filter = match (name, group) {
-                    (Some(name), _) => format!("{}&", ctx.name(&name)?.query("dataId")),
-                    (None, Some(group)) => {
-                        format!("{}group={}&", ctx.namespace_query(), encoded(&group))
-                    }
-                    (None, None) => ctx.namespace_query(),
-                };
-                let deleted = if only_deleted { "removed=true&" } else { "" };
-                history::history(ctx, &format!("{filter}{deleted}"), limit).await?
+            Self::Restore(args) => return args.perform(ctx).await,
+            Self::Gray(args) => args.command.perform(ctx).await?,
+            Self::Search { text, limit } => search(ctx, &text, limit.rows).await?,
+            Self::Listeners(config) => listeners(ctx, &config.resolve(ctx)?).await?,
+            Self::Readers { config, limit } => {
+                usage::readers(ctx, &config.resolve(ctx)?, limit.rows).await?
             }
-            Self::Search { text, group, limit } => {
-                search(ctx, &text, group.as_deref(), limit).await?
-            }
-            Self::Listeners { name } => listeners(ctx, &ctx.name(&name)?).await?,
-            Self::Readers { name, limit } => usage::readers(ctx, &ctx.name(&name)?, limit).await?,
-            Self::Watch { name } => return watch(ctx, &ctx.name(&name)?).await,
+            Self::Watch(config) => return watch(ctx, &config.resolve(ctx)?).await,
+            Self::Import(args) => return args.perform(ctx).await,
+            Self::Export(args) => args.perform(ctx).await?,
         };
         Ok(text.into())
+    }
+
+    pub(super) fn reads_input(&self) -> bool {
+        if let Self::Publish(args) | Self::Create(args) | Self::Set { args, .. } = self {
+            return args.source.is_stdin();
+        }
+        if let Self::Diff(args) = self {
+            return args.file.as_deref().is_some_and(text_file::is_stdin);
+        }
+        matches!(self, Self::Gray(args) if args.command.reads_input())
     }
 }
 
@@ -287,14 +256,18 @@ async fn get(
     }
 }
 
-async fn list(
-    ctx: &CommandContext,
-    query: &str,
-    unused: Option<&str>,
-    limit: usize,
-) -> Result<String> {
-    let path = format!("/quorate/v1/configs?{}{query}", ctx.namespace_query());
-    if let Some(period) = unused {
+async fn list(ctx: &CommandContext, args: ConfigListArgs) -> Result<String> {
+    let types = args.types.map(|it| it.split(',').map(content_type).collect::<Vec<_>>().join(","));
+    let query = [
+        ctx.namespace_query(),
+        parameter("name", args.text),
+        parameter("group", ctx.group_flag.clone()),
+        parameter("sort", args.sort),
+        parameter("type", types),
+    ];
+    let path = format!("/quorate/v1/configs?{}", query.concat());
+    let limit = args.limit.rows;
+    if let Some(period) = &args.unused {
         return usage::unused(ctx, &path, period, limit).await;
     }
     let RowList { rows, is_truncated } = ctx.rows::<ConfigSummary>(&path, limit).await?;
@@ -351,12 +324,8 @@ async fn delete(
     Ok(ctx.format_result(&response, text).into())
 }
 
-async fn search(
-    ctx: &CommandContext,
-    needle: &str,
-    group: Option<&str>,
-    limit: usize,
-) -> Result<String> {
+async fn search(ctx: &CommandContext, needle: &str, limit: usize) -> Result<String> {
+    let group = ctx.group();
     let reveal = if ctx.is_revealed { "reveal=true&" } else { "" };
     let (namespace, needle) = (ctx.namespace_query(), encoded(needle));
     let filter = parameter("group", group.map(str::to_owned));

@@ -35,22 +35,6 @@ fn parse_group(group: &str) -> Result<String, &'static str> {
     if group.contains('/') { Err("a group cannot contain \"/\"") } else { Ok(group.to_owned()) }
 }
 
-impl GroupFlag {
-    /// Returns the group, unless it is absent or empty.
-    pub(super) fn selected(&self) -> Option<String> {
-        self.group.clone().filter(|group| !group.is_empty())
-    }
-
-    /// Prefixes the name of a configuration or a service with `--group`, unless the name already
-    /// includes a group.
-    pub(super) fn qualify(&self, name: &str) -> String {
-        match self.selected() {
-            Some(group) if !name.contains('/') => format!("{group}/{name}"),
-            Some(_) | None => name.to_owned(),
-        }
-    }
-}
-
 #[derive(Debug, Clone, Args)]
 pub(super) struct LimitFlag {
     /// Maximum number of rows [default: 1000]

@@ -10,10 +10,8 @@ use anyhow::{Result, bail};
 use super::agent_card::args::AgentCardCommand;
 use super::clients::ClientCommand;
 use super::command_context::CommandContext;
-use super::config::gray::GrayTask;
-use super::config::restore::ConfigRestoreTask;
-use super::config::rollback::RollbackTask;
-use super::config::{ConfigTask, DiffTarget, transfer};
+use super::config::args::ConfigCommand;
+use super::config::transfer::args::ApplyArgs;
 use super::mcp::args::McpCommand;
 use super::namespace::args::NamespaceTask;
 use super::namespace_check;
@@ -23,60 +21,42 @@ use crate::client::{ApiClient, ConnectOptions};
 use crate::terminal::exit_code::{
     CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code,
 };
-use crate::terminal::text_file;
 
 /// A parsed command.
 #[derive(Debug, Clone)]
 pub(super) enum DataCommand {
-    Config(ConfigTask),
-    Revert(RollbackTask),
-    Rollback(RollbackTask),
-    Restore(Box<ConfigRestoreTask>),
-    Gray(GrayTask),
+    Config(Box<ConfigCommand>),
     Rollout(RolloutCommand),
     Service(ServiceCommand),
     Client(ClientCommand),
     Mcp(Box<McpCommand>),
     AgentCard(AgentCardCommand),
     Namespace(NamespaceTask),
-    Transfer(transfer::TransferTask),
+    Apply(ApplyArgs),
 }
 
 impl DataCommand {
     /// Returns true if the command reads content from standard input.
     fn reads_input(&self) -> bool {
-        if let Self::Config(ConfigTask::Publish(task)) = self {
-            return text_file::is_stdin(&task.source.file);
-        }
         if let Self::AgentCard(command) = self {
             return command.reads_input();
         }
         if let Self::Mcp(command) = self {
             return command.reads_input();
         }
-        matches!(self,
-            Self::Config(ConfigTask::Diff { target: DiffTarget::File(source), .. })
-            | Self::Gray(GrayTask::Start { source, .. })
-            if text_file::is_stdin(&source.file))
+        matches!(self, Self::Config(command) if command.reads_input())
     }
 
     async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         match self {
             Self::Config(task) => task.perform(ctx).await,
-            Self::Revert(task) => task.perform(ctx).await.map(CommandOutput::from),
-            Self::Rollback(task) => {
-                task.warn_if_revert();
-                task.perform(ctx).await.map(CommandOutput::from)
-            }
-            Self::Restore(task) => task.perform(ctx).await,
-            Self::Gray(task) => task.perform(ctx).await.map(CommandOutput::from),
             Self::Rollout(command) => command.perform(ctx).await,
             Self::Service(task) => task.perform(ctx).await,
             Self::Client(command) => command.perform(ctx).await.map(CommandOutput::from),
             Self::Mcp(command) => command.perform(ctx).await,
             Self::AgentCard(command) => command.perform(ctx).await.map(CommandOutput::from),
             Self::Namespace(task) => task.perform(ctx).await.map(CommandOutput::from),
-            Self::Transfer(task) => task.perform(ctx).await,
+            Self::Apply(task) => task.perform(ctx).await,
         }
     }
 }
@@ -104,7 +84,7 @@ impl DataTask {
     /// Runs the command and prints the result. Exits with 0 on success and 1 on failure, except that
     /// `config diff` and `mcp diff` follow `diff`: 1 for a difference, and 2 on error.
     pub(crate) fn run(self) -> ExitCode {
-        let is_comparison = matches!(self.command, DataCommand::Config(ConfigTask::Diff { .. }))
+        let is_comparison = matches!(&self.command, DataCommand::Config(it) if matches!(**it, ConfigCommand::Diff(_)))
             || matches!(&self.command, DataCommand::Mcp(it) if matches!(**it, McpCommand::Diff(_)));
         run_command_with_code(
             self.perform(),

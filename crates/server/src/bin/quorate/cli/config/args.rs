@@ -1,6 +1,6 @@
 //! Arguments of `quorate config`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
 use quorate::codec::time::duration_ms;
@@ -8,16 +8,12 @@ use quorate_core::content::ContentType;
 
 use super::content_args::{ConfigNameArg, EncodingFlag, OptionalConfigNameArg, SourceArgs};
 use super::gray::args::GrayArgs;
-use super::keys::is_assignment;
 use super::promote::args::{CopyConfigArgs, NamespacePair, PromoteKeysArgs};
-use super::publishing::PublishTask;
 use super::restore::args::ConfigRestoreArgs;
-use super::rollback::{RollbackSelector, RollbackTask};
+use super::rollback::args::RollbackArgs;
 use super::transfer::args::{ExportArgs, ImportArgs};
-use super::{ConfigTask, ContentSource, DiffTarget};
-use crate::cli::data_args::{GroupFlag, LimitFlag, NoteFlag, parameter};
+use crate::cli::data_args::{LimitFlag, NoteFlag};
 use crate::cli::rollout::args::RolloutFlags;
-use crate::client::config_metadata::FileMetadata;
 
 #[derive(Debug, Clone, Subcommand)]
 pub(in crate::cli) enum ConfigCommand {
@@ -179,7 +175,7 @@ impl ConfigCommand {
             Self::Restore(args) => Some(&args.note),
             Self::Promote(args) => Some(&args.common.note),
             Self::Copy(args) => Some(&args.common.note),
-            Self::Gray(args) => args.note(),
+            Self::Gray(args) => args.command.note(),
             Self::Import(args) => Some(&args.common.note),
             Self::List(_)
             | Self::Get { .. }
@@ -198,18 +194,18 @@ impl ConfigCommand {
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct ConfigListArgs {
     /// Text that the data ID or group must contain
-    text: Option<String>,
+    pub(super) text: Option<String>,
     /// Content types to list, separated by commas
     #[arg(long = "type")]
-    types: Option<String>,
+    pub(super) types: Option<String>,
     /// Sort order: name, time or user [default: name]
     #[arg(long, value_name = "BY")]
-    sort: Option<String>,
+    pub(super) sort: Option<String>,
     /// List only configurations without a client read or listener in this period, such as 30d
     #[arg(long, value_name = "PERIOD", value_parser = period)]
-    unused: Option<String>,
+    pub(super) unused: Option<String>,
     #[command(flatten)]
-    limit: LimitFlag,
+    pub(super) limit: LimitFlag,
 }
 
 fn period(text: &str) -> Result<String, &'static str> {
@@ -217,95 +213,41 @@ fn period(text: &str) -> Result<String, &'static str> {
     is_valid.then(|| text.to_owned()).ok_or("expected a period such as 30d or 12h")
 }
 
-impl ConfigListArgs {
-    pub(in crate::cli) fn task(self, group: &GroupFlag) -> ConfigTask {
-        let types = self
-            .types
-            .map(|types| types.split(',').map(content_type).collect::<Vec<_>>().join(","));
-        let query = [
-            parameter("name", self.text),
-            parameter("group", group.group.clone()),
-            parameter("sort", self.sort),
-            parameter("type", types),
-        ];
-        ConfigTask::List { query: query.concat(), unused: self.unused, limit: self.limit.rows }
-    }
-}
-
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct PublishArgs {
     /// Configuration, as [[NAMESPACE/]GROUP/]DATA-ID [default with -f: the file name]
     #[arg(required_unless_present = "file")]
-    name: Option<String>,
+    pub(super) name: Option<String>,
     #[command(flatten)]
-    source: SourceArgs,
+    pub(super) source: SourceArgs,
     /// Content type: text, properties, yaml, json, xml, toml or html [default: the current type, or
     /// the extension of the data ID]
     #[arg(long = "type", value_name = "TYPE")]
-    content_type: Option<String>,
+    pub(super) content_type: Option<String>,
     /// Description of the configuration
     #[arg(long, value_name = "TEXT")]
-    description: Option<String>,
+    pub(super) description: Option<String>,
     /// Tags, separated by commas
     #[arg(long)]
-    tags: Option<String>,
+    pub(super) tags: Option<String>,
     /// Application that owns the configuration
     #[arg(long, value_name = "NAME")]
-    app: Option<String>,
+    pub(super) app: Option<String>,
     /// Data key of content that is already encrypted, or '' to store plaintext without a key
     #[arg(long, value_name = "KEY")]
-    data_key: Option<String>,
+    pub(super) data_key: Option<String>,
     #[command(flatten)]
-    rollout: RolloutFlags,
+    pub(super) rollout: RolloutFlags,
     /// Show the diff without publishing
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     #[command(flatten)]
     note: NoteFlag,
 }
 
 /// Maps a file extension that is used as a content type, such as `yml`, to the type's name.
-fn content_type(name: &str) -> String {
+pub(super) fn content_type(name: &str) -> String {
     ContentType::parse_alias(name).map_or(name, |it| it.as_str()).to_owned()
-}
-
-/// Returns the data ID that a file implies. Standard input and process substitutions imply none.
-fn implied_data_id(file: &Path) -> Option<String> {
-    let is_stream = file == Path::new("-")
-        || ["/dev/stdin", "/dev/fd", "/proc/self/fd"].iter().any(|it| file.starts_with(it));
-    file.file_name().filter(|_| !is_stream).map(|name| name.to_string_lossy().into_owned())
-}
-
-pub(in crate::cli) fn publish_task(args: PublishArgs, group: &GroupFlag) -> PublishTask {
-    let source = ContentSource::from(args.source);
-    let name = args.name.or_else(|| implied_data_id(&source.file));
-    PublishTask {
-        name: name.map(|name| group.qualify(&name)),
-        source,
-        metadata: FileMetadata {
-            content_type: args.content_type.as_deref().map(content_type),
-            description: args.description,
-            tags: args.tags,
-            app: args.app,
-            encrypted_data_key: args.data_key,
-            ..FileMetadata::default()
-        },
-        must_be_new: false,
-        assignments: Vec::new(),
-        rollout: args.rollout,
-        is_dry_run: args.dry_run,
-    }
-}
-
-/// Builds `config set`, whose first assignment arrives as the argument FILE.
-pub(in crate::cli) fn set_task(
-    args: PublishArgs,
-    more: Vec<String>,
-    group: &GroupFlag,
-) -> PublishTask {
-    let first = args.source.path.as_deref().filter(|it| is_assignment(it) || !more.is_empty());
-    let assignments = first.map(|it| it.display().to_string()).into_iter().chain(more).collect();
-    PublishTask { assignments, ..publish_task(args, group) }
 }
 
 #[derive(Debug, Clone, Args)]
@@ -316,80 +258,17 @@ pub(in crate::cli) fn set_task(
 )]
 pub(in crate::cli) struct DiffArgs {
     #[command(flatten)]
-    config: ConfigNameArg,
+    pub(super) config: ConfigNameArg,
     /// Configuration to compare with
-    other: Option<String>,
+    pub(super) other: Option<String>,
     #[command(flatten)]
-    namespaces: NamespacePair,
+    pub(super) namespaces: NamespacePair,
     /// Compare with this file; - is standard input
     #[arg(long, short)]
-    file: Option<PathBuf>,
+    pub(super) file: Option<PathBuf>,
     /// Compare with the content at this revision
     #[arg(long, value_name = "N")]
-    revision: Option<u64>,
+    pub(super) revision: Option<u64>,
     #[command(flatten)]
-    encoding: EncodingFlag,
-}
-
-impl DiffArgs {
-    pub(in crate::cli) fn task(self, group: &GroupFlag) -> ConfigTask {
-        let target = match (self.other, self.file, self.revision) {
-            (Some(name), ..) => DiffTarget::Config(group.qualify(&name)),
-            (_, Some(file), _) => {
-                DiffTarget::File(ContentSource { file, encoding: self.encoding.encoding })
-            }
-            (.., Some(revision)) => DiffTarget::Revision(revision),
-            (None, None, None) => DiffTarget::Last,
-        };
-        ConfigTask::Diff { name: self.config.qualified(group), target, namespaces: self.namespaces }
-    }
-}
-
-#[derive(Debug, Clone, Args)]
-#[command(group = ArgGroup::new("target").args(["name", "id", "revision", "redeliver"]).required(true))]
-pub(in crate::cli) struct RollbackArgs {
-    #[command(flatten)]
-    config: OptionalConfigNameArg,
-    /// Return to the version of NAME that `config get --revision N` prints
-    #[arg(long, value_name = "N", requires = "name", conflicts_with_all = ["id", "revision"])]
-    to_revision: Option<u64>,
-    /// Undo the changes made by revision N, deleting the configurations it created
-    #[arg(long, value_name = "N")]
-    revision: Option<u64>,
-    /// ID of a history entry
-    #[arg(long)]
-    id: Option<u64>,
-    /// Send the content that revision N restored again, with a newline appended, for clients whose
-    /// refresh had failed
-    #[arg(long, value_name = "N", conflicts_with_all = ["force", "dry_run", "to_revision"])]
-    redeliver: Option<u64>,
-    /// Overwrite later changes. With --id, restore the content stored in the entry
-    #[arg(long)]
-    force: bool,
-    /// List the changes without making them
-    #[arg(long)]
-    dry_run: bool,
-    /// Do not ask for confirmation
-    #[arg(long, short)]
-    yes: bool,
-    #[command(flatten)]
-    note: NoteFlag,
-}
-
-pub(in crate::cli) fn rollback_task(args: &RollbackArgs, group: &GroupFlag) -> RollbackTask {
-    let name = args.config.qualified(group).unwrap_or_default();
-    let target = match (args.id, args.revision, args.to_revision) {
-        (Some(id), ..) => RollbackSelector::Entry(id),
-        (_, Some(revision), _) => RollbackSelector::Revision(revision),
-        (.., Some(revision)) => RollbackSelector::Version { name, revision },
-        (None, None, None) => RollbackSelector::LastChange(name),
-    };
-    RollbackTask {
-        target,
-        group: group.selected(),
-        redeliver: args.redeliver,
-        is_forced: args.force,
-        is_dry_run: args.dry_run,
-        is_confirmed: args.yes,
-    }
+    pub(super) encoding: EncodingFlag,
 }

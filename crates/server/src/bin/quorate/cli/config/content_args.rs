@@ -1,35 +1,37 @@
 //! Arguments that name a configuration and the file that holds its content.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use anyhow::Result;
 use clap::Args;
 
-use super::ContentSource;
-use crate::cli::data_args::GroupFlag;
+use crate::cli::command_context::CommandContext;
+use crate::client::resource_name::ResourceName;
+use crate::terminal::text_file;
 
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct ConfigNameArg {
     /// Configuration, as [[NAMESPACE/]GROUP/]DATA-ID
-    name: String,
+    pub(super) name: String,
 }
 
 impl ConfigNameArg {
-    /// Returns the name with `--group` applied.
-    pub(in crate::cli) fn qualified(&self, group: &GroupFlag) -> String {
-        group.qualify(&self.name)
+    /// Parses the name, applying `--namespace` and `--group`.
+    pub(in crate::cli) fn resolve(&self, ctx: &CommandContext) -> Result<ResourceName> {
+        ctx.name(&self.name)
     }
 }
 
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct OptionalConfigNameArg {
     /// Configuration, as [[NAMESPACE/]GROUP/]DATA-ID
-    name: Option<String>,
+    pub(super) name: Option<String>,
 }
 
 impl OptionalConfigNameArg {
-    /// Returns the name with `--group` applied.
-    pub(in crate::cli) fn qualified(&self, group: &GroupFlag) -> Option<String> {
-        self.name.as_deref().map(|name| group.qualify(name))
+    /// Parses the name, applying `--namespace` and `--group`.
+    pub(in crate::cli) fn resolve(&self, ctx: &CommandContext) -> Result<Option<ResourceName>> {
+        self.name.as_deref().map(|name| ctx.name(name)).transpose()
     }
 }
 
@@ -53,9 +55,17 @@ pub(in crate::cli) struct SourceArgs {
     encoding: EncodingFlag,
 }
 
-impl From<SourceArgs> for ContentSource {
-    fn from(args: SourceArgs) -> Self {
-        let file = args.file.or(args.path).unwrap_or_else(|| "-".into());
-        Self { file, encoding: args.encoding.encoding }
+impl SourceArgs {
+    /// Returns the file with the content. `-` is standard input.
+    pub(super) fn file(&self) -> &Path {
+        self.file.as_deref().or(self.path.as_deref()).unwrap_or(Path::new("-"))
+    }
+
+    pub(super) fn is_stdin(&self) -> bool {
+        text_file::is_stdin(self.file())
+    }
+
+    pub(super) fn read(&self) -> Result<String> {
+        text_file::read_content(self.file(), self.encoding.encoding.as_deref())
     }
 }

@@ -24,7 +24,9 @@ use quorate_core::model::label_expression::LabelExpression;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{ContentSource, NOTES_UNSUPPORTED, history};
+use self::args::GrayCommand;
+use super::content_args::SourceArgs;
+use super::{NOTES_UNSUPPORTED, history};
 use crate::cli::command_context::CommandContext;
 use crate::cli::seen_namespaces;
 use crate::client::change_request::{is_up_to_date, publish};
@@ -37,16 +39,6 @@ use crate::terminal::text_file;
 
 const CONFIG: &str = "/v3/console/cs/config";
 const GRAY_LIST: &str = "/quorate/v1/gray";
-
-/// A `gray` subcommand.
-#[derive(Debug, Clone)]
-pub(crate) enum GrayTask {
-    Start { name: String, source: ContentSource, rule: GrayTarget, data_key: Option<String> },
-    List { name: Option<String>, group: Option<String>, limit: usize },
-    Get { name: String, selector: ReleaseSelector },
-    Promote { name: String, selector: ReleaseSelector, is_dry_run: bool },
-    Stop { name: String, selector: ReleaseSelector },
-}
 
 /// Identifies one of a configuration's gray releases.
 #[derive(Debug, Clone)]
@@ -142,31 +134,34 @@ struct RuleExpression {
     expr: String,
 }
 
-impl GrayTask {
-    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+impl GrayCommand {
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
         let releases = Releases { ctx };
-        let parse = |name: &str| ctx.name(name);
         match self {
-            Self::Start { name, source, rule, data_key } => {
-                start(ctx, &parse(&name)?, &source, rule, data_key).await
+            Self::Start { config, source, ips, tag, labels, data_key, .. } => {
+                let rule = match (tag, labels) {
+                    (Some(tag), _) => GrayTarget::Tag(tag),
+                    (None, Some(labels)) => GrayTarget::Labels(labels),
+                    (None, None) => GrayTarget::Ips(ips),
+                };
+                start(ctx, &config.resolve(ctx)?, &source, rule, data_key).await
             }
-            Self::List { name, group, limit } => {
-                let name = name.as_deref().map(parse).transpose()?;
-                releases.list(name, group.as_deref(), limit).await
+            Self::List { config, limit } => {
+                releases.list(config.resolve(ctx)?, ctx.group(), limit.rows).await
             }
-            Self::Get { name, selector } => {
-                let name = parse(&name)?;
-                let release = releases.existing(&name, &selector).await?;
+            Self::Get(args) => {
+                let name = args.config.resolve(ctx)?;
+                let release = releases.existing(&name, &args.selector()).await?;
                 let content = readable_content(&name, &release)?;
                 let result = json!({"release": release.rule.release_name(), "content": content});
                 Ok(ctx.format_result(&result, content.to_owned()))
             }
-            Self::Promote { name, selector, is_dry_run } => {
-                releases.promote(&parse(&name)?, &selector, is_dry_run).await
+            Self::Promote { release: args, dry_run, .. } => {
+                releases.promote(&args.config.resolve(ctx)?, &args.selector(), dry_run).await
             }
-            Self::Stop { name, selector } => {
-                let name = parse(&name)?;
-                let release = releases.existing(&name, &selector).await?;
+            Self::Stop { release: args, .. } => {
+                let name = args.config.resolve(ctx)?;
+                let release = releases.existing(&name, &args.selector()).await?;
                 stop(ctx, &name, &release.rule).await?;
                 let stopped = ReleaseRow::new(&name, &release);
                 let message = format!("stopped gray release {} of {name}\n", stopped.release);
@@ -179,7 +174,7 @@ impl GrayTask {
 async fn start(
     ctx: &CommandContext,
     name: &ResourceName,
-    source: &ContentSource,
+    source: &SourceArgs,
     rule: GrayTarget,
     data_key: Option<String>,
 ) -> Result<String> {
@@ -187,7 +182,7 @@ async fn start(
         ctx.emergency.is_none(),
         "a gray release cannot bypass the policy: use `quorate config publish --emergency`"
     );
-    let content = text_file::read_content(&source.file, source.encoding.as_deref())?;
+    let content = source.read()?;
     check_content(name, &content)?;
     let live = ctx.fetch_current(name).await?;
     let content = text_file::match_line_endings(&content, live.content());

@@ -3,14 +3,17 @@
 //! A history entry stores the version that its change replaced. An entry for a creation stores the
 //! new version.
 
+use std::path::PathBuf;
+
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use quorate::api::native_types::config::{HistoryList, HistoryOperation, HistoryRow, VersionAt};
 use quorate::codec::date::iso8601;
+use quorate::codec::form::encoded;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::args::DiffArgs;
 use super::masked_diff::{LocalSide, StoredSide};
-use super::{ContentSource, DiffTarget};
 use crate::cli::clients::config_not_found;
 use crate::cli::command_context::CommandContext;
 use crate::cli::paging::RowList;
@@ -162,8 +165,35 @@ pub(super) async fn content_at(
     }
 }
 
+/// The version that `config diff` compares a configuration against.
+enum DiffTarget {
+    Config(String),
+    File {
+        file: PathBuf,
+        encoding: Option<String>,
+    },
+    /// The content at a revision.
+    Revision(u64),
+    /// The content before the last change.
+    Last,
+}
+
 /// Runs `config diff`. The result has exit code 1 if there are differences.
-pub(super) async fn diff(
+pub(super) async fn diff(ctx: &CommandContext, args: DiffArgs) -> Result<CommandOutput> {
+    if args.namespaces.to.is_some() {
+        let [from, to] = args.namespaces.resolve(ctx, &args.config.name, None)?;
+        return compare(ctx, &from, DiffTarget::Config(to.to_string())).await;
+    }
+    let target = match (args.other, args.file, args.revision) {
+        (Some(name), ..) => DiffTarget::Config(name),
+        (_, Some(file), _) => DiffTarget::File { file, encoding: args.encoding.encoding },
+        (.., Some(revision)) => DiffTarget::Revision(revision),
+        (None, None, None) => DiffTarget::Last,
+    };
+    compare(ctx, &args.config.resolve(ctx)?, target).await
+}
+
+async fn compare(
     ctx: &CommandContext,
     name: &ResourceName,
     other: DiffTarget,
@@ -212,7 +242,7 @@ async fn diff_content(
             ctx.local_diff(StoredVersion::read(ctx, &entry).await?.side(name, &label), current)
                 .await
         }
-        DiffTarget::Config(_) | DiffTarget::File(_) if live.content().is_none() => {
+        DiffTarget::Config(_) | DiffTarget::File { .. } if live.content().is_none() => {
             bail!(config_not_found(ctx, name).await);
         }
         DiffTarget::Config(other) => {
@@ -234,7 +264,7 @@ async fn diff_content(
             };
             ctx.local_diff(current, new.side(&other, &other.to_string())).await
         }
-        DiffTarget::File(ContentSource { file, encoding }) => {
+        DiffTarget::File { file, encoding } => {
             let new = text_file::read_content(&file, encoding.as_deref())?;
             let new = text_file::match_line_endings(&new, live.content());
             ctx.local_diff(current, current.with(&file.to_string_lossy(), Some(&new))).await
@@ -256,7 +286,7 @@ async fn diff_masked_views(
         return Ok(None);
     }
     let (entry, label) = match other {
-        DiffTarget::File(_) => return Ok(None),
+        DiffTarget::File { .. } => return Ok(None),
         DiffTarget::Config(other) => {
             let other = ctx.name(&other)?;
             let after = StoredSide { name: &other, label: &other.to_string(), version: "current" };
@@ -279,9 +309,20 @@ async fn diff_masked_views(
     ctx.stored_diff(StoredSide { name, label: &label, version: &version }, current).await.map(Some)
 }
 
-/// Runs `config history`. Each parameter in `query` ends in `&`.
-pub(super) async fn history(ctx: &CommandContext, query: &str, limit: usize) -> Result<String> {
-    let path = format!("/quorate/v1/history?{query}");
+/// Runs `config history`.
+pub(super) async fn history(
+    ctx: &CommandContext,
+    name: Option<ResourceName>,
+    only_deleted: bool,
+    limit: usize,
+) -> Result<String> {
+    let filter = match (name, ctx.group()) {
+        (Some(name), _) => format!("{}&", name.query("dataId")),
+        (None, Some(group)) => format!("{}group={}&", ctx.namespace_query(), encoded(group)),
+        (None, None) => ctx.namespace_query(),
+    };
+    let deleted = if only_deleted { "removed=true&" } else { "" };
+    let path = format!("/quorate/v1/history?{filter}{deleted}");
     let RowList { rows, is_truncated } = ctx.rows::<HistoryRow>(&path, limit).await?;
     Ok(ctx.format_rows(&rows, |rows| {
         let mut lines =

@@ -1,12 +1,15 @@
 //! `quorate config publish`, `create`, `set` and `edit`.
 
+use std::path::Path;
+
 use anyhow::{Context as _, Result, bail};
 use quorate::api::native_types::config::ChangesResult;
 use serde_json::json;
 
+use super::args::{PublishArgs, content_type};
 use super::edit::edit;
+use super::keys;
 use super::masked_diff::LocalSide;
-use super::{ContentSource, keys};
 use crate::cli::command_context::CommandContext;
 use crate::cli::open_rollouts::OpenRollouts;
 use crate::cli::rollout::args::RolloutFlags;
@@ -20,35 +23,75 @@ use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{plain_text, pluralize};
 use crate::terminal::text_file;
 
-/// The arguments of `config publish`, `create` and `set`.
-#[derive(Debug, Clone)]
-pub(crate) struct PublishTask {
-    /// `None` if the user gave no name and the source has no file name.
-    pub(crate) name: Option<String>,
-    pub(crate) source: ContentSource,
-    /// The `PATH=VALUE` arguments. If there are any, `source` is not read.
-    pub(crate) assignments: Vec<String>,
-    pub(crate) metadata: FileMetadata,
-    pub(crate) must_be_new: bool,
-    pub(crate) rollout: RolloutFlags,
-    pub(crate) is_dry_run: bool,
+/// The command that publishes a configuration.
+#[derive(Clone, Copy)]
+pub(super) enum PublishMode<'a> {
+    /// `config publish`.
+    Replace,
+    /// `config create`, which fails if the configuration exists.
+    Create,
+    /// `config set` with these `PATH=VALUE` arguments. No file is read.
+    Set(&'a [String]),
 }
 
-impl PublishTask {
-    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
-        let Self { name, source, assignments, metadata, must_be_new, rollout, is_dry_run } = self;
+/// Runs `config set`. Its first assignment arrives as the argument FILE, and the others in `more`.
+pub(super) async fn set(
+    ctx: &CommandContext,
+    args: PublishArgs,
+    more: Vec<String>,
+) -> Result<CommandOutput> {
+    let first = args.source.path.as_deref();
+    let first = first.filter(|it| keys::is_assignment(it) || !more.is_empty());
+    let first = first.map(|it| it.display().to_string());
+    let assignments: Vec<_> = first.into_iter().chain(more).collect();
+    if assignments.is_empty() {
+        return args.perform(ctx, PublishMode::Replace).await;
+    }
+    correct_advice(args.perform(ctx, PublishMode::Set(&assignments)).await)
+}
+
+/// Returns the data ID that a file implies. Standard input and process substitutions imply none.
+fn implied_data_id(file: &Path) -> Option<String> {
+    let is_stream = file == Path::new("-")
+        || ["/dev/stdin", "/dev/fd", "/proc/self/fd"].iter().any(|it| file.starts_with(it));
+    file.file_name().filter(|_| !is_stream).map(|name| name.to_string_lossy().into_owned())
+}
+
+impl PublishArgs {
+    fn metadata(&self) -> FileMetadata {
+        FileMetadata {
+            content_type: self.content_type.as_deref().map(content_type),
+            description: self.description.clone(),
+            tags: self.tags.clone(),
+            app: self.app.clone(),
+            encrypted_data_key: self.data_key.clone(),
+            ..FileMetadata::default()
+        }
+    }
+
+    pub(super) async fn perform(
+        self,
+        ctx: &CommandContext,
+        mode: PublishMode<'_>,
+    ) -> Result<CommandOutput> {
+        let metadata = self.metadata();
+        let Self { name, source, rollout, dry_run, .. } = self;
+        let name = name.or_else(|| implied_data_id(source.file()));
         let name = name.context("cannot take the data ID from the file name: pass NAME")?;
         let name = ctx.name(&name)?;
-        let read = || text_file::read_content(&source.file, source.encoding.as_deref());
-        let whole = assignments.is_empty().then(read).transpose()?;
+        let assignments = match mode {
+            PublishMode::Set(assignments) => assignments,
+            PublishMode::Replace | PublishMode::Create => &[],
+        };
+        let whole = assignments.is_empty().then(|| source.read()).transpose()?;
         whole.iter().try_for_each(|it| check_content(&name, it))?;
         let plan = |current: &CurrentConfig| {
-            if must_be_new && current.content().is_some() {
+            if matches!(mode, PublishMode::Create) && current.content().is_some() {
                 bail!("{name} already exists: use `quorate config publish` to replace it");
             }
             let content = match &whole {
                 Some(content) => text_file::match_line_endings(content, current.content()),
-                None => keys::set(&name, current, &assignments)?,
+                None => keys::set(&name, current, assignments)?,
             };
             if metadata.encrypted_data_key.is_none() {
                 current.check_keeps_data_key(&name, Some(&content))?;
@@ -62,7 +105,7 @@ impl PublishTask {
             let open = OpenRollouts::for_config(ctx, &name).await?;
             current = ctx.fetch_latest(&name).await?;
             let changes = Vec::from_iter(plan(&current)?.map(ConfigChange::from));
-            if rollout.settle(ctx, open, &changes, is_dry_run).await? {
+            if rollout.settle(ctx, open, &changes, dry_run).await? {
                 current = ctx.fetch_latest(&name).await?;
             }
         }
@@ -75,12 +118,12 @@ impl PublishTask {
         }
         let content = change.content.clone();
         ctx.warn_about_content(&name, change.content_type(), &content).await?;
-        if !is_dry_run {
+        if !dry_run {
             return submit(ctx, change, &rollout).await;
         }
         seen_namespaces::note(&name.namespace);
         let title = name.to_string();
-        let file = whole.map_or("edited".into(), |_| source.file.to_string_lossy());
+        let file = whole.map_or("edited".into(), |_| source.file().to_string_lossy());
         let before = current.side(&name, &title);
         let after = before.with(&file, Some(&content));
         let after = LocalSide { content_type: Some(change.content_type()), ..after };

@@ -36,13 +36,6 @@ use crate::terminal::output::{pluralize, pretty_json, print, print_error};
 
 const RESTORE_PATH: &str = "/quorate/v1/restore";
 
-/// The arguments of `config restore`.
-#[derive(Debug, Clone)]
-pub(crate) struct ConfigRestoreTask {
-    pub(in crate::cli) args: ConfigRestoreArgs,
-    pub(in crate::cli) group: Option<String>,
-}
-
 /// The `--json` output.
 #[derive(Serialize)]
 struct RestoreOutput<'a> {
@@ -53,7 +46,7 @@ struct RestoreOutput<'a> {
     earlier: &'a [EarlierVersion],
 }
 
-impl ConfigRestoreTask {
+impl ConfigRestoreArgs {
     pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let open = OpenRollouts::load(ctx).await?;
         let has_open = !open.ids().is_empty();
@@ -63,9 +56,9 @@ impl ConfigRestoreTask {
         let open = self.affected(open, &scope, &plan.report);
         // Abort no rollout, and write no batch, if the server would reject a later step.
         let has_steps = split_batches(&plan.report.changes).len() > 1
-            || self.args.abort_rollouts && !open.ids().is_empty();
+            || self.abort_rollouts && !open.ids().is_empty();
         let mut rehearsal = Ok(());
-        if obstacle.is_none() && (self.args.dry_run || has_steps) {
+        if obstacle.is_none() && (self.dry_run || has_steps) {
             rehearsal = self.rehearse(ctx, &plan, has_open).await;
         }
         if obstacle.is_none() && rehearsal.is_ok() && self.settle(ctx, &open, &plan.report).await? {
@@ -78,10 +71,10 @@ impl ConfigRestoreTask {
             it.reason != OmissionReason::Rollout
                 || !conflicts.iter().any(|other| other.name() == it.name())
         });
-        if !self.args.abort_rollouts && !self.args.request_approval {
+        if !self.abort_rollouts && !self.request_approval {
             plan.report.omissions.extend(conflicts);
         }
-        let (args, report) = (&self.args, &plan.report);
+        let report = &plan.report;
         if report.changes.is_empty() {
             ctx.namespace.iter().for_each(|id| seen_namespaces::note(id));
         }
@@ -111,9 +104,9 @@ impl ConfigRestoreTask {
                 String::new()
             }
             None if batches.is_empty() => "no changes\n".to_owned(),
-            None if args.dry_run => format!("dry run: {changes} would be made\n"),
+            None if self.dry_run => format!("dry run: {changes} would be made\n"),
             None => {
-                if !args.yes && std::io::stdin().is_terminal() {
+                if !self.yes && std::io::stdin().is_terminal() {
                     let reply = prompt_choice(&format!("Make {changes}? [y/N]"), "ny")?;
                     ensure!(reply == 'y', "restore canceled; nothing was changed");
                 }
@@ -142,7 +135,7 @@ impl ConfigRestoreTask {
             let is_selected =
                 scope.selects(name.parts()) && scope.exclusion(name.parts()).is_none();
             let is_later = operation == PlannedOperation::Create || kept.contains(name);
-            changed.contains(name) || is_selected && (self.args.prune || !is_later)
+            changed.contains(name) || is_selected && (self.prune || !is_later)
         })
     }
 
@@ -154,22 +147,20 @@ impl ConfigRestoreTask {
         open: &OpenRollouts,
         report: &RestorePlanReport,
     ) -> Result<bool> {
-        let args = &self.args;
-        if !args.abort_rollouts {
+        if !self.abort_rollouts {
             open.check(&changed_names(report))?;
             return Ok(false);
         }
         let ids: Vec<_> = open.ids().iter().map(u64::to_string).collect();
-        if !ids.is_empty() && !args.dry_run && !args.yes && std::io::stdin().is_terminal() {
+        if !ids.is_empty() && !self.dry_run && !self.yes && std::io::stdin().is_terminal() {
             let reply = prompt_choice(&format!("Abort rollout {}? [y/N]", ids.join(", ")), "ny")?;
             ensure!(reply == 'y', "restore canceled; nothing was changed");
         }
-        open.abort(ctx, args.dry_run).await
+        open.abort(ctx, self.dry_run).await
     }
 
     fn scope(&self, ctx: &CommandContext) -> Result<RestoreScope> {
-        let args = &self.args;
-        match (&ctx.namespace, args.all) {
+        match (&ctx.namespace, self.all) {
             (None, false) => bail!("select a namespace with --namespace, or pass --all"),
             (Some(namespace), true) => bail!(
                 "--all conflicts with the namespace {namespace:?}, which --namespace, \
@@ -179,12 +170,12 @@ impl ConfigRestoreTask {
         }
         let namespace = ctx.namespace.as_deref().map(NamespaceId::parse_or_public).transpose();
         let namespace = namespace.context("invalid namespace")?;
-        Ok(RestoreScope { namespace, group: self.group.clone(), prunes: args.prune })
+        Ok(RestoreScope { namespace, group: ctx.group().map(str::to_owned), prunes: self.prune })
     }
 
     async fn plan(&self, ctx: &CommandContext, scope: &RestoreScope) -> Result<LoadedPlan> {
-        match (&self.args.from, self.args.to) {
-            (Some(from), _) => from_backup::plan(ctx, &self.args, from, scope).await,
+        match (&self.from, self.to) {
+            (Some(from), _) => from_backup::plan(ctx, self, from, scope).await,
             (None, Some(target)) => LoadedPlan::from_history(ctx, scope, target).await,
             (None, None) => bail!("specify the time or revision with --to"),
         }
@@ -193,7 +184,7 @@ impl ConfigRestoreTask {
     /// Prints the target, the diffs and the configurations that are not restored.
     async fn show(&self, ctx: &CommandContext, plan: &LoadedPlan) -> Result<()> {
         let report = &plan.report;
-        let time = match self.args.to {
+        let time = match self.to {
             Some(RestoreTarget::Time(time)) => format!("{}, which is ", iso8601(time.0)),
             Some(RestoreTarget::Revision(_)) | None => String::new(),
         };
@@ -235,14 +226,14 @@ impl ConfigRestoreTask {
     /// Returns the reason not to restore anything, if the history does not cover the target.
     fn obstacle(&self, report: &RestorePlanReport) -> Option<String> {
         let missing = match report.unknown.len() {
-            _ if self.args.skip_unknown => return None,
+            _ if self.skip_unknown => return None,
             0 if report.is_complete => return None,
             0 => format!("the history is complete only from revision {}", report.complete_from),
             count => {
                 format!("the history lacks the version of {}", pluralize(count, "configuration"))
             }
         };
-        let advice = match self.args.from {
+        let advice = match self.from {
             Some(_) => "Name a backup from shortly before the target that has these configurations",
             None => "Pass --from with the backup destination, or a backup taken near that revision",
         };
@@ -266,9 +257,9 @@ impl ConfigRestoreTask {
             user: None,
             note: ctx.note.clone(),
             emergency: ctx.emergency.clone(),
-            request_approval: self.args.request_approval,
+            request_approval: self.request_approval,
             // A server that lists open rollouts supports the field.
-            attach: self.args.request_approval && has_open_rollouts,
+            attach: self.request_approval && has_open_rollouts,
             dry_run: false,
         }
     }
@@ -280,7 +271,7 @@ impl ConfigRestoreTask {
         plan: &LoadedPlan,
         has_open_rollouts: bool,
     ) -> Result<()> {
-        let aborts = self.args.abort_rollouts;
+        let aborts = self.abort_rollouts;
         for batch in split_batches(&plan.report.changes) {
             let request = self.request(ctx, plan, batch, has_open_rollouts && !aborts);
             let response =
@@ -289,7 +280,7 @@ impl ConfigRestoreTask {
             let unchecked = match response.status {
                 400 if message.contains("unknown field `dryRun`") => "the server is too old",
                 // A user who may only read can still preview the changes.
-                403 if self.args.dry_run => "you lack the permission to make them",
+                403 if self.dry_run => "you lack the permission to make them",
                 409 if aborts && response.error_code.as_deref() == Some("in_rollout") => continue,
                 _ => {
                     check_response(&response).context("the server would reject the restore")?;

@@ -1,5 +1,6 @@
 //! `quorate config revert` and `rollback`: plans the change, asks for confirmation and commits it.
 
+pub(super) mod args;
 mod plan;
 
 use std::collections::BTreeSet;
@@ -11,6 +12,7 @@ use quorate::domain::config::omissions::STAYS_ACTIVE;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use self::args::{RollbackArgs, RollbackSelector};
 use self::plan::{RollbackAction, RollbackPlan, RollbackStep};
 use super::edit::prompt_choice;
 use super::explain_note;
@@ -28,34 +30,6 @@ use crate::terminal::output::{
 };
 
 const PATH: &str = "/quorate/v1/changes/rollback";
-
-/// The change to revert, or the version to restore.
-#[derive(Debug, Clone)]
-pub(crate) enum RollbackSelector {
-    /// The last change to a configuration.
-    LastChange(String),
-    /// The version of a configuration at a revision.
-    Version { name: String, revision: u64 },
-    /// The history entry with this ID.
-    Entry(u64),
-    /// All changes made by a revision.
-    Revision(u64),
-}
-
-/// The arguments of `config revert` and `config rollback`.
-#[derive(Debug, Clone)]
-pub(crate) struct RollbackTask {
-    pub(crate) target: RollbackSelector,
-    /// With an entry ID or a revision as the target, rolls back only the changes in this group.
-    pub(crate) group: Option<String>,
-    /// The revision to redeliver. If it is set, `target` is ignored.
-    pub(crate) redeliver: Option<u64>,
-    /// Overwrite later changes.
-    pub(crate) is_forced: bool,
-    pub(crate) is_dry_run: bool,
-    /// Skip the confirmation prompt (`--yes`).
-    pub(crate) is_confirmed: bool,
-}
 
 /// The body of `POST /quorate/v1/changes/rollback`.
 #[derive(Serialize)]
@@ -91,10 +65,10 @@ impl RollbackBody<'_> {
 /// entries, or none.
 const MISSING_ENTRIES: &str = "the history has expired, or you lack read permission";
 
-impl RollbackTask {
+impl RollbackArgs {
     /// Warns that `config rollback --revision N` does not return to revision N.
     pub(in crate::cli) fn warn_if_revert(&self) {
-        if let RollbackSelector::Revision(revision) = self.target {
+        if let RollbackSelector::Revision(revision) = self.target() {
             print_error(&format!(
                 "warning: this undoes revision {revision}, like `config revert --revision \
                  {revision}`. To return to it, use `config rollback NAME --to-revision {revision}`"
@@ -109,19 +83,18 @@ impl RollbackTask {
             let text = format!("redelivered at revision {}\n", plain_text(&result.revision));
             return Ok(ctx.format_result(&result, text));
         }
-        let should_prompt =
-            !self.is_confirmed && !self.is_dry_run && std::io::stdin().is_terminal();
+        let should_prompt = !self.yes && !self.dry_run && std::io::stdin().is_terminal();
         let plan = RollbackPlan::build(ctx, &self).await?;
         self.check(ctx, &plan, should_prompt)?;
         let mut result = Received::from(ChangesResult::default());
         let summary = if plan.steps.is_empty() && plan.is_complete {
-            if let RollbackSelector::Version { name, .. } = &self.target {
+            if let RollbackSelector::Version { name, .. } = self.target() {
                 let name = ctx.name(name)?;
                 OpenRollouts::for_config(ctx, &name).await?.check(&BTreeSet::new())?;
                 omissions::warn(&ctx.gray_omissions(STAYS_ACTIVE, |other| *other == name).await?);
             }
             format!("nothing to do: the content already matches {}", plan.subject)
-        } else if self.is_dry_run {
+        } else if self.dry_run {
             check_locks(ctx, &plan).await?;
             warn_about_grays(ctx, &plan).await?;
             let count = pluralize(plan.steps.len(), "configuration");
@@ -156,10 +129,10 @@ impl RollbackTask {
     /// Returns true if the rollback publishes the content stored in a history entry instead of
     /// undoing the entry's change. The two differ for a creation, which is undone by a deletion.
     /// The server does this for a forced rollback of a single entry.
-    const fn restores(&self) -> bool {
-        match self.target {
+    fn restores(&self) -> bool {
+        match self.target() {
             RollbackSelector::Version { .. } => true,
-            RollbackSelector::Entry(_) => self.is_forced,
+            RollbackSelector::Entry(_) => self.force,
             RollbackSelector::LastChange(_) | RollbackSelector::Revision(_) => false,
         }
     }
@@ -168,13 +141,13 @@ impl RollbackTask {
     /// selected namespace and group, or if it has conflicts and is not forced.
     fn check(&self, ctx: &CommandContext, plan: &RollbackPlan, should_prompt: bool) -> Result<()> {
         let subject = &plan.subject;
-        let scope = [("namespace", &ctx.namespace), ("group", &self.group)];
+        let scope = [("namespace", ctx.namespace.as_deref()), ("group", ctx.group())];
         let scope =
             scope.iter().filter_map(|(kind, it)| Some(format!("{kind} {:?}", it.as_ref()?)));
         let scope = scope.collect::<Vec<_>>().join(", ");
         // An incomplete plan is an error only if it must be shown or filtered. This lets a script
         // that cannot read the history still roll back, and the server checks for conflicts.
-        if !plan.is_complete && (should_prompt || self.is_dry_run || !scope.is_empty()) {
+        if !plan.is_complete && (should_prompt || self.dry_run || !scope.is_empty()) {
             ensure!(!plan.steps.is_empty() || !plan.skipped.is_empty(), not_found(subject));
             bail!(
                 "cannot list all changes of {subject}: {MISSING_ENTRIES}. Revert single changes with --id"
@@ -189,15 +162,12 @@ impl RollbackTask {
         }
         let conflicts = plan.steps.iter().filter(|step| step.is_conflict);
         let conflicts: Vec<_> = conflicts.map(|step| config_of(&step.entry).to_string()).collect();
-        ensure!(
-            conflicts.is_empty() || self.is_forced,
-            self.conflict(subject, &conflicts.join(", "))
-        );
+        ensure!(conflicts.is_empty() || self.force, self.conflict(subject, &conflicts.join(", ")));
         Ok(())
     }
 
     fn conflict(&self, subject: &str, changed: &str) -> String {
-        let advice = match self.target {
+        let advice = match self.target() {
             RollbackSelector::Revision(_) => "Use --force to overwrite the later changes",
             RollbackSelector::Entry(_) => "Use --force to restore the content stored in the entry",
             RollbackSelector::LastChange(_) | RollbackSelector::Version { .. } => {
@@ -238,15 +208,15 @@ impl RollbackTask {
             return ctx.commit_changes(&changes, false).await;
         }
         let (note, emergency) = (ctx.note.as_deref(), ctx.emergency.as_deref());
-        let (revision, history, force) = match self.target {
-            RollbackSelector::Revision(revision) => (Some(revision), None, self.is_forced),
-            RollbackSelector::Entry(id) => (None, Some(id), self.is_forced),
+        let (revision, history, force) = match self.target() {
+            RollbackSelector::Revision(revision) => (Some(revision), None, self.force),
+            RollbackSelector::Entry(id) => (None, Some(id), self.force),
             RollbackSelector::LastChange(_) | RollbackSelector::Version { .. } => {
                 (None, plan.steps.first().map(|step| step.entry.id), self.restores())
             }
         };
         // The server restores a version only with `force`, which turns its conflict check off.
-        let is_checked = matches!(self.target, RollbackSelector::Version { .. }) && !self.is_forced;
+        let is_checked = matches!(self.target(), RollbackSelector::Version { .. }) && !self.force;
         let current = plan.steps.first().and_then(|step| step.current.as_ref());
         let expected_revision = is_checked.then(|| current.map_or(0, |current| current.revision));
         let request = RollbackBody { revision, history, force, note, emergency, expected_revision };

@@ -6,10 +6,7 @@ use super::{DataCommand, DataTask};
 use crate::cli::agent_card::args::AgentCardArgs;
 use crate::cli::args::Nested;
 use crate::cli::clients::ClientCommand;
-use crate::cli::config::ConfigTask;
-use crate::cli::config::args::{ConfigCommand, publish_task, rollback_task, set_task};
-use crate::cli::config::publishing::PublishTask;
-use crate::cli::config::restore::ConfigRestoreTask;
+use crate::cli::config::args::ConfigCommand;
 use crate::cli::config::transfer::args::ApplyArgs;
 use crate::cli::connection_args::ClientFlags;
 use crate::cli::data_args::{GroupFlag, NamespaceFlag, NoteFlag};
@@ -90,67 +87,9 @@ pub(in crate::cli) fn config(
         note,
         emergency,
         is_revealed,
-        ..task(config_command(command, &group), namespace, flags)
+        group_flag: group.group,
+        ..task(DataCommand::Config(Box::new(command)), namespace, flags)
     }
-}
-
-fn config_command(command: ConfigCommand, group: &GroupFlag) -> DataCommand {
-    DataCommand::Config(match command {
-        ConfigCommand::List(args) => args.task(group),
-        ConfigCommand::Get { config, revision, key } => {
-            ConfigTask::Get { name: config.qualified(group), revision, key }
-        }
-        ConfigCommand::View { config, id } => {
-            ConfigTask::View { name: config.qualified(group), id }
-        }
-        ConfigCommand::Publish(args) => ConfigTask::Publish(Box::new(publish_task(args, group))),
-        ConfigCommand::Set { args, assignments } => {
-            ConfigTask::Publish(Box::new(set_task(args, assignments, group)))
-        }
-        ConfigCommand::Create(args) => ConfigTask::Publish(Box::new(PublishTask {
-            must_be_new: true,
-            ..publish_task(args, group)
-        })),
-        ConfigCommand::Delete { names, rollout, dry_run, .. } => {
-            let names = names.iter().map(|name| group.qualify(name)).collect();
-            ConfigTask::Delete { names, rollout, is_dry_run: dry_run }
-        }
-        ConfigCommand::Edit { config, yes, .. } => {
-            ConfigTask::Edit { name: config.qualified(group), is_confirmed: yes }
-        }
-        ConfigCommand::Diff(args) => args.task(group),
-        ConfigCommand::Promote(mut args) => {
-            args.common.qualify(group);
-            ConfigTask::Promote(args)
-        }
-        ConfigCommand::Copy(mut args) => {
-            args.common.qualify(group);
-            ConfigTask::Copy(args)
-        }
-        ConfigCommand::History { config, removed, limit } => ConfigTask::History {
-            name: config.qualified(group),
-            group: group.selected(),
-            only_deleted: removed,
-            limit: limit.rows,
-        },
-        ConfigCommand::Search { text, limit } => {
-            ConfigTask::Search { text, group: group.selected(), limit: limit.rows }
-        }
-        ConfigCommand::Listeners(config) => ConfigTask::Listeners { name: config.qualified(group) },
-        ConfigCommand::Readers { config, limit } => {
-            ConfigTask::Readers { name: config.qualified(group), limit: limit.rows }
-        }
-        ConfigCommand::Watch(config) => ConfigTask::Watch { name: config.qualified(group) },
-        ConfigCommand::Revert(args) => return DataCommand::Revert(rollback_task(&args, group)),
-        ConfigCommand::Rollback(args) => return DataCommand::Rollback(rollback_task(&args, group)),
-        ConfigCommand::Restore(args) => {
-            let task = ConfigRestoreTask { args: *args, group: group.selected() };
-            return DataCommand::Restore(Box::new(task));
-        }
-        ConfigCommand::Gray(args) => return DataCommand::Gray(args.task(group)),
-        ConfigCommand::Import(args) => return DataCommand::Transfer(args.task(group)),
-        ConfigCommand::Export(args) => return DataCommand::Transfer(args.task(group)),
-    })
 }
 
 pub(in crate::cli) fn service(
@@ -189,6 +128,12 @@ pub(in crate::cli) fn apply(
 ) -> DataTask {
     let (note, emergency) =
         (scoped.args.common.note.text(), scoped.args.common.note.emergency.clone());
-    let command = DataCommand::Transfer(scoped.args.task(&scoped.group));
-    DataTask { note, emergency, is_revealed, ..task(command, scoped.namespace, flags) }
+    let command = DataCommand::Apply(scoped.args);
+    DataTask {
+        group_flag: scoped.group.group,
+        note,
+        emergency,
+        is_revealed,
+        ..task(command, scoped.namespace, flags)
+    }
 }

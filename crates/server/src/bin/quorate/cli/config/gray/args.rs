@@ -4,9 +4,9 @@ use clap::{ArgGroup, Args, Subcommand};
 use quorate::api::params;
 use quorate_core::model::label_expression::LabelExpression;
 
-use super::{GrayTarget, GrayTask, ReleaseSelector};
+use super::ReleaseSelector;
 use crate::cli::config::content_args::{ConfigNameArg, OptionalConfigNameArg, SourceArgs};
-use crate::cli::data_args::{GroupFlag, LimitFlag, NoteFlag};
+use crate::cli::data_args::{LimitFlag, NoteFlag};
 
 /// The arguments of `gray`, which inherits the global flags of `config`.
 #[derive(Debug, Clone, Args)]
@@ -15,11 +15,11 @@ pub(in crate::cli) struct GrayArgs {
     #[arg(long = "context-path", value_name = "PATH", global = true, hide = true)]
     _context_path: Option<String>,
     #[command(subcommand)]
-    command: GrayCommand,
+    pub(in crate::cli) command: GrayCommand,
 }
 
 #[derive(Debug, Clone, Subcommand)]
-enum GrayCommand {
+pub(in crate::cli) enum GrayCommand {
     /// Publish content to selected clients only, or replace that release
     #[command(visible_aliases = ["create", "add"], alias = "publish")]
     #[command(group = ArgGroup::new("clients").args(["ips", "tag", "labels"]).required(true))]
@@ -81,9 +81,9 @@ enum GrayCommand {
 
 /// The arguments that select one gray release.
 #[derive(Debug, Clone, Args)]
-struct ReleaseArgs {
+pub(in crate::cli) struct ReleaseArgs {
     #[command(flatten)]
-    config: ConfigNameArg,
+    pub(super) config: ConfigNameArg,
     /// Select the release for this tag [default: the release by IP address]
     #[arg(long, value_parser = parse_tag)]
     tag: Option<String>,
@@ -93,7 +93,7 @@ struct ReleaseArgs {
 }
 
 impl ReleaseArgs {
-    fn selector(&self) -> ReleaseSelector {
+    pub(super) fn selector(&self) -> ReleaseSelector {
         let labels = self.labels.clone().map(ReleaseSelector::Labels);
         self.tag.clone().map(ReleaseSelector::Tag).or(labels).unwrap_or(ReleaseSelector::Beta)
     }
@@ -113,48 +113,19 @@ fn parse_tag(text: &str) -> Result<String, &'static str> {
     Ok(tag.to_owned())
 }
 
-impl GrayArgs {
+impl GrayCommand {
     /// Returns the `--note` flag, if the command changes a release.
     pub(in crate::cli::config) const fn note(&self) -> Option<&NoteFlag> {
-        match &self.command {
-            GrayCommand::Start { note, .. }
-            | GrayCommand::Promote { note, .. }
-            | GrayCommand::Stop { note, .. } => Some(note),
-            GrayCommand::List { .. } | GrayCommand::Get(_) => None,
+        match self {
+            Self::Start { note, .. } | Self::Promote { note, .. } | Self::Stop { note, .. } => {
+                Some(note)
+            }
+            Self::List { .. } | Self::Get(_) => None,
         }
     }
 
-    pub(in crate::cli) fn task(self, group: &GroupFlag) -> GrayTask {
-        match self.command {
-            GrayCommand::Start { config, source, ips, tag, labels, data_key, .. } => {
-                GrayTask::Start {
-                    name: config.qualified(group),
-                    source: source.into(),
-                    data_key,
-                    rule: tag
-                        .map(GrayTarget::Tag)
-                        .or(labels.map(GrayTarget::Labels))
-                        .unwrap_or(GrayTarget::Ips(ips)),
-                }
-            }
-            GrayCommand::List { config, limit } => GrayTask::List {
-                name: config.qualified(group),
-                group: group.selected(),
-                limit: limit.rows,
-            },
-            GrayCommand::Get(release) => GrayTask::Get {
-                selector: release.selector(),
-                name: release.config.qualified(group),
-            },
-            GrayCommand::Promote { release, dry_run, .. } => GrayTask::Promote {
-                selector: release.selector(),
-                name: release.config.qualified(group),
-                is_dry_run: dry_run,
-            },
-            GrayCommand::Stop { release, .. } => GrayTask::Stop {
-                selector: release.selector(),
-                name: release.config.qualified(group),
-            },
-        }
+    /// Returns true if the command reads content from standard input.
+    pub(in crate::cli::config) fn reads_input(&self) -> bool {
+        matches!(self, Self::Start { source, .. } if source.is_stdin())
     }
 }

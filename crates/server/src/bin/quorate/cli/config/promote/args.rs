@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args};
 use quorate::domain::config::promotion::plan::KeySelection;
 
 use crate::cli::command_context::CommandContext;
-use crate::cli::data_args::{GroupFlag, NoteFlag};
+use crate::cli::data_args::NoteFlag;
 use crate::cli::rollout::args::RolloutFlags;
 use crate::cli::seen_namespaces;
 use crate::client::resource_name::ResourceName;
@@ -34,7 +34,7 @@ impl NamespacePair {
         let parse = |text: &str, namespace: Option<&str>| -> Result<ResourceName> {
             let Some(namespace) = namespace else { return ctx.name(text) };
             seen_namespaces::note(namespace);
-            let name = ResourceName::parse(text, namespace)?;
+            let name = ResourceName::parse(&ctx.with_group(text), namespace)?;
             ensure!(name.namespace == namespace, "{name} is not in namespace {namespace:?}");
             Ok(name)
         };
@@ -66,14 +66,6 @@ pub(in crate::cli) struct SourceTargetArgs {
     pub(super) yes: bool,
     #[command(flatten)]
     pub(in crate::cli) note: NoteFlag,
-}
-
-impl SourceTargetArgs {
-    /// Applies `--group` to both names.
-    pub(in crate::cli) fn qualify(&mut self, group: &GroupFlag) {
-        self.name = group.qualify(&self.name);
-        self.target = self.target.as_deref().map(|it| group.qualify(it));
-    }
 }
 
 #[derive(Debug, Clone, Args)]

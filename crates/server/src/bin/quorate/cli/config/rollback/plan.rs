@@ -5,7 +5,7 @@ use quorate::api::native_types::config::{ConfigList, HistoryList, HistoryOperati
 use quorate::codec::form::encoded;
 use serde::de::IgnoredAny;
 
-use super::{RollbackSelector, RollbackTask};
+use super::args::{RollbackArgs, RollbackSelector};
 use crate::cli::command_context::CommandContext;
 use crate::cli::config::history;
 use crate::cli::paging::PAGE_SIZE;
@@ -59,11 +59,11 @@ pub(super) struct CurrentVersion {
 }
 
 impl RollbackPlan {
-    pub(super) async fn build(ctx: &CommandContext, task: &RollbackTask) -> Result<Self> {
+    pub(super) async fn build(ctx: &CommandContext, args: &RollbackArgs) -> Result<Self> {
         // The change to roll back may have just been made through another node. A linearizable read
         // makes the contacted node catch up first.
         ctx.server.get_json::<IgnoredAny>("/quorate/v1/me?consistency=linearizable").await?;
-        let (subject, entries, is_complete) = match &task.target {
+        let (subject, entries, is_complete) = match args.target() {
             RollbackSelector::LastChange(name) => {
                 let name = ctx.name(name)?;
                 let mut entries = history::entries(ctx, &name).await?;
@@ -72,25 +72,25 @@ impl RollbackPlan {
             }
             RollbackSelector::Version { name, revision } => {
                 let name = ctx.name(name)?;
-                let entry = history::entry_at(ctx, &name, *revision).await?;
+                let entry = history::entry_at(ctx, &name, revision).await?;
                 (format!("{name} as of revision {revision}"), Vec::from_iter(entry), true)
             }
             RollbackSelector::Entry(id) => {
                 let path = format!("/quorate/v1/history?limit=1&after={}", id.saturating_add(1));
                 let mut entries = ctx.server.get_json::<HistoryList>(&path).await?.records;
-                entries.retain(|entry| entry.id == *id);
+                entries.retain(|entry| entry.id == id);
                 let is_complete = !entries.is_empty();
                 (format!("history entry {id}"), entries, is_complete)
             }
             RollbackSelector::Revision(revision) => {
-                let (entries, total) = entries_of(ctx, *revision).await?;
+                let (entries, total) = entries_of(ctx, revision).await?;
                 let is_complete = entries.len() as u64 >= total.max(1);
                 (format!("revision {revision}"), entries, is_complete)
             }
         };
         let mut plan = Self { subject, steps: Vec::new(), skipped: Vec::new(), is_complete };
         for entry in entries {
-            plan.add(ctx, task, entry).await?;
+            plan.add(ctx, args, entry).await?;
         }
         Ok(plan)
     }
@@ -98,7 +98,7 @@ impl RollbackPlan {
     async fn add(
         &mut self,
         ctx: &CommandContext,
-        task: &RollbackTask,
+        args: &RollbackArgs,
         entry: HistoryRow,
     ) -> Result<()> {
         let name = history::config_of(&entry);
@@ -110,9 +110,9 @@ impl RollbackPlan {
         );
         // As in every command, a NAME with its own namespace or group overrides -n and -g.
         let is_scoped =
-            matches!(task.target, RollbackSelector::Entry(_) | RollbackSelector::Revision(_));
+            matches!(args.target(), RollbackSelector::Entry(_) | RollbackSelector::Revision(_));
         let is_selected = ctx.namespace.as_ref().is_none_or(|it| *it == name.namespace)
-            && task.group.as_ref().is_none_or(|it| *it == name.group);
+            && ctx.group().is_none_or(|it| it == name.group);
         if is_scoped && !is_selected {
             self.skipped.push(name);
             return Ok(());
@@ -121,14 +121,14 @@ impl RollbackPlan {
         let current = ctx.server.get_json::<ConfigList>(&path).await?.configs.pop();
         let current = current
             .map(|it| CurrentVersion { md5: it.md5.unwrap_or_default(), revision: it.revision });
-        let is_version = matches!(task.target, RollbackSelector::Version { .. });
+        let is_version = matches!(args.target(), RollbackSelector::Version { .. });
         if is_version && current.as_ref().is_some_and(|it| entry.md5.as_ref() == Some(&it.md5)) {
             return Ok(());
         }
         let written_by = current.as_ref().map(|current| current.revision);
         let expected = (entry.operation != HistoryOperation::Remove).then_some(entry.revision);
         let action = match current {
-            _ if entry.operation == HistoryOperation::Create && !task.restores() => {
+            _ if entry.operation == HistoryOperation::Create && !args.restores() => {
                 RollbackAction::Delete
             }
             Some(_) => RollbackAction::Restore,

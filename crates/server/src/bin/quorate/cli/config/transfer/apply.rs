@@ -14,6 +14,7 @@ use quorate::domain::config::masking::{NamespaceSecrets, is_rules_key};
 use quorate::domain::config::omissions::{Omission, OmissionReason, STAYS_ACTIVE, mark_withdrawn};
 use serde::Serialize;
 
+use super::args::{ApplyArgs, ImportArgs, TransferFlags};
 use super::content::content_for;
 use super::input::{InputConfig, Layout, TransferInput};
 use super::registry::{self, listed_documents};
@@ -33,23 +34,40 @@ use crate::client::response::error_status;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{escape_control_chars, pluralize, pretty_json, print_error};
 
-/// The arguments of `quorate apply` or `quorate config import`.
-#[derive(Debug, Clone)]
-pub(crate) struct ApplyTask {
+impl ApplyArgs {
+    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+        let Self { path, prune, rollout, common } = self;
+        let names = DefaultNames { prefix: String::new(), group: ctx.group_flag.clone() };
+        let mode = ApplyMode::Apply { prune };
+        ConfigUpload { path, names, mode, rollout, flags: common }.perform(ctx).await
+    }
+}
+
+impl ImportArgs {
+    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+        let Self { path, format, prefix, overwrite, skip_invalid, common } = self;
+        let names =
+            DefaultNames { prefix: prefix.unwrap_or_default(), group: ctx.group_flag.clone() };
+        let mode = ApplyMode::Import { format, overwrite, skip_invalid };
+        let rollout = RolloutFlags::default();
+        ConfigUpload { path, names, mode, rollout, flags: common }.perform(ctx).await
+    }
+}
+
+/// The procedure that `quorate apply` and `config import` share.
+struct ConfigUpload {
     /// A directory or a file.
-    pub(crate) path: PathBuf,
-    pub(crate) encoding: Option<String>,
-    pub(crate) names: DefaultNames,
-    pub(crate) mode: ApplyMode,
-    pub(crate) rollout: RolloutFlags,
-    pub(crate) keeps_data_keys: bool,
-    pub(crate) is_dry_run: bool,
+    path: PathBuf,
+    names: DefaultNames,
+    mode: ApplyMode,
+    rollout: RolloutFlags,
+    flags: TransferFlags,
 }
 
 /// Distinguishes `quorate apply` from `config import`, and holds the flags that are specific to
 /// each.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum ApplyMode {
+enum ApplyMode {
     /// Makes all changes atomically. A single file is the content of one configuration.
     Apply { prune: bool },
     /// Makes the changes in batches. A single file is an export.
@@ -204,8 +222,8 @@ fn joined(revisions: &[u64]) -> String {
     revisions.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
 }
 
-impl ApplyTask {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+impl ConfigUpload {
+    async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let mut input = self.read(ctx.namespace.as_deref())?;
         self.check_flags(ctx, &mut input)?;
         for note in &input.notes {
@@ -219,7 +237,7 @@ impl ApplyTask {
         }
         let open = self.open_rollouts(ctx, &input).await?;
         let mut plan = self.plan(ctx, &input).await?;
-        if self.rollout.settle(ctx, open.clone(), &plan.changes, self.is_dry_run).await? {
+        if self.rollout.settle(ctx, open.clone(), &plan.changes, self.flags.dry_run).await? {
             plan = self.plan(ctx, &input).await?;
         }
         let (count, is_atomic) = (plan.changes.len(), matches!(self.mode, ApplyMode::Apply { .. }));
@@ -229,7 +247,7 @@ impl ApplyTask {
              namespace at a time with --namespace, or use `quorate config import --overwrite`"
         );
         if self.rollout.is_requested() && count > 0 {
-            if !self.is_dry_run {
+            if !self.flags.dry_run {
                 omissions::warn(&plan.omissions);
                 return self.submit(ctx, &input, &plan).await;
             }
@@ -238,7 +256,7 @@ impl ApplyTask {
             }
         }
         let (mut revisions, mut reported) = (Vec::new(), Vec::new());
-        if self.is_dry_run {
+        if self.flags.dry_run {
             ctx.warn_about_rules(&plan.changes).await;
             let is_direct = !self.rollout.is_requested() && !self.rollout.abort_rollouts;
             let removals = plan.changes.iter().filter(|it| is_direct && it.as_publish().is_none());
@@ -310,7 +328,8 @@ impl ApplyTask {
     }
 
     fn read(&self, namespace: Option<&str>) -> Result<TransferInput> {
-        let (path, encoding, names) = (self.path.as_path(), self.encoding.as_deref(), &self.names);
+        let Self { path, names, .. } = self;
+        let encoding = self.flags.encoding.as_deref();
         let label = path.display();
         let metadata = fs::metadata(path).with_context(|| format!("cannot read {label}"))?;
         let folder = Folder { path, encoding, namespace, group: names.group.as_deref() };
@@ -428,7 +447,7 @@ impl ApplyTask {
         let removals = plan.changes.iter().filter(|change| change.as_publish().is_none());
         let removed: BTreeSet<_> = removals.map(ConfigChange::name).collect();
         plan.omissions.extend(plan.unlisted.intersection(&existing).map(registry::dropped_version));
-        if self.is_dry_run || self.rollout.is_requested() {
+        if self.flags.dry_run || self.rollout.is_requested() {
             plan.omissions.extend(registry::predict(&plan.changes, &existing));
         }
         let is_managed = |name: &ResourceName| {
@@ -467,13 +486,13 @@ impl ApplyTask {
         }
         // An export writes the key next to the files, where it stays when a user edits them.
         let key = &config.metadata.encrypted_data_key;
-        if !self.keeps_data_keys && (key.is_none() || *key == live.encrypted_data_key) {
+        if !self.flags.keep_data_keys && (key.is_none() || *key == live.encrypted_data_key) {
             live.check_keeps_data_key(name, Some(&content)).with_context(|| {
                 format!("{} needs a new encryptedDataKey, or --keep-data-keys", config.source)
             })?;
         }
         ctx.warn_about_content(name, change.content_type(), &content).await?;
-        if self.is_dry_run
+        if self.flags.dry_run
             && !self.rollout.is_requested()
             && let Some(reason) = ctx.rejection_reason(&change).await?
         {

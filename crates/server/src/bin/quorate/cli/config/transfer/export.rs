@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::api::native_types::config::ConfigSummary;
@@ -19,22 +19,12 @@ use serde::Serialize;
 
 use super::super::directory::{Folder, can_be_file};
 use super::super::import_formats::{MAX_FILE_BYTES, has_extension};
+use super::args::ExportArgs;
 use crate::cli::command_context::CommandContext;
 use crate::cli::omissions;
 use crate::client::config_metadata::{FileMetadata, MetadataFile, content_type_for};
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::{pluralize, print_error};
-
-/// The arguments of `quorate config export`.
-#[derive(Debug, Clone)]
-pub(crate) struct ExportTask {
-    /// The destination: a ZIP archive if it ends in `.zip`, and otherwise a directory.
-    pub(crate) path: PathBuf,
-    /// Selects configurations whose data ID or group contains this text.
-    pub(crate) text: Option<String>,
-    /// Selects one group.
-    pub(crate) group: Option<String>,
-}
 
 /// The `--json` output.
 #[derive(Serialize)]
@@ -44,8 +34,8 @@ struct ExportReport {
     omissions: Vec<Omission>,
 }
 
-impl ExportTask {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+impl ExportArgs {
+    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<String> {
         let mut omitted =
             ctx.staged_omissions("is not exported", |name| self.selects(ctx, name)).await?;
         let names = self.select(ctx, &mut omitted).await?;
@@ -63,7 +53,7 @@ impl ExportTask {
 
     fn selects(&self, ctx: &CommandContext, name: &ResourceName) -> bool {
         let filter = self.text.as_deref().unwrap_or_default().trim().to_lowercase();
-        ctx.is_in_scope(name, self.group.as_deref())
+        ctx.is_in_scope(name, ctx.group_flag.as_deref())
             && [&name.group, &name.name].iter().any(|part| name_filter::matches(&filter, part))
     }
 
@@ -83,7 +73,7 @@ impl ExportTask {
             print_error(&format!("warning: skipping {hidden} that you may see only masked"));
         }
         for row in listed.into_iter().filter(ConfigSummary::is_readable) {
-            if self.group.as_ref().is_none_or(|group| *group == row.name.group) {
+            if ctx.group_flag.as_ref().is_none_or(|group| *group == row.name.group) {
                 match row.kind().exclusion(BulkOperation::Copy) {
                     Some(reason) => {
                         omitted.push(Omission::skipped(row.name.parts(), "exported", reason))
@@ -92,7 +82,7 @@ impl ExportTask {
                 }
             }
         }
-        if self.group.is_some() || self.text.is_some() {
+        if ctx.group_flag.is_some() || self.text.is_some() {
             omitted.extend(self.unselected_rules(ctx, &names).await?);
         }
         Ok(names)

@@ -2,7 +2,7 @@
 //!
 //! A command's module executes it, and its `args` submodule defines and parses its arguments.
 //!
-//! - Data: [`config`], [`rollout`], [`service`], [`clients`] and [`namespace`], which [`data_command`] dispatches. They share
+//! - Data: [`config`], [`rollout`], [`service`], [`clients`] and [`namespace`], which [`api_command`] runs. They share
 //!   [`data_args`], [`command_context`], [`paging`], [`watch_loop`], [`omissions`],
 //!   [`seen_namespaces`] and [`namespace_check`].
 //! - AI registry: [`mcp`] and [`agent_card`], which are also data commands and share [`ai_registry`]
@@ -22,6 +22,7 @@
 pub(crate) mod access;
 mod agent_card;
 mod ai_registry;
+mod api_command;
 mod args;
 mod argument_rewrite;
 mod audit;
@@ -32,7 +33,6 @@ mod command_context;
 pub(crate) mod config;
 mod connection_args;
 mod data_args;
-pub(crate) mod data_command;
 mod doctor;
 mod encryption;
 mod health;
@@ -56,6 +56,7 @@ mod redelivery;
 mod reference_page;
 mod registry_masking;
 mod rollout;
+mod scoped_args;
 mod seen_namespaces;
 mod serve;
 mod service;
@@ -80,14 +81,12 @@ use self::agent_card::args::AgentCardArgs;
 use self::args::{Nested, RemoteArgs};
 use self::audit::args::AuditArgs;
 use self::backup::args::{BackupArgs, CheckArgs, RestoreArgs};
+use self::clients::ClientCommand;
 use self::cluster::ClusterCommand;
 use self::cluster::args::{ClusterAction, ClusterSubcommand};
 use self::config::args::ConfigCommand;
 use self::config::transfer::args::ApplyArgs;
 use self::connection_args::{ClientFlags, Environment};
-use self::data_command::args::{
-    self as data, ClientArgs, NamespaceArgs, RevealArgs, RolloutArgs, ScopedArgs,
-};
 use self::doctor::DoctorArgs;
 use self::encryption::EncryptionTask;
 use self::encryption::args::EncryptionAction;
@@ -98,7 +97,10 @@ use self::integrations::args::{EndpointCommand, WatchArgs, WebhookCommand};
 use self::kubernetes::{KubernetesAction, KubernetesCommand};
 use self::mcp::args::McpArgs;
 use self::migrate::args::MigrateCommand;
+use self::namespace::args::NamespaceCommand;
 use self::output_args::json_help;
+use self::rollout::args::RolloutCommand;
+use self::scoped_args::{NamespacedArgs, RevealArgs, ScopedArgs};
 use self::serve::ServeArgs;
 use self::service::args::ServiceCommand;
 use self::session::args::{LoginArgs, LogoutArgs};
@@ -133,7 +135,7 @@ enum RootCommand {
     Service(RemoteArgs<ScopedArgs<Nested<ServiceCommand>>>),
     /// List and diagnose the applications that use the cluster
     #[command(alias = "clients", mut_arg("json", json_help(DATA_JSON_HELP)))]
-    Client(RemoteArgs<ClientArgs>),
+    Client(RemoteArgs<NamespacedArgs<ClientCommand>>),
     /// Manage MCP servers and their tools
     #[command(mut_arg("json", json_help(DATA_JSON_HELP)))]
     Mcp(RemoteArgs<McpArgs>),
@@ -142,13 +144,13 @@ enum RootCommand {
     AgentCard(RemoteArgs<AgentCardArgs>),
     /// Manage namespaces
     #[command(aliases = ["namespaces", "ns"], mut_arg("json", json_help(DATA_JSON_HELP)))]
-    Namespace(RemoteArgs<NamespaceArgs>),
+    Namespace(RemoteArgs<NamespacedArgs<NamespaceCommand>>),
     /// Apply a directory of configuration files atomically
     #[command(mut_arg("json", json_help(DATA_JSON_HELP)))]
     Apply(RemoteArgs<RevealArgs<ApplyArgs>>),
     /// Follow, approve and control staged, scheduled and protected changes
     #[command(alias = "rollouts", mut_arg("json", json_help(DATA_JSON_HELP)))]
-    Rollout(RemoteArgs<RolloutArgs>),
+    Rollout(RemoteArgs<NamespacedArgs<RolloutCommand>>),
     /// Print configuration and rollout events as they occur
     #[command(mut_arg("json", json_help("Print each event as one line of JSON")))]
     Watch(RemoteArgs<WatchArgs>),
@@ -249,14 +251,14 @@ impl RootCommand {
     fn run(self, env: Environment<'_>) -> Result<ExitCode, clap::Error> {
         match self {
             Self::Serve(args) => Ok(args.run(env)),
-            Self::Config(args) => Ok(args.run(env, data::config)?.run()),
-            Self::Service(args) => Ok(args.run(env, data::service)?.run()),
-            Self::Client(args) => Ok(args.run(env, data::client)?.run()),
-            Self::Mcp(args) => Ok(args.run(env, data::mcp)?.run()),
-            Self::AgentCard(args) => Ok(args.run(env, data::agent_card)?.run()),
-            Self::Namespace(args) => Ok(args.run(env, data::namespace)?.run()),
-            Self::Apply(args) => Ok(args.run(env, data::apply)?.run()),
-            Self::Rollout(args) => Ok(args.run(env, data::rollout)?.run()),
+            Self::Config(args) => args.run(env, RevealArgs::run),
+            Self::Service(args) => args.run(env, ScopedArgs::run),
+            Self::Client(args) => args.run(env, NamespacedArgs::run),
+            Self::Mcp(args) => args.run(env, McpArgs::run),
+            Self::AgentCard(args) => args.run(env, AgentCardArgs::run),
+            Self::Namespace(args) => args.run(env, NamespacedArgs::run),
+            Self::Apply(args) => args.run(env, RevealArgs::run),
+            Self::Rollout(args) => args.run(env, NamespacedArgs::run),
             Self::Watch(args) => Ok(args.run(env, IntegrationTask::new)?.run()),
             Self::Endpoint(args) => Ok(args.run(env, IntegrationTask::new)?.run()),
             Self::Webhook(args) => Ok(args.run(env, IntegrationTask::new)?.run()),

@@ -2,6 +2,8 @@
 
 pub(super) mod args;
 
+use std::process::ExitCode;
+
 use anyhow::{Result, ensure};
 use quorate::codec::form::encoded;
 use quorate::domain::ai::agent::card::AgentCard;
@@ -13,12 +15,16 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
-use self::args::{AgentCardCommand, AgentDeleteArgs, AgentListArgs, AgentPublishArgs};
+use self::args::{
+    AgentCardArgs, AgentCardCommand, AgentDeleteArgs, AgentListArgs, AgentPublishArgs,
+};
 use super::ai_registry::{
     confirm_deletion, format_request, list_pages, namespace, read_json_object, registry_data,
     requested_rollout,
 };
+use super::api_command::{self, ApiCommand, CommandScope};
 use super::command_context::CommandContext;
+use super::connection_args::ClientFlags;
 use super::data_args::parameter;
 use super::paging::RowList;
 use super::registry_masking::{DocumentMasking, note_masked};
@@ -29,6 +35,7 @@ use crate::terminal::output::{
     escape_control_chars, or_dash, plain_text, pretty_json, print_error, row, table,
     truncation_note, yes_or_no,
 };
+use crate::terminal::text_file;
 
 const PATH: &str = "/v3/console/ai/a2a";
 /// Maximum length of a description in a table.
@@ -64,8 +71,18 @@ struct CardFile {
     url: Option<String>,
 }
 
-impl AgentCardCommand {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+impl AgentCardArgs {
+    pub(super) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
+        let namespace = self.namespace.resolve(flags);
+        let scope = CommandScope { namespace, group: None, is_revealed: self.reveal };
+        api_command::run_in(scope, self.command, flags)
+    }
+}
+
+impl ApiCommand for AgentCardCommand {
+    type Output = String;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<String> {
         match self {
             Self::List(AgentListArgs { text, limit }) => {
                 let (namespace, name) = (encoded(namespace(ctx)), parameter("agentName", text));
@@ -94,6 +111,10 @@ impl AgentCardCommand {
             Self::Publish(args) => publish(ctx, args).await,
             Self::Delete(args) => delete(ctx, args).await,
         }
+    }
+
+    fn reads_input(&self) -> bool {
+        matches!(self, Self::Publish(args) if text_file::is_stdin(&args.file))
     }
 }
 

@@ -11,6 +11,7 @@ use quorate::domain::applications::clients::{
 };
 use quorate::domain::applications::config_client::EndKind;
 
+use super::api_command::ApiCommand;
 use super::command_context::CommandContext;
 use super::data_args::{LimitFlag, parameter};
 use crate::client::resource_name::ResourceName;
@@ -57,8 +58,10 @@ pub(crate) struct ClientListArgs {
     limit: LimitFlag,
 }
 
-impl ClientCommand {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+impl ApiCommand for ClientCommand {
+    type Output = String;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<String> {
         match self {
             Self::List(args) => list(ctx, args).await,
             Self::Show { client } => show(ctx, &client).await,

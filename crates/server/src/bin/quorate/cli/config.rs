@@ -30,9 +30,10 @@ use serde_json::{Value, json};
 
 use self::args::{ConfigCommand, ConfigListArgs, content_type};
 use self::publishing::{PublishMode, correct_advice};
+use super::api_command::ApiCommand;
 use super::clients::config_not_found;
 use super::command_context::CommandContext;
-use super::data_args::parameter;
+use super::data_args::{NoteFlag, parameter};
 use super::open_rollouts::OpenRollouts;
 use super::paging::RowList;
 use super::rollout::args::RolloutFlags;
@@ -46,7 +47,7 @@ use crate::client::resource_name::ResourceName;
 use crate::client::response::{
     DataEnvelope, Received, check_response, error_status, parse_response,
 };
-use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::exit_code::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE};
 use crate::terminal::output::{
     plain_text, pluralize, pretty_json, print_error, row, table, truncation_note, yes_or_no,
 };
@@ -180,8 +181,10 @@ fn explain_note(error: anyhow::Error) -> anyhow::Error {
     error
 }
 
-impl ConfigCommand {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+impl ApiCommand for ConfigCommand {
+    type Output = CommandOutput;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let text = match self {
             Self::List(args) => list(ctx, args).await?,
             Self::Get { config, revision, key } => {
@@ -224,7 +227,30 @@ impl ConfigCommand {
         Ok(text.into())
     }
 
-    pub(super) fn reads_input(&self) -> bool {
+    fn note(&self) -> Option<&NoteFlag> {
+        match self {
+            Self::Publish(args) | Self::Create(args) | Self::Set { args, .. } => Some(&args.note),
+            Self::Delete { note, .. } | Self::Edit { note, .. } => Some(note),
+            Self::Revert(args) | Self::Rollback(args) => Some(&args.note),
+            Self::Restore(args) => Some(&args.note),
+            Self::Promote(args) => Some(&args.common.note),
+            Self::Copy(args) => Some(&args.common.note),
+            Self::Gray(args) => args.command.note(),
+            Self::Import(args) => Some(&args.common.note),
+            Self::List(_)
+            | Self::Get { .. }
+            | Self::View { .. }
+            | Self::Diff(_)
+            | Self::History { .. }
+            | Self::Search { .. }
+            | Self::Listeners(_)
+            | Self::Readers { .. }
+            | Self::Watch(_)
+            | Self::Export(_) => None,
+        }
+    }
+
+    fn reads_input(&self) -> bool {
         if let Self::Publish(args) | Self::Create(args) | Self::Set { args, .. } = self {
             return args.source.is_stdin();
         }
@@ -232,6 +258,11 @@ impl ConfigCommand {
             return args.file.as_deref().is_some_and(text_file::is_stdin);
         }
         matches!(self, Self::Gray(args) if args.command.reads_input())
+    }
+
+    /// `config diff` follows `diff`, which reserves exit code 1 for a difference.
+    fn error_code(&self) -> u8 {
+        if matches!(self, Self::Diff(_)) { EXIT_COMPARISON_ERROR } else { EXIT_FAILURE }
     }
 }
 

@@ -37,7 +37,7 @@ pub(super) struct ConnectionArgs {
     /// Log in as this user; prompts for the password
     #[arg(long, short, value_name = "USER", global = true, help_heading = HEADING)]
     #[arg(conflicts_with = "token_file")]
-    username: Option<String>,
+    pub(super) username: Option<String>,
     /// File that contains an API token; you can instead put the token in QUORATE_TOKEN
     /// [env: QUORATE_TOKEN_FILE]
     #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]

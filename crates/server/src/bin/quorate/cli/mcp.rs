@@ -6,29 +6,43 @@ mod masked;
 mod publish;
 mod view;
 
+use std::process::ExitCode;
+
 use anyhow::Result;
 use quorate::api::native_types::mcp::{McpUpdateAction, McpUpdateRequest, McpUpdateResult};
 use quorate::codec::form::encoded;
 use serde_json::json;
 
-use self::args::{McpCommand, McpListArgs, McpSwitchArgs, McpVersionArgs};
+use self::args::{McpArgs, McpCommand, McpListArgs, McpSwitchArgs, McpVersionArgs};
 use self::view::{McpDetailView, McpListRow};
 use super::ai_registry::{
     confirm_deletion, format_request, list_pages, namespace, registry_data, registry_json,
     requested_rollout,
 };
+use super::api_command::{self, ApiCommand, CommandScope};
 use super::command_context::CommandContext;
+use super::connection_args::ClientFlags;
 use super::data_args::parameter;
 use super::paging::RowList;
 use super::seen_namespaces;
 use crate::client::response::Received;
-use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::exit_code::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE};
 use crate::terminal::output::{escape_control_chars, truncation_note};
 
 const NACOS_PATH: &str = "/v3/console/ai/mcp";
 
-impl McpCommand {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+impl McpArgs {
+    pub(super) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
+        let namespace = self.namespace.resolve(flags);
+        let scope = CommandScope { namespace, group: None, is_revealed: self.reveal };
+        api_command::run_in(scope, self.command, flags)
+    }
+}
+
+impl ApiCommand for McpCommand {
+    type Output = CommandOutput;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let text = match self {
             Self::List(McpListArgs { text, limit }) => {
                 let (namespace, name) = (encoded(namespace(ctx)), parameter("mcpName", text));
@@ -76,6 +90,15 @@ impl McpCommand {
             Self::Diff(args) => return diff::run(ctx, args).await,
         };
         Ok(text.into())
+    }
+
+    fn reads_input(&self) -> bool {
+        matches!(self, Self::Publish(args) if args.stdin_count() > 0)
+    }
+
+    /// `mcp diff` follows `diff`, which reserves exit code 1 for a difference.
+    fn error_code(&self) -> u8 {
+        if matches!(self, Self::Diff(_)) { EXIT_COMPARISON_ERROR } else { EXIT_FAILURE }
     }
 }
 

@@ -13,7 +13,8 @@ use quorate::domain::config::kind::ConfigKind;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use self::args::NamespaceTask;
+use self::args::NamespaceCommand;
+use super::api_command::ApiCommand;
 use super::command_context::CommandContext;
 use super::{namespace_check, omissions};
 use crate::client::resource_name::DEFAULT_NAMESPACE;
@@ -22,8 +23,10 @@ use crate::terminal::output::{plain_text, pluralize, print_error, row, table};
 
 const PATH: &str = "/v3/console/core/namespace";
 
-impl NamespaceTask {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+impl ApiCommand for NamespaceCommand {
+    type Output = String;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<String> {
         match self {
             Self::List => {
                 Ok(ctx.format_rows(&with_sizes(ctx, all(ctx).await?).await, format_table))

@@ -14,6 +14,7 @@ use serde_json::json;
 
 use self::args::{RolloutCommand, RolloutListArgs, RolloutTarget};
 use self::wait::ROLLOUTS_PATH;
+use super::api_command::ApiCommand;
 use super::command_context::CommandContext;
 use super::config::masked_diff;
 use super::data_args::parameter;
@@ -37,8 +38,10 @@ impl ListRow for RolloutView {
     }
 }
 
-impl RolloutCommand {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+impl ApiCommand for RolloutCommand {
+    type Output = CommandOutput;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let skips_steps = matches!(self, Self::Approve { skip_steps: true, .. });
         let (action, target) = match self {
             Self::List(args) | Self::Status { id: None, list: args } => {

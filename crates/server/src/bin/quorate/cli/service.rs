@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 
 use self::args::{RegisterArgs, ServiceCommand, ServiceListArgs};
 use self::instances::{address, all};
+use super::api_command::ApiCommand;
 use super::command_context::CommandContext;
 use super::data_args::parameter;
 use super::paging::RowList;
@@ -38,8 +39,10 @@ const NACOS_SERVICE: &str = "/v3/console/ns/service";
 /// The path of Nacos's instance route, which is served only below the context path.
 const NACOS_INSTANCE: &str = "/v3/admin/ns/instance";
 
-impl ServiceCommand {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+impl ApiCommand for ServiceCommand {
+    type Output = CommandOutput;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let text = match self {
             Self::List(args) => list(ctx, args).await?,
             Self::Get(service) => instances::show(ctx, &service.resolve(ctx)?).await?,

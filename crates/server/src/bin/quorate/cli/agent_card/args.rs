@@ -6,7 +6,6 @@ use clap::{Args, Subcommand};
 
 use crate::cli::ai_registry::{RegistryWriteFlags, parse_version};
 use crate::cli::data_args::{LimitFlag, NamespaceFlag};
-use crate::terminal::text_file;
 
 #[derive(Debug, Clone, Args)]
 #[command(mut_arg("namespace", |flag| flag.help("Namespace ID [env: QUORATE_NAMESPACE] [default: public]")))]
@@ -48,13 +47,6 @@ pub(crate) enum AgentCardCommand {
     #[command(visible_aliases = ["rm", "remove"], alias = "del")]
     #[command(after_help = "Prompts for confirmation if standard input is a terminal.")]
     Delete(AgentDeleteArgs),
-}
-
-impl AgentCardCommand {
-    /// Returns true if the command reads a card from standard input.
-    pub(in crate::cli) fn reads_input(&self) -> bool {
-        matches!(self, Self::Publish(args) if text_file::is_stdin(&args.file))
-    }
 }
 
 #[derive(Debug, Clone, Args)]

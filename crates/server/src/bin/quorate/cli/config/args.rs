@@ -165,32 +165,6 @@ pub(in crate::cli) enum ConfigCommand {
     Export(ExportArgs),
 }
 
-impl ConfigCommand {
-    /// Returns the `--note` flag, if the command changes configurations.
-    pub(in crate::cli) const fn note(&self) -> Option<&NoteFlag> {
-        match self {
-            Self::Publish(args) | Self::Create(args) | Self::Set { args, .. } => Some(&args.note),
-            Self::Delete { note, .. } | Self::Edit { note, .. } => Some(note),
-            Self::Revert(args) | Self::Rollback(args) => Some(&args.note),
-            Self::Restore(args) => Some(&args.note),
-            Self::Promote(args) => Some(&args.common.note),
-            Self::Copy(args) => Some(&args.common.note),
-            Self::Gray(args) => args.command.note(),
-            Self::Import(args) => Some(&args.common.note),
-            Self::List(_)
-            | Self::Get { .. }
-            | Self::View { .. }
-            | Self::Diff(_)
-            | Self::History { .. }
-            | Self::Search { .. }
-            | Self::Listeners(_)
-            | Self::Readers { .. }
-            | Self::Watch(_)
-            | Self::Export(_) => None,
-        }
-    }
-}
-
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct ConfigListArgs {
     /// Text that the data ID or group must contain
@@ -242,7 +216,7 @@ pub(in crate::cli) struct PublishArgs {
     #[arg(long)]
     pub(super) dry_run: bool,
     #[command(flatten)]
-    note: NoteFlag,
+    pub(super) note: NoteFlag,
 }
 
 /// Maps a file extension that is used as a content type, such as `yml`, to the type's name.

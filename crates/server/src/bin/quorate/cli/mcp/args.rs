@@ -73,13 +73,6 @@ pub(crate) enum McpCommand {
     Diff(McpDiffArgs),
 }
 
-impl McpCommand {
-    /// Returns true if the command reads a file from standard input.
-    pub(in crate::cli) fn reads_input(&self) -> bool {
-        matches!(self, Self::Publish(args) if args.stdin_count() > 0)
-    }
-}
-
 #[derive(Debug, Clone, Args)]
 pub(crate) struct McpListArgs {
     /// Text that the name must contain

@@ -6,7 +6,7 @@ use super::freeze::FreezeArgs;
 use super::unfreeze::UnfreezeArgs;
 
 #[derive(Debug, Clone, Subcommand)]
-pub(crate) enum NamespaceTask {
+pub(crate) enum NamespaceCommand {
     /// List namespaces
     #[command(visible_alias = "ls")]
     List,

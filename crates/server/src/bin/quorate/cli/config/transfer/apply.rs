@@ -18,10 +18,12 @@ use super::args::{ApplyArgs, ImportArgs, TransferFlags};
 use super::content::content_for;
 use super::input::{InputConfig, Layout, TransferInput};
 use super::registry::{self, listed_documents};
+use crate::cli::api_command::ApiCommand;
 use crate::cli::command_context::CommandContext;
 use crate::cli::config::directory::{Folder, can_be_file};
 use crate::cli::config::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};
 use crate::cli::config::masked_diff::LocalSide;
+use crate::cli::data_args::NoteFlag;
 use crate::cli::omissions;
 use crate::cli::open_rollouts::OpenRollouts;
 use crate::cli::rollout::args::RolloutFlags;
@@ -34,12 +36,18 @@ use crate::client::response::error_status;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{escape_control_chars, pluralize, pretty_json, print_error};
 
-impl ApplyArgs {
-    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+impl ApiCommand for ApplyArgs {
+    type Output = CommandOutput;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let Self { path, prune, rollout, common } = self;
         let names = DefaultNames { prefix: String::new(), group: ctx.group_flag.clone() };
         let mode = ApplyMode::Apply { prune };
         ConfigUpload { path, names, mode, rollout, flags: common }.perform(ctx).await
+    }
+
+    fn note(&self) -> Option<&NoteFlag> {
+        Some(&self.common.note)
     }
 }
 

@@ -92,7 +92,6 @@ use self::encryption::EncryptionTask;
 use self::encryption::args::EncryptionAction;
 use self::health::args::HealthArgs;
 use self::init_secrets::InitSecretsArgs;
-use self::integrations::IntegrationTask;
 use self::integrations::args::{EndpointCommand, WatchArgs, WebhookCommand};
 use self::kubernetes::{KubernetesAction, KubernetesCommand};
 use self::mcp::args::McpArgs;
@@ -259,9 +258,9 @@ impl RootCommand {
             Self::Namespace(args) => args.run(env, NamespacedArgs::run),
             Self::Apply(args) => args.run(env, RevealArgs::run),
             Self::Rollout(args) => args.run(env, NamespacedArgs::run),
-            Self::Watch(args) => Ok(args.run(env, IntegrationTask::new)?.run()),
-            Self::Endpoint(args) => Ok(args.run(env, IntegrationTask::new)?.run()),
-            Self::Webhook(args) => Ok(args.run(env, IntegrationTask::new)?.run()),
+            Self::Watch(args) => args.run(env, api_command::run),
+            Self::Endpoint(args) => args.run(env, api_command::run),
+            Self::Webhook(args) => args.run(env, api_command::run),
             Self::Completion { shell } => Ok(print_completion(shell)),
             // A probe must not depend on the default profile.
             Self::Health(args) => {

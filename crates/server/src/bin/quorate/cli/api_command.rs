@@ -65,7 +65,12 @@ pub(super) struct CommandScope {
     pub(super) is_revealed: bool,
 }
 
-/// Runs a command in `scope`, prints its result and returns its exit code.
+/// Runs a command, prints its result and returns its exit code.
+pub(super) fn run(command: impl ApiCommand, flags: &ClientFlags<'_>) -> ExitCode {
+    run_in(CommandScope::default(), command, flags)
+}
+
+/// Like [`run`], for a command that has some of the flags of a [`CommandScope`].
 pub(super) fn run_in(
     scope: CommandScope,
     command: impl ApiCommand,

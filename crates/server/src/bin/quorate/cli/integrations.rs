@@ -1,11 +1,10 @@
-//! `quorate endpoint` and `quorate webhook`, and the dispatch of `quorate watch`.
+//! `quorate endpoint` and `quorate webhook`. [`watch`] prints the events that webhooks deliver.
 
 pub(super) mod args;
 mod watch;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use hyper::Method;
@@ -17,14 +16,12 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use self::args::{
-    EndpointCommand, EventFilterFlags, ExtraHeaderFlags, NameArg, WatchArgs, WebhookCommand,
-};
-use super::args::Nested;
-use super::connection_args::ClientFlags;
+use self::args::{EndpointCommand, EventFilterFlags, ExtraHeaderFlags, NameArg, WebhookCommand};
+use super::api_command::ApiCommand;
+use super::command_context::CommandContext;
+use crate::client::OutgoingRequest;
 use crate::client::response::{Received, parse_response};
-use crate::client::{ApiClient, ConnectOptions, OutgoingRequest};
-use crate::terminal::exit_code::{CommandOutput, run_command};
+use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{
     escape_control_chars, plain_text, pretty_json, print_error, row, table, yes_or_no,
 };
@@ -32,40 +29,6 @@ use crate::terminal::text_file;
 
 const ENDPOINTS: &str = "/quorate/v1/endpoints";
 const WEBHOOKS: &str = "/quorate/v1/webhooks";
-
-/// A parsed command.
-#[derive(Debug)]
-pub(super) enum IntegrationCommand {
-    Endpoint(EndpointCommand),
-    Webhook(WebhookCommand),
-    Watch(WatchArgs),
-}
-
-impl From<Nested<EndpointCommand>> for IntegrationCommand {
-    fn from(args: Nested<EndpointCommand>) -> Self {
-        Self::Endpoint(args.command)
-    }
-}
-
-impl From<Nested<WebhookCommand>> for IntegrationCommand {
-    fn from(args: Nested<WebhookCommand>) -> Self {
-        Self::Webhook(args.command)
-    }
-}
-
-impl From<WatchArgs> for IntegrationCommand {
-    fn from(args: WatchArgs) -> Self {
-        Self::Watch(args)
-    }
-}
-
-/// A command with its connection and output options.
-#[derive(Debug)]
-pub(crate) struct IntegrationTask {
-    connect_options: ConnectOptions,
-    is_json: bool,
-    command: IntegrationCommand,
-}
 
 #[derive(Deserialize)]
 struct EndpointList {
@@ -75,35 +38,6 @@ struct EndpointList {
 #[derive(Deserialize)]
 struct WebhookList {
     webhooks: Vec<Received<WebhookSummary>>,
-}
-
-impl IntegrationTask {
-    pub(super) fn new(command: impl Into<IntegrationCommand>, flags: &ClientFlags<'_>) -> Self {
-        let command = command.into();
-        Self { connect_options: flags.connect_options(), is_json: flags.is_json, command }
-    }
-
-    /// Runs the command and prints the result.
-    pub(crate) fn run(self) -> ExitCode {
-        run_command(self.perform())
-    }
-
-    async fn perform(self) -> Result<CommandOutput> {
-        let (server, is_json) = (ApiClient::open(&self.connect_options)?, self.is_json);
-        let client = IntegrationClient { server, is_json };
-        match self.command {
-            IntegrationCommand::Endpoint(command) => client.endpoint(command).await.map(Into::into),
-            IntegrationCommand::Webhook(command) => client.webhook(command).await,
-            IntegrationCommand::Watch(args) => {
-                watch::run(&client.server, args, is_json).await.map(|()| String::new().into())
-            }
-        }
-    }
-}
-
-struct IntegrationClient {
-    server: ApiClient,
-    is_json: bool,
 }
 
 fn read_secret(file: Option<PathBuf>) -> Result<Option<String>> {
@@ -124,30 +58,40 @@ fn read_headers(flags: ExtraHeaderFlags) -> Result<BTreeMap<String, String>> {
     Ok(headers)
 }
 
-impl IntegrationClient {
-    fn format(&self, result: &impl Serialize, message: &str) -> String {
-        if self.is_json { pretty_json(result) } else { escape_control_chars(message) }
-    }
+fn format_escaped(ctx: &CommandContext, result: &impl Serialize, message: &str) -> String {
+    if ctx.is_json { pretty_json(result) } else { escape_control_chars(message) }
+}
 
-    async fn put<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T> {
-        let (content_type, body) = ("application/json", serde_json::to_vec(body)?.into());
-        let request =
-            OutgoingRequest { method: Method::PUT, path, content_type, body, headers: &[] };
-        Ok(parse_response(&self.server.send(&request).await?)?)
-    }
+async fn put<T: DeserializeOwned>(
+    ctx: &CommandContext,
+    path: &str,
+    body: &impl Serialize,
+) -> Result<T> {
+    let content_type = "application/json";
+    let body = serde_json::to_vec(body)?.into();
+    let request = OutgoingRequest { method: Method::PUT, path, content_type, body, headers: &[] };
+    Ok(parse_response(&ctx.server.send(&request).await?)?)
+}
 
-    async fn delete(&self, collection: &str, kind: &str, name: &str) -> Result<String> {
-        let response = self.server.delete(&format!("{collection}/{name}")).await?;
-        Ok(self.format(&parse_response::<Value>(&response)?, &format!("deleted {kind} {name}\n")))
-    }
+async fn delete(ctx: &CommandContext, collection: &str, kind: &str, name: &str) -> Result<String> {
+    let response = ctx.server.delete(&format!("{collection}/{name}")).await?;
+    Ok(format_escaped(
+        ctx,
+        &parse_response::<Value>(&response)?,
+        &format!("deleted {kind} {name}\n"),
+    ))
+}
 
-    async fn endpoint(&self, command: EndpointCommand) -> Result<String> {
-        match command {
-            EndpointCommand::List => {
-                let EndpointList { endpoints } = self.server.get_json(ENDPOINTS).await?;
-                Ok(self.format(&endpoints, &endpoint_table(&endpoints)))
+impl ApiCommand for EndpointCommand {
+    type Output = String;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        match self {
+            Self::List => {
+                let EndpointList { endpoints } = ctx.server.get_json(ENDPOINTS).await?;
+                Ok(format_escaped(ctx, &endpoints, &endpoint_table(&endpoints)))
             }
-            EndpointCommand::Set {
+            Self::Set {
                 name,
                 url,
                 namespaces,
@@ -156,7 +100,8 @@ impl IntegrationClient {
                 headers,
             } => {
                 let authorization = read_secret(authorization_file)?;
-                let (keep_headers, headers) = (headers.keep_headers, read_headers(headers)?);
+                let keep_headers = headers.keep_headers;
+                let headers = read_headers(headers)?;
                 let request = EndpointRequest {
                     url,
                     namespaces,
@@ -165,115 +110,108 @@ impl IntegrationClient {
                     headers,
                     keep_headers,
                 };
-                let result: Value = self.put(&format!("{ENDPOINTS}/{name}"), &request).await?;
-                Ok(self.format(&result, &format!("saved endpoint {name}\n")))
+                let result: Value = put(ctx, &format!("{ENDPOINTS}/{name}"), &request).await?;
+                Ok(format_escaped(ctx, &result, &format!("saved endpoint {name}\n")))
             }
-            EndpointCommand::Delete(NameArg { name }) => {
-                self.delete(ENDPOINTS, "endpoint", &name).await
-            }
+            Self::Delete(NameArg { name }) => delete(ctx, ENDPOINTS, "endpoint", &name).await,
         }
     }
+}
 
-    async fn webhook(&self, command: WebhookCommand) -> Result<CommandOutput> {
-        let text = match command {
-            WebhookCommand::List => {
-                let WebhookList { webhooks } = self.server.get_json(WEBHOOKS).await?;
-                self.format(&webhooks, &webhook_table(&webhooks))
+impl ApiCommand for WebhookCommand {
+    type Output = CommandOutput;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+        let text = match self {
+            Self::List => {
+                let WebhookList { webhooks } = ctx.server.get_json(WEBHOOKS).await?;
+                format_escaped(ctx, &webhooks, &webhook_table(&webhooks))
             }
-            WebhookCommand::Set {
-                webhook: NameArg { name },
-                endpoint,
-                url,
-                format,
-                filter,
-                secret,
-            } => {
+            Self::Set { webhook: NameArg { name }, endpoint, url, format, filter, secret } => {
                 let EventFilterFlags { types, namespace, group, data_id } = filter;
                 let secret = read_secret(secret.secret_file)?;
                 let endpoint = endpoint.unwrap_or_else(|| name.clone());
                 let request =
                     WebhookRequest { endpoint, types, namespace, group, data_id, format, secret };
                 let saved = match url {
-                    Some(url) => self.save_with_endpoint(&name, url, &request).await?,
-                    None => self.put(&format!("{WEBHOOKS}/{name}"), &request).await?,
+                    Some(url) => save_with_endpoint(ctx, &name, url, &request).await?,
+                    None => put(ctx, &format!("{WEBHOOKS}/{name}"), &request).await?,
                 };
-                self.describe(&saved, "saved")
+                describe(ctx, &saved, "saved")
             }
-            WebhookCommand::Test(NameArg { name }) => return self.test(&name).await,
-            WebhookCommand::Rotate { webhook, secret } => {
+            Self::Test(NameArg { name }) => return test(ctx, &name).await,
+            Self::Rotate { webhook, secret } => {
                 let body = json!({"secret": read_secret(secret.secret_file)?});
-                self.describe(&self.act(&webhook, "rotate", &body).await?, "rotated the secret of")
+                describe(ctx, &act(ctx, &webhook, "rotate", &body).await?, "rotated the secret of")
             }
-            WebhookCommand::Resume(webhook) => {
-                self.describe(&self.act(&webhook, "resume", &json!({})).await?, "resumed")
+            Self::Resume(webhook) => {
+                describe(ctx, &act(ctx, &webhook, "resume", &json!({})).await?, "resumed")
             }
-            WebhookCommand::Skip { webhook, all } => {
-                let result = self.act(&webhook, "skip", &json!({"all": all})).await?;
-                self.describe(&result, &format!("skipped through event {} of", result.cursor))
+            Self::Skip { webhook, all } => {
+                let result = act(ctx, &webhook, "skip", &json!({"all": all})).await?;
+                describe(ctx, &result, &format!("skipped through event {} of", result.cursor))
             }
-            WebhookCommand::Delete(NameArg { name }) => {
-                self.delete(WEBHOOKS, "webhook", &name).await?
-            }
+            Self::Delete(NameArg { name }) => delete(ctx, WEBHOOKS, "webhook", &name).await?,
         };
         Ok(text.into())
     }
+}
 
-    /// Saves a webhook with a new endpoint of the same name. An existing endpoint is never replaced,
-    /// because gates and other webhooks may use it.
-    async fn save_with_endpoint(
-        &self,
-        name: &str,
-        url: String,
-        webhook: &WebhookRequest,
-    ) -> Result<Received<WebhookSummary>> {
-        let EndpointList { endpoints } = self.server.get_json(ENDPOINTS).await?;
-        if let Some(existing) = endpoints.iter().find(|it| it.name == name) {
-            bail!(
-                "endpoint {name} already exists: pass `--endpoint {name}` instead of --url. To change \
-                 its URL, run `quorate endpoint set {name} URL --namespaces {}`",
-                shell::quote(&existing.namespaces)
-            );
-        }
-        let namespaces = webhook.namespace.clone().unwrap_or_else(|| "*".to_owned());
-        let endpoint = EndpointRequest { url, namespaces, ..EndpointRequest::default() };
-        self.put::<Value>(&format!("{ENDPOINTS}/{name}"), &endpoint).await?;
-        let saved = self.put(&format!("{WEBHOOKS}/{name}"), webhook).await;
-        // If the webhook was saved despite the error, the server refuses to delete its endpoint.
-        if saved.is_ok() || self.delete(ENDPOINTS, "endpoint", name).await.is_err() {
-            print_error(&format!(
-                "created endpoint {name} for the namespaces {}",
-                endpoint.namespaces
-            ));
-        }
-        saved
+/// Saves a webhook with a new endpoint of the same name. An existing endpoint is never replaced,
+/// because gates and other webhooks may use it.
+async fn save_with_endpoint(
+    ctx: &CommandContext,
+    name: &str,
+    url: String,
+    webhook: &WebhookRequest,
+) -> Result<Received<WebhookSummary>> {
+    let EndpointList { endpoints } = ctx.server.get_json(ENDPOINTS).await?;
+    if let Some(existing) = endpoints.iter().find(|it| it.name == name) {
+        bail!(
+            "endpoint {name} already exists: pass `--endpoint {name}` instead of --url. To change \
+             its URL, run `quorate endpoint set {name} URL --namespaces {}`",
+            shell::quote(&existing.namespaces)
+        );
     }
+    let namespaces = webhook.namespace.clone().unwrap_or_else(|| "*".to_owned());
+    let endpoint = EndpointRequest { url, namespaces, ..EndpointRequest::default() };
+    put::<Value>(ctx, &format!("{ENDPOINTS}/{name}"), &endpoint).await?;
+    let saved = put(ctx, &format!("{WEBHOOKS}/{name}"), webhook).await;
+    // If the webhook was saved despite the error, the server refuses to delete its endpoint.
+    if saved.is_ok() || delete(ctx, ENDPOINTS, "endpoint", name).await.is_err() {
+        print_error(&format!("created endpoint {name} for the namespaces {}", endpoint.namespaces));
+    }
+    saved
+}
 
-    async fn act(
-        &self,
-        webhook: &NameArg,
-        action: &str,
-        body: &Value,
-    ) -> Result<Received<WebhookSummary>> {
-        self.server.post_json(&format!("{WEBHOOKS}/{}/{action}", webhook.name), body).await
-    }
+async fn act(
+    ctx: &CommandContext,
+    webhook: &NameArg,
+    action: &str,
+    body: &Value,
+) -> Result<Received<WebhookSummary>> {
+    ctx.server.post_json(&format!("{WEBHOOKS}/{}/{action}", webhook.name), body).await
+}
 
-    /// Formats the result of a change, with the signing secret if the server generated one.
-    fn describe(&self, webhook: &Received<WebhookSummary>, verb: &str) -> String {
-        let secret = webhook.secret.as_ref();
-        let secret = secret.map(|it| format!("signing secret (shown only once): {it}\n"));
-        let message = format!("{verb} webhook {}\n{}", webhook.name, secret.unwrap_or_default());
-        self.format(webhook, &message)
-    }
+/// Formats the result of a change, with the signing secret if the server generated one.
+fn describe(ctx: &CommandContext, webhook: &Received<WebhookSummary>, verb: &str) -> String {
+    let secret = webhook.secret.as_ref();
+    let secret = secret.map(|it| format!("signing secret (shown only once): {it}\n"));
+    let message = format!("{verb} webhook {}\n{}", webhook.name, secret.unwrap_or_default());
+    format_escaped(ctx, webhook, &message)
+}
 
-    async fn test(&self, name: &str) -> Result<CommandOutput> {
-        let path = format!("{WEBHOOKS}/{name}/test");
-        let result: Received<TestDelivery> = self.server.post_json(&path, &json!({})).await?;
-        let message = match &result.error {
-            Some(error) => format!("test of webhook {name} failed: {error}\n"),
-            None => format!("webhook {name} accepted the test event\n"),
-        };
-        Ok(CommandOutput { text: self.format(&result, &message), is_success: result.is_delivered })
-    }
+async fn test(ctx: &CommandContext, name: &str) -> Result<CommandOutput> {
+    let path = format!("{WEBHOOKS}/{name}/test");
+    let result: Received<TestDelivery> = ctx.server.post_json(&path, &json!({})).await?;
+    let message = match &result.error {
+        Some(error) => format!("test of webhook {name} failed: {error}\n"),
+        None => format!("webhook {name} accepted the test event\n"),
+    };
+    Ok(CommandOutput {
+        text: format_escaped(ctx, &result, &message),
+        is_success: result.is_delivered,
+    })
 }
 
 fn endpoint_table(endpoints: &[Received<EndpointSummary>]) -> String {

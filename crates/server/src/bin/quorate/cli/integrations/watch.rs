@@ -11,6 +11,8 @@ use quorate::platform::http_client::HttpResponse;
 use tokio::time::{sleep, timeout};
 
 use super::args::{EventFilterFlags, WatchArgs};
+use crate::cli::api_command::ApiCommand;
+use crate::cli::command_context::CommandContext;
 use crate::cli::data_args::parameter;
 use crate::client::ApiClient;
 use crate::client::response::{ErrorDetails, ResponseError, error_status};
@@ -21,8 +23,17 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(40);
 const MAX_ERROR_BYTES: usize = 64 << 10;
 
+impl ApiCommand for WatchArgs {
+    type Output = String;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        watch(&ctx.server, self, ctx.is_json).await?;
+        Ok(String::new())
+    }
+}
+
 /// Prints events until standard output is closed or the server rejects the watch.
-pub(super) async fn run(server: &ApiClient, args: WatchArgs, is_json: bool) -> Result<()> {
+async fn watch(server: &ApiClient, args: WatchArgs, is_json: bool) -> Result<()> {
     let WatchArgs { mut after, filter } = args;
     let EventFilterFlags { types, namespace, group, data_id } = filter;
     let types = (!types.is_empty()).then(|| types.join(","));

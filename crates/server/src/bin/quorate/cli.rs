@@ -73,10 +73,9 @@ use std::process::ExitCode;
 use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 
-use self::access::AccessTask;
 use self::access::args::tokens_and_issuers::{IssuerCommand, TokenCommand};
 use self::access::args::{AuthCommand, RoleCommand, UserCommand};
-use self::access::import::args::AccessImportCommand;
+use self::access::import::AccessImportCommand;
 use self::agent_card::args::AgentCardArgs;
 use self::args::{Nested, RemoteArgs};
 use self::audit::args::AuditArgs;
@@ -86,7 +85,7 @@ use self::cluster::ClusterCommand;
 use self::cluster::args::{ClusterAction, ClusterSubcommand};
 use self::config::args::ConfigCommand;
 use self::config::transfer::args::ApplyArgs;
-use self::connection_args::{ClientFlags, Environment};
+use self::connection_args::Environment;
 use self::doctor::DoctorArgs;
 use self::encryption::EncryptionTask;
 use self::encryption::args::EncryptionAction;
@@ -280,14 +279,14 @@ impl RootCommand {
             Self::Encryption(args) => {
                 args.run(env, |args, flags| EncryptionTask::new(args.command, flags).run())
             }
-            Self::Auth(args) => args.run(env, run_access),
-            Self::User(args) => args.run(env, run_access),
-            Self::Role(args) => args.run(env, run_access),
-            Self::Token(args) => args.run(env, run_access),
-            Self::Issuer(args) => args.run(env, run_access),
-            Self::Audit(args) => Ok(args.run(env, AccessTask::new)?.run()),
-            Self::Migrate(args) => args.run(env, |args, flags| args.command.task(flags).run()),
-            Self::Access(args) => args.run(env, run_access),
+            Self::Auth(args) => args.run(env, api_command::run),
+            Self::User(args) => args.run(env, api_command::run),
+            Self::Role(args) => args.run(env, api_command::run),
+            Self::Token(args) => args.run(env, api_command::run),
+            Self::Issuer(args) => args.run(env, api_command::run),
+            Self::Audit(args) => args.run(env, api_command::run),
+            Self::Migrate(args) => args.run(env, |args, flags| args.command.run(flags)),
+            Self::Access(args) => args.run(env, |args, flags| args.command.run(flags)),
             Self::InitSecrets(args) => Ok(args.run()),
             Self::Kubernetes(args) => {
                 args.run(env, |args, flags| KubernetesCommand::new(args.command, flags).run())
@@ -298,13 +297,6 @@ impl RootCommand {
             Self::Version(args) => Ok(args.run(env, session::args::version)?.run()),
         }
     }
-}
-
-fn run_access<S: Subcommand + Into<access::AccessAction>>(
-    args: Nested<S>,
-    flags: &ClientFlags<'_>,
-) -> ExitCode {
-    AccessTask::new(args.command, flags).run()
 }
 
 fn print_completion(shell: Shell) -> ExitCode {

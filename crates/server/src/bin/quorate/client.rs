@@ -3,7 +3,7 @@
 //! [`options`] holds the connection options, [`credentials`] authenticates a request, and
 //! [`failover`] selects the node for it. [`response`] and [`lenient_serde`] parse the result.
 //! [`resource_name`], [`current_config`], [`config_metadata`] and [`change_request`] describe
-//! configurations and changes to them.
+//! configurations and changes to them, and [`identity`] describes the caller.
 
 pub(crate) mod change_request;
 pub(crate) mod config_metadata;
@@ -12,6 +12,7 @@ pub(crate) mod current_config;
 pub(crate) mod denial;
 pub(crate) mod endpoints;
 mod failover;
+pub(crate) mod identity;
 pub(crate) mod lenient_serde;
 mod options;
 pub(crate) mod resource_name;

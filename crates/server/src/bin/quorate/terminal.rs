@@ -1,9 +1,10 @@
 //! Input and output of the commands, the API client and the migration.
 //!
 //! - [`output`], [`exit_code`]: tables, JSON, error messages and the exit code.
-//! - [`prompt`], [`text_file`]: passwords, text files and standard input.
+//! - [`prompt`], [`password`], [`text_file`]: prompts, passwords, text files and standard input.
 
 pub(crate) mod exit_code;
 pub(crate) mod output;
+pub(crate) mod password;
 pub(crate) mod prompt;
 pub(crate) mod text_file;

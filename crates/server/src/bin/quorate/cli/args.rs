@@ -3,10 +3,11 @@
 use clap::error::ErrorKind;
 use clap::{Args, Subcommand};
 
-use super::access::Password;
-use super::access::import::NacosUser;
 use super::connection_args::{ClientFlags, ConnectionArgs, Environment};
 use super::output_args::OutputArgs;
+use crate::client::UserPassword;
+use crate::terminal::password;
+use crate::terminal::prompt::prompt_without_echo;
 
 /// A command's own arguments, followed by those of every command that contacts a server.
 #[derive(Debug, Clone, Args)]
@@ -72,9 +73,16 @@ pub(super) struct NacosArgs {
 }
 
 impl NacosArgs {
-    /// Returns the Nacos user, if `--user` was given.
-    pub(super) fn login(&self) -> Option<NacosUser> {
-        let file = self.password_file.as_ref().map(|file| Password::File(file.into()));
-        Some(NacosUser { name: self.user.clone()?, password: file.unwrap_or(Password::Prompt) })
+    /// Returns the credentials of `--user`, and prompts for the password if no file has it.
+    pub(super) fn credentials(&self) -> anyhow::Result<Option<UserPassword>> {
+        let Some(user) = self.user.clone() else { return Ok(None) };
+        let password = match &self.password_file {
+            Some(file) => password::read_file(file.as_ref())?,
+            // This is an existing password, so the prompt does not ask for confirmation.
+            None => {
+                prompt_without_echo("Nacos password: ")?.trim_end_matches(['\r', '\n']).to_owned()
+            }
+        };
+        Ok(Some(UserPassword { user, password }))
     }
 }

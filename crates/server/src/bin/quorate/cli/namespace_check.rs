@@ -13,7 +13,7 @@ use quorate::codec::shell;
 
 use super::command_context::CommandContext;
 use super::seen_namespaces::{SEEN_NAMESPACES, note};
-use super::session::Identity;
+use crate::client::identity::Identity;
 use crate::client::resource_name::{DEFAULT_GROUP, ResourceName};
 use crate::client::response::{DataEnvelope, NamespaceRow};
 use crate::terminal::output::print_error;

@@ -8,21 +8,18 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
-use quorate::api::native_types::access::CallerInfo;
 use quorate::codec::date::iso8601;
 use quorate::platform::clock;
-use serde::Serialize;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use super::cluster::status;
 use crate::client::denial::CredentialKind;
 use crate::client::endpoints::ServerEndpoints;
+use crate::client::identity::Identity;
 use crate::client::saved_logins::{self, SavedLogin};
 use crate::client::{ApiClient, ConnectOptions};
 use crate::terminal::exit_code::run_command;
-use crate::terminal::output::{
-    escape_control_chars, plain_text, print_error, row, table, yes_or_no,
-};
+use crate::terminal::output::{escape_control_chars, print_error, row, table, yes_or_no};
 
 /// A `quorate login`, `logout`, `whoami` or `version` command.
 #[derive(Debug)]
@@ -38,31 +35,6 @@ pub(crate) enum SessionAction {
     Logout { all: bool },
     WhoAmI,
     Version { with_server: bool },
-}
-
-/// The output of `quorate whoami --json`.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Identity {
-    /// The user name. Empty for an anonymous caller, and while access control is off.
-    user: String,
-    is_admin: bool,
-    mode: String,
-    /// The permitted actions in each cluster area.
-    areas: BTreeMap<String, String>,
-    /// The actions permitted on at least one resource of each visible namespace.
-    pub(super) namespaces: BTreeMap<String, String>,
-}
-
-impl Identity {
-    pub(super) async fn fetch(server: &ApiClient) -> anyhow::Result<Self> {
-        let CallerInfo { user, is_admin, mode, areas, namespaces, .. } =
-            server.get_json("/quorate/v1/me").await?;
-        let sorted = |actions: Map<String, Value>| {
-            actions.into_iter().map(|(name, letters)| (name, plain_text(&letters))).collect()
-        };
-        Ok(Self { user, is_admin, mode, areas: sorted(areas), namespaces: sorted(namespaces) })
-    }
 }
 
 impl SessionTask {

@@ -1,39 +1,25 @@
-//! Arguments of `quorate auth`, `user` and `role`.
+//! `quorate auth`, `user` and `role`.
 
 pub(in crate::cli) mod tokens_and_issuers;
 
 use std::time::Duration;
 
+use anyhow::Result;
 use clap::{Args, Subcommand};
 use quorate::api::native_types::access::AccessChange;
 use quorate::auth::records::AuthMode;
 use quorate::settings::duration;
 
-use super::listing::{AccessListing, not_found};
-use super::{AccessAction, AccessChangeRequest, Password};
+use super::listing::{self, AccessListing, not_found};
+use super::{ChangeMessages, apply, create_role, revocation};
+use crate::cli::api_command::ApiCommand;
+use crate::cli::command_context::CommandContext;
+use crate::terminal::password;
 
 const RESOURCE_HELP: &str = "NAMESPACE:GROUP:TYPE/NAME, where TYPE is config, naming, lock or ai and * is \
     a wildcard; or cluster/AREA";
 const ACTIONS_HELP: &str =
     "Any of r (read), w (write), a (administer), v (review) and m (masked read), such as rw";
-
-const fn list(kind: AccessListing) -> AccessAction {
-    AccessAction::Show { kind, only: None }
-}
-
-const fn get(kind: AccessListing, name: String) -> AccessAction {
-    AccessAction::Show { kind, only: Some(name) }
-}
-
-fn change(body: AccessChange, success: String, not_found: String) -> AccessAction {
-    AccessAction::Change(Box::new(AccessChangeRequest {
-        body,
-        password: None,
-        is_confirmed: false,
-        success,
-        not_found,
-    }))
-}
 
 #[derive(Debug, Clone, Subcommand)]
 pub(in crate::cli) enum AuthCommand {
@@ -59,24 +45,29 @@ pub(in crate::cli) enum AuthCommand {
     RotateKeys,
 }
 
-impl From<AuthCommand> for AccessAction {
-    fn from(command: AuthCommand) -> Self {
-        let set_mode = |mode: AuthMode, anyway| {
-            let success = format!("set the access control mode to {}", mode.as_str());
-            change(AccessChange::Mode { mode, anyway }, success, String::new())
-        };
-        match command {
-            AuthCommand::Status => list(AccessListing::Status),
-            AuthCommand::Off => set_mode(AuthMode::Off, false),
-            AuthCommand::Observe => set_mode(AuthMode::Observe, false),
-            AuthCommand::Enforce { force } => set_mode(AuthMode::Enforce, force),
-            AuthCommand::Denials => Self::Denials,
-            AuthCommand::RotateKeys => {
+impl ApiCommand for AuthCommand {
+    type Output = String;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        match self {
+            Self::Status => listing::list(ctx, AccessListing::Status).await,
+            Self::Off => set_mode(ctx, AuthMode::Off, false).await,
+            Self::Observe => set_mode(ctx, AuthMode::Observe, false).await,
+            Self::Enforce { force } => set_mode(ctx, AuthMode::Enforce, force).await,
+            Self::Denials => listing::denials(ctx).await,
+            Self::RotateKeys => {
                 let success = "rotated the token signing key".to_owned();
-                change(AccessChange::RotateKeys, success, String::new())
+                let messages = ChangeMessages { success, not_found: String::new() };
+                apply(ctx, AccessChange::RotateKeys, messages).await
             }
         }
     }
+}
+
+async fn set_mode(ctx: &CommandContext, mode: AuthMode, is_forced: bool) -> Result<String> {
+    let success = format!("set the access control mode to {}", mode.as_str());
+    let messages = ChangeMessages { success, not_found: String::new() };
+    apply(ctx, AccessChange::Mode { mode, anyway: is_forced }, messages).await
 }
 
 #[derive(Debug, Clone, Subcommand)]
@@ -173,65 +164,65 @@ pub(in crate::cli) struct PasswordFlags {
     password_stdin: bool,
 }
 
-impl From<PasswordFlags> for Password {
-    fn from(flags: PasswordFlags) -> Self {
-        match flags.password_file {
-            Some(file) => Self::File(file.into()),
-            None if flags.generate => Self::Generated,
-            None => Self::Prompt,
+impl PasswordFlags {
+    /// Reads the new password. Returns `None` if the server is to generate one.
+    fn read(&self) -> Result<Option<String>> {
+        match &self.password_file {
+            Some(file) => password::read_file(file.as_ref()).map(Some),
+            None if self.generate => Ok(None),
+            None => password::prompt_new().map(Some),
         }
     }
 }
 
-impl From<UserCommand> for AccessAction {
-    fn from(command: UserCommand) -> Self {
-        let is_confirmed = match &command {
-            UserCommand::Password { confirmation, .. }
-            | UserCommand::Disable { confirmation, .. }
-            | UserCommand::Remove { confirmation, .. } => confirmation.yes,
-            _ => false,
-        };
-        let request = |verb: &str, user: &str, body, password: Option<PasswordFlags>| {
-            Self::Change(Box::new(AccessChangeRequest {
-                body,
-                password: password.map(Into::into),
-                is_confirmed,
-                success: format!("{verb} user {user:?}"),
-                not_found: not_found("user", user),
-            }))
-        };
-        match command {
-            UserCommand::List => list(AccessListing::Users),
-            UserCommand::Get { user } => get(AccessListing::Users, user),
-            UserCommand::Add { user, admin, password } => {
-                let body =
-                    AccessChange::AddUser { name: user.clone(), password: None, is_admin: admin };
-                request("created", &user, body, Some(password))
+impl ApiCommand for UserCommand {
+    type Output = String;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        match self {
+            Self::List => listing::list(ctx, AccessListing::Users).await,
+            Self::Get { user } => listing::get(ctx, AccessListing::Users, &user).await,
+            Self::Add { user, admin, password } => {
+                let messages = user_messages("created", &user);
+                let password = password.read()?;
+                let body = AccessChange::AddUser { name: user, password, is_admin: admin };
+                apply(ctx, body, messages).await
             }
-            UserCommand::Password { user, overlap, password, .. } => {
+            Self::Password { user, overlap, password, confirmation } => {
+                let messages = user_messages("changed the password of", &user);
+                let password = password.read()?;
                 let overlap_seconds = overlap.unwrap_or_default().as_secs();
-                let body = AccessChange::SetPassword {
-                    name: user.clone(),
-                    password: None,
-                    overlap_seconds,
-                };
-                request("changed the password of", &user, body, Some(password))
+                let body = AccessChange::SetPassword { name: user, password, overlap_seconds };
+                revocation::confirm(&ctx.server, &body, confirmation.yes).await?;
+                apply(ctx, body, messages).await
             }
-            UserCommand::Disable { user, .. } => {
-                let body = AccessChange::SetDisabled { name: user.clone(), is_disabled: true };
-                request("disabled", &user, body, None)
+            Self::Disable { user, confirmation } => {
+                let messages = user_messages("disabled", &user);
+                let body = AccessChange::SetDisabled { name: user, is_disabled: true };
+                revocation::confirm(&ctx.server, &body, confirmation.yes).await?;
+                apply(ctx, body, messages).await
             }
-            UserCommand::Enable { user } => {
-                let body = AccessChange::SetDisabled { name: user.clone(), is_disabled: false };
-                request("enabled", &user, body, None)
+            Self::Enable { user } => {
+                let messages = user_messages("enabled", &user);
+                let body = AccessChange::SetDisabled { name: user, is_disabled: false };
+                apply(ctx, body, messages).await
             }
-            UserCommand::Remove { user, .. } => {
-                request("deleted", &user, AccessChange::RemoveUser { name: user.clone() }, None)
+            Self::Remove { user, confirmation } => {
+                let messages = user_messages("deleted", &user);
+                let body = AccessChange::RemoveUser { name: user };
+                revocation::confirm(&ctx.server, &body, confirmation.yes).await?;
+                apply(ctx, body, messages).await
             }
-            UserCommand::GrantRole { user, role } => RoleCommand::Bind { role, user }.into(),
-            UserCommand::RevokeRole { user, role } => RoleCommand::Unbind { role, user }.into(),
+            Self::GrantRole { user, role } => RoleCommand::Bind { role, user }.perform(ctx).await,
+            Self::RevokeRole { user, role } => {
+                RoleCommand::Unbind { role, user }.perform(ctx).await
+            }
         }
     }
+}
+
+fn user_messages(verb: &str, user: &str) -> ChangeMessages {
+    ChangeMessages { success: format!("{verb} user {user:?}"), not_found: not_found("user", user) }
 }
 
 #[derive(Debug, Clone, Subcommand)]
@@ -291,40 +282,54 @@ pub(in crate::cli) struct PermissionArgs {
     action: String,
 }
 
-impl From<RoleCommand> for AccessAction {
-    fn from(command: RoleCommand) -> Self {
-        match command {
-            RoleCommand::List => list(AccessListing::Roles),
-            RoleCommand::Get { role } => get(AccessListing::Roles, role),
-            RoleCommand::Add { role, resource: Some(resource), action: Some(action) }
-            | RoleCommand::Grant(PermissionArgs { role, resource, action }) => {
-                let success = format!("granted {action} on {resource} to role {role:?}");
-                let error = not_found("role", &role);
-                change(AccessChange::Grant { role, resource, action }, success, error)
+impl ApiCommand for RoleCommand {
+    type Output = String;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        match self {
+            Self::List => listing::list(ctx, AccessListing::Roles).await,
+            Self::Get { role } => listing::get(ctx, AccessListing::Roles, &role).await,
+            Self::Add { role, resource: Some(resource), action: Some(action) }
+            | Self::Grant(PermissionArgs { role, resource, action }) => {
+                let messages = ChangeMessages {
+                    success: format!("granted {action} on {resource} to role {role:?}"),
+                    not_found: not_found("role", &role),
+                };
+                apply(ctx, AccessChange::Grant { role, resource, action }, messages).await
             }
-            RoleCommand::Add { role, .. } => Self::CreateRole { role },
-            RoleCommand::Revoke(PermissionArgs { role, resource, action }) => {
-                let success = format!("revoked {action} on {resource} from role {role:?}");
-                let error = format!(
-                    "permission {action} on {resource} not found in role {role:?}: see `quorate \
-                     role list`"
-                );
-                change(AccessChange::Revoke { role, resource, action }, success, error)
+            Self::Add { role, .. } => create_role(ctx, &role).await,
+            Self::Revoke(PermissionArgs { role, resource, action }) => {
+                let messages = ChangeMessages {
+                    success: format!("revoked {action} on {resource} from role {role:?}"),
+                    not_found: format!(
+                        "permission {action} on {resource} not found in role {role:?}: see \
+                         `quorate role list`"
+                    ),
+                };
+                apply(ctx, AccessChange::Revoke { role, resource, action }, messages).await
             }
-            RoleCommand::Bind { role, user } => {
-                let success = format!("assigned role {role:?} to user {user:?}");
-                let error = not_found("role", &role);
-                change(AccessChange::Bind { role, name: user }, success, error)
+            Self::Bind { role, user } => {
+                let messages = ChangeMessages {
+                    success: format!("assigned role {role:?} to user {user:?}"),
+                    not_found: not_found("role", &role),
+                };
+                apply(ctx, AccessChange::Bind { role, name: user }, messages).await
             }
-            RoleCommand::Unbind { role, user } => {
-                let success = format!("removed role {role:?} from user {user:?}");
-                let error =
-                    format!("role {role:?} not found on user {user:?}: see `quorate user list`");
-                change(AccessChange::Unbind { role, name: Some(user) }, success, error)
+            Self::Unbind { role, user } => {
+                let messages = ChangeMessages {
+                    success: format!("removed role {role:?} from user {user:?}"),
+                    not_found: format!(
+                        "role {role:?} not found on user {user:?}: see `quorate user list`"
+                    ),
+                };
+                apply(ctx, AccessChange::Unbind { role, name: Some(user) }, messages).await
             }
-            RoleCommand::Remove { role } => {
-                let (success, error) = (format!("deleted role {role:?}"), not_found("role", &role));
-                change(AccessChange::Unbind { role, name: None }, success, error)
+            Self::Remove { role } => {
+                let messages = ChangeMessages {
+                    success: format!("deleted role {role:?}"),
+                    not_found: not_found("role", &role),
+                };
+                apply(ctx, AccessChange::Unbind { role, name: None }, messages).await
             }
         }
     }

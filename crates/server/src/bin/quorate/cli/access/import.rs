@@ -1,96 +1,75 @@
 //! `quorate access import`: imports users, roles and permissions from Nacos's API or tables.
 
-pub(in crate::cli) mod args;
-
-use std::path::PathBuf;
+use std::process::ExitCode;
 
 use anyhow::Result;
+use clap::{ArgGroup, Subcommand};
 
-use super::{Password, read_password};
-use crate::client::{ApiClient, ConnectOptions, UserPassword};
+use crate::cli::args::NacosArgs;
+use crate::cli::connection_args::ClientFlags;
+use crate::client::ApiClient;
 use crate::migration::access_tables::{AccessTables, format_report};
 use crate::migration::nacos_client::{NacosClient, USERS};
 use crate::migration::sql_dump;
+use crate::terminal::exit_code::run_command;
 use crate::terminal::output::pretty_json;
-use crate::terminal::prompt::prompt_without_echo;
 
-/// A Nacos user and the source of its password.
-#[derive(Debug, Clone)]
-pub(crate) struct NacosUser {
-    pub(crate) name: String,
-    pub(crate) password: Password,
+#[derive(Debug, Clone, Subcommand)]
+pub(in crate::cli) enum AccessImportCommand {
+    /// Import users, roles and permissions from Nacos
+    #[command(group = ArgGroup::new("origin").args(["from", "users"]).required(true))]
+    Import {
+        #[command(flatten)]
+        nacos: NacosArgs,
+        /// Nacos users table, exported with mysql --batch
+        #[arg(long, value_name = "FILE", requires = "roles")]
+        users: Option<String>,
+        /// Nacos roles table, exported with mysql --batch
+        #[arg(long, value_name = "FILE", requires = "users")]
+        roles: Option<String>,
+        /// Nacos permissions table, exported with mysql --batch
+        #[arg(long, value_name = "FILE", requires = "users")]
+        permissions: Option<String>,
+        /// Show the changes without applying them
+        #[arg(long)]
+        dry_run: bool,
+        /// Overwrite existing users and roles that differ
+        #[arg(long)]
+        replace: bool,
+    },
 }
 
-/// The source of the users, roles and permissions.
-#[derive(Debug)]
-pub(crate) enum UserSource {
-    /// A running server and the credentials of its administrator.
-    Server { url: String, login: Option<NacosUser> },
-    /// Files written by `mysql --batch`.
-    Tables { users: PathBuf, roles: Option<PathBuf>, permissions: Option<PathBuf> },
-}
-
-/// The arguments of `quorate access import`.
-#[derive(Debug)]
-pub(crate) struct ImportTask {
-    pub(crate) source: UserSource,
-    pub(crate) replace: bool,
-    pub(crate) dry_run: bool,
-}
-
-impl ImportTask {
-    pub(super) async fn perform(
-        self,
-        connect_options: &ConnectOptions,
-        is_json: bool,
-    ) -> Result<String> {
-        let Self { source, replace, dry_run } = self;
-        let tables = source.read(connect_options).await?;
-        let report =
-            tables.import_access(&ApiClient::open(connect_options)?, replace, dry_run).await?;
-        Ok(if is_json { pretty_json(&report) } else { format_report(&report, replace, dry_run) })
+impl AccessImportCommand {
+    pub(in crate::cli) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
+        run_command(self.perform(flags))
     }
-}
 
-impl UserSource {
-    async fn read(self, connect_options: &ConnectOptions) -> Result<AccessTables> {
-        match self {
-            Self::Server { url, login } => {
-                let login = credentials(login)?;
-
-                let nacos =
-                    NacosClient::open(&url, connect_options.ca_file.as_deref(), login, USERS)
-                        .await?;
-                AccessTables::from_nacos(&nacos).await
+    async fn perform(self, flags: &ClientFlags<'_>) -> Result<String> {
+        let Self::Import { nacos, users, roles, permissions, dry_run, replace } = self;
+        let connect_options = flags.connect_options();
+        let tables = match &nacos.from {
+            Some(url) => {
+                let ca_file = connect_options.ca_file.as_deref();
+                let source = NacosClient::open(url, ca_file, nacos.credentials()?, USERS).await?;
+                AccessTables::from_nacos(&source).await?
             }
-            Self::Tables { users, roles, permissions } => {
-                let read = |path: Option<PathBuf>, columns: &[&str]| {
-                    path.map_or(Ok(Vec::new()), |path| sql_dump::read(&path, columns))
+            None => {
+                let read = |file: Option<String>, columns: &[&str]| {
+                    file.map_or(Ok(Vec::new()), |file| sql_dump::read(file.as_ref(), columns))
                 };
-                Ok(AccessTables {
-                    users: read(Some(users), &["username", "password"])?,
+                AccessTables {
+                    users: read(users, &["username", "password"])?,
                     roles: read(roles, &["username", "role"])?,
                     permissions: read(permissions, &["role", "resource", "action"])?,
-                })
+                }
             }
-        }
+        };
+        let server = ApiClient::open(&connect_options)?;
+        let report = tables.import_access(&server, replace, dry_run).await?;
+        Ok(if flags.is_json {
+            pretty_json(&report)
+        } else {
+            format_report(&report, replace, dry_run)
+        })
     }
-}
-
-/// Returns the Nacos username and password, prompting for the password if necessary.
-///
-/// # Errors
-/// The password cannot be read.
-pub(in crate::cli) fn credentials(login: Option<NacosUser>) -> Result<Option<UserPassword>> {
-    let Some(NacosUser { name, password }) = login else { return Ok(None) };
-    let text = match password {
-        // This is an existing password, so the prompt does not ask for confirmation.
-        Password::Prompt => {
-            prompt_without_echo("Nacos password: ")?.trim_end_matches(['\r', '\n']).to_owned()
-        }
-        other @ (Password::File(_) | Password::Generated) => {
-            read_password(other)?.unwrap_or_default()
-        }
-    };
-    Ok(Some(UserPassword { user: name, password: text }))
 }

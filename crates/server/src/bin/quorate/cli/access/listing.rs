@@ -9,7 +9,7 @@ use quorate::api::native_types::access::{
 use quorate::codec::date::iso8601;
 
 use super::PATH;
-use crate::client::ApiClient;
+use crate::cli::command_context::CommandContext;
 use crate::client::response::Received;
 use crate::terminal::output::{or_dash, pretty_json, print_error, row, table};
 
@@ -31,20 +31,21 @@ type ReceivedAccess = AccessList<
     Received<IssuerSummary>,
 >;
 
-/// Lists the records of one kind, or only the one that has the name or ID in `only`.
-pub(super) async fn list(
-    server: &ApiClient,
-    is_json: bool,
-    kind: AccessListing,
-    only: Option<&str>,
-) -> Result<String> {
+async fn fetch(ctx: &CommandContext, kind: AccessListing) -> Result<Received<ReceivedAccess>> {
     // `uses=true` requests the time of each token's last use. Older servers ignore it.
     let query = if kind == AccessListing::Tokens { "?uses=true" } else { "" };
-    let response: Received<ReceivedAccess> = server.get_json(&format!("{PATH}{query}")).await?;
-    let Some(name) = only else {
-        return Ok(if is_json { pretty_json(&response) } else { format_table(&response, kind) });
-    };
-    let mut access = response.into_inner();
+    ctx.server.get_json(&format!("{PATH}{query}")).await
+}
+
+/// Lists the records of one kind.
+pub(super) async fn list(ctx: &CommandContext, kind: AccessListing) -> Result<String> {
+    let response = fetch(ctx, kind).await?;
+    Ok(ctx.format_result(&response, format_table(&response, kind)))
+}
+
+/// Shows the record that has this name or ID.
+pub(super) async fn get(ctx: &CommandContext, kind: AccessListing, name: &str) -> Result<String> {
+    let mut access = fetch(ctx, kind).await?.into_inner();
     let (noun, json) = match kind {
         AccessListing::Users | AccessListing::Status => {
             ("user", select(&mut access.users, |it| it.name == name))
@@ -54,7 +55,7 @@ pub(super) async fn list(
         AccessListing::Issuers => ("issuer", select(&mut access.issuers, |it| it.name == name)),
     };
     let json = json.with_context(|| not_found(noun, name))?;
-    Ok(if is_json { json } else { format_table(&access, kind) })
+    Ok(if ctx.is_json { json } else { format_table(&access, kind) })
 }
 
 /// Returns the error message for a missing user, role, token or issuer.
@@ -68,14 +69,14 @@ fn select<T>(records: &mut Vec<Received<T>>, is_match: impl Fn(&T) -> bool) -> O
     records.first().map(pretty_json)
 }
 
-pub(super) async fn denials(server: &ApiClient, is_json: bool) -> Result<String> {
-    let list: Received<DenialList> = server.get_json(&format!("{PATH}/refusals")).await?;
+pub(super) async fn denials(ctx: &CommandContext) -> Result<String> {
+    let list: Received<DenialList> = ctx.server.get_json(&format!("{PATH}/refusals")).await?;
     if let count @ 1.. = list.silent_nodes {
         print_error(&format!(
             "warning: the list is incomplete: {count} of the nodes did not respond"
         ));
     }
-    if is_json {
+    if ctx.is_json {
         return Ok(pretty_json(&list));
     }
     let mut rows =

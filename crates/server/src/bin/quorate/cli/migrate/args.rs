@@ -5,12 +5,8 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, Subcommand};
 use quorate::settings::{duration, probe_timeout};
 
-use super::{MigrateTask, MigrationSource};
 use crate::cli::args::NacosArgs;
-use crate::cli::connection_args::ClientFlags;
-use crate::migration::{
-    FollowOptions, Migration, MigrationScope, MigrationStep, SyncConflictPolicy, SyncOptions,
-};
+use crate::migration::SyncConflictPolicy;
 
 #[derive(Debug, Clone, Subcommand)]
 #[command(
@@ -43,10 +39,10 @@ pub(in crate::cli) enum MigrateCommand {
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct MigrationFlags {
     #[command(flatten)]
-    nacos: NacosArgs,
+    pub(super) nacos: NacosArgs,
     /// Namespace IDs, separated by commas [default: all]
     #[arg(long, value_name = "IDS", value_delimiter = ',')]
-    namespaces: Vec<String>,
+    pub(super) namespaces: Vec<String>,
 }
 
 /// The flags of a step that reads either a running Nacos cluster or a database dump.
@@ -54,92 +50,46 @@ pub(in crate::cli) struct MigrationFlags {
 #[command(group = ArgGroup::new("source").args(["from", "tables"]).required(true))]
 pub(in crate::cli) struct ServerOrDumpArgs {
     #[command(flatten)]
-    common: MigrationFlags,
+    pub(super) common: MigrationFlags,
     /// MySQL or PostgreSQL dump of the Nacos database, or `mysql --batch` output, to read instead
     /// of --from; files or directories
     #[arg(long, value_name = "PATH", num_args = 1..)]
-    tables: Vec<String>,
+    pub(super) tables: Vec<String>,
 }
 
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct CopyArgs {
     #[command(flatten)]
-    source: ServerOrDumpArgs,
+    pub(super) source: ServerOrDumpArgs,
     /// Number of earlier versions to copy for each configuration [default: 0]
     #[arg(long, value_name = "N")]
-    history: Option<usize>,
+    pub(super) history: Option<usize>,
     /// Overwrite items that differ or were deleted in Quorate
     #[arg(long)]
-    replace: bool,
+    pub(super) replace: bool,
 }
 
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct FollowArgs {
     #[command(flatten)]
-    source: MigrationFlags,
+    pub(super) source: MigrationFlags,
     /// Pause between sync passes [default: 3s]
     #[arg(long, value_name = "DURATION", value_parser = probe_timeout)]
     #[arg(default_value = "3s", hide_default_value = true)]
-    every: Duration,
+    pub(super) every: Duration,
     /// Side that wins when an item changed in both clusters; skip leaves both as they are
     /// [default: nacos]
     #[arg(long, value_name = "POLICY")]
-    on_conflict: Option<SyncConflictPolicy>,
+    pub(super) on_conflict: Option<SyncConflictPolicy>,
     /// Never write configurations, beta releases or namespaces to Nacos; instances still sync both
     /// ways
     #[arg(long)]
-    one_way: bool,
+    pub(super) one_way: bool,
     /// Sync mass deletions instead of pausing
     #[arg(long)]
-    trust_losses: bool,
+    pub(super) trust_losses: bool,
     /// Exit with an error after the sync has failed for this long [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     #[arg(default_value = "5m", hide_default_value = true)]
-    fail_after: Duration,
-}
-
-impl MigrateCommand {
-    pub(in crate::cli) fn task(self, flags: &ClientFlags<'_>) -> MigrateTask {
-        let task = |step, ServerOrDumpArgs { common, tables }| {
-            let source = match (common.nacos.login(), common.nacos.from) {
-                (login, Some(url)) => MigrationSource::Server { url, login },
-                (_, None) => MigrationSource::Tables(tables.into_iter().map(Into::into).collect()),
-            };
-            MigrateTask {
-                connect_options: flags.connect_options(),
-                source,
-                migration: Migration {
-                    is_json: flags.is_json,
-                    selection: MigrationScope { namespaces: common.namespaces, versions: 0 },
-                    replaces: false,
-                    step,
-                },
-            }
-        };
-        let live = |step, common| task(step, ServerOrDumpArgs { common, tables: Vec::new() });
-        let copy = |step, args: CopyArgs| {
-            let mut task = task(step, args.source);
-            task.migration.selection.versions = args.history.unwrap_or_default();
-            task.migration.replaces = args.replace;
-            task
-        };
-        match self {
-            Self::Plan(args) => copy(MigrationStep::Plan, args),
-            Self::Copy(args) => copy(MigrationStep::Copy, args),
-            Self::Follow(args) => {
-                let sync = SyncOptions {
-                    on_conflict: args.on_conflict,
-                    is_one_way: args.one_way,
-                    trusts_losses: args.trust_losses,
-                };
-                let options =
-                    FollowOptions { interval: args.every, fail_after: args.fail_after, sync };
-                live(MigrationStep::Follow(options), args.source)
-            }
-            Self::Verify(source) => task(MigrationStep::Verify, source),
-            Self::Finish { source, force } => {
-                live(MigrationStep::Finish { is_forced: force }, source)
-            }
-        }
-    }
+    pub(super) fail_after: Duration,
 }

@@ -1,15 +1,17 @@
-//! Arguments of `quorate token` and `issuer`.
+//! `quorate token` and `issuer`.
 
 use std::time::Duration;
 
+use anyhow::Result;
 use clap::{Args, Subcommand};
 use quorate::api::native_types::access::AccessChange;
 use quorate::codec::shell;
 use quorate::settings::duration;
 
-use super::{change, get, list};
-use crate::cli::access::AccessAction;
-use crate::cli::access::listing::{AccessListing, not_found};
+use crate::cli::access::listing::{self, AccessListing, not_found};
+use crate::cli::access::{ChangeMessages, apply};
+use crate::cli::api_command::ApiCommand;
+use crate::cli::command_context::CommandContext;
 
 #[derive(Debug, Clone, Subcommand)]
 pub(in crate::cli) enum TokenCommand {
@@ -54,19 +56,28 @@ fn no_token_user(user: &str) -> String {
     )
 }
 
-impl From<TokenCommand> for AccessAction {
-    fn from(command: TokenCommand) -> Self {
-        match command {
-            TokenCommand::List => list(AccessListing::Tokens),
-            TokenCommand::Get { id } => get(AccessListing::Tokens, id),
-            TokenCommand::Add { user, roles, expires } => {
-                let (roles, error) = (roles.map(FromIterator::from_iter), no_token_user(&user));
+impl ApiCommand for TokenCommand {
+    type Output = String;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        match self {
+            Self::List => listing::list(ctx, AccessListing::Tokens).await,
+            Self::Get { id } => listing::get(ctx, AccessListing::Tokens, &id).await,
+            Self::Add { user, roles, expires } => {
+                let messages = ChangeMessages {
+                    success: "created a token".to_owned(),
+                    not_found: no_token_user(&user),
+                };
+                let roles = roles.map(FromIterator::from_iter);
                 let body = AccessChange::AddToken { name: user, roles, seconds: expires.as_secs() };
-                change(body, "created a token".to_owned(), error)
+                apply(ctx, body, messages).await
             }
-            TokenCommand::Revoke { id } => {
-                let (success, error) = (format!("revoked token {id:?}"), not_found("token", &id));
-                change(AccessChange::RevokeToken { id }, success, error)
+            Self::Revoke { id } => {
+                let messages = ChangeMessages {
+                    success: format!("revoked token {id:?}"),
+                    not_found: not_found("token", &id),
+                };
+                apply(ctx, AccessChange::RevokeToken { id }, messages).await
             }
         }
     }
@@ -133,14 +144,18 @@ fn auth_param(text: &str) -> Result<(String, String), &'static str> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
-impl From<IssuerCommand> for AccessAction {
-    fn from(command: IssuerCommand) -> Self {
-        match command {
-            IssuerCommand::List => list(AccessListing::Issuers),
-            IssuerCommand::Get { name } => get(AccessListing::Issuers, name),
-            IssuerCommand::Add(args) => {
-                let (success, error) =
-                    (format!("saved issuer {:?}", args.name), not_found("issuer", &args.name));
+impl ApiCommand for IssuerCommand {
+    type Output = String;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        match self {
+            Self::List => listing::list(ctx, AccessListing::Issuers).await,
+            Self::Get { name } => listing::get(ctx, AccessListing::Issuers, &name).await,
+            Self::Add(args) => {
+                let messages = ChangeMessages {
+                    success: format!("saved issuer {:?}", args.name),
+                    not_found: not_found("issuer", &args.name),
+                };
                 let body = AccessChange::AddIssuer {
                     name: args.name,
                     url: args.url,
@@ -151,12 +166,14 @@ impl From<IssuerCommand> for AccessAction {
                     scopes: args.scopes.into_iter().collect(),
                     auth_params: args.auth_params,
                 };
-                change(body, success, error)
+                apply(ctx, body, messages).await
             }
-            IssuerCommand::Remove { name } => {
-                let (success, error) =
-                    (format!("deleted issuer {name:?}"), not_found("issuer", &name));
-                change(AccessChange::RemoveIssuer { name }, success, error)
+            Self::Remove { name } => {
+                let messages = ChangeMessages {
+                    success: format!("deleted issuer {name:?}"),
+                    not_found: not_found("issuer", &name),
+                };
+                apply(ctx, AccessChange::RemoveIssuer { name }, messages).await
             }
         }
     }

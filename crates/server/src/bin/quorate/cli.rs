@@ -102,6 +102,7 @@ use self::scoped_args::{NamespacedArgs, RevealArgs, ScopedArgs};
 use self::serve::ServeArgs;
 use self::service::args::ServiceCommand;
 use self::session::args::{LoginArgs, LogoutArgs};
+use crate::terminal::exit_code::run_command;
 
 const DATA_JSON_HELP: &str = "Print JSON instead of a table";
 
@@ -291,10 +292,10 @@ impl RootCommand {
             Self::Kubernetes(args) => {
                 args.run(env, |args, flags| KubernetesCommand::new(args.command, flags).run())
             }
-            Self::Login(args) => Ok(args.run(env, LoginArgs::task)?.run()),
-            Self::Logout(args) => Ok(args.run(env, LogoutArgs::task)?.run()),
-            Self::Whoami(args) => Ok(args.run(env, session::args::whoami)?.run()),
-            Self::Version(args) => Ok(args.run(env, session::args::version)?.run()),
+            Self::Login(args) => args.run(env, LoginArgs::run),
+            Self::Logout(args) => args.run(env, LogoutArgs::run),
+            Self::Whoami(args) => args.run(env, |(), flags| run_command(session::whoami(flags))),
+            Self::Version(args) => args.run(env, |(), flags| run_command(session::version(flags))),
         }
     }
 }

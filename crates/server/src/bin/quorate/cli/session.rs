@@ -12,7 +12,9 @@ use quorate::codec::date::iso8601;
 use quorate::platform::clock;
 use serde_json::json;
 
+use self::args::{LoginArgs, LogoutArgs};
 use super::cluster::status;
+use super::connection_args::ClientFlags;
 use crate::client::denial::CredentialKind;
 use crate::client::endpoints::ServerEndpoints;
 use crate::client::identity::Identity;
@@ -21,140 +23,122 @@ use crate::client::{ApiClient, ConnectOptions};
 use crate::terminal::exit_code::run_command;
 use crate::terminal::output::{escape_control_chars, print_error, row, table, yes_or_no};
 
-/// A `quorate login`, `logout`, `whoami` or `version` command.
-#[derive(Debug)]
-pub(crate) struct SessionTask {
-    pub(crate) connect_options: ConnectOptions,
-    pub(crate) is_json: bool,
-    pub(crate) action: SessionAction,
+impl LoginArgs {
+    pub(super) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
+        run_command(log_in(self, flags))
+    }
 }
 
-#[derive(Debug)]
-pub(crate) enum SessionAction {
-    Login,
-    Logout { all: bool },
-    WhoAmI,
-    Version { with_server: bool },
+impl LogoutArgs {
+    pub(super) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
+        run_command(async { log_out(self.all, flags) })
+    }
 }
 
-impl SessionTask {
-    /// Runs the command, prints the result and returns the exit code.
-    pub(crate) fn run(self) -> ExitCode {
-        run_command(async {
-            match self.action {
-                SessionAction::Login => self.log_in().await,
-                SessionAction::Logout { all } => self.log_out(all),
-                SessionAction::WhoAmI => self.whoami().await,
-                SessionAction::Version { with_server } => self.version(with_server).await,
-            }
-        })
-    }
+fn logins_file(connect_options: &ConnectOptions) -> anyhow::Result<&Path> {
+    let file = connect_options.logins_file.as_deref();
+    file.context("cannot locate the saved logins: set HOME or XDG_CONFIG_HOME")
+}
 
-    fn logins_file(&self) -> anyhow::Result<&Path> {
-        let file = self.connect_options.logins_file.as_deref();
-        file.context("cannot locate the saved logins: set HOME or XDG_CONFIG_HOME")
+async fn log_in(args: LoginArgs, flags: &ClientFlags<'_>) -> anyhow::Result<String> {
+    let connect_options = flags.connect_options();
+    let file = logins_file(&connect_options)?;
+    let servers = ServerEndpoints::parse(&connect_options.server)?.urls();
+    let urls = servers.join(",");
+    let user =
+        args.user.or_else(|| connect_options.username.clone()).map_or_else(prompt_user, Ok)?;
+    let as_user = ConnectOptions { username: Some(user.clone()), ..connect_options.clone() };
+    let server = ApiClient::open(&as_user)?;
+    let Some(issued) = server.request_token().await? else {
+        bail!(
+            "login failed for user {user:?}: incorrect user name or password. {urls} does not \
+             enforce access control, so commands work without a login"
+        );
+    };
+    let login = SavedLogin { servers, user: user.clone(), token: issued.access_token };
+    saved_logins::save(file, login)?;
+    if connect_options.token.is_some() || connect_options.token_file.is_some() {
+        print_error(
+            "warning: a token from a flag, the environment or the profile takes precedence over \
+             this login",
+        );
     }
+    let expires_ms = clock::unix_ms().saturating_add(issued.token_ttl.saturating_mul(1000));
+    if flags.is_json {
+        let result = json!({"server": urls, "user": user, "expiresMs": expires_ms});
+        return Ok(format!("{result:#}\n"));
+    }
+    Ok(format!("logged in to {urls} as {user:?} until {}\n", iso8601(expires_ms)))
+}
 
-    async fn log_in(&self) -> anyhow::Result<String> {
-        let file = self.logins_file()?;
-        let servers = ServerEndpoints::parse(&self.connect_options.server)?.urls();
-        let urls = servers.join(",");
-        let user = self.connect_options.username.clone().map_or_else(prompt_user, Ok)?;
-        let connect_options =
-            ConnectOptions { username: Some(user.clone()), ..self.connect_options.clone() };
-        let server = ApiClient::open(&connect_options)?;
-        let Some(issued) = server.request_token().await? else {
-            bail!(
-                "login failed for user {user:?}: incorrect user name or password. {urls} does not \
-                 enforce access control, so commands work without a login"
-            );
-        };
-        let login = SavedLogin { servers, user: user.clone(), token: issued.access_token };
-        saved_logins::save(file, login)?;
-        if self.connect_options.token.is_some() || self.connect_options.token_file.is_some() {
-            print_error(
-                "warning: a token from a flag, the environment or the profile takes precedence over \
-                 this login",
-            );
+fn log_out(all: bool, flags: &ClientFlags<'_>) -> anyhow::Result<String> {
+    let connect_options = flags.connect_options();
+    let servers = ServerEndpoints::parse(&connect_options.server)?.urls();
+    let deleted = saved_logins::delete(logins_file(&connect_options)?, |login| {
+        all || login.overlaps(&servers)
+    })?;
+    let deleted: Vec<_> = deleted.iter().map(|login| login.servers.join(",")).collect();
+    Ok(if flags.is_json {
+        format!("{:#}\n", json!({"loggedOut": deleted}))
+    } else if !deleted.is_empty() {
+        deleted
+            .iter()
+            .map(|server| format!("logged out of {}\n", escape_control_chars(server)))
+            .collect()
+    } else if all {
+        "not logged in to any server\n".to_owned()
+    } else {
+        format!("not logged in to {}\n", servers.join(","))
+    })
+}
+
+pub(super) async fn whoami(flags: &ClientFlags<'_>) -> anyhow::Result<String> {
+    let connect_options = flags.connect_options();
+    let server = ApiClient::open(&connect_options)?;
+    let identity = Identity::fetch(&server).await?;
+    if flags.is_json {
+        return Ok(serde_json::to_string_pretty(&identity)? + "\n");
+    }
+    let permitted = |actions: &BTreeMap<String, String>| {
+        let actions = actions.iter().filter(|(_, letters)| !letters.is_empty());
+        let list: Vec<_> = actions.map(|(name, letters)| format!("{name} ({letters})")).collect();
+        if list.is_empty() { "-".to_owned() } else { list.join(", ") }
+    };
+    let credential = match server.credential() {
+        CredentialKind::None => "none",
+        CredentialKind::Password(_) => "password",
+        CredentialKind::SavedLogin(_) => "saved login",
+        CredentialKind::Token => "token",
+        CredentialKind::OperatorKey(_) => "operator key",
+        CredentialKind::ClusterSecret => "cluster secret",
+    };
+    Ok(table(&[
+        row(["user", if identity.user.is_empty() { "anonymous" } else { &identity.user }]),
+        row(["server", &ServerEndpoints::parse(&connect_options.server)?.urls().join(",")]),
+        row(["credential", credential]),
+        row(["access control", &identity.mode]),
+        row(["administrator", yes_or_no(identity.is_admin)]),
+        row(["namespaces", &permitted(&identity.namespaces)]),
+        row(["cluster areas", &permitted(&identity.areas)]),
+    ]))
+}
+
+pub(super) async fn version(flags: &ClientFlags<'_>) -> anyhow::Result<String> {
+    const CLIENT: &str = env!("CARGO_PKG_VERSION");
+    let mut server_version = None;
+    if flags.connection.names_server() {
+        let server = ApiClient::open(&flags.connect_options())?;
+        let status = status(&server).await?;
+        let release = Some(status.release.as_str()).filter(|release| !release.is_empty());
+        server_version = Some(escape_control_chars(release.unwrap_or("unknown")));
+    }
+    Ok(match server_version {
+        _ if flags.is_json => {
+            format!("{:#}\n", json!({"client": CLIENT, "server": server_version}))
         }
-        let expires_ms = clock::unix_ms().saturating_add(issued.token_ttl.saturating_mul(1000));
-        if self.is_json {
-            let result = json!({"server": urls, "user": user, "expiresMs": expires_ms});
-            return Ok(format!("{result:#}\n"));
-        }
-        Ok(format!("logged in to {urls} as {user:?} until {}\n", iso8601(expires_ms)))
-    }
-
-    fn log_out(&self, all: bool) -> anyhow::Result<String> {
-        let servers = ServerEndpoints::parse(&self.connect_options.server)?.urls();
-        let deleted =
-            saved_logins::delete(self.logins_file()?, |login| all || login.overlaps(&servers))?;
-        let deleted: Vec<_> = deleted.iter().map(|login| login.servers.join(",")).collect();
-        Ok(if self.is_json {
-            format!("{:#}\n", json!({"loggedOut": deleted}))
-        } else if !deleted.is_empty() {
-            deleted
-                .iter()
-                .map(|server| format!("logged out of {}\n", escape_control_chars(server)))
-                .collect()
-        } else if all {
-            "not logged in to any server\n".to_owned()
-        } else {
-            format!("not logged in to {}\n", servers.join(","))
-        })
-    }
-
-    async fn whoami(&self) -> anyhow::Result<String> {
-        let server = ApiClient::open(&self.connect_options)?;
-        let identity = Identity::fetch(&server).await?;
-        if self.is_json {
-            return Ok(serde_json::to_string_pretty(&identity)? + "\n");
-        }
-        let permitted = |actions: &BTreeMap<String, String>| {
-            let actions = actions.iter().filter(|(_, letters)| !letters.is_empty());
-            let list: Vec<_> =
-                actions.map(|(name, letters)| format!("{name} ({letters})")).collect();
-            if list.is_empty() { "-".to_owned() } else { list.join(", ") }
-        };
-        let credential = match server.credential() {
-            CredentialKind::None => "none",
-            CredentialKind::Password(_) => "password",
-            CredentialKind::SavedLogin(_) => "saved login",
-            CredentialKind::Token => "token",
-            CredentialKind::OperatorKey(_) => "operator key",
-            CredentialKind::ClusterSecret => "cluster secret",
-        };
-        Ok(table(&[
-            row(["user", if identity.user.is_empty() { "anonymous" } else { &identity.user }]),
-            row([
-                "server",
-                &ServerEndpoints::parse(&self.connect_options.server)?.urls().join(","),
-            ]),
-            row(["credential", credential]),
-            row(["access control", &identity.mode]),
-            row(["administrator", yes_or_no(identity.is_admin)]),
-            row(["namespaces", &permitted(&identity.namespaces)]),
-            row(["cluster areas", &permitted(&identity.areas)]),
-        ]))
-    }
-
-    async fn version(&self, with_server: bool) -> anyhow::Result<String> {
-        const CLIENT: &str = env!("CARGO_PKG_VERSION");
-        let mut server_version = None;
-        if with_server {
-            let server = ApiClient::open(&self.connect_options)?;
-            let status = status(&server).await?;
-            let release = Some(status.release.as_str()).filter(|release| !release.is_empty());
-            server_version = Some(escape_control_chars(release.unwrap_or("unknown")));
-        }
-        Ok(match server_version {
-            _ if self.is_json => {
-                format!("{:#}\n", json!({"client": CLIENT, "server": server_version}))
-            }
-            Some(version) => format!("quorate {CLIENT}\nserver {version}\n"),
-            None => format!("quorate {CLIENT}\n"),
-        })
-    }
+        Some(version) => format!("quorate {CLIENT}\nserver {version}\n"),
+        None => format!("quorate {CLIENT}\n"),
+    })
 }
 
 fn prompt_user() -> anyhow::Result<String> {

@@ -272,11 +272,11 @@ impl RootCommand {
             Self::Doctor(args) => args.run(env, DoctorArgs::run),
             Self::Cluster(args) => args.run(env, |args, flags| match args.command {
                 ClusterSubcommand::Remote(action) => Ok(ClusterCommand::new(action, flags).run()),
-                ClusterSubcommand::Recover(args) => Ok(args.task(flags)?.run()),
+                ClusterSubcommand::Recover(args) => args.run(flags),
             })?,
-            Self::Backup(args) => Ok(args.run(env, BackupArgs::task)??.run()),
-            Self::Restore(args) => Ok(args.task()?.run()),
-            Self::Check(args) => Ok(args.task()?.run()),
+            Self::Backup(args) => args.run(env, BackupArgs::run)?,
+            Self::Restore(args) => args.run(),
+            Self::Check(args) => args.run(),
             Self::Encryption(args) => {
                 args.run(env, |args, flags| EncryptionTask::new(args.command, flags).run())
             }

@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use clap::error::ErrorKind;
 use quorate::api::native_types::cluster::{BackupInfo, BackupStaleness};
 use quorate::codec::date::iso8601;
 use quorate::codec::hex_and_address::hex;
@@ -25,9 +26,9 @@ use quorate_core::store::snapshot::{self, SnapshotFileError};
 use quorate_raft::admin::restore::RestoreError;
 use serde_json::{Value, json};
 
-use self::scheduled::ScheduledAction;
+use self::args::{BackupArgs, BackupCommand, CheckArgs, RecoverArgs, RestoreArgs};
 use self::source::{BackupChoice, BackupSource};
-use super::key_file_args::KeyFileArgs;
+use super::connection_args::ClientFlags;
 use crate::client::response::check_response;
 use crate::client::{ApiClient, ConnectOptions};
 use crate::terminal::exit_code::{CommandOutput, run_command};
@@ -35,30 +36,6 @@ use crate::terminal::output;
 
 /// Number of bytes of the backup to download per request.
 const PART_BYTES: u64 = 4 << 20;
-
-/// A command that reads or writes a backup or a data directory.
-#[derive(Debug, Clone)]
-pub(crate) struct FileTask {
-    pub(crate) is_json: bool,
-    pub(crate) key_file: KeyFileArgs,
-    pub(crate) action: FileAction,
-}
-
-#[derive(Debug, Clone)]
-pub(crate) enum FileAction {
-    /// Downloads a backup from a running node.
-    Backup { connect_options: Box<ConnectOptions>, out: PathBuf, is_stale: bool },
-    /// Creates a data directory from a backup.
-    Restore { from: Box<BackupSource>, data_dir: PathBuf, bump_revision: Option<u64> },
-    /// Turns a stopped node's data directory into a new cluster.
-    Recover { data_dir: PathBuf, bump_revision: Option<u64>, is_dry_run: bool },
-    /// Verifies a data directory or a backup file.
-    Check { path: PathBuf },
-    /// Verifies a backup in a file or at a destination.
-    Verify(Box<BackupSource>),
-    /// Lists or requests scheduled backups.
-    Scheduled(Box<ScheduledAction>),
-}
 
 /// The result of a command in both output formats.
 pub(super) struct BackupOutput {
@@ -68,6 +45,13 @@ pub(super) struct BackupOutput {
 }
 
 impl BackupOutput {
+    fn render(self, is_json: bool) -> CommandOutput {
+        let Self { text, json, healthy } = self;
+        let text =
+            if is_json { format!("{json:#}\n") } else { output::escape_control_chars(&text) };
+        CommandOutput { text, is_success: healthy }
+    }
+
     /// Adds the key of an encrypted backup.
     fn with_key(mut self, key: Option<KeyId>) -> Self {
         if let (Some(key), Value::Object(fields)) = (key, &mut self.json) {
@@ -90,37 +74,102 @@ impl BackupOutput {
     }
 }
 
-impl FileTask {
-    /// Runs the command, prints the result and returns the exit code.
-    pub(crate) fn run(&self) -> ExitCode {
-        permissions::restrict_new_files();
-        run_command(async {
-            let keys = || self.key_file.load();
-            let BackupOutput { text, json, healthy } = match &self.action {
-                FileAction::Backup { connect_options, out, is_stale } => {
-                    backup(connect_options, out, *is_stale, &keys()?).await?
-                }
-                FileAction::Restore { from, data_dir, bump_revision } => {
-                    new_cluster::restore(from, data_dir, *bump_revision, keys()?).await?
-                }
-                FileAction::Recover { data_dir, is_dry_run: true, .. } => {
-                    new_cluster::inspect(data_dir, &keys()?)?
-                }
-                FileAction::Recover { data_dir, bump_revision, .. } => {
-                    new_cluster::recover(data_dir, *bump_revision, keys()?).await?
-                }
-                FileAction::Check { path } if path.is_file() => check_backup(path, path, &keys()?)?,
-                FileAction::Check { path } => check(path, &keys()?)?,
-                FileAction::Verify(source) => verify(source, &keys()?).await?,
-                FileAction::Scheduled(action) => return action.run(self.is_json).await,
-            };
-            let text = if self.is_json {
-                format!("{json:#}\n")
-            } else {
-                output::escape_control_chars(&text)
-            };
-            Ok(CommandOutput { text, is_success: healthy })
+/// Runs a command that reads or writes a backup or a data directory. Only their owner can read the
+/// files that it creates.
+fn run_on_files(command: impl Future<Output = Result<impl Into<CommandOutput>>>) -> ExitCode {
+    permissions::restrict_new_files();
+    run_command(command)
+}
+
+impl BackupArgs {
+    /// # Errors
+    /// A usage error that clap cannot detect.
+    pub(super) fn run(self, flags: &ClientFlags<'_>) -> Result<ExitCode, clap::Error> {
+        let Self { command, file, file_flag, stale, key_file } = self;
+        let out = file.or(file_flag);
+        if command.is_some() && (out.is_some() || stale) {
+            let message = "FILE, --out and --stale cannot be used with a subcommand";
+            return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
+        }
+        Ok(match command {
+            None => run_on_files(async {
+                let out = PathBuf::from(out.unwrap_or_default());
+                let saved =
+                    backup(&flags.connect_options(), &out, stale, &key_file.load()?).await?;
+                Ok(saved.render(flags.is_json))
+            }),
+            Some(BackupCommand::Ls { url: None, .. }) => run_on_files(scheduled::report(flags)),
+            Some(BackupCommand::Ls { url: Some(url), storage }) => {
+                run_on_files(scheduled::list(&url, &storage, flags))
+            }
+            Some(BackupCommand::Now { timeout }) => run_on_files(scheduled::now(timeout, flags)),
+            Some(BackupCommand::Restore(args)) => args.run()?,
+            Some(BackupCommand::Verify { url, source }) => {
+                // Like `quorate check`, this command also accepts a data directory.
+                let Some(from) = url.or_else(|| flags.connection.node_data_dir.clone()) else {
+                    let message = "`quorate backup verify` requires the path or URL of a backup";
+                    return Err(clap::Error::raw(ErrorKind::MissingRequiredArgument, message));
+                };
+                run_on_files(async {
+                    let verified = verify(&source.at(from), &key_file.load()?).await?;
+                    Ok(verified.render(flags.is_json))
+                })
+            }
         })
+    }
+}
+
+impl RestoreArgs {
+    /// # Errors
+    /// The output flags contradict each other.
+    pub(super) fn run(self) -> Result<ExitCode, clap::Error> {
+        let is_json = self.output.is_json()?;
+        Ok(run_on_files(async {
+            let keys = self.key_file.load()?;
+            let data_dir = Path::new(&self.data_dir);
+            let restored =
+                new_cluster::restore(&self.backup(), data_dir, self.bump_revision, keys).await?;
+            Ok(restored.render(is_json))
+        }))
+    }
+}
+
+impl RecoverArgs {
+    /// # Errors
+    /// `--data-dir` is missing.
+    pub(super) fn run(self, flags: &ClientFlags<'_>) -> Result<ExitCode, clap::Error> {
+        // A default directory or a variable must not select the node to rewrite.
+        let Some(data_dir) = flags.connection.node_data_dir.as_deref().map(Path::new) else {
+            let message = "`quorate cluster recover` requires the --data-dir of a stopped node";
+            return Err(clap::Error::raw(ErrorKind::MissingRequiredArgument, message));
+        };
+        Ok(run_on_files(async {
+            let keys = self.key_file.load()?;
+            let output = if self.dry_run {
+                new_cluster::inspect(data_dir, &keys)?
+            } else {
+                new_cluster::recover(data_dir, self.bump_revision, keys).await?
+            };
+            Ok(output.render(flags.is_json))
+        }))
+    }
+}
+
+impl CheckArgs {
+    /// # Errors
+    /// The output flags contradict each other.
+    pub(super) fn run(self) -> Result<ExitCode, clap::Error> {
+        let is_json = self.output.is_json()?;
+        let path = PathBuf::from(self.file.or(self.file_flag).unwrap_or_default());
+        Ok(run_on_files(async {
+            let keys = self.key_file.load()?;
+            let output = if path.is_file() {
+                check_backup(&path, &path, &keys)?
+            } else {
+                check(&path, &keys)?
+            };
+            Ok(output.render(is_json))
+        }))
     }
 }
 

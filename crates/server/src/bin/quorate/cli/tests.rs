@@ -179,9 +179,11 @@ fn help_lists_every_command_once_under_a_heading() {
 #[test]
 fn released_spellings_parse_like_current_ones() {
     // A restore has several spellings of the same arguments, so compare their effect.
-    let parsed = |line: &str| match parse_line(line) {
-        RootCommand::Restore(args) => format!("{:?}", args.task().unwrap()),
-        other => format!("{other:?}"),
+    let parsed = |line: &str| {
+        let command = parse_line(line);
+        let RootCommand::Restore(args) = &command else { return format!("{command:?}") };
+        let RestoreArgs { data_dir, bump_revision, key_file, output, .. } = args;
+        format!("{:?}", (args.backup(), data_dir, bump_revision, key_file, output))
     };
     for (released, current) in [
         ("auth refusals", "auth denials"),

@@ -1,16 +1,11 @@
 //! Arguments of `quorate backup` and `check`.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::error::ErrorKind;
 use clap::{ArgGroup, Args, Subcommand};
 use quorate::settings::duration;
 
-use super::scheduled::ScheduledAction;
 use super::source::{BackupChoice, BackupSource, StorageArgs};
-use super::{FileAction, FileTask};
-use crate::cli::connection_args::ClientFlags;
 use crate::cli::key_file_args::KeyFileArgs;
 use crate::cli::output_args::OutputArgs;
 use crate::cli::time_arg;
@@ -25,10 +20,6 @@ fn one_file() -> ArgGroup {
     ArgGroup::new("backup_file").args(["file", "file_flag"]).required(true)
 }
 
-fn path(argument: Option<String>, flag: Option<String>) -> PathBuf {
-    argument.or(flag).unwrap_or_default().into()
-}
-
 fn file_name(text: &str) -> Result<String, &'static str> {
     if VERBS.contains(&text) {
         return Err("`quorate backup` has no such subcommand; to use this word as the file name, \
@@ -41,22 +32,22 @@ fn file_name(text: &str) -> Result<String, &'static str> {
 #[command(group = one_file(), subcommand_negates_reqs = true)]
 pub(in crate::cli) struct BackupArgs {
     #[command(subcommand)]
-    command: Option<BackupCommand>,
+    pub(super) command: Option<BackupCommand>,
     /// Backup file to write; an existing file is replaced
     #[arg(value_parser = file_name)]
-    file: Option<String>,
+    pub(super) file: Option<String>,
     /// Same as the FILE argument
     #[arg(long = "out", value_name = "FILE")]
-    file_flag: Option<String>,
+    pub(super) file_flag: Option<String>,
     /// Save this node's data without contacting the leader; recent writes may be missing
     #[arg(long)]
-    stale: bool,
+    pub(super) stale: bool,
     #[command(flatten)]
-    key_file: KeyFileArgs,
+    pub(super) key_file: KeyFileArgs,
 }
 
 #[derive(Debug, Clone, Subcommand)]
-enum BackupCommand {
+pub(super) enum BackupCommand {
     /// List scheduled backups and show their status
     #[command(aliases = ["list", "status"])]
     Ls {
@@ -84,7 +75,7 @@ enum BackupCommand {
 
 /// The flags that choose a backup at a destination.
 #[derive(Debug, Clone, Args)]
-struct BackupSourceArgs {
+pub(super) struct BackupSourceArgs {
     /// Use the newest scheduled backup at the destination
     #[arg(long, conflicts_with = "before")]
     latest: bool,
@@ -96,47 +87,11 @@ struct BackupSourceArgs {
 }
 
 impl BackupSourceArgs {
-    fn source(self, from: String) -> Box<BackupSource> {
+    /// Returns the backup that the flags choose at a path or URL.
+    pub(super) fn at(&self, from: String) -> BackupSource {
         let unbounded = if self.latest { BackupChoice::Latest } else { BackupChoice::Named };
         let choice = self.before.map_or(unbounded, BackupChoice::Before);
-        Box::new(BackupSource { from, choice, storage: self.storage })
-    }
-}
-
-impl BackupArgs {
-    pub(in crate::cli) fn task(self, flags: &ClientFlags<'_>) -> Result<FileTask, clap::Error> {
-        let has_download_args = self.file.is_some() || self.file_flag.is_some() || self.stale;
-        let scheduled = |action| FileAction::Scheduled(Box::new(action));
-        let action = match self.command {
-            None => FileAction::Backup {
-                connect_options: Box::new(flags.connect_options()),
-                out: path(self.file, self.file_flag),
-                is_stale: self.stale,
-            },
-            Some(_) if has_download_args => {
-                let message = "FILE, --out and --stale cannot be used with a subcommand";
-                return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
-            }
-            Some(BackupCommand::Ls { url: None, .. }) => {
-                scheduled(ScheduledAction::Report(flags.connect_options()))
-            }
-            Some(BackupCommand::Ls { url: Some(url), storage }) => {
-                scheduled(ScheduledAction::List { url, storage })
-            }
-            Some(BackupCommand::Now { timeout }) => scheduled(ScheduledAction::Run {
-                connect_options: flags.connect_options(),
-                timeout,
-            }),
-            Some(BackupCommand::Restore(args)) => return args.task(),
-            Some(BackupCommand::Verify { url, source }) => {
-                // Like `quorate check`, this command also accepts a data directory.
-                let from = url.or_else(|| flags.connection.node_data_dir.clone());
-                let message = "`quorate backup verify` requires the path or URL of a backup";
-                let missing = || clap::Error::raw(ErrorKind::MissingRequiredArgument, message);
-                FileAction::Verify(source.source(from.ok_or_else(missing)?))
-            }
-        };
-        Ok(FileTask { is_json: flags.is_json, key_file: self.key_file, action })
+        BackupSource { from, choice, storage: self.storage.clone() }
     }
 }
 
@@ -156,27 +111,24 @@ pub(in crate::cli) struct RestoreArgs {
     /// Data directory to create; must be empty or absent
     // The ID is that of the global --data-dir of `backup`, which this flag replaces.
     #[arg(id = "node_data_dir", long = "data-dir", value_name = "DIR")]
-    data_dir: String,
+    pub(in crate::cli) data_dir: String,
     /// Amount to add to the backup's revision, so that lock fencing tokens never go backward; 0 keeps
     /// the revision [default: raise it to the current time in microseconds]
     #[arg(long, value_name = "N")]
-    bump_revision: Option<u64>,
+    pub(in crate::cli) bump_revision: Option<u64>,
     #[command(flatten)]
     source: BackupSourceArgs,
     #[command(flatten)]
-    key_file: KeyFileArgs,
+    pub(in crate::cli) key_file: KeyFileArgs,
     #[command(flatten)]
-    output: OutputArgs,
+    pub(in crate::cli) output: OutputArgs,
 }
 
 impl RestoreArgs {
-    pub(in crate::cli) fn task(self) -> Result<FileTask, clap::Error> {
-        let action = FileAction::Restore {
-            from: self.source.source(self.file.or(self.file_flag).unwrap_or_default()),
-            data_dir: self.data_dir.into(),
-            bump_revision: self.bump_revision,
-        };
-        Ok(FileTask { is_json: self.output.is_json()?, key_file: self.key_file, action })
+    /// Returns the backup to restore.
+    pub(in crate::cli) fn backup(&self) -> BackupSource {
+        let from = self.file.as_ref().or(self.file_flag.as_ref());
+        self.source.at(from.cloned().unwrap_or_default())
     }
 }
 
@@ -189,26 +141,13 @@ impl RestoreArgs {
 pub(in crate::cli) struct RecoverArgs {
     /// Only show the revision that the node has, to compare it with other nodes and backups
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     /// Amount to add to the revision, so that lock fencing tokens never go backward [default: raise
     /// it to the current time in microseconds]
     #[arg(long, value_name = "N")]
-    bump_revision: Option<u64>,
+    pub(super) bump_revision: Option<u64>,
     #[command(flatten)]
-    key_file: KeyFileArgs,
-}
-
-impl RecoverArgs {
-    pub(in crate::cli) fn task(self, flags: &ClientFlags<'_>) -> Result<FileTask, clap::Error> {
-        let Self { dry_run: is_dry_run, bump_revision, key_file } = self;
-        // A default directory or a variable must not select the node to rewrite.
-        let Some(data_dir) = flags.connection.node_data_dir.clone() else {
-            let message = "`quorate cluster recover` requires the --data-dir of a stopped node";
-            return Err(clap::Error::raw(ErrorKind::MissingRequiredArgument, message));
-        };
-        let action = FileAction::Recover { data_dir: data_dir.into(), bump_revision, is_dry_run };
-        Ok(FileTask { is_json: flags.is_json, key_file, action })
-    }
+    pub(super) key_file: KeyFileArgs,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -216,19 +155,12 @@ impl RecoverArgs {
 pub(in crate::cli) struct CheckArgs {
     /// Data directory or backup file
     #[arg(value_name = "PATH")]
-    file: Option<String>,
+    pub(super) file: Option<String>,
     /// Same as the PATH argument
     #[arg(long = "data-dir", value_name = "DIR")]
-    file_flag: Option<String>,
+    pub(super) file_flag: Option<String>,
     #[command(flatten)]
-    key_file: KeyFileArgs,
+    pub(super) key_file: KeyFileArgs,
     #[command(flatten)]
-    output: OutputArgs,
-}
-
-impl CheckArgs {
-    pub(in crate::cli) fn task(self) -> Result<FileTask, clap::Error> {
-        let action = FileAction::Check { path: path(self.file, self.file_flag) };
-        Ok(FileTask { is_json: self.output.is_json()?, key_file: self.key_file, action })
-    }
+    pub(super) output: OutputArgs,
 }

@@ -10,50 +10,42 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::source::{self, StorageArgs};
+use crate::cli::command_context::CommandContext;
+use crate::cli::connection_args::ClientFlags;
+use crate::client::ApiClient;
 use crate::client::response::Received;
-use crate::client::{ApiClient, ConnectOptions};
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output;
 
 const ROUTE: &str = "/quorate/v1/backups";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A command about scheduled backups.
-#[derive(Debug, Clone)]
-pub(crate) enum ScheduledAction {
-    /// Shows the status and the backups that a node reports.
-    Report(ConnectOptions),
-    /// Lists the backups at a destination, without a node.
-    List { url: String, storage: StorageArgs },
-    /// Requests a backup and waits for it.
-    Run { connect_options: ConnectOptions, timeout: Duration },
+/// Shows the status and the backups that a node reports.
+pub(super) async fn report(flags: &ClientFlags<'_>) -> Result<CommandOutput> {
+    let ctx = CommandContext::open(flags)?;
+    let report: Received<BackupReport> = ctx.server.get_json(ROUTE).await?;
+    let text = ctx.format_result(&report, describe(&report));
+    Ok(CommandOutput { text, is_success: report.list_error.is_none() })
 }
 
-impl ScheduledAction {
-    pub(super) async fn run(&self, is_json: bool) -> Result<CommandOutput> {
-        match self {
-            Self::Report(connect_options) => {
-                let report: Received<BackupReport> =
-                    ApiClient::open(connect_options)?.get_json(ROUTE).await?;
-                let text = if is_json { output::pretty_json(&report) } else { describe(&report) };
-                Ok(CommandOutput { text, is_success: report.list_error.is_none() })
-            }
-            Self::List { url, storage } => {
-                let clusters = source::list(url, storage).await?;
-                let rows: Vec<_> = clusters.into_iter().flat_map(|it| it.backups).collect();
-                let json = json!({"backups": rows});
-                Ok(if is_json { output::pretty_json(&json) } else { table(&rows) }.into())
-            }
-            Self::Run { connect_options, timeout } => {
-                let backup = run_now(&ApiClient::open(connect_options)?, *timeout).await?;
-                let VerifiedBackup { url, revision, size_bytes, state_hash, .. } = &backup;
-                let text = output::escape_control_chars(&format!(
-                    "{url}: revision {revision}, {size_bytes} bytes, state hash {state_hash}\n"
-                ));
-                Ok(if is_json { output::pretty_json(&backup) } else { text }.into())
-            }
-        }
-    }
+/// Lists the backups at a destination, without a node.
+pub(super) async fn list(
+    url: &str,
+    storage: &StorageArgs,
+    flags: &ClientFlags<'_>,
+) -> Result<String> {
+    let clusters = source::list(url, storage).await?;
+    let rows: Vec<_> = clusters.into_iter().flat_map(|it| it.backups).collect();
+    Ok(if flags.is_json { output::pretty_json(&json!({"backups": rows})) } else { table(&rows) })
+}
+
+/// Requests a backup and waits for it.
+pub(super) async fn now(timeout: Duration, flags: &ClientFlags<'_>) -> Result<String> {
+    let ctx = CommandContext::open(flags)?;
+    let backup = run_now(&ctx.server, timeout).await?;
+    let VerifiedBackup { url, revision, size_bytes, state_hash, .. } = &backup;
+    let text = format!("{url}: revision {revision}, {size_bytes} bytes, state hash {state_hash}\n");
+    Ok(ctx.format_result(&backup, output::escape_control_chars(&text)))
 }
 
 async fn run_now(server: &ApiClient, timeout: Duration) -> Result<VerifiedBackup> {

@@ -81,18 +81,16 @@ use self::args::{Nested, RemoteArgs};
 use self::audit::args::AuditArgs;
 use self::backup::args::{BackupArgs, CheckArgs, RestoreArgs};
 use self::clients::ClientCommand;
-use self::cluster::ClusterCommand;
-use self::cluster::args::{ClusterAction, ClusterSubcommand};
+use self::cluster::args::{ClusterCommand, OnlineClusterCommand};
 use self::config::args::ConfigCommand;
 use self::config::transfer::args::ApplyArgs;
 use self::connection_args::Environment;
 use self::doctor::DoctorArgs;
-use self::encryption::EncryptionTask;
-use self::encryption::args::EncryptionAction;
+use self::encryption::args::EncryptionCommand;
 use self::health::args::HealthArgs;
 use self::init_secrets::InitSecretsArgs;
 use self::integrations::args::{EndpointCommand, WatchArgs, WebhookCommand};
-use self::kubernetes::{KubernetesAction, KubernetesCommand};
+use self::kubernetes::KubernetesCommand;
 use self::mcp::args::McpArgs;
 use self::migrate::args::MigrateCommand;
 use self::namespace::args::NamespaceCommand;
@@ -173,7 +171,7 @@ enum RootCommand {
     Doctor(RemoteArgs<DoctorArgs>),
     /// Inspect the cluster and manage its members
     #[command(visible_alias = "member", aliases = ["members", "node", "nodes"])]
-    Cluster(RemoteArgs<Nested<ClusterSubcommand>>),
+    Cluster(RemoteArgs<Nested<ClusterCommand>>),
     /// Save, list, verify and restore backups
     Backup(RemoteArgs<BackupArgs>),
     /// Restore a backup into the data directory of a new single-node cluster
@@ -182,7 +180,7 @@ enum RootCommand {
     /// Verify a stopped node's data directory or a backup file; exit with 1 if corrupt
     Check(CheckArgs),
     /// Generate keys, and enable, rotate or inspect encryption at rest
-    Encryption(RemoteArgs<Nested<EncryptionAction>>),
+    Encryption(RemoteArgs<Nested<EncryptionCommand>>),
     /// Enable, disable or inspect access control
     Auth(RemoteArgs<Nested<AuthCommand>>),
     /// Manage users
@@ -210,7 +208,7 @@ enum RootCommand {
         command as root, they belong to the owner of their directory.")]
     InitSecrets(InitSecretsArgs),
     /// Run a hook of the Helm chart inside a Kubernetes pod
-    Kubernetes(RemoteArgs<Nested<KubernetesAction>>),
+    Kubernetes(RemoteArgs<Nested<KubernetesCommand>>),
     /// Log in with a password and save the token for later commands
     Login(RemoteArgs<LoginArgs>),
     /// Delete the saved login for a server
@@ -263,23 +261,16 @@ impl RootCommand {
             Self::Webhook(args) => args.run(env, api_command::run),
             Self::Completion { shell } => Ok(print_completion(shell)),
             // A probe must not depend on the default profile.
-            Self::Health(args) => {
-                Ok(args.run_without_default_profile(env, health::args::check)?.run())
-            }
+            Self::Health(args) => args.run_without_default_profile(env, HealthArgs::run),
             Self::Status(args) => {
-                args.run(env, |(), flags| ClusterCommand::new(ClusterAction::Status, flags).run())
+                args.run(env, |(), flags| api_command::run(OnlineClusterCommand::Status, flags))
             }
             Self::Doctor(args) => args.run(env, DoctorArgs::run),
-            Self::Cluster(args) => args.run(env, |args, flags| match args.command {
-                ClusterSubcommand::Remote(action) => Ok(ClusterCommand::new(action, flags).run()),
-                ClusterSubcommand::Recover(args) => args.run(flags),
-            })?,
+            Self::Cluster(args) => args.run(env, |args, flags| args.command.run(flags))?,
             Self::Backup(args) => args.run(env, BackupArgs::run)?,
             Self::Restore(args) => args.run(),
             Self::Check(args) => args.run(),
-            Self::Encryption(args) => {
-                args.run(env, |args, flags| EncryptionTask::new(args.command, flags).run())
-            }
+            Self::Encryption(args) => args.run(env, |args, flags| args.command.run(flags)),
             Self::Auth(args) => args.run(env, api_command::run),
             Self::User(args) => args.run(env, api_command::run),
             Self::Role(args) => args.run(env, api_command::run),
@@ -289,9 +280,7 @@ impl RootCommand {
             Self::Migrate(args) => args.run(env, |args, flags| args.command.run(flags)),
             Self::Access(args) => args.run(env, |args, flags| args.command.run(flags)),
             Self::InitSecrets(args) => Ok(args.run()),
-            Self::Kubernetes(args) => {
-                args.run(env, |args, flags| KubernetesCommand::new(args.command, flags).run())
-            }
+            Self::Kubernetes(args) => args.run(env, |args, flags| args.command.run(flags)),
             Self::Login(args) => args.run(env, LoginArgs::run),
             Self::Logout(args) => args.run(env, LogoutArgs::run),
             Self::Whoami(args) => args.run(env, |(), flags| run_command(session::whoami(flags))),

@@ -10,19 +10,19 @@ use anyhow::{Result, anyhow, bail};
 use quorate::api::native_types::cluster::{
     ChangeBody, ClusterCheck, ClusterStatus, HexId, Join, MemberBody, MembersChange, Snapshot,
 };
-use serde::Serialize;
 use serde_json::json;
 use tokio::time::Instant;
 
-use self::args::ClusterAction;
+use self::args::{ClusterCommand, OnlineClusterCommand};
 use self::format::{ContactedNode, format_check, format_status};
+use super::api_command::{self, ApiCommand};
+use super::command_context::CommandContext;
 use super::connection_args::ClientFlags;
+use crate::client::ApiClient;
 use crate::client::lenient_serde::from_object;
 use crate::client::response::{Received, error_status};
-use crate::client::{ApiClient, ConnectOptions};
-use crate::terminal::exit_code::{CommandOutput, run_command};
+use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output;
-use crate::terminal::output::pretty_json;
 
 const CHANGE_PATH: &str = "/quorate/v1/cluster/change";
 /// Interval between status requests while a node catches up.
@@ -34,54 +34,50 @@ const MAX_REPLACE_PAUSE: Duration = Duration::from_secs(5);
 /// learner lags behind.
 const NOT_CAUGHT_UP: &str = "caught up";
 
-/// A `quorate cluster` command.
-#[derive(Debug)]
-pub(crate) struct ClusterCommand {
-    pub(crate) connect_options: ConnectOptions,
-    /// Print the server's JSON instead of a table.
-    pub(crate) is_json: bool,
-    pub(crate) action: ClusterAction,
+impl ClusterCommand {
+    /// # Errors
+    /// A usage error that clap cannot detect.
+    pub(super) fn run(self, flags: &ClientFlags<'_>) -> Result<ExitCode, clap::Error> {
+        match self {
+            Self::Online(command) => Ok(api_command::run(command, flags)),
+            Self::Recover(args) => args.run(flags),
+        }
+    }
 }
 
-impl ClusterCommand {
-    pub(super) fn new(action: ClusterAction, flags: &ClientFlags<'_>) -> Self {
-        Self { connect_options: flags.connect_options(), is_json: flags.is_json, action }
-    }
+impl ApiCommand for OnlineClusterCommand {
+    type Output = CommandOutput;
 
-    /// Runs the command, prints the result and returns the exit code.
-    pub(crate) fn run(&self) -> ExitCode {
-        run_command(self.perform())
-    }
-
-    async fn perform(&self) -> Result<CommandOutput> {
-        let server = ApiClient::open(&self.connect_options)?;
-        let change: Received<ChangeBody> = match &self.action {
-            ClusterAction::Status => return self.show_status(&server).await,
-            ClusterAction::Join { address, discard_data, wait } => {
+    async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+        let server = &ctx.server;
+        let change: Received<ChangeBody> = match &self {
+            Self::Status => return show_status(ctx).await,
+            Self::Join { address, discard_data, wait } => {
                 let request = Join { address: address.clone(), give_up_data: *discard_data };
                 let response: Received<ChangeBody> =
                     server.post_json("/quorate/v1/cluster/join", &request).await?;
-                wait_until_joined(&server, response.cluster_id, wait.timeout).await?;
+                wait_until_joined(server, response.cluster_id, wait.timeout).await?;
                 let text = format!("{}; the node is now a voter\n", response.done);
-                return Ok(self.output(&response, text));
+                return Ok(ctx.format_result(&response, text).into());
             }
-            ClusterAction::Keep => server.post_json("/quorate/v1/cluster/keep", &()).await?,
-            ClusterAction::FinishUpgrade => {
+            Self::Keep => server.post_json("/quorate/v1/cluster/keep", &()).await?,
+            Self::FinishUpgrade => {
                 server.post_json("/quorate/v1/cluster/finish-upgrade", &()).await?
             }
-            ClusterAction::Add { address, learner, wait } => {
-                add_member(&server, address, *learner, wait.timeout).await?
+            Self::Add { address, learner, wait } => {
+                add_member(server, address, *learner, wait.timeout).await?
             }
-            ClusterAction::Remove { members, if_present } => {
-                remove_members(&server, members, *if_present).await?
+            Self::Remove { members, if_present } => {
+                remove_members(server, members, *if_present).await?
             }
-            ClusterAction::Replace { old, new, wait } => {
-                let status = status(&server).await?;
-                let (old, new) = (find_member(&status, old)?, find_member(&status, new)?);
-                replace_voter(&server, &MembersChange::Replace { old, new }, wait.timeout).await?
+            Self::Replace { old, new, wait } => {
+                let status = status(server).await?;
+                let old = find_member(&status, old)?;
+                let new = find_member(&status, new)?;
+                replace_voter(server, &MembersChange::Replace { old, new }, wait.timeout).await?
             }
-            ClusterAction::TransferLeader { to, from_self } => {
-                let status = status(&server).await?;
+            Self::TransferLeader { to, from_self } => {
+                let status = status(server).await?;
                 if *from_self && status.leader != Some(status.node_id) {
                     nothing_to_do("this node is not the leader")
                 } else {
@@ -89,37 +85,31 @@ impl ClusterCommand {
                     server.post_json(CHANGE_PATH, &MembersChange::Transfer { to }).await?
                 }
             }
-            ClusterAction::Snapshot => {
+            Self::Snapshot => {
                 let snapshot: Received<Snapshot> =
                     server.post_json("/quorate/v1/cluster/snapshot", &()).await?;
-                return Ok(
-                    self.output(&snapshot, format!("snapshot at index {}\n", snapshot.index))
-                );
+                let text = format!("snapshot at index {}\n", snapshot.index);
+                return Ok(ctx.format_result(&snapshot, text).into());
             }
-            ClusterAction::Check => {
+            Self::Check => {
                 let check: Received<ClusterCheck> =
                     server.post_json("/quorate/v1/cluster/check", &()).await?;
-                let output = self.output(&check, format_check(&check));
-                return Ok(CommandOutput { is_success: check.healthy, ..output });
+                let text = ctx.format_result(&check, format_check(&check));
+                return Ok(CommandOutput { text, is_success: check.healthy });
             }
         };
-        Ok(self.output(&change, format!("{}\n", change.done)))
+        Ok(ctx.format_result(&change, format!("{}\n", change.done)).into())
     }
+}
 
-    /// Shows the leader's status, which includes replication progress, or else that of the contacted
-    /// node. The `asked` field of the JSON always describes the contacted node.
-    async fn show_status(&self, server: &ApiClient) -> Result<CommandOutput> {
-        let contacted = status(server).await?;
-        let leader = leader_status(server, &contacted).await;
-        let best = leader.as_ref().unwrap_or(&contacted);
-        let json =
-            best.with_fields(json!({"asked": from_object::<ContactedNode>(&json!(contacted))}));
-        Ok(self.output(&json, format_status(best, &contacted)))
-    }
-
-    fn output(&self, response: &impl Serialize, text: String) -> CommandOutput {
-        if self.is_json { pretty_json(response) } else { text }.into()
-    }
+/// Shows the leader's status, which includes replication progress, or else that of the contacted
+/// node. The `asked` field of the JSON always describes the contacted node.
+async fn show_status(ctx: &CommandContext) -> Result<CommandOutput> {
+    let contacted = status(&ctx.server).await?;
+    let leader = leader_status(&ctx.server, &contacted).await;
+    let best = leader.as_ref().unwrap_or(&contacted);
+    let json = best.with_fields(json!({"asked": from_object::<ContactedNode>(&json!(contacted))}));
+    Ok(ctx.format_result(&json, format_status(best, &contacted)).into())
 }
 
 pub(super) async fn status(server: &ApiClient) -> Result<Received<ClusterStatus>> {

@@ -20,81 +20,71 @@ use quorate_core::encryption::KeyId;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use self::args::EncryptionAction;
+use self::args::EncryptionCommand;
+use super::command_context::CommandContext;
 use super::connection_args::ClientFlags;
+use crate::client::ApiClient;
 use crate::client::response::Received;
-use crate::client::{ApiClient, ConnectOptions};
 use crate::terminal::exit_code::run_command;
 use crate::terminal::output;
 
 const ROUTE: &str = "/quorate/v1/encryption";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A command about encryption at rest.
-#[derive(Debug, Clone)]
-pub(crate) struct EncryptionTask {
-    action: EncryptionAction,
-    connect_options: ConnectOptions,
-    is_json: bool,
-}
-
-impl EncryptionTask {
-    pub(super) fn new(action: EncryptionAction, flags: &ClientFlags<'_>) -> Self {
-        Self { action, connect_options: flags.connect_options(), is_json: flags.is_json }
+impl EncryptionCommand {
+    pub(super) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
+        run_command(self.perform(flags))
     }
 
-    /// Runs the command, prints the result and returns the exit code.
-    pub(crate) fn run(&self) -> ExitCode {
-        run_command(self.execute())
-    }
-
-    async fn execute(&self) -> Result<String> {
-        match &self.action {
-            EncryptionAction::Keygen { id, out } => self.keygen(id.clone(), out.as_deref()),
-            EncryptionAction::Status => {
-                let status: Received<EncryptionStatus> =
-                    ApiClient::open(&self.connect_options)?.get_json(ROUTE).await?;
-                Ok(if self.is_json { output::pretty_json(&status) } else { describe(&status) })
+    async fn perform(self, flags: &ClientFlags<'_>) -> Result<String> {
+        match self {
+            Self::Keygen { id, out } => keygen(id, out.as_deref(), flags.is_json),
+            Self::Status => {
+                let ctx = CommandContext::open(flags)?;
+                let status: Received<EncryptionStatus> = ctx.server.get_json(ROUTE).await?;
+                Ok(ctx.format_result(&status, describe(&status)))
             }
-            EncryptionAction::Rotate { id, wait, timeout } => {
-                let server = ApiClient::open(&self.connect_options)?;
-                let request = RotateKey { key_id: id.clone() };
-                let rotated: KeyRotated =
-                    server.post_json(&format!("{ROUTE}/rotate"), &request).await?;
-                let (progress, leftovers) = if *wait {
-                    let status = wait_until_complete(&server, id, *timeout).await?;
-                    let leftovers = output::escape_control_chars(&describe_leftovers(&status));
-                    ("Every node has rewritten its files", leftovers)
-                } else {
-                    ("The nodes now rewrite their files, one at a time", String::new())
-                };
-                let text = format!(
-                    "Key {id} is active. {progress}.\n{leftovers}\
-                     Remove an old key only when `quorate encryption status` shows that nothing \
-                     needs it.\n"
-                );
-                Ok(if self.is_json { output::pretty_json(&rotated) } else { text })
+            Self::Rotate { id, wait, timeout } => {
+                rotate(&CommandContext::open(flags)?, &id, wait.then_some(timeout)).await
             }
         }
     }
+}
 
-    fn keygen(&self, id: Option<KeyId>, out: Option<&Path>) -> Result<String> {
-        let id = id.map_or_else(default_id, Ok)?;
-        let line = format_key(&id, &random()?);
-        let (text, json) = match out {
-            Some(path) => {
-                let file = path.display().to_string();
-                append(path, &id, &line).with_context(|| format!("cannot add a key to {file}"))?;
-                (format!("added key {id} to {file}\n"), json!({"id": id, "file": file}))
-            }
-            None => (line.clone(), json!({"id": id, "line": line.trim_end()})),
-        };
-        output::print_error(
-            "warning: losing the key file loses the data and all backups that use its keys; keep a \
-             copy apart from the nodes and the backups",
-        );
-        Ok(if self.is_json { output::pretty_json(&json) } else { text })
-    }
+/// Activates a key. With a `timeout`, also waits until every node has rewritten its files.
+async fn rotate(ctx: &CommandContext, id: &KeyId, timeout: Option<Duration>) -> Result<String> {
+    let request = RotateKey { key_id: id.clone() };
+    let rotated: KeyRotated = ctx.server.post_json(&format!("{ROUTE}/rotate"), &request).await?;
+    let (progress, leftovers) = if let Some(timeout) = timeout {
+        let status = wait_until_complete(&ctx.server, id, timeout).await?;
+        let leftovers = output::escape_control_chars(&describe_leftovers(&status));
+        ("Every node has rewritten its files", leftovers)
+    } else {
+        ("The nodes now rewrite their files, one at a time", String::new())
+    };
+    let text = format!(
+        "Key {id} is active. {progress}.\n{leftovers}\
+         Remove an old key only when `quorate encryption status` shows that nothing needs it.\n"
+    );
+    Ok(ctx.format_result(&rotated, text))
+}
+
+fn keygen(id: Option<KeyId>, out: Option<&Path>, is_json: bool) -> Result<String> {
+    let id = id.map_or_else(default_id, Ok)?;
+    let line = format_key(&id, &random()?);
+    let (text, json) = match out {
+        Some(path) => {
+            let file = path.display().to_string();
+            append(path, &id, &line).with_context(|| format!("cannot add a key to {file}"))?;
+            (format!("added key {id} to {file}\n"), json!({"id": id, "file": file}))
+        }
+        None => (line.clone(), json!({"id": id, "line": line.trim_end()})),
+    };
+    output::print_error(
+        "warning: losing the key file loses the data and all backups that use its keys; keep a \
+         copy apart from the nodes and the backups",
+    );
+    Ok(if is_json { output::pretty_json(&json) } else { text })
 }
 
 fn random<const N: usize>() -> Result<[u8; N]> {

@@ -6,6 +6,7 @@
 pub(super) mod args;
 
 use std::io::{self, Write};
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -18,22 +19,19 @@ use rustls::ClientConfig;
 use serde::Serialize;
 use serde_json::json;
 
+use self::args::HealthArgs;
+use super::connection_args::{ClientFlags, local_node};
 use crate::client::ConnectOptions;
 use crate::client::endpoints::{ServerEndpoint, ServerEndpoints, node_addresses};
 use crate::terminal::output;
 
-/// A `quorate health` command.
+/// The nodes that `quorate health` checks.
 #[derive(Debug)]
-pub(crate) struct HealthCheck {
+pub(super) struct HealthTarget {
     /// The server URLs. `None` selects the node that uses `connect_options.data_dir`.
-    pub(crate) server: Option<String>,
+    pub(super) server: Option<String>,
     /// The data directory and the TLS files.
-    pub(crate) connect_options: ConnectOptions,
-    /// Timeout for each node.
-    pub(crate) timeout: Duration,
-    /// Whether a learner counts as not ready.
-    pub(crate) requires_voter: bool,
-    pub(crate) is_json: bool,
+    pub(super) connect_options: ConnectOptions,
 }
 
 /// The result for one node.
@@ -56,15 +54,28 @@ impl NodeHealth {
     }
 }
 
-impl HealthCheck {
+impl HealthArgs {
+    /// Selects the nodes from the flags, the environment and the data directory.
+    pub(super) fn target(&self, flags: &ClientFlags<'_>) -> HealthTarget {
+        let has_data_dir = flags.connection.node_data_dir.is_some()
+            || flags.variable("QUORATE_DATA_DIR").is_some();
+        let connect_options = flags.explicit_connect_options();
+        // A container probe must check its own node even if QUORATE_SERVER names another.
+        let uses_server = flags.connection.names_server()
+            || !has_data_dir && local_node(&connect_options.data_dir).is_none();
+        let server =
+            Some(connect_options.server.clone()).filter(|it| uses_server && !it.is_empty());
+        HealthTarget { server: self.http.clone().or(server), connect_options }
+    }
+
     /// Checks the nodes, and returns exit code 0 if all are ready. Text goes to standard error and
     /// JSON to standard output.
-    pub(crate) fn run(&self) -> ExitCode {
-        let nodes = self.check_all().unwrap_or_else(|error| {
+    pub(super) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
+        let nodes = self.check_all(&self.target(flags)).unwrap_or_else(|error| {
             vec![NodeHealth { error: Some(format!("{error:#}")), ..NodeHealth::default() }]
         });
         let ready = nodes.iter().all(|node| node.ready);
-        if self.is_json {
+        if flags.is_json {
             output::print(&format!("{:#}\n", json!({"ready": ready, "nodes": nodes})));
         } else {
             for node in &nodes {
@@ -80,12 +91,14 @@ impl HealthCheck {
         if ready { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 
-    fn check_all(&self) -> anyhow::Result<Vec<NodeHealth>> {
+    fn check_all(&self, target: &HealthTarget) -> anyhow::Result<Vec<NodeHealth>> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let nodes = runtime.block_on(async {
-            let Some(server) = &self.server else { return Ok(vec![self.check_local().await?]) };
+            let Some(server) = &target.server else {
+                return Ok(vec![self.check_local(&target.connect_options.data_dir).await?]);
+            };
             let endpoints = ServerEndpoints::parse(server)?;
-            let tls = self.connect_options.tls(&endpoints)?;
+            let tls = target.connect_options.tls(&endpoints)?;
             let checks =
                 endpoints.nodes.iter().map(|node| self.check(node, tls.clone(), self.timeout));
             Ok(futures_util::future::join_all(checks).await)
@@ -96,10 +109,10 @@ impl HealthCheck {
     }
 
     /// Checks the node of the data directory. If only its port is known, tries IPv4 and then IPv6.
-    async fn check_local(&self) -> anyhow::Result<NodeHealth> {
+    async fn check_local(&self, data_dir: &Path) -> anyhow::Result<NodeHealth> {
         let started = Instant::now();
         let mut first_failure = None;
-        for address in node_addresses(&self.connect_options.data_dir)? {
+        for address in node_addresses(data_dir)? {
             for node in ServerEndpoints::parse(&address.to_string())?.nodes {
                 let health =
                     self.check(&node, None, self.timeout.saturating_sub(started.elapsed())).await;
@@ -118,17 +131,13 @@ impl HealthCheck {
         tls: Option<ClientConfig>,
         timeout: Duration,
     ) -> NodeHealth {
-        let response = request_readiness(
-            node,
-            tls,
-            timeout,
-            if self.requires_voter { "?voter=true" } else { "" },
-        )
-        .await;
+        let response =
+            request_readiness(node, tls, timeout, if self.voter { "?voter=true" } else { "" })
+                .await;
         let error = match response.as_ref().map(|response| response.status().as_u16()) {
             Ok(200) => None,
             Ok(404) => Some("HTTP status 404 (check the path in the server URL)".to_owned()),
-            Ok(500) if self.requires_voter => Some(
+            Ok(500) if self.voter => Some(
                 "HTTP status 500 (the node is not a voter, has no leader or has not caught up)"
                     .to_owned(),
             ),
@@ -220,14 +229,9 @@ mod tests {
             logins_file: None,
             allows_saved_login: false,
         };
-        let check = HealthCheck {
-            server,
-            connect_options,
-            timeout: Duration::from_secs(3),
-            requires_voter: false,
-            is_json: false,
-        };
-        let node = check.check_all().map_err(|error| error.to_string())?.remove(0);
+        let args = HealthArgs { http: None, timeout: Duration::from_secs(3), voter: false };
+        let target = HealthTarget { server, connect_options };
+        let node = args.check_all(&target).map_err(|error| error.to_string())?.remove(0);
         let text = node.text();
         if node.ready {
             Ok(text)

@@ -19,7 +19,7 @@ use self::api::KubernetesApi;
 use self::volume::VolumeRestoreArgs;
 use super::cluster::remove_members;
 use super::connection_args::ClientFlags;
-use crate::client::{ApiClient, ConnectOptions};
+use crate::client::ApiClient;
 use crate::terminal::exit_code::run_command;
 use crate::terminal::output::pretty_json;
 
@@ -27,7 +27,7 @@ use crate::terminal::output::pretty_json;
 const PEER_PORT: u16 = 7848;
 
 #[derive(Debug, Clone, Subcommand)]
-pub(crate) enum KubernetesAction {
+pub(crate) enum KubernetesCommand {
     /// Replace the outdated pods of a StatefulSet one at a time, without losing quorum
     Restart {
         /// Name of the StatefulSet in this pod's namespace
@@ -59,64 +59,54 @@ pub(crate) enum KubernetesAction {
     },
 }
 
-/// A `quorate kubernetes` command.
-#[derive(Debug)]
-pub(crate) struct KubernetesCommand {
-    connect_options: ConnectOptions,
-    is_json: bool,
-    action: KubernetesAction,
-}
-
 impl KubernetesCommand {
-    pub(super) fn new(action: KubernetesAction, flags: &ClientFlags<'_>) -> Self {
-        Self { connect_options: flags.connect_options(), is_json: flags.is_json, action }
+    pub(super) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
+        run_command(self.perform(flags))
     }
 
-    /// Runs the command, prints the result and returns the exit code.
-    pub(crate) fn run(&self) -> ExitCode {
-        run_command(self.perform())
-    }
-
-    async fn perform(&self) -> Result<String> {
+    async fn perform(&self, flags: &ClientFlags<'_>) -> Result<String> {
         let api = KubernetesApi::in_cluster;
-        let done = match &self.action {
-            KubernetesAction::Restart { name, timeout } => {
+        let done = match self {
+            Self::Restart { name, timeout } => {
                 let pods = restart::restart(&api()?, name, *timeout).await?;
                 format!("all {pods} pods of {name} are up to date")
             }
-            KubernetesAction::ScaleDown { name, replicas } => {
-                self.scale_down(&api()?, name, *replicas).await?
+            Self::ScaleDown { name, replicas } => {
+                scale_down(&api()?, name, *replicas, flags).await?
             }
-            KubernetesAction::Restore(args) => volume::restore(args).await?,
-            KubernetesAction::Recover { survivor, cluster_id } => {
-                volume::recover(survivor, cluster_id).await?
-            }
+            Self::Restore(args) => volume::restore(args).await?,
+            Self::Recover { survivor, cluster_id } => volume::recover(survivor, cluster_id).await?,
         };
         let done = done.trim_end();
-        Ok(if self.is_json { pretty_json(&json!({"done": done})) } else { format!("{done}\n") })
+        Ok(if flags.is_json { pretty_json(&json!({"done": done})) } else { format!("{done}\n") })
     }
+}
 
-    /// Removes the members whose pods a lower replica count will delete. It contacts the cluster
-    /// only if the count decreases, so that an upgrade can still repair a cluster that is down.
-    async fn scale_down(&self, api: &KubernetesApi, name: &str, replicas: u32) -> Result<String> {
-        let Some(set) = api.stateful_set(name).await? else {
-            return Ok(format!("nothing to do: StatefulSet {name} does not exist yet"));
-        };
-        let peer = |ordinal| format!("{name}-{ordinal}.{}:{PEER_PORT}", set.spec.service_name);
-        let members: Vec<_> = (replicas..set.spec.replicas).rev().map(peer).collect();
-        if members.is_empty() {
-            return Ok(format!("nothing to do: {name} has {} replicas", set.spec.replicas));
-        }
-        let server = ApiClient::open(&self.connect_options)?;
-        let done = remove_members(&server, &members, true).await?.done.clone();
-        // A removed ID can never rejoin, so a later scale-up needs an empty volume. The StatefulSet
-        // retains all claims, because it cannot tell this scale-down from one to zero.
-        for claim in (replicas..set.spec.replicas).map(|ordinal| format!("data-{name}-{ordinal}")) {
-            // An earlier chart does not grant the permission, and lets Kubernetes delete the claim.
-            if let Err(error) = api.delete_claim(&claim).await {
-                eprintln!("warning: delete {claim} before you scale up again: {error:#}");
-            }
-        }
-        Ok(done)
+/// Removes the members whose pods a lower replica count will delete. It contacts the cluster
+/// only if the count decreases, so that an upgrade can still repair a cluster that is down.
+async fn scale_down(
+    api: &KubernetesApi,
+    name: &str,
+    replicas: u32,
+    flags: &ClientFlags<'_>,
+) -> Result<String> {
+    let Some(set) = api.stateful_set(name).await? else {
+        return Ok(format!("nothing to do: StatefulSet {name} does not exist yet"));
+    };
+    let peer = |ordinal| format!("{name}-{ordinal}.{}:{PEER_PORT}", set.spec.service_name);
+    let members: Vec<_> = (replicas..set.spec.replicas).rev().map(peer).collect();
+    if members.is_empty() {
+        return Ok(format!("nothing to do: {name} has {} replicas", set.spec.replicas));
     }
+    let server = ApiClient::open(&flags.connect_options())?;
+    let done = remove_members(&server, &members, true).await?.done.clone();
+    // A removed ID can never rejoin, so a later scale-up needs an empty volume. The StatefulSet
+    // retains all claims, because it cannot tell this scale-down from one to zero.
+    for claim in (replicas..set.spec.replicas).map(|ordinal| format!("data-{name}-{ordinal}")) {
+        // An earlier chart does not grant the permission, and lets Kubernetes delete the claim.
+        if let Err(error) = api.delete_claim(&claim).await {
+            eprintln!("warning: delete {claim} before you scale up again: {error:#}");
+        }
+    }
+    Ok(done)
 }

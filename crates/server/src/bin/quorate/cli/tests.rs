@@ -7,6 +7,7 @@ use clap::error::ErrorKind;
 use quorate::settings::Settings;
 use quorate::settings::schema::default_value;
 
+use super::connection_args::ClientFlags;
 use super::*;
 
 fn parse_words(words: &[&str]) -> Result<RootCommand, clap::Error> {
@@ -89,14 +90,17 @@ fn boolean_flag_needs_no_value() {
 
 #[test]
 fn health_prefers_own_node_to_server_variable() {
-    let health = |words: &[&str], environment: &[(&str, &str)]| {
+    let parse_health = |words: &[&str]| {
         let parsed = parse_words(&[&["health"], words].concat()).unwrap();
         let RootCommand::Health(args) = parsed else { panic!("{parsed:?}") };
-        args.run_without_default_profile(&lookup(environment), health::args::check).unwrap()
+        args
     };
-    let check = health(&["--http", "127.0.0.1:1", "--timeout", "300ms"], &[]);
-    assert_eq!(check.server.as_deref(), Some("127.0.0.1:1"));
-    assert_eq!(check.timeout, Duration::from_millis(300));
+    let health = |words: &[&str], environment: &[(&str, &str)]| {
+        let target = |args: HealthArgs, flags: &ClientFlags<'_>| args.target(flags);
+        parse_health(words).run_without_default_profile(&lookup(environment), target).unwrap()
+    };
+    assert_eq!(parse_health(&["--timeout", "300ms"]).args.timeout, Duration::from_millis(300));
+    assert_eq!(health(&["--http", "127.0.0.1:1"], &[]).server.as_deref(), Some("127.0.0.1:1"));
     assert_eq!(health(&[], &[]).connect_options.data_dir.to_str(), Some("./quorate-data"));
     let both = [("QUORATE_DATA_DIR", "e"), ("QUORATE_SERVER", "s")];
     assert_eq!(health(&[], &both).connect_options.data_dir.to_str(), Some("e"));

@@ -8,16 +8,16 @@ use quorate::settings::probe_timeout;
 use crate::cli::backup::args::RecoverArgs;
 
 #[derive(Debug, Clone, Subcommand)]
-pub(in crate::cli) enum ClusterSubcommand {
+pub(in crate::cli) enum ClusterCommand {
     #[command(flatten)]
-    Remote(ClusterAction),
+    Online(OnlineClusterCommand),
     /// Make a new cluster from a stopped node's data, after a majority of the voters is lost
     Recover(RecoverArgs),
 }
 
 /// A cluster operation. Members are identified by node ID or peer address.
 #[derive(Debug, Clone, Subcommand)]
-pub(crate) enum ClusterAction {
+pub(crate) enum OnlineClusterCommand {
     /// Show the cluster's leader, members, replication lag and alarms
     #[command(visible_aliases = ["list", "ls"], aliases = ["get", "show", "members"])]
     Status,

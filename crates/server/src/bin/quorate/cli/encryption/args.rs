@@ -8,7 +8,7 @@ use quorate::settings::duration;
 use quorate_core::encryption::KeyId;
 
 #[derive(Debug, Clone, Subcommand)]
-pub(in crate::cli) enum EncryptionAction {
+pub(in crate::cli) enum EncryptionCommand {
     /// Generate a key and print its line for the key file; needs no running node
     Keygen {
         /// ID of the key [default: today's date and a random suffix]

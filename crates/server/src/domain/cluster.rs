@@ -14,5 +14,5 @@ pub(crate) mod encryption;
 pub(crate) mod health;
 pub(crate) mod invalidation;
 pub(crate) mod problems;
-pub(crate) mod resource_counts;
+pub mod resource_counts;
 pub(crate) mod traffic_history;

@@ -10,7 +10,7 @@ pub(crate) mod delete;
 mod direct;
 pub(crate) mod direct_sync;
 pub(super) mod layout;
-pub(crate) mod list;
+pub mod list;
 pub(crate) mod model;
 pub(crate) mod query;
 mod remote;

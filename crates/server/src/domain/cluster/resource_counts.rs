@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::capacity::Tenant;
 use quorate_raft::node::Node;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::auth::{Action, Caller, ResourceKind, ResourcePath};
 use crate::domain::discovery::state::Naming;
@@ -13,14 +13,15 @@ use crate::domain::namespace;
 use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// The counts for one namespace.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct NamespaceCounts {
-    pub(crate) id: String,
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NamespaceCounts {
+    pub id: String,
     pub(crate) name: String,
     pub(crate) configs: usize,
     pub(crate) services: usize,
     /// The size that counts against the data quota, if the caller may read all of its configs.
-    pub(crate) bytes: Option<u64>,
+    pub bytes: Option<u64>,
 }
 
 /// The counts across all namespaces.

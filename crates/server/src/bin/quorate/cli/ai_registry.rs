@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
+use quorate::domain::ai::mcp::list::IgnoredDocument;
 use quorate::domain::config::masking::view::PLACEHOLDER;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -126,15 +127,7 @@ struct RegistryPage<T> {
     total_count: usize,
     page_items: Vec<Received<T>>,
     #[serde(default)]
-    ignored: Vec<UnlistedDocument>,
-}
-
-/// A stored document that the server left out of a list.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct UnlistedDocument {
-    data_id: String,
-    reason: String,
+    ignored: Vec<IgnoredDocument>,
 }
 
 /// Returns up to `limit` rows of a list with numbered pages. `path` must end in `?` or `&`.
@@ -154,7 +147,7 @@ pub(super) async fn list_pages<T: DeserializeOwned>(
             number += 1;
             continue;
         }
-        for UnlistedDocument { data_id, reason } in page.ignored {
+        for IgnoredDocument { data_id, reason } in page.ignored {
             print_error(&format!("warning: configuration {data_id} is ignored: {reason}"));
         }
         let is_truncated = !is_last || rows.len() > limit;

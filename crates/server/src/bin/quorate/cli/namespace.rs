@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use anyhow::{Result, bail};
 use quorate::api::native_types::config::{ConfigList, ConfigSummary};
 use quorate::codec::form::encoded;
+use quorate::domain::cluster::resource_counts::NamespaceCounts;
 use quorate::domain::config::kind::ConfigKind;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -158,13 +159,7 @@ struct SizedNamespace {
 
 #[derive(Default, Deserialize)]
 struct NamespaceSizes {
-    namespaces: Vec<NamespaceSize>,
-}
-
-#[derive(Deserialize)]
-struct NamespaceSize {
-    id: String,
-    bytes: Option<u64>,
+    namespaces: Vec<NamespaceCounts>,
 }
 
 /// Adds the sizes that the server reports. The list also works for a caller who may not read them.

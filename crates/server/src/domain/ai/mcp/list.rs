@@ -22,11 +22,11 @@ use crate::domain::ai::registry::AiRegistry;
 const MAX_IGNORED: usize = 100;
 
 /// A config in the group of version indexes that does not appear as a server.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct IgnoredDocument {
-    data_id: String,
-    reason: String,
+pub struct IgnoredDocument {
+    pub data_id: String,
+    pub reason: String,
 }
 
 /// One page of servers.

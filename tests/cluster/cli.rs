@@ -14,3 +14,4 @@ mod migrate_sync;
 mod nacos_variables;
 mod secret_files;
 mod sql_import;
+mod usage_errors;

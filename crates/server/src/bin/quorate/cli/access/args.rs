@@ -11,7 +11,8 @@ use quorate::auth::records::AuthMode;
 use quorate::settings::duration;
 
 use super::listing::{self, AccessListing, not_found};
-use super::{ChangeMessages, apply, create_role, revocation};
+use super::revocation::{self, Revoked};
+use super::{ChangeMessages, apply, create_role};
 use crate::cli::api_command::ApiCommand;
 use crate::cli::command_context::CommandContext;
 use crate::terminal::password;
@@ -192,14 +193,17 @@ impl ApiCommand for UserCommand {
                 let messages = user_messages("changed the password of", &user);
                 let password = password.read()?;
                 let overlap_seconds = overlap.unwrap_or_default().as_secs();
+                if overlap_seconds == 0 {
+                    revocation::confirm(&ctx.server, &user, Revoked::Password, confirmation.yes)
+                        .await?;
+                }
                 let body = AccessChange::SetPassword { name: user, password, overlap_seconds };
-                revocation::confirm(&ctx.server, &body, confirmation.yes).await?;
                 apply(ctx, body, messages).await
             }
             Self::Disable { user, confirmation } => {
                 let messages = user_messages("disabled", &user);
+                revocation::confirm(&ctx.server, &user, Revoked::All, confirmation.yes).await?;
                 let body = AccessChange::SetDisabled { name: user, is_disabled: true };
-                revocation::confirm(&ctx.server, &body, confirmation.yes).await?;
                 apply(ctx, body, messages).await
             }
             Self::Enable { user } => {
@@ -209,8 +213,8 @@ impl ApiCommand for UserCommand {
             }
             Self::Remove { user, confirmation } => {
                 let messages = user_messages("deleted", &user);
+                revocation::confirm(&ctx.server, &user, Revoked::All, confirmation.yes).await?;
                 let body = AccessChange::RemoveUser { name: user };
-                revocation::confirm(&ctx.server, &body, confirmation.yes).await?;
                 apply(ctx, body, messages).await
             }
             Self::GrantRole { user, role } => RoleCommand::Bind { role, user }.perform(ctx).await,

@@ -4,7 +4,6 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use quorate::api::native_types::access::AccessChange;
 use quorate::codec::form::encoded;
 use quorate::domain::access::affected_clients::{AffectedClients, ClientCounts};
 use tokio::time::timeout;
@@ -20,7 +19,7 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The credentials that a change revokes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Revoked {
+pub(super) enum Revoked {
     Password,
     All,
 }
@@ -29,15 +28,10 @@ enum Revoked {
 /// for confirmation if standard input and output are terminals and `--yes` was not passed.
 pub(super) async fn confirm(
     server: &ApiClient,
-    change: &AccessChange,
+    user: &str,
+    revoked: Revoked,
     is_confirmed: bool,
 ) -> Result<()> {
-    let (user, revoked) = match change {
-        AccessChange::SetPassword { name, overlap_seconds: 0, .. } => (name, Revoked::Password),
-        AccessChange::SetDisabled { name, is_disabled: true }
-        | AccessChange::RemoveUser { name } => (name, Revoked::All),
-        _ => return Ok(()),
-    };
     let path = format!("{PATH}/clients?user={}", encoded(user));
     let affected = match timeout(COUNT_TIMEOUT, server.get_json::<AffectedClients>(&path)).await {
         Ok(Ok(affected)) => Some(affected),

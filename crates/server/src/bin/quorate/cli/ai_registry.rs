@@ -12,7 +12,6 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::command_context::CommandContext;
-use super::config::edit::prompt_choice;
 use super::data_args::parameter;
 use super::paging::{PAGE_SIZE, RowList};
 use super::seen_namespaces;
@@ -20,6 +19,7 @@ use crate::client::ApiResponse;
 use crate::client::resource_name::DEFAULT_NAMESPACE;
 use crate::client::response::{DataEnvelope, ErrorDetails, Received, parse_response};
 use crate::terminal::output::{escape_control_chars, print_error, truncation_note};
+use crate::terminal::prompt::prompt_choice;
 use crate::terminal::text_file;
 
 // The flags of every command that writes to the registry.

@@ -1,4 +1,4 @@
-//! Reads a password from standard input.
+//! Reads a password or the reply to a question from standard input.
 
 use std::io::{BufRead, IsTerminal, Write};
 
@@ -29,4 +29,18 @@ pub(crate) fn prompt_without_echo(prompt: &str) -> Result<String> {
         Ok(_) => Ok(line),
         Err(error) => Err(error).context("cannot read the password"),
     }
+}
+
+/// Prompts on stderr and returns the first letter of the reply. An empty reply selects the first letter
+/// of `allowed`, and a letter that is not in `allowed` counts as `n`.
+pub(crate) fn prompt_choice(question: &str, allowed: &str) -> Result<char> {
+    let mut out = std::io::stderr().lock();
+    // Ignore a write error, because the user can still reply if stderr is closed.
+    drop(write!(out, "{question} ").and_then(|()| out.flush()));
+    let mut line = String::new();
+    std::io::stdin().lock().read_line(&mut line).context("cannot read the reply")?;
+    let choice = line.trim().chars().next().map(|character| character.to_ascii_lowercase());
+    // Treat end of input as "no" rather than as the default choice.
+    let default = if line.is_empty() { Some('n') } else { allowed.chars().next() };
+    Ok(choice.or(default).filter(|character| allowed.contains(*character)).unwrap_or('n'))
 }

@@ -9,10 +9,10 @@ use quorate::domain::access::affected_clients::{AffectedClients, ClientCounts};
 use tokio::time::timeout;
 
 use super::PATH;
-use crate::cli::config::edit::prompt_choice;
 use crate::client::ApiClient;
 use crate::client::response::error_status;
 use crate::terminal::output::{pluralize, print_error};
+use crate::terminal::prompt::prompt_choice;
 
 /// Maximum wait for the counts, because a revocation can be urgent.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::fs::{self, DirBuilder};
-use std::io::{BufRead, IsTerminal, Write};
+use std::io::IsTerminal;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -15,6 +15,7 @@ use crate::cli::command_context::CommandContext;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::{print, print_error};
+use crate::terminal::prompt::prompt_choice;
 use crate::terminal::text_file;
 
 /// The edited content, in a temporary directory that only the user can read.
@@ -82,20 +83,6 @@ impl EditBuffer {
         self.content = after;
         Ok(())
     }
-}
-
-/// Prompts on stderr and returns the first letter of the reply. An empty reply selects the first letter
-/// of `allowed`, and a letter that is not in `allowed` counts as `n`.
-pub(in crate::cli) fn prompt_choice(question: &str, allowed: &str) -> Result<char> {
-    let mut out = std::io::stderr().lock();
-    // Ignore a write error, because the user can still reply if stderr is closed.
-    drop(write!(out, "{question} ").and_then(|()| out.flush()));
-    let mut line = String::new();
-    std::io::stdin().lock().read_line(&mut line).context("cannot read the reply")?;
-    let choice = line.trim().chars().next().map(|character| character.to_ascii_lowercase());
-    // Treat end of input as "no" rather than as the default choice.
-    let default = if line.is_empty() { Some('n') } else { allowed.chars().next() };
-    Ok(choice.or(default).filter(|character| allowed.contains(*character)).unwrap_or('n'))
 }
 
 /// Opens the editor until the user accepts or rejects the result. Returns `None` if the content is

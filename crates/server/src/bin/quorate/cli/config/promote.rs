@@ -18,7 +18,6 @@ use quorate::domain::config::promotion::plan::{
 use serde_json::{Map, Value, json};
 
 use self::args::{CopyConfigArgs, PromoteKeysArgs, SourceTargetArgs};
-use super::edit::prompt_choice;
 use super::masked_diff::render;
 use super::publishing;
 use crate::cli::clients::config_not_found;
@@ -32,6 +31,7 @@ use crate::client::resource_name::{ResourceName, check_content};
 use crate::client::response::error_status;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pretty_json, print, print_error};
+use crate::terminal::prompt::prompt_choice;
 use crate::terminal::text_file;
 
 /// A source and a target, with the server's plan for the versions that were read.

@@ -24,7 +24,6 @@ use serde::Serialize;
 
 use self::args::ConfigRestoreArgs;
 use self::from_backup::{EarlierVersion, LoadedPlan};
-use super::edit::prompt_choice;
 use super::masked_diff::{LocalSide, StoredSide};
 use crate::cli::command_context::CommandContext;
 use crate::cli::open_rollouts::OpenRollouts;
@@ -33,6 +32,7 @@ use crate::client::resource_name::ResourceName;
 use crate::client::response::{ErrorDetails, check_response, error_status};
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pluralize, pretty_json, print, print_error};
+use crate::terminal::prompt::prompt_choice;
 
 const RESTORE_PATH: &str = "/quorate/v1/restore";
 

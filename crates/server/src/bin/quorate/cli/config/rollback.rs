@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 
 use self::args::{RollbackArgs, RollbackSelector};
 use self::plan::{RollbackAction, RollbackPlan, RollbackStep};
-use super::edit::prompt_choice;
 use super::explain_note;
 use super::history::{StoredVersion, config_of};
 use crate::cli::command_context::CommandContext;
@@ -28,6 +27,7 @@ use crate::client::response::{ErrorDetails, Received, error_status, parse_respon
 use crate::terminal::output::{
     escape_control_chars, plain_text, pluralize, print_error, row, table,
 };
+use crate::terminal::prompt::prompt_choice;
 
 const PATH: &str = "/quorate/v1/changes/rollback";
 

@@ -23,9 +23,9 @@ use super::ai_registry::{
     requested_rollout,
 };
 use super::api_command::{self, ApiCommand, CommandScope};
+use super::args::connection::ClientFlags;
+use super::args::data::parameter;
 use super::command_context::CommandContext;
-use super::connection_args::ClientFlags;
-use super::data_args::parameter;
 use super::paging::RowList;
 use super::registry_masking::{DocumentMasking, note_masked};
 use super::seen_namespaces;

@@ -11,8 +11,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
+use super::args::data::parameter;
 use super::command_context::CommandContext;
-use super::data_args::parameter;
 use super::paging::{PAGE_SIZE, RowList};
 use super::seen_namespaces;
 use crate::client::ApiResponse;

@@ -7,9 +7,9 @@ use anyhow::{Result, bail};
 use clap::Subcommand;
 
 use super::args::Nested;
+use super::args::connection::ClientFlags;
+use super::args::data::NoteFlag;
 use super::command_context::CommandContext;
-use super::connection_args::ClientFlags;
-use super::data_args::NoteFlag;
 use super::namespace_check;
 use crate::terminal::exit_code::{CommandOutput, EXIT_FAILURE, run_command_with_code};
 

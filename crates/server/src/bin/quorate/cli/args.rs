@@ -1,10 +1,22 @@
 //! Arguments that several commands share.
+//!
+//! - [`connection`], [`profile`]: the server and the credentials, which configure the API client.
+//! - [`output`]: the output format.
+//! - [`data`]: `--namespace`, `--group`, `--note` and other flags of the commands that manage data.
+//! - [`key_file`], [`time_arg`]: encryption keys, and points in time.
+
+pub(super) mod connection;
+pub(super) mod data;
+pub(super) mod key_file;
+pub(super) mod output;
+pub(super) mod profile;
+pub(super) mod time_arg;
 
 use clap::error::ErrorKind;
 use clap::{Args, Subcommand};
 
-use super::connection_args::{ClientFlags, ConnectionArgs, Environment};
-use super::output_args::OutputArgs;
+use self::connection::{ClientFlags, ConnectionArgs, Environment};
+use self::output::OutputArgs;
 use crate::client::UserPassword;
 use crate::terminal::password;
 use crate::terminal::prompt::prompt_without_echo;

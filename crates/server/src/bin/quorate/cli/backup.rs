@@ -28,7 +28,7 @@ use serde_json::{Value, json};
 
 use self::args::{BackupArgs, BackupCommand, CheckArgs, RecoverArgs, RestoreArgs};
 use self::source::{BackupChoice, BackupSource};
-use super::connection_args::ClientFlags;
+use super::args::connection::ClientFlags;
 use crate::client::response::check_response;
 use crate::client::{ApiClient, ConnectOptions};
 use crate::terminal::exit_code::{CommandOutput, run_command};

@@ -8,7 +8,7 @@ use quorate::codec::form::encoded;
 use quorate::domain::config::masking::NamespaceSecrets;
 use serde::Serialize;
 
-use super::connection_args::ClientFlags;
+use super::args::connection::ClientFlags;
 use crate::client::ApiClient;
 use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::terminal::output::pretty_json;

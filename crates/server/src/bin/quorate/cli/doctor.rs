@@ -7,8 +7,8 @@ use clap::Args;
 use quorate::codec::date;
 use serde::Deserialize;
 
+use super::args::connection::ClientFlags;
 use super::command_context::CommandContext;
-use super::connection_args::ClientFlags;
 use super::{namespace_check, seen_namespaces};
 use crate::client::response::{Received, error_status};
 use crate::terminal::exit_code::{CommandOutput, run_command};

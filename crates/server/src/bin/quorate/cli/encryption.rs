@@ -21,8 +21,8 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use self::args::EncryptionCommand;
+use super::args::connection::ClientFlags;
 use super::command_context::CommandContext;
-use super::connection_args::ClientFlags;
 use crate::client::ApiClient;
 use crate::client::response::Received;
 use crate::terminal::exit_code::run_command;

@@ -20,7 +20,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::args::HealthArgs;
-use super::connection_args::{ClientFlags, local_node};
+use super::args::connection::{ClientFlags, local_node};
 use crate::client::ConnectOptions;
 use crate::client::endpoints::{ServerEndpoint, ServerEndpoints, node_addresses};
 use crate::terminal::output;

@@ -17,8 +17,8 @@ use serde_json::json;
 
 use self::api::KubernetesApi;
 use self::volume::VolumeRestoreArgs;
+use super::args::connection::ClientFlags;
 use super::cluster::remove_members;
-use super::connection_args::ClientFlags;
 use crate::client::ApiClient;
 use crate::terminal::exit_code::run_command;
 use crate::terminal::output::pretty_json;

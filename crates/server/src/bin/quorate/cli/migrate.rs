@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 
 use self::args::{CopyArgs, FollowArgs, MigrateCommand, MigrationFlags};
-use super::connection_args::ClientFlags;
+use super::args::connection::ClientFlags;
 use crate::client::ApiClient;
 use crate::migration::{FollowOptions, Migration, MigrationScope, MigrationStep, SyncOptions};
 use crate::terminal::exit_code::{

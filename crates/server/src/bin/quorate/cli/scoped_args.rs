@@ -5,9 +5,9 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 
 use super::api_command::{self, ApiCommand, CommandScope};
-use super::connection_args::ClientFlags;
-use super::data_args::{GroupFlag, NamespaceFlag};
-use super::output_args::OUTPUT_ORDER;
+use super::args::connection::ClientFlags;
+use super::args::data::{GroupFlag, NamespaceFlag};
+use super::args::output::OUTPUT_ORDER;
 
 /// `--namespace`, followed by a subcommand.
 #[derive(Debug, Clone, Args)]

@@ -8,7 +8,7 @@ use quorate::daemon;
 use quorate::settings::Settings;
 use quorate::settings::schema::{self, RawSettings, SETTINGS, Setting};
 
-use super::connection_args::Environment;
+use super::args::connection::Environment;
 use crate::terminal::exit_code::exit_with_error;
 
 /// Settings that `-h` shows. `--help` shows all settings.

@@ -13,8 +13,8 @@ use quorate::platform::clock;
 use serde_json::json;
 
 use self::args::{LoginArgs, LogoutArgs};
+use super::args::connection::ClientFlags;
 use super::cluster::status;
-use super::connection_args::ClientFlags;
 use crate::client::denial::CredentialKind;
 use crate::client::endpoints::ServerEndpoints;
 use crate::client::identity::Identity;

@@ -7,7 +7,7 @@ use clap::error::ErrorKind;
 use quorate::settings::Settings;
 use quorate::settings::schema::default_value;
 
-use super::connection_args::ClientFlags;
+use super::args::connection::ClientFlags;
 use super::*;
 
 fn parse_words(words: &[&str]) -> Result<RootCommand, clap::Error> {

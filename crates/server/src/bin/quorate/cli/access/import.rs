@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::{ArgGroup, Subcommand};
 
 use crate::cli::args::NacosArgs;
-use crate::cli::connection_args::ClientFlags;
+use crate::cli::args::connection::ClientFlags;
 use crate::client::ApiClient;
 use crate::migration::access_tables::{AccessTables, format_report};
 use crate::migration::nacos_client::{NacosClient, USERS};

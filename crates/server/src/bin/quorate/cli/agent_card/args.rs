@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::cli::ai_registry::{RegistryWriteFlags, parse_version};
-use crate::cli::data_args::{LimitFlag, NamespaceFlag};
+use crate::cli::args::data::{LimitFlag, NamespaceFlag};
 
 #[derive(Debug, Clone, Args)]
 #[command(mut_arg("namespace", |flag| flag.help("Namespace ID [env: QUORATE_NAMESPACE] [default: public]")))]

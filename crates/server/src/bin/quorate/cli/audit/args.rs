@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use quorate::codec::time::InvalidTime;
 use quorate::settings::duration;
 
-use crate::cli::time_arg;
+use crate::cli::args::time_arg;
 
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct AuditArgs {

@@ -6,9 +6,9 @@ use clap::{ArgGroup, Args, Subcommand};
 use quorate::settings::duration;
 
 use super::source::{BackupChoice, BackupSource, StorageArgs};
-use crate::cli::key_file_args::KeyFileArgs;
-use crate::cli::output_args::OutputArgs;
-use crate::cli::time_arg;
+use crate::cli::args::key_file::KeyFileArgs;
+use crate::cli::args::output::OutputArgs;
+use crate::cli::args::time_arg;
 
 /// Words that `quorate backup` rejects as its file argument, because they are more likely a guessed
 /// subcommand.

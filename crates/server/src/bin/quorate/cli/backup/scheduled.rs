@@ -10,8 +10,8 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::source::{self, StorageArgs};
+use crate::cli::args::connection::ClientFlags;
 use crate::cli::command_context::CommandContext;
-use crate::cli::connection_args::ClientFlags;
 use crate::client::ApiClient;
 use crate::client::response::Received;
 use crate::terminal::exit_code::CommandOutput;

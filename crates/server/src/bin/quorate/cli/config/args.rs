@@ -12,7 +12,7 @@ use super::promote::args::{CopyConfigArgs, NamespacePair, PromoteKeysArgs};
 use super::restore::args::ConfigRestoreArgs;
 use super::rollback::args::RollbackArgs;
 use super::transfer::args::{ExportArgs, ImportArgs};
-use crate::cli::data_args::{LimitFlag, NoteFlag};
+use crate::cli::args::data::{LimitFlag, NoteFlag};
 use crate::cli::rollout::args::RolloutFlags;
 
 #[derive(Debug, Clone, Subcommand)]

@@ -15,9 +15,9 @@ use quorate_core::encryption::Keys;
 use quorate_raft::admin::peer_probe::PeerProbe;
 use quorate_raft::admin::recover::cluster_of;
 
+use crate::cli::args::time_arg;
 use crate::cli::backup::new_cluster;
 use crate::cli::backup::source::{BackupChoice, BackupSource, StorageArgs};
-use crate::cli::time_arg;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Attempts to reach one peer. After a failure, Kubernetes restarts the container.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::cli::ai_registry::{RegistryWriteFlags, parse_version};
-use crate::cli::data_args::{LimitFlag, NamespaceFlag};
+use crate::cli::args::data::{LimitFlag, NamespaceFlag};
 use crate::terminal::text_file;
 
 #[derive(Debug, Clone, Args)]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use quorate::settings::duration;
 
-use crate::cli::data_args::LimitFlag;
-use crate::cli::time_arg;
+use crate::cli::args::data::LimitFlag;
+use crate::cli::args::time_arg;
 
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum RolloutCommand {

@@ -11,8 +11,8 @@ use quorate_core::naming::instance::authority;
 use quorate_core::naming::{ChangeCause, ChangeEffect};
 
 use super::PATH;
+use crate::cli::args::data::parameter;
 use crate::cli::command_context::CommandContext;
-use crate::cli::data_args::parameter;
 use crate::cli::seen_namespaces;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::Received;

@@ -5,8 +5,8 @@ use quorate::api::params;
 use quorate_core::model::label_expression::LabelExpression;
 
 use super::ReleaseSelector;
+use crate::cli::args::data::{LimitFlag, NoteFlag};
 use crate::cli::config::content_args::{ConfigNameArg, OptionalConfigNameArg, SourceArgs};
-use crate::cli::data_args::{LimitFlag, NoteFlag};
 
 /// The arguments of `gray`, which inherits the global flags of `config`.
 #[derive(Debug, Clone, Args)]

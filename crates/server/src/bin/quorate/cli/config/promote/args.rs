@@ -6,8 +6,8 @@ use anyhow::{Result, ensure};
 use clap::{ArgGroup, Args};
 use quorate::domain::config::promotion::plan::KeySelection;
 
+use crate::cli::args::data::NoteFlag;
 use crate::cli::command_context::CommandContext;
-use crate::cli::data_args::NoteFlag;
 use crate::cli::rollout::args::RolloutFlags;
 use crate::cli::seen_namespaces;
 use crate::client::resource_name::ResourceName;

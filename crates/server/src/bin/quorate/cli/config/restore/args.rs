@@ -5,10 +5,10 @@ use quorate::codec::time::InvalidTime;
 use quorate::domain::config::restore::past_state::RestoreTarget;
 use quorate_core::time::{LogTime, Revision};
 
+use crate::cli::args::data::NoteFlag;
+use crate::cli::args::key_file::KeyFileArgs;
+use crate::cli::args::time_arg;
 use crate::cli::backup::source::StorageArgs;
-use crate::cli::data_args::NoteFlag;
-use crate::cli::key_file_args::KeyFileArgs;
-use crate::cli::time_arg;
 
 #[derive(Debug, Clone, Args)]
 #[command(

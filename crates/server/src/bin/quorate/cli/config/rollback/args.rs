@@ -2,8 +2,8 @@
 
 use clap::{ArgGroup, Args};
 
+use crate::cli::args::data::NoteFlag;
 use crate::cli::config::content_args::OptionalConfigNameArg;
-use crate::cli::data_args::NoteFlag;
 
 #[derive(Debug, Clone, Args)]
 #[command(group = ArgGroup::new("target").args(["name", "id", "revision", "redeliver"]).required(true))]

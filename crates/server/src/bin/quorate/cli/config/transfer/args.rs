@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use crate::cli::args::data::NoteFlag;
 use crate::cli::config::import_formats::FileFormat;
-use crate::cli::data_args::NoteFlag;
 use crate::cli::rollout::args::RolloutFlags;
 
 /// The flags that `apply` and `import` share.

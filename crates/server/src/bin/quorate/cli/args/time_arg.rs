@@ -7,19 +7,19 @@ use quorate::platform::clock;
 
 /// Converts the value to the time that has passed since, rounded up to whole seconds.
 /// Returns `None` for a time in the future.
-pub(super) fn age(text: &str) -> Result<Option<Duration>, InvalidTime> {
+pub(in crate::cli) fn age(text: &str) -> Result<Option<Duration>, InvalidTime> {
     let now_ms = clock::unix_ms();
     let age_ms = now_ms.checked_sub(time::parse(text, now_ms)?.unix_ms());
     Ok(age_ms.map(|age_ms| Duration::from_secs(age_ms.div_ceil(1000).max(1))))
 }
 
 /// Converts the value to Unix milliseconds.
-pub(super) fn unix_ms(text: &str) -> Result<u64, InvalidTime> {
+pub(in crate::cli) fn unix_ms(text: &str) -> Result<u64, InvalidTime> {
     time::parse(text, clock::unix_ms()).map(ZonedTime::unix_ms)
 }
 
 /// Converts the value to RFC 3339. A value in that format keeps its spelling.
-pub(super) fn rfc3339(text: &str) -> Result<String, InvalidTime> {
+pub(in crate::cli) fn rfc3339(text: &str) -> Result<String, InvalidTime> {
     match time::rfc3339_ms(text) {
         Some(_) => Ok(text.to_owned()),
         None => time::parse(text, clock::unix_ms()).map(ZonedTime::to_rfc3339),
@@ -27,6 +27,6 @@ pub(super) fn rfc3339(text: &str) -> Result<String, InvalidTime> {
 }
 
 /// Checks an age or a time. It is sent as written, so that the server's clock measures an age.
-pub(super) fn since(text: &str) -> Result<String, InvalidTime> {
+pub(in crate::cli) fn since(text: &str) -> Result<String, InvalidTime> {
     time::parse_since(text, clock::unix_ms()).map(|_| text.to_owned())
 }

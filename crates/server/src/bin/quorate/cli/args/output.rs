@@ -4,7 +4,7 @@ use clap::error::ErrorKind;
 use clap::{Arg, Args, ValueEnum};
 
 /// The position of the output flags in `--help`: after a command's own flags.
-pub(super) const OUTPUT_ORDER: usize = 100;
+pub(in crate::cli) const OUTPUT_ORDER: usize = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum OutputFormat {
@@ -15,7 +15,7 @@ enum OutputFormat {
 
 /// The flags that select the output format.
 #[derive(Debug, Clone, Args)]
-pub(super) struct OutputArgs {
+pub(in crate::cli) struct OutputArgs {
     /// Print JSON; same as --output json
     #[arg(long, global = true)]
     json: bool,
@@ -26,7 +26,7 @@ pub(super) struct OutputArgs {
 
 impl OutputArgs {
     /// Returns true if either flag selects JSON, and fails if the flags contradict each other.
-    pub(super) fn is_json(&self) -> Result<bool, clap::Error> {
+    pub(in crate::cli) fn is_json(&self) -> Result<bool, clap::Error> {
         if self.json && self.output == Some(OutputFormat::Table) {
             let message = "--json cannot be used with --output table";
             return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
@@ -36,6 +36,6 @@ impl OutputArgs {
 }
 
 /// Gives `--json` a help text for one command, and lists it after that command's own flags.
-pub(super) fn json_help(help: &'static str) -> impl FnOnce(Arg) -> Arg {
+pub(in crate::cli) fn json_help(help: &'static str) -> impl FnOnce(Arg) -> Arg {
     move |json| json.help(help).display_order(OUTPUT_ORDER)
 }

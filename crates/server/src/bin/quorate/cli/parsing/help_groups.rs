@@ -20,7 +20,7 @@ const GROUPS: &[(&str, &[&str])] = &[
 ];
 
 /// Replaces the flat list of commands in the help of `root`.
-pub(super) fn apply(root: Command) -> Command {
+pub(in crate::cli) fn apply(root: Command) -> Command {
     // clap adds its `help` command only when it starts parsing.
     let help = Command::new("help").about("Print the help of a command");
     let (header, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());

@@ -23,10 +23,10 @@ const KEYS: [&str; 9] = [
     "namespace",
 ];
 
-pub(super) type Profile = BTreeMap<String, String>;
+pub(in crate::cli) type Profile = BTreeMap<String, String>;
 
 /// Returns the CLI's configuration directory, or `None` if there is no home directory.
-pub(super) fn directory(environment: impl Fn(&str) -> Option<String>) -> Option<PathBuf> {
+pub(in crate::cli) fn directory(environment: impl Fn(&str) -> Option<String>) -> Option<PathBuf> {
     let path = |name: &str| environment(name).filter(|text| !text.is_empty()).map(PathBuf::from);
     let base = path("XDG_CONFIG_HOME").or_else(|| Some(path("HOME")?.join(".config")))?;
     Some(base.join("quorate"))
@@ -36,7 +36,7 @@ pub(super) fn directory(environment: impl Fn(&str) -> Option<String>) -> Option<
 ///
 /// # Errors
 /// The file cannot be read, is malformed, or does not have the selected profile.
-pub(super) fn load_selected(
+pub(in crate::cli) fn load_selected(
     name: Option<&str>,
     environment: impl Fn(&str) -> Option<String>,
 ) -> Result<Profile> {
@@ -70,14 +70,14 @@ pub(super) fn load_selected(
 }
 
 /// Removes the profile's credentials.
-pub(super) fn drop_credentials(profile: &mut Profile) {
+pub(in crate::cli) fn drop_credentials(profile: &mut Profile) {
     for key in ["token", "token_file", "cluster_secret_file", "data_dir"] {
         profile.remove(key);
     }
 }
 
 /// Returns the value of an environment variable, or else the profile's value for it.
-pub(super) fn variable(
+pub(in crate::cli) fn variable(
     profile: &Profile,
     environment: impl Fn(&str) -> Option<String>,
     name: &str,

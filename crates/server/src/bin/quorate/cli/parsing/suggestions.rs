@@ -47,7 +47,7 @@ fn advice(command: &str, unknown: &str) -> Option<&'static str> {
 }
 
 /// Replaces the tips in the error that clap returned for `arguments`.
-pub(super) fn refine(mut error: clap::Error, arguments: &[OsString]) -> clap::Error {
+pub(in crate::cli) fn refine(mut error: clap::Error, arguments: &[OsString]) -> clap::Error {
     let command = arguments.get(1).and_then(|word| word.to_str()).unwrap_or_default();
     for (unknown, suggested) in [
         (ContextKind::InvalidSubcommand, ContextKind::SuggestedSubcommand),

@@ -3,13 +3,13 @@
 use clap::Args;
 use quorate::codec::form::encoded;
 
-use super::command_context::CommandContext;
-use super::connection_args::ClientFlags;
-use super::output_args::OUTPUT_ORDER;
+use super::connection::ClientFlags;
+use super::output::OUTPUT_ORDER;
+use crate::cli::command_context::CommandContext;
 
 /// The global `--namespace` flag.
 #[derive(Debug, Clone, Args)]
-pub(super) struct NamespaceFlag {
+pub(in crate::cli) struct NamespaceFlag {
     /// Namespace ID [env: QUORATE_NAMESPACE] [default: public; lists show all namespaces]
     #[arg(long, short, value_name = "ID", global = true, display_order = OUTPUT_ORDER - 1)]
     namespace: Option<String>,
@@ -17,18 +17,18 @@ pub(super) struct NamespaceFlag {
 
 impl NamespaceFlag {
     /// Returns the namespace from the flag, the environment or the profile.
-    pub(super) fn resolve(self, flags: &ClientFlags<'_>) -> Option<String> {
+    pub(in crate::cli) fn resolve(self, flags: &ClientFlags<'_>) -> Option<String> {
         self.namespace.or_else(|| flags.variable("QUORATE_NAMESPACE")).filter(|id| !id.is_empty())
     }
 }
 
 /// The global `--group` flag.
 #[derive(Debug, Clone, Args)]
-pub(super) struct GroupFlag {
+pub(in crate::cli) struct GroupFlag {
     /// Group [default: DEFAULT_GROUP; lists show all groups]
     #[arg(long, short, value_name = "NAME", value_parser = parse_group)]
     #[arg(global = true, display_order = OUTPUT_ORDER + 1)]
-    pub(super) group: Option<String>,
+    pub(in crate::cli) group: Option<String>,
 }
 
 fn parse_group(group: &str) -> Result<String, &'static str> {
@@ -36,33 +36,33 @@ fn parse_group(group: &str) -> Result<String, &'static str> {
 }
 
 #[derive(Debug, Clone, Args)]
-pub(super) struct LimitFlag {
+pub(in crate::cli) struct LimitFlag {
     /// Maximum number of rows [default: 1000]
     #[arg(long = "limit", value_name = "ROWS", default_value_t = 1000, hide_default_value = true)]
-    pub(super) rows: usize,
+    pub(in crate::cli) rows: usize,
 }
 
 /// The flags of the commands that publish or delete configurations.
 #[derive(Debug, Clone, Args)]
-pub(super) struct NoteFlag {
+pub(in crate::cli) struct NoteFlag {
     /// Reason for the change, shown in the history; one line of up to 256 characters
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
     /// Bypass the namespace's policy for this reason; needs the administer permission, and is audited
     #[arg(long, value_name = "REASON")]
-    pub(super) emergency: Option<String>,
+    pub(in crate::cli) emergency: Option<String>,
 }
 
 impl NoteFlag {
     /// Returns the note, unless it is absent or blank.
-    pub(super) fn text(&self) -> Option<String> {
+    pub(in crate::cli) fn text(&self) -> Option<String> {
         self.note.clone().filter(|note| !note.trim().is_empty())
     }
 }
 
 /// The flag of the commands that call a Nacos route which exists only below the context path.
 #[derive(Debug, Clone, Args)]
-pub(super) struct ContextPathFlag {
+pub(in crate::cli) struct ContextPathFlag {
     /// The server's context_path setting [env: QUORATE_CONTEXT_PATH] [default: /nacos]
     #[arg(long, value_name = "PATH")]
     context_path: Option<String>,
@@ -70,7 +70,7 @@ pub(super) struct ContextPathFlag {
 
 impl ContextPathFlag {
     /// Returns the context path with a leading slash and no trailing slash, or "" for the root.
-    pub(super) fn resolve(&self, ctx: &CommandContext) -> String {
+    pub(in crate::cli) fn resolve(&self, ctx: &CommandContext) -> String {
         let path = self.context_path.as_deref().or(ctx.context_path.as_deref());
         let segments = path.unwrap_or("/nacos").split('/').filter(|it| !it.is_empty());
         segments.map(|segment| format!("/{}", encoded(segment))).collect()
@@ -78,6 +78,6 @@ impl ContextPathFlag {
 }
 
 /// Returns a query parameter that ends in `&`, or "" if there is no value.
-pub(super) fn parameter(name: &str, value: Option<String>) -> String {
+pub(in crate::cli) fn parameter(name: &str, value: Option<String>) -> String {
     value.map(|value| format!("{name}={}&", encoded(&value))).unwrap_or_default()
 }

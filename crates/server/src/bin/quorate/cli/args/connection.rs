@@ -14,7 +14,7 @@ use crate::client::ConnectOptions;
 use crate::client::endpoints::node_addresses;
 
 /// The heading of the connection flags in `--help`.
-pub(super) const HEADING: &str = "Connection options";
+pub(in crate::cli) const HEADING: &str = "Connection options";
 
 /// Timeout for testing whether the node of the default data directory is still running.
 const LOCAL_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -22,22 +22,22 @@ const DEFAULT_SERVER: &str = "http://127.0.0.1:8848";
 const DEFAULT_DATA_DIR: &str = "./quorate-data";
 
 /// Looks up an environment variable.
-pub(super) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+pub(in crate::cli) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// The connection flags.
 #[derive(Debug, Clone, Args)]
-pub(super) struct ConnectionArgs {
+pub(in crate::cli) struct ConnectionArgs {
     #[arg(long, short, alias = "endpoints", value_name = "URL", global = true, help_heading = HEADING)]
     #[arg(
         value_parser = NonEmptyStringValueParser::new(),
         help = "URL of any node, with an optional path prefix; separate several with commas [env: \
                 QUORATE_SERVER] [default: the node in --data-dir, or http://127.0.0.1:8848]"
     )]
-    pub(super) server: Option<String>,
+    pub(in crate::cli) server: Option<String>,
     /// Log in as this user; prompts for the password
     #[arg(long, short, value_name = "USER", global = true, help_heading = HEADING)]
     #[arg(conflicts_with = "token_file")]
-    pub(super) username: Option<String>,
+    pub(in crate::cli) username: Option<String>,
     /// File that contains an API token; you can instead put the token in QUORATE_TOKEN
     /// [env: QUORATE_TOKEN_FILE]
     #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
@@ -49,7 +49,7 @@ pub(super) struct ConnectionArgs {
     /// Data directory of a node on this host; read access to it grants all permissions
     /// [env: QUORATE_DATA_DIR] [default: ./quorate-data]
     #[arg(long = "data-dir", value_name = "DIR", global = true, help_heading = HEADING)]
-    pub(super) node_data_dir: Option<String>,
+    pub(in crate::cli) node_data_dir: Option<String>,
     /// Additional CA certificates (PEM) used to verify the server [env: QUORATE_CA_FILE]
     #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
     ca_file: Option<String>,
@@ -63,17 +63,17 @@ pub(super) struct ConnectionArgs {
     /// Profile in ~/.config/quorate/profiles.toml that supplies defaults for these options
     /// [env: QUORATE_PROFILE] [default: default]
     #[arg(long, value_name = "NAME", global = true, help_heading = HEADING)]
-    pub(super) profile: Option<String>,
+    pub(in crate::cli) profile: Option<String>,
 }
 
 impl ConnectionArgs {
     /// Returns true if `--server` or `--profile` was given.
-    pub(super) const fn names_server(&self) -> bool {
+    pub(in crate::cli) const fn names_server(&self) -> bool {
         self.server.is_some() || self.profile.is_some()
     }
 
     /// Returns the flags that were given, each after a space, for the end of a suggested command.
-    pub(super) fn to_shell_words(&self) -> String {
+    pub(in crate::cli) fn to_shell_words(&self) -> String {
         let flags = [
             ("server", &self.server),
             ("username", &self.username),
@@ -95,15 +95,15 @@ impl ConnectionArgs {
 }
 
 /// The common flags of a command, with the environment and the profile that supply their defaults.
-pub(super) struct ClientFlags<'a> {
-    pub(super) connection: ConnectionArgs,
-    pub(super) is_json: bool,
+pub(in crate::cli) struct ClientFlags<'a> {
+    pub(in crate::cli) connection: ConnectionArgs,
+    pub(in crate::cli) is_json: bool,
     environment: Environment<'a>,
     profile: Profile,
 }
 
 impl<'a> ClientFlags<'a> {
-    pub(super) fn new(
+    pub(in crate::cli) fn new(
         connection: ConnectionArgs,
         is_json: bool,
         environment: Environment<'a>,
@@ -113,7 +113,7 @@ impl<'a> ClientFlags<'a> {
 
     /// Loads the selected profile. The profile's credentials are dropped if a server other than the
     /// profile's is selected, or if the cluster secret is passed as a flag.
-    pub(super) fn with_profile(self) -> Result<Self> {
+    pub(in crate::cli) fn with_profile(self) -> Result<Self> {
         let mut profile =
             profile::load_selected(self.connection.profile.as_deref(), self.environment)?;
         let server = self.connection.server.clone().or_else(|| self.variable("QUORATE_SERVER"));
@@ -125,13 +125,13 @@ impl<'a> ClientFlags<'a> {
     }
 
     /// Returns the non-empty value of an environment variable, or else the profile's value for it.
-    pub(super) fn variable(&self, name: &str) -> Option<String> {
+    pub(in crate::cli) fn variable(&self, name: &str) -> Option<String> {
         profile::variable(&self.profile, self.environment, name).filter(|text| !text.is_empty())
     }
 
     /// Returns the connection options. The default server is the node in the data directory.
     /// `server` stays empty if `--data-dir` does not exist, so that a typo never selects another node.
-    pub(super) fn connect_options(&self) -> ConnectOptions {
+    pub(in crate::cli) fn connect_options(&self) -> ConnectOptions {
         let mut options = self.explicit_connect_options();
         let is_named = self.connection.node_data_dir.is_some();
         if options.server.is_empty() && (!is_named || options.data_dir.exists()) {
@@ -148,7 +148,7 @@ impl<'a> ClientFlags<'a> {
     }
 
     /// Returns the connection options, and leaves `server` empty if nothing sets it.
-    pub(super) fn explicit_connect_options(&self) -> ConnectOptions {
+    pub(in crate::cli) fn explicit_connect_options(&self) -> ConnectOptions {
         let flags = self.connection.clone();
         let either = |flag: Option<String>, name| flag.or_else(|| self.variable(name));
         let token = self.variable("QUORATE_TOKEN");
@@ -175,6 +175,6 @@ impl<'a> ClientFlags<'a> {
 }
 
 /// Returns the HTTP address of the node that last used `data_dir`.
-pub(super) fn local_node(data_dir: &Path) -> Option<SocketAddr> {
+pub(in crate::cli) fn local_node(data_dir: &Path) -> Option<SocketAddr> {
     node_addresses(data_dir).ok()?.first().copied()
 }

@@ -3,7 +3,8 @@
 use clap::{Arg, Command};
 
 use super::argument_rewrite::SHORTCUTS;
-use super::{command, connection_args as client_args};
+use crate::cli::args::connection;
+use crate::cli::command;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/cli.md");
 
@@ -16,7 +17,7 @@ This page lists every `quorate` command. For an introduction, see the [command l
 ";
 
 fn is_common(arg: &Arg) -> bool {
-    arg.get_help_heading() == Some(client_args::HEADING)
+    arg.get_help_heading() == Some(connection::HEADING)
         || ["json", "output"].contains(&arg.get_id().as_str())
 }
 

@@ -5,10 +5,10 @@ use std::ffi::OsString;
 
 use clap::{Args as _, Command};
 
-use super::connection_args::ConnectionArgs;
+use crate::cli::args::connection::ConnectionArgs;
 
 /// Alternative spellings and the commands that they stand for.
-pub(super) const SHORTCUTS: &[(&[&str], &[&str])] = &[
+pub(in crate::cli) const SHORTCUTS: &[(&[&str], &[&str])] = &[
     (&["snapshot", "save"], &["backup"]),
     (&["snapshot", "create"], &["backup"]),
     (&["snapshot", "restore"], &["restore"]),
@@ -32,7 +32,7 @@ pub(super) const SHORTCUTS: &[(&[&str], &[&str])] = &[
 
 /// Moves the common flags after the command name and replaces alternative command spellings, so
 /// that clap can parse the arguments.
-pub(super) fn expand(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+pub(in crate::cli) fn expand(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments = arguments.into_iter();
     let mut expanded: Vec<_> = arguments.next().into_iter().collect();
     let arguments: Vec<_> = arguments.collect();

@@ -11,7 +11,7 @@ use quorate::codec::form::encoded;
 use quorate::domain::access::import::{AccessImport, ImportReport, NewRole};
 use serde_json::json;
 
-use super::command_context::CommandContext;
+use super::context::CommandContext;
 use crate::client::ApiClient;
 use crate::client::identity::Identity;
 use crate::client::response::{Received, error_status};

@@ -22,13 +22,12 @@ use super::ai_registry::{
     confirm_deletion, format_request, list_pages, namespace, read_json_object, registry_data,
     requested_rollout,
 };
-use super::api_command::{self, ApiCommand, CommandScope};
 use super::args::connection::ClientFlags;
 use super::args::data::parameter;
-use super::command_context::CommandContext;
-use super::paging::RowList;
+use super::context::api_command::{self, ApiCommand, CommandScope};
+use super::context::paging::RowList;
+use super::context::{CommandContext, seen_namespaces};
 use super::registry_masking::{DocumentMasking, note_masked};
-use super::seen_namespaces;
 use crate::client::lenient_serde::{from_object, or_default};
 use crate::client::response::{Received, error_status};
 use crate::terminal::output::{

@@ -12,9 +12,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::args::data::parameter;
-use super::command_context::CommandContext;
-use super::paging::{PAGE_SIZE, RowList};
-use super::seen_namespaces;
+use super::context::paging::{PAGE_SIZE, RowList};
+use super::context::{CommandContext, seen_namespaces};
 use crate::client::ApiResponse;
 use crate::client::resource_name::DEFAULT_NAMESPACE;
 use crate::client::response::{DataEnvelope, ErrorDetails, Received, parse_response};

@@ -12,8 +12,8 @@ use quorate::codec::form::encoded;
 use quorate::domain::access::audit::{AuditPage, ClusterAuditCheck};
 
 use self::args::{AuditArgs, AuditCommand, AuditFilterFlags};
-use super::api_command::ApiCommand;
-use super::command_context::CommandContext;
+use super::context::CommandContext;
+use super::context::api_command::ApiCommand;
 use crate::client::response::Received;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{escape_control_chars, or_dash, plain_text, row, table};

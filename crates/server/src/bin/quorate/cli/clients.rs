@@ -11,9 +11,9 @@ use quorate::domain::applications::clients::{
 };
 use quorate::domain::applications::config_client::EndKind;
 
-use super::api_command::ApiCommand;
 use super::args::data::{LimitFlag, parameter};
-use super::command_context::CommandContext;
+use super::context::CommandContext;
+use super::context::api_command::ApiCommand;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::{or_dash, plain_text, pluralize, row, table, truncation_note};
 

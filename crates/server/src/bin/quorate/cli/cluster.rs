@@ -15,9 +15,9 @@ use tokio::time::Instant;
 
 use self::args::{ClusterCommand, OnlineClusterCommand};
 use self::format::{ContactedNode, format_check, format_status};
-use super::api_command::{self, ApiCommand};
 use super::args::connection::ClientFlags;
-use super::command_context::CommandContext;
+use super::context::CommandContext;
+use super::context::api_command::{self, ApiCommand};
 use crate::client::ApiClient;
 use crate::client::lenient_serde::from_object;
 use crate::client::response::{Received, error_status};

@@ -30,14 +30,14 @@ use serde_json::{Value, json};
 
 use self::args::{ConfigCommand, ConfigListArgs, content_type};
 use self::publishing::{PublishMode, correct_advice};
-use super::api_command::ApiCommand;
 use super::args::data::{NoteFlag, parameter};
 use super::clients::config_not_found;
-use super::command_context::CommandContext;
+use super::context::api_command::ApiCommand;
+use super::context::paging::RowList;
+use super::context::{CommandContext, seen_namespaces};
 use super::open_rollouts::OpenRollouts;
-use super::paging::RowList;
 use super::rollout::args::RolloutFlags;
-use super::{omissions, seen_namespaces, usage};
+use super::{omissions, usage};
 use crate::client::change_request::{
     CHANGES_PATH, ChangeBatch, ConfigChange, ConfigPublish, DryRunOutcome,
 };

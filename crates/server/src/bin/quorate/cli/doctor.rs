@@ -8,8 +8,7 @@ use quorate::codec::date;
 use serde::Deserialize;
 
 use super::args::connection::ClientFlags;
-use super::command_context::CommandContext;
-use super::{namespace_check, seen_namespaces};
+use super::context::{CommandContext, namespace_check, seen_namespaces};
 use crate::client::response::{Received, error_status};
 use crate::terminal::exit_code::{CommandOutput, run_command};
 use crate::terminal::output::{escape_control_chars, pluralize};

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 
 use self::args::EncryptionCommand;
 use super::args::connection::ClientFlags;
-use super::command_context::CommandContext;
+use super::context::CommandContext;
 use crate::client::ApiClient;
 use crate::client::response::Received;
 use crate::terminal::exit_code::run_command;

@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use self::args::{EndpointCommand, EventFilterFlags, ExtraHeaderFlags, NameArg, WebhookCommand};
-use super::api_command::ApiCommand;
-use super::command_context::CommandContext;
+use super::context::CommandContext;
+use super::context::api_command::ApiCommand;
 use crate::client::OutgoingRequest;
 use crate::client::response::{Received, parse_response};
 use crate::terminal::exit_code::CommandOutput;

@@ -19,12 +19,11 @@ use super::ai_registry::{
     confirm_deletion, format_request, list_pages, namespace, registry_data, registry_json,
     requested_rollout,
 };
-use super::api_command::{self, ApiCommand, CommandScope};
 use super::args::connection::ClientFlags;
 use super::args::data::parameter;
-use super::command_context::CommandContext;
-use super::paging::RowList;
-use super::seen_namespaces;
+use super::context::api_command::{self, ApiCommand, CommandScope};
+use super::context::paging::RowList;
+use super::context::{CommandContext, seen_namespaces};
 use crate::client::response::Received;
 use crate::terminal::exit_code::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE};
 use crate::terminal::output::{escape_control_chars, truncation_note};

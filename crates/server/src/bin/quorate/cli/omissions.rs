@@ -7,7 +7,7 @@ use quorate::api::native_types::config::{GrayPage, GrayRow};
 use quorate::codec::form::encoded;
 use quorate::domain::config::omissions::Omission;
 
-use super::command_context::CommandContext;
+use super::context::CommandContext;
 use super::open_rollouts::OpenRollouts;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::parse_response;

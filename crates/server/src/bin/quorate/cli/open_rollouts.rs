@@ -9,7 +9,7 @@ use quorate::domain::config::omissions::Omission;
 use quorate::domain::safe_changes::rollout::record::PlannedOperation;
 use serde_json::json;
 
-use super::command_context::CommandContext;
+use super::context::CommandContext;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{check_response, parse_response};
 use crate::terminal::output::print_error;

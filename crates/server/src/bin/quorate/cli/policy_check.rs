@@ -5,7 +5,7 @@ use quorate::api::native_types::policy::PolicyCheckResult;
 use quorate_core::model::policy::POLICY_GROUP;
 use serde_json::json;
 
-use super::command_context::CommandContext;
+use super::context::CommandContext;
 use crate::client::change_request::ConfigChange;
 use crate::terminal::output::print_error;
 

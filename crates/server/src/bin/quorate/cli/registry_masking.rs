@@ -7,7 +7,7 @@ use quorate::domain::config::masking::view::mask_mcp_document;
 use serde_json::Value;
 
 use super::ai_registry::namespace;
-use super::command_context::CommandContext;
+use super::context::CommandContext;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::error_status;
 use crate::terminal::output::print_error;

@@ -14,11 +14,11 @@ use serde_json::json;
 
 use self::args::{RolloutCommand, RolloutListArgs, RolloutTarget};
 use self::wait::ROLLOUTS_PATH;
-use super::api_command::ApiCommand;
 use super::args::data::parameter;
-use super::command_context::CommandContext;
 use super::config::masked_diff;
-use super::paging::{ListRow, RowList};
+use super::context::CommandContext;
+use super::context::api_command::ApiCommand;
+use super::context::paging::{ListRow, RowList};
 use super::redelivery;
 use crate::client::response::Received;
 use crate::terminal::exit_code::CommandOutput;

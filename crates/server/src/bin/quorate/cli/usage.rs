@@ -13,9 +13,8 @@ use quorate::domain::applications::client_identity::NameSource;
 use quorate::domain::applications::usage::attribution::NamedReader;
 use quorate::domain::applications::usage::observation::Observation;
 
-use super::command_context::CommandContext;
-use super::paging::RowList;
-use super::seen_namespaces;
+use super::context::paging::RowList;
+use super::context::{CommandContext, seen_namespaces};
 use crate::client::resource_name::ResourceName;
 use crate::client::response::Received;
 use crate::terminal::output::{

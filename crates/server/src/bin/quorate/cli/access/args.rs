@@ -13,8 +13,8 @@ use quorate::settings::duration;
 use super::listing::{self, AccessListing, not_found};
 use super::revocation::{self, Revoked};
 use super::{ChangeMessages, apply, create_role};
-use crate::cli::api_command::ApiCommand;
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
+use crate::cli::context::api_command::ApiCommand;
 use crate::terminal::password;
 
 const RESOURCE_HELP: &str = "NAMESPACE:GROUP:TYPE/NAME, where TYPE is config, naming, lock or ai and * is \

@@ -9,7 +9,7 @@ use quorate::api::native_types::access::{
 use quorate::codec::date::iso8601;
 
 use super::PATH;
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 use crate::client::response::Received;
 use crate::terminal::output::{or_dash, pretty_json, print_error, row, table};
 

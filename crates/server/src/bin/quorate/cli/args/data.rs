@@ -5,7 +5,7 @@ use quorate::codec::form::encoded;
 
 use super::connection::ClientFlags;
 use super::output::OUTPUT_ORDER;
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 
 /// The global `--namespace` flag.
 #[derive(Debug, Clone, Args)]

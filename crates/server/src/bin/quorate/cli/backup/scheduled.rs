@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::source::{self, StorageArgs};
 use crate::cli::args::connection::ClientFlags;
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 use crate::client::ApiClient;
 use crate::client::response::Received;
 use crate::terminal::exit_code::CommandOutput;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use clap::Args;
 
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::text_file;
 

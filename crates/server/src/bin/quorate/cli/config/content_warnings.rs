@@ -7,7 +7,7 @@ use quorate::document::pitfall::Pitfall;
 use quorate_core::content::ContentType;
 use serde_json::json;
 
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 use crate::client::config_metadata::content_type_for;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::parse_response;

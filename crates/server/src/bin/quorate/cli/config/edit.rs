@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use quorate::auth::tokens::random_id;
 
 use super::diff::{DiffSide, unified_diff};
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::{print, print_error};

@@ -9,7 +9,7 @@ use quorate::domain::config::masking::CIPHER_PREFIX;
 use quorate_core::content::ContentType;
 use serde_json::{Value, json};
 
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 

@@ -17,7 +17,7 @@ use quorate::domain::config::masking::{
 use quorate_core::content::ContentType;
 
 use super::diff::{DiffSide, unified_diff};
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, error_status};

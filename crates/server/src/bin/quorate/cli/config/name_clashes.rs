@@ -9,7 +9,7 @@ use quorate::domain::config::kind::registry_document::RegistryDocument;
 use quorate::domain::config::omissions::Omission;
 use quorate::domain::config::registry_gaps::{name_clash, server_name};
 
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 use crate::client::resource_name::ResourceName;
 
 /// Compares planned writes with each other and with the server's version indexes. A content of

@@ -11,9 +11,9 @@ use quorate::platform::http_client::HttpResponse;
 use tokio::time::{sleep, timeout};
 
 use super::args::{EventFilterFlags, WatchArgs};
-use crate::cli::api_command::ApiCommand;
 use crate::cli::args::data::parameter;
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
+use crate::cli::context::api_command::ApiCommand;
 use crate::client::ApiClient;
 use crate::client::response::{ErrorDetails, ResponseError, error_status};
 use crate::terminal::output::{escape_control_chars, print_error};

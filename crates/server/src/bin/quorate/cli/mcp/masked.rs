@@ -6,7 +6,7 @@ use quorate::domain::config::masking::view::PLACEHOLDER;
 use serde_json::{Value, json};
 
 use super::view::McpDetailView;
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 use crate::cli::registry_masking::{DocumentMasking, note_masked};
 use crate::client::response::Received;
 

@@ -8,7 +8,7 @@ use quorate::api::native_types::policy::{FreezeRequest, FreezeResult, StoredFree
 use quorate::settings::duration;
 
 use crate::cli::args::time_arg;
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 use crate::client::response::Received;
 use crate::terminal::output::escape_control_chars;
 

@@ -11,7 +11,7 @@ use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
 use serde_json::{Value, json};
 
 use crate::cli::args::data::NoteFlag;
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 use crate::client::change_request::{CHANGES_PATH, ConfigChange, publish};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::ResourceName;

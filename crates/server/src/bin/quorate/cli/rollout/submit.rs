@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::args::RolloutFlags;
 use super::format;
 use super::wait::{ROLLOUTS_PATH, wait};
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 use crate::cli::open_rollouts::OpenRollouts;
 use crate::client::change_request::ConfigChange;
 use crate::client::response::{ErrorDetails, Received, error_status, parse_response};

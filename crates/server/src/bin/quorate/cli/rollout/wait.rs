@@ -11,7 +11,7 @@ use quorate::domain::safe_changes::rollout::record::TimelineEntry;
 use tokio::time::{Instant, sleep};
 
 use super::format;
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 use crate::cli::redelivery;
 use crate::client::response::{Received, error_status};
 use crate::terminal::exit_code::CommandOutput;

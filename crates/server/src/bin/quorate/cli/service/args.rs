@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use super::settings::ServiceUpdateFlags;
 use crate::cli::args::data::{ContextPathFlag, LimitFlag};
 use crate::cli::args::time_arg;
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 use crate::client::resource_name::ResourceName;
 
 const WEIGHT_HELP: &str = "Weight from 0 (no traffic) to 10000; instances start with 1";

@@ -12,8 +12,7 @@ use quorate_core::naming::{ChangeCause, ChangeEffect};
 
 use super::PATH;
 use crate::cli::args::data::parameter;
-use crate::cli::command_context::CommandContext;
-use crate::cli::seen_namespaces;
+use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::resource_name::ResourceName;
 use crate::client::response::Received;
 use crate::terminal::output::{plain_text, pluralize, row, table, truncation_note};

@@ -9,9 +9,8 @@ use serde_json::json;
 use super::PATH;
 use super::events::outage_note;
 use crate::cli::clients::service_not_found;
-use crate::cli::command_context::CommandContext;
-use crate::cli::paging::RowList;
-use crate::cli::seen_namespaces;
+use crate::cli::context::paging::RowList;
+use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, error_status};
 use crate::terminal::output::{

@@ -10,8 +10,8 @@ use quorate::settings::duration;
 
 use crate::cli::access::listing::{self, AccessListing, not_found};
 use crate::cli::access::{ChangeMessages, apply};
-use crate::cli::api_command::ApiCommand;
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
+use crate::cli::context::api_command::ApiCommand;
 
 #[derive(Debug, Clone, Subcommand)]
 pub(in crate::cli) enum TokenCommand {

@@ -7,7 +7,7 @@ use quorate::codec::form::encoded;
 use quorate_core::model::gray::LABELS_PREFIX;
 use quorate_core::model::label_expression::LabelExpression;
 
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::CommandContext;
 use crate::client::OutgoingRequest;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{check_response, parse_response};

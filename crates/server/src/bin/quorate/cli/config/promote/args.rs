@@ -7,9 +7,8 @@ use clap::{ArgGroup, Args};
 use quorate::domain::config::promotion::plan::KeySelection;
 
 use crate::cli::args::data::NoteFlag;
-use crate::cli::command_context::CommandContext;
+use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::rollout::args::RolloutFlags;
-use crate::cli::seen_namespaces;
 use crate::client::resource_name::ResourceName;
 
 /// The namespaces of a source and a target.

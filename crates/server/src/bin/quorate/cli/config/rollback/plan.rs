@@ -6,9 +6,9 @@ use quorate::codec::form::encoded;
 use serde::de::IgnoredAny;
 
 use super::args::{RollbackArgs, RollbackSelector};
-use crate::cli::command_context::CommandContext;
 use crate::cli::config::history;
-use crate::cli::paging::PAGE_SIZE;
+use crate::cli::context::CommandContext;
+use crate::cli::context::paging::PAGE_SIZE;
 use crate::client::resource_name::ResourceName;
 
 /// The changes that a rollback will make. A plan includes the current version of each affected

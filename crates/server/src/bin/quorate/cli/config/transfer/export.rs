@@ -17,10 +17,10 @@ use quorate::domain::config::registry_gaps::ServiceEndpoints;
 use quorate::platform::clock;
 use serde::Serialize;
 
-use super::super::directory::{Folder, can_be_file};
-use super::super::import_formats::{MAX_FILE_BYTES, has_extension};
 use super::args::ExportArgs;
-use crate::cli::command_context::CommandContext;
+use crate::cli::config::directory::{Folder, can_be_file};
+use crate::cli::config::import_formats::{MAX_FILE_BYTES, has_extension};
+use crate::cli::context::CommandContext;
 use crate::cli::omissions;
 use crate::client::config_metadata::{FileMetadata, MetadataFile, content_type_for};
 use crate::client::resource_name::ResourceName;

@@ -11,8 +11,8 @@ use quorate_core::content::MAX_CONTENT_UNITS;
 use quorate_core::key::{DataId, Group, InvalidKey, NamespaceId};
 
 use super::registry::listed_documents;
-use crate::cli::command_context::CommandContext;
 use crate::cli::config::name_clashes;
+use crate::cli::context::CommandContext;
 use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::print_error;

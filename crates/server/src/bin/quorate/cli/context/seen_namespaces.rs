@@ -8,17 +8,17 @@ use quorate::codec::form::{Form, FormParams};
 use crate::client::resource_name::DEFAULT_NAMESPACE;
 
 #[derive(Default)]
-pub(super) struct SeenNamespaces {
+pub(in crate::cli) struct SeenNamespaces {
     seen: BTreeSet<String>,
-    pub(super) unchecked: Vec<String>,
+    pub(in crate::cli) unchecked: Vec<String>,
 }
 
 tokio::task_local! {
-    pub(super) static SEEN_NAMESPACES: RefCell<SeenNamespaces>;
+    pub(in crate::cli) static SEEN_NAMESPACES: RefCell<SeenNamespaces>;
 }
 
 /// Records a namespace to check. Each namespace is checked once per command.
-pub(super) fn note(id: &str) {
+pub(in crate::cli) fn note(id: &str) {
     let record = |noted: &RefCell<SeenNamespaces>| {
         let mut noted = noted.borrow_mut();
         if id != DEFAULT_NAMESPACE && !id.trim().is_empty() && noted.seen.insert(id.to_owned()) {
@@ -29,7 +29,7 @@ pub(super) fn note(id: &str) {
 }
 
 /// Records the namespace in the `namespace` parameter of a request path, if there is one.
-pub(super) fn note_query(path: &str) {
+pub(in crate::cli) fn note_query(path: &str) {
     let query = path.split_once('?').map_or("", |(_, query)| query);
     if let Ok(pairs) = FormParams::parse(query, Form::None)
         && let Ok(Some(id)) = pairs.first("namespace")

@@ -11,7 +11,7 @@ use quorate::api::params;
 use quorate::codec::form::encoded;
 use quorate::codec::shell;
 
-use super::command_context::CommandContext;
+use super::CommandContext;
 use super::seen_namespaces::{SEEN_NAMESPACES, note};
 use crate::client::identity::Identity;
 use crate::client::resource_name::{DEFAULT_GROUP, ResourceName};
@@ -19,7 +19,7 @@ use crate::client::response::{DataEnvelope, NamespaceRow};
 use crate::terminal::output::print_error;
 
 /// Runs `command`, then warns about each namespace that it used and that has not been created.
-pub(super) async fn scope<T>(ctx: &CommandContext, command: impl Future<Output = T>) -> T {
+pub(in crate::cli) async fn scope<T>(ctx: &CommandContext, command: impl Future<Output = T>) -> T {
     let checked = async {
         // An invalid ID is probably a display name with spaces or Chinese characters. Most routes
         // reject it outright, so record it for the check in advance.
@@ -37,7 +37,7 @@ fn is_valid(id: &str) -> bool {
 
 /// Warns about each namespace recorded so far that has not been created. Commands call this before
 /// they wait for the user or for events.
-pub(super) async fn warn(ctx: &CommandContext) {
+pub(in crate::cli) async fn warn(ctx: &CommandContext) {
     let unchecked =
         SEEN_NAMESPACES.try_with(|noted| std::mem::take(&mut noted.borrow_mut().unchecked));
     for id in unchecked.unwrap_or_default() {
@@ -64,7 +64,7 @@ pub(super) async fn warn(ctx: &CommandContext) {
 
 /// Warns if a new configuration starts a group that is named like a namespace, because
 /// `prod/app.yml` is easily mistaken for `NAMESPACE/DATA-ID`.
-pub(super) async fn warn_about_group(ctx: &CommandContext, name: &ResourceName) {
+pub(in crate::cli) async fn warn_about_group(ctx: &CommandContext, name: &ResourceName) {
     let ResourceName { namespace, group, name: data_id } = name;
     let is_namespace = |caller: Identity| caller.namespaces.contains_key(group);
     if group == DEFAULT_GROUP || !Identity::fetch(&ctx.server).await.is_ok_and(is_namespace) {
@@ -86,7 +86,7 @@ pub(super) async fn warn_about_group(ctx: &CommandContext, name: &ResourceName) 
 }
 
 /// Names the ID that the user probably meant, if `id` is a display name or differs only in case.
-pub(super) async fn suggestion(ctx: &CommandContext, id: &str) -> Option<String> {
+pub(in crate::cli) async fn suggestion(ctx: &CommandContext, id: &str) -> Option<String> {
     let all: DataEnvelope<Vec<NamespaceRow>> =
         ctx.server.get_json("/v3/console/core/namespace/list").await.ok()?;
     let lowercase_id = id.to_lowercase();

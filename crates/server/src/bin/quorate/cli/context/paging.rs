@@ -8,16 +8,15 @@ use quorate::api::native_types::service::{InstanceList, InstanceRow, ServiceList
 use quorate::codec::form::encoded;
 use serde::de::DeserializeOwned;
 
-use super::command_context::CommandContext;
-use super::seen_namespaces;
+use super::{CommandContext, seen_namespaces};
 use crate::client::response::Received;
 use crate::terminal::output::{print_error, truncation_note};
 
 /// The largest page size that every list route accepts.
-pub(super) const PAGE_SIZE: usize = 200;
+pub(in crate::cli) const PAGE_SIZE: usize = 200;
 
 /// A row of a paginated list.
-pub(super) trait ListRow: Sized {
+pub(in crate::cli) trait ListRow: Sized {
     type Page: DeserializeOwned;
 
     /// Returns the rows of a page, and the cursor of the next page.
@@ -100,27 +99,31 @@ impl ListRow for InstanceRow {
 }
 
 /// The first rows of a list.
-pub(super) struct RowList<T> {
-    pub(super) rows: Vec<Received<T>>,
+pub(in crate::cli) struct RowList<T> {
+    pub(in crate::cli) rows: Vec<Received<T>>,
     /// Whether the list has more rows.
-    pub(super) is_truncated: bool,
+    pub(in crate::cli) is_truncated: bool,
 }
 
 impl CommandContext {
     /// Returns up to `limit` rows of a paginated list. `path` must end in `?` or `&`.
-    pub(super) async fn rows<T: ListRow>(&self, path: &str, limit: usize) -> Result<RowList<T>> {
+    pub(in crate::cli) async fn rows<T: ListRow>(
+        &self,
+        path: &str,
+        limit: usize,
+    ) -> Result<RowList<T>> {
         self.rows_in_group(path, limit, None).await
     }
 
     /// Returns all rows of a paginated list, without their original JSON.
-    pub(super) async fn all_rows<T: ListRow>(&self, path: &str) -> Result<Vec<T>> {
+    pub(in crate::cli) async fn all_rows<T: ListRow>(&self, path: &str) -> Result<Vec<T>> {
         let list = self.rows::<T>(path, usize::MAX).await?;
         Ok(list.rows.into_iter().map(Received::into_inner).collect())
     }
 
     /// Like [`Self::rows`], but filters the rows by group in the CLI, for routes that have no group
     /// filter.
-    pub(super) async fn rows_in_group<T: ListRow>(
+    pub(in crate::cli) async fn rows_in_group<T: ListRow>(
         &self,
         path: &str,
         limit: usize,
@@ -130,7 +133,7 @@ impl CommandContext {
     }
 
     /// Like [`Self::rows_in_group`], but also passes each page to `inspect`.
-    pub(super) async fn inspected_rows<T: ListRow>(
+    pub(in crate::cli) async fn inspected_rows<T: ListRow>(
         &self,
         path: &str,
         limit: usize,

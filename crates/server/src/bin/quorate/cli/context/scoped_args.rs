@@ -5,13 +5,13 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 
 use super::api_command::{self, ApiCommand, CommandScope};
-use super::args::connection::ClientFlags;
-use super::args::data::{GroupFlag, NamespaceFlag};
-use super::args::output::OUTPUT_ORDER;
+use crate::cli::args::connection::ClientFlags;
+use crate::cli::args::data::{GroupFlag, NamespaceFlag};
+use crate::cli::args::output::OUTPUT_ORDER;
 
 /// `--namespace`, followed by a subcommand.
 #[derive(Debug, Clone, Args)]
-pub(super) struct NamespacedArgs<S: Subcommand> {
+pub(in crate::cli) struct NamespacedArgs<S: Subcommand> {
     #[command(flatten)]
     namespace: NamespaceFlag,
     #[command(subcommand)]
@@ -19,7 +19,7 @@ pub(super) struct NamespacedArgs<S: Subcommand> {
 }
 
 impl<S: Subcommand + ApiCommand> NamespacedArgs<S> {
-    pub(super) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
+    pub(in crate::cli) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
         let namespace = self.namespace.resolve(flags);
         let scope = CommandScope { namespace, group: None, is_revealed: false };
         api_command::run_in(scope, self.command, flags)
@@ -28,7 +28,7 @@ impl<S: Subcommand + ApiCommand> NamespacedArgs<S> {
 
 /// A command's own arguments, followed by `--namespace` and `--group`.
 #[derive(Debug, Clone, Args)]
-pub(super) struct ScopedArgs<A: Args> {
+pub(in crate::cli) struct ScopedArgs<A: Args> {
     #[command(flatten)]
     args: A,
     #[command(flatten)]
@@ -38,7 +38,7 @@ pub(super) struct ScopedArgs<A: Args> {
 }
 
 impl<A: Args + ApiCommand> ScopedArgs<A> {
-    pub(super) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
+    pub(in crate::cli) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
         let namespace = self.namespace.resolve(flags);
         let scope = CommandScope { namespace, group: self.group.group, is_revealed: false };
         api_command::run_in(scope, self.args, flags)
@@ -47,7 +47,7 @@ impl<A: Args + ApiCommand> ScopedArgs<A> {
 
 /// The arguments of a command that can show the content of configurations, followed by `--reveal`.
 #[derive(Debug, Clone, Args)]
-pub(super) struct RevealArgs<A: Args> {
+pub(in crate::cli) struct RevealArgs<A: Args> {
     #[command(flatten)]
     scoped: ScopedArgs<A>,
     /// Show secrets in views, diffs and search results; this is audited
@@ -56,7 +56,7 @@ pub(super) struct RevealArgs<A: Args> {
 }
 
 impl<A: Args + ApiCommand> RevealArgs<A> {
-    pub(super) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
+    pub(in crate::cli) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
         let ScopedArgs { args, namespace, group } = self.scoped;
         let namespace = namespace.resolve(flags);
         let scope = CommandScope { namespace, group: group.group, is_revealed: self.reveal };

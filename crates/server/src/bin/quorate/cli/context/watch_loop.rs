@@ -7,8 +7,7 @@ use anyhow::Result;
 use quorate::api::native_types::config::EventList;
 use quorate::codec::form::encoded;
 
-use super::command_context::CommandContext;
-use super::namespace_check;
+use super::{CommandContext, namespace_check};
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::print_error;
 
@@ -22,7 +21,7 @@ impl CommandContext {
     /// `kind` names the watched list, such as `services`. If the server cannot report which entries
     /// of that list changed, it puts `kind` in the event's `again` field. Such an event also counts
     /// as relevant.
-    pub(super) async fn watch(
+    pub(in crate::cli) async fn watch(
         &self,
         is_relevant: impl Fn(&EventList) -> bool,
         kind: &str,

@@ -1,4 +1,16 @@
 //! The API client and the global options of a running command.
+//!
+//! - [`api_command`]: the trait that most commands implement, and the code that runs them.
+//! - [`scoped_args`]: adds `--namespace`, `--group` and `--reveal` to such a command.
+//! - [`paging`], [`watch_loop`]: read paginated lists, and wait for changes.
+//! - [`seen_namespaces`], [`namespace_check`]: warn about a namespace that does not exist.
+
+pub(super) mod api_command;
+pub(super) mod namespace_check;
+pub(super) mod paging;
+pub(super) mod scoped_args;
+pub(super) mod seen_namespaces;
+pub(super) mod watch_loop;
 
 use std::collections::BTreeMap;
 

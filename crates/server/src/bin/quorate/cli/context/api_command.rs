@@ -6,15 +6,14 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use clap::Subcommand;
 
-use super::args::Nested;
-use super::args::connection::ClientFlags;
-use super::args::data::NoteFlag;
-use super::command_context::CommandContext;
-use super::namespace_check;
+use super::{CommandContext, namespace_check};
+use crate::cli::args::Nested;
+use crate::cli::args::connection::ClientFlags;
+use crate::cli::args::data::NoteFlag;
 use crate::terminal::exit_code::{CommandOutput, EXIT_FAILURE, run_command_with_code};
 
 /// The parsed arguments of a command that calls the server's API.
-pub(super) trait ApiCommand: Sized {
+pub(in crate::cli) trait ApiCommand: Sized {
     /// The text to print, or a [`CommandOutput`] if a result can have exit code 1.
     type Output: Into<CommandOutput>;
 
@@ -59,19 +58,19 @@ impl<S: Subcommand + ApiCommand> ApiCommand for Nested<S> {
 
 /// The values of `--namespace`, `--group` and `--reveal`, for the commands that have these flags.
 #[derive(Default)]
-pub(super) struct CommandScope {
-    pub(super) namespace: Option<String>,
-    pub(super) group: Option<String>,
-    pub(super) is_revealed: bool,
+pub(in crate::cli) struct CommandScope {
+    pub(in crate::cli) namespace: Option<String>,
+    pub(in crate::cli) group: Option<String>,
+    pub(in crate::cli) is_revealed: bool,
 }
 
 /// Runs a command, prints its result and returns its exit code.
-pub(super) fn run(command: impl ApiCommand, flags: &ClientFlags<'_>) -> ExitCode {
+pub(in crate::cli) fn run(command: impl ApiCommand, flags: &ClientFlags<'_>) -> ExitCode {
     run_in(CommandScope::default(), command, flags)
 }
 
 /// Like [`run`], for a command that has some of the flags of a [`CommandScope`].
-pub(super) fn run_in(
+pub(in crate::cli) fn run_in(
     scope: CommandScope,
     command: impl ApiCommand,
     flags: &ClientFlags<'_>,

@@ -30,14 +30,15 @@ use serde_json::{Value, json};
 
 use self::args::{ConfigCommand, ConfigListArgs, content_type};
 use self::publishing::{PublishMode, correct_advice};
+use super::applications::clients::config_not_found;
+use super::applications::usage;
 use super::args::data::{NoteFlag, parameter};
-use super::clients::config_not_found;
 use super::context::api_command::ApiCommand;
 use super::context::paging::RowList;
 use super::context::{CommandContext, seen_namespaces};
-use super::open_rollouts::OpenRollouts;
-use super::rollout::args::RolloutFlags;
-use super::{omissions, usage};
+use super::omissions;
+use super::safe_changes::open_rollouts::OpenRollouts;
+use super::safe_changes::rollout::args::RolloutFlags;
 use crate::client::change_request::{
     CHANGES_PATH, ChangeBatch, ConfigChange, ConfigPublish, DryRunOutcome,
 };

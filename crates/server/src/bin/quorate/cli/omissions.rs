@@ -8,7 +8,7 @@ use quorate::codec::form::encoded;
 use quorate::domain::config::omissions::Omission;
 
 use super::context::CommandContext;
-use super::open_rollouts::OpenRollouts;
+use super::safe_changes::open_rollouts::OpenRollouts;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::parse_response;
 use crate::terminal::output::print_error;

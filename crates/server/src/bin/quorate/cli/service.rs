@@ -16,11 +16,11 @@ use serde_json::{Value, json};
 
 use self::args::{RegisterArgs, ServiceCommand, ServiceListArgs};
 use self::instances::{address, all};
+use super::applications::usage;
 use super::args::data::parameter;
 use super::context::api_command::ApiCommand;
 use super::context::paging::RowList;
 use super::context::{CommandContext, seen_namespaces};
-use super::usage;
 use crate::client::ApiResponse;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, parse_response};

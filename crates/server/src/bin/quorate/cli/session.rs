@@ -14,7 +14,7 @@ use serde_json::json;
 
 use self::args::{LoginArgs, LogoutArgs};
 use super::args::connection::ClientFlags;
-use super::cluster::status;
+use super::operations::cluster::status;
 use crate::client::denial::CredentialKind;
 use crate::client::endpoints::ServerEndpoints;
 use crate::client::identity::Identity;

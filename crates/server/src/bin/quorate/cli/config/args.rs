@@ -13,7 +13,7 @@ use super::restore::args::ConfigRestoreArgs;
 use super::rollback::args::RollbackArgs;
 use super::transfer::args::{ExportArgs, ImportArgs};
 use crate::cli::args::data::{LimitFlag, NoteFlag};
-use crate::cli::rollout::args::RolloutFlags;
+use crate::cli::safe_changes::rollout::args::RolloutFlags;
 
 #[derive(Debug, Clone, Subcommand)]
 pub(in crate::cli) enum ConfigCommand {

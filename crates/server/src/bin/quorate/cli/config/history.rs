@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::args::DiffArgs;
 use super::masked_diff::{LocalSide, StoredSide};
-use crate::cli::clients::config_not_found;
+use crate::cli::applications::clients::config_not_found;
 use crate::cli::context::CommandContext;
 use crate::cli::context::paging::RowList;
 use crate::client::current_config::CurrentConfig;

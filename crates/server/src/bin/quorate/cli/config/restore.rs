@@ -27,7 +27,7 @@ use self::from_backup::{EarlierVersion, LoadedPlan};
 use super::masked_diff::{LocalSide, StoredSide};
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::omissions;
-use crate::cli::open_rollouts::OpenRollouts;
+use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{ErrorDetails, check_response, error_status};
 use crate::terminal::exit_code::CommandOutput;

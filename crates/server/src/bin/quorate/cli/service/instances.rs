@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::PATH;
 use super::events::outage_note;
-use crate::cli::clients::service_not_found;
+use crate::cli::applications::clients::service_not_found;
 use crate::cli::context::paging::RowList;
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::resource_name::ResourceName;

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::NACOS_SERVICE;
-use crate::cli::clients::service_not_found;
+use crate::cli::applications::clients::service_not_found;
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{DataEnvelope, parse_response};

@@ -8,7 +8,7 @@ use quorate::domain::config::promotion::plan::KeySelection;
 
 use crate::cli::args::data::NoteFlag;
 use crate::cli::context::{CommandContext, seen_namespaces};
-use crate::cli::rollout::args::RolloutFlags;
+use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::client::resource_name::ResourceName;
 
 /// The namespaces of a source and a target.

@@ -8,7 +8,7 @@ use quorate_core::time::{LogTime, Revision};
 use crate::cli::args::data::NoteFlag;
 use crate::cli::args::key_file::KeyFileArgs;
 use crate::cli::args::time_arg;
-use crate::cli::backup::source::StorageArgs;
+use crate::cli::operations::backup::source::StorageArgs;
 
 #[derive(Debug, Clone, Args)]
 #[command(

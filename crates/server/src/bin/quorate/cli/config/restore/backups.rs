@@ -7,7 +7,7 @@ use quorate::domain::config::restore::past_state::RestoreTarget;
 use quorate_core::store::{State, snapshot};
 
 use super::args::ConfigRestoreArgs;
-use crate::cli::backup::source::{self, BackupChoice, FetchedBackup, NoBackupChosen};
+use crate::cli::operations::backup::source::{self, BackupChoice, FetchedBackup, NoBackupChosen};
 use crate::terminal::output::print_error;
 
 /// The contents of a backup.

@@ -25,8 +25,8 @@ use crate::cli::config::masked_diff::LocalSide;
 use crate::cli::context::CommandContext;
 use crate::cli::context::api_command::ApiCommand;
 use crate::cli::omissions;
-use crate::cli::open_rollouts::OpenRollouts;
-use crate::cli::rollout::args::RolloutFlags;
+use crate::cli::safe_changes::open_rollouts::OpenRollouts;
+use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::client::change_request::{
     ConfigChange, ConfigPublish, MAX_CHANGES, is_up_to_date, publish, row_matches, split_batches,
 };

@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::cli::args::data::NoteFlag;
 use crate::cli::config::import_formats::FileFormat;
-use crate::cli::rollout::args::RolloutFlags;
+use crate::cli::safe_changes::rollout::args::RolloutFlags;
 
 /// The flags that `apply` and `import` share.
 #[derive(Debug, Clone, Args)]

@@ -1,0 +1,64 @@
+//! Masks the documents of MCP servers and agents that the CLI prints.
+
+use anyhow::Result;
+use quorate::domain::config::kind::registry_document::RegistryDocument;
+use quorate::domain::config::masking::ConfigMasking;
+use quorate::domain::config::masking::view::mask_mcp_document;
+use serde_json::Value;
+
+use super::registry::namespace;
+use crate::cli::context::CommandContext;
+use crate::client::resource_name::ResourceName;
+use crate::client::response::error_status;
+use crate::terminal::output::print_error;
+
+/// The masking of one document, which is that of the configuration that stores it.
+pub(in crate::cli) struct DocumentMasking(Option<ConfigMasking>);
+
+impl DocumentMasking {
+    /// Fetches the rules or, with `--reveal`, audits the reveal.
+    pub(in crate::cli) async fn load(
+        ctx: &CommandContext,
+        kind: RegistryDocument,
+        data_id: String,
+    ) -> Result<Self> {
+        let name = ResourceName {
+            namespace: namespace(ctx).to_owned(),
+            group: kind.group().to_owned(),
+            name: data_id,
+        };
+        let masking = if ctx.is_revealed {
+            ctx.audit_reveal(&name).await.map(|()| None)
+        } else {
+            ctx.masking(&name).await
+        };
+        Ok(Self(match masking {
+            // Recording a reveal needs permission on the configuration, and so do the rules of an
+            // older server. Reading the document does not.
+            Err(error) if error_status(&error) == Some(403) => {
+                (!ctx.is_revealed).then(ConfigMasking::built_in)
+            }
+            masking => masking?,
+        }))
+    }
+
+    pub(in crate::cli) const fn is_active(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Masks an object, and returns whether it had a secret.
+    pub(in crate::cli) fn apply(&self, document: &mut Value) -> bool {
+        let rules = match &self.0 {
+            None => return false,
+            Some(ConfigMasking::Values(rules)) => Some(&**rules),
+            Some(ConfigMasking::Hidden(_)) => None,
+        };
+        let stored = document.clone();
+        mask_mcp_document(rules, document);
+        *document != stored
+    }
+}
+
+pub(in crate::cli) fn note_masked() {
+    print_error("note: secrets are masked; pass --reveal to show them");
+}

@@ -1,0 +1,199 @@
+//! Shows who uses a configuration or a service: `config readers`, `config list --unused`, the notes
+//! of `config delete`, and `service subscribers`.
+
+use anyhow::{Context as _, Result, bail};
+use quorate::api::native_types::config::{ConfigList, ConfigName, ConfigSummary};
+use quorate::api::native_types::usage::{
+    CallersReport, ConfigUseRow, MAX_CLIENT_ROWS, MAX_READERS_CONFIGS, ReadersReport,
+    ReadersRequest,
+};
+use quorate::codec::date::iso8601_seconds;
+use quorate::codec::form::encoded;
+use quorate::domain::applications::client_identity::NameSource;
+use quorate::domain::applications::usage::attribution::NamedReader;
+use quorate::domain::applications::usage::observation::Observation;
+
+use crate::cli::context::paging::RowList;
+use crate::cli::context::{CommandContext, seen_namespaces};
+use crate::client::resource_name::ResourceName;
+use crate::client::response::Received;
+use crate::terminal::output::{
+    or_dash, plain_text, pluralize, print_error, row, table, truncation_note, yes_or_no,
+};
+
+const READERS_PATH: &str = "/quorate/v1/configs/readers";
+
+/// Returns the reasons why uses may be missing from the records.
+fn warnings(observation: &Observation) -> Vec<String> {
+    let gaps = observation.gaps.iter().map(|gap| {
+        let (from, to) = (iso8601_seconds(gap.from), iso8601_seconds(gap.to));
+        format!(
+            "warning: a node has no records from {from} to {to}, because it crashed or was down"
+        )
+    });
+    let silent = (observation.silent_nodes > 0).then(|| {
+        let nodes = pluralize(observation.silent_nodes, "node");
+        format!("warning: {nodes} did not respond or must be upgraded; clients may be missing")
+    });
+    gaps.chain(silent).collect()
+}
+
+fn observation_lines(observation: &Observation) -> String {
+    let began = format!("observation began at {}", iso8601_seconds(observation.observed_since));
+    [began].into_iter().chain(warnings(observation)).map(|line| line + "\n").collect()
+}
+
+fn reader_cells(reader: &NamedReader) -> Vec<String> {
+    let NamedReader { client, protocol, name_source, last_seen, .. } = reader;
+    let name = match name_source {
+        NameSource::Service | NameSource::User => format!("{} (inferred)", client.application),
+        NameSource::Reported | NameSource::Unknown => client.application.clone(),
+    };
+    let seen = iso8601_seconds(*last_seen);
+    row([&*name, &client.address, &client.user, &client.sdk, protocol.as_str(), &seen].map(or_dash))
+}
+
+/// Describes the listeners and the last read of a configuration in one line.
+fn summary(ConfigUseRow { name, usage }: &ConfigUseRow, observation: &Observation) -> String {
+    let listeners = match (usage.listeners, usage.last_listened) {
+        (0, Some(ms)) => format!("no listeners since {}", iso8601_seconds(ms)),
+        (count, _) => pluralize(count, "listener"),
+    };
+    let reader = usage.readers.first().filter(|reader| Some(reader.last_seen) == usage.last_read);
+    let by = reader.map_or_else(String::new, |NamedReader { client, .. }| {
+        let who = format!("{} {}", client.application, client.address);
+        format!(" by {}", who.trim().escape_debug())
+    });
+    let read = match usage.last_read {
+        Some(ms) => format!("last read at {}{by}", iso8601_seconds(ms)),
+        None if usage.is_internal => "used by Quorate itself".to_owned(),
+        None => format!("no read recorded since {}", iso8601_seconds(observation.observed_since)),
+    };
+    format!("{}: {listeners}; {read}", ResourceName::from(name))
+}
+
+pub(in crate::cli) async fn readers(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    limit: usize,
+) -> Result<String> {
+    let path =
+        format!("{READERS_PATH}?{}&limit={}", name.query("dataId"), limit.min(MAX_CLIENT_ROWS));
+    let report: Received<ReadersReport> = ctx.server.get_json(&path).await?;
+    let config = report.configs.first().context("the server's response has no configuration")?;
+    let mut text = String::new();
+    if config.usage.readers.is_empty() {
+        // A mistyped name must not look like an unused configuration.
+        ctx.fetch_existing(name).await?;
+    } else {
+        let mut lines =
+            vec![row(["APPLICATION", "ADDRESS", "USER", "SDK", "PROTOCOL", "LAST READ"])];
+        lines.extend(config.usage.readers.iter().map(reader_cells));
+        text = table(&lines);
+    }
+    if config.usage.is_cut {
+        text.push_str("there were more readers than are listed\n");
+    }
+    let (summary, observed) =
+        (summary(config, &report.observation), observation_lines(&report.observation));
+    Ok(ctx.format_result(&report, format!("{text}{summary}\n{observed}")))
+}
+
+/// Prints the use of configurations that are about to be deleted. A failure is only a warning.
+pub(in crate::cli) async fn note_use(ctx: &CommandContext, names: &[ResourceName]) {
+    for names in names.chunks(MAX_READERS_CONFIGS) {
+        let request = ReadersRequest { configs: names.iter().map(ConfigName::from).collect() };
+        match ctx.server.post_json(READERS_PATH, &request).await {
+            Ok(ReadersReport { configs, observation }) => {
+                let summaries = configs.iter().map(|config| summary(config, &observation));
+                summaries.chain(warnings(&observation)).for_each(|line| print_error(&line));
+            }
+            Err(error) => {
+                print_error(&format!("warning: cannot check for listeners and readers: {error}"))
+            }
+        }
+    }
+}
+
+/// Lists the configurations at `path` that have no recorded use in `period`.
+pub(in crate::cli) async fn unused(
+    ctx: &CommandContext,
+    path: &str,
+    period: &str,
+    limit: usize,
+) -> Result<String> {
+    let path = format!("{path}unused={}&", encoded(period));
+    let mut pages = Vec::new();
+    let inspect = |page: &ConfigList<_>| pages.push(page.unused.clone());
+    let RowList { rows, is_truncated } =
+        ctx.inspected_rows::<ConfigSummary>(&path, limit, None, inspect).await?;
+    // An older server ignores the parameter and lists everything.
+    let pages = pages.into_iter().collect::<Option<Vec<_>>>().unwrap_or_default();
+    let weakest = pages.iter().max_by_key(|it| (!it.is_conclusive, it.observation.silent_nodes));
+    let basis = weakest.context("the server does not support --unused: upgrade it")?;
+    let verdict = if basis.is_conclusive {
+        format!(
+            "no client read or listened to these configurations in the last {period}; recently changed ones are left out"
+        )
+    } else if basis.observation.silent_nodes > 0 {
+        "warning: the records are incomplete, so these configurations may still be in use"
+            .to_owned()
+    } else {
+        format!(
+            "warning: the observation covers less than {period}, so these configurations may be new or still in use"
+        )
+    };
+    let notes = format!("{}{verdict}\n", observation_lines(&basis.observation));
+    if ctx.is_json {
+        notes.lines().for_each(print_error);
+    }
+    Ok(ctx.format_rows(&rows, |rows| {
+        let mut lines = vec![row(["NAME", "LAST USED", "CHANGED", "BY"])];
+        lines.extend(rows.iter().map(|it| {
+            let used = it.unused.as_ref().and_then(|unused| unused.last_used);
+            let used = used.map_or_else(|| "not recorded".to_owned(), iso8601_seconds);
+            let name = ResourceName::from(&it.name).to_string();
+            row([name, used, iso8601_seconds(it.time), it.user.clone()])
+        }));
+        format!("{}{}{notes}", table(&lines), truncation_note(is_truncated))
+    }))
+}
+
+pub(in crate::cli) async fn callers(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    limit: usize,
+) -> Result<String> {
+    let (query, limit) = (name.query("service"), limit.min(MAX_CLIENT_ROWS));
+    let path = format!("/quorate/v1/services/callers?{query}&limit={limit}");
+    let report: Received<CallersReport> = ctx.server.get_json(&path).await?;
+    if !report.exists {
+        seen_namespaces::note(&name.namespace);
+        if report.total + report.dependencies.len() + report.observation.silent_nodes == 0 {
+            bail!(name.not_found("service"));
+        }
+        print_error(&format!("warning: {}", name.not_found("service")));
+    }
+    let header = ["APPLICATION", "ADDRESS", "USER", "SDK", "PROTOCOL", "LAST SEEN", "SUBSCRIBED"];
+    let mut lines = vec![row(header)];
+    let cells = |it: &NamedReader| [reader_cells(it), row([yes_or_no(it.is_subscribed)])].concat();
+    lines.extend(report.callers.iter().map(cells));
+    let mut dependencies = vec![row(["DEPENDS ON", "STATUS", "LAST SEEN"])];
+    dependencies.extend(report.dependencies.iter().map(|it| {
+        let status = it.status.as_ref().map_or_else(|| "missing".to_owned(), plain_text);
+        row([ResourceName::from(&it.name).to_string(), status, iso8601_seconds(it.last_seen)])
+    }));
+    let section = |lines: &[Vec<String>], what: &str| match lines {
+        [_] => format!("no {what} recorded\n"),
+        _ => table(lines),
+    };
+    let text = format!(
+        "{}{}{}\n{}\n{}",
+        section(&lines, "callers"),
+        truncation_note(report.callers.len() < report.total),
+        if report.is_cut { "there were more callers than the nodes could record\n" } else { "" },
+        section(&dependencies, "dependencies"),
+        observation_lines(&report.observation)
+    );
+    Ok(ctx.format_result(&report, text))
+}

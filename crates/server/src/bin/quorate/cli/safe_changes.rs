@@ -1,0 +1,12 @@
+//! The commands for rollouts, events and webhooks, and the checks that precede a change.
+//!
+//! - [`rollout`]: `quorate rollout`, and the flags that make a change through a rollout.
+//! - [`open_rollouts`], [`policy_check`]: check a change against open rollouts and rules.
+//! - [`redelivery`]: the advice that follows a rollback.
+//! - [`integrations`]: `quorate endpoint`, `webhook` and `watch`.
+
+pub(super) mod integrations;
+pub(super) mod open_rollouts;
+pub(super) mod policy_check;
+pub(super) mod redelivery;
+pub(super) mod rollout;

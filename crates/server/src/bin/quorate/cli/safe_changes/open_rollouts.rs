@@ -1,0 +1,137 @@
+//! Keeps a command from reporting success while an open rollout is about to undo its result.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, bail};
+use quorate::api::native_types::rollout::{OpenChangeList, OpenChangeRow};
+use quorate::codec::form::encoded;
+use quorate::domain::config::omissions::Omission;
+use quorate::domain::safe_changes::rollout::record::PlannedOperation;
+use serde_json::json;
+
+use crate::cli::context::CommandContext;
+use crate::client::resource_name::ResourceName;
+use crate::client::response::{check_response, parse_response};
+use crate::terminal::output::print_error;
+
+/// The changes that pending, running and paused rollouts make to a command's configurations.
+#[derive(Default, Clone)]
+pub(in crate::cli) struct OpenRollouts {
+    rows: Vec<OpenChangeRow>,
+}
+
+impl OpenRollouts {
+    /// Reads the open changes in all namespaces. Call it before reading the configurations, so that
+    /// a rollout that completes in between is in one of the results.
+    pub(in crate::cli) async fn load(ctx: &CommandContext) -> Result<Self> {
+        Self::query(ctx, "").await
+    }
+
+    /// Like [`Self::load`], but needs no quorum, and may miss a rollout that was just created.
+    pub(in crate::cli) async fn load_local(ctx: &CommandContext) -> Result<Self> {
+        Self::query(ctx, "?consistency=local").await
+    }
+
+    /// Like [`Self::load`], for one configuration.
+    pub(in crate::cli) async fn for_config(
+        ctx: &CommandContext,
+        name: &ResourceName,
+    ) -> Result<Self> {
+        let query = format!("?namespace={}", encoded(&name.namespace));
+        Ok(Self::query(ctx, &query).await?.within(|other, _| other == name))
+    }
+
+    async fn query(ctx: &CommandContext, query: &str) -> Result<Self> {
+        let response = ctx.server.get(&format!("/quorate/v1/configs/rollouts{query}")).await?;
+        // Older servers do not have the route.
+        if response.status == 404 {
+            return Ok(Self::default());
+        }
+        Ok(Self { rows: parse_response::<OpenChangeList>(&response)?.changes })
+    }
+
+    /// Keeps only the changes to the configurations that the command manages.
+    pub(in crate::cli) fn within(
+        mut self,
+        is_managed: impl Fn(&ResourceName, PlannedOperation) -> bool,
+    ) -> Self {
+        self.rows.retain(|row| is_managed(&ResourceName::from(&row.name), row.operation));
+        self
+    }
+
+    /// Drops the changes of one rollout.
+    pub(in crate::cli) fn without(mut self, id: u64) -> Self {
+        self.rows.retain(|row| row.rollout != id);
+        self
+    }
+
+    pub(in crate::cli) fn ids(&self) -> BTreeSet<u64> {
+        self.rows.iter().map(|row| row.rollout).collect()
+    }
+
+    /// Reports the changes, with a command's effect on them.
+    pub(in crate::cli) fn omissions(&self, effect: &str) -> Vec<Omission> {
+        self.rows
+            .iter()
+            .map(|row| Omission::rollout(row.name.parts(), row.rollout, effect))
+            .collect()
+    }
+
+    /// Returns the reason the server would reject a write to a configuration that a rollout has locked.
+    pub(in crate::cli) fn lock_on(&self, name: &ResourceName) -> Option<String> {
+        let is_lock = |row: &&OpenChangeRow| {
+            row.state.is_active()
+                && row.operation != PlannedOperation::Remove
+                && row.name.parts() == name.parts()
+        };
+        let id = self.rows.iter().find(is_lock)?.rollout;
+        Some(format!(
+            "{name}: locked by rollout {id}; wait for it to end, or run `quorate rollout abort {id}`"
+        ))
+    }
+
+    /// Fails if a rollout would go on regardless of a write to the configurations in `changed`. The
+    /// server deals with the other rollouts: it attaches to one or rejects the write, or the write
+    /// makes a pending one end as conflicted.
+    pub(in crate::cli) fn check(&self, changed: &BTreeSet<ResourceName>) -> Result<()> {
+        let is_changed = |row: &&OpenChangeRow| changed.contains(&ResourceName::from(&row.name));
+        let affected: BTreeSet<_> =
+            self.rows.iter().filter(is_changed).map(|it| it.rollout).collect();
+        let Some(row) = self.rows.iter().find(|row| !affected.contains(&row.rollout)) else {
+            return Ok(());
+        };
+        bail!(
+            "rollout {id} ({}) has another change to {}, so the configuration may not stay as \
+             requested. Nothing was changed. Wait for the rollout to end, or abort it with `quorate \
+             rollout abort {id}` or --abort-rollouts",
+            row.state,
+            ResourceName::from(&row.name),
+            id = row.rollout
+        )
+    }
+
+    /// Aborts the rollouts, or in a dry run lists them. Returns whether the configurations may have
+    /// changed, because a rollback deletes the ones that its rollout created.
+    pub(in crate::cli) async fn abort(
+        &self,
+        ctx: &CommandContext,
+        is_dry_run: bool,
+    ) -> Result<bool> {
+        for id in self.ids() {
+            if is_dry_run {
+                print_error(&format!("dry run: rollout {id} would be aborted"));
+                continue;
+            }
+            let body = json!({"reason": ctx.note.as_deref().unwrap_or("--abort-rollouts")});
+            let path = format!("/quorate/v1/rollouts/{id}/abort");
+            let response = ctx.server.post(&path, &body).await?;
+            // The rollout has just ended.
+            if response.error_code.as_deref() == Some("rollout_state") {
+                continue;
+            }
+            check_response(&response).with_context(|| format!("cannot abort rollout {id}"))?;
+            print_error(&format!("aborted rollout {id}"));
+        }
+        Ok(!is_dry_run && !self.rows.is_empty())
+    }
+}

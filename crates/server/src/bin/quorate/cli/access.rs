@@ -1,9 +1,20 @@
-//! Runs `quorate user`, `role`, `token`, `issuer` and `auth`.
+//! The commands for access control. This file sends their changes.
+//!
+//! - [`auth`], [`user`], [`role`], [`token`], [`issuer`], [`audit`]: the commands of these names.
+//! - [`session`]: `quorate login`, `logout`, `whoami` and `version`.
+//! - [`import`]: `quorate access import`.
+//! - [`listing`], [`revocation`]: print records, and confirm a change that disconnects clients.
 
-pub(super) mod args;
-pub(crate) mod import;
+pub(super) mod audit;
+pub(super) mod auth;
+pub(super) mod import;
+pub(super) mod issuer;
 mod listing;
 mod revocation;
+pub(super) mod role;
+pub(super) mod session;
+pub(super) mod token;
+pub(super) mod user;
 
 use anyhow::{Result, bail, ensure};
 use quorate::api::native_types::access::{AccessChange, AccessChangeResult};

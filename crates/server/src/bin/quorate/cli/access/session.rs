@@ -1,6 +1,6 @@
 //! `quorate login`, `logout`, `whoami` and `version`.
 
-pub(super) mod args;
+pub(in crate::cli) mod args;
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
@@ -13,8 +13,8 @@ use quorate::platform::clock;
 use serde_json::json;
 
 use self::args::{LoginArgs, LogoutArgs};
-use super::args::connection::ClientFlags;
-use super::operations::cluster::status;
+use crate::cli::args::connection::ClientFlags;
+use crate::cli::operations::cluster::status;
 use crate::client::denial::CredentialKind;
 use crate::client::endpoints::ServerEndpoints;
 use crate::client::identity::Identity;
@@ -24,13 +24,13 @@ use crate::terminal::exit_code::run_command;
 use crate::terminal::output::{escape_control_chars, print_error, row, table, yes_or_no};
 
 impl LoginArgs {
-    pub(super) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
+    pub(in crate::cli) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
         run_command(log_in(self, flags))
     }
 }
 
 impl LogoutArgs {
-    pub(super) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
+    pub(in crate::cli) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
         run_command(async { log_out(self.all, flags) })
     }
 }
@@ -92,7 +92,7 @@ fn log_out(all: bool, flags: &ClientFlags<'_>) -> anyhow::Result<String> {
     })
 }
 
-pub(super) async fn whoami(flags: &ClientFlags<'_>) -> anyhow::Result<String> {
+pub(in crate::cli) async fn whoami(flags: &ClientFlags<'_>) -> anyhow::Result<String> {
     let connect_options = flags.connect_options();
     let server = ApiClient::open(&connect_options)?;
     let identity = Identity::fetch(&server).await?;
@@ -123,7 +123,7 @@ pub(super) async fn whoami(flags: &ClientFlags<'_>) -> anyhow::Result<String> {
     ]))
 }
 
-pub(super) async fn version(flags: &ClientFlags<'_>) -> anyhow::Result<String> {
+pub(in crate::cli) async fn version(flags: &ClientFlags<'_>) -> anyhow::Result<String> {
     const CLIENT: &str = env!("CARGO_PKG_VERSION");
     let mut server_version = None;
     if flags.connection.names_server() {

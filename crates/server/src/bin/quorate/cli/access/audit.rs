@@ -1,6 +1,6 @@
 //! `quorate audit` and `quorate audit verify`.
 
-pub(super) mod args;
+pub(in crate::cli) mod args;
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use quorate::codec::form::encoded;
 use quorate::domain::access::audit::{AuditPage, ClusterAuditCheck};
 
 use self::args::{AuditArgs, AuditCommand, AuditFilterFlags};
-use super::context::CommandContext;
-use super::context::api_command::ApiCommand;
+use crate::cli::context::CommandContext;
+use crate::cli::context::api_command::ApiCommand;
 use crate::client::response::Received;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{escape_control_chars, or_dash, plain_text, row, table};

@@ -1,33 +1,32 @@
 //! The command line. This file parses it and runs the command.
 //!
-//! A command's module executes it, and its `args` submodule defines and parses its arguments.
+//! A command runs from the type that clap parses its arguments into. Most of these types implement
+//! [`api_command::ApiCommand`].
 //!
-//! - Data: [`config`], [`rollout`], [`service`], [`clients`] and [`namespace`], which [`api_command`] runs. They share
-//!   [`data_args`], [`command_context`], [`paging`], [`watch_loop`], [`omissions`],
-//!   [`seen_namespaces`] and [`namespace_check`].
-//! - AI registry: [`mcp`] and [`agent_card`], which are also data commands and share [`ai_registry`]
-//!   and [`registry_masking`].
-//! - Administration: [`doctor`], [`cluster`], [`backup`], [`encryption`], [`health`], [`access`],
-//!   [`audit`] and [`session`].
-//! - [`integrations`]: endpoints, webhooks and `quorate watch`.
-//! - [`init_secrets`]: the secret files of the Compose cluster.
-//! - [`kubernetes`]: the upgrade hooks of the Helm chart.
-//! - [`migrate`]: the command that runs a [`crate::migration`].
-//! - [`serve`]: the flags of `quorate serve`. [`quorate::settings`] validates them later, so that all
-//!   invalid values are reported together.
-//! - Shared: [`connection_args`] and [`profile`] configure the [`crate::client`], [`output_args`]
-//!   selects the output format, [`args`] has common arguments, and [`argument_rewrite`]
-//!   rewrites the arguments before parsing. [`suggestions`] corrects the tips in usage errors.
+//! The commands, by subject:
+//!
+//! - [`config`], [`service`], [`namespace`]: the commands of these names, and `quorate apply`.
+//! - [`safe_changes`]: rollouts, events and webhooks.
+//! - [`applications`]: clients, and their use of configurations and services.
+//! - [`ai`]: MCP servers and agent cards.
+//! - [`access`]: users, roles, tokens, logins and the audit log.
+//! - [`operations`]: nodes, the cluster, backups and encryption at rest.
+//! - [`migrate`]: runs a [`crate::migration`].
+//!
+//! The code that they share:
+//!
+//! - [`args`]: common arguments, such as the connection options.
+//! - [`context`]: the API client and the global options of a running command.
+//! - [`parsing`]: additions to clap's parser and help.
 
-pub(crate) mod access;
+mod access;
 mod ai;
 mod applications;
 mod args;
-pub(crate) mod config;
+mod config;
 mod context;
 mod migrate;
 mod namespace;
-mod omissions;
 mod operations;
 mod parsing;
 mod safe_changes;

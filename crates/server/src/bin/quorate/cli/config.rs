@@ -1,17 +1,19 @@
-//! `quorate config`: reads, lists, deletes and watches configurations.
+//! `quorate config`. This file reads, lists, deletes and watches configurations.
+//!
+//! - [`args`]: the subcommands and their arguments.
+//! - [`publishing`], [`keys`], [`gray`], [`promote`]: publish content, single keys, gray releases and
+//!   the keys of another configuration.
+//! - [`history`], [`rollback`], [`restore`]: show and return to earlier versions.
+//! - [`transfer`]: `quorate apply`, `config import` and `config export`.
+//! - [`diff`], [`omissions`], [`name_clashes`]: the diffs and warnings that these commands share.
 
 pub(super) mod args;
-pub(super) mod content_args;
-mod content_warnings;
 pub(super) mod diff;
-mod directory;
-pub(super) mod edit;
 pub(super) mod gray;
 mod history;
-pub(crate) mod import_formats;
 mod keys;
-pub(super) mod masked_diff;
 mod name_clashes;
+pub(super) mod omissions;
 mod promote;
 pub(super) mod publishing;
 pub(super) mod restore;
@@ -29,6 +31,7 @@ use quorate::codec::form::encoded;
 use serde_json::{Value, json};
 
 use self::args::{ConfigCommand, ConfigListArgs, content_type};
+use self::diff::masked_diff;
 use self::publishing::{PublishMode, correct_advice};
 use super::applications::clients::config_not_found;
 use super::applications::usage;
@@ -36,7 +39,6 @@ use super::args::data::{NoteFlag, parameter};
 use super::context::api_command::ApiCommand;
 use super::context::paging::RowList;
 use super::context::{CommandContext, seen_namespaces};
-use super::omissions;
 use super::safe_changes::open_rollouts::OpenRollouts;
 use super::safe_changes::rollout::args::RolloutFlags;
 use crate::client::change_request::{

@@ -15,9 +15,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use self::args::NamespaceCommand;
+use super::config::omissions;
 use super::context::api_command::ApiCommand;
 use super::context::{CommandContext, namespace_check};
-use super::omissions;
 use crate::client::resource_name::DEFAULT_NAMESPACE;
 use crate::client::response::{DataEnvelope, NamespaceRow, Received, parse_response};
 use crate::terminal::output::{plain_text, pluralize, print_error, row, table};

@@ -1,12 +1,14 @@
 //! Arguments of `quorate config`.
 
+pub(in crate::cli) mod content;
+
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
 use quorate::codec::time::duration_ms;
 use quorate_core::content::ContentType;
 
-use super::content_args::{ConfigNameArg, EncodingFlag, OptionalConfigNameArg, SourceArgs};
+use self::content::{ConfigNameArg, EncodingFlag, OptionalConfigNameArg, SourceArgs};
 use super::gray::args::GrayArgs;
 use super::promote::args::{CopyConfigArgs, NamespacePair, PromoteKeysArgs};
 use super::restore::args::ConfigRestoreArgs;

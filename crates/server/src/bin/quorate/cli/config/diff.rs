@@ -1,5 +1,7 @@
 //! Unified diffs, as `diff -u` prints them.
 
+pub(in crate::cli) mod masked_diff;
+
 use std::io::IsTerminal;
 use std::time::Duration;
 

@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use self::args::GrayCommand;
-use super::content_args::SourceArgs;
+use super::args::content::SourceArgs;
 use super::{NOTES_UNSUPPORTED, history};
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::change_request::{is_up_to_date, publish};

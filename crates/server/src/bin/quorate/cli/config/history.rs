@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::args::DiffArgs;
-use super::masked_diff::{LocalSide, StoredSide};
+use super::diff::masked_diff::{LocalSide, StoredSide};
 use crate::cli::applications::clients::config_not_found;
 use crate::cli::context::CommandContext;
 use crate::cli::context::paging::RowList;

@@ -18,7 +18,7 @@ use quorate::domain::config::promotion::plan::{
 use serde_json::{Map, Value, json};
 
 use self::args::{CopyConfigArgs, PromoteKeysArgs, SourceTargetArgs};
-use super::masked_diff::render;
+use super::diff::masked_diff::render;
 use super::publishing;
 use crate::cli::applications::clients::config_not_found;
 use crate::cli::context::{CommandContext, namespace_check};

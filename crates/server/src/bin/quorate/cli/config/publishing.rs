@@ -1,15 +1,18 @@
 //! `quorate config publish`, `create`, `set` and `edit`.
 
+mod content_warnings;
+mod edit;
+
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 use quorate::api::native_types::config::ChangesResult;
 use serde_json::json;
 
+use self::edit::edit;
 use super::args::{PublishArgs, content_type};
-use super::edit::edit;
+use super::diff::masked_diff::LocalSide;
 use super::keys;
-use super::masked_diff::LocalSide;
 use crate::cli::context::{CommandContext, namespace_check, seen_namespaces};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;

@@ -24,9 +24,9 @@ use serde::Serialize;
 
 use self::args::ConfigRestoreArgs;
 use self::from_backup::{EarlierVersion, LoadedPlan};
-use super::masked_diff::{LocalSide, StoredSide};
+use super::diff::masked_diff::{LocalSide, StoredSide};
+use super::omissions;
 use crate::cli::context::{CommandContext, seen_namespaces};
-use crate::cli::omissions;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{ErrorDetails, check_response, error_status};

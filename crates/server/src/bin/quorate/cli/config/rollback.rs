@@ -14,10 +14,9 @@ use serde_json::{Value, json};
 
 use self::args::{RollbackArgs, RollbackSelector};
 use self::plan::{RollbackAction, RollbackPlan, RollbackStep};
-use super::explain_note;
 use super::history::{StoredVersion, config_of};
+use super::{explain_note, omissions};
 use crate::cli::context::{CommandContext, seen_namespaces};
-use crate::cli::omissions;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::redelivery;
 use crate::client::ApiResponse;

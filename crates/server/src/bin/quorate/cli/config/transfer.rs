@@ -4,6 +4,8 @@
 mod apply;
 pub(in crate::cli) mod args;
 mod content;
+mod directory;
 mod export;
+mod import_formats;
 pub(super) mod input;
 mod registry;

@@ -16,7 +16,7 @@ use self::args::{RolloutCommand, RolloutListArgs, RolloutTarget};
 use self::wait::ROLLOUTS_PATH;
 use super::redelivery;
 use crate::cli::args::data::parameter;
-use crate::cli::config::masked_diff;
+use crate::cli::config::diff::masked_diff;
 use crate::cli::context::CommandContext;
 use crate::cli::context::api_command::ApiCommand;
 use crate::cli::context::paging::{ListRow, RowList};

@@ -6,7 +6,7 @@ use quorate_core::model::label_expression::LabelExpression;
 
 use super::ReleaseSelector;
 use crate::cli::args::data::{LimitFlag, NoteFlag};
-use crate::cli::config::content_args::{ConfigNameArg, OptionalConfigNameArg, SourceArgs};
+use crate::cli::config::args::content::{ConfigNameArg, OptionalConfigNameArg, SourceArgs};
 
 /// The arguments of `gray`, which inherits the global flags of `config`.
 #[derive(Debug, Clone, Args)]

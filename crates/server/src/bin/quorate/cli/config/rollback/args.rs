@@ -3,7 +3,7 @@
 use clap::{ArgGroup, Args};
 
 use crate::cli::args::data::NoteFlag;
-use crate::cli::config::content_args::OptionalConfigNameArg;
+use crate::cli::config::args::content::OptionalConfigNameArg;
 
 #[derive(Debug, Clone, Args)]
 #[command(group = ArgGroup::new("target").args(["name", "id", "revision", "redeliver"]).required(true))]

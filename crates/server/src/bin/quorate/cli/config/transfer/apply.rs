@@ -16,15 +16,15 @@ use serde::Serialize;
 
 use super::args::{ApplyArgs, ImportArgs, TransferFlags};
 use super::content::content_for;
+use super::directory::{Folder, can_be_file};
+use super::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};
 use super::input::{InputConfig, Layout, TransferInput};
 use super::registry::{self, listed_documents};
 use crate::cli::args::data::NoteFlag;
-use crate::cli::config::directory::{Folder, can_be_file};
-use crate::cli::config::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};
-use crate::cli::config::masked_diff::LocalSide;
+use crate::cli::config::diff::masked_diff::LocalSide;
+use crate::cli::config::omissions;
 use crate::cli::context::CommandContext;
 use crate::cli::context::api_command::ApiCommand;
-use crate::cli::omissions;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::client::change_request::{

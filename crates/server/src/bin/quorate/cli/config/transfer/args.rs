@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::import_formats::FileFormat;
 use crate::cli::args::data::NoteFlag;
-use crate::cli::config::import_formats::FileFormat;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
 
 /// The flags that `apply` and `import` share.

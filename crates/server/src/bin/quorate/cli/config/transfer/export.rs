@@ -18,10 +18,10 @@ use quorate::platform::clock;
 use serde::Serialize;
 
 use super::args::ExportArgs;
-use crate::cli::config::directory::{Folder, can_be_file};
-use crate::cli::config::import_formats::{MAX_FILE_BYTES, has_extension};
+use super::directory::{Folder, can_be_file};
+use super::import_formats::{MAX_FILE_BYTES, has_extension};
+use crate::cli::config::omissions;
 use crate::cli::context::CommandContext;
-use crate::cli::omissions;
 use crate::client::config_metadata::{FileMetadata, MetadataFile, content_type_for};
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::{pluralize, print_error};

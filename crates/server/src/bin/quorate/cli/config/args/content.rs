@@ -12,7 +12,7 @@ use crate::terminal::text_file;
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct ConfigNameArg {
     /// Configuration, as [[NAMESPACE/]GROUP/]DATA-ID
-    pub(super) name: String,
+    pub(in crate::cli::config) name: String,
 }
 
 impl ConfigNameArg {
@@ -25,7 +25,7 @@ impl ConfigNameArg {
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct OptionalConfigNameArg {
     /// Configuration, as [[NAMESPACE/]GROUP/]DATA-ID
-    pub(super) name: Option<String>,
+    pub(in crate::cli::config) name: Option<String>,
 }
 
 impl OptionalConfigNameArg {
@@ -36,10 +36,10 @@ impl OptionalConfigNameArg {
 }
 
 #[derive(Debug, Clone, Args)]
-pub(super) struct EncodingFlag {
+pub(in crate::cli::config) struct EncodingFlag {
     /// Encoding of a file without a byte order mark, such as gbk or latin1 [default: utf-8]
     #[arg(long, value_name = "NAME")]
-    pub(super) encoding: Option<String>,
+    pub(in crate::cli::config) encoding: Option<String>,
 }
 
 /// The arguments that select the content to publish.
@@ -47,7 +47,7 @@ pub(super) struct EncodingFlag {
 pub(in crate::cli) struct SourceArgs {
     /// File with the content [default: standard input]
     #[arg(value_name = "FILE")]
-    pub(super) path: Option<PathBuf>,
+    pub(in crate::cli::config) path: Option<PathBuf>,
     /// Same as the FILE argument; - is standard input
     #[arg(long, short, conflicts_with = "path")]
     file: Option<PathBuf>,
@@ -57,15 +57,15 @@ pub(in crate::cli) struct SourceArgs {
 
 impl SourceArgs {
     /// Returns the file with the content. `-` is standard input.
-    pub(super) fn file(&self) -> &Path {
+    pub(in crate::cli::config) fn file(&self) -> &Path {
         self.file.as_deref().or(self.path.as_deref()).unwrap_or(Path::new("-"))
     }
 
-    pub(super) fn is_stdin(&self) -> bool {
+    pub(in crate::cli::config) fn is_stdin(&self) -> bool {
         text_file::is_stdin(self.file())
     }
 
-    pub(super) fn read(&self) -> Result<String> {
+    pub(in crate::cli::config) fn read(&self) -> Result<String> {
         text_file::read_content(self.file(), self.encoding.encoding.as_deref())
     }
 }

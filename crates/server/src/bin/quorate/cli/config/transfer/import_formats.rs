@@ -17,7 +17,7 @@ use quorate::codec::json_export::{self, ExportSource, JsonEntry, JsonExportError
 use quorate::codec::{base64, properties};
 
 use super::directory::Folder;
-use super::transfer::input::{InputConfig, TransferInput};
+use super::input::{InputConfig, TransferInput};
 use crate::client::config_metadata::{FileMetadata, content_type_for};
 use crate::client::resource_name::{DEFAULT_GROUP, DEFAULT_NAMESPACE, ResourceName};
 

@@ -10,7 +10,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, anyhow, bail};
 use quorate::auth::tokens::random_id;
 
-use super::diff::{DiffSide, unified_diff};
+use crate::cli::config::diff::{DiffSide, unified_diff};
 use crate::cli::context::CommandContext;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use quorate::codec::archive::{self, Archive, ArchiveEntry, Unrecognized};
 use quorate_core::content::MAX_CONTENT_UNITS;
 
-use super::transfer::input::{InputConfig, Layout, TransferInput, too_large};
+use super::input::{InputConfig, Layout, TransferInput, too_large};
 use crate::client::config_metadata::{FileMetadata, METADATA_FILE, MetadataFile, content_type_for};
 use crate::client::resource_name::{DEFAULT_GROUP, DEFAULT_NAMESPACE, ResourceName};
 use crate::terminal::text_file;

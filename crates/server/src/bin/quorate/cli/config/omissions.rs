@@ -7,8 +7,8 @@ use quorate::api::native_types::config::{GrayPage, GrayRow};
 use quorate::codec::form::encoded;
 use quorate::domain::config::omissions::Omission;
 
-use super::context::CommandContext;
-use super::safe_changes::open_rollouts::OpenRollouts;
+use crate::cli::context::CommandContext;
+use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::parse_response;
 use crate::terminal::output::print_error;
@@ -17,7 +17,7 @@ use crate::terminal::output::print_error;
 const MAX_SIMILAR: usize = 20;
 
 /// Prints omissions as warnings.
-pub(super) fn warn(omissions: &[Omission]) {
+pub(in crate::cli) fn warn(omissions: &[Omission]) {
     let mut similar = BTreeMap::<_, Vec<_>>::new();
     for omission in omissions {
         similar.entry((omission.reason, &omission.group)).or_default().push(&omission.message);
@@ -34,7 +34,7 @@ pub(super) fn warn(omissions: &[Omission]) {
 
 impl CommandContext {
     /// Returns the active gray releases in all namespaces that the user may list.
-    pub(super) async fn active_grays(&self) -> Result<Vec<GrayRow>> {
+    pub(in crate::cli) async fn active_grays(&self) -> Result<Vec<GrayRow>> {
         let (mut rows, mut after) = (Vec::new(), String::new());
         loop {
             let response = self.server.get(&format!("/quorate/v1/gray?limit=200{after}")).await?;
@@ -50,7 +50,7 @@ impl CommandContext {
     }
 
     /// Returns the gray releases of the selected configurations, with a command's effect on them.
-    pub(super) async fn gray_omissions(
+    pub(in crate::cli) async fn gray_omissions(
         &self,
         effect: &str,
         is_selected: impl Fn(&ResourceName) -> bool,
@@ -63,7 +63,7 @@ impl CommandContext {
     }
 
     /// Like [`Self::gray_omissions`], but also returns the changes of open rollouts.
-    pub(super) async fn staged_omissions(
+    pub(in crate::cli) async fn staged_omissions(
         &self,
         effect: &str,
         is_selected: impl Fn(&ResourceName) -> bool,
@@ -80,7 +80,7 @@ impl CommandContext {
     }
 
     /// Returns whether a configuration is in the selected namespace, and in `group`.
-    pub(super) fn is_in_scope(&self, name: &ResourceName, group: Option<&str>) -> bool {
+    pub(in crate::cli) fn is_in_scope(&self, name: &ResourceName, group: Option<&str>) -> bool {
         self.namespace.as_ref().is_none_or(|id| *id == name.namespace)
             && group.is_none_or(|group| group == name.group)
     }

@@ -16,7 +16,7 @@ use quorate::domain::config::masking::{
 };
 use quorate_core::content::ContentType;
 
-use super::diff::{DiffSide, unified_diff};
+use super::{DiffSide, unified_diff};
 use crate::cli::context::CommandContext;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
@@ -25,17 +25,21 @@ use crate::terminal::output::print_error;
 
 /// One side of a diff, whose content the CLI has.
 #[derive(Clone, Copy)]
-pub(super) struct LocalSide<'a> {
-    pub(super) name: &'a ResourceName,
-    pub(super) label: &'a str,
+pub(in crate::cli::config) struct LocalSide<'a> {
+    pub(in crate::cli::config) name: &'a ResourceName,
+    pub(in crate::cli::config) label: &'a str,
     /// `None` if the configuration does not exist.
-    pub(super) content: Option<&'a str>,
-    pub(super) content_type: Option<&'a str>,
+    pub(in crate::cli::config) content: Option<&'a str>,
+    pub(in crate::cli::config) content_type: Option<&'a str>,
 }
 
 impl CurrentConfig {
     /// Returns this version as one side of a diff.
-    pub(super) fn side<'a>(&'a self, name: &'a ResourceName, label: &'a str) -> LocalSide<'a> {
+    pub(in crate::cli::config) fn side<'a>(
+        &'a self,
+        name: &'a ResourceName,
+        label: &'a str,
+    ) -> LocalSide<'a> {
         LocalSide {
             name,
             label,
@@ -47,7 +51,11 @@ impl CurrentConfig {
 
 impl<'a> LocalSide<'a> {
     /// Returns another version of the same configuration.
-    pub(super) const fn with(self, label: &'a str, content: Option<&'a str>) -> Self {
+    pub(in crate::cli::config) const fn with(
+        self,
+        label: &'a str,
+        content: Option<&'a str>,
+    ) -> Self {
         Self { label, content, ..self }
     }
 
@@ -59,11 +67,11 @@ impl<'a> LocalSide<'a> {
 
 /// One side of a diff that the server builds.
 #[derive(Clone, Copy)]
-pub(super) struct StoredSide<'a> {
-    pub(super) name: &'a ResourceName,
-    pub(super) label: &'a str,
+pub(in crate::cli::config) struct StoredSide<'a> {
+    pub(in crate::cli::config) name: &'a ResourceName,
+    pub(in crate::cli::config) label: &'a str,
     /// `current`, `absent` or `history:ID`.
-    pub(super) version: &'a str,
+    pub(in crate::cli::config) version: &'a str,
 }
 
 impl CommandContext {
@@ -85,7 +93,7 @@ impl CommandContext {
     }
 
     /// Makes later diffs also apply the rules that come with the content, in files or in a backup.
-    pub(super) async fn add_secrets(
+    pub(in crate::cli::config) async fn add_secrets(
         &self,
         namespace: &str,
         incoming: &NamespaceSecrets,
@@ -131,7 +139,7 @@ impl CommandContext {
     }
 
     /// Returns the unified diff of two contents, or "" if they are equal.
-    pub(super) async fn local_diff(
+    pub(in crate::cli::config) async fn local_diff(
         &self,
         before: LocalSide<'_>,
         after: LocalSide<'_>,
@@ -163,7 +171,7 @@ impl CommandContext {
     }
 
     /// Returns the unified diff of two stored versions, or "" if they are equal.
-    pub(super) async fn stored_diff(
+    pub(in crate::cli::config) async fn stored_diff(
         &self,
         before: StoredSide<'_>,
         after: StoredSide<'_>,
@@ -190,7 +198,7 @@ pub(in crate::cli) fn render(diff: &ContentDiff, before: &str, after: &str) -> S
 }
 
 /// Runs `config view`.
-pub(super) async fn view(
+pub(in crate::cli::config) async fn view(
     ctx: &CommandContext,
     name: &ResourceName,
     id: Option<u64>,

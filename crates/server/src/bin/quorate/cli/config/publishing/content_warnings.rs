@@ -40,7 +40,7 @@ impl CommandContext {
 
     /// Prints the syntax error or the likely mistakes in `content`, and returns whether it has any.
     /// They are only warnings, because the namespace's validation rules decide what is rejected.
-    pub(super) async fn warn_about_content(
+    pub(in crate::cli::config) async fn warn_about_content(
         &self,
         name: &ResourceName,
         content_type: &str,

@@ -172,3 +172,14 @@ impl ApiCommand for UserCommand {
 fn user_messages(verb: &str, user: &str) -> ChangeMessages {
     ChangeMessages { success: format!("{verb} user {user:?}"), not_found: not_found("user", user) }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn generate_flag_reads_no_password() {
+        let flags = PasswordFlags { generate: true, password_file: None, password_stdin: false };
+        assert_eq!(flags.read().unwrap(), None);
+    }
+}

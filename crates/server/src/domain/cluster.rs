@@ -16,5 +16,5 @@ pub(crate) mod grpc_connections;
 pub(crate) mod health;
 pub(crate) mod invalidation;
 pub(crate) mod problems;
-pub(crate) mod resource_counts;
+pub mod resource_counts;
 pub(crate) mod traffic_history;

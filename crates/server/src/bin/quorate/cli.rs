@@ -1,111 +1,78 @@
-//! The command line. This file parses it into an [`Invocation`].
+//! The command line. This file parses it and runs the command.
 //!
-//! A command's module executes it, and its `args` submodule defines and parses its arguments.
+//! A command runs from the type that clap parses its arguments into. Most of these types implement
+//! [`api_command::ApiCommand`].
 //!
-//! - Data: [`config`], [`rollout`], [`service`], [`clients`] and [`namespace`], which [`data_command`] dispatches. They share
-//!   [`data_args`], [`command_context`], [`paging`], [`watch_loop`], [`omissions`],
-//!   [`seen_namespaces`] and [`namespace_check`].
-//! - AI registry: [`mcp`] and [`agent_card`], which are also data commands and share [`ai_registry`]
-//!   and [`registry_masking`].
-//! - Administration: [`doctor`], [`cluster`], [`backup`], [`encryption`], [`health`], [`access`],
-//!   [`audit`] and [`session`].
-//! - [`integrations`]: endpoints, webhooks and `quorate watch`.
-//! - [`init_secrets`]: the secret files of the Compose cluster.
-//! - [`kubernetes`]: the upgrade hooks of the Helm chart.
-//! - [`migrate`]: the command that runs a [`crate::migration`].
-//! - [`serve`]: the flags of `quorate serve`. [`quorate::settings`] validates them later, so that all
-//!   invalid values are reported together.
-//! - Shared: [`connection_args`] and [`profile`] configure the [`crate::client`], [`output_args`]
-//!   selects the output format, [`args`] has common arguments, and [`argument_rewrite`]
-//!   rewrites the arguments before parsing. [`suggestions`] corrects the tips in usage errors.
+//! The commands, by subject:
+//!
+//! - [`config`], [`service`], [`namespace`]: the commands of these names, and `quorate apply`.
+//! - [`safe_changes`]: rollouts, events and webhooks.
+//! - [`applications`]: clients, and their use of configurations and services.
+//! - [`ai`]: MCP servers and agent cards.
+//! - [`access`]: users, roles, tokens, logins and the audit log.
+//! - [`operations`]: nodes, the cluster, backups and encryption at rest.
+//! - [`migrate`]: runs a [`crate::migration`].
+//!
+//! The code that they share:
+//!
+//! - [`args`]: common arguments, such as the connection options.
+//! - [`context`]: the API client and the global options of a running command.
+//! - [`parsing`]: additions to clap's parser and help.
 
-pub(crate) mod access;
-mod agent_card;
-mod ai_registry;
+mod access;
+mod ai;
+mod applications;
 mod args;
-mod argument_rewrite;
-mod audit;
-pub(crate) mod backup;
-mod clients;
-mod cluster;
-mod command_context;
-pub(crate) mod config;
-mod connection_args;
-mod data_args;
-pub(crate) mod data_command;
-mod doctor;
-mod encryption;
-mod health;
-mod help_groups;
-mod init_secrets;
-mod integrations;
-mod key_file_args;
-mod kubernetes;
-mod mcp;
+mod config;
+mod context;
 mod migrate;
 mod namespace;
-mod namespace_check;
-mod omissions;
-mod open_rollouts;
-mod output_args;
-mod paging;
-mod policy_check;
-mod profile;
-mod redelivery;
-#[cfg(test)]
-mod reference_page;
-mod registry_masking;
-mod rollout;
-mod seen_namespaces;
-mod serve;
+mod operations;
+mod parsing;
+mod safe_changes;
 mod service;
-pub(crate) mod session;
-mod suggestions;
-mod time_arg;
-mod usage;
-mod watch_loop;
 
 use std::ffi::OsString;
+use std::io::{self, Write as _};
+use std::process::ExitCode;
 
 use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
-use quorate::settings::schema::RawSettings;
 
-use self::access::AccessTask;
-use self::access::args::tokens_and_issuers::{IssuerCommand, TokenCommand};
-use self::access::args::{AuthCommand, RoleCommand, UserCommand};
-use self::access::import::args::AccessImportCommand;
-use self::agent_card::args::AgentCardArgs;
+use self::access::audit::args::AuditArgs;
+use self::access::auth::AuthCommand;
+use self::access::import::AccessImportCommand;
+use self::access::issuer::IssuerCommand;
+use self::access::role::RoleCommand;
+use self::access::session;
+use self::access::session::args::{LoginArgs, LogoutArgs};
+use self::access::token::TokenCommand;
+use self::access::user::UserCommand;
+use self::ai::agent_card::args::AgentCardArgs;
+use self::ai::mcp::args::McpArgs;
+use self::applications::clients::ClientCommand;
+use self::args::connection::Environment;
+use self::args::output::json_help;
 use self::args::{Nested, RemoteArgs};
-use self::audit::args::AuditArgs;
-use self::backup::FileTask;
-use self::backup::args::{BackupArgs, CheckArgs, RestoreArgs};
-use self::cluster::ClusterCommand;
-use self::cluster::args::{ClusterAction, ClusterSubcommand};
 use self::config::args::ConfigCommand;
 use self::config::transfer::args::ApplyArgs;
-use self::connection_args::{ClientFlags, Environment};
-use self::data_command::DataTask;
-use self::data_command::args::{
-    self as data, ClientArgs, NamespaceArgs, RevealArgs, RolloutArgs, ScopedArgs,
-};
-use self::doctor::{DoctorArgs, DoctorCommand};
-use self::encryption::EncryptionTask;
-use self::encryption::args::EncryptionAction;
-use self::health::HealthCheck;
-use self::health::args::HealthArgs;
-use self::init_secrets::InitSecretsArgs;
-use self::integrations::IntegrationTask;
-use self::integrations::args::{EndpointCommand, WatchArgs, WebhookCommand};
-use self::kubernetes::{KubernetesAction, KubernetesCommand};
-use self::mcp::args::McpArgs;
-use self::migrate::MigrateTask;
+use self::context::api_command;
+use self::context::scoped_args::{NamespacedArgs, RevealArgs, ScopedArgs};
 use self::migrate::args::MigrateCommand;
-use self::output_args::json_help;
-use self::serve::ServeArgs;
+use self::namespace::args::NamespaceCommand;
+use self::operations::backup::args::{BackupArgs, CheckArgs, RestoreArgs};
+use self::operations::cluster::args::{ClusterCommand, OnlineClusterCommand};
+use self::operations::doctor::DoctorArgs;
+use self::operations::encryption::args::EncryptionCommand;
+use self::operations::health::args::HealthArgs;
+use self::operations::init_secrets::InitSecretsArgs;
+use self::operations::kubernetes::KubernetesCommand;
+use self::operations::serve::ServeArgs;
+use self::parsing::{argument_rewrite, help_groups, suggestions};
+use self::safe_changes::integrations::args::{EndpointCommand, WatchArgs, WebhookCommand};
+use self::safe_changes::rollout::args::RolloutCommand;
 use self::service::args::ServiceCommand;
-use self::session::SessionTask;
-use self::session::args::{LoginArgs, LogoutArgs};
+use crate::terminal::exit_code::run_command;
 
 const DATA_JSON_HELP: &str = "Print JSON instead of a table";
 
@@ -124,7 +91,7 @@ struct CommandLine {
     command: RootCommand,
 }
 
-#[derive(Subcommand)]
+#[derive(Debug, Subcommand)]
 enum RootCommand {
     /// Run a Quorate node
     Serve(ServeArgs),
@@ -137,7 +104,7 @@ enum RootCommand {
     Service(RemoteArgs<ScopedArgs<Nested<ServiceCommand>>>),
     /// List and diagnose the applications that use the cluster
     #[command(alias = "clients", mut_arg("json", json_help(DATA_JSON_HELP)))]
-    Client(RemoteArgs<ClientArgs>),
+    Client(RemoteArgs<NamespacedArgs<ClientCommand>>),
     /// Manage MCP servers and their tools
     #[command(mut_arg("json", json_help(DATA_JSON_HELP)))]
     Mcp(RemoteArgs<McpArgs>),
@@ -146,13 +113,13 @@ enum RootCommand {
     AgentCard(RemoteArgs<AgentCardArgs>),
     /// Manage namespaces
     #[command(aliases = ["namespaces", "ns"], mut_arg("json", json_help(DATA_JSON_HELP)))]
-    Namespace(RemoteArgs<NamespaceArgs>),
+    Namespace(RemoteArgs<NamespacedArgs<NamespaceCommand>>),
     /// Apply a directory of configuration files atomically
     #[command(mut_arg("json", json_help(DATA_JSON_HELP)))]
     Apply(RemoteArgs<RevealArgs<ApplyArgs>>),
     /// Follow, approve and control staged, scheduled and protected changes
     #[command(alias = "rollouts", mut_arg("json", json_help(DATA_JSON_HELP)))]
-    Rollout(RemoteArgs<RolloutArgs>),
+    Rollout(RemoteArgs<NamespacedArgs<RolloutCommand>>),
     /// Print configuration and rollout events as they occur
     #[command(mut_arg("json", json_help("Print each event as one line of JSON")))]
     Watch(RemoteArgs<WatchArgs>),
@@ -176,7 +143,7 @@ enum RootCommand {
     Doctor(RemoteArgs<DoctorArgs>),
     /// Inspect the cluster and manage its members
     #[command(visible_alias = "member", aliases = ["members", "node", "nodes"])]
-    Cluster(RemoteArgs<Nested<ClusterSubcommand>>),
+    Cluster(RemoteArgs<Nested<ClusterCommand>>),
     /// Save, list, verify and restore backups
     Backup(RemoteArgs<BackupArgs>),
     /// Restore a backup into the data directory of a new single-node cluster
@@ -185,7 +152,7 @@ enum RootCommand {
     /// Verify a stopped node's data directory or a backup file; exit with 1 if corrupt
     Check(CheckArgs),
     /// Generate keys, and enable, rotate or inspect encryption at rest
-    Encryption(RemoteArgs<Nested<EncryptionAction>>),
+    Encryption(RemoteArgs<Nested<EncryptionCommand>>),
     /// Enable, disable or inspect access control
     Auth(RemoteArgs<Nested<AuthCommand>>),
     /// Manage users
@@ -213,7 +180,7 @@ enum RootCommand {
         command as root, they belong to the owner of their directory.")]
     InitSecrets(InitSecretsArgs),
     /// Run a hook of the Helm chart inside a Kubernetes pod
-    Kubernetes(RemoteArgs<Nested<KubernetesAction>>),
+    Kubernetes(RemoteArgs<Nested<KubernetesCommand>>),
     /// Log in with a password and save the token for later commands
     Login(RemoteArgs<LoginArgs>),
     /// Delete the saved login for a server
@@ -224,43 +191,11 @@ enum RootCommand {
     Version(RemoteArgs<()>),
 }
 
-/// A parsed command line.
-#[derive(Debug)]
-pub(crate) enum Invocation {
-    /// Run a node.
-    Serve(RawSettings),
-    /// Check whether a node is ready.
-    Health(HealthCheck),
-    /// Inspect the cluster or change its membership.
-    Cluster(ClusterCommand),
-    /// List the current problems.
-    Doctor(DoctorCommand),
-    /// Generate the secret files of a new cluster.
-    InitSecrets(InitSecretsArgs),
-    /// Run an upgrade hook in a Kubernetes pod.
-    Kubernetes(KubernetesCommand),
-    /// Manage access control or read the audit log.
-    Access(AccessTask),
-    /// Manage configurations, services and namespaces.
-    Data(DataTask),
-    /// Manage endpoints and webhooks, or watch events.
-    Integration(IntegrationTask),
-    /// Migrate from a Nacos cluster.
-    Migrate(MigrateTask),
-    /// Back up, restore or verify data.
-    Files(FileTask),
-    /// Manage encryption at rest.
-    Encryption(EncryptionTask),
-    /// Log in or out, or show the current user or the version.
-    Session(SessionTask),
-    /// Print a shell completion script.
-    Complete(Shell),
-}
-
-/// Parses the process's arguments and environment. Prints a message and exits for `--help`,
-/// `--version` and invalid arguments.
-pub(crate) fn invocation() -> Invocation {
-    read(std::env::args_os(), variable).unwrap_or_else(|error| error.exit())
+/// Runs the command in the process's arguments. Prints a message and exits for `--help`, `--version`
+/// and usage errors.
+pub(crate) fn run() -> ExitCode {
+    let parsed = parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    parsed.run(&variable).unwrap_or_else(|error| error.format(&mut command()).exit())
 }
 
 /// Reads an environment variable. Invalid UTF-8 is replaced, so that the value is rejected later rather
@@ -269,85 +204,69 @@ fn variable(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
 }
 
-fn read(
-    arguments: impl IntoIterator<Item = OsString>,
-    environment: impl Fn(&str) -> Option<String>,
-) -> Result<Invocation, clap::Error> {
+fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<RootCommand, clap::Error> {
     let arguments = argument_rewrite::expand(arguments);
     let matches = command().try_get_matches_from(&arguments);
     let mut matches = matches.map_err(|error| suggestions::refine(error, &arguments))?;
-    CommandLine::from_arg_matches_mut(&mut matches)
-        .and_then(|line| line.command.invocation(&environment))
-        .map_err(|error| error.format(&mut command()))
+    let line = CommandLine::from_arg_matches_mut(&mut matches);
+    Ok(line.map_err(|error| error.format(&mut command()))?.command)
 }
 
 impl RootCommand {
-    fn invocation(self, env: Environment<'_>) -> Result<Invocation, clap::Error> {
-        Ok(match self {
-            Self::Serve(args) => Invocation::Serve(args.settings(env)),
-            Self::Config(args) => Invocation::Data(args.task(env, data::config)?),
-            Self::Service(args) => Invocation::Data(args.task(env, data::service)?),
-            Self::Client(args) => Invocation::Data(args.task(env, data::client)?),
-            Self::Mcp(args) => Invocation::Data(args.task(env, data::mcp)?),
-            Self::AgentCard(args) => Invocation::Data(args.task(env, data::agent_card)?),
-            Self::Namespace(args) => Invocation::Data(args.task(env, data::namespace)?),
-            Self::Apply(args) => Invocation::Data(args.task(env, data::apply)?),
-            Self::Rollout(args) => Invocation::Data(args.task(env, data::rollout)?),
-            Self::Watch(args) => Invocation::Integration(args.task(env, IntegrationTask::new)?),
-            Self::Endpoint(args) => Invocation::Integration(args.task(env, IntegrationTask::new)?),
-            Self::Webhook(args) => Invocation::Integration(args.task(env, IntegrationTask::new)?),
-            Self::Completion { shell } => Invocation::Complete(shell),
-            Self::Health(args) => Invocation::Health(health::args::task(args, env)?),
-            Self::Status(args) => Invocation::Cluster(
-                args.task(env, |(), flags| ClusterCommand::new(ClusterAction::Status, flags))?,
-            ),
-            Self::Doctor(args) => Invocation::Doctor(args.task(env, DoctorCommand::new)?),
-            Self::Cluster(args) => args.task(env, |args, flags| match args.command {
-                ClusterSubcommand::Remote(action) => {
-                    Ok(Invocation::Cluster(ClusterCommand::new(action, flags)))
-                }
-                ClusterSubcommand::Recover(args) => args.task(flags).map(Invocation::Files),
-            })??,
-            Self::InitSecrets(args) => Invocation::InitSecrets(args),
-            Self::Kubernetes(args) => Invocation::Kubernetes(
-                args.task(env, |args, flags| KubernetesCommand::new(args.command, flags))?,
-            ),
-            Self::Backup(args) => Invocation::Files(args.task(env, BackupArgs::task)??),
-            Self::Restore(args) => Invocation::Files(args.task()?),
-            Self::Check(args) => Invocation::Files(args.task()?),
-            Self::Encryption(args) => Invocation::Encryption(
-                args.task(env, |args, flags| EncryptionTask::new(args.command, flags))?,
-            ),
-            Self::Auth(args) => args.task(env, access_invocation)?,
-            Self::User(args) => args.task(env, access_invocation)?,
-            Self::Role(args) => args.task(env, access_invocation)?,
-            Self::Token(args) => args.task(env, access_invocation)?,
-            Self::Issuer(args) => args.task(env, access_invocation)?,
-            Self::Access(args) => args.task(env, access_invocation)?,
-            Self::Audit(args) => Invocation::Access(args.task(env, AccessTask::new)?),
-            Self::Migrate(args) => {
-                Invocation::Migrate(args.task(env, |args, flags| args.command.task(flags))?)
+    /// Runs the command, prints its result and returns its exit code.
+    ///
+    /// # Errors
+    /// A usage error that clap cannot detect. The command has not prompted or sent a request.
+    fn run(self, env: Environment<'_>) -> Result<ExitCode, clap::Error> {
+        match self {
+            Self::Serve(args) => Ok(args.run(env)),
+            Self::Config(args) => args.run(env, RevealArgs::run),
+            Self::Service(args) => args.run(env, ScopedArgs::run),
+            Self::Client(args) => args.run(env, NamespacedArgs::run),
+            Self::Mcp(args) => args.run(env, McpArgs::run),
+            Self::AgentCard(args) => args.run(env, AgentCardArgs::run),
+            Self::Namespace(args) => args.run(env, NamespacedArgs::run),
+            Self::Apply(args) => args.run(env, RevealArgs::run),
+            Self::Rollout(args) => args.run(env, NamespacedArgs::run),
+            Self::Watch(args) => args.run(env, api_command::run),
+            Self::Endpoint(args) => args.run(env, api_command::run),
+            Self::Webhook(args) => args.run(env, api_command::run),
+            Self::Completion { shell } => Ok(print_completion(shell)),
+            // A probe must not depend on the default profile.
+            Self::Health(args) => args.run_without_default_profile(env, HealthArgs::run),
+            Self::Status(args) => {
+                args.run(env, |(), flags| api_command::run(OnlineClusterCommand::Status, flags))
             }
-            Self::Login(args) => Invocation::Session(args.task(env, LoginArgs::task)?),
-            Self::Logout(args) => Invocation::Session(args.task(env, LogoutArgs::task)?),
-            Self::Whoami(args) => Invocation::Session(args.task(env, session::args::whoami)?),
-            Self::Version(args) => Invocation::Session(args.task(env, session::args::version)?),
-        })
+            Self::Doctor(args) => args.run(env, DoctorArgs::run),
+            Self::Cluster(args) => args.run(env, |args, flags| args.command.run(flags))?,
+            Self::Backup(args) => args.run(env, BackupArgs::run)?,
+            Self::Restore(args) => args.run(),
+            Self::Check(args) => args.run(),
+            Self::Encryption(args) => args.run(env, |args, flags| args.command.run(flags)),
+            Self::Auth(args) => args.run(env, api_command::run),
+            Self::User(args) => args.run(env, api_command::run),
+            Self::Role(args) => args.run(env, api_command::run),
+            Self::Token(args) => args.run(env, api_command::run),
+            Self::Issuer(args) => args.run(env, api_command::run),
+            Self::Audit(args) => args.run(env, api_command::run),
+            Self::Migrate(args) => args.run(env, |args, flags| args.command.run(flags)),
+            Self::Access(args) => args.run(env, |args, flags| args.command.run(flags)),
+            Self::InitSecrets(args) => Ok(args.run()),
+            Self::Kubernetes(args) => args.run(env, |args, flags| args.command.run(flags)),
+            Self::Login(args) => args.run(env, LoginArgs::run),
+            Self::Logout(args) => args.run(env, LogoutArgs::run),
+            Self::Whoami(args) => args.run(env, |(), flags| run_command(session::whoami(flags))),
+            Self::Version(args) => args.run(env, |(), flags| run_command(session::version(flags))),
+        }
     }
 }
 
-fn access_invocation<S: Subcommand + Into<access::AccessAction>>(
-    args: Nested<S>,
-    flags: &ClientFlags<'_>,
-) -> Invocation {
-    Invocation::Access(AccessTask::new(args.command, flags))
-}
-
-/// Returns the completion script for a shell.
-pub(crate) fn completion(shell: Shell) -> Vec<u8> {
-    let mut text = Vec::new();
-    clap_complete::generate(shell, &mut command(), "quorate", &mut text);
-    text
+fn print_completion(shell: Shell) -> ExitCode {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut command(), "quorate", &mut script);
+    // Ignore write errors, because a closed pipe, as with `| head`, is not a failure.
+    drop(io::stdout().lock().write_all(&script));
+    ExitCode::SUCCESS
 }
 
 fn command() -> Command {

@@ -1,12 +1,25 @@
 //! Arguments that several commands share.
+//!
+//! - [`connection`], [`profile`]: the server and the credentials, which configure the API client.
+//! - [`output`]: the output format.
+//! - [`data`]: `--namespace`, `--group`, `--note` and other flags of the commands that manage data.
+//! - [`key_file`], [`time_arg`]: encryption keys, and points in time.
+
+pub(super) mod connection;
+pub(super) mod data;
+pub(super) mod key_file;
+pub(super) mod output;
+pub(super) mod profile;
+pub(super) mod time_arg;
 
 use clap::error::ErrorKind;
 use clap::{Args, Subcommand};
 
-use super::access::Password;
-use super::access::import::NacosUser;
-use super::connection_args::{ClientFlags, ConnectionArgs, Environment};
-use super::output_args::OutputArgs;
+use self::connection::{ClientFlags, ConnectionArgs, Environment};
+use self::output::OutputArgs;
+use crate::client::UserPassword;
+use crate::terminal::password;
+use crate::terminal::prompt::prompt_without_echo;
 
 /// A command's own arguments, followed by those of every command that contacts a server.
 #[derive(Debug, Clone, Args)]
@@ -20,16 +33,29 @@ pub(super) struct RemoteArgs<A: Args> {
 }
 
 impl<A: Args> RemoteArgs<A> {
-    /// Loads the selected profile and passes the command's own arguments to `build`.
-    pub(super) fn task<T>(
+    /// Loads the selected profile, and calls `command` with its own arguments and the common flags.
+    pub(super) fn run<T>(
         self,
         environment: Environment<'_>,
-        build: impl FnOnce(A, &ClientFlags<'_>) -> T,
+        command: impl FnOnce(A, &ClientFlags<'_>) -> T,
     ) -> Result<T, clap::Error> {
         let flags = ClientFlags::new(self.connection, self.output.is_json()?, environment);
         let flags = flags.with_profile();
         let flags = flags.map_err(|error| clap::Error::raw(ErrorKind::Io, format!("{error:#}")))?;
-        Ok(build(self.args, &flags))
+        Ok(command(self.args, &flags))
+    }
+
+    /// Like [`Self::run`], but loads a profile only if `--profile` names one.
+    pub(super) fn run_without_default_profile<T>(
+        self,
+        environment: Environment<'_>,
+        command: impl FnOnce(A, &ClientFlags<'_>) -> T,
+    ) -> Result<T, clap::Error> {
+        if self.connection.profile.is_some() {
+            return self.run(environment, command);
+        }
+        let flags = ClientFlags::new(self.connection, self.output.is_json()?, environment);
+        Ok(command(self.args, &flags))
     }
 }
 
@@ -59,9 +85,16 @@ pub(super) struct NacosArgs {
 }
 
 impl NacosArgs {
-    /// Returns the Nacos user, if `--user` was given.
-    pub(super) fn login(&self) -> Option<NacosUser> {
-        let file = self.password_file.as_ref().map(|file| Password::File(file.into()));
-        Some(NacosUser { name: self.user.clone()?, password: file.unwrap_or(Password::Prompt) })
+    /// Returns the credentials of `--user`, and prompts for the password if no file has it.
+    pub(super) fn credentials(&self) -> anyhow::Result<Option<UserPassword>> {
+        let Some(user) = self.user.clone() else { return Ok(None) };
+        let password = match &self.password_file {
+            Some(file) => password::read_file(file.as_ref())?,
+            // This is an existing password, so the prompt does not ask for confirmation.
+            None => {
+                prompt_without_echo("Nacos password: ")?.trim_end_matches(['\r', '\n']).to_owned()
+            }
+        };
+        Ok(Some(UserPassword { user, password }))
     }
 }

@@ -9,21 +9,25 @@ use std::collections::BTreeMap;
 use anyhow::{Result, bail};
 use quorate::api::native_types::config::{ConfigList, ConfigSummary};
 use quorate::codec::form::encoded;
+use quorate::domain::cluster::resource_counts::NamespaceCounts;
 use quorate::domain::config::kind::ConfigKind;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use self::args::NamespaceTask;
-use super::command_context::CommandContext;
-use super::{namespace_check, omissions};
+use self::args::NamespaceCommand;
+use super::config::omissions;
+use super::context::api_command::ApiCommand;
+use super::context::{CommandContext, namespace_check};
 use crate::client::resource_name::DEFAULT_NAMESPACE;
 use crate::client::response::{DataEnvelope, NamespaceRow, Received, parse_response};
 use crate::terminal::output::{plain_text, pluralize, print_error, row, table};
 
 const PATH: &str = "/v3/console/core/namespace";
 
-impl NamespaceTask {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+impl ApiCommand for NamespaceCommand {
+    type Output = String;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<String> {
         match self {
             Self::List => {
                 Ok(ctx.format_rows(&with_sizes(ctx, all(ctx).await?).await, format_table))
@@ -155,13 +159,7 @@ struct SizedNamespace {
 
 #[derive(Default, Deserialize)]
 struct NamespaceSizes {
-    namespaces: Vec<NamespaceSize>,
-}
-
-#[derive(Deserialize)]
-struct NamespaceSize {
-    id: String,
-    bytes: Option<u64>,
+    namespaces: Vec<NamespaceCounts>,
 }
 
 /// Adds the sizes that the server reports. The list also works for a caller who may not read them.

@@ -1,25 +1,34 @@
 //! Tests of parsing the command line.
 
+use std::net::TcpListener;
 use std::time::Duration;
 
 use clap::error::ErrorKind;
 use quorate::settings::Settings;
 use quorate::settings::schema::default_value;
 
+use super::args::connection::ClientFlags;
 use super::*;
 
-fn parse(words: &[&str], environment: &[(&str, &str)]) -> Result<Invocation, clap::Error> {
-    let words = std::iter::once("quorate").chain(words.iter().copied()).map(OsString::from);
-    read(words, |name| {
-        let found = environment.iter().find(|(key, _)| *key == name);
+fn parse_words(words: &[&str]) -> Result<RootCommand, clap::Error> {
+    parse(std::iter::once("quorate").chain(words.iter().copied()).map(OsString::from))
+}
+
+fn parse_line(line: &str) -> RootCommand {
+    parse_words(&line.split(' ').collect::<Vec<_>>()).expect(line)
+}
+
+fn lookup(variables: &[(&str, &str)]) -> impl Fn(&str) -> Option<String> {
+    move |name| {
+        let found = variables.iter().find(|(key, _)| *key == name);
         found.map(|(_, value)| (*value).to_owned())
-    })
+    }
 }
 
 fn serve(words: &[&str], environment: &[(&str, &str)]) -> Settings {
-    let invocation = parse(&[&["serve"], words].concat(), environment).expect("known flags");
-    let Invocation::Serve(settings) = invocation else { panic!("{invocation:?}") };
-    Settings::from_raw(settings).expect("valid settings")
+    let parsed = parse_words(&[&["serve"], words].concat()).expect("known flags");
+    let RootCommand::Serve(args) = parsed else { panic!("{parsed:?}") };
+    Settings::from_raw(args.settings(&lookup(environment))).expect("valid settings")
 }
 
 #[test]
@@ -81,14 +90,17 @@ fn boolean_flag_needs_no_value() {
 
 #[test]
 fn health_prefers_own_node_to_server_variable() {
-    let health = |words: &[&str], environment: &[(&str, &str)]| {
-        let invocation = parse(&[&["health"], words].concat(), environment).unwrap();
-        let Invocation::Health(check) = invocation else { panic!("{invocation:?}") };
-        check
+    let parse_health = |words: &[&str]| {
+        let parsed = parse_words(&[&["health"], words].concat()).unwrap();
+        let RootCommand::Health(args) = parsed else { panic!("{parsed:?}") };
+        args
     };
-    let check = health(&["--http", "127.0.0.1:1", "--timeout", "300ms"], &[]);
-    assert_eq!(check.server.as_deref(), Some("127.0.0.1:1"));
-    assert_eq!(check.timeout, Duration::from_millis(300));
+    let health = |words: &[&str], environment: &[(&str, &str)]| {
+        let target = |args: HealthArgs, flags: &ClientFlags<'_>| args.target(flags);
+        parse_health(words).run_without_default_profile(&lookup(environment), target).unwrap()
+    };
+    assert_eq!(parse_health(&["--timeout", "300ms"]).args.timeout, Duration::from_millis(300));
+    assert_eq!(health(&["--http", "127.0.0.1:1"], &[]).server.as_deref(), Some("127.0.0.1:1"));
     assert_eq!(health(&[], &[]).connect_options.data_dir.to_str(), Some("./quorate-data"));
     let both = [("QUORATE_DATA_DIR", "e"), ("QUORATE_SERVER", "s")];
     assert_eq!(health(&[], &both).connect_options.data_dir.to_str(), Some("e"));
@@ -109,14 +121,18 @@ fn output_flag_sets_json_in_any_position() {
         ("config ls -o table", false),
         ("config ls", false),
     ] {
-        let words: Vec<_> = line.split(' ').chain(["--server", "127.0.0.1:1"]).collect();
-        let Invocation::Data(task) = parse(&words, &[]).unwrap() else { panic!("{line}") };
-        assert_eq!(task.is_json, expected, "{line}");
+        let RootCommand::Config(args) = parse_line(line) else { panic!("{line}") };
+        let is_json = args.run(&lookup(&[]), |_, flags| flags.is_json).unwrap();
+        assert_eq!(is_json, expected, "{line}");
     }
 }
 
 #[test]
 fn invalid_arguments_are_rejected() {
+    // A command that is accepted by mistake must not reach a node at the default address.
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = listener.local_addr().unwrap().to_string();
+    let variables = [("QUORATE_SERVER", server.as_str())];
     for (words, expected) in [
         (vec![], ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand),
         (vec!["--help"], ErrorKind::DisplayHelp),
@@ -134,7 +150,8 @@ fn invalid_arguments_are_rejected() {
         (vec!["role", "add", "r", "dev:*:*"], ErrorKind::MissingRequiredArgument),
         (vec!["health", "--timeout", "soon"], ErrorKind::ValueValidation),
     ] {
-        let error = parse(&words, &[]).expect_err("should be refused");
+        let result = parse_words(&words).and_then(|parsed| parsed.run(&lookup(&variables)));
+        let error = result.expect_err("should be refused");
         assert_eq!(error.kind(), expected, "{words:?}: {error}");
     }
 }
@@ -151,7 +168,7 @@ fn help_lists_every_command_once_under_a_heading() {
     let hidden = root.get_subcommands().filter(|it| it.is_hide_set()).map(Command::get_name);
     assert_eq!(hidden.collect::<Vec<_>>(), ["restore"]);
     for words in [&["--help"][..], &["-h"], &["help"], &[]] {
-        let help = parse(words, &[]).unwrap_err().to_string();
+        let help = parse_words(words).unwrap_err().to_string();
         assert!(
             help.contains("\nAccess control:\n  auth ") && !help.contains("Commands:"),
             "{help}"
@@ -165,9 +182,12 @@ fn help_lists_every_command_once_under_a_heading() {
 
 #[test]
 fn released_spellings_parse_like_current_ones() {
+    // A restore has several spellings of the same arguments, so compare their effect.
     let parsed = |line: &str| {
-        let words: Vec<_> = line.split(' ').collect();
-        format!("{:?}", parse(&words, &[("QUORATE_SERVER", "127.0.0.1:1")]).expect(line))
+        let command = parse_line(line);
+        let RootCommand::Restore(args) = &command else { return format!("{command:?}") };
+        let RestoreArgs { data_dir, bump_revision, key_file, output, .. } = args;
+        format!("{:?}", (args.backup(), data_dir, bump_revision, key_file, output))
     };
     for (released, current) in [
         ("auth refusals", "auth denials"),
@@ -185,7 +205,7 @@ fn released_spellings_parse_like_current_ones() {
         assert_eq!(parsed(released), parsed(current));
     }
     let words = ["backup", "restore", "f", "--data-dir", "d", "--server", "127.0.0.1:1"];
-    assert_eq!(parse(&words, &[]).unwrap_err().kind(), ErrorKind::UnknownArgument);
+    assert_eq!(parse_words(&words).unwrap_err().kind(), ErrorKind::UnknownArgument);
 }
 
 #[test]
@@ -199,7 +219,7 @@ fn time_flags_accept_the_same_forms() {
     ] {
         let parsed = |time| {
             let words: Vec<_> = line.split(' ').chain([time]).collect();
-            parse(&words, &[("QUORATE_SERVER", "127.0.0.1:1")]).map(|it| format!("{it:?}"))
+            parse_words(&words).map(|it| format!("{it:?}"))
         };
         for time in ["2026-03-01T06:30:00Z", "2026-03-01 14:30 +08:00"] {
             assert!(parsed(time).unwrap().contains("1772346600000"), "{line} {time}");

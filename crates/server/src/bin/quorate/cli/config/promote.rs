@@ -18,13 +18,11 @@ use quorate::domain::config::promotion::plan::{
 use serde_json::{Map, Value, json};
 
 use self::args::{CopyConfigArgs, PromoteKeysArgs, SourceTargetArgs};
-use super::edit::prompt_choice;
-use super::masked_diff::render;
+use super::diff::masked_diff::render;
 use super::publishing;
-use crate::cli::clients::config_not_found;
-use crate::cli::command_context::CommandContext;
-use crate::cli::namespace_check;
-use crate::cli::open_rollouts::OpenRollouts;
+use crate::cli::applications::clients::config_not_found;
+use crate::cli::context::{CommandContext, namespace_check};
+use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::client::change_request::{ConfigChange, ConfigPublish, is_up_to_date, publish};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::current_config::CurrentConfig;
@@ -32,6 +30,7 @@ use crate::client::resource_name::{ResourceName, check_content};
 use crate::client::response::error_status;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pretty_json, print, print_error};
+use crate::terminal::prompt::prompt_choice;
 use crate::terminal::text_file;
 
 /// A source and a target, with the server's plan for the versions that were read.

@@ -8,10 +8,9 @@ use serde_json::json;
 
 use super::PATH;
 use super::events::outage_note;
-use crate::cli::clients::service_not_found;
-use crate::cli::command_context::CommandContext;
-use crate::cli::paging::RowList;
-use crate::cli::seen_namespaces;
+use crate::cli::applications::clients::service_not_found;
+use crate::cli::context::paging::RowList;
+use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, error_status};
 use crate::terminal::output::{
@@ -66,13 +65,9 @@ pub(super) async fn show(ctx: &CommandContext, name: &ResourceName) -> Result<St
 }
 
 /// Lists up to `limit` instances of all services.
-pub(super) async fn list(
-    ctx: &CommandContext,
-    group: Option<&str>,
-    limit: usize,
-) -> Result<String> {
+pub(super) async fn list(ctx: &CommandContext, limit: usize) -> Result<String> {
     let path = format!("{PATH}?{}", ctx.namespace_query());
-    let services: RowList<ServiceRow> = ctx.rows_in_group(&path, usize::MAX, group).await?;
+    let services: RowList<ServiceRow> = ctx.rows_in_group(&path, usize::MAX, ctx.group()).await?;
     let (mut rows, mut lines) = (Vec::new(), vec![[row(["SERVICE"]), row(COLUMNS)].concat()]);
     let mut is_truncated = false;
     'services: for service in services.rows.iter().filter(|it| it.instances > 0) {

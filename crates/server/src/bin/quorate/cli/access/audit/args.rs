@@ -1,0 +1,47 @@
+//! Arguments of `quorate audit`.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use quorate::codec::time::InvalidTime;
+use quorate::settings::duration;
+
+use crate::cli::args::time_arg;
+
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct AuditArgs {
+    #[command(flatten)]
+    pub(super) filters: AuditFilterFlags,
+    #[command(subcommand)]
+    pub(super) command: Option<AuditCommand>,
+}
+
+#[derive(Debug, Clone, Subcommand)]
+pub(super) enum AuditCommand {
+    /// List audit records; same as `quorate audit` without a subcommand
+    #[command(visible_alias = "ls", aliases = ["get", "show"])]
+    List(AuditFilterFlags),
+    /// Verify the hash chains; exit with 1 if a record was changed or removed
+    #[command(alias = "check")]
+    Verify,
+}
+
+#[derive(Debug, Clone, Default, Args)]
+pub(super) struct AuditFilterFlags {
+    /// Maximum age of the records, or a time such as "2026-03-01 14:30 +08:00" [default: 24h]
+    #[arg(long, value_name = "AGE|TIME", value_parser = age_or_time)]
+    pub(super) since: Option<Duration>,
+    /// Show only the records of this user
+    #[arg(long)]
+    pub(super) user: Option<String>,
+    /// Show only requests that were denied, or would be in enforce mode
+    #[arg(long)]
+    pub(super) refused: bool,
+}
+
+fn age_or_time(text: &str) -> anyhow::Result<Duration> {
+    match time_arg::age(text) {
+        Err(InvalidTime::Unknown) => Ok(duration(text)?),
+        age => age?.ok_or_else(|| anyhow::anyhow!("the time is in the future")),
+    }
+}

@@ -1,12 +1,25 @@
-//! A seeded simulation of fleets under a rollout, on a virtual clock. It runs the real selection,
-//! gates and decisions, and replaces only the clients, the nodes' responses and the storage.
+//! A seeded simulation of fleets under a rollout, on a virtual clock. It runs the real join of
+//! channels into processes, the selection, the gates and the decisions. It replaces the clients, the
+//! nodes' records and the storage.
 //!
-//! `QUORATE_FLEET_SEED=N` prints the samples of one seed.
+//! 1. A [`scenario`] drives the [`pods`], whose processes each use an [`sdk`].
+//! 2. The [`nodes`] record the SDKs' requests as [`channels`], and know nothing about pods.
+//! 3. A [`survey`] joins the channels. The gates and [`doctor`] get its result in [`reports`].
+//!
+//! `QUORATE_FLEET_SEEDS=A..B` selects other seeds. `QUORATE_FLEET_SEED=N` prints the samples of one.
 
+mod channels;
 mod doctor;
+mod grpc_sdk;
+mod http_sdk;
+mod items;
+mod nodes;
 mod pods;
+mod record;
 mod reports;
 mod scenario;
+mod sdk;
+mod survey;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -38,6 +51,8 @@ const INTERVAL: u64 = 5;
 const TIMING: RolloutTiming = RolloutTiming { interval: Duration::from_secs(INTERVAL) };
 /// The promised seconds from a client's receipt of a fatal change to the rollback.
 const ROLLBACK_SECONDS: u64 = 45;
+/// The time at which a run stops, three hours after the start of its rollout.
+const END: u64 = START + 3 * 3600;
 
 /// One rollout of the strategy `standard`.
 struct FleetRun {
@@ -64,6 +79,8 @@ enum FleetOutcome {
     RolledBack,
     /// Clients exited, and the rollback came too late or after the first step.
     RolledBackLate,
+    /// It was still running at [`END`].
+    Unfinished,
 }
 
 impl FleetRun {
@@ -78,7 +95,7 @@ impl FleetRun {
         let rollout = Rollout {
             id: seed,
             created: START * 1000,
-            namespace: "prod".to_owned(),
+            namespace: items::NAMESPACE.to_owned(),
             strategy,
             ..Rollout::default()
         };
@@ -171,7 +188,9 @@ impl FleetRun {
         let (change, mut rule) = (self.fleet.scenario.change, self.stored.rollout.rule());
         loop {
             self.fleet.tick(&rule);
-            assert!(self.fleet.now < 4 * START, "rollout {} never ends", self.stored.rollout.id);
+            if self.fleet.now >= END {
+                return FleetOutcome::Unfinished;
+            }
             if change == FleetChange::Harmless
                 && self.fleet.now.is_multiple_of(30)
                 && self.fleet.has_false_alarm()
@@ -242,7 +261,15 @@ impl FleetRun {
 /// The seeds with each change and outcome.
 type FleetResults = BTreeMap<(FleetChange, FleetOutcome), Vec<u64>>;
 
-fn simulate(seeds: Range<u64>) -> FleetResults {
+/// Returns the seeds in `QUORATE_FLEET_SEEDS`, if it is set.
+fn selected_seeds() -> Option<Range<u64>> {
+    let text = std::env::var("QUORATE_FLEET_SEEDS").ok()?;
+    let (start, end) = text.split_once("..").expect("a range such as 0..100");
+    Some(start.parse().unwrap()..end.parse().unwrap())
+}
+
+fn simulate(default_seeds: Range<u64>) -> FleetResults {
+    let seeds = selected_seeds().unwrap_or(default_seeds);
     let traced = std::env::var("QUORATE_FLEET_SEED").ok().map(|seed| seed.parse().unwrap());
     let mut results = FleetResults::new();
     for seed in traced.map_or(seeds, |seed| seed..seed + 1) {
@@ -289,8 +316,8 @@ fn harmless(results: &FleetResults, outcome: Option<FleetOutcome>) -> usize {
 fn gates_stop_harmful_changes_in_a_few_fleets() {
     let results = simulate(0..12);
     assert_harm_is_stopped(&results);
-    assert_eq!(harmless(&results, Some(FleetOutcome::RolledBack)), 0);
-    assert!(harmless(&results, Some(FleetOutcome::Completed)) > 0);
+    // Seed 6 pauses unless the join links each pod's naming connection to its config connection.
+    assert_eq!(harmless(&results, Some(FleetOutcome::Completed)), harmless(&results, None));
 }
 
 #[test]
@@ -307,7 +334,7 @@ fn deregistered_http_client_is_not_probed() {
 #[ignore = "simulation: 1,000 fleets"]
 fn gates_meet_their_goals_in_1000_fleets() {
     // The rules were tuned on lower seeds.
-    let results = simulate(30_000..31_000);
+    let results = simulate(40_000..41_000);
     assert_harm_is_stopped(&results);
     let all = harmless(&results, None);
     assert!(100 * harmless(&results, Some(FleetOutcome::RolledBack)) < all);

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use quorate_core::naming::{ChangeCause, Instance, InstanceId, Metadata};
 
+use super::items::NEW;
 use super::pods::{PodPhase, SimulatedFleet};
-use super::reports::NEW;
 use super::scenario::OBSERVED_SINCE;
 use crate::domain::applications::config_client::EndKind;
 use crate::domain::discovery::failed_starts::{StartPeriod, failing_starts};
@@ -13,6 +13,7 @@ use crate::domain::discovery::verdict::{ServiceFacts, Turnover};
 
 impl SimulatedFleet {
     /// Returns whether `doctor` reports a job, or a service that has at least half of its pods.
+    /// This verdict uses the registry's events, and no processes.
     pub(super) fn has_false_alarm(&self) -> bool {
         let instance = Instance {
             ip: "10.0.0.1".into(),
@@ -53,7 +54,7 @@ impl SimulatedFleet {
 
     /// Returns whether `doctor` blames the content that was published at `changed` for failed starts.
     pub(super) fn has_failing_starts(&mut self, changed: u64) -> bool {
-        let started = self.nodes.values().map(|it| it.1).fold(OBSERVED_SINCE, u64::max);
+        let started = self.nodes.restarted_at().max(OBSERVED_SINCE);
         let [changed_ms, observed_since_ms, now_ms] =
             [changed, started, self.now].map(|it| it * 1000);
         let period = StartPeriod { changed_ms, previous_changed_ms: 0, observed_since_ms, now_ms };

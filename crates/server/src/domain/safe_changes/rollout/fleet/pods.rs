@@ -1,13 +1,14 @@
 //! The simulated pods and their platform. All times are in seconds.
 
-use std::collections::BTreeMap;
-
 use quorate_core::model::gray::RolloutRule;
 
-use super::scenario::{
-    BackgroundEvent, FleetChange, FleetRandom, FleetScenario, RestartPolicy, ServiceProfile,
-};
-use crate::domain::applications::config_client::{ClientEnd, EndKind};
+use super::grpc_sdk::GrpcSdk;
+use super::http_sdk::HttpSdk;
+use super::items::{NEW, OLD};
+use super::nodes::SimulatedNodes;
+use super::scenario::{BackgroundEvent, FleetChange, FleetRandom, FleetScenario, RestartPolicy};
+use super::sdk::{ProcessStage, SimulatedProcess, SimulatedSdk};
+use crate::domain::applications::config_client::EndKind;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PodPhase {
@@ -21,26 +22,25 @@ pub(super) enum PodPhase {
     Gone,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(super) struct SimulatedPod {
     pub(super) service: usize,
     pub(super) address: String,
+    port: u16,
     pub(super) phase: PodPhase,
     /// Whether a deployment has yet to replace the pod.
     is_old: bool,
     /// Whether the current rule selects its address, once that is known.
     is_selected: Option<bool>,
-    node: u64,
-    /// The time from which the pod is connected, which is ahead while it reconnects.
-    pub(super) connected_ms: u64,
-    pub(super) started_at: u64,
+    /// The SDK of its process, while that runs.
+    sdk: Option<Box<dyn SimulatedSdk>>,
+    started_at: u64,
     /// The time at which the process received the new content.
     pub(super) updated_at: Option<u64>,
     /// The percentage of the scenario's lifetime, or of the job's length, that the process lasts.
     stamina: u64,
     exits: u32,
     was_harmed: bool,
-    pub(super) end: Option<ClientEnd>,
 }
 
 /// The pods, the Quorate nodes, and the harm that the change has done.
@@ -52,10 +52,9 @@ pub(super) struct SimulatedFleet {
     pub(super) pods: Vec<SimulatedPod>,
     pub(super) desired: Vec<usize>,
     addresses: usize,
-    /// The epoch of each node, and the time until which it is down.
-    pub(super) nodes: BTreeMap<u64, (u64, u64)>,
-    /// The ended connections that the nodes remember.
-    pub(super) ended: Vec<SimulatedPod>,
+    /// The port of the latest pod, if the pods share addresses.
+    port: u16,
+    pub(super) nodes: SimulatedNodes,
     /// The time and service of each registration (`None`) and removal of an instance.
     pub(super) turnover: Vec<(u64, usize, Option<EndKind>)>,
     /// The time at which a client that the change harms first received it.
@@ -66,16 +65,16 @@ pub(super) struct SimulatedFleet {
 }
 
 impl SimulatedFleet {
-    pub(super) fn new(scenario: FleetScenario, random: FleetRandom, now: u64) -> Self {
+    pub(super) fn new(scenario: FleetScenario, mut random: FleetRandom, now: u64) -> Self {
         let mut fleet = Self {
             desired: scenario.services.iter().map(|it| it.pods).collect(),
             scenario,
+            nodes: SimulatedNodes::new(FleetRandom(random.within(0..u64::MAX))),
             random,
             now,
             pods: Vec::new(),
             addresses: 0,
-            nodes: (1..=3).map(|node| (node, (1, 0))).collect(),
-            ended: Vec::new(),
+            port: 20_000,
             turnover: Vec::new(),
             harmed_at: None,
             visible_at: None,
@@ -84,7 +83,44 @@ impl SimulatedFleet {
         for (service, pods) in fleet.desired.clone().into_iter().enumerate() {
             (0..pods).for_each(|_| fleet.create(service, PodPhase::Running));
         }
+        (0..fleet.pods.len()).for_each(|index| fleet.run_since_deployment(index));
+        fleet.nodes.now = now;
         fleet
+    }
+
+    /// Sends the requests of a pod that was deployed before the simulation starts.
+    fn run_since_deployment(&mut self, index: usize) {
+        let started_at = self.random.within(1..1000);
+        let ready_at = started_at + self.startup(self.pods[index].service);
+        self.nodes.now = started_at;
+        let mut sdk = self.start_process(index);
+        sdk.run(ProcessStage::Starting, &mut self.nodes);
+        // The step is short enough to keep a series of long polls going.
+        for now in (ready_at..self.now).step_by(10) {
+            self.nodes.now = now;
+            sdk.run(ProcessStage::Ready, &mut self.nodes);
+        }
+        self.pods[index].sdk = Some(sdk);
+    }
+
+    /// Chooses the seconds that a start takes. They vary, so that the replicas on a host do not
+    /// always register in the order in which they started.
+    fn startup(&mut self, service: usize) -> u64 {
+        let profile = &self.scenario.services[service];
+        let percent = if profile.job.is_some() { 100 } else { self.random.within(100..121) };
+        profile.startup * percent / 100
+    }
+
+    fn start_process(&mut self, index: usize) -> Box<dyn SimulatedSdk> {
+        let pod = &self.pods[index];
+        let md5 = if pod.updated_at.is_some() { *NEW } else { *OLD };
+        let process =
+            SimulatedProcess::new(&self.scenario, pod.service, &pod.address, pod.port, md5);
+        if self.scenario.services[pod.service].is_grpc {
+            Box::new(GrpcSdk::start(process, &mut self.nodes))
+        } else {
+            Box::new(HttpSdk::start(process, &mut self.nodes))
+        }
     }
 
     fn new_address(&mut self) -> String {
@@ -94,26 +130,20 @@ impl SimulatedFleet {
         format!("10.0.{}.{}", number / 250, number % 250)
     }
 
-    fn live_node(&mut self) -> u64 {
-        let live: Vec<_> = self.nodes.iter().filter(|(_, it)| it.1 <= self.now).collect();
-        *live[self.random.index(0..live.len())].0
-    }
-
     fn create(&mut self, service: usize, phase: PodPhase) {
-        let (address, node) = (self.new_address(), self.live_node());
-        let connected_ms = self.random.within(0..1_000_000);
+        let address = self.new_address();
+        self.port += u16::from(self.scenario.hosts > 0);
         self.pods.push(SimulatedPod {
             service,
             address,
+            port: self.port,
             phase,
             is_old: false,
             was_harmed: false,
             is_selected: None,
-            node,
-            connected_ms,
+            sdk: None,
             started_at: 0,
             stamina: self.random.within(90..111),
-            end: None,
             updated_at: None,
             exits: 0,
         });
@@ -128,39 +158,39 @@ impl SimulatedFleet {
         (0..self.pods.len()).filter(is_live).collect()
     }
 
-    /// Ends a pod's connection. A pod without an instance ends as `NeverRegistered` unless it moves.
-    fn end(&mut self, index: usize, kind: EndKind) {
-        let pod = &self.pods[index];
-        let is_registered =
-            pod.phase == PodPhase::Running && self.scenario.services[pod.service].registers;
-        let kind =
-            if is_registered || kind == EndKind::Moved { kind } else { EndKind::NeverRegistered };
-        let time_ms = self.now * 1000 + 999;
-        if is_registered && kind != EndKind::Moved {
-            self.turnover.push((time_ms, pod.service, Some(kind)));
+    /// Ends a pod's instance, if it has one. Returns whether the pod has deregistered it.
+    fn end_instance(&mut self, index: usize, kind: EndKind) -> bool {
+        let pod = &mut self.pods[index];
+        if pod.phase != PodPhase::Running || !self.scenario.services[pod.service].registers {
+            return false;
         }
-        if matches!(pod.phase, PodPhase::Starting(_) | PodPhase::Running)
-            && pod.connected_ms <= time_ms
-        {
-            self.ended.push(SimulatedPod { end: Some(ClientEnd { kind, time_ms }), ..pod.clone() });
+        self.turnover.push((self.now * 1000 + 999, pod.service, Some(kind)));
+        let deregisters = kind == EndKind::Deregistered;
+        if let Some(sdk) = pod.sdk.as_mut().filter(|_| deregisters) {
+            sdk.deregister(&mut self.nodes);
+        }
+        deregisters
+    }
+
+    /// Ends a pod's process, if it has one.
+    fn end_process(&mut self, index: usize, next: PodPhase) {
+        let pod = &mut self.pods[index];
+        pod.phase = next;
+        if let Some(sdk) = pod.sdk.take() {
+            sdk.exit(&mut self.nodes);
         }
     }
 
     fn delete(&mut self, index: usize) {
-        let service = self.scenario.services[self.pods[index].service].clone();
-        self.end(
-            index,
-            if service.deregisters { EndKind::Deregistered } else { EndKind::ConnectionLost },
-        );
-        let pod = &mut self.pods[index];
-        let drains = pod.phase == PodPhase::Running && service.registers && service.deregisters;
-        pod.phase =
-            if drains { PodPhase::Stopping(self.now + service.shutdown) } else { PodPhase::Gone };
-    }
-
-    fn reconnect(&mut self, index: usize, delay: u64) {
-        let (node, at, millis) = (self.live_node(), self.now + delay, self.random.within(0..999));
-        (self.pods[index].node, self.pods[index].connected_ms) = (node, at * 1000 + millis);
+        let service = &self.scenario.services[self.pods[index].service];
+        let drained_at = self.now + service.shutdown;
+        let kind =
+            if service.deregisters { EndKind::Deregistered } else { EndKind::ConnectionLost };
+        if self.end_instance(index, kind) {
+            self.pods[index].phase = PodPhase::Stopping(drained_at);
+        } else {
+            self.end_process(index, PodPhase::Gone);
+        }
     }
 
     fn apply(&mut self, event: BackgroundEvent) {
@@ -184,26 +214,10 @@ impl SimulatedFleet {
                     self.exit(index, EndKind::ConnectionLost, RestartPolicy::InPlace);
                 }
             }
-            BackgroundEvent::RestartNode(node, seconds) => {
-                self.ended.retain(|pod| pod.node != node);
-                self.nodes.insert(node, (2, self.now + seconds));
-                for index in 0..self.pods.len() {
-                    let delay = self.random.within(1..12);
-                    if self.pods[index].node == node {
-                        self.reconnect(index, delay);
-                    }
-                }
-            }
+            BackgroundEvent::RestartNode(node, seconds) => self.nodes.restart(node, seconds),
             BackgroundEvent::Rebalance => {
-                for index in 0..self.pods.len() {
-                    let delay = self.random.within(0..3);
-                    if self.random.percent(33)
-                        && self.scenario.services[self.pods[index].service].is_grpc
-                    {
-                        self.end(index, EndKind::Moved);
-                        self.reconnect(index, delay);
-                    }
-                }
+                let sdks = self.pods.iter_mut().filter_map(|pod| pod.sdk.as_mut());
+                sdks.for_each(|sdk| sdk.rebalance(&mut self.nodes));
             }
         }
     }
@@ -237,19 +251,20 @@ impl SimulatedFleet {
     }
 
     fn exit(&mut self, index: usize, kind: EndKind, restart: RestartPolicy) {
-        self.end(index, kind);
+        self.end_instance(index, kind);
         self.exits += 1;
         let is_replaced = restart == RestartPolicy::AtNewAddress;
         let address = is_replaced.then(|| self.new_address());
         let pod = &mut self.pods[index];
         let backoff = if pod.exits == 0 { 1 } else { (5 << pod.exits.min(6)).min(300) };
         (pod.exits, pod.updated_at, pod.is_selected) = (pod.exits + 1, None, None);
-        pod.phase = PodPhase::Waiting(match restart {
+        pod.address = address.unwrap_or_else(|| pod.address.clone());
+        let restart_at = match restart {
             RestartPolicy::Never => u64::MAX,
             RestartPolicy::InPlace => self.now + backoff,
             RestartPolicy::AtNewAddress => self.now + 10,
-        });
-        pod.address = address.unwrap_or_else(|| pod.address.clone());
+        };
+        self.end_process(index, PodPhase::Waiting(restart_at));
     }
 
     /// Returns whether the change stops a pod now.
@@ -271,29 +286,43 @@ impl SimulatedFleet {
         }
     }
 
-    fn run_pod(&mut self, index: usize, rule: &RolloutRule) {
-        let (now, change) = (self.now, self.scenario.change);
-        let service = self.scenario.services[self.pods[index].service].clone();
-        if self.pods[index].phase == PodPhase::Waiting(now) {
-            self.reconnect(index, 0);
-            let pod = &mut self.pods[index];
-            (pod.phase, pod.started_at) = (PodPhase::Starting(now + service.startup), now);
-            pod.stamina = self.random.within(90..111);
-        }
+    /// Starts a pod's process when it is due, and delivers the change if `rule` selects the pod.
+    fn start_and_deliver(&mut self, index: usize, rule: &RolloutRule) {
+        let now = self.now;
+        let is_starting = self.pods[index].phase == PodPhase::Waiting(now);
         let pod = &mut self.pods[index];
-        let (is_harmed, phase) = (self.scenario.harms(pod.service), pod.phase);
-        let is_alive = matches!(phase, PodPhase::Starting(_) | PodPhase::Running);
-        let reads =
-            pod.listens(&service) && pod.connected_ms / 1000 <= now || pod.started_at == now;
-        if reads
-            && pod.updated_at.is_none()
+        if pod.updated_at.is_none()
+            && (is_starting || pod.sdk.as_ref().is_some_and(|it| it.is_listening(&self.nodes)))
             && *pod.is_selected.get_or_insert_with(|| rule.selects_address(&pod.address))
         {
             pod.updated_at = Some(now);
-            self.harmed_at =
-                self.harmed_at.or((is_harmed && phase == PodPhase::Running).then_some(now));
+            if let Some(sdk) = &mut pod.sdk {
+                sdk.read(*NEW, &mut self.nodes);
+            }
+            if self.scenario.harms(pod.service) && pod.phase == PodPhase::Running {
+                self.harmed_at.get_or_insert(now);
+            }
         }
+        if is_starting {
+            let ready_at = now + self.startup(self.pods[index].service);
+            let sdk = self.start_process(index);
+            let pod = &mut self.pods[index];
+            pod.sdk = Some(sdk);
+            pod.phase = PodPhase::Starting(ready_at);
+            pod.started_at = now;
+            pod.stamina = self.random.within(90..111);
+        }
+    }
+
+    fn run_pod(&mut self, index: usize, rule: &RolloutRule) {
+        self.start_and_deliver(index, rule);
+        let now = self.now;
+        let change = self.scenario.change;
         let pod = &self.pods[index];
+        let phase = pod.phase;
+        let service = self.scenario.services[pod.service].clone();
+        let is_harmed = self.scenario.harms(pod.service);
+        let is_alive = matches!(phase, PodPhase::Starting(_) | PodPhase::Running);
         let starts_on_it = is_harmed && pod.updated_at == Some(pod.started_at);
         let hangs = starts_on_it && change == FleetChange::StartupHang;
         let is_fatal = is_alive && self.is_fatal(pod);
@@ -318,8 +347,9 @@ impl SimulatedFleet {
             self.turnover.extend(service.registers.then_some((now * 1000, pod.service, None)));
             self.pods[index].phase = PodPhase::Running;
         } else if matches!(phase, PodPhase::Stopping(at) if at <= now) {
-            self.pods[index].phase = PodPhase::Gone;
+            self.end_process(index, PodPhase::Gone);
         }
+        self.pods[index].run_sdk(&mut self.nodes);
     }
 
     /// Makes the pods consult the rule again.
@@ -330,6 +360,7 @@ impl SimulatedFleet {
     /// Advances by a second, during which the clients that `rule` selects receive the change.
     pub(super) fn tick(&mut self, rule: &RolloutRule) {
         self.now += 1;
+        self.nodes.now = self.now;
         for (at, event) in self.scenario.background.clone() {
             if at == self.now {
                 self.apply(event);
@@ -352,11 +383,15 @@ impl SimulatedFleet {
 }
 
 impl SimulatedPod {
-    pub(super) const fn listens(&self, service: &ServiceProfile) -> bool {
-        match self.phase {
-            PodPhase::Running | PodPhase::Stopping(_) => true,
-            PodPhase::Starting(_) => service.listens_early,
-            PodPhase::Waiting(_) | PodPhase::Gone => false,
+    fn run_sdk(&mut self, nodes: &mut SimulatedNodes) {
+        let stage = match self.phase {
+            PodPhase::Starting(_) => ProcessStage::Starting,
+            PodPhase::Running => ProcessStage::Ready,
+            PodPhase::Stopping(_) => ProcessStage::Draining,
+            PodPhase::Waiting(_) | PodPhase::Gone => return,
+        };
+        if let Some(sdk) = &mut self.sdk {
+            sdk.run(stage, nodes);
         }
     }
 }

@@ -25,7 +25,7 @@ impl FleetRandom {
 
 /// The time at which the rollout starts, in seconds.
 pub(super) const START: u64 = 3600;
-/// The time at which the nodes and the simulation start.
+/// The time at which the simulation starts. The nodes know of no earlier end of a client.
 pub(super) const OBSERVED_SINCE: u64 = START - 600;
 
 /// The effect of the change.
@@ -75,7 +75,7 @@ pub(super) enum BackgroundEvent {
     Crash(usize),
     /// A Quorate node is down for some seconds. Node 1 is the leader.
     RestartNode(u64, u64),
-    /// A third of the gRPC clients reconnect.
+    /// A third of the gRPC connections move.
     Rebalance,
 }
 
@@ -101,15 +101,37 @@ pub(super) struct ServiceProfile {
     pub(super) listens_early: bool,
     /// Set if the pods are the runs of a job.
     pub(super) job: Option<JobSchedule>,
-    /// The seconds from reading the config to being ready.
+    /// The least number of seconds from reading the config to being ready.
     pub(super) startup: u64,
     /// The seconds from deregistering to disconnecting.
     pub(super) shutdown: u64,
 }
 
+/// The moment at which a gRPC process opens its naming connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum NamingStart {
+    BeforeConfigs,
+    AfterConfigs,
+    WhenReady,
+}
+
+/// The way in which the processes of a service use their SDK.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SdkUsage {
+    pub(super) naming_start: NamingStart,
+    /// Whether they also listen to a config that is named after the service.
+    pub(super) has_own_config: bool,
+    /// Whether they subscribe to another service over gRPC.
+    pub(super) subscribes: bool,
+    /// Whether they close the naming connection as soon as they have deregistered.
+    pub(super) closes_naming_early: bool,
+}
+
 #[derive(Debug, Clone)]
 pub(super) struct FleetScenario {
     pub(super) services: Vec<ServiceProfile>,
+    /// One for each service.
+    pub(super) sdk_usages: Vec<SdkUsage>,
     /// The number of addresses that all pods share, or 0 if each has its own.
     pub(super) hosts: usize,
     /// The events and their times.
@@ -178,7 +200,6 @@ impl FleetScenario {
             _ => RestartPolicy::InPlace,
         };
         Self {
-            services,
             hosts: if random.percent(10) { random.index(3..13) } else { 0 },
             background,
             change,
@@ -195,6 +216,8 @@ impl FleetScenario {
             has_probe_gate: change == FleetChange::Unhealthy || random.percent(30),
             restart,
             has_metric_gate: change == FleetChange::FlappingMetric || random.percent(30),
+            sdk_usages: services.iter().map(|_| sdk_usage(random)).collect(),
+            services,
         }
     }
 
@@ -219,6 +242,19 @@ impl FleetScenario {
     pub(super) fn harms(&self, service: usize) -> bool {
         !matches!(self.change, FleetChange::Harmless | FleetChange::FlappingMetric)
             && (self.change == FleetChange::Exit || service == self.victim)
+    }
+}
+
+fn sdk_usage(random: &mut FleetRandom) -> SdkUsage {
+    SdkUsage {
+        naming_start: match random.within(0..4) {
+            0 => NamingStart::BeforeConfigs,
+            1 => NamingStart::AfterConfigs,
+            _ => NamingStart::WhenReady,
+        },
+        has_own_config: random.percent(50),
+        subscribes: random.percent(50),
+        closes_naming_early: random.percent(50),
     }
 }
 

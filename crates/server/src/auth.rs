@@ -6,54 +6,29 @@
 //! Users, roles and tokens are replicated KV entries. Any write to them invalidates the session
 //! cache, so a request that arrives after a change is applied is authorized against that change.
 //!
-//! - [`caller`], [`authorized`], [`permissions`]: the caller, its authorized keys and the permission rules.
-//! - [`ai`]: permissions on MCP servers, agents and their endpoints.
+//! - [`authenticate`]: creates the caller of a request.
+//! - [`authorization`], [`permissions`]: the checks on a caller, and the permission rules.
+//! - [`denial`]: the error of a denied request, and recent denials.
+//! - [`login`]: logins with a name and password, and their limits.
+//! - [`session`]: the identity and permissions of a credential, and their caches.
+//! - [`credentials`]: passwords, tokens and operator signatures.
+//! - [`oidc`], [`ldap`], [`role_mapping`]: external identity providers, and the claim names they share.
+//! - [`records`]: the stored records and their secrets.
 //! - [`settings`], [`mode`]: the node's settings and the effective auth mode.
-//! - [`authenticate`], [`reauthorize`]: create a caller, and update it after a permission change.
-//! - [`session`], [`session_lookup`], [`session_store`]: the identity and permissions of a credential.
-//! - [`console_session`]: the console's login, which a cookie carries.
-//! - [`login`], [`passwords`], [`tokens`], [`request_signing`], [`oidc`], [`ldap`]: credentials.
-//! - [`login_limit`], [`login_queue`]: the limit on password guesses, and the queue of password checks.
-//! - [`role_mapping`]: the claim names that OIDC and LDAP share.
-//! - [`records`], [`encryption`]: the stored records and their secrets.
-//! - [`cache`], [`connection_cache`]: caches of authenticated callers.
-//! - [`denial_reason`], [`denial_summary`], [`last_used`]: reasons for a denial, recent denials and last use.
-//! - [`denied`], [`denied_clients`]: the error of a denial, and the keys that each client was denied.
 
-mod ai;
 mod authenticate;
-mod authorized;
-mod cache;
-mod caller;
-mod connection_cache;
-mod console_session;
-mod denial_reason;
-mod denial_summary;
-mod denied;
-mod denied_clients;
-mod dn;
-pub(crate) mod encryption;
-mod last_used;
+pub(crate) mod authorization;
+pub mod credentials;
+mod denial;
 mod ldap;
 mod login;
-mod login_limit;
-mod login_queue;
-mod masked_read;
 mod mode;
-mod nacos_token_key;
 pub(crate) mod oidc;
-mod passwords;
 pub mod permissions;
-mod reauthorize;
 pub mod records;
-pub mod request_signing;
-pub(crate) mod reviewer;
 pub(crate) mod role_mapping;
 mod session;
-mod session_lookup;
-mod session_store;
 mod settings;
-pub mod tokens;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -63,36 +38,38 @@ use parking_lot::RwLock;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
-pub(crate) use self::ai::{AGENT_ENDPOINTS_GROUP, AiName, MCP_ENDPOINTS_GROUP};
-pub(crate) use self::authorized::{
+pub(crate) use self::authorization::ai::{AGENT_ENDPOINTS_GROUP, AiName, MCP_ENDPOINTS_GROUP};
+pub(crate) use self::authorization::authorized::{
     ActionMarker, Administer, Allowed, Masked, Read, Resource, Review, Write,
 };
-use self::cache::SessionCache;
-pub(crate) use self::caller::{Caller, MAX_AUTHOR_UNITS, RequestOrigin, RequiredAccess};
-pub(crate) use self::connection_cache::LastCaller;
-pub(crate) use self::console_session::{ConsoleSession, Logouts};
-pub(crate) use self::denial_summary::{DenialSummary, Denials, MAX_CLIENT_CHARS, RECENT_MS};
-pub(crate) use self::denied::Denied;
-pub(crate) use self::denied_clients::{ClientDenial, MAX_DENIED_BODY_BYTES, RequestedKey};
-use self::last_used::LastUsed;
+pub(crate) use self::authorization::caller::{
+    Caller, MAX_AUTHOR_UNITS, RequestOrigin, RequiredAccess,
+};
+pub(crate) use self::credentials::nacos_token_key::{NacosTokenKey, TokenKeyError};
+use self::credentials::passwords::Passwords;
+pub use self::credentials::passwords::is_hash;
+pub(crate) use self::credentials::passwords::{AuthUnavailable, MAX_PASSWORD_BYTES};
+use self::credentials::request_signing::NonceCache;
+pub(crate) use self::denial::clients::{ClientDenial, MAX_DENIED_BODY_BYTES, RequestedKey};
+pub(crate) use self::denial::denied::Denied;
+pub(crate) use self::denial::summary::{DenialSummary, Denials, MAX_CLIENT_CHARS, RECENT_MS};
 use self::ldap::LdapClient;
 pub(crate) use self::ldap::{BindAccount, LdapSettings};
+use self::login::limit::LoginLimit;
+pub(crate) use self::login::limit::{LOGIN_BLOCKED, LoginRejected};
 pub(crate) use self::login::{Credentials, LoggedIn};
-use self::login_limit::LoginLimit;
-pub(crate) use self::login_limit::{LOGIN_BLOCKED, LoginRejected};
 pub(crate) use self::mode::{AuthState, StoredMode};
-pub(crate) use self::nacos_token_key::{NacosTokenKey, TokenKeyError};
 use self::oidc::OidcKeyCache;
 pub(crate) use self::oidc::ca_and_secret_files::{ClientSecrets, IssuerFiles};
 pub(crate) use self::oidc::code_flow::{AuthorizationResponse, OidcLogin, OidcLoginError};
 pub(crate) use self::oidc::refresh::{RefreshFailures, RefreshOutcome};
-use self::passwords::Passwords;
-pub use self::passwords::is_hash;
-pub(crate) use self::passwords::{AuthUnavailable, MAX_PASSWORD_BYTES};
 pub(crate) use self::permissions::{Action, Area, ResourceKind, ResourcePath};
-pub(crate) use self::reauthorize::CredentialInvalid;
-use self::request_signing::NonceCache;
 pub(crate) use self::session::Session;
+use self::session::cache::SessionCache;
+pub(crate) use self::session::connection_cache::LastCaller;
+pub(crate) use self::session::console::{ConsoleSession, Logouts};
+use self::session::last_used::LastUsed;
+pub(crate) use self::session::reauthorize::CredentialInvalid;
 pub(crate) use self::settings::AuthSettings;
 pub use self::settings::OPERATOR_KEY;
 use crate::audit::AuditLog;

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use subtle::ConstantTimeEq;
 
+use super::credentials::request_signing;
 use super::oidc::KEY_NOT_FOUND;
 use super::permissions::PermissionSet;
 use super::{
     ANONYMOUS_ROLE, Auth, AuthState, AuthUnavailable, Caller, Credentials, DNS_ROLE, RequestOrigin,
-    Session, SessionResult, USER_NOT_FOUND, request_signing,
+    Session, SessionResult, USER_NOT_FOUND,
 };
 
 impl Auth {

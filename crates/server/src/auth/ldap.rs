@@ -2,6 +2,7 @@
 //! is verified by binding as that user. Passwords are not stored; results are cached for a few minutes.
 
 mod account_status;
+pub(super) mod dn;
 mod search;
 mod settings;
 mod token_revocation;
@@ -21,12 +22,12 @@ pub(crate) use self::settings::{BindAccount, LdapSettings};
 pub(super) use self::token_revocation::user_name;
 
 use self::account_status::AccountStatus;
+use self::dn::{is_dn, normalize};
 use self::search::{LdapRequestError, Membership, Searcher};
 use self::token_revocation::{LdapTokens, TokenSubject};
-use super::dn::{is_dn, normalize};
-use super::login_limit::{LoginAttempt, LoginLimit};
-use super::login_queue::{LoginQueue, folded_name};
-use super::passwords::PasswordTag;
+use super::credentials::passwords::PasswordTag;
+use super::login::limit::{LoginAttempt, LoginLimit};
+use super::login::queue::{LoginQueue, folded_name};
 use super::role_mapping::{GROUPS, LDAP_ISSUER};
 use super::{Auth, AuthUnavailable, records};
 use crate::codec::glob::matches;

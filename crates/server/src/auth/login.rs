@@ -1,15 +1,18 @@
 //! Login with a user name and either a password or an API token.
 
+pub(super) mod limit;
+pub(super) mod queue;
+
 use std::borrow::Cow;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use quorate_core::store::State;
 
-use super::login_limit::{LoginAttempt, LoginRejected};
+use self::limit::{LoginAttempt, LoginRejected};
+use super::credentials::tokens::{self, Claims, SigningKey};
 use super::records::{self, Salts, User};
-use super::session_store::LocalCredential;
-use super::tokens::{self, Claims, SigningKey};
+use super::session::store::LocalCredential;
 use super::{Auth, AuthUnavailable, PLACEHOLDER_TOKEN, Session, ldap};
 use crate::platform::clock;
 

@@ -1,5 +1,7 @@
 //! The replicated access control records. Each is the JSON value of a KV entry.
 
+pub(crate) mod encryption;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::key::PUBLIC_NAMESPACE;

@@ -1,10 +1,24 @@
 //! The identity and permissions that a credential resolves to.
+//!
+//! - [`lookup`], [`store`]: find the session of a token, and build it from the records.
+//! - [`cache`], [`connection_cache`]: caches of sessions and of authenticated callers.
+//! - [`reauthorize`]: updates a caller after a permission change.
+//! - [`console`]: the console's login, which a cookie carries.
+//! - [`last_used`]: the last use of each credential.
+
+pub(super) mod cache;
+pub(super) mod connection_cache;
+pub(super) mod console;
+pub(super) mod last_used;
+pub(super) mod lookup;
+pub(super) mod reauthorize;
+pub(super) mod store;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::USER_NOT_FOUND;
-use super::login_limit::LoginRejected;
+use super::login::limit::LoginRejected;
 use super::permissions::PermissionSet;
 
 /// The identity and permissions of a credential, according to the users, roles and tokens at the

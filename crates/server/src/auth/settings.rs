@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use prometheus_client::metrics::counter::Counter;
 
+use super::credentials::nacos_token_key::NacosTokenKey;
 use super::ldap::LdapSettings;
-use super::nacos_token_key::NacosTokenKey;
 use super::oidc::ca_and_secret_files::IssuerFiles;
 
 /// Name of the file in the data directory that holds the operator key.

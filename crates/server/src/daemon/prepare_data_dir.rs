@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Access, access};
 
 use crate::auth::OPERATOR_KEY;
-use crate::auth::tokens::random_string;
+use crate::auth::credentials::tokens::random_string;
 use crate::settings::Settings;
 
 /// The entries of the data directory that must be writable. Others are ignored, such as the

@@ -28,7 +28,7 @@ use crate::api::state::{self, App, AppParts};
 use crate::api::{dns, grpc, http};
 use crate::audit::{AuditEvent, AuditLog};
 use crate::auth;
-use crate::auth::tokens::random_string;
+use crate::auth::credentials::tokens::random_string;
 use crate::codec::text_encoding::log_stray_whitespace;
 use crate::domain::applications::usage::maintenance::UsageFile;
 use crate::domain::cluster::backup;

@@ -8,7 +8,7 @@ use ldap3::{Ldap, LdapError, Scope, SearchEntry, SearchOptions, dn_escape, ldap_
 
 use super::account_status::{self, AccountStatus, values};
 use super::settings::LdapSettings;
-use crate::auth::dn::normalize;
+use crate::auth::ldap::dn::normalize;
 use crate::platform::clock;
 
 /// Maximum number of groups per user, including nested groups.

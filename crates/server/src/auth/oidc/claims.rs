@@ -10,12 +10,12 @@ use quorate_core::store::State;
 use serde_json::{Map, Value, json};
 
 use crate::auth::Session;
-use crate::auth::caller::{MAX_AUTHOR_UNITS, truncate_utf16};
-use crate::auth::dn::{is_dn, normalize};
+use crate::auth::authorization::caller::{MAX_AUTHOR_UNITS, truncate_utf16};
+use crate::auth::credentials::tokens::token_digest;
+use crate::auth::ldap::dn::{is_dn, normalize};
 use crate::auth::records::{self, Issuer, Login};
 use crate::auth::role_mapping::{GROUP_DNS, GROUPS, LDAP_ISSUER};
-use crate::auth::session_store::role_permissions;
-use crate::auth::tokens::token_digest;
+use crate::auth::session::store::role_permissions;
 use crate::codec::glob::matches;
 
 /// The verified claims of a token. Their JSON serves as the session's credential ID, so that the

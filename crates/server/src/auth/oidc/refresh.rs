@@ -14,9 +14,10 @@ use super::code_flow::{IssuedTokens, OidcLogin, OidcLoginError, PROVIDER_TIMEOUT
 use super::discovery::Discovery;
 use super::group_claim_diagnosis::GROUP_OVERAGE;
 use super::http_client::ProviderError;
+use crate::auth::Auth;
+use crate::auth::credentials::tokens::random_id;
+use crate::auth::records::encryption;
 use crate::auth::records::{Issuer, Login, RefreshToken};
-use crate::auth::tokens::random_id;
-use crate::auth::{Auth, encryption};
 
 /// Number of consecutive timeouts after which a provider's logins are skipped for the rest of a
 /// revalidation round.

@@ -16,11 +16,11 @@ use super::transaction::{
     AccessChangeError, AccessTransaction, delete_op, invalid, read_versioned,
 };
 use super::users::check_user_name;
+use crate::auth::credentials::tokens::random_id;
 use crate::auth::permissions::is_valid_resource;
 use crate::auth::records::{
     self, ApiToken, Credential, Permission, Role, User, role_key, token_key, user_key,
 };
-use crate::auth::tokens::random_id;
 use crate::auth::{ANONYMOUS_ROLE, DNS_ROLE, is_hash};
 use crate::codec::excerpt::excerpt;
 use crate::domain::operation::kv::put;

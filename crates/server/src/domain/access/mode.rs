@@ -10,10 +10,10 @@ use quorate_core::store::State;
 
 use super::transaction::{AccessChangeError, AccessTransaction, read_versioned};
 use crate::auth::ANONYMOUS_ROLE;
+use crate::auth::credentials::tokens::random_string;
 use crate::auth::records::{
     AuthMode, ModeRecord, OldSalt, Permission, Role, Salts, mode_key, role_key, salts_key,
 };
-use crate::auth::tokens::random_string;
 use crate::domain::operation::kv::put;
 use crate::platform::clock;
 

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use crate::audit::{Actor, AuditEvent, AuditRecord, Outcome, replicated};
-use crate::auth::tokens::RandomError;
+use crate::auth::credentials::tokens::RandomError;
 use crate::auth::{Auth, AuthUnavailable, records};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::{require_level, update_kv};

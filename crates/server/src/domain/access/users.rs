@@ -10,10 +10,10 @@ use quorate_raft::node::Node;
 use super::name_rules::check_name;
 pub(crate) use super::transaction::{AccessChangeError, AccessTransaction};
 use super::transaction::{delete_op, invalid, read_versioned};
+use crate::auth::credentials::tokens::{api_token, api_token_id, random_id, token_digest};
 use crate::auth::records::{
     self, ApiToken, AuthMode, Credential, ModeRecord, Role, User, mode_key, token_key, user_key,
 };
-use crate::auth::tokens::{api_token, api_token_id, random_id, token_digest};
 use crate::auth::{ANONYMOUS_ROLE, Auth, DNS_ROLE, MAX_PASSWORD_BYTES};
 use crate::domain::operation::kv::put;
 use crate::platform::clock;

@@ -8,7 +8,7 @@ use crate::api::http::request::client_address::header;
 use crate::api::http::response::value;
 use crate::api::state::App;
 use crate::auth::ConsoleSession;
-use crate::auth::tokens::token_digest;
+use crate::auth::credentials::tokens::token_digest;
 
 /// Browsers accept a cookie with this name prefix only over HTTPS.
 const SECURE_PREFIX: &str = "__Secure-";

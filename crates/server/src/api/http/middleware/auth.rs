@@ -29,9 +29,10 @@ use crate::api::http::routes::RouteSpec;
 use crate::api::http::routes::handler_id::HandlerId;
 use crate::api::rate_limit::{ADDRESS_LIMIT, RATE_LIMITED, USER_LIMIT};
 use crate::api::state::App;
+use crate::auth::credentials::request_signing;
 use crate::auth::{
     AuthState, AuthUnavailable, Caller, Credentials, Denied, LastCaller, MAX_DENIED_BODY_BYTES,
-    RequestOrigin, RequiredAccess, request_signing,
+    RequestOrigin, RequiredAccess,
 };
 use crate::codec::form::FormParams;
 use crate::domain::applications::client_identity::ClientIdentity;

@@ -277,7 +277,8 @@ pub(crate) async fn subscribers(request: NativeRequest) -> NativeResult {
     let parameters = &request.parameters()?;
     let key = authorized_service(request.caller(), parameters)?;
     let (skip, max) = slice_bounds(parameters)?;
-    let (all, unreachable) = subscribe::list_subscribers(&request.app.node, &key, NodeScope::All).await;
+    let (all, unreachable) =
+        subscribe::list_subscribers(&request.app.node, &key, NodeScope::All).await;
     let row = |Subscriber { client: _, ip, port, agent, app, clusters }| json!({"ip": ip, "port": port, "app": app, "agent": agent, "clusters": clusters});
     let mut body = render_slice("subscribers", ListSlice::select(all, skip, max), row);
     if let Some(body) = body.as_object_mut() {

@@ -10,7 +10,7 @@ use crate::api::http::console::request::ConsoleRequest;
 use crate::api::http::console::session_cookie::SessionCookie;
 use crate::api::state::App;
 use crate::auth::Credentials;
-use crate::auth::request_signing::SCHEME;
+use crate::auth::credentials::request_signing::SCHEME;
 use crate::codec::base64;
 use crate::codec::form::{FormParams, decode};
 

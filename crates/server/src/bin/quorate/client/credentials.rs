@@ -2,7 +2,8 @@
 
 use anyhow::{Result, bail};
 use hyper::Method;
-use quorate::auth::{PLACEHOLDER_TOKEN, request_signing};
+use quorate::auth::PLACEHOLDER_TOKEN;
+use quorate::auth::credentials::request_signing;
 use quorate::codec::form::encoded;
 use quorate::platform::http_client::HttpError;
 use serde::Deserialize;

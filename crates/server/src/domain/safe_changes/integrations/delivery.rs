@@ -25,7 +25,7 @@ use super::records::{self, IntegrationRecord as _, NamedRecord, version_key};
 use super::signature::{parse_secret, sign};
 use super::webhook::{DeliveryCause, DeliveryFailure, DeliveryProgress, Webhook, secret_context};
 use super::{Integrations, endpoint};
-use crate::auth::tokens::random_id;
+use crate::auth::credentials::tokens::random_id;
 use crate::codec::date::iso8601;
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::update_kv;

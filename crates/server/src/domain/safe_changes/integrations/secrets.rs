@@ -1,7 +1,7 @@
 //! Encrypts request headers and signing secrets with a key derived from the cluster secret.
 
 use super::error::IntegrationError;
-use crate::auth::encryption;
+use crate::auth::records::encryption;
 
 /// The cluster secrets, with the primary one first. A ciphertext is bound to its `context`, which
 /// names its record, so it cannot be moved to another.

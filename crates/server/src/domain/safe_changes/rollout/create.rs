@@ -18,7 +18,7 @@ use super::record::{PlannedChange, PlannedOperation, Rollout, TimelineEntry};
 use super::storage::{self, RolloutPhase, StoredRollout};
 use super::update::{expected_policy, record_event};
 use super::{admission, open, warnings};
-use crate::auth::reviewer::{Person, ReviewError};
+use crate::auth::authorization::reviewer::{Person, ReviewError};
 use crate::auth::{Allowed, Caller, Write};
 use crate::codec::date::iso8601;
 use crate::codec::excerpt::excerpt;

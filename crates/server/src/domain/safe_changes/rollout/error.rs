@@ -1,7 +1,7 @@
 //! Errors of the operations on rollouts.
 
 use crate::auth::Denied;
-use crate::auth::reviewer::ReviewError;
+use crate::auth::authorization::reviewer::ReviewError;
 use crate::domain::operation::error::OperationError;
 use crate::domain::safe_changes::policy::violation::PolicyViolation;
 

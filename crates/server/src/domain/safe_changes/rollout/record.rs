@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::gates::report::GateResult;
 use super::progress::RolloutProgress;
-use crate::auth::reviewer::Person;
+use crate::auth::authorization::reviewer::Person;
 use crate::auth::{Action, AiName, Caller};
 use crate::domain::safe_changes::strategy::Strategy;
 use crate::domain::safe_changes::strategy::step::cohort_rule;

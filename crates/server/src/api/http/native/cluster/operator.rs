@@ -11,7 +11,7 @@ use crate::api::http::native::pipeline::reply::NativeResult;
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::request::{client_address, credentials};
 use crate::api::http::response::denial::forbidden;
-use crate::auth::request_signing::SignedRequest;
+use crate::auth::credentials::request_signing::SignedRequest;
 
 /// Error for a non-local request without the cluster secret.
 const LOCAL_OR_SECRET_REQUIRED: &str =

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use quorate::auth::tokens::random_string;
+use quorate::auth::credentials::tokens::random_string;
 
 use crate::terminal::exit_code::exit_with_error;
 use crate::terminal::output;

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use quorate::auth::tokens::random_id;
+use quorate::auth::credentials::tokens::random_id;
 
 use crate::cli::config::diff::{DiffSide, unified_diff};
 use crate::cli::context::CommandContext;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::Args;
 use quorate::api::native_types::backup::BackupRow;
-use quorate::auth::tokens::random_string;
+use quorate::auth::credentials::tokens::random_string;
 use quorate::codec::date;
 use quorate::platform::backup_storage::location::StorageLocation;
 use quorate::platform::backup_storage::name::is_cluster_directory;

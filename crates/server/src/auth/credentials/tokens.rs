@@ -10,22 +10,22 @@ use crate::codec::hex_and_address::hex;
 /// The claims of a login token. `sub` and `exp` are those of a Nacos token. `cid` is Quorate's
 /// addition, which Nacos ignores.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Claims {
+pub(in crate::auth) struct Claims {
     /// The user name.
-    pub(super) sub: String,
+    pub(in crate::auth) sub: String,
     /// Expiry in Unix seconds.
-    pub(super) exp: u64,
+    pub(in crate::auth) exp: u64,
     /// ID of the credential that the user logged in with.
     #[serde(default)]
-    pub(super) cid: String,
+    pub(in crate::auth) cid: String,
 }
 
 /// The error for a token that none of the keys has signed.
-pub(super) const INVALID_SIGNATURE: &str = "Invalid signature";
+pub(in crate::auth) const INVALID_SIGNATURE: &str = "Invalid signature";
 
 /// An HMAC key for login tokens.
 #[derive(Clone)]
-pub(super) struct SigningKey {
+pub(in crate::auth) struct SigningKey {
     bytes: Vec<u8>,
     /// Unix time in seconds after which the key's tokens are invalid.
     expires_at: u64,
@@ -40,7 +40,7 @@ impl From<Vec<u8>> for SigningKey {
 impl SigningKey {
     /// Derives a key from the cluster secret and a replicated salt. The secret is not replicated,
     /// so a copy of the replicated state is not enough to compute the key.
-    pub(super) fn derive(secret: &[u8], salt: &str, expires_at: u64) -> Self {
+    pub(in crate::auth) fn derive(secret: &[u8], salt: &str, expires_at: u64) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
         let tag = hmac::sign(&key, format!("token{salt}").as_bytes());
         Self { bytes: tag.as_ref().to_vec(), expires_at }
@@ -48,7 +48,7 @@ impl SigningKey {
 
     /// Signs a login token. The JWT header omits `typ`, because Nacos accepts only three exact JWT
     /// header strings.
-    pub(super) fn sign(&self, claims: &Claims) -> Option<String> {
+    pub(in crate::auth) fn sign(&self, claims: &Claims) -> Option<String> {
         let header = Header { typ: None, ..Header::new(Algorithm::HS256) };
         jsonwebtoken::encode(&header, claims, &EncodingKey::from_secret(&self.bytes)).ok()
     }
@@ -65,7 +65,11 @@ const HEADERS: [(&str, Algorithm); 3] = [
 ///
 /// # Errors
 /// Nacos's error text for the rejection.
-pub(super) fn verify(keys: &[SigningKey], token: &str, now: u64) -> Result<Claims, &'static str> {
+pub(in crate::auth) fn verify(
+    keys: &[SigningKey],
+    token: &str,
+    now: u64,
+) -> Result<Claims, &'static str> {
     let header = match token.splitn(4, '.').collect::<Vec<_>>()[..] {
         [header, _, _] => header,
         _ => return Err("token invalid!"),

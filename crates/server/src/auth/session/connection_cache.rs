@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use parking_lot::Mutex;
 use subtle::ConstantTimeEq;
 
-use super::{Auth, Caller, Credentials, RequestOrigin};
+use crate::auth::{Auth, Caller, Credentials, RequestOrigin};
 use crate::platform::clock;
 
 /// Maximum combined size of a token and client name that a connection caches. OIDC tokens are

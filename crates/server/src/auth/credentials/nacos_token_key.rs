@@ -85,7 +85,7 @@ impl NacosTokenKey {
     ///
     /// # Errors
     /// Nacos's error text for the rejection.
-    pub(super) fn verify(&self, token: &str, now: u64) -> Result<Claims, &'static str> {
+    pub(in crate::auth) fn verify(&self, token: &str, now: u64) -> Result<Claims, &'static str> {
         tokens::verify(from_ref(&self.0), token, now)
     }
 }

@@ -17,7 +17,7 @@ const MAX_NAME_CHARS: usize = 128;
 
 /// Returns the name under which the limits count a login. LDAP ignores case and extra spaces. Local
 /// users are counted alike, because a difference would reveal that they exist.
-pub(super) fn folded_name(name: &str) -> Box<str> {
+pub(in crate::auth) fn folded_name(name: &str) -> Box<str> {
     let characters = name.split_whitespace().flat_map(|word| word.chars().chain([' ']));
     characters.flat_map(char::to_lowercase).take(MAX_NAME_CHARS).collect()
 }
@@ -28,7 +28,7 @@ enum LoginSource {
     Address(IpAddr),
 }
 
-pub(super) struct LoginQueue {
+pub(in crate::auth) struct LoginQueue {
     per_address: usize,
     slots: Arc<Semaphore>,
     /// Each queued check holds one reference to the semaphores of its name and its address.
@@ -37,7 +37,7 @@ pub(super) struct LoginQueue {
 
 impl LoginQueue {
     /// Creates a queue that runs `per_address` checks of one address at a time.
-    pub(super) fn new(per_address: usize) -> Self {
+    pub(in crate::auth) fn new(per_address: usize) -> Self {
         Self { per_address, slots: Arc::new(Semaphore::new(MAX_QUEUED)), sources: Mutex::default() }
     }
 
@@ -57,7 +57,7 @@ impl LoginQueue {
 
     /// Waits for a check's turn, which lasts until the permits are dropped. Returns `None` if the
     /// queue has no room for it.
-    pub(super) async fn enter(
+    pub(in crate::auth) async fn enter(
         &self,
         name: &str,
         from: IpAddr,

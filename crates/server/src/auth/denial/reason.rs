@@ -3,13 +3,13 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::Session;
-use super::login_limit::LOGIN_BLOCKED;
-use super::permissions::{Action, Area, ResourceKind, ResourcePath};
+use crate::auth::Session;
+use crate::auth::login::limit::LOGIN_BLOCKED;
+use crate::auth::permissions::{Action, Area, ResourceKind, ResourcePath};
 
 /// The permission that a denied request needed.
 #[derive(Debug, Clone)]
-pub(super) enum MissingPermission {
+pub(in crate::auth) enum MissingPermission {
     /// The route accepts any authenticated user.
     Authentication,
     /// The route needs the action on at least one resource.
@@ -30,7 +30,7 @@ pub(super) enum MissingPermission {
 
 /// The key of a denied resource.
 #[derive(Debug, Clone)]
-pub(super) struct DeniedResource {
+pub(in crate::auth) struct DeniedResource {
     /// The namespace and group, separated by a colon.
     scope: String,
     kind: ResourceKind,
@@ -46,13 +46,13 @@ pub(crate) struct RequiredGrant {
 }
 
 impl MissingPermission {
-    pub(super) fn on(path: ResourcePath<'_>, action: Action) -> Self {
+    pub(in crate::auth) fn on(path: ResourcePath<'_>, action: Action) -> Self {
         let ResourcePath { namespace, group, kind, name } = path;
         let scope = format!("{namespace}:{group}");
         Self::Resource(action, DeniedResource { scope, kind, name: name.to_owned() })
     }
 
-    pub(super) fn required_grant(&self) -> Option<RequiredGrant> {
+    pub(in crate::auth) fn required_grant(&self) -> Option<RequiredGrant> {
         let (action, resource) = match self {
             Self::Authentication | Self::PasswordChange => return None,
             Self::AnyResource(action) | Self::UnnamedConfig(action) | Self::UnnamedAi(action) => {
@@ -123,14 +123,14 @@ impl fmt::Display for MissingPermission {
 
 /// The cause of a denial. It is displayed as one sentence, which is sent to the denied caller.
 #[derive(Debug, Clone)]
-pub(super) struct DenialReason {
-    pub(super) session: Arc<Session>,
-    pub(super) missing: MissingPermission,
+pub(in crate::auth) struct DenialReason {
+    pub(in crate::auth) session: Arc<Session>,
+    pub(in crate::auth) missing: MissingPermission,
 }
 
 impl DenialReason {
     /// Removes the resource name.
-    pub(super) fn redact(&mut self) {
+    pub(in crate::auth) fn redact(&mut self) {
         if let MissingPermission::Resource(action, DeniedResource { kind: ResourceKind::Ai, .. }) =
             self.missing
         {

@@ -4,18 +4,18 @@ use quorate_core::model::kv::KvEntry;
 use quorate_core::store::State;
 use subtle::ConstantTimeEq;
 
-use super::oidc::IssuerClaims;
-use super::records::{self, ApiToken, User};
-use super::session_store::LocalCredential;
-use super::tokens::{self, Claims};
-use super::{Auth, AuthSnapshot, Session, USER_NOT_FOUND};
+use super::store::LocalCredential;
+use crate::auth::credentials::tokens::{self, Claims};
+use crate::auth::oidc::IssuerClaims;
+use crate::auth::records::{self, ApiToken, User};
+use crate::auth::{Auth, AuthSnapshot, Session, USER_NOT_FOUND};
 use crate::platform::clock;
 
 /// The placeholder credential ID for tokens that Nacos issued, which have no `cid` claim.
 const NACOS_CREDENTIAL_ID: &str = "nacos-token";
 
 impl Auth {
-    pub(super) fn read_token(
+    pub(in crate::auth) fn read_token(
         &self,
         snapshot: &AuthSnapshot,
         token: &str,
@@ -52,7 +52,7 @@ impl Auth {
     }
 
     /// Returns an API token's record and its expiry in Unix seconds, if the token is valid.
-    pub(super) fn api_token(
+    pub(in crate::auth) fn api_token(
         &self,
         state: &State,
         id: &str,
@@ -80,7 +80,7 @@ impl Auth {
     }
 
     /// Creates a session from the ID of a credential that the user presented earlier.
-    pub(super) fn session_for_credential(
+    pub(in crate::auth) fn session_for_credential(
         &self,
         snapshot: &AuthSnapshot,
         name: &str,

@@ -47,12 +47,12 @@ pub fn sign(secret: &[u8], request: &SignedRequest<'_>) -> Result<String, Random
 
 /// The nonces of recently accepted requests, with their timestamps.
 #[derive(Debug, Default)]
-pub(super) struct NonceCache(Mutex<HashMap<Box<str>, u64>>);
+pub(in crate::auth) struct NonceCache(Mutex<HashMap<Box<str>, u64>>);
 
 impl NonceCache {
     /// Returns whether a signature is valid for `secret`, recent, and not a replay. `signature` is the
     /// header value after the scheme.
-    pub(super) fn verify(
+    pub(in crate::auth) fn verify(
         &self,
         secret: &[u8],
         request: &SignedRequest<'_>,

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::denial_reason::{DenialReason, MissingPermission, RequiredGrant};
-use super::permissions::Action;
-use super::session::Session;
+use super::reason::{DenialReason, MissingPermission, RequiredGrant};
+use crate::auth::permissions::Action;
+use crate::auth::session::Session;
 
 /// An authentication or authorization failure, displayed with Nacos's error text.
 #[derive(Debug, Clone)]
@@ -13,9 +13,9 @@ pub struct Denied(&'static str, Option<Box<DenialReason>>);
 
 impl Denied {
     /// The caller is authenticated but lacks the permission.
-    pub(super) const FORBIDDEN: Self = Self("", None);
+    pub(in crate::auth) const FORBIDDEN: Self = Self("", None);
 
-    pub(super) const fn unauthenticated(error: &'static str) -> Self {
+    pub(in crate::auth) const fn unauthenticated(error: &'static str) -> Self {
         Self(error, None)
     }
 
@@ -63,7 +63,11 @@ impl Denied {
     }
 
     #[cold]
-    pub(super) fn with_reason(self, session: &Arc<Session>, missing: MissingPermission) -> Self {
+    pub(in crate::auth) fn with_reason(
+        self,
+        session: &Arc<Session>,
+        missing: MissingPermission,
+    ) -> Self {
         let session = Arc::clone(session);
         Self(self.0, Some(Box::new(DenialReason { session, missing })))
     }

@@ -7,9 +7,9 @@ use std::sync::atomic::AtomicU64;
 use quorate_core::store::State;
 
 use super::cache::SessionKey;
-use super::permissions::PermissionSet;
-use super::records::{self, Role, User};
-use super::{Auth, AuthSnapshot, Session, SessionResult, USER_NOT_FOUND};
+use crate::auth::permissions::PermissionSet;
+use crate::auth::records::{self, Role, User};
+use crate::auth::{Auth, AuthSnapshot, Session, SessionResult, USER_NOT_FOUND};
 use crate::platform::clock;
 
 /// Maximum length of a token in bytes.
@@ -17,16 +17,16 @@ const MAX_TOKEN_BYTES: usize = 16 * 1024;
 
 /// A verified credential of a local user.
 #[derive(Clone, Copy)]
-pub(super) struct LocalCredential<'a> {
-    pub(super) user: &'a str,
+pub(in crate::auth) struct LocalCredential<'a> {
+    pub(in crate::auth) user: &'a str,
     /// The ID of the password or API token.
-    pub(super) id: &'a str,
+    pub(in crate::auth) id: &'a str,
 }
 
 impl Auth {
     /// Returns an unauthenticated session with the permissions of the reserved role `name`, which
     /// is `anonymous` or `dns`.
-    pub(super) fn reserved_session(&self, name: &'static str) -> Arc<Session> {
+    pub(in crate::auth) fn reserved_session(&self, name: &'static str) -> Arc<Session> {
         self.cached_session(SessionKey::Internal(name), |snapshot| {
             Ok(Session::unauthenticated(
                 role_permissions(&snapshot.state, [name]),
@@ -41,7 +41,7 @@ impl Auth {
 
     /// Returns the cached session for a key, or creates it with `make`. The cache
     /// is valid until the access records change.
-    pub(super) fn cached_session(
+    pub(in crate::auth) fn cached_session(
         &self,
         key: SessionKey<'_>,
         make: impl FnOnce(&AuthSnapshot) -> Result<Session, &'static str>,
@@ -65,12 +65,12 @@ impl Auth {
         Ok(session)
     }
 
-    pub(super) fn snapshot(&self) -> AuthSnapshot {
+    pub(in crate::auth) fn snapshot(&self) -> AuthSnapshot {
         let version = self.node.store().auth_generation();
         AuthSnapshot { version, state: self.node.store().snapshot() }
     }
 
-    pub(super) fn session_for_token(&self, token: &str) -> SessionResult {
+    pub(in crate::auth) fn session_for_token(&self, token: &str) -> SessionResult {
         if token.len() > MAX_TOKEN_BYTES {
             return Err("token invalid!");
         }
@@ -86,7 +86,7 @@ impl Auth {
     }
 
     /// Creates a session for a user, limited to the roles in `role_filter` if that is set.
-    pub(super) fn session(
+    pub(in crate::auth) fn session(
         &self,
         snapshot: &AuthSnapshot,
         LocalCredential { user: name, id: credential }: LocalCredential<'_>,
@@ -143,7 +143,7 @@ impl Auth {
     }
 }
 
-pub(super) fn role_permissions<'a>(
+pub(in crate::auth) fn role_permissions<'a>(
     state: &State,
     roles: impl IntoIterator<Item = &'a str>,
 ) -> PermissionSet {

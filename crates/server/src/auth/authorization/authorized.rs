@@ -1,5 +1,5 @@
 //! Type-level proof of authorization. Operations require an [`Allowed`], which
-//! [`Caller::authorize`](super::Caller::authorize) creates.
+//! [`Caller::authorize`](crate::auth::Caller::authorize) creates.
 
 use std::marker::PhantomData;
 use std::ops::Deref;
@@ -10,7 +10,7 @@ use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
 use quorate_core::store::HistoryEntry;
 
-use super::permissions::{Action, ResourceKind, ResourcePath};
+use crate::auth::permissions::{Action, ResourceKind, ResourcePath};
 
 /// Marker type for read access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,7 +95,7 @@ pub(crate) struct Allowed<A, K> {
 }
 
 impl<A, K> Allowed<A, K> {
-    pub(super) const fn new(key: K) -> Self {
+    pub(in crate::auth) const fn new(key: K) -> Self {
         Self { key, action: PhantomData }
     }
 

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
-use super::login_queue::folded_name;
+use super::queue::folded_name;
 use crate::platform::fd_limit::network;
 
 const LOG_TARGET: &str = "quorate::auth::passwords";
@@ -41,11 +41,11 @@ pub(crate) enum LoginRejected {
 
 /// The user name and client address of a login.
 #[derive(Clone, Copy)]
-pub(super) struct LoginAttempt<'a> {
-    pub(super) name: &'a str,
-    pub(super) from: IpAddr,
+pub(in crate::auth) struct LoginAttempt<'a> {
+    pub(in crate::auth) name: &'a str,
+    pub(in crate::auth) from: IpAddr,
     /// The hashes of the valid passwords, if the name is that of a local user.
-    pub(super) hashes: &'a [String],
+    pub(in crate::auth) hashes: &'a [String],
 }
 
 /// A hash with a random key. It keeps passwords out of memory, also those typed as a user name.
@@ -127,7 +127,7 @@ impl GuessTable {
 }
 
 /// The recent password guesses at this node.
-pub(super) struct LoginLimit {
+pub(in crate::auth) struct LoginLimit {
     hasher: RandomState,
     /// Whether names that differ only in case or spaces share a count, as LDAP requires.
     folds_names: bool,
@@ -137,7 +137,7 @@ pub(super) struct LoginLimit {
 
 impl LoginLimit {
     /// Creates a limit. `blocks` counts the times that a name becomes blocked for an address.
-    pub(super) fn new(blocks: Counter, folds_names: bool) -> Self {
+    pub(in crate::auth) fn new(blocks: Counter, folds_names: bool) -> Self {
         Self { hasher: RandomState::new(), folds_names, table: Mutex::default(), blocks }
     }
 
@@ -156,7 +156,11 @@ impl LoginLimit {
 
     /// Counts a password as a guess. Returns `None` if the name is blocked for the address, in which
     /// case the password must not be compared with anything.
-    pub(super) fn admit(&self, attempt: LoginAttempt<'_>, password: &str) -> Option<Admitted<'_>> {
+    pub(in crate::auth) fn admit(
+        &self,
+        attempt: LoginAttempt<'_>,
+        password: &str,
+    ) -> Option<Admitted<'_>> {
         let source = self.source(attempt);
         let account = self.account(attempt);
         let password = self.hasher.hash_one((attempt.name, password));
@@ -185,7 +189,7 @@ impl LoginLimit {
     }
 
     /// Returns whether a name is blocked for an address.
-    pub(super) fn is_blocked(&self, attempt: LoginAttempt<'_>) -> bool {
+    pub(in crate::auth) fn is_blocked(&self, attempt: LoginAttempt<'_>) -> bool {
         let source = self.source(attempt);
         let account = self.account(attempt);
         self.table.lock().sources.get(&source).is_some_and(|guesses| {
@@ -209,7 +213,7 @@ impl LoginLimit {
 
 /// A password that may be checked. It counts as a guess unless it is accepted.
 #[must_use]
-pub(super) struct Admitted<'a> {
+pub(in crate::auth) struct Admitted<'a> {
     limit: &'a LoginLimit,
     source: GuessSource,
     from: IpAddr,
@@ -218,7 +222,7 @@ pub(super) struct Admitted<'a> {
 
 impl Admitted<'_> {
     /// Records the result of the password's check.
-    pub(super) fn finish(self, is_right: bool) {
+    pub(in crate::auth) fn finish(self, is_right: bool) {
         let mut table = self.limit.table.lock();
         if is_right {
             table.add_account(self.source.name);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::permissions::{Action, ResourceKind, ResourcePath};
-use super::session::Session;
+use crate::auth::permissions::{Action, ResourceKind, ResourcePath};
+use crate::auth::session::Session;
 use crate::platform::clock;
 use crate::platform::recent_map::RecentMap;
 
@@ -64,18 +64,18 @@ pub(crate) struct ClientDenial {
 }
 
 /// The session and the Unix time in milliseconds of the last occurrence of a denial.
-pub(super) type LastDenial = (Arc<Session>, u64);
+pub(in crate::auth) type LastDenial = (Arc<Session>, u64);
 
 /// The recent enforced denials of keys on this node.
 #[derive(Debug, Default)]
-pub(super) struct DeniedClients(Mutex<RecentMap<ClientDenial, LastDenial, MAX_DENIALS>>);
+pub(in crate::auth) struct DeniedClients(Mutex<RecentMap<ClientDenial, LastDenial, MAX_DENIALS>>);
 
 impl DeniedClients {
-    pub(super) fn record(&self, denial: ClientDenial, session: &Arc<Session>) {
+    pub(in crate::auth) fn record(&self, denial: ClientDenial, session: &Arc<Session>) {
         self.0.lock().update(denial, |_| (Arc::clone(session), clock::unix_ms()));
     }
 
-    pub(super) fn list(&self) -> Vec<(ClientDenial, LastDenial)> {
+    pub(in crate::auth) fn list(&self) -> Vec<(ClientDenial, LastDenial)> {
         self.0.lock().iter().map(|(denial, last)| (denial.clone(), last.clone())).collect()
     }
 }

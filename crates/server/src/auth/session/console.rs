@@ -5,10 +5,11 @@
 use quorate_core::model::kv::{KvKey, Table};
 use serde::{Deserialize, Serialize};
 
-use super::login::LoggedIn;
-use super::records::{self, LOGOUT};
-use super::tokens::{random_id, token_digest};
-use super::{Auth, encryption};
+use crate::auth::Auth;
+use crate::auth::credentials::tokens::{random_id, token_digest};
+use crate::auth::login::LoggedIn;
+use crate::auth::records::encryption;
+use crate::auth::records::{self, LOGOUT};
 use crate::platform::clock;
 
 /// The AES-GCM associated data of a session cookie. It distinguishes a cookie from other values

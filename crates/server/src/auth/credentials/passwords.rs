@@ -13,8 +13,8 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::login_limit::LoginAttempt;
-use super::login_queue::LoginQueue;
+use crate::auth::login::limit::LoginAttempt;
+use crate::auth::login::queue::LoginQueue;
 
 /// The bcrypt cost that Nacos uses, so that hashes are interchangeable.
 const COST: u32 = 10;
@@ -60,10 +60,10 @@ pub fn is_hash(text: &str) -> bool {
 
 /// An HMAC of a user name, password and bcrypt hash. It serves as a cache key, so that no password
 /// stays in memory.
-pub(super) type PasswordTag = [u8; 32];
+pub(in crate::auth) type PasswordTag = [u8; 32];
 
 /// The password verifier, with its result cache.
-pub(super) struct Passwords {
+pub(in crate::auth) struct Passwords {
     key: hmac::Key,
     cached: Mutex<HashMap<PasswordTag, (Instant, bool)>>,
     permits: Arc<Semaphore>,
@@ -74,7 +74,7 @@ pub(super) struct Passwords {
 
 impl Passwords {
     /// Creates a verifier. `checks` counts the bcrypt verifications.
-    pub(super) fn new(checks: Counter) -> Self {
+    pub(in crate::auth) fn new(checks: Counter) -> Self {
         let mut key = [0; 32];
         // If the random number generator fails, the HMAC key is known and the cached tags would
         // expose passwords to guessing. In that case create no permits, so that no password check
@@ -92,7 +92,7 @@ impl Passwords {
         }
     }
 
-    pub(super) fn tag(&self, name: &str, password: &str, hash: &str) -> PasswordTag {
+    pub(in crate::auth) fn tag(&self, name: &str, password: &str, hash: &str) -> PasswordTag {
         let mut context = hmac::Context::with_key(&self.key);
         for part in [name, password, hash] {
             context.update(&part.len().to_be_bytes());
@@ -113,7 +113,7 @@ impl Passwords {
     ///
     /// # Errors
     /// [`AuthUnavailable`].
-    pub(super) async fn check(
+    pub(in crate::auth) async fn check(
         &self,
         attempt: LoginAttempt<'_>,
         password: &str,
@@ -174,7 +174,7 @@ impl Passwords {
     ///
     /// # Errors
     /// [`AuthUnavailable`].
-    pub(super) async fn hash(&self, password: &str) -> Result<String, AuthUnavailable> {
+    pub(in crate::auth) async fn hash(&self, password: &str) -> Result<String, AuthUnavailable> {
         let _slot = self.hash_slots.try_acquire().map_err(|_| AuthUnavailable)?;
         let text = password.to_owned();
         let hashed = compute(self.acquire_permit().await?, move || {

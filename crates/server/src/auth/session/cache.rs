@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Arc;
 
-use super::Session;
-use super::permissions::PermissionSet;
+use crate::auth::Session;
+use crate::auth::permissions::PermissionSet;
 
 /// The session cache is cleared when one of its maps reaches this number of entries.
 const MAX_ENTRIES: usize = 100_000;
@@ -14,7 +14,7 @@ const MAX_BYTES: usize = 64 << 20;
 
 /// The key of a cached session.
 #[derive(Clone, Copy)]
-pub(super) enum SessionKey<'a> {
+pub(in crate::auth) enum SessionKey<'a> {
     /// A token that a client sent.
     Token(&'a str),
     /// A cache key that the server built, for a session that is not looked up by a client's token.
@@ -23,37 +23,37 @@ pub(super) enum SessionKey<'a> {
 
 /// The cached sessions and permissions.
 #[derive(Default)]
-pub(super) struct SessionCache {
+pub(in crate::auth) struct SessionCache {
     /// The [`quorate_core::store::Store::auth_generation`] value that the cache is valid for.
-    pub(super) version: u64,
+    pub(in crate::auth) version: u64,
     /// Sessions by client token.
     tokens: HashMap<Box<str>, Arc<Session>, BuildHasherDefault<SuffixHasher>>,
     /// Sessions by a key that the server built. They have their own map so that a client cannot
     /// obtain one by sending that key as its token.
     others: HashMap<Box<str>, Arc<Session>>,
     /// Permissions by user name.
-    pub(super) permissions: HashMap<Box<str>, Arc<PermissionSet>>,
+    pub(in crate::auth) permissions: HashMap<Box<str>, Arc<PermissionSet>>,
     /// Size of the cached keys and credentials. An OIDC token takes several KiB.
     bytes: usize,
 }
 
 impl SessionCache {
     /// Clears the cache if the access records have changed or the cache is full.
-    pub(super) fn clear_if_stale(&mut self, version: u64) {
+    pub(in crate::auth) fn clear_if_stale(&mut self, version: u64) {
         let entries = self.tokens.len().max(self.others.len()).max(self.permissions.len());
         if self.version != version || entries >= MAX_ENTRIES || self.bytes >= MAX_BYTES {
             *self = Self { version, ..Self::default() };
         }
     }
 
-    pub(super) fn session(&self, key: SessionKey<'_>) -> Option<&Arc<Session>> {
+    pub(in crate::auth) fn session(&self, key: SessionKey<'_>) -> Option<&Arc<Session>> {
         match key {
             SessionKey::Token(token) => self.tokens.get(token),
             SessionKey::Internal(name) => self.others.get(name),
         }
     }
 
-    pub(super) fn insert(&mut self, key: SessionKey<'_>, session: Arc<Session>) {
+    pub(in crate::auth) fn insert(&mut self, key: SessionKey<'_>, session: Arc<Session>) {
         let (SessionKey::Token(text) | SessionKey::Internal(text)) = key;
         self.bytes += text.len() + session.credential.len();
         match key {
@@ -67,7 +67,7 @@ impl SessionCache {
 /// rest of a read's authorization. Clients cannot force collisions: those bytes are random or part
 /// of a signature, and only valid tokens are cached.
 #[derive(Debug, Default)]
-pub(super) struct SuffixHasher(u64);
+pub(in crate::auth) struct SuffixHasher(u64);
 
 impl Hasher for SuffixHasher {
     fn write(&mut self, key: &[u8]) {

@@ -9,8 +9,8 @@ use quorate_core::naming::ServiceKey;
 
 use super::authorized::{ActionMarker, Allowed, Read, Resource, Write};
 use super::caller::Caller;
-use super::denied::Denied;
-use super::permissions::ResourcePath;
+use crate::auth::denial::denied::Denied;
+use crate::auth::permissions::ResourcePath;
 
 /// The group of the services that hold the endpoints of MCP servers, as in Nacos.
 pub(crate) const MCP_ENDPOINTS_GROUP: &str = "mcp-endpoints";

@@ -4,9 +4,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::caller::Caller;
-use super::oidc::IssuerClaims;
-use super::role_mapping::LDAP_ISSUER;
-use super::session::Session;
+use crate::auth::oidc::IssuerClaims;
+use crate::auth::role_mapping::LDAP_ISSUER;
+use crate::auth::session::Session;
 
 /// The user behind a credential. Every password, login and API token of a user has the same `id`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::cache::SessionKey;
-use super::{ANONYMOUS_ROLE, Auth, AuthState, Caller, ClientDenial, RequestOrigin, Resource};
+use crate::auth::{ANONYMOUS_ROLE, Auth, AuthState, Caller, ClientDenial, RequestOrigin, Resource};
 use crate::platform::clock;
 
 /// The reason that a caller's credential is no longer valid.

@@ -4,8 +4,8 @@ use quorate_core::key::GroupKey;
 
 use super::authorized::{Allowed, Masked, Read, Resource};
 use super::caller::Caller;
-use super::denied::Denied;
-use super::permissions::Action;
+use crate::auth::denial::denied::Denied;
+use crate::auth::permissions::Action;
 
 impl Caller {
     /// Authorizes the masked view of a config.

@@ -1,13 +1,13 @@
 //! Comparison of LDAP distinguished names (RFC 4514), which can be written in many equivalent ways.
 
 /// Returns whether a role mapping's pattern is a DN rather than a group name.
-pub(super) fn is_dn(pattern: &str) -> bool {
+pub(in crate::auth) fn is_dn(pattern: &str) -> bool {
     pattern.contains('=') && pattern.contains(',')
 }
 
 /// Returns a DN in lowercase, without spaces around separators, and with uniform escapes. A comma in the result
 /// always separates components.
-pub(super) fn normalize(dn: &str) -> String {
+pub(in crate::auth) fn normalize(dn: &str) -> String {
     let mut normalized = Vec::new();
     // Unescaped spaces are held back until it is known that they are inside a value.
     let (mut spaces, mut at_start, mut in_value) = (0, true, false);

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::denied_clients::DeniedClients;
-use super::permissions::Action;
+use super::clients::DeniedClients;
 use crate::audit::{Actor, AuditEvent, AuditFilter, AuditLog, Outcome, reader};
+use crate::auth::permissions::Action;
 use crate::platform::clock;
 use crate::platform::recent_map::RecentMap;
 
@@ -64,14 +64,14 @@ struct DenialCount {
 
 /// A request that was denied, or that would be denied if access control were enforced.
 #[derive(Clone, Copy)]
-pub(super) struct DeniedRequest<'a> {
-    pub(super) user: &'a str,
-    pub(super) address: IpAddr,
-    pub(super) client: &'a str,
-    pub(super) resource: &'a str,
-    pub(super) action: Action,
-    pub(super) reason: &'static str,
-    pub(super) is_enforced: bool,
+pub(in crate::auth) struct DeniedRequest<'a> {
+    pub(in crate::auth) user: &'a str,
+    pub(in crate::auth) address: IpAddr,
+    pub(in crate::auth) client: &'a str,
+    pub(in crate::auth) resource: &'a str,
+    pub(in crate::auth) action: Action,
+    pub(in crate::auth) reason: &'static str,
+    pub(in crate::auth) is_enforced: bool,
 }
 
 /// The recorder of this node's denials, which it counts in memory and writes to the audit log.
@@ -79,22 +79,22 @@ pub(super) struct DeniedRequest<'a> {
 pub(crate) struct Denials {
     /// Denials since the node started.
     rows: Mutex<RecentMap<DenialKey, DenialCount, MAX_SUMMARIES>>,
-    pub(super) clients: DeniedClients,
+    pub(in crate::auth) clients: DeniedClients,
     /// Start time of the node, in Unix milliseconds.
     started_ms: u64,
     audit: Arc<AuditLog>,
 }
 
-pub(super) fn truncate_client(client: &str) -> Box<str> {
+pub(in crate::auth) fn truncate_client(client: &str) -> Box<str> {
     client.chars().take(MAX_CLIENT_CHARS).collect()
 }
 
 impl Denials {
-    pub(super) fn new(audit: Arc<AuditLog>) -> Self {
+    pub(in crate::auth) fn new(audit: Arc<AuditLog>) -> Self {
         Self { audit, started_ms: clock::unix_ms(), ..Self::default() }
     }
 
-    pub(super) fn record(&self, request: DeniedRequest<'_>) {
+    pub(in crate::auth) fn record(&self, request: DeniedRequest<'_>) {
         let DeniedRequest { user, address, client, resource, action, reason, is_enforced } =
             request;
         self.audit.record(AuditEvent {

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::authorized::{ActionMarker, Allowed, Resource};
-use super::denial_reason::MissingPermission;
-use super::denial_summary::{Denials, DeniedRequest, truncate_client};
-use super::denied::Denied;
-use super::denied_clients::{ClientDenial, RequestedKey};
-use super::permissions::{Action, Area, PermissionSet, ResourceKind, ResourcePath};
-use super::session::Session;
+use crate::auth::denial::clients::{ClientDenial, RequestedKey};
+use crate::auth::denial::denied::Denied;
+use crate::auth::denial::reason::MissingPermission;
+use crate::auth::denial::summary::{Denials, DeniedRequest, truncate_client};
+use crate::auth::permissions::{Action, Area, PermissionSet, ResourceKind, ResourcePath};
+use crate::auth::session::Session;
 
 /// Maximum number of config or service groups for which one list request records a denial.
 const MAX_RECORDED_GROUPS: usize = 100;
@@ -24,7 +24,7 @@ const MAX_RECORDED_KEYS: usize = 8;
 pub(crate) const MAX_AUTHOR_UNITS: usize = 128;
 
 /// Truncates a string to at most `max_units` UTF-16 code units.
-pub(super) fn truncate_utf16(text: &str, mut max_units: usize) -> String {
+pub(in crate::auth) fn truncate_utf16(text: &str, mut max_units: usize) -> String {
     let fits = |character: &char| {
         let left = max_units.checked_sub(character.len_utf16());
         max_units = left.unwrap_or_default();
@@ -176,7 +176,7 @@ impl CallerContext {
 }
 
 impl Caller {
-    pub(super) fn new(
+    pub(in crate::auth) fn new(
         session: Arc<Session>,
         origin: RequestOrigin<'_>,
         denials: Arc<Denials>,
@@ -322,7 +322,7 @@ impl Caller {
         &self,
         mut keys: Vec<K>,
         path: impl Fn(&K) -> ResourcePath<'_>,
-    ) -> Result<Allowed<super::Read, Vec<K>>, Denied> {
+    ) -> Result<Allowed<crate::auth::Read, Vec<K>>, Denied> {
         if let Some(context) = &self.context {
             let mut denied = None;
             keys.retain(|key| {
@@ -534,7 +534,7 @@ impl Caller {
 
     /// Returns the session and origin of the caller's last authentication.
     #[inline]
-    pub(super) fn session_and_origin(&self) -> Option<(&Arc<Session>, RequestOrigin<'_>)> {
+    pub(in crate::auth) fn session_and_origin(&self) -> Option<(&Arc<Session>, RequestOrigin<'_>)> {
         let context = self.context.as_deref()?;
         let (application, port) = (&*context.application, context.port);
         let origin = RequestOrigin::new(context.address, &context.client);

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use parking_lot::Mutex;
 
-use super::Session;
+use crate::auth::Session;
 
 /// Maximum number of tracked credentials. At the limit the map is cleared and refills with use.
 const MAX_TRACKED: usize = 100_000;
@@ -14,12 +14,12 @@ const RESOLUTION_SECS: u64 = 60;
 
 /// Last-use times in Unix seconds, by credential ID.
 #[derive(Debug, Default)]
-pub(super) struct LastUsed(Mutex<HashMap<Box<str>, u64>>);
+pub(in crate::auth) struct LastUsed(Mutex<HashMap<Box<str>, u64>>);
 
 impl LastUsed {
     /// Records a use. This runs for every request, but takes the lock only once a minute per
     /// session.
-    pub(super) fn record(&self, session: &Session, now: u64) {
+    pub(in crate::auth) fn record(&self, session: &Session, now: u64) {
         if session.is_used_since(now.saturating_sub(RESOLUTION_SECS)) {
             return;
         }
@@ -36,7 +36,7 @@ impl LastUsed {
     }
 
     /// Returns the last-use times by credential ID.
-    pub(super) fn list(&self) -> HashMap<Box<str>, u64> {
+    pub(in crate::auth) fn list(&self) -> HashMap<Box<str>, u64> {
         self.0.lock().clone()
     }
 }

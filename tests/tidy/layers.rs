@@ -15,11 +15,15 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("audit", &["audit"]),
     ("auth", &["auth"]),
     ("settings", &["settings"]),
-    ("domain basics", &["domain", "domain::config::kind"]),
+    (
+        "domain basics",
+        &["domain", "domain::config::kind", "domain::ai::stored_configs::registry_document"],
+    ),
     (
         "domain data",
         &[
             "domain::config",
+            "domain::ai::stored_configs",
             "domain::safe_changes::integrations",
             "domain::lock",
             "domain::namespace",

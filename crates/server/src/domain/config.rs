@@ -22,8 +22,6 @@ pub mod promotion;
 pub(crate) mod propose;
 pub(crate) mod read_tracker;
 pub mod redelivery;
-pub mod registry_check;
-pub mod registry_gaps;
 pub(crate) mod request;
 pub mod restore;
 pub(crate) mod search;

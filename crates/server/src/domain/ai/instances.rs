@@ -5,7 +5,7 @@ use quorate_raft::node::Node;
 
 use super::documents::shortened;
 use super::error::AiError;
-use crate::domain::config::kind::registry_document::{MAX_ADDRESS_CHARS, is_endpoint_host};
+use crate::domain::ai::stored_configs::registry_document::{MAX_ADDRESS_CHARS, is_endpoint_host};
 use crate::domain::discovery::records;
 
 /// Returns the healthy and enabled instances of a service, sorted by address. The service's

@@ -13,8 +13,8 @@ use tokio::time::Instant;
 
 use super::atomic_changes::{self, MAX_PARTS};
 use super::propose::propose_config_write;
-use super::registry_check;
 use crate::auth::{Allowed, Write};
+use crate::domain::ai::stored_configs::registry_check;
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::safe_changes::policy::enforce::check_changes;
 

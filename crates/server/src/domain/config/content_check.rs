@@ -7,8 +7,9 @@ use quorate_core::key::GroupKey;
 use quorate_raft::node::Node;
 
 use super::masking::{CIPHER_PREFIX, write_check};
+use super::validation;
 use super::validation::PublishedType;
-use super::{registry_check, validation};
+use crate::domain::ai::stored_configs::registry_check;
 use crate::domain::operation::error::OperationError;
 use crate::platform::clock;
 

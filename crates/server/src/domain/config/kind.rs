@@ -4,12 +4,10 @@
 //! so a new kind does not compile until each operation has a rule for it.
 //! docs/reference/data-kinds.md describes the rules.
 
-pub mod registry_document;
-
 use quorate_core::key::{GroupKey, PUBLIC_NAMESPACE};
 
-use self::registry_document::RegistryDocument;
 use crate::auth::permissions::{MIGRATION_DATA_ID, RULES_GROUP};
+use crate::domain::ai::stored_configs::registry_document::RegistryDocument;
 
 /// The kind of data that a config holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,9 +5,9 @@ use quorate_core::model::config::ConfigEntry;
 use quorate_raft::node::Node;
 
 use super::omissions::{self, Omission, OmissionReason, STAYS_ACTIVE};
-use super::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
 use super::search::SearchHit;
 use crate::auth::{Action, Caller};
+use crate::domain::ai::stored_configs::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
 use crate::domain::config::kind::{BulkOperation, ConfigKind};
 use crate::domain::discovery::records;
 use crate::platform::work_queue::{SMALL_MEMORY, WORK_QUEUE, WorkClass};

@@ -16,7 +16,7 @@ use crate::auth::AiName;
 use crate::domain::ai::documents::encode;
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::instances;
-pub(super) use crate::domain::config::kind::registry_document::MAX_ADDRESSES;
+pub(super) use crate::domain::ai::stored_configs::registry_document::MAX_ADDRESSES;
 use crate::domain::discovery::records::{self, Checker, Cluster};
 use crate::domain::operation::kv;
 use crate::domain::operation::propose::DELIVERY_LEVEL;

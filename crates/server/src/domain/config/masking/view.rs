@@ -17,7 +17,7 @@ use crate::document::findings::PitfallCounts;
 use crate::document::flat::{FlatContent, FlatValue};
 use crate::document::format::DocumentFormat;
 use crate::document::readers;
-use crate::domain::config::kind::registry_document::RegistryDocument;
+use crate::domain::ai::stored_configs::registry_document::RegistryDocument;
 
 /// The text that stands for a secret.
 pub const PLACEHOLDER: &str = "<quorate:masked>";

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use super::past_state::{InvalidTarget, PastState, PastVersion, RestoreTarget, UnknownReason};
 use super::version::RestoredVersion;
 use crate::auth::{Action, Caller};
+use crate::domain::ai::stored_configs::registry_check::check_replacement;
 use crate::domain::config::kind::{BulkOperation, ConfigKind};
 use crate::domain::config::omissions::Omission;
-use crate::domain::config::registry_check::check_replacement;
 use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// The configs that a restore covers.

@@ -10,7 +10,7 @@ use super::fields::parse_json;
 use super::stored::NamespacePolicy;
 use crate::auth::{Action, Caller, ResourceKind};
 use crate::codec::glob::{matches, overlap};
-use crate::domain::config::kind::registry_document::RegistryDocument;
+use crate::domain::ai::stored_configs::registry_document::RegistryDocument;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// The rules that can match a caller's configs, in order, and the freezes to which they are subject.

@@ -1,7 +1,7 @@
 //! Masks the documents of MCP servers and agents that the CLI prints.
 
 use anyhow::Result;
-use quorate::domain::config::kind::registry_document::RegistryDocument;
+use quorate::domain::ai::stored_configs::registry_document::RegistryDocument;
 use quorate::domain::config::masking::ConfigMasking;
 use quorate::domain::config::masking::view::mask_mcp_document;
 use serde_json::Value;

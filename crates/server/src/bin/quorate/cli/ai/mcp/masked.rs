@@ -1,7 +1,7 @@
 //! Masks the credentials of an MCP server if its documents are masked as configurations.
 
 use anyhow::Result;
-use quorate::domain::config::kind::registry_document::RegistryDocument;
+use quorate::domain::ai::stored_configs::registry_document::RegistryDocument;
 use quorate::domain::config::masking::view::PLACEHOLDER;
 use serde_json::{Value, json};
 

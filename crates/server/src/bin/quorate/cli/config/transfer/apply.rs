@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::api::native_types::config::ConfigSummary;
 use quorate::codec::form::encoded;
-use quorate::domain::config::kind::registry_document::RegistryDocument;
+use quorate::domain::ai::stored_configs::registry_document::RegistryDocument;
 use quorate::domain::config::kind::{BulkOperation, ConfigKind};
 use quorate::domain::config::masking::{NamespaceSecrets, is_rules_key};
 use quorate::domain::config::omissions::{Omission, OmissionReason, STAYS_ACTIVE, mark_withdrawn};

@@ -11,9 +11,9 @@ use quorate::codec::archive::{self, ArchiveItem, Format};
 use quorate::codec::date::zip_time;
 use quorate::codec::form::encoded;
 use quorate::codec::name_filter;
+use quorate::domain::ai::stored_configs::registry_gaps::ServiceEndpoints;
 use quorate::domain::config::kind::{BulkOperation, ConfigKind};
 use quorate::domain::config::omissions::Omission;
-use quorate::domain::config::registry_gaps::ServiceEndpoints;
 use quorate::platform::clock;
 use serde::Serialize;
 

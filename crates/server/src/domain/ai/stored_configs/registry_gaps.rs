@@ -11,13 +11,13 @@ use quorate_core::time::Revision;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::omissions::{Omission, OmissionReason};
 use crate::auth::MCP_ENDPOINTS_GROUP;
 use crate::codec::bounded_json;
 use crate::codec::excerpt::excerpt;
-use crate::domain::config::kind::registry_document::{
+use crate::domain::ai::stored_configs::registry_document::{
     MAX_NAME_CHARS, RegistryDocument, STORED_MEMORY,
 };
+use crate::domain::config::omissions::{Omission, OmissionReason};
 
 /// Maximum number of missing documents that are reported for one index.
 const MAX_MISSING: usize = 20;
@@ -211,7 +211,7 @@ pub fn name_clash(index: [&str; 3], name: &str, other: &str) -> Omission {
 }
 
 /// Reports the written indexes that share their server's name with another index. Blocking.
-pub(super) fn duplicates<'a>(
+pub(in crate::domain) fn duplicates<'a>(
     state: &State,
     written: impl Iterator<Item = &'a GroupKey>,
     read: &dyn Fn(&GroupKey) -> ResultingConfig,

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use self::DocumentShape::{Flag, List, Matching, Object, Required, Text};
 use super::registry_gaps::{duplicates, server_name};
 use crate::codec::bounded_json::{self, MAX_GROWTH};
-use crate::domain::config::kind::registry_document::{
+use crate::domain::ai::stored_configs::registry_document::{
     MAX_ADDRESSES, MAX_NAME_CHARS, RegistryDocument, SPECIFICATION_MEMORY, STORED_MEMORY,
     is_endpoint_host,
 };
@@ -230,7 +230,7 @@ pub fn check_replacement(
 ///
 /// # Errors
 /// [`OperationError::Invalid`], [`OperationError::Work`] or [`OperationError::Read`].
-pub(super) async fn check(
+pub(in crate::domain) async fn check(
     node: &Node,
     key: &GroupKey,
     content: &Bytes,
@@ -270,7 +270,7 @@ pub(super) async fn check(
 ///
 /// # Errors
 /// [`OperationError::Invalid`], [`OperationError::Work`] or [`OperationError::Read`].
-pub(super) async fn check_server_names(
+pub(in crate::domain) async fn check_server_names(
     node: &Node,
     items: &[ChangeItem],
     deadline: Instant,

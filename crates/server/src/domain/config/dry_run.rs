@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::masking::SECRETS_DATA_ID;
 use super::masking::rules::SecretRules;
-use super::propose;
+use super::propose::{GuardedCommand, guard};
 use super::{PublishRequest, listeners, validation};
 use crate::auth::Caller;
 use crate::auth::permissions::RULES_GROUP;
@@ -87,8 +87,7 @@ pub(crate) async fn predict(
         Ok(()) => config::check(node, &request).await,
         unknown => unknown,
     };
-    let propose::GuardedCommand { command, verdict } =
-        propose::guard(node, request.into_command(), deadline).await;
+    let GuardedCommand { command, verdict } = guard(node, request.into_command(), deadline).await;
     let policy_reason = verdict
         .as_ref()
         .err()

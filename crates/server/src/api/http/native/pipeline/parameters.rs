@@ -117,18 +117,19 @@ impl<'a> QueryParameters<'a> {
 
     /// Returns the key of the requested config.
     pub(crate) fn key(&self) -> NativeResult<GroupKey> {
-        let [group, data_id] = ["group", "dataId"].map(|name| self.text(name));
-        let (namespace, group) =
-            (self.sent_namespace()?.unwrap_or_default(), group?.unwrap_or_default());
-        params::checked_key(&namespace, &data_id?.unwrap_or_default(), &group)
+        let namespace = self.sent_namespace()?.unwrap_or_default();
+        let group = self.text("group")?.unwrap_or_default();
+        let data_id = self.text("dataId")?.unwrap_or_default();
+        params::checked_key(&namespace, &data_id, &group)
             .map_err(|reason| bad_request(&reason.to_string()))
     }
 
     /// Returns the key of the requested service, if the request names one.
     pub(crate) fn service(&self) -> NativeResult<Option<ServiceKey>> {
         let Some(name) = self.text("service")? else { return Ok(None) };
-        let (namespace, group) = (self.sent_namespace()?, self.text("group")?);
-        service_key(&namespace.unwrap_or_default(), &group.unwrap_or_default(), &name).map(Some)
+        let namespace = self.sent_namespace()?.unwrap_or_default();
+        let group = self.text("group")?.unwrap_or_default();
+        service_key(&namespace, &group, &name).map(Some)
     }
 
     /// Parses the `after` cursor, which is the key at which the previous page ended.

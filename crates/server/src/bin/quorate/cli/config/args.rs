@@ -2,15 +2,14 @@
 
 pub(in crate::cli) mod content;
 
-use std::path::PathBuf;
-
-use clap::{ArgGroup, Args, Subcommand};
+use clap::{Args, Subcommand};
 use quorate::codec::time::duration_ms;
 use quorate_core::content::ContentType;
 
-use self::content::{ConfigNameArg, EncodingFlag, OptionalConfigNameArg, SourceArgs};
+use self::content::{ConfigNameArg, OptionalConfigNameArg, SourceArgs};
+use super::diff::args::DiffArgs;
 use super::gray::args::GrayArgs;
-use super::promote::args::{CopyConfigArgs, NamespacePair, PromoteKeysArgs};
+use super::promote::args::{CopyConfigArgs, PromoteKeysArgs};
 use super::restore::args::ConfigRestoreArgs;
 use super::rollback::args::RollbackArgs;
 use super::transfer::args::{ExportArgs, ImportArgs};
@@ -224,27 +223,4 @@ pub(in crate::cli) struct PublishArgs {
 /// Maps a file extension that is used as a content type, such as `yml`, to the type's name.
 pub(super) fn content_type(name: &str) -> String {
     ContentType::parse_alias(name).map_or(name, |it| it.as_str()).to_owned()
-}
-
-#[derive(Debug, Clone, Args)]
-#[command(
-    after_help = "Exit code: 0 if there are no differences, 1 if there are, 2 on error.",
-    group = ArgGroup::new("with").args(["other", "file", "revision", "to"]),
-    mut_arg("from", |flag| flag.conflicts_with_all(["other", "file", "revision"]))
-)]
-pub(in crate::cli) struct DiffArgs {
-    #[command(flatten)]
-    pub(super) config: ConfigNameArg,
-    /// Configuration to compare with
-    pub(super) other: Option<String>,
-    #[command(flatten)]
-    pub(super) namespaces: NamespacePair,
-    /// Compare with this file; - is standard input
-    #[arg(long, short)]
-    pub(super) file: Option<PathBuf>,
-    /// Compare with the content at this revision
-    #[arg(long, value_name = "N")]
-    pub(super) revision: Option<u64>,
-    #[command(flatten)]
-    pub(super) encoding: EncodingFlag,
 }

@@ -1,5 +1,6 @@
 //! Unified diffs, as `diff -u` prints them.
 
+pub(super) mod args;
 pub(in crate::cli) mod masked_diff;
 
 use std::io::IsTerminal;

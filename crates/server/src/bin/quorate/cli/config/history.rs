@@ -12,7 +12,7 @@ use quorate::codec::form::encoded;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::args::DiffArgs;
+use super::diff::args::DiffArgs;
 use super::diff::masked_diff::{LocalSide, StoredSide};
 use crate::cli::applications::clients::config_not_found;
 use crate::cli::context::CommandContext;

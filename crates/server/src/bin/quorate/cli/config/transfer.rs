@@ -9,3 +9,40 @@ mod export;
 mod import_formats;
 pub(super) mod input;
 mod registry;
+
+use anyhow::Result;
+
+use self::apply::{ApplyMode, ConfigUpload};
+use self::args::{ApplyArgs, ImportArgs};
+use self::import_formats::DefaultNames;
+use crate::cli::args::data::NoteFlag;
+use crate::cli::context::CommandContext;
+use crate::cli::context::api_command::ApiCommand;
+use crate::cli::safe_changes::rollout::args::RolloutFlags;
+use crate::terminal::exit_code::CommandOutput;
+
+impl ApiCommand for ApplyArgs {
+    type Output = CommandOutput;
+
+    async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+        let Self { path, prune, rollout, common } = self;
+        let names = DefaultNames { prefix: String::new(), group: ctx.group_flag.clone() };
+        let mode = ApplyMode::Apply { prune };
+        ConfigUpload { path, names, mode, rollout, flags: common }.perform(ctx).await
+    }
+
+    fn note(&self) -> Option<&NoteFlag> {
+        Some(&self.common.note)
+    }
+}
+
+impl ImportArgs {
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+        let Self { path, format, prefix, overwrite, skip_invalid, common } = self;
+        let names =
+            DefaultNames { prefix: prefix.unwrap_or_default(), group: ctx.group_flag.clone() };
+        let mode = ApplyMode::Import { format, overwrite, skip_invalid };
+        let rollout = RolloutFlags::default();
+        ConfigUpload { path, names, mode, rollout, flags: common }.perform(ctx).await
+    }
+}

@@ -14,17 +14,15 @@ use quorate::domain::config::masking::{NamespaceSecrets, is_rules_key};
 use quorate::domain::config::omissions::{Omission, OmissionReason, STAYS_ACTIVE, mark_withdrawn};
 use serde::Serialize;
 
-use super::args::{ApplyArgs, ImportArgs, TransferFlags};
+use super::args::TransferFlags;
 use super::content::content_for;
 use super::directory::{Folder, can_be_file};
 use super::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};
 use super::input::{InputConfig, Layout, TransferInput};
 use super::registry::{self, listed_documents};
-use crate::cli::args::data::NoteFlag;
 use crate::cli::config::diff::masked_diff::LocalSide;
 use crate::cli::config::omissions;
 use crate::cli::context::CommandContext;
-use crate::cli::context::api_command::ApiCommand;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::client::change_request::{
@@ -36,46 +34,20 @@ use crate::client::response::error_status;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{escape_control_chars, pluralize, pretty_json, print_error};
 
-impl ApiCommand for ApplyArgs {
-    type Output = CommandOutput;
-
-    async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
-        let Self { path, prune, rollout, common } = self;
-        let names = DefaultNames { prefix: String::new(), group: ctx.group_flag.clone() };
-        let mode = ApplyMode::Apply { prune };
-        ConfigUpload { path, names, mode, rollout, flags: common }.perform(ctx).await
-    }
-
-    fn note(&self) -> Option<&NoteFlag> {
-        Some(&self.common.note)
-    }
-}
-
-impl ImportArgs {
-    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
-        let Self { path, format, prefix, overwrite, skip_invalid, common } = self;
-        let names =
-            DefaultNames { prefix: prefix.unwrap_or_default(), group: ctx.group_flag.clone() };
-        let mode = ApplyMode::Import { format, overwrite, skip_invalid };
-        let rollout = RolloutFlags::default();
-        ConfigUpload { path, names, mode, rollout, flags: common }.perform(ctx).await
-    }
-}
-
 /// The procedure that `quorate apply` and `config import` share.
-struct ConfigUpload {
+pub(super) struct ConfigUpload {
     /// A directory or a file.
-    path: PathBuf,
-    names: DefaultNames,
-    mode: ApplyMode,
-    rollout: RolloutFlags,
-    flags: TransferFlags,
+    pub(super) path: PathBuf,
+    pub(super) names: DefaultNames,
+    pub(super) mode: ApplyMode,
+    pub(super) rollout: RolloutFlags,
+    pub(super) flags: TransferFlags,
 }
 
 /// Distinguishes `quorate apply` from `config import`, and holds the flags that are specific to
 /// each.
 #[derive(Debug, Clone, Copy)]
-enum ApplyMode {
+pub(super) enum ApplyMode {
     /// Makes all changes atomically. A single file is the content of one configuration.
     Apply { prune: bool },
     /// Makes the changes in batches. A single file is an export.
@@ -231,7 +203,7 @@ fn joined(revisions: &[u64]) -> String {
 }
 
 impl ConfigUpload {
-    async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let mut input = self.read(ctx.namespace.as_deref())?;
         self.check_flags(ctx, &mut input)?;
         for note in &input.notes {

@@ -8,6 +8,7 @@ use quorate::settings::Settings;
 use quorate::settings::schema::default_value;
 
 use super::args::connection::ClientFlags;
+use super::operations::backup::args::BackupCommand;
 use super::*;
 
 fn parse_words(words: &[&str]) -> Result<RootCommand, clap::Error> {
@@ -180,12 +181,22 @@ fn help_lists_every_command_once_under_a_heading() {
     }
 }
 
+/// Returns the arguments of `quorate restore` or `quorate backup restore`.
+fn restore_args(command: &RootCommand) -> Option<&RestoreArgs> {
+    if let RootCommand::Restore(args) = command {
+        return Some(args);
+    }
+    let RootCommand::Backup(backup) = command else { return None };
+    let Some(BackupCommand::Restore(args)) = &backup.args.command else { return None };
+    Some(args)
+}
+
 #[test]
 fn released_spellings_parse_like_current_ones() {
     // A restore has several spellings of the same arguments, so compare their effect.
     let parsed = |line: &str| {
         let command = parse_line(line);
-        let RootCommand::Restore(args) = &command else { return format!("{command:?}") };
+        let Some(args) = restore_args(&command) else { return format!("{command:?}") };
         let RestoreArgs { data_dir, bump_revision, key_file, output, .. } = args;
         format!("{:?}", (args.backup(), data_dir, bump_revision, key_file, output))
     };

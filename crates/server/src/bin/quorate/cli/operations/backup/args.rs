@@ -32,7 +32,7 @@ fn file_name(text: &str) -> Result<String, &'static str> {
 #[command(group = one_file(), subcommand_negates_reqs = true)]
 pub(in crate::cli) struct BackupArgs {
     #[command(subcommand)]
-    pub(super) command: Option<BackupCommand>,
+    pub(in crate::cli) command: Option<BackupCommand>,
     /// Backup file to write; an existing file is replaced
     #[arg(value_parser = file_name)]
     pub(super) file: Option<String>,
@@ -47,7 +47,7 @@ pub(in crate::cli) struct BackupArgs {
 }
 
 #[derive(Debug, Clone, Subcommand)]
-pub(super) enum BackupCommand {
+pub(in crate::cli) enum BackupCommand {
     /// List scheduled backups and show their status
     #[command(aliases = ["list", "status"])]
     Ls {
@@ -75,7 +75,7 @@ pub(super) enum BackupCommand {
 
 /// The flags that choose a backup at a destination.
 #[derive(Debug, Clone, Args)]
-pub(super) struct BackupSourceArgs {
+pub(in crate::cli) struct BackupSourceArgs {
     /// Use the newest scheduled backup at the destination
     #[arg(long, conflicts_with = "before")]
     latest: bool,

@@ -1,8 +1,10 @@
 //! Tests of `quorate config gray`, which manages gray releases.
 
+use quorate_core::model::history::MAX_VERSIONS;
 use serde_json::json;
 
 use super::Cli;
+use crate::auth::fixture::AuthCluster;
 use crate::harness::{Cluster, Key};
 
 #[tokio::test]
@@ -60,4 +62,78 @@ async fn tag_release_is_never_confused_with_other_versions() {
     cli.ok("config gray promote a --tag blue").await;
     assert_eq!(cli.ok("config get a").await, "blue");
     assert_eq!(cli.json("config gray list a").await, json!([]));
+}
+
+#[tokio::test]
+async fn promote_refuses_to_revert_later_publish() {
+    let auth = AuthCluster::start(1).await;
+    let admin = Cli::logged_in(&auth, "nacos");
+    admin.publish("dev/QUORATE/secrets.json", "{}").await;
+    let cli = Cli::logged_in(&auth, "dev");
+    let gray = "pool: 2\npassword: first\n";
+    let rotated = "pool: 1\npassword: second\n";
+    for (name, clients, selector) in [
+        ("dev/G/beta.yaml", "--ips 127.0.0.2", ""),
+        ("dev/G/tag.yaml", "--tag t", " --tag t"),
+        ("dev/G/labels.yaml", "--labels a=b", " --labels a=b"),
+    ] {
+        let start = format!("config gray start {name} {clients}");
+        let promote = format!("config gray promote {name}{selector}");
+        cli.publish(name, "pool: 1\npassword: first\n").await;
+        cli.run(&start, "pool: 3\npassword: first\n").await.expect_success();
+        let revision = cli.publish(name, rotated).await;
+        // Replacing the release does not move its start.
+        cli.run(&start, gray).await.expect_success();
+
+        let refused = cli.run(&promote, "").await;
+        Cli::check(&refused, 1, &format!("changed at revision {revision}"));
+        let diff = &refused.stdout;
+        assert!(diff.contains("(changed)") && !diff.contains("second"), "{diff}");
+        let dry_run = cli.run(&format!("{promote} --dry-run --json"), "").await;
+        assert!(dry_run.code == Some(1) && dry_run.stdout.contains("refusal"), "{dry_run:#?}");
+        assert_eq!(cli.ok(&format!("config get {name}")).await, rotated);
+
+        cli.ok(&format!("{promote} --force")).await;
+        assert_eq!(cli.ok(&format!("config get {name}")).await, gray);
+    }
+
+    cli.run("config gray start dev/G/new --tag t", "gray").await.expect_success();
+    cli.publish("dev/G/new", "created later").await;
+    cli.fails("config gray promote dev/G/new --tag t", "--force").await;
+}
+
+#[tokio::test]
+async fn promote_proceeds_if_no_content_is_lost() {
+    let cluster = Cluster::start(1).await;
+    let cli = Cli::new(&cluster);
+    for (name, publishes) in [
+        ("metadata", &[(" --description new", "base")][..]),
+        ("undone", &[("", "other"), ("", "base")]),
+        ("same", &[("", "gray")]),
+    ] {
+        // An earlier release with the same name does not count.
+        let start = format!("config gray start {name} --tag t");
+        cli.run(&start, "earlier").await.expect_success();
+        cli.publish(name, "base").await;
+        cli.ok(&format!("config gray stop {name} --tag t")).await;
+        cli.run(&start, "gray").await.expect_success();
+        for (flags, content) in publishes {
+            cli.publish(&format!("{name}{flags}"), content).await;
+        }
+        let promoted = cli.run(&format!("config gray promote {name} --tag t"), "").await;
+        assert!(promoted.success && promoted.stderr.is_empty(), "{promoted:#?}");
+        assert_eq!(cli.ok(&format!("config get {name}")).await, "gray");
+    }
+}
+
+#[tokio::test]
+async fn promote_warns_if_history_lacks_start() {
+    let cluster = Cluster::start(1).await;
+    let cli = Cli::new(&cluster);
+    cli.run("config gray start G/a --tag t", "gray").await.expect_success();
+    for version in 0..MAX_VERSIONS {
+        cluster.client(0).publish(&Key::new("a"), &version.to_string()).await.acknowledged();
+    }
+    Cli::check(&cli.run("config gray promote G/a --tag t", "").await, 0, "warning: cannot check");
+    assert_eq!(cli.ok("config get G/a").await, "gray");
 }

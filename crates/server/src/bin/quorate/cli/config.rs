@@ -217,7 +217,7 @@ impl ApiCommand for ConfigCommand {
                 args.perform(ctx).await?
             }
             Self::Restore(args) => return args.perform(ctx).await,
-            Self::Gray(args) => args.command.perform(ctx).await?,
+            Self::Gray(args) => return args.command.perform(ctx).await,
             Self::Search { text, limit } => search(ctx, &text, limit.rows).await?,
             Self::Listeners(config) => listeners(ctx, &config.resolve(ctx)?).await?,
             Self::Readers { config, limit } => {

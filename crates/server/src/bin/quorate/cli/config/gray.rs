@@ -9,14 +9,13 @@
 pub(in crate::cli) mod args;
 mod labels;
 mod list;
+mod promote;
 
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use hyper::Method;
-use quorate::api::native_types::config::{
-    ChangesResult, GrayWithContent, HistoryOperation, LabelReleaseRequest,
-};
+use quorate::api::native_types::config::{GrayWithContent, HistoryOperation, LabelReleaseRequest};
 use quorate::codec::form::encoded;
 use quorate_core::content::Md5;
 use quorate_core::model::gray::{BETA, LABELS_PREFIX, TAG_PREFIX};
@@ -28,11 +27,10 @@ use self::args::GrayCommand;
 use super::args::content::SourceArgs;
 use super::{NOTES_UNSUPPORTED, history};
 use crate::cli::context::{CommandContext, seen_namespaces};
-use crate::client::change_request::{is_up_to_date, publish};
-use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::{ResourceName, check_content};
-use crate::client::response::{DataEnvelope, Received, check_response, parse_response};
+use crate::client::response::{DataEnvelope, check_response, parse_response};
 use crate::client::{FORM, OutgoingRequest};
+use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::print_error;
 use crate::terminal::text_file;
 
@@ -134,39 +132,38 @@ struct RuleExpression {
 }
 
 impl GrayCommand {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let releases = Releases { ctx };
-        match self {
+        let text = match self {
             Self::Start { config, source, ips, tag, labels, data_key, .. } => {
                 let rule = match (tag, labels) {
                     (Some(tag), _) => GrayTarget::Tag(tag),
                     (None, Some(labels)) => GrayTarget::Labels(labels),
                     (None, None) => GrayTarget::Ips(ips),
                 };
-                start(ctx, &config.resolve(ctx)?, &source, rule, data_key).await
+                start(ctx, &config.resolve(ctx)?, &source, rule, data_key).await?
             }
             Self::List { config, limit } => {
-                releases.list(config.resolve(ctx)?, ctx.group(), limit.rows).await
+                releases.list(config.resolve(ctx)?, ctx.group(), limit.rows).await?
             }
             Self::Get(args) => {
                 let name = args.config.resolve(ctx)?;
                 let release = releases.existing(&name, &args.selector()).await?;
                 let content = readable_content(&name, &release)?;
                 let result = json!({"release": release.rule.release_name(), "content": content});
-                Ok(ctx.format_result(&result, content.to_owned()))
+                ctx.format_result(&result, content.to_owned())
             }
-            Self::Promote { release: args, dry_run, .. } => {
-                releases.promote(&args.config.resolve(ctx)?, &args.selector(), dry_run).await
-            }
+            Self::Promote(args) => return releases.promote(&args).await,
             Self::Stop { release: args, .. } => {
                 let name = args.config.resolve(ctx)?;
                 let release = releases.existing(&name, &args.selector()).await?;
                 stop(ctx, &name, &release.rule).await?;
                 let stopped = ReleaseRow::new(&name, &release);
                 let message = format!("stopped gray release {} of {name}\n", stopped.release);
-                Ok(ctx.format_result(&json!(stopped), message))
+                ctx.format_result(&json!(stopped), message)
             }
-        }
+        };
+        Ok(text.into())
     }
 }
 
@@ -386,55 +383,5 @@ impl Releases<'_> {
                 }
             }
         })
-    }
-
-    /// Publishes a gray release's content to all clients and then stops the gray release. In the
-    /// reverse order, its clients would briefly see the old content.
-    async fn promote(
-        &self,
-        name: &ResourceName,
-        selector: &ReleaseSelector,
-        is_dry_run: bool,
-    ) -> Result<String> {
-        let ctx = self.ctx;
-        // This read comes first, so that the node has caught up before it returns the release.
-        let live = ctx.fetch_latest(name).await?;
-        let release = self.existing(name, selector).await?;
-        let (content, release_name) =
-            (readable_content(name, &release)?, release.rule.release_name());
-        if is_dry_run {
-            let title = name.to_string();
-            let before = live.side(name, &title);
-            let diff = ctx.local_diff(before, before.with(&release_name, Some(content))).await?;
-            let message = format!("{diff}dry run: gray release {release_name} would be promoted\n");
-            return Ok(ctx.format_result(&json!({"difference": diff}), message));
-        }
-        let metadata = FileMetadata {
-            encrypted_data_key: Some(release.encrypted_data_key.clone()),
-            ..FileMetadata::default()
-        };
-        let result = if is_up_to_date(content, &metadata, &live) {
-            Received::from(ChangesResult::default())
-        } else {
-            ctx.commit_changes(&[publish(name, content, &metadata, &live).into()], false).await?
-        };
-        let stopped = async {
-            let now = self.find(name, selector).await?;
-            ensure!(now.is_none_or(|now| now == release), "it changed during the promotion");
-            stop(ctx, name, &release.rule).await
-        };
-        stopped.await.with_context(|| {
-            format!(
-                "published {name} to all clients, but could not stop gray release {release_name}"
-            )
-        })?;
-        let at = match result.revision {
-            None => "; the regular version already had its content".to_owned(),
-            Some(revision) => format!(" at revision {revision}"),
-        };
-        Ok(ctx.format_result(
-            &result,
-            format!("promoted gray release {release_name} of {name}{at}\n"),
-        ))
     }
 }

@@ -60,15 +60,7 @@ pub(in crate::cli) enum GrayCommand {
     #[command(visible_alias = "show")]
     Get(ReleaseArgs),
     /// Publish a gray release to all clients, then stop it
-    Promote {
-        #[command(flatten)]
-        release: ReleaseArgs,
-        /// Show the diff without promoting
-        #[arg(long)]
-        dry_run: bool,
-        #[command(flatten)]
-        note: NoteFlag,
-    },
+    Promote(GrayPromoteArgs),
     /// Stop a gray release and return its clients to the regular version
     #[command(visible_aliases = ["delete", "rm", "remove"])]
     Stop {
@@ -77,6 +69,21 @@ pub(in crate::cli) enum GrayCommand {
         #[command(flatten)]
         note: NoteFlag,
     },
+}
+
+/// The arguments of `gray promote`.
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct GrayPromoteArgs {
+    #[command(flatten)]
+    pub(super) release: ReleaseArgs,
+    /// Show the diff without promoting
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Promote even if the regular version has changed since the release started
+    #[arg(long)]
+    pub(super) force: bool,
+    #[command(flatten)]
+    note: NoteFlag,
 }
 
 /// The arguments that select one gray release.
@@ -117,9 +124,9 @@ impl GrayCommand {
     /// Returns the `--note` flag, if the command changes a release.
     pub(in crate::cli::config) const fn note(&self) -> Option<&NoteFlag> {
         match self {
-            Self::Start { note, .. } | Self::Promote { note, .. } | Self::Stop { note, .. } => {
-                Some(note)
-            }
+            Self::Start { note, .. }
+            | Self::Promote(GrayPromoteArgs { note, .. })
+            | Self::Stop { note, .. } => Some(note),
             Self::List { .. } | Self::Get(_) => None,
         }
     }

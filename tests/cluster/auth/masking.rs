@@ -1,6 +1,7 @@
 //! Secret masking: views, diffs, search, reveals and writes, for users with and without `r`.
 
 mod cli;
+mod placeholder;
 mod promotion;
 mod review;
 mod route_sweep;

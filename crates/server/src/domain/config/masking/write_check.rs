@@ -1,15 +1,19 @@
 //! The checks that masking adds to writes.
 
-use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use bytes::Bytes;
 use quorate_core::command::ChangeItem;
 use quorate_core::key::GroupKey;
+use quorate_core::model::config::ConfigEntry;
+use quorate_core::model::gray::GrayReleases;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
+use regex::bytes::Regex;
 
+use super::embedded::has_secret;
 use super::rules::SecretRules;
-use super::view::PLACEHOLDER;
+use super::view::{HiddenReason, PLACEHOLDER};
 use super::{
     CIPHER_PREFIX, ConfigMasking, ContentVersion, NamespaceSecrets, SECRETS_DATA_ID, is_masked,
 };
@@ -18,7 +22,13 @@ use crate::auth::{Action, Caller, Denied, Read};
 use crate::domain::operation::error::OperationError;
 use crate::platform::work_queue::{LARGE_MEMORY, SMALL_MEMORY, WORK_QUEUE, WorkClass};
 
-/// Rejects invalid masking rules, and a masked view that would replace real content.
+/// Matches [`PLACEHOLDER`], also as the writers of XML, JSON and properties escape it.
+static ANY_PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = r"(?-u)(?:<|&lt;|\\u003[cC])quorate\\?:masked(?:>|&gt;|\\u003[eE])";
+    Regex::new(pattern).expect("a valid pattern")
+});
+
+/// Rejects invalid masking rules, and content that would store the placeholder instead of a secret.
 ///
 /// # Errors
 /// [`OperationError::Invalid`] with the reason, or [`OperationError::Work`].
@@ -29,7 +39,7 @@ pub(crate) async fn check(
 ) -> Result<(), OperationError> {
     let invalid = |text| OperationError::Invalid { part: 0, text };
     let bytes = content.len();
-    if content.contains(&b'<') && String::from_utf8_lossy(content).contains(PLACEHOLDER) {
+    if memchr::memmem::find(content, b":masked").is_some() {
         let (state, config, content) = (node.store().snapshot(), key.clone(), content.clone());
         let is_view = move || is_masked_view(&state, &config, &content);
         if WORK_QUEUE.run(WorkClass::Write, bytes, LARGE_MEMORY, is_view).await? {
@@ -49,27 +59,35 @@ pub(crate) async fn check(
     Ok(())
 }
 
-/// Returns whether content with the placeholder may come from a masked view. In a namespace without
-/// rules, the placeholder is ordinary text, unless it is in a line of the view that callers without
-/// read permission get of this config.
+/// Returns whether content may come from a masked view. In a namespace without rules, the
+/// placeholder is ordinary text, unless it is added to a version that has a secret: promotion
+/// previews and callers without read permission get a masked view there too.
 fn is_masked_view(state: &State, key: &GroupKey, content: &[u8]) -> bool {
-    if is_masked(state, key) {
+    if is_masked(state, key) && String::from_utf8_lossy(content).contains(PLACEHOLDER) {
         return true;
     }
-    let Some(stored) = state.config(key) else { return false };
-    let stored = ContentVersion { content: stored.content(), content_type: stored.content_type() };
-    let view = ConfigMasking::built_in().view(key.data_id(), &stored).text();
-    let stored_text = stored.text();
-    let stored_lines: BTreeSet<&str> = masked_line_starts(&stored_text).collect();
-    let masked_lines: BTreeSet<&str> =
-        masked_line_starts(&view).filter(|line| !stored_lines.contains(line)).collect();
-    masked_line_starts(&String::from_utf8_lossy(content)).any(|line| masked_lines.contains(line))
+    let formal = state.config(key);
+    let content_type = formal.map(ConfigEntry::content_type).unwrap_or_default();
+    let releases = state.gray_releases(key).into_iter().flat_map(GrayReleases::iter);
+    let gray = releases.filter(|it| it.is_active()).map(|it| it.content.clone());
+    let mut stored = formal.map(ConfigEntry::content).into_iter().chain(gray);
+    let count = |text: &[u8]| ANY_PLACEHOLDER.find_iter(text).count();
+    let placeholders = count(content);
+    stored.any(|stored| {
+        count(&stored) < placeholders
+            && is_secret_at_risk(key, &ContentVersion { content: stored, content_type }, content)
+    })
 }
 
-/// Iterates over the lines with a placeholder, each up to its first one. The rest of a URL, or the
-/// mark of a diff, can follow it.
-fn masked_line_starts(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().filter_map(|line| line.get(..line.find(PLACEHOLDER)? + PLACEHOLDER.len()))
+/// Returns whether a placeholder in `content` can stand for something that the view of `stored` hides.
+fn is_secret_at_risk(key: &GroupKey, stored: &ContentVersion, content: &[u8]) -> bool {
+    let view = ConfigMasking::built_in().view(key.data_id(), stored);
+    if view.hidden() != Some(HiddenReason::Unparsable) {
+        return view.has_secrets();
+    }
+    // The view of XML or plain text is one placeholder, whether or not the content has a secret.
+    content.trim_ascii_start().starts_with(PLACEHOLDER.as_bytes())
+        || has_secret(&SecretRules::default(), &stored.text())
 }
 
 /// Returns whether a client-side plugin encrypted the content, which therefore has no syntax.

@@ -1,5 +1,6 @@
 //! Tests of configuration history, restores, listeners and long polls.
 
+mod compare_and_set;
 mod history;
 mod history_limits;
 mod kinds;

@@ -238,6 +238,8 @@ async fn check_writer_cannot_test_guesses(masked: &MaskedCluster) {
     let headers = [("accessToken", masked.token("editor")), ("casMd5", &md5)];
     for path in [&*path, v3] {
         assert_eq!(client.post_form(path, &headers, "content=a").await.unwrap().status, 403);
+        let form = format!("content=a&casMd5={md5}");
+        assert_eq!(masked.post("editor", path, &form).await.status, 403);
     }
     let remove =
         json!({"namespace": "dev", "group": "g", "dataId": "app.yaml", "expectedMd5": md5});

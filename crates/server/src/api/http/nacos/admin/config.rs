@@ -131,7 +131,8 @@ fn read_publish(request: &AdminRequest) -> Result<(PublishRequest, PublishOption
     params::content(&content)?;
     let tag = tag(request, &params, params::tag)?;
     let headers = &request.parts.headers;
-    let (rule, expected) = publish_options::conditions(headers, tag.as_deref());
+    let (rule, expected) =
+        publish_options::conditions(headers, &params, tag.as_deref()).map_err(malformed)?;
     params::beta_ips(rule.as_ref())?;
     let content = Bytes::from(content.into_owned().into_bytes().into_boxed_slice());
     let (content_type, metadata) =

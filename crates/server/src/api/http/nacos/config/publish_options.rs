@@ -30,9 +30,9 @@ pub(crate) const NO_DRY_RUN: &str =
     "dry-run is supported only for publishing a single config; nothing was changed";
 
 /// The parameters of a publish, in any API version.
-const PUBLISH_PARAMETERS: &str = "accessToken appName config_tags configTags dataId desc dry-run \
-    effect encryptedDataKey group groupName namespace namespaceId note password schema src_user \
-    srcUser tag tenant type use username wait-for-listeners wait-timeout-ms";
+const PUBLISH_PARAMETERS: &str = "accessToken appName casMd5 config_tags configTags dataId desc \
+    dry-run effect encryptedDataKey group groupName namespace namespaceId note password schema \
+    src_user srcUser tag tenant type use username wait-for-listeners wait-timeout-ms";
 
 /// Parses the read consistency options `consistency` and `min-revision`.
 pub(crate) fn freshness(params: &FormParams<'_>) -> Result<Consistency, InvalidOption> {
@@ -140,19 +140,28 @@ impl PublishOptions {
     }
 }
 
-/// Returns the gray release rule of a publish, if any, and its expected MD5.
+/// Returns the gray release rule of a publish, if any, and its expected MD5: the first `casMd5` that
+/// is not blank, from the header, the query or the form.
 ///
 /// A `betaIps` or `casMd5` header that is not valid UTF-8 is decoded lossily instead of ignored,
 /// because the client meant to restrict the publish.
+///
+/// # Errors
+/// Fails if the `casMd5` parameter cannot be decoded.
 pub(crate) fn conditions(
     headers: &HeaderMap,
+    params: &FormParams<'_>,
     tag: Option<&str>,
-) -> (Option<GrayRule>, Option<ExpectedMd5>) {
+) -> Result<(Option<GrayRule>, Option<ExpectedMd5>), FormError> {
     let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
-    let expected = text(&CAS_MD5)
-        .filter(|md5| !md5.trim().is_empty())
-        .map(|md5| Md5::parse(&md5).map_or(ExpectedMd5::NeverEqual, ExpectedMd5::Digest));
-    (config::rule(text(&BETA_IPS).as_deref(), tag), expected)
+    let is_given = |md5: &Cow<'_, str>| !md5.trim().is_empty();
+    let sent = match text(&CAS_MD5).filter(is_given) {
+        Some(md5) => Some(md5),
+        None => params.all("casMd5").find(|it| it.as_ref().map_or(true, is_given)).transpose()?,
+    };
+    let expected =
+        sent.map(|md5| Md5::parse(md5.trim()).map_or(ExpectedMd5::NeverEqual, ExpectedMd5::Digest));
+    Ok((config::rule(text(&BETA_IPS).as_deref(), tag), expected))
 }
 
 /// Adds response headers with the number of listeners and how many of them received the change.

@@ -108,7 +108,8 @@ pub(super) fn read(
     let key = param_check::key(&tenant, &data_id, &group)?;
     param_check::content(&content)?;
     let tag = param_check::tag(optional(&params, "tag")?)?;
-    let (rule, expected) = publish_options::conditions(headers, tag.as_deref());
+    let (rule, expected) =
+        publish_options::conditions(headers, &params, tag.as_deref()).map_err(malformed)?;
     beta_ips(rule.as_ref()).map_err(|reason| invalid(&reason.to_string()))?;
     let (content_type, metadata) =
         publish_options::read_metadata(&params, "config_tags").map_err(malformed)?;

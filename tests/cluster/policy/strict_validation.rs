@@ -45,3 +45,27 @@ async fn warning_rejects_content_only_under_strict_rules() {
     assert!(request.expect_failure().contains("strict check at line 1, column 6"));
     assert_eq!(author.read(GROUP, "db.yaml").await.unwrap(), "password: '!abc123'\n");
 }
+
+#[tokio::test]
+async fn type_that_contradicts_extension_warns_but_never_rejects() {
+    let auth = AuthCluster::start(1).await;
+    let admin = Caller::new(auth.cluster.client(0), "dev").with_token(auth.token("nacos"));
+    let rules = admin.changes("QUORATE", "validation.json", r#"{"strict": true}"#);
+    ok(&admin.post("changes", &json!({"changes": rules})).await);
+    for (data_id, kind, is_mismatch) in [
+        ("a.properties", "yaml", true),
+        ("a.yml", "json", true),
+        ("a.json", "html", true),
+        ("b.yml", "yaml", false),
+        ("a.txt", "json", false),
+        ("com.example.app", "json", false),
+    ] {
+        let path = admin.config_path(GROUP, data_id) + "&content=%7B%7D&dry-run=true&type=" + kind;
+        let dry_run = ok(&admin.send("POST", &path, &json!(null)).await);
+        assert_eq!(dry_run["warnings"][0]["code"] == "type_mismatch", is_mismatch, "{dry_run}");
+        let name = format!("G/{data_id}");
+        let output = admin.cli(&["config", "publish", &name, "--type", kind], "{}").await;
+        assert!(output.success, "{output:#?}");
+        assert_eq!(output.stderr.contains("contradicts"), is_mismatch, "{output:#?}");
+    }
+}

@@ -1,6 +1,7 @@
 //! Pitfalls: well-formed content that makes an application fail, or read another value than its
 //! author meant.
 
+use quorate_core::content::ContentType;
 use serde::Serialize;
 
 /// A likely mistake. Its name is its code in the API. No message quotes the content, which may be
@@ -67,10 +68,29 @@ pub enum Pitfall {
          omit the type, or give that format"
     )]
     TextType,
+    #[error(
+        "the type contradicts the data ID's extension: Quorate checks the content by its type, but \
+         an application may parse it by the extension; change one of them"
+    )]
+    TypeMismatch,
     #[error("matches no existing config; check its patterns")]
     UnmatchedRule,
     #[error("the content has too many keys, so duplicates after this position are not reported")]
     TooManyKeys,
     #[error("further warnings from this position on are omitted")]
     MoreWarnings,
+}
+
+impl Pitfall {
+    /// Returns the pitfall of publishing a data ID with a type that its extension does not imply.
+    pub fn of_type(data_id: &str, kind: ContentType) -> Option<Self> {
+        match (kind, ContentType::from_extension(data_id)) {
+            // Text can have any syntax, and HTML has no check that the type `text` would skip.
+            (_, ContentType::Text)
+            | (ContentType::Unset, _)
+            | (ContentType::Text, ContentType::Html) => None,
+            (ContentType::Text, _) => Some(Self::TextType),
+            (_, implied) => (kind != implied).then_some(Self::TypeMismatch),
+        }
+    }
 }

@@ -116,7 +116,7 @@ pub(crate) async fn predict(
         .filter(|(_, count)| would_notify && count.current < count.all)
         .map(|(ip, count)| (ip.clone(), count.all - count.current))
         .collect();
-    let mut warnings = validation::warnings(&key, kind, content.clone()).await.unwrap_or_default();
+    let mut warnings = validation::warnings(&key, kind, content.clone()).await;
     let unmatched = unmatched_rules(node, caller, &key, content).await.unwrap_or_default();
     warnings
         .extend(unmatched.into_iter().map(|it| ContentWarning::whole(Pitfall::UnmatchedRule, it)));

@@ -116,11 +116,16 @@ impl PublishedType {
         DocumentFormat::named(self.kind).or_else(|| DocumentFormat::of(key.data_id(), self.kind))
     }
 
+    /// Returns how the type contradicts the extension. A `text` that the request does not state
+    /// contradicts nothing, because the extension then decides.
+    fn pitfall(self, key: &GroupKey) -> Option<Pitfall> {
+        let pitfall = Pitfall::of_type(key.data_id(), self.kind);
+        pitfall.filter(|it| self.is_explicit || *it != Pitfall::TextType)
+    }
+
     /// Returns whether the request says `text`, although the extension names a format.
     pub(super) fn skips_check(self, key: &GroupKey) -> bool {
-        self.is_explicit
-            && self.kind == ContentType::Text
-            && DocumentFormat::of(key.data_id(), self.kind).is_some()
+        self.pitfall(key) == Some(Pitfall::TextType)
     }
 }
 
@@ -353,18 +358,23 @@ pub(crate) fn is_over_limit(inspection: &Inspection) -> bool {
     }
 }
 
-/// Returns the warnings about content, or `None` if it is malformed or the node is too busy.
+/// Returns the warnings about a publish. Those about its content are omitted if the content is
+/// malformed or the node is too busy.
 pub(super) async fn warnings(
     key: &GroupKey,
     published: PublishedType,
     content: Bytes,
-) -> Option<Vec<ContentWarning>> {
-    if published.skips_check(key) {
-        return Some(vec![ContentWarning::whole(Pitfall::TextType, Pitfall::TextType.to_string())]);
+) -> Vec<ContentWarning> {
+    let of_type = published.pitfall(key).map(|it| ContentWarning::whole(it, it.to_string()));
+    let mut warnings = Vec::from_iter(of_type);
+    if !published.skips_check(key) {
+        let bytes = content.len();
+        let format = published.format(key);
+        let work = move |memory| inspect(format, &content, memory);
+        let inspected = WORK_QUEUE.run_growing(WorkClass::Draft, bytes, work, is_over_limit).await;
+        warnings.extend(inspected.ok().and_then(Result::ok).unwrap_or_default());
     }
-    let (bytes, format) = (content.len(), published.format(key));
-    let work = move |memory| inspect(format, &content, memory);
-    WORK_QUEUE.run_growing(WorkClass::Draft, bytes, work, is_over_limit).await.ok()?.ok()
+    warnings
 }
 
 /// Validates content against its namespace's rules. If the content is the rules config or the

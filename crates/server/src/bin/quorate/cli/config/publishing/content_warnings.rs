@@ -2,7 +2,6 @@
 
 use anyhow::{Result, bail};
 use quorate::api::native_types::config::{SyntaxCheck, SyntaxProblem};
-use quorate::document::format::DocumentFormat;
 use quorate::document::pitfall::Pitfall;
 use quorate_core::content::ContentType;
 use serde_json::json;
@@ -46,8 +45,9 @@ impl CommandContext {
         content_type: &str,
         content: &str,
     ) -> Result<bool> {
-        if content_type == "text" && DocumentFormat::of(&name.name, ContentType::Text).is_some() {
-            print_error(&format!("warning: {name}: {}", Pitfall::TextType));
+        let kind = ContentType::parse(content_type);
+        if let Some(pitfall) = kind.and_then(|it| Pitfall::of_type(&name.name, it)) {
+            print_error(&format!("warning: {name}: {pitfall}"));
         }
         let content_type =
             if content_type.is_empty() { content_type_for(&name.name) } else { content_type };

@@ -211,9 +211,7 @@ pub(crate) async fn publish_and_wait(
     let Some(Wait { percent: fraction, timeout: at_most }) = wait else {
         return Ok((publish(node, request, deadline).await?, None));
     };
-    let awaited =
-        AwaitedListeners::begin(node, vec![GroupKey::clone(&request.key)], fraction, deadline)
-            .await;
+    let awaited = AwaitedListeners::of_publish(node, &request, fraction, deadline).await;
     let reply = publish(node, request, deadline).await?;
     let delivery = awaited.wait(node, reply.revision, Instant::now() + at_most).await;
     Ok((reply, Some(delivery)))

@@ -134,8 +134,7 @@ pub(crate) async fn change_and_wait(
     let Some(Wait { percent: fraction, timeout: at_most }) = wait else {
         return Ok((change_with(node, items, options, deadline).await?, None));
     };
-    let keys = items.iter().map(|item| item.key().clone()).collect();
-    let awaited = AwaitedListeners::begin(node, keys, fraction, deadline).await;
+    let awaited = AwaitedListeners::of_changes(node, &items, fraction, deadline).await;
     let reply = change_with(node, items, options, deadline).await?;
     let delivery = awaited.wait(node, reply.revision, Instant::now() + at_most).await;
     Ok((reply, Some(delivery)))

@@ -9,6 +9,7 @@ use quorate_raft::node::Node;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::listeners::Audience;
 use super::masking::SECRETS_DATA_ID;
 use super::masking::rules::SecretRules;
 use super::propose;
@@ -109,7 +110,8 @@ pub(crate) async fn predict(
         (Ok(_), Some(_)) if applied.events.is_empty() => "unchanged",
         (Ok(_), Some(_)) => "update",
     };
-    let (counts, unreachable_nodes) = listeners::affected(node, &key, md5, rule, deadline).await;
+    let (counts, unreachable_nodes) =
+        listeners::affected(node, &key, md5, rule, &Audience::All, deadline).await;
     let would_notify = result.is_ok() && !applied.events.is_empty();
     let addresses: BTreeMap<String, usize> = counts
         .iter()

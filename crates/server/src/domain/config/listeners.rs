@@ -1,15 +1,17 @@
 //! Queries config listeners on this node and across the cluster. Lists them by config key or by
 //! client address, and counts how many have received a change.
 
-use std::collections::BTreeMap;
+mod counts;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::command::WriteSource;
+use quorate_core::command::{ChangeItem, WriteSource};
 use quorate_core::content::Md5;
 use quorate_core::ip;
 use quorate_core::key::GroupKey;
-use quorate_core::model::gray::{ClientLabels, GrayRule};
+use quorate_core::model::gray::{ClientLabels, GrayRule, PublishedVersions};
 use quorate_core::subscribe::AllWaiters;
 use quorate_core::time::Revision;
 use quorate_core::watch::{ClientMd5, WaiterId};
@@ -17,7 +19,9 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
+pub(crate) use self::counts::{Audience, ListenerCount, ListenerCounts};
 use super::PublishRequest;
+use super::propose::with_current_policies;
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::operation::peer_query::{
     AffectedListenersParams, CountListenersAtParams, NodeScope, PeerMethod, PeerQuery,
@@ -58,21 +62,6 @@ const POLL_DELAYS: (Duration, Duration) = (Duration::from_millis(5), Duration::f
 /// query. If several listeners share a map key, the last one found wins.
 pub(crate) type ClientHashes = BTreeMap<String, String>;
 
-/// The number of listeners of one config at one client address.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ListenerCount {
-    /// Number of listeners that are up to date.
-    pub(crate) current: usize,
-    pub(crate) all: usize,
-    /// Whether a client at this address has read the new content. An HTTP client reads it between
-    /// two long polls, when it is not counted as a listener.
-    #[serde(default)]
-    pub(crate) has_read: bool,
-}
-
-/// The listeners of a key, by client address.
-pub(crate) type ListenerCounts = BTreeMap<String, ListenerCount>;
-
 fn waiters(node: &Node) -> AllWaiters<'_> {
     AllWaiters { polls: node.polls(), subscribers: node.subscribers() }
 }
@@ -111,7 +100,7 @@ pub(crate) fn local_by_ip(node: &Node, ip: &str) -> ClientHashes {
 pub(crate) fn count_local(node: &Node, keys: &[GroupKey]) -> Vec<ListenerCounts> {
     let count_key = |key: &GroupKey| {
         let (waiters, versions) = (waiters(node), node.store().published_versions(key));
-        count_matching(node, key, |waiter, client_md5, labels| {
+        count_matching(node, key, &versions, |waiter, client_md5, labels| {
             waiters.is_current(waiter, key, client_md5, versions.md5_for(labels))
         })
     };
@@ -146,6 +135,7 @@ pub(crate) async fn wait_until_notified(
 fn count_matching(
     node: &Node,
     key: &GroupKey,
+    versions: &PublishedVersions,
     is_current: impl Fn(WaiterId, ClientMd5, &ClientLabels) -> bool,
 ) -> ListenerCounts {
     let waiters = waiters(node);
@@ -155,8 +145,10 @@ fn count_matching(
         // take the waiter's lock.
         let Some(labels) = waiters.with_labels(waiter, ClientLabels::clone) else { return };
         let count = counts.entry(labels.ip().to_owned()).or_default();
-        count.all += 1;
-        count.current += usize::from(is_current(waiter, client_md5, &labels));
+        // A rollout holds no client back from a direct write: it blocks the write, or ends with it.
+        let release = versions.releases.as_ref().and_then(|it| it.matching(&labels));
+        let release = release.filter(|it| it.rule.rollout_id().is_none());
+        count.add(release.map(|it| &*it.name), is_current(waiter, client_md5, &labels));
     });
     counts
 }
@@ -188,18 +180,18 @@ pub(crate) async fn by_ip(
     keys.filter(|(key, _)| caller.can_list(key)).collect()
 }
 
-/// Counts the listeners of each config key on all nodes. Also returns the number of nodes that did
+/// Counts the audience of each config key on all nodes. Also returns the number of nodes that did
 /// not respond.
 ///
 /// `after` is the revision of a publish. If it is set, each node counts only once it has applied
 /// that revision and notified its listeners.
 async fn count(
     node: &Node,
-    config_keys: &[GroupKey],
+    config_keys: &[(GroupKey, Audience)],
     after: Option<Revision>,
     deadline: Instant,
 ) -> (Vec<ListenerCounts>, usize) {
-    let keys = config_keys.iter().map(|it| it.as_str().to_owned()).collect();
+    let keys = config_keys.iter().map(|(key, _)| key.as_str().to_owned()).collect();
     let PeerResponses { responses, silent_nodes } = match after {
         None => COUNT_LISTENERS.query_all_until(node, keys, deadline).await,
         Some(Revision(revision)) => {
@@ -213,18 +205,8 @@ async fn count(
             all.push(counts);
         }
     }
-    (per_key.into_iter().map(sum).collect(), silent_nodes)
-}
-
-fn sum(responses: Vec<ListenerCounts>) -> ListenerCounts {
-    let mut all = ListenerCounts::new();
-    for (ip, ListenerCount { current, all: more, has_read }) in responses.into_iter().flatten() {
-        let count = all.entry(ip).or_default();
-        count.current += current;
-        count.all += more;
-        count.has_read |= has_read;
-    }
-    all
+    let sums = config_keys.iter().zip(per_key).map(|((_, audience), counts)| audience.sum(counts));
+    (sums.collect(), silent_nodes)
 }
 
 /// Counts this node's listeners of a key for a dry run of a publish. `md5` is the MD5 of the new
@@ -239,9 +221,12 @@ pub(crate) fn affected_local(
     let nothing =
         PublishRequest::new(Allowed::unchecked(key.clone()), Bytes::new(), WriteSource::default());
     let publish = PublishRequest { md5, rule, ..nothing };
-    let (_, after) = node.store().snapshot().dry_run(&publish.into_command());
+    let state = node.store().snapshot();
+    let (_, after) = state.dry_run(&with_current_policies(&state, publish.into_command()));
     let versions = after.published_versions(key);
-    count_matching(node, key, |_, client_md5, labels| client_md5.matches(versions.md5_for(labels)))
+    count_matching(node, key, &versions, |_, client_md5, labels| {
+        client_md5.matches(versions.md5_for(labels))
+    })
 }
 
 /// Sums [`affected_local`] over all nodes, and returns the number of nodes that did not respond.
@@ -250,13 +235,14 @@ pub(crate) async fn affected(
     key: &GroupKey,
     md5: Md5,
     rule: Option<GrayRule>,
+    audience: &Audience,
     deadline: Instant,
 ) -> (ListenerCounts, usize) {
     let rule = rule.map(|rule| (rule.kind().to_owned(), rule.expression().to_owned()));
     let (key, md5) = (key.as_str().to_owned(), md5.to_string());
     let params = AffectedListenersParams { key, md5, rule };
     let found = AFFECTED_LISTENERS.query_all_until(node, params, deadline).await;
-    (sum(found.responses), found.silent_nodes)
+    (audience.sum(found.responses), found.silent_nodes)
 }
 
 /// The percentage of listeners that a publish waits for.
@@ -290,23 +276,29 @@ pub(crate) struct Wait {
 /// The listeners that a publish waits for. They are counted just before the publish.
 #[derive(Debug)]
 pub(crate) struct AwaitedListeners {
-    keys: Vec<GroupKey>,
+    keys: Vec<(GroupKey, Audience)>,
     before: Vec<ListenerCounts>,
     unreachable: usize,
     percent: ListenerPercent,
 }
 
 /// Delivery progress of a change, counting only listeners that existed before the change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct DeliveryReport {
-    /// Number of listeners before the change, on all nodes that responded.
+    /// Number of listeners that the change is meant for, on all nodes that responded.
     pub total: usize,
     /// Number of those listeners that are known to be up to date.
     pub reached: usize,
     /// Number of nodes that did not respond, before or after the change.
     #[serde(skip_serializing_if = "is_zero")]
     pub(crate) silent_nodes: usize,
+    /// Number of further listeners that do not receive the change because of a gray release.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub held_back: usize,
+    /// The names of those gray releases.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub gray_releases: BTreeSet<String>,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
@@ -315,10 +307,47 @@ pub(crate) const fn is_zero(count: &usize) -> bool {
 }
 
 impl AwaitedListeners {
-    /// Counts the current listeners.
-    pub(crate) async fn begin(
+    /// Counts the listeners that a publish is meant for.
+    pub(crate) async fn of_publish(
         node: &Node,
-        mut keys: Vec<GroupKey>,
+        request: &PublishRequest,
+        percent: ListenerPercent,
+        deadline: Instant,
+    ) -> Self {
+        let key = GroupKey::clone(&request.key);
+        let Some(rule) = &request.rule else {
+            return Self::begin(node, vec![(key, Audience::Formal)], percent, deadline).await;
+        };
+        // Only a dry run shows whom the release will select. The count is still needed, because it
+        // makes the nodes track reads.
+        let audience = Audience::Release(rule.release_name());
+        let keys = vec![(key.clone(), audience.clone())];
+        let (_, (before, unreachable)) = tokio::join!(
+            count(node, &keys, None, deadline),
+            affected(node, &key, request.md5, Some(rule.clone()), &audience, deadline),
+        );
+        Self { keys, before: vec![before], unreachable, percent }
+    }
+
+    /// Counts the listeners that an atomic change is meant for.
+    pub(crate) async fn of_changes(
+        node: &Node,
+        items: &[ChangeItem],
+        percent: ListenerPercent,
+        deadline: Instant,
+    ) -> Self {
+        let audience = |item: &ChangeItem| match item {
+            ChangeItem::Publish(_) => Audience::Formal,
+            // A deletion also withdraws the gray releases.
+            ChangeItem::Remove(_) => Audience::All,
+        };
+        let keys = items.iter().map(|item| (item.key().clone(), audience(item))).collect();
+        Self::begin(node, keys, percent, deadline).await
+    }
+
+    async fn begin(
+        node: &Node,
+        mut keys: Vec<(GroupKey, Audience)>,
         percent: ListenerPercent,
         deadline: Instant,
     ) -> Self {
@@ -328,6 +357,19 @@ impl AwaitedListeners {
         keys.retain(|_| watched.next().unwrap_or_default());
         before.retain(|counts| !counts.is_empty());
         Self { keys, before, unreachable, percent }
+    }
+
+    /// Returns the report for a change that has not reached any listener yet.
+    fn initial_report(&self) -> DeliveryReport {
+        let mut report = DeliveryReport { silent_nodes: self.unreachable, ..Default::default() };
+        for count in self.before.iter().flat_map(BTreeMap::values) {
+            report.total += count.all;
+            for (name, listeners) in count.releases() {
+                report.held_back += listeners;
+                report.gray_releases.insert(name.to_owned());
+            }
+        }
+        report
     }
 
     /// Waits until enough listeners are up to date with `revision`, or until the deadline.
@@ -340,11 +382,11 @@ impl AwaitedListeners {
         revision: Revision,
         deadline: Instant,
     ) -> DeliveryReport {
-        let total = self.before.iter().flat_map(BTreeMap::values).map(|count| count.all).sum();
-        let required = self.percent.applied_to(total);
-        if total == 0 {
-            return DeliveryReport { total, reached: 0, silent_nodes: self.unreachable };
+        let report = self.initial_report();
+        if report.total == 0 {
+            return report;
         }
+        let required = self.percent.applied_to(report.total);
         let ((mut delay, max_delay), mut delivery, mut unreachable) = (POLL_DELAYS, 0, 0);
         loop {
             let had_time = deadline.saturating_duration_since(Instant::now()) >= MIN_RESPONSE_TIME;
@@ -363,9 +405,9 @@ impl AwaitedListeners {
             delivery = delivery.max(now);
             if delivery >= required || Instant::now() + delay >= deadline {
                 return DeliveryReport {
-                    total,
                     reached: delivery,
                     silent_nodes: unreachable.max(self.unreachable),
+                    ..report
                 };
             }
             // The other nodes do not push their listener counts, so query them again after a delay.
@@ -378,7 +420,7 @@ impl AwaitedListeners {
 /// Returns how many of the listeners counted `before` a publish are up to date `now`.
 fn count_delivered(before: &ListenerCounts, now: &ListenerCounts) -> usize {
     let for_ip = |(ip, before): (&String, &ListenerCount)| {
-        let now = now.get(ip).copied().unwrap_or_default();
+        let Some(now) = now.get(ip) else { return 0 };
         // A client that has read the new content may already be listening again on some node. Take
         // the maximum rather than the sum, so that it is not counted twice.
         now.current.max(usize::from(now.has_read)).min(before.all)
@@ -405,7 +447,7 @@ mod tests {
     fn new_listeners_do_not_count_toward_delivery() {
         let counts = |rows: &[(&str, usize, usize)]| -> ListenerCounts {
             let row = |&(ip, current, all): &(&str, usize, usize)| {
-                (ip.to_owned(), ListenerCount { current, all, has_read: current == 1 })
+                (ip.to_owned(), ListenerCount { current, all, has_read: current == 1, gray: None })
             };
             rows.iter().map(row).collect()
         };

@@ -8,6 +8,7 @@ use quorate_core::codec::encode_command;
 use quorate_core::command::{
     ChangeItem, Command, ExpectedPolicy, GrayChange, Outcome, Reply, Transaction,
 };
+use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
@@ -157,14 +158,23 @@ pub(crate) async fn guard(node: &Node, command: Command, deadline: Instant) -> G
     let verdict = decide_current(node, || parts(&command), PolicyOverride::default(), deadline)
         .await
         .map(drop);
+    GuardedCommand { command: with_current_policies(&node.store().snapshot(), command), verdict }
+}
+
+/// Returns the command in a form that the policies in `state` do not block, for a dry run.
+pub(super) fn with_current_policies(state: &State, command: Command) -> Command {
+    if !involves_policy(state, &command) {
+        return command;
+    }
     let expected = |part: WrittenPart<'_>| {
         let namespace = part.key.namespace();
-        let revision = node.store().with_state(|state| state.policy_revision(namespace));
-        ExpectedPolicy { namespace: namespace.to_owned(), revision }
+        ExpectedPolicy {
+            namespace: namespace.to_owned(),
+            revision: state.policy_revision(namespace),
+        }
     };
     let policies = parts(&command).map(expected).collect();
-    let transaction = Transaction { policies, ..to_transaction(&command) };
-    GuardedCommand { command: Command::Transaction(Box::new(transaction)), verdict }
+    Command::Transaction(Box::new(Transaction { policies, ..to_transaction(&command) }))
 }
 
 /// Returns the error that [`propose_or_bypass`] would return for a transaction, without proposing it.

@@ -19,6 +19,7 @@ static BETA_IPS: HeaderName = HeaderName::from_static("betaips");
 static CAS_MD5: HeaderName = HeaderName::from_static("casmd5");
 static LISTENERS: HeaderName = HeaderName::from_static("quorate-listeners");
 static REACHED: HeaderName = HeaderName::from_static("quorate-listeners-reached");
+static HELD_BACK: HeaderName = HeaderName::from_static("quorate-listeners-held-back");
 static UNREACHABLE_NODES: HeaderName = HeaderName::from_static("quorate-nodes-silent");
 
 /// Default and maximum time that a publish waits for listeners, in milliseconds.
@@ -166,9 +167,15 @@ pub(crate) fn conditions(
 
 /// Adds response headers with the number of listeners and how many of them received the change.
 pub(crate) fn add_delivery_headers(headers: &mut HeaderMap, reached: Option<DeliveryReport>) {
-    if let Some(DeliveryReport { total, reached, silent_nodes: unreachable_nodes }) = reached {
+    if let Some(DeliveryReport {
+        total, reached, silent_nodes: unreachable_nodes, held_back, ..
+    }) = reached
+    {
         headers.insert(&LISTENERS, HeaderValue::from(total));
         headers.insert(&REACHED, HeaderValue::from(reached));
+        if held_back > 0 {
+            headers.insert(&HELD_BACK, HeaderValue::from(held_back));
+        }
         if unreachable_nodes > 0 {
             headers.insert(&UNREACHABLE_NODES, HeaderValue::from(unreachable_nodes));
         }

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 use quorate::api::native_types::config::ChangesResult;
+use quorate_core::model::gray::ROLLOUT;
 use serde_json::json;
 
 use self::edit::edit;
@@ -157,7 +158,9 @@ pub(super) async fn preview(
     diff: &str,
 ) -> Result<CommandOutput> {
     ctx.warn_about_rules(&[change.clone().into()]).await;
-    let clients = ctx.listeners(&ResourceName::from(&change.name)).await?.total;
+    let listeners = ctx.listeners(&ResourceName::from(&change.name)).await?;
+    let releases = listeners.clients.iter().filter_map(|it| it.facts.gray_release.as_deref());
+    let clients = listeners.total.saturating_sub(releases.filter(|it| *it != ROLLOUT).count());
     let rejection = if rollout.is_requested() {
         rollout.rejection_reason(ctx, &[change.clone().into()]).await?
     } else {
@@ -217,10 +220,21 @@ fn published(
     name: &ResourceName,
     result: &Received<ChangesResult>,
 ) -> String {
-    let delivery =
-        result.listeners.map(|it| format!("; received by {} of {} clients", it.reached, it.total));
+    let delivery = result.listeners.as_ref().map(|it| {
+        let held_back = held_back(result).map(|text| format!("; {text}")).unwrap_or_default();
+        format!("; received by {} of {} clients{held_back}", it.reached, it.total)
+    });
     let (revision, delivery) = (plain_text(&result.revision), delivery.unwrap_or_default());
     ctx.format_result(result, format!("{verb} {name} at revision {revision}{delivery}\n"))
+}
+
+/// Describes the clients that gray releases keep from receiving a change, if a wait found any.
+pub(super) fn held_back(result: &ChangesResult) -> Option<String> {
+    let delivery = result.listeners.as_ref().filter(|it| it.held_back > 0)?;
+    let names = Vec::from_iter(delivery.gray_releases.iter().map(String::as_str));
+    let noun = if names.len() == 1 { "release" } else { "releases" };
+    let clients = pluralize(delivery.held_back, "client");
+    Some(format!("{clients} held back by gray {noun} {}", names.join(", ")))
 }
 
 /// Corrects the server's advice to use `config publish`, for commands that do not read a file.

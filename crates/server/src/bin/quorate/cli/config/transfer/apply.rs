@@ -22,7 +22,7 @@ use super::input::{InputConfig, Layout, TransferInput};
 use super::registry::{self, listed_documents};
 use crate::cli::args::data::NoteFlag;
 use crate::cli::config::diff::masked_diff::LocalSide;
-use crate::cli::config::omissions;
+use crate::cli::config::{omissions, publishing};
 use crate::cli::context::CommandContext;
 use crate::cli::context::api_command::ApiCommand;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
@@ -275,6 +275,9 @@ impl ConfigUpload {
             for batch in split_batches(&plan.changes, is_atomic) {
                 match ctx.commit_changes(batch, self.rollout.wait).await {
                     Ok(result) => {
+                        if let Some(held_back) = publishing::held_back(&result) {
+                            print_error(&format!("warning: {held_back}"));
+                        }
                         revisions.extend(result.revision);
                         reported.extend_from_slice(&result.omissions);
                     }

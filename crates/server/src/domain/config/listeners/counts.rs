@@ -1,0 +1,90 @@
+//! The listener counts that nodes exchange, and their sum for the clients that a change is meant for.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The number of listeners of one config at one client address.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ListenerCount {
+    /// Number of listeners that are up to date.
+    pub(crate) current: usize,
+    pub(crate) all: usize,
+    /// Whether a client at this address has read the new content. An HTTP client reads it between
+    /// two long polls, when it is not counted as a listener.
+    #[serde(default)]
+    pub(crate) has_read: bool,
+    /// The part of these listeners that each gray release selects, by its name. Nodes up to 0.5.0
+    /// omit it. In a sum, it has the listeners that were left out because of a gray release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) gray: Option<BTreeMap<String, ReleaseCount>>,
+}
+
+/// The number of listeners that receive one version of a config.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ReleaseCount {
+    current: usize,
+    all: usize,
+}
+
+/// The listeners of a key, by client address.
+pub(crate) type ListenerCounts = BTreeMap<String, ListenerCount>;
+
+impl ListenerCount {
+    /// Counts a listener, which receives the gray release `release` or else the formal version.
+    pub(super) fn add(&mut self, release: Option<&str>, is_current: bool) {
+        self.all += 1;
+        self.current += usize::from(is_current);
+        let gray = self.gray.get_or_insert_default();
+        if let Some(release) = release {
+            let count = gray.entry(release.to_owned()).or_default();
+            count.all += 1;
+            count.current += usize::from(is_current);
+        }
+    }
+
+    /// Iterates over the gray releases and their numbers of listeners.
+    pub(super) fn releases(&self) -> impl Iterator<Item = (&str, usize)> {
+        self.gray.iter().flatten().map(|(name, count)| (name.as_str(), count.all))
+    }
+}
+
+/// The listeners of a config that a change is meant for.
+#[derive(Debug, Clone)]
+pub(crate) enum Audience {
+    All,
+    /// The listeners that no gray release selects.
+    Formal,
+    /// The listeners that receive the gray release with this name.
+    Release(String),
+}
+
+impl Audience {
+    /// Sums the responses of several nodes. All listeners of a node that does not report gray
+    /// releases are counted, so that a wait does not end before they have the change.
+    pub(super) fn sum(&self, responses: Vec<ListenerCounts>) -> ListenerCounts {
+        let mut sums = ListenerCounts::new();
+        for (ip, count) in responses.into_iter().flatten() {
+            let sum = sums.entry(ip).or_default();
+            let mut counted = ReleaseCount { current: count.current, all: count.all };
+            match (self, count.gray) {
+                (Self::All, _) | (_, None) => {}
+                (Self::Release(name), Some(gray)) => {
+                    counted = gray.get(name).copied().unwrap_or_default();
+                }
+                (Self::Formal, Some(gray)) => {
+                    for (name, held_back) in gray {
+                        counted.current = counted.current.saturating_sub(held_back.current);
+                        counted.all = counted.all.saturating_sub(held_back.all);
+                        let left_out = sum.gray.get_or_insert_default();
+                        left_out.entry(name).or_default().all += held_back.all;
+                    }
+                }
+            }
+            sum.current += counted.current;
+            sum.all += counted.all;
+            sum.has_read |= count.has_read;
+        }
+        sums
+    }
+}

@@ -9,6 +9,7 @@ mod notes;
 mod rollback;
 mod spellings;
 mod stale_node;
+mod system_files;
 mod tag_release;
 mod usage;
 

@@ -18,7 +18,8 @@ use thiserror::Error;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, DateTime, ZipArchive, ZipWriter};
 
-pub use self::entries::{ArchiveEntry, find_root, is_metadata, is_system_file, unzip};
+use self::entries::is_system_file;
+pub use self::entries::{ArchiveEntry, find_root, is_metadata, is_system_name, unzip};
 use super::yaml_cost::{self, YamlOutput};
 use crate::codec::excerpt::excerpt;
 
@@ -161,8 +162,7 @@ pub fn read(bytes: &[u8], reserve: &mut dyn FnMut(usize) -> bool) -> Result<Arch
 /// The metadata or a configuration is malformed, or there are too many files.
 pub fn read_files(files: Vec<ArchiveEntry>) -> Result<Archive, ArchiveError> {
     let root = find_root(&files);
-    let (system_files, mut files): (Vec<_>, Vec<_>) =
-        files.into_iter().partition(|it| is_system_file(&it.name, || &it.content));
+    let (system_files, mut files): (Vec<_>, Vec<_>) = files.into_iter().partition(is_system_file);
     let mut tags = BTreeMap::new();
     for file in &mut files {
         file.name = file.name.split_off(root.as_ref().map_or(0, String::len));
@@ -211,6 +211,11 @@ fn read_old(files: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, Archive
     }
     let mut archive = Archive::default();
     for ArchiveEntry { name, content, .. } in files {
+        // Only `.metadata.yml` can show that a file with such a name is a configuration.
+        if name.split('/').any(is_system_name) {
+            archive.unrecognized.push(Unrecognized::SystemFile(name));
+            continue;
+        }
         let parts: Vec<&str> = name.split('/').collect();
         let [group, data_id] = parts.as_slice() else {
             archive.unrecognized.push(Unrecognized::Name(name));

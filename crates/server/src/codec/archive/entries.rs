@@ -122,24 +122,45 @@ pub fn is_metadata(name: &str) -> bool {
     name == METADATA || name == OLD_METADATA
 }
 
-/// Returns whether an operating system added a file. Most names of such files are also valid data
-/// IDs, so they count only if the content is binary.
-pub fn is_system_file<C: AsRef<[u8]>>(path: &str, content: impl FnOnce() -> C) -> bool {
+/// The files and directories that Windows, macOS, Linux and NAS devices add to a directory, other
+/// than those whose names start with a dot.
+const SYSTEM_NAMES: [&str; 10] = [
+    "desktop.ini",
+    "Thumbs.db",
+    "ehthumbs.db",
+    "ehthumbs_vista.db",
+    "$RECYCLE.BIN",
+    "System Volume Information",
+    "__MACOSX",
+    "Icon\r",
+    "lost+found",
+    "@eaDir",
+];
+
+/// The NTFS streams that become files, named `FILE:STREAM`, when Windows copies a file into WSL.
+const NTFS_STREAMS: [&str; 2] = ["Zone.Identifier", "encryptable"];
+
+/// Returns whether operating systems give this name to a file or a directory that they add.
+pub fn is_system_name(name: &str) -> bool {
+    SYSTEM_NAMES.iter().any(|it| name.eq_ignore_ascii_case(it))
+        || name.rsplit_once(':').is_some_and(|(_, stream)| NTFS_STREAMS.contains(&stream))
+}
+
+/// Returns whether a file is certain to come from an operating system. Most names of such files are
+/// also valid data IDs, so they count only if the content is binary.
+pub(super) fn is_system_file(ArchiveEntry { name: path, content, .. }: &ArchiveEntry) -> bool {
     let name = base_name(path);
-    let is_binary = |bytes: &[u8]| bytes.contains(&0) || std::str::from_utf8(bytes).is_err();
-    let has_system_name = name.starts_with('.') && !is_metadata(name)
-        || ["Thumbs.db", "desktop.ini"].iter().any(|it| name.eq_ignore_ascii_case(it));
+    let has_system_name = name.starts_with('.') && !is_metadata(name) || is_system_name(name);
     path.starts_with("__MACOSX/")
         || name == ".DS_Store"
-        || has_system_name && is_binary(content().as_ref())
+        || has_system_name && (content.contains(&0) || std::str::from_utf8(content).is_err())
 }
 
 /// Finds the extra top-level directory that an archive has after a user extracts an export and
 /// compresses the resulting directory. It is the directory that contains the metadata file or, if
 /// there is no metadata, one that is named like a Nacos export.
 pub fn find_root(files: &[ArchiveEntry]) -> Option<String> {
-    let files: Vec<_> =
-        files.iter().filter(|it| !is_system_file(&it.name, || &it.content)).collect();
+    let files: Vec<_> = files.iter().filter(|it| !is_system_file(it)).collect();
     let depth = |entry: &ArchiveEntry| entry.name.matches('/').count();
     let metadata = files.iter().filter(|entry| is_metadata(base_name(&entry.name)));
     let root = match metadata.min_by_key(|entry| depth(entry)) {

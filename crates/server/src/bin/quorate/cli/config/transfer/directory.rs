@@ -118,9 +118,7 @@ impl<'a> FolderListing<'a> {
 
     fn push(&mut self, entry: FolderEntry<'a>) {
         let source = entry.source();
-        if source.split('/').any(is_hidden)
-            || archive::is_system_file(&source, || entry.bytes().unwrap_or_default())
-        {
+        if source.split('/').any(is_hidden) {
             self.hidden.push(entry);
         } else if source.eq_ignore_ascii_case(METADATA_FILE) {
             self.metadata.push(entry);
@@ -433,9 +431,9 @@ fn file_name(path: &Path) -> Result<String> {
     name.with_context(|| format!("the name of {} is not UTF-8; rename the file", path.display()))
 }
 
-/// Returns whether a name is that of a hidden file, an editor's backup or macOS's archive metadata.
+/// Returns whether a name is that of a hidden file, an editor's backup or an operating system's file.
 fn is_hidden(name: &str) -> bool {
-    name.starts_with('.') || name.ends_with('~') || name == "__MACOSX"
+    name.starts_with('.') || name.ends_with('~') || archive::is_system_name(name)
 }
 
 /// Returns whether a path belongs to Git. Listing it as ignored would add noise to every run.

@@ -141,7 +141,8 @@ fn directory_and_its_archive_give_same_result() {
         (".metadata.yml extra.yaml g/a.yaml", "", "dev/g/a.yaml", 1),
         ("SEATA_GROUP/a extra.yaml", "", "dev/SEATA_GROUP/a", 1),
         ("Thumbs.db a about.TOML docs/index.md", "", "dev/DEFAULT_GROUP/a", 0),
-        ("dev/README.md dev/g/Thumbs.db dev/g/desktop.ini prod/g/a", "", "dev/g/desktop.ini", 0),
+        ("dev/README.md dev/g/Thumbs.db dev/g/a dev/g/desktop.ini prod/g/a", "", "dev/g/a", 0),
+        (".metadata.yml g/a.yaml g/desktop.ini", "", "dev/g/a.yaml", 0),
         ("about.toml dev/g/a", "configs/", "dev/g/a", 0),
     ] {
         let (files, namespace) = (with_contents(paths), Some("dev"));

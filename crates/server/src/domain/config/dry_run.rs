@@ -9,6 +9,7 @@ use quorate_raft::node::Node;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::listeners::Audience;
 use super::masking::SECRETS_DATA_ID;
 use super::masking::rules::SecretRules;
 use super::propose::{GuardedCommand, guard};
@@ -108,14 +109,15 @@ pub(crate) async fn predict(
         (Ok(_), Some(_)) if applied.events.is_empty() => "unchanged",
         (Ok(_), Some(_)) => "update",
     };
-    let (counts, unreachable_nodes) = listeners::affected(node, &key, md5, rule, deadline).await;
+    let (counts, unreachable_nodes) =
+        listeners::affected(node, &key, md5, rule, &Audience::All, deadline).await;
     let would_notify = result.is_ok() && !applied.events.is_empty();
     let addresses: BTreeMap<String, usize> = counts
         .iter()
         .filter(|(_, count)| would_notify && count.current < count.all)
         .map(|(ip, count)| (ip.clone(), count.all - count.current))
         .collect();
-    let mut warnings = validation::warnings(&key, kind, content.clone()).await.unwrap_or_default();
+    let mut warnings = validation::warnings(&key, kind, content.clone()).await;
     let unmatched = unmatched_rules(node, caller, &key, content).await.unwrap_or_default();
     warnings
         .extend(unmatched.into_iter().map(|it| ContentWarning::whole(Pitfall::UnmatchedRule, it)));

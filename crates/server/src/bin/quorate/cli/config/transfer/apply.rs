@@ -21,7 +21,7 @@ use super::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension}
 use super::input::{InputConfig, Layout, TransferInput};
 use super::registry::{self, listed_documents};
 use crate::cli::config::diff::masked_diff::LocalSide;
-use crate::cli::config::omissions;
+use crate::cli::config::{omissions, publishing};
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
@@ -247,6 +247,9 @@ impl ConfigUpload {
             for batch in split_batches(&plan.changes, is_atomic) {
                 match ctx.commit_changes(batch, self.rollout.wait).await {
                     Ok(result) => {
+                        if let Some(held_back) = publishing::held_back(&result) {
+                            print_error(&format!("warning: {held_back}"));
+                        }
                         revisions.extend(result.revision);
                         reported.extend_from_slice(&result.omissions);
                     }

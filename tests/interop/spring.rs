@@ -201,6 +201,30 @@ async fn check_rollback(node: &Client, content: &str) -> Value {
 
 #[tokio::test]
 #[ignore = "applications: builds a Java application"]
+async fn probe_flag_rolls_back_value_that_spring_boot_application_survives() {
+    let class_path = compile("spring", "spring", &[]).await;
+    let options = Options::default().stable_leader().with("--rollout-check-interval", "1s");
+    let cluster = Cluster::start_with(1, &options).await;
+    cluster.wait_for_feature_level().await;
+    let node = cluster.client(0);
+    node.publish(&key(), "greeting: hello\nlimits:\n  max: 3\n").await.acknowledged();
+    let apps = [SpringApp::start(&class_path, &cluster, Ipv4Addr::new(127, 0, 3, 12)).await];
+    wait_until_healthy(node, &apps, "hello 3").await;
+
+    let server = format!("--server=http://{}", node.address());
+    let set = ["config", "set", "app.yaml", "limits.max=0", "--probe", HEALTH_PATH, &server];
+    let created = quorate(&set).await.expect_success();
+    assert!(created.contains("1 client for 5m, 25% for 5m, 100% for 5m"), "{created}");
+    let rollout = wait_until("the rollback", ROLLOUT_TIMEOUT, async || {
+        get_json(node, "/quorate/v1/rollouts/1").await.filter(|it| it["state"] == "rolled_back")
+    })
+    .await;
+    assert_eq!(rollout["cause"]["gate"]["type"], "probe", "{rollout:#}");
+    wait_until_healthy(node, &apps, "hello 3").await;
+}
+
+#[tokio::test]
+#[ignore = "applications: builds a Java application"]
 async fn probe_gate_rolls_back_unhealthy_spring_boot_application() {
     let class_path = compile("spring", "spring", &[]).await;
     let options = Options::default().stable_leader().with("--rollout-check-interval", "1s");

@@ -95,3 +95,63 @@ async fn cli_stages_follows_and_controls_rollouts() {
     assert_eq!(serde_json::from_str::<Vec<Value>>(&all).unwrap().len(), 5);
     assert_contains(&run("rollout wait 9").await.expect_failure(), &["rollout 9 not found"]);
 }
+
+#[tokio::test]
+async fn probe_flag_adds_gate_to_standard_or_file_and_rejects_other_strategies() {
+    let cluster = start_standalone("100ms").await;
+    let client = cluster.client(0);
+    let home = tempfile::tempdir().unwrap();
+    let run = async |line: &str| run(&cluster, home.path(), line).await;
+    let write = |name: &str, json: Value| {
+        std::fs::write(home.path().join(name), json.to_string()).unwrap();
+    };
+    let key = config(client, "app.yaml").await;
+    write("app.yaml", json!(2));
+    let publish = "config publish -g G app.yaml @/app.yaml";
+    let strategy_of = async |line: &str| {
+        let output = run(&format!("{line} --json")).await;
+        assert!(!output.stderr.contains("no effect"), "{}", output.stderr);
+        let mut rollout: Value = serde_json::from_str(&output.expect_success()).unwrap();
+        act(client, rollout["id"].as_u64().unwrap(), "abort").await;
+        rollout["strategy"].take()
+    };
+    let probe = json!({"type": "probe", "path": "/health"});
+    let clients = json!({"type": "clients", "maxLossPercent": 5});
+    let steps = json!([{"percent": 100, "bake": "1h"}]);
+    let custom = json!({"steps": steps, "gates": [clients], "onUnknown": "rollback"});
+
+    let mut expected = strategy_of(&format!("{publish} --rollout")).await;
+    expected["gates"] = json!([probe]);
+    for line in [publish, &format!("{publish} --rollout standard"), "apply -g G -f @/app.yaml"] {
+        assert_eq!(strategy_of(&format!("{line} --probe /health")).await, expected);
+    }
+    write("custom.json", custom.clone());
+    let line = format!("{publish} --rollout @/custom.json --probe :8081/health");
+    let with_port = json!({"type": "probe", "path": "/health", "port": 8081});
+    let mut expected = strategy_of(&line).await;
+    assert_eq!(expected["gates"], json!([clients, with_port]));
+    for invalid in ["health", ":0/a", ":8081", "8081/a", "http://a/b", "/a --emergency x"] {
+        assert_eq!(run(&format!("{publish} --probe {invalid}")).await.code, Some(2), "{invalid}");
+    }
+    let created = run("config create G/new.yaml @/app.yaml --probe /health --wait").await;
+    assert_contains(&created.stderr, &["--probe has no effect"]);
+
+    // The policy's own `standard` keeps its steps and gates.
+    let rules = json!([{"dataId": "new.yaml", "strategy": "slow"}]);
+    let strategies = json!({"standard": custom, "slow": custom});
+    write("policy.json", json!({"rules": rules, "strategies": strategies}));
+    run("config publish QUORATE/policy.json @/policy.json").await.expect_success();
+    expected["gates"] = json!([clients, probe]);
+    assert_eq!(strategy_of(&format!("{publish} --rollout --probe /health")).await, expected);
+
+    let advice = format!(r#"policy.json, as in "strategies": {{"slow": {{"gates": [{probe}]}}}}"#);
+    for (line, cause) in [
+        (&*format!("{publish} --rollout none"), "has no steps"),
+        (&*format!("{publish} --rollout slow"), &*advice),
+        ("config publish G/new.yaml @/custom.json", &*advice),
+        ("config publish G/new.yaml @/custom.json --dry-run", "which the policy requires"),
+    ] {
+        assert_contains(&run(&format!("{line} --probe /health")).await.expect_failure(), &[cause]);
+    }
+    assert_eq!(client.read(&key).await.as_deref(), Some("v1"));
+}

@@ -2,6 +2,7 @@
 
 pub(in crate::cli) mod args;
 mod format;
+mod probe;
 mod submit;
 mod wait;
 

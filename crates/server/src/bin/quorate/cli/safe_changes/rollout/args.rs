@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use quorate::settings::duration;
 
+use super::probe::ProbeArgument;
 use crate::cli::args::data::LimitFlag;
 use crate::cli::args::time_arg;
 
@@ -87,6 +88,11 @@ pub(crate) struct RolloutFlags {
     #[arg(long, value_name = "STRATEGY", num_args = 0..=1, conflicts_with = "emergency")]
     #[arg(default_missing_value = "default")]
     pub(super) rollout: Option<String>,
+    /// Roll out in steps, and roll back if an updated instance fails at this health path, such as
+    /// /actuator/health or :8081/actuator/health. Adds a gate to standard or to a strategy file
+    #[arg(long, value_name = "PATH", value_parser = ProbeArgument::parse)]
+    #[arg(conflicts_with = "emergency")]
+    pub(super) probe: Option<ProbeArgument>,
     /// Schedule the change for this time, such as "2027-02-05 02:00 +08:00"
     #[arg(long, value_name = "TIME", value_parser = time_arg::unix_ms, conflicts_with = "emergency")]
     pub(super) at: Option<u64>,
@@ -103,6 +109,6 @@ pub(crate) struct RolloutFlags {
 impl RolloutFlags {
     /// Returns whether the change goes through a rollout.
     pub(in crate::cli) const fn is_requested(&self) -> bool {
-        self.rollout.is_some() || self.at.is_some()
+        self.rollout.is_some() || self.probe.is_some() || self.at.is_some()
     }
 }

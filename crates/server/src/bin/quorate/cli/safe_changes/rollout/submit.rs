@@ -54,22 +54,33 @@ fn read_strategy(argument: &str) -> Result<Value> {
     Ok(strategy)
 }
 
-fn print_warnings(rollout: &RolloutView) {
-    for warning in &rollout.warnings {
-        print_error(&format!("warning: {warning}"));
-    }
-}
-
 impl RolloutFlags {
+    fn print_warnings(&self, rollout: &RolloutView) {
+        for warning in &rollout.warnings {
+            print_error(&format!("warning: {warning}"));
+        }
+        if self.probe.is_some() && rollout.strategy.steps.is_empty() {
+            print_error(
+                "warning: --probe has no effect, because creations, deletions and changes of the \
+                 policy reach all clients at once",
+            );
+        }
+    }
+
     async fn send(
         &self,
         ctx: &CommandContext,
         changes: &[ConfigChange],
         is_dry_run: bool,
     ) -> Result<SubmittedRollout> {
+        let namespace = changes.first().map(|it| it.name().namespace).unwrap_or_default();
+        let mut strategy = self.rollout.as_deref().map(read_strategy).transpose()?;
+        if let Some(probe) = &self.probe {
+            strategy = Some(probe.add_to(ctx, &namespace, strategy).await?);
+        }
         let mut request = RolloutSubmission {
             changes,
-            strategy: self.rollout.as_deref().map(read_strategy).transpose()?,
+            strategy,
             not_before: self.at,
             reason: ctx.note.as_deref(),
             attach: true,
@@ -80,6 +91,12 @@ impl RolloutFlags {
         if response.status == 400 && message.contains("unknown field `attach`") {
             request.attach = false;
             response = ctx.server.post(ROLLOUTS_PATH, &request).await?;
+        }
+        if let Some(probe) = &self.probe
+            && let Some((_, name)) = message.split_once("policy requires the strategy ")
+        {
+            let advice = probe.policy_advice(&namespace, name);
+            bail!("--probe cannot change the strategy {name}, which the policy requires. {advice}");
         }
         let is_new = response.status == 201;
         match response.status {
@@ -131,7 +148,7 @@ impl RolloutFlags {
     ) -> Result<Option<String>> {
         let error = match self.send(ctx, changes, true).await {
             Ok(submitted) => {
-                print_warnings(&submitted.rollout);
+                self.print_warnings(&submitted.rollout);
                 return Ok(None);
             }
             Err(error) => error,
@@ -157,7 +174,7 @@ impl RolloutFlags {
         preamble: &str,
     ) -> Result<CommandOutput> {
         let SubmittedRollout { rollout, is_new } = self.send(ctx, changes, false).await?;
-        print_warnings(&rollout);
+        self.print_warnings(&rollout);
         ctx.warn_about_rules(changes).await;
         let verb = if is_new { "created" } else { "attached to" };
         let (id, subject, steps) = (rollout.id, format::subject(&rollout), format::steps(&rollout));

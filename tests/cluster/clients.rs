@@ -5,4 +5,5 @@ mod facts;
 mod fixture;
 mod revocation;
 mod scale;
+mod services;
 mod shared_host;

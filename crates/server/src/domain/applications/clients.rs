@@ -129,7 +129,8 @@ async fn list_at(
 /// Sums up the clients by name, the applications with problems first.
 fn applications(groups: &[ClientGroup]) -> Vec<ApplicationRow> {
     let mut all = BTreeMap::<String, ApplicationRow>::new();
-    for row in groups.iter().map(ClientGroup::row) {
+    for group in groups {
+        let row = group.row();
         let sum = all.entry(row.application.clone()).or_default();
         (sum.name, sum.name_source) = (row.application, row.name_source.min(sum.name_source));
         sum.namespaces.extend(row.namespaces);
@@ -137,15 +138,22 @@ fn applications(groups: &[ClientGroup]) -> Vec<ApplicationRow> {
         sum.clients += 1;
         sum.connected += usize::from(row.is_connected);
         sum.with_problems += usize::from(row.problems > 0);
+        sum.with_own_problems += usize::from(group.findings().into_iter().any(is_own_problem));
         sum.crashes += row.crashes;
+        let registered = group.items.iter().filter(|it| it.relation == ItemRelation::Registers);
+        sum.services.extend(registered.map(|it| it.item.clone()));
     }
     let mut all: Vec<_> = all.into_values().collect();
     all.sort_by_key(|it| (it.with_problems == 0, it.name.is_empty()));
     all
 }
 
-/// Returns the problems of the clients that the viewer may see. A service that is down is left out,
-/// because it is not a problem of its callers.
+/// Returns false for a service that is down, which is not a problem of its callers.
+const fn is_own_problem(finding: &ClientFinding) -> bool {
+    !matches!(finding, ClientFinding::Down { .. })
+}
+
+/// Returns the clients' own problems that the viewer may see.
 pub(crate) async fn findings(
     node: &Node,
     viewer: &Caller,
@@ -170,7 +178,7 @@ fn group_by_cause(groups: &[ClientGroup]) -> Vec<ClientCause> {
             affected.entry(finding).or_default().push(group);
         }
     }
-    affected.retain(|finding, _| !matches!(finding, ClientFinding::Down { .. }));
+    affected.retain(|finding, _| is_own_problem(finding));
     let example = |group: &ClientGroup| ClientExample {
         id: group.id.clone(),
         application: group.name.clone(),

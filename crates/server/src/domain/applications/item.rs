@@ -21,8 +21,8 @@ pub enum ClientItemKind {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ItemName {
     pub kind: ClientItemKind,
-    pub(crate) namespace: String,
-    pub(crate) group: String,
+    pub namespace: String,
+    pub group: String,
     pub name: String,
 }
 

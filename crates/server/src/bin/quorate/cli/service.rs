@@ -4,18 +4,19 @@ pub(super) mod args;
 mod events;
 mod instances;
 mod settings;
+pub(super) mod status;
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail};
 use quorate::api::native_types::service::{InstanceRow, InstancesUpdated, ServiceRow};
 use quorate::codec::form::encoded;
-use quorate::domain::discovery::search::ServiceStatus;
 use quorate_core::naming::DEFAULT_CLUSTER;
 use serde_json::{Value, json};
 
 use self::args::{RegisterArgs, ServiceCommand, ServiceListArgs};
-use self::instances::{address, all};
+use self::instances::all;
+use self::status::{address, describe_status};
 use super::applications::usage;
 use super::args::data::parameter;
 use super::context::api_command::ApiCommand;
@@ -257,16 +258,7 @@ fn format_table(rows: &[Received<ServiceRow>]) -> String {
     lines.extend(rows.iter().map(|it| {
         let [healthy, enabled, instances] =
             [it.healthy, it.enabled, it.instances].map(|count| count.to_string());
-        let status = match it.status {
-            Some(ServiceStatus::Down) => {
-                it.outage.map_or("Down".to_owned(), events::describe_outage)
-            }
-            Some(ServiceStatus::Degraded) => "Degraded".to_owned(),
-            Some(ServiceStatus::Ok) if it.unchecked == it.instances => "Not checked".to_owned(),
-            Some(ServiceStatus::Ok) => "Healthy".to_owned(),
-            Some(ServiceStatus::Empty) => "Empty".to_owned(),
-            None => "-".to_owned(),
-        };
+        let status = describe_status(it);
         row([ResourceName::from(&it.name).to_string(), healthy, enabled, instances, status])
     }));
     table(&lines)

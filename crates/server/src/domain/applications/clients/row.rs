@@ -89,7 +89,11 @@ pub struct ApplicationRow {
     pub(super) clients: usize,
     pub(super) connected: usize,
     pub(super) with_problems: usize,
+    /// Leaves out the clients whose only problem is that a service that they call is down.
+    pub(super) with_own_problems: usize,
     pub(super) crashes: usize,
+    /// The services that the clients register, or registered before they ended.
+    pub(super) services: BTreeSet<ItemName>,
 }
 
 /// A client's use of an item.

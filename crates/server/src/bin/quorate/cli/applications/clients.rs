@@ -1,5 +1,7 @@
 //! `quorate client`: lists and diagnoses the clients of the whole cluster.
 
+mod services;
+
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use quorate::api::native_types::config::ClosestMatch;
@@ -10,7 +12,9 @@ use quorate::domain::applications::clients::{
     ClientFinding, ClientItem, ClientPage, ClientRow, ItemRelation, ItemStatus, ProcessEnd,
 };
 use quorate::domain::applications::config_client::EndKind;
+use serde::Serialize;
 
+use self::services::RegisteredServices;
 use crate::cli::args::data::{LimitFlag, parameter};
 use crate::cli::context::CommandContext;
 use crate::cli::context::api_command::ApiCommand;
@@ -26,7 +30,7 @@ pub(crate) enum ClientCommand {
     /// List the clients of all nodes, those with problems first
     #[command(visible_alias = "ls")]
     List(ClientListArgs),
-    /// Show what a client listens to, subscribes to and registers, and diagnose it
+    /// Show the state of a client's services and what the client uses, and diagnose it
     #[command(aliases = ["get", "describe"])]
     Show {
         /// Client ID, IP address, application name or user
@@ -152,6 +156,15 @@ fn gaps(page: &ClientPage) -> String {
     text
 }
 
+/// The output of `client show --json`.
+#[derive(Serialize)]
+struct ClientDetails<'a> {
+    #[serde(flatten)]
+    page: &'a ClientPage,
+    #[serde(flatten)]
+    services: &'a RegisteredServices,
+}
+
 async fn show(ctx: &CommandContext, client: &str) -> Result<String> {
     // `--namespace` does not apply, because the client's mistake may be its namespace.
     let page: ClientPage =
@@ -165,7 +178,9 @@ async fn show(ctx: &CommandContext, client: &str) -> Result<String> {
         );
         bail!("{}", text.trim_end());
     }
-    let mut blocks: Vec<_> = page.clients.iter().map(format_client).collect();
+    let services = RegisteredServices::load(ctx, &page.clients).await;
+    let mut blocks = services.blocks();
+    blocks.extend(page.clients.iter().map(format_client));
     if page.next.is_some() {
         blocks.push(format!(
             "showing {} of {} clients; find the others with `quorate client list`\n",
@@ -173,7 +188,8 @@ async fn show(ctx: &CommandContext, client: &str) -> Result<String> {
             page.total
         ));
     }
-    Ok(ctx.format_result(&page, blocks.join("\n") + &gaps(&page)))
+    let details = ClientDetails { page: &page, services: &services };
+    Ok(ctx.format_result(&details, blocks.join("\n") + &gaps(&page)))
 }
 
 fn format_client(client: &ClientRow) -> String {
@@ -204,7 +220,7 @@ fn format_client(client: &ClientRow) -> String {
     let mut blocks = vec![table(&facts)];
     if let Some(items) = client.items.as_ref().filter(|items| !items.is_empty()) {
         let mut lines = vec![row(["KIND", "NAME", "USE", "STATUS", "DETAIL"])];
-        lines.extend(items.iter().map(item_row));
+        lines.extend(items.iter().map(|it| item_row(client, it)));
         blocks.push(table(&lines));
         if items.len() < client.total_items {
             blocks.push(format!("showing {} of {} items\n", items.len(), client.total_items));
@@ -241,7 +257,7 @@ fn item_facts(it: &ClientItem) -> Vec<String> {
     facts.into_iter().flatten().collect()
 }
 
-fn item_row(it: &ClientItem) -> Vec<String> {
+fn item_row(client: &ClientRow, it: &ClientItem) -> Vec<String> {
     let detail = match (it.finding.as_deref(), &it.suggestion) {
         (Some(ClientFinding::Denied { action, resource, .. }), _) => {
             format!("needs {action} on {resource}")
@@ -249,7 +265,12 @@ fn item_row(it: &ClientItem) -> Vec<String> {
         (Some(_), Some(suggestion)) => suggestion.hint(&it.item.name),
         _ => item_facts(it).join("; "),
     };
-    let status = plain_text(&it.status).to_uppercase();
+    let has_ended = client.end.is_some() && it.relation == ItemRelation::Registers;
+    let status = if has_ended && it.status == ItemStatus::Ok {
+        "ENDED".to_owned()
+    } else {
+        plain_text(&it.status).to_uppercase()
+    };
     row([plain_text(&it.item.kind), it.item.to_string(), plain_text(&it.relation), status, detail])
 }
 

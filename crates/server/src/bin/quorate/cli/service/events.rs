@@ -1,16 +1,16 @@
-//! `quorate service events`, and the description of an outage.
+//! `quorate service events`, and the note about an outage.
 
 use anyhow::Result;
 use quorate::api::native_types::service::InstanceList;
 use quorate::codec::date::iso8601_seconds;
 use quorate::codec::shell;
-use quorate::domain::discovery::outages::Outage;
 use quorate::domain::discovery::timeline::event::{ServiceEvent, ServiceEventKind};
 use quorate::domain::discovery::timeline::query::{MAX_LISTED_EVENTS, ServiceEventList};
 use quorate_core::naming::instance::authority;
 use quorate_core::naming::{ChangeCause, ChangeEffect};
 
 use super::PATH;
+use super::status::describe_outage;
 use crate::cli::args::data::parameter;
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::resource_name::ResourceName;
@@ -87,12 +87,6 @@ fn cells(event: &ServiceEvent) -> Vec<String> {
     ];
     let details: Vec<_> = details.into_iter().flatten().collect();
     row([iso8601_seconds(event.time_ms), address, kind, details.join(": ")])
-}
-
-/// Formats an outage as `Down since TIME (CAUSE)`.
-pub(super) fn describe_outage(outage: Outage) -> String {
-    let cause = outage.cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
-    format!("Down since {}{cause}", iso8601_seconds(outage.since_ms))
 }
 
 /// Returns the line that `service get` adds for a service that is down, or "".

@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::PATH;
 use super::events::outage_note;
+use super::status::address;
 use crate::cli::applications::clients::service_not_found;
 use crate::cli::context::paging::RowList;
 use crate::cli::context::{CommandContext, seen_namespaces};
@@ -33,14 +34,6 @@ pub(super) async fn all(
             bail!(service_not_found(ctx, name).await)
         }
         result => Ok(result?.rows),
-    }
-}
-
-pub(super) fn address(InstanceRow { ip, port, .. }: &InstanceRow) -> String {
-    if ip.contains(':') && !ip.starts_with('[') {
-        format!("[{ip}]:{port}")
-    } else {
-        format!("{ip}:{port}")
     }
 }
 

@@ -48,7 +48,7 @@ test("Search leads to an application with its processes, versions, dependencies,
     /limits\.yml.*Holds revision \d+, current \d+ · Does not listen.*10\.7\.0\.1/,
   ).waitFor();
   await row(page, "Configurations", /shop\.yml.*Revision \d+ · Listens.*2 of 2/).waitFor();
-  await row(page, "Services", /shop.*Registers/).waitFor();
+  await row(page, "Services", /shop.*Healthy.*10\.7\.0\.1:8080.*10\.7\.0\.2:8080/).waitFor();
   await row(page, "Dependencies", /stock.*Subscribes/).waitFor();
   await row(page, "Recent changes and crashes", "Raise the limit").waitFor();
   assert.match(await card(page, "Recent changes and crashes").innerText(), /Connection lost.*10\.7\.0\.3.*Raise/s);
@@ -105,6 +105,59 @@ test("the overview groups a client's problems and follows the namespace selector
   await client.getByRole("link").click();
   await row(page, "Configurations", "fees.yml was deleted by nacos").waitFor();
   assert.equal(await page.getByText("fees.yml was deleted").count(), 1);
+  await close();
+});
+
+test("an outage counts for its application, and not for a caller or a crash that Overview ignores", async () => {
+  await createNamespace(world.server, "post");
+  const namespace = "post";
+  const parcels = await run("parcels", "10.6.0.1", { namespace });
+  await run("counter", "10.6.0.2", { namespace, calls: ["parcels"] });
+  await run("sorter", "10.6.0.3", { namespace });
+  (await run("sorter", "10.6.0.4", { namespace })).kill();
+  const { page, close } = await world.enter("/console/clients?ns=post&here=1", { bypassCSP: true });
+  const application = (name) => page.getByRole("row").filter({ has: page.getByRole("link", { name, exact: true }) });
+  const alarming = page.locator(".page :is(.dot.bad, .dot.warn)");
+  await application("sorter").getByText("Crashes in the last hour: 1").waitFor(POLLED);
+  await page.getByText("Applications with problems: 0.").waitFor();
+  assert.equal(await alarming.count(), 0);
+
+  parcels.kill();
+  await application("parcels").getByText("Service post/DEFAULT_GROUP/parcels is down").waitFor(POLLED);
+  await application("counter").getByText("parcels has been down since").waitFor(POLLED);
+  await page.getByText("Applications: 3. Clients: 4. Applications with problems: 1.").waitFor();
+  assert.equal(await alarming.count(), 1);
+  await page.getByLabel("Only with problems").check();
+  await page.getByText("Applications: 1. Clients: 1. Applications with problems: 1.").waitFor();
+
+  await page.getByRole("link", { name: "parcels", exact: true }).click();
+  await row(page, "Services", /parcels.*Down.*No instances/).waitFor();
+  const problem = card(page, "Services").getByRole("listitem");
+  await problem.getByText("start it again").waitFor();
+  assert.match(await page.locator(".page").getByRole("region").first().innerText(), /^Services/);
+  await assertAccessible(page);
+  await run("parcels", "10.6.0.5", { namespace });
+  await row(page, "Services", /parcels.*Healthy.*10\.6\.0\.5:8080/).waitFor(POLLED);
+  await problem.waitFor({ state: "detached", ...POLLED });
+  await close();
+});
+
+test("the list links to an outage that belongs to no listed application", async () => {
+  await createNamespace(world.server, "depot");
+  const instance = { namespaceId: "depot", serviceName: "legacy", ip: "127.0.0.1", port: 1, ephemeral: false };
+  await world.server.request("POST", "/nacos/v1/ns/instance", { ...instance, enabled: false });
+  await run("loader", "10.6.1.1", { namespace: "depot", calls: ["legacy"] });
+  const { page, close } = await world.enter("/console/clients?ns=depot&here=1");
+  await page.getByRole("link", { name: "Other problems on Overview: 1" }).click(POLLED);
+  await card(page, "Problems").getByText("Service depot/DEFAULT_GROUP/legacy is down").waitFor();
+  await close();
+});
+
+test("a user who can read only configurations sees no service of an application", async () => {
+  await createUser(world.server, "editor", { "public:*:config/*": "r" });
+  const { page, close } = await enterAs(world, "editor", "/console/client?name=shop");
+  await page.getByText(/^Client not found$|^shop\.yml$/).first().waitFor();
+  assert.doesNotMatch(await page.locator(".page").innerText(), /Registered addresses|:8080/);
   await close();
 });
 

@@ -308,8 +308,9 @@ test("the client list and the application's page show a revoked credential as a 
   await page.getByRole("link", { name: "orders", exact: true }).click();
   await red(page, "The credential of user orders was revoked or has expired.").waitFor();
   await page.getByText(RENEW_CREDENTIAL).waitFor();
-  for (const name of ["Processes", "Configurations", "Services"])
+  for (const name of ["Processes", "Configurations", "Registration requests"])
     await red(page.getByRole("table", { name, exact: true }), "Credential revoked").waitFor();
+  await red(page.getByRole("table", { name: "Services" }), "Down").waitFor();
   await page.getByText("First version").waitFor();
   assert.equal(await page.locator(".page .dot.good").count(), 0);
   const shown = await page.locator(".page").innerText();

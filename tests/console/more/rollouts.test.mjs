@@ -6,7 +6,16 @@ import { after, before, test } from "node:test";
 import { NARROW } from "../browser.mjs";
 import { listen } from "../client.mjs";
 import { configUrl, confirm, navigateTo, reviewEdit, tab } from "../config_pages.mjs";
-import { assertAccessible, button, dialog, field, postJson, submit, waitForRollouts } from "../management.mjs";
+import {
+  assertAccessible,
+  button,
+  createNamespace,
+  dialog,
+  field,
+  postJson,
+  submit,
+  waitForRollouts,
+} from "../management.mjs";
 import { until } from "../server.mjs";
 import { countClicks, editor, review, startFixture, write } from "../user_actions.mjs";
 
@@ -70,11 +79,73 @@ test("a staged publish reaches one client, waits at a manual step, completes and
   await state(page, "Completed").waitFor(ROLLOUT_TIMEOUT);
   assert.deepEqual(contents(clients), ["new", "new", "new", "new"]);
   await card(page, "Timeline").getByText("Step 2 started: All clients").waitFor();
+  await card(page, "Timeline").getByText("received this content while running: 4; at startup: 0.").waitFor();
 
   await button(page, "Revert").click();
   await submit(page.getByRole("dialog", { name: /^Revert rollout/ }), "Revert");
   await state(page, "Reverted").waitFor();
   await Promise.all(clients.map((it) => it.has("old")));
+  await close();
+});
+
+/** Opens the staged publish dialog of a config in a namespace with this policy. */
+async function reviewStaged(namespace, policy) {
+  await createNamespace(server, namespace);
+  await server.publish("probed.txt", "old", { type: "text", namespaceId: namespace });
+  if (policy) await server.publish("policy.json", JSON.stringify(policy), { namespaceId: namespace, groupName: "QUORATE" });
+  const client = await listen(server, "probed.txt", "127.0.0.1", { namespace });
+  const { page, close } = await world.enter(configUrl("probed.txt", `&ns=${namespace}`), { bypassCSP: true });
+  const form = await reviewEdit(page, "probed.txt", "new");
+  await method(form, "Staged").check();
+  return { page, form, path: form.getByLabel("Health path"), close: () => Promise.all([close(), client.stop()]) };
+}
+
+/** Starts the rollout, and returns the strategy that the server has stored. */
+async function startedStrategy(page, form) {
+  const created = page.waitForResponse((it) => it.url().endsWith("/rollouts") && it.status() === 201);
+  await confirm(form, "Start rollout");
+  const { id, strategy } = await (await created).json();
+  await postJson(server, `/quorate/v1/rollouts/${id}/abort`, {});
+  return strategy;
+}
+
+test("a health path adds a probe gate to the standard steps, and the listeners stay visible", async () => {
+  const { page, form, path, close } = await reviewStaged("plain");
+  await form.getByText("1 listener will be notified: 127.0.0.1").waitFor();
+  for (const invalid of ["health", ":0/health", ":65536/health", "/health?full"]) {
+    await path.fill(invalid);
+    await form.getByText("Enter /PATH or :PORT/PATH").waitFor();
+    assert.ok(await button(form, "Start rollout").isDisabled());
+  }
+  await path.fill("/actuator/health");
+  await form.getByText(/^Gates: .*Instance probe\.\s*$/).waitFor();
+  await assertAccessible(page);
+  const { steps, gates } = await startedStrategy(page, form);
+  assert.deepEqual([steps.length, gates], [3, [{ type: "probe", path: "/actuator/health" }]]);
+  await close();
+});
+
+test("a health path keeps the policy's own standard, and is rejected for its other strategies", async () => {
+  const gate = { type: "clients", maxLossPercent: 5 };
+  const own = { steps: SLOW_STEPS, gates: [gate] };
+  const { page, form, path, close } = await reviewStaged("named", { strategies: { standard: own, slow: own } });
+  await path.fill(":8081/health");
+  await field(form, "Strategy").selectOption("slow");
+  await form.getByText("The policy determines the gates of slow.").waitFor();
+  assert.ok(await button(form, "Start rollout").isDisabled());
+  await field(form, "Strategy").selectOption("standard");
+  const { steps, gates } = await startedStrategy(page, form);
+  assert.deepEqual([steps.length, gates], [2, [gate, { type: "probe", path: "/health", port: 8081 }]]);
+  await close();
+});
+
+test("a required strategy rejects a health path, and starts without one", async () => {
+  const { page, form, path, close } = await reviewStaged("required", { rules: [{ strategy: "standard" }] });
+  await path.fill("/health");
+  await form.getByText("The policy determines the gates of standard.").waitFor();
+  assert.ok(await button(form, "Start rollout").isDisabled());
+  await path.fill("");
+  assert.deepEqual((await startedStrategy(page, form)).gates, []);
   await close();
 });
 

@@ -226,7 +226,7 @@ test("an HTTP health check is configured per cluster, and its failure is explain
   await field(form, "Health check").selectOption("NONE");
   await submit(form, "Save");
   await page.getByRole("link", { name: "Instances" }).click();
-  await row(page, "east").getByText("Set manually").waitFor();
+  await row(page, "east").getByText("Not checked; mark it healthy").waitFor();
   await selectAction(page, `127.0.0.1:${server.ports[0]}`, "Mark healthy");
   await row(page, "east").getByText("Not checked", { exact: true }).waitFor();
   await close();

@@ -2,6 +2,7 @@
 
 import { requestJson } from "./client.ts";
 import type { Schemas } from "./schema.ts";
+import type { ServiceKey } from "./services.ts";
 
 export type ProblemSubject = Schemas["ProblemSubject"];
 /** The texts are in English. */
@@ -10,3 +11,6 @@ export type ProblemReport = Schemas["Problems"];
 
 export const getProblems = (namespace: string | undefined, signal: AbortSignal): Promise<ProblemReport> =>
   requestJson("GET", "/quorate/v1/problems", { params: { namespace }, signal });
+
+export const isAboutService = ({ subject }: Problem, { namespace, group, name }: ServiceKey): boolean =>
+  subject.type === "service" && subject.namespace === namespace && subject.group === group && subject.name === name;

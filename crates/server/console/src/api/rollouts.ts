@@ -85,8 +85,16 @@ export async function actOnRollout(id: number, action: RolloutAction, reason = "
   rolloutActionCount.value += 1;
 }
 
-/** The name of a strategy, or steps whose bake times are durations such as `5m`. */
-export type StrategyChoice = string | { steps: (StepSelector & { bake: string; manual: boolean })[] };
+/** Steps whose bake times are durations such as `5m`. */
+export interface TypedStrategy {
+  steps: (StepSelector & { bake: string; manual: boolean })[];
+  gates?: Strategy["gates"];
+}
+
+export type InlineStrategy = Strategy | TypedStrategy;
+
+/** A strategy, or its name. */
+export type StrategyChoice = string | InlineStrategy;
 
 export interface RolloutRequest {
   writes: ConfigWrite[];

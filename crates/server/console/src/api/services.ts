@@ -66,8 +66,9 @@ export async function listInstances(
   key: ServiceKey,
   filter: InstanceFilter,
   signal?: AbortSignal,
+  limit = MAX_PAGE_SIZE,
 ): Promise<InstanceList> {
-  const params = { ...keyParams(key), ...withoutEmpty(filter), limit: MAX_PAGE_SIZE };
+  const params = { ...keyParams(key), ...withoutEmpty(filter), limit };
   const { total, instances, service } = await requestJson("GET", `${PATH}/instances`, { params, signal });
   return { total, items: instances, service };
 }

@@ -7,9 +7,10 @@ export const CLIENTS = {
   clientSdkFilter: ["SDK and version", "SDK 及版本"],
   clientsOnlyProblems: ["Only with problems", "仅看有问题的"],
   clientsSummary: [
-    "Applications: {applications}. Clients: {total}. With problems: {n}.",
-    "共 {applications} 个应用、{total} 个客户端，其中 {n} 个客户端有问题。",
+    "Applications: {applications}. Clients: {total}. Applications with problems: {n}.",
+    "共 {applications} 个应用、{total} 个客户端，其中 {n} 个应用有问题。",
   ],
+  clientsOtherProblems: ["Other problems on Overview: {n}", "概览中另有 {n} 个问题"],
   clientsCut: [
     "A size limit left out clients or suggestions. Search for one IP address.",
     "因数量限制，部分客户端或建议未显示。请按单个 IP 地址搜索。",
@@ -128,6 +129,9 @@ export const CLIENTS = {
   clientProcessCount: ["{n} processes", "{n} 个进程"],
   clientStarted: ["Started {time}", "启动：{time}"],
   clientItemsCut: ["Showing {n} of its {total} resources", "共使用 {total} 个资源，仅显示 {n} 个"],
+  clientServicesText: ["The instances that this application's callers receive.", "该应用的调用方获取到的实例。"],
+  clientRegisteredAddresses: ["Registered addresses", "注册地址"],
+  clientRegistrations: ["Registration requests", "注册请求"],
   clientDependencies: ["Dependencies", "依赖的服务"],
   clientOtherItems: ["Other requests", "其他请求"],
   clientActivity: ["Recent changes and crashes", "最近的变更与崩溃"],

@@ -35,6 +35,16 @@ export const ROLLOUTS = {
   rolloutStrategy: ["Strategy", "分批方案"],
   strategyNamed: ["Strategy: {name}", "分批方案：{name}"],
   customSteps: ["Custom steps", "自定义批次"],
+  probePath: ["Health path (optional)", "健康检查路径（可选）"],
+  probeHint: [
+    "Rolls back if an updated instance fails at this path, such as /actuator/health or :8081/actuator/health. Every listening application must serve it.",
+    "已更新的实例在此路径上检查失败时自动回滚，例如 /actuator/health 或 :8081/actuator/health。所有监听该配置的应用都必须提供此路径。",
+  ],
+  probeInvalid: ["Enter /PATH or :PORT/PATH, without a query.", "请输入 /路径 或 :端口/路径，不带查询参数。"],
+  probeNeedsPolicy: [
+    "The policy determines the gates of {name}. Clear this field, and add an instance probe to that strategy on the Policy page.",
+    "{name} 的门禁由发布策略决定。请清空此项，并在“发布策略”页面为它添加实例探测。",
+  ],
   stagedGates: ["Gates: {list}.", "门禁：{list}。"],
   stagedNoListeners: [
     "No client listens to {list}, so the steps cannot test the change. A rollout without any listener waits for a timeout, unless a reviewer approves it without steps.",
@@ -344,8 +354,8 @@ export const ROLLOUTS = {
     "发布单 {id} 的内容与此相同，且已被回滚。",
   ],
   startedOnContent: [
-    "{n} of {all} clients have started on this content.",
-    "{all} 个客户端中有 {n} 个已使用此内容启动。",
+    "Clients that received this content while running: {running}; at startup: {started}.",
+    "运行中收到此内容的客户端：{running} 个；启动时收到的：{started} 个。",
   ],
   recoveryFailed: ["Clients have not recovered.", "客户端尚未恢复。"],
 } as const;

@@ -146,7 +146,7 @@ export const SERVICES = {
 
   unhealthy_heartbeat_missed: ["Heartbeats stopped", "心跳已停止"],
   unhealthy_registered_unhealthy: ["Registered as unhealthy by its client", "客户端注册时标记为不健康"],
-  unhealthy_set_manually: ["Set manually; the cluster has no health check", "手动设置；该集群未启用健康检查"],
+  unhealthy_set_manually: ["Not checked; mark it healthy when it is ready", "未启用健康检查；实例就绪后请标记为健康"],
   unhealthy_connection_refused: ["Connection refused", "连接被拒绝"],
   unhealthy_connection_failed: ["Connection failed", "连接失败"],
   unhealthy_timeout: ["Health check timed out", "健康检查超时"],

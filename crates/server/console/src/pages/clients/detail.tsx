@@ -14,9 +14,11 @@ import { displayName } from "../../display_name.ts";
 import { formatRelativeTime, t } from "../../i18n.ts";
 import { listHref, scope } from "../../router.ts";
 import { ScopeCheckbox } from "../config/query_checkbox.tsx";
+import { useProblems } from "../overview/problems.tsx";
 import { ActivityCard } from "./activity.tsx";
 import { FindingText, ItemCards } from "./items.tsx";
 import { ClientResults, PAGE_SIZE, Pager } from "./results.tsx";
+import { ServicesCard } from "./services.tsx";
 
 const COLUMNS = ["address", "namespace", "auditUser", "clientSdk", "state"] as const;
 const COLLAPSED_ROWS = 6;
@@ -104,6 +106,7 @@ interface ClientPageProps {
 
 export function ClientPage({ client, isApplication }: ClientPageProps): JSX.Element {
   const [skip, setSkip] = useState(0);
+  const problems = useProblems();
   const isUnnamed = client === "";
   const selection = isUnnamed ? { limit: MAX_CLIENTS } : { client, skip, limit: PAGE_SIZE };
   const params = { ...selection, application: isApplication ? client : undefined, namespace: scope.value };
@@ -120,6 +123,7 @@ export function ClientPage({ client, isApplication }: ClientPageProps): JSX.Elem
                 <ApplicationLink name={name} />
               </h2>
             )}
+            <ServicesCard clients={own} problems={problems} />
             <ProcessesCard clients={own} />
             <ItemCards clients={own} />
             {!isUnnamed && <ActivityCard clients={own} />}

@@ -14,7 +14,7 @@ import { href } from "../../router.ts";
 import { itemHref, SuggestionLink } from "./closest_match.tsx";
 import { findingCause, findingNextStep, fullName } from "./findings.ts";
 
-const SECTIONS = ["navConfigs", "navServices", "clientDependencies", "clientOtherItems"] as const;
+const SECTIONS = ["navConfigs", "clientRegistrations", "clientDependencies", "clientOtherItems"] as const;
 const MAX_ADDRESSES = 3;
 
 type Use = ClientItem & { client: Client };
@@ -22,7 +22,7 @@ type Use = ClientItem & { client: Client };
 function sectionOf({ kind, relation, isRoutine, status }: ClientItem): (typeof SECTIONS)[number] {
   if ((isRoutine && status === "absent") || kind === "lock" || kind === "ai") return "clientOtherItems";
   if (kind === "config") return "navConfigs";
-  return relation === "registers" || relation === "writes" ? "navServices" : "clientDependencies";
+  return relation === "registers" || relation === "writes" ? "clientRegistrations" : "clientDependencies";
 }
 
 export function FindingText({ finding }: { finding: Finding }): JSX.Element {
@@ -120,6 +120,10 @@ function Row({ uses, total }: { uses: Use[]; total: number }): JSX.Element | nul
   );
 }
 
+/** Returns whether a use is a registration without a problem, which the Services card covers. */
+const isPlainRegistration = ({ relation, status, finding }: Use): boolean =>
+  relation === "registers" && status === "ok" && !finding;
+
 export function ItemCards({ clients }: { clients: Client[] }): JSX.Element {
   const uses = clients.flatMap((client) => (client.items ?? []).map((item): Use => Object.assign({ client }, item)));
   uses.sort((a, b) => Number(!a.finding) - Number(!b.finding) || fullName(a).localeCompare(fullName(b)));
@@ -127,7 +131,10 @@ export function ItemCards({ clients }: { clients: Client[] }): JSX.Element {
   const version = (it: Use) => JSON.stringify([sectionOf(it), fullName(it), it.revision]);
   const running = new Set(uses.filter((it) => !it.client.end).map(version));
   const shown = uses.filter((it) => !it.client.end || it.finding || !running.has(version(it)));
-  const sections = Map.groupBy(shown, sectionOf);
+  const sections = Map.groupBy(
+    shown.filter((it) => !isPlainRegistration(it)),
+    sectionOf,
+  );
   const total = clients.filter((it) => !it.end).length;
   const rows = (all: Use[] = []) =>
     [...Map.groupBy(all, (it) => JSON.stringify([it.kind, fullName(it), factsOf(it), it.finding]))].map(

@@ -9,7 +9,7 @@ import { LoadState } from "../../components/load_state.tsx";
 import { usePolling, useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 
-const POLL_INTERVAL_MS = 5000;
+export const POLL_INTERVAL_MS = 5000;
 /** The most clients that the server returns with their items. */
 export const PAGE_SIZE = 100;
 

@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 
-import type { StepSelector, StrategyChoice } from "../../api/rollouts.ts";
+import type { StepSelector, TypedStrategy } from "../../api/rollouts.ts";
 import { addressSpellings, parseAddressList } from "../../client_addresses.ts";
 import { Checkbox } from "../../components/checkbox.tsx";
 import { Icon } from "../../components/icon.tsx";
@@ -48,7 +48,7 @@ function parseSelector({ kind, value }: StepInput): StepSelector | undefined {
 }
 
 /** Returns `undefined` while a step is incomplete. The server checks the ranges and the order. */
-export function parseSteps(inputs: StepInput[]): Exclude<StrategyChoice, string> | undefined {
+export function parseSteps(inputs: StepInput[]): TypedStrategy | undefined {
   const steps = inputs.flatMap((it) => {
     const selector = parseSelector(it);
     return selector === undefined || it.bake.trim() === ""

@@ -27,13 +27,15 @@ export const requirementText = ({ approvals, strategy }: Protection): string =>
     .join(" ");
 
 function StagedFields({ plan, canSchedule }: { plan: PublishPlan; canSchedule: boolean }): JSX.Element {
-  const { protection, input, change, startError, unheard } = plan;
+  const { protection, input, change, startError, probeError, unheard } = plan;
   const names = protection.strategy === undefined ? [...Object.keys(protection.strategies), CUSTOM_STRATEGY] : [];
   const strategy = Object.hasOwn(protection.strategies, input.strategy)
     ? protection.strategies[input.strategy]
     : undefined;
   const external = strategy?.gates.filter(isExternalGate) ?? [];
-  const gates = [t("gate_delivery"), t("gate_clients"), ...external.map(gateName)];
+  const hasProbe = input.probe.trim() !== "" && probeError === undefined;
+  const added = [...new Set([...external.map(gateName), ...(hasProbe ? [t("gate_probe")] : [])])];
+  const gates = [t("gate_delivery"), t("gate_clients"), ...added];
   return (
     <>
       <div class="staged-fields">
@@ -57,8 +59,15 @@ function StagedFields({ plan, canSchedule }: { plan: PublishPlan; canSchedule: b
       {input.strategy === CUSTOM_STRATEGY && (
         <CustomSteps steps={input.steps} onChange={(steps) => change({ steps })} />
       )}
+      <Field
+        label={t("probePath")}
+        value={input.probe}
+        hint={t("probeHint")}
+        error={probeError}
+        onInput={(probe) => change({ probe })}
+      />
       <p class="muted">
-        {t("stagedGates", { list: formatList(gates) })} {external.length === 0 && t("stagedLimits")}
+        {t("stagedGates", { list: formatList(gates) })} {added.length === 0 && t("stagedLimits")}
       </p>
       {unheard.length > 0 && (
         <Alert tone="warn">{t("stagedNoListeners", { list: formatList(unheard.map((it) => it.id)) })}</Alert>

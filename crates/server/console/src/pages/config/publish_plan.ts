@@ -5,7 +5,7 @@ import { useState } from "preact/hooks";
 import { hasErrorCode, isBlockedWrite } from "../../api/client.ts";
 import { applyChanges, type ConfigKey, type ConfigWrite } from "../../api/configs.ts";
 import { getListeners } from "../../api/listeners.ts";
-import { awaitsReview, createRollout, type Rollout } from "../../api/rollouts.ts";
+import { awaitsReview, createRollout, type Rollout, type StrategyChoice } from "../../api/rollouts.ts";
 import { showToast } from "../../components/toast.tsx";
 import { configDraftKey } from "../../drafts.ts";
 import { useQuery } from "../../hooks/query.ts";
@@ -16,6 +16,7 @@ import { navigate } from "../../router.ts";
 import { rolloutHref, rolloutName } from "../rollouts/labels.tsx";
 import { DEFAULT_STEPS, parseSteps, type StepInput } from "./custom_steps.tsx";
 import { isValidNote } from "./note_field.tsx";
+import { parseProbe, withProbe } from "./probe_gate.ts";
 import { isProtected, loadProtection, type Protection, UNPROTECTED } from "./protection.ts";
 
 export type PublishMethod = "now" | "scheduled" | "staged" | "emergency";
@@ -37,6 +38,7 @@ const OFFERS = {
 /** The server's limit. */
 const MAX_STAGED_CONFIGS = 20;
 const HOUR_MS = 3_600_000;
+const STANDARD = "standard";
 /** The value of `strategy` that selects the typed steps. */
 export const CUSTOM_STRATEGY = "";
 
@@ -59,6 +61,8 @@ export interface PlanInput {
   start: string;
   strategy: string;
   steps: StepInput[];
+  /** The health path, as typed. */
+  probe: string;
   emergencyReason: string;
 }
 
@@ -72,6 +76,7 @@ export interface PublishPlan {
   input: PlanInput;
   change: (part: Partial<PlanInput>) => void;
   startError: string | undefined;
+  probeError: string | undefined;
   /** The configs of a staged change that no client listens to. */
   unheard: ConfigKey[];
   isReady: boolean;
@@ -123,6 +128,22 @@ function checkStart(start: number | undefined, { freeze }: Protection): string |
   return freeze !== undefined && start < freeze.until ? t("startDuringFreeze") : undefined;
 }
 
+function checkProbe({ method, probe, strategy }: PlanInput, protection: Protection): string | undefined {
+  if (method !== "staged" || probe.trim() === "") return undefined;
+  const isInPolicy = protection.strategy !== undefined || ![STANDARD, CUSTOM_STRATEGY].includes(strategy);
+  if (isInPolicy) return t("probeNeedsPolicy", { name: strategy });
+  return parseProbe(probe.trim()) === undefined ? t("probeInvalid") : undefined;
+}
+
+/** Returns `undefined` while a step is incomplete. A strategy with a health path is sent inline. */
+function chooseStrategy({ strategy, steps, probe }: PlanInput, protection: Protection): StrategyChoice | undefined {
+  const gate = parseProbe(probe.trim());
+  if (strategy !== CUSTOM_STRATEGY && gate === undefined) return strategy;
+  // The policy can redefine `standard`, whose steps and gates are kept.
+  const base = strategy === CUSTOM_STRATEGY ? parseSteps(steps) : protection.strategies[strategy];
+  return base && gate ? withProbe(base, gate) : base;
+}
+
 const ACTIONS = {
   now: undefined,
   scheduled: "schedulePublish",
@@ -149,17 +170,18 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
   const method = allowed.find((it) => (typed.method === undefined ? it !== "emergency" : it === typed.method));
   const input: PlanInput = {
     steps: DEFAULT_STEPS,
+    probe: "",
     emergencyReason: "",
     start: method === "scheduled" ? suggestedStart(protection) : "",
     ...typed,
     method,
-    strategy: protection.strategy ?? typed.strategy ?? "standard",
+    strategy: protection.strategy ?? typed.strategy ?? STANDARD,
   };
   const isTimed = method === "scheduled" || (method === "staged" && input.start !== "");
   const notBefore = isTimed ? fromLocalInput(input.start) : undefined;
   const startError = isTimed ? checkStart(notBefore, protection) : undefined;
-  const chosen = input.strategy === CUSTOM_STRATEGY ? parseSteps(input.steps) : input.strategy;
-  const strategy = method === "staged" ? chosen : undefined;
+  const probeError = checkProbe(input, protection);
+  const strategy = method === "staged" ? chooseStrategy(input, protection) : undefined;
   const staged = method === "staged" ? (options.updated ?? keys) : [];
   const unheard = useQuery((signal) => findUnheard(staged, signal), [staged.map(configDraftKey).join(" ")]).data;
   const isEmergency = method === "emergency";
@@ -181,10 +203,12 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
     change: (part) =>
       setTyped(({ start, ...rest }) => ({ ...rest, ...(!part.method && start !== undefined && { start }), ...part })),
     startError,
+    probeError,
     unheard: unheard ?? [],
     isReady:
       method !== undefined &&
       startError === undefined &&
+      probeError === undefined &&
       (method !== "staged" || strategy !== undefined) &&
       (emergency === undefined || (emergency !== "" && isValidNote(emergency))),
     isRollout,

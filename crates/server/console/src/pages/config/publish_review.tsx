@@ -111,7 +111,7 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
   );
   const target = isGray ? parsed.target : undefined;
   const isTargetMissing = isGray && target === undefined;
-  const isAudienceKnown = !isTargetMissing && !plan.isRollout && !(target && "labels" in target);
+  const isAudienceKnown = !isTargetMissing && !(target && "labels" in target);
   const notified = audience && isAudienceKnown ? recipients(audience, target) : undefined;
 
   const submit = async () => {

@@ -20,13 +20,10 @@ import { type Query, useSerialActions } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { EditInstancesDialog } from "./edit_instances.tsx";
 import { serviceFacts } from "./service_dialogs.tsx";
+import { instanceAddress, instanceId } from "./instance_address.ts";
 
 /** Maximum number of addresses that a dialog lists. */
 const MAX_LISTED = 10;
-
-export const instanceAddress = ({ ip, port }: Instance): string =>
-  ip.includes(":") && !ip.startsWith("[") ? `[${ip}]:${port}` : `${ip}:${port}`;
-export const instanceId = (instance: Instance): string => `${instance.cluster} ${instanceAddress(instance)}`;
 
 /** Returns the address of a single instance, or otherwise the number of instances. */
 function describe(instances: Instance[]): { target: string } {

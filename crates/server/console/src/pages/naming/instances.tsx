@@ -15,7 +15,8 @@ import { writeAction, WriteButton } from "../../components/write_controls.tsx";
 import type { Query } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { updateQuery } from "../../router.ts";
-import { instanceAddress, instanceId, useInstanceActions } from "./instance_actions.tsx";
+import { useInstanceActions } from "./instance_actions.tsx";
+import { instanceAddress, instanceId } from "./instance_address.ts";
 import { InstanceStatus } from "./status.tsx";
 
 const COLUMNS = ["address", "state", "weight", "instanceCluster", "metadata"] as const;

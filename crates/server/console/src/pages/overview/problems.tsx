@@ -8,7 +8,7 @@ import { Badge } from "../../components/badge.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { Card } from "../../components/page.tsx";
 import { RelativeTime } from "../../components/time.tsx";
-import { usePolling, useQuery } from "../../hooks/query.ts";
+import { type Query, usePolling, useQuery } from "../../hooks/query.ts";
 import { formatList, t } from "../../i18n.ts";
 import { scope } from "../../router.ts";
 import { isNodeUnreachable } from "../../status.ts";
@@ -21,7 +21,7 @@ const COLLAPSED_ROWS = 10;
 const rowKey = ({ subject, severity, summary, cause }: Problem): string =>
   JSON.stringify(subject.type === "clients" ? [severity, subject.clients, subject.examples] : [summary, cause]);
 
-function ProblemRow({ problems }: { problems: Problem[] }): JSX.Element | null {
+export function ProblemRow({ problems }: { problems: Problem[] }): JSX.Element | null {
   const [problem] = problems;
   if (problem === undefined) return null;
   const { title, to } = problemText(problem);
@@ -92,9 +92,15 @@ function Coverage({ report, isCurrent }: { report: ProblemReport; isCurrent: boo
   );
 }
 
-export function Problems(): JSX.Element {
+/** Loads and refreshes the problems of the selected namespace, or of all. */
+export function useProblems(): Query<ProblemReport> {
   const query = useQuery((signal) => getProblems(scope.value, signal), [scope.value]);
   usePolling(POLL_INTERVAL_MS, query);
+  return query;
+}
+
+export function Problems(): JSX.Element {
+  const query = useProblems();
   const [limit, setLimit] = useState(COLLAPSED_ROWS);
   const rows = [...Map.groupBy(query.data?.problems ?? [], rowKey)];
   return (

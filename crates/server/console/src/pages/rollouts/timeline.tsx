@@ -64,8 +64,11 @@ function detail({ event, message, user }: TimelineEntry, { cause }: Rollout): st
   if (event === "rolled_back" && cause?.gate) return failedGateSummary(cause.gate);
   const [, cohort] = /^Client addresses in the cohort: (\d+)\.$/.exec(message) ?? [];
   if (cohort !== undefined && (event === "running" || event === "step")) return t("cohortSize", { n: Number(cohort) });
-  const [, n, all = ""] = /^(\d+) of (\d+) clients have started on this content\.$/.exec(message) ?? [];
-  if (n !== undefined) return t("startedOnContent", { n, all });
+  const [, running, started = ""] = /^Clients that .* while running: (\d+); at startup: (\d+)\.$/.exec(message) ?? [];
+  if (running !== undefined) return t("startedOnContent", { running, started });
+  // The wording of release 0.5.0, which stays in stored timelines.
+  const [, n, all] = /^(\d+) of (\d+) clients have started on this content\.$/.exec(message) ?? [];
+  if (n !== undefined) return t("startedOnContent", { running: Number(all) - Number(n), started: Number(n) });
   const prefix = ["Paused", "Rejected", "Aborted", "Promoted"]
     .map((verb) => `${verb} by ${user}`)
     .find((it) => message.startsWith(it));

@@ -117,13 +117,35 @@ impl KeyedText {
         Self::new(&FlatContent::new(&readers::tree(Some(format), text.as_bytes())?)?, text)
     }
 
-    /// Groups the values that were read from `text`.
+    /// Like [`Self::parse`], but also accepts content that is one list. It has one key, with an
+    /// empty path.
+    pub(super) fn parse_with_list(
+        format: DocumentFormat,
+        text: &str,
+    ) -> Result<Self, UnreadableContent> {
+        let tree = readers::tree(Some(format), text.as_bytes())?;
+        let keyed = Self::group(&FlatContent::new(&tree)?, text)?;
+        if keyed.documents.len() == 1 { Ok(keyed) } else { keyed.without_list() }
+    }
+
+    /// Groups the values that were read from `text`, whose documents must be mappings.
     pub(crate) fn new(flat: &FlatContent<'_>, text: &str) -> Result<Self, UnreadableContent> {
+        Self::group(flat, text)?.without_list()
+    }
+
+    pub(super) fn is_list(&self) -> bool {
+        !self.documents.iter().all(OutlineEntry::is_mapping)
+    }
+
+    fn without_list(self) -> Result<Self, UnreadableContent> {
+        if self.is_list() { Err(UnreadableContent::Malformed) } else { Ok(self) }
+    }
+
+    fn group(flat: &FlatContent<'_>, text: &str) -> Result<Self, UnreadableContent> {
         check_size(flat)?;
         let (has_bom, text) = (text.starts_with(BOM), text.trim_start_matches(BOM));
         let (format, comments) = (flat.tree.format, flat.tree.comments.clone());
         let documents = readers::outline(flat.tree, &blank(text, comments.iter().cloned()))
-            .filter(|documents| documents.iter().all(OutlineEntry::is_mapping))
             .ok_or(UnreadableContent::Malformed)?;
         let definitions = group_values(format, flat);
         let profiles = profiles(&definitions, documents.len())?;
@@ -149,7 +171,8 @@ impl KeyedText {
 
     /// Parses an edited version of this text.
     pub(crate) fn reparse(&self, text: &str) -> Result<Self, UnreadableContent> {
-        let mut parsed = Self::parse(self.format, text)?;
+        let parse = if self.is_list() { Self::parse_with_list } else { Self::parse };
+        let mut parsed = parse(self.format, text)?;
         if self.ignores_profiles {
             parsed.ignore_profiles();
         }
@@ -274,19 +297,27 @@ fn group_values(format: DocumentFormat, flat: &FlatContent<'_>) -> Vec<KeyedValu
     let (mut values, mut definitions) = (BTreeMap::new(), HashSet::new());
     for (index, value) in flat.values.iter().enumerate() {
         let mut names = names_of(flat, value);
+        // In a document that is a list, a position comes before the first name.
+        if names.first().is_some_and(|it| it.offset > 0) {
+            names.clear();
+        }
         let leaf = names.iter().position(|it| !is_plain_mapping(it.value));
         names.truncate(leaf.map_or(usize::MAX, |at| at + 1));
-        let Some(last) = names.last() else { continue };
+        if names.is_empty() && value.path.is_empty() {
+            continue;
+        }
         let (path, levels) = levels(format, tree, &names);
-        let is_item = format == DocumentFormat::Properties && path.len() < last.name.len();
-        let key_bytes = if is_item { path.len() } else { last.offset + last.name.len() };
+        // An indexed property is only a part of its key's definition.
+        let last = names
+            .last()
+            .filter(|it| format != DocumentFormat::Properties || path.len() >= it.name.len());
+        let key_bytes = last.map_or(path.len(), |it| it.offset + it.name.len());
         let document = value.document;
-        let is_first =
-            definitions.insert((document, path.clone(), (!is_item).then_some(last.node)));
+        let is_first = definitions.insert((document, path.clone(), last.map(|it| it.node)));
         let keyed: &mut KeyedValue = values.entry((document, path.clone())).or_default();
         if is_first {
-            let is_yaml = format == DocumentFormat::Yaml;
-            let inline = if is_yaml { inline_yaml(tree, last.value) } else { String::new() };
+            let yaml_key = last.filter(|_| format == DocumentFormat::Yaml);
+            let inline = yaml_key.map(|it| inline_yaml(tree, it.value)).unwrap_or_default();
             *keyed = KeyedValue { document, written_path: path, levels, parts: Vec::new(), inline };
         }
         let (path, text) = (value.path.clone(), canonical(format, value.scalar));

@@ -12,6 +12,7 @@ use super::profiles::{self, ProfileKey};
 use super::readers;
 use super::text::slice;
 use super::tree::needs_quotes;
+use super::yaml::scalar::is_respelled;
 
 /// The reason a key cannot be read or set.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,6 +25,10 @@ pub enum LookupError {
     Missing,
     #[error("the key does not exist; did you mean {0:?}?")]
     Similar(String),
+    #[error("the key does not exist; to add to a list, use `quorate config edit`")]
+    NotInList,
+    #[error("another definition overrides it; set {0:?} instead, or use `quorate config edit`")]
+    Overridden(String),
     #[error("no document has the profile {0:?}")]
     Profile(String),
     #[error("the key holds a list or a mapping; name one value in it, such as {0:?}")]
@@ -57,7 +62,7 @@ fn parse(
     text: &str,
     name: &str,
 ) -> Result<(KeyedText, ProfileKey), LookupError> {
-    let mut keyed = KeyedText::parse(format, text).map_err(|error| {
+    let mut keyed = KeyedText::parse_with_list(format, text).map_err(|error| {
         let line = (error == UnreadableContent::Malformed)
             .then(|| readers::error_line(format, text.as_bytes()));
         line.flatten().map_or(error.into(), LookupError::Syntax)
@@ -84,28 +89,38 @@ fn parse(
 /// # Errors
 /// The content has no keys, or not this one.
 pub fn get(format: DocumentFormat, text: &str, name: &str) -> Result<Value, LookupError> {
-    let (keyed, ProfileKey { profile, path }) = parse(format, text, name)?;
+    let (keyed, key) = parse(format, text, name)?;
+    read(&keyed, &key)
+}
+
+/// Returns the scalars of the documents that apply if these comma-separated profiles are active.
+fn active_scalars<'a>(keyed: &'a KeyedText, profile: &str) -> Vec<NamedScalar<'a>> {
     let conditions = keyed.values.iter().filter(|(key, it)| key.is_activation() && !it.is_empty());
     let inactive: BTreeSet<_> = conditions
         .filter(|(key, _)| !key.profile.is_empty() && key.profile != profile)
-        .filter(|(_, value)| !value.parts.iter().any(|it| profiles::matches(&it.value, &profile)))
+        .filter(|(_, value)| !value.parts.iter().any(|it| profiles::matches(&it.value, profile)))
         .map(|(key, _)| &key.profile)
         .collect();
-    let is_active = |it: &NamedScalar<'_>| !inactive.contains(&it.key.profile);
+    scalars(keyed).filter(|it| !inactive.contains(&it.key.profile)).collect()
+}
+
+fn read(keyed: &KeyedText, key: &ProfileKey) -> Result<Value, LookupError> {
+    let ProfileKey { profile, path } = key;
+    let format = keyed.format;
     // The last document that has a key wins, and it replaces a list as a whole.
     let bound = |it: &NamedScalar<'_>| format.bound_name(&it.key.path);
     let last: BTreeMap<_, _> =
-        scalars(&keyed).filter(is_active).map(|it| (bound(&it), it.value.document)).collect();
-    let wanted = format.relaxed(&path);
-    let (found, others): (Vec<_>, Vec<_>) = scalars(&keyed)
+        active_scalars(keyed, profile).iter().map(|it| (bound(it), it.value.document)).collect();
+    let wanted = format.relaxed(path);
+    let (found, others): (Vec<_>, Vec<_>) = scalars(keyed)
         .filter(|it| prefixes(&format.relaxed(&it.path)).any(|parent| parent == wanted))
         .partition(|it| last.get(&bound(it)) == Some(&it.value.document));
     let relaxed = || found.iter().find(|it| format.relaxed(&it.path) == wanted);
-    if let Some(it) = found.iter().rfind(|it| it.path == path).or_else(relaxed) {
+    if let Some(it) = found.iter().rfind(|it| it.path == *path).or_else(relaxed) {
         return Ok(it.part.value.clone().into());
     }
     if found.is_empty() {
-        let other = others.first().map(|it| it.key.with_path(&path).to_string());
+        let other = others.first().map(|it| it.key.with_path(path).to_string());
         return Err(other.map_or(LookupError::Missing, LookupError::Similar));
     }
     Ok(found.into_iter().map(|it| (it.path, it.part.value.clone())).collect())
@@ -114,7 +129,7 @@ pub fn get(format: DocumentFormat, text: &str, name: &str) -> Result<Value, Look
 /// Returns the text with a key changed or added. Nothing else changes.
 ///
 /// # Errors
-/// The content has no keys, or this key cannot change alone.
+/// The content has no keys, this key cannot change alone, or [`get`] would return another value.
 pub fn set(
     format: DocumentFormat,
     text: &str,
@@ -122,30 +137,65 @@ pub fn set(
     value: &str,
 ) -> Result<String, LookupError> {
     let (target, key) = parse(format, text, name)?;
-    let old = find_scalar(&target, &key)?;
-    if old.as_ref().is_some_and(|it| it.part.value == value) {
-        return Ok(text.to_owned());
-    }
-    let written = old.as_ref().map(|it| slice(&target.text, it.part.span.clone()));
-    let literal = literal(format, value, written.unwrap_or_default());
-    let (key, levels) = match old {
-        Some(old) if !old.part.item().is_empty() => {
-            return set_item(&target, &old, &literal, value);
-        }
-        Some(old) => (old.key.clone(), old.value.levels.clone()),
-        None => new_key(format, &key)?,
+    let (key, edited) = if let Some(old) = find_scalar(&target, &key)? {
+        (key, replace(&target, &old, value)?)
+    } else {
+        let (key, levels) = new_key(format, &key)?;
+        let edited = write_key(&target, key.clone(), levels, &literal(format, value, ""))?;
+        (key, edited)
     };
-    let mut source = KeyedText::parse(format, &sample(format, &literal))?;
+    check_applies(&target.reparse(&edited)?, &key, value)?;
+    Ok(edited)
+}
+
+/// Returns the text with another value for a scalar.
+fn replace(target: &KeyedText, old: &NamedScalar<'_>, value: &str) -> Result<String, LookupError> {
+    let written = slice(&target.text, old.part.span.clone());
+    let lacks_quotes = target.format == DocumentFormat::Yaml && is_respelled(written);
+    if old.part.value == value && !lacks_quotes {
+        return Ok(target.with_bom(target.text.clone()));
+    }
+    let literal = literal(target.format, value, written);
+    if old.part.item().is_empty() {
+        write_key(target, old.key.clone(), old.value.levels.clone(), &literal)
+    } else {
+        set_item(target, old, &literal, value)
+    }
+}
+
+/// Returns the text with a key that is outside any list changed or added.
+fn write_key(
+    target: &KeyedText,
+    key: ProfileKey,
+    levels: Vec<KeyLevel>,
+    literal: &str,
+) -> Result<String, LookupError> {
+    let mut source = KeyedText::parse(target.format, &sample(target.format, literal))?;
     let (_, new) = source.values.pop_first().ok_or(LookupError::Unwritable)?;
     source.values.insert(key, KeyedValue { levels, ..new });
-    source.adopt_spellings(&target);
-    merge(&source, &target, &Vec::from_iter(source.values.keys()))
+    source.adopt_spellings(target);
+    merge(&source, target, &Vec::from_iter(source.values.keys()))
         .map(|it| target.with_bom(it))
         .map_err(|failure| match failure {
             MergeFailure::Unwritable(_) => LookupError::Unwritable,
             MergeFailure::SideEffect(other) => LookupError::SideEffect(other.to_string()),
             MergeFailure::TooLarge => UnreadableContent::TooLarge.into(),
         })
+}
+
+/// Checks that an application reads the value that was set, and otherwise names the key that wins.
+fn check_applies(result: &KeyedText, key: &ProfileKey, value: &str) -> Result<(), LookupError> {
+    // A new condition changes the name of its own document.
+    if key.is_activation() || read(result, key).is_ok_and(|it| it == value) {
+        return Ok(());
+    }
+    let format = result.format;
+    let wanted = format.bound_name(&key.path);
+    let active = active_scalars(result, &key.profile);
+    let winner = active.iter().rfind(|it| format.bound_name(&it.key.path) == wanted);
+    let winner = winner.ok_or(LookupError::Unwritable)?;
+    let path = if winner.part.item().is_empty() { &winner.path } else { &key.path };
+    Err(LookupError::Overridden(winner.key.with_path(path).to_string()))
 }
 
 /// Returns the scalar that `key` names, or `None` if the key can be added.
@@ -173,7 +223,7 @@ fn find_scalar<'a>(
     };
     match own().find(is_inside) {
         Some(inner) => Err(LookupError::Collection(inner.path)),
-        None if list_name(path).is_some() => Err(LookupError::Missing),
+        None if target.is_list() || list_name(path).is_some() => Err(LookupError::NotInList),
         None => Ok(None),
     }
 }
@@ -218,9 +268,12 @@ fn literal(format: DocumentFormat, value: &str, old: &str) -> String {
         let inner = inner.strip_suffix(' ').map(|it| format!("{it}\\u0020")).unwrap_or(inner);
         return if value == " " { inner } else { format!("{start}{inner}") };
     }
-    let is_typed = matches!(serde_json::from_str(value), Ok(Value::Bool(_) | Value::Number(_)))
- // Quotes would turn a date or a number such as `1_000` into a string.
-|| format == DocumentFormat::Toml && !old.is_empty();
+    let is_typed = match serde_json::from_str(value) {
+        // Quotes would turn a date or a number such as `1_000` into a string.
+        _ if format == DocumentFormat::Toml && !old.is_empty() => true,
+        _ if format == DocumentFormat::Yaml && is_respelled(value) => false,
+        parsed => matches!(parsed, Ok(Value::Bool(_) | Value::Number(_))),
+    };
     let candidate = match old.chars().next() {
         Some('\'') => format!("'{value}'"),
         first if first != Some('"') && (is_typed || !needs_quotes(value)) => value.to_owned(),
@@ -264,7 +317,7 @@ pub fn fuzz(bytes: &[u8]) {
     for format in DocumentFormat::KEYED {
         drop(get(format, text, name));
         let Ok(result) = set(format, text, name, value) else { continue };
-        let keyed = KeyedText::parse(format, &result);
+        let keyed = KeyedText::parse_with_list(format, &result);
         assert!(keyed.is_ok_and(|it| scalars(&it).any(|it| it.part.value == value)), "{result:?}");
     }
 }

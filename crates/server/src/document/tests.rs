@@ -117,7 +117,7 @@ fn set_refuses_to_change_other_keys() {
         ("a", LookupError::SideEffect("b".into())),
         ("m", LookupError::Collection("m.k".into())),
         ("l", LookupError::Collection("l[0]".into())),
-        ("l[1]", LookupError::Missing),
+        ("l[1]", LookupError::NotInList),
         ("m.K", LookupError::Similar("m.k".into())),
         ("m.k.n", LookupError::Unwritable),
         ("m..n", LookupError::Path),

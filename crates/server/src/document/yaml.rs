@@ -1,6 +1,6 @@
 //! Reads YAML: its nodes, their positions, and the text between its scalars.
 
-mod scalar;
+pub(super) mod scalar;
 pub(super) mod syntax;
 
 use std::borrow::Cow;

@@ -20,6 +20,30 @@ pub(super) fn is_switch(key: &str) -> bool {
     ["enable", "Enable", "level", "banner"].iter().any(|word| key.contains(word))
 }
 
+/// Returns whether an unquoted scalar can be read as a null, a boolean or a number that is spelled
+/// differently, such as `NO`, `0123` or `0.10`. An omitted value is read as the empty string.
+pub(in crate::document) fn is_respelled(text: &str) -> bool {
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    if !unsigned.starts_with(|it: char| it.is_ascii_digit() || it == '.') {
+        let is_boolean = is_old_boolean(text) || ["True", "TRUE", "False", "FALSE"].contains(&text);
+        return is_boolean || is_null(text) && !text.is_empty();
+    }
+    let is_number = unsigned.replace(['_', ':'], "").parse::<f64>().is_ok()
+        || ["0x", "0b"].iter().any(|prefix| unsigned.starts_with(prefix))
+        || [".inf", ".nan"].iter().any(|it| it.eq_ignore_ascii_case(unsigned));
+    is_number && !is_plain_number(text)
+}
+
+/// Returns whether text is an integer or a decimal in its shortest form, such as `-8` or `1.0`.
+fn is_plain_number(text: &str) -> bool {
+    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    if unsigned.bytes().all(|it| it.is_ascii_digit()) {
+        return text == "0" || !unsigned.starts_with('0');
+    }
+    let shortest = text.parse::<f64>().map(|it| it.to_string());
+    shortest.is_ok_and(|it| if it.contains('.') { it == text } else { it + ".0" == text })
+}
+
 /// Checks for text that is read as a number with other digits.
 pub(super) fn number(text: &str) -> Option<Pitfall> {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);

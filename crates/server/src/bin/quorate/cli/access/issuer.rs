@@ -6,6 +6,7 @@ use quorate::api::native_types::access::AccessChange;
 
 use super::listing::{self, AccessListing, not_found};
 use super::{ChangeMessages, apply};
+use crate::cli::args::data::split_assignment;
 use crate::cli::context::CommandContext;
 use crate::cli::context::api_command::ApiCommand;
 
@@ -60,13 +61,13 @@ pub(in crate::cli) struct IssuerArgs {
 
 fn claim(text: &str) -> Result<(String, String), &'static str> {
     let parts =
-        text.split_once('=').filter(|(name, pattern)| !name.is_empty() && !pattern.is_empty());
+        split_assignment(text).filter(|(name, pattern)| !name.is_empty() && !pattern.is_empty());
     let (name, pattern) = parts.ok_or("expected NAME=PATTERN")?;
     Ok((name.to_owned(), pattern.to_owned()))
 }
 
 fn auth_param(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    let (name, value) = split_assignment(text).ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 

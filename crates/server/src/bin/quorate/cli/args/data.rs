@@ -81,3 +81,10 @@ impl ContextPathFlag {
 pub(in crate::cli) fn parameter(name: &str, value: Option<String>) -> String {
     value.map(|value| format!("{name}={}&", encoded(&value))).unwrap_or_default()
 }
+
+/// Splits `KEY=VALUE` or `KEY = VALUE`. In `KEY= VALUE`, the space belongs to the value.
+pub(in crate::cli) fn split_assignment(text: &str) -> Option<(&str, &str)> {
+    let (key, value) = text.split_once('=')?;
+    let is_spaced = key.ends_with(char::is_whitespace);
+    Some((key.trim(), if is_spaced { value.trim_start() } else { value }))
+}

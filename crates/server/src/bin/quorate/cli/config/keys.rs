@@ -9,9 +9,11 @@ use quorate::domain::config::masking::CIPHER_PREFIX;
 use quorate_core::content::ContentType;
 use serde_json::{Value, json};
 
+use crate::cli::args::data::split_assignment;
 use crate::cli::context::CommandContext;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
+use crate::terminal::output::escape_control_chars;
 
 fn format_of(name: &ResourceName, config: &CurrentConfig) -> Result<DocumentFormat> {
     ensure!(
@@ -45,23 +47,55 @@ pub(super) fn is_assignment(argument: &Path) -> bool {
     argument.to_str().is_some_and(|it| it.contains('=')) && !argument.exists()
 }
 
+/// The result of the assignments of `config set`.
+pub(super) struct EditedContent<'a> {
+    pub(super) content: String,
+    /// The keys that had no value.
+    added: Vec<&'a str>,
+    changed: Vec<&'a str>,
+}
+
+impl EditedContent<'_> {
+    /// Returns a line for each edited key, so that a misspelled one stands out as added.
+    pub(super) fn summary(&self, is_rollout: bool) -> String {
+        let verbs = if is_rollout {
+            ["the rollout adds", "the rollout changes"]
+        } else {
+            ["added", "changed"]
+        };
+        let mut text = String::new();
+        for (verb, keys) in verbs.into_iter().zip([&self.added, &self.changed]) {
+            text.extend(keys.iter().map(|key| format!("{verb} {key}\n")));
+        }
+        escape_control_chars(&text)
+    }
+}
+
 /// Returns the content of `config` after the `assignments`.
-pub(super) fn set(
+pub(super) fn set<'a>(
     name: &ResourceName,
     config: &CurrentConfig,
-    assignments: &[String],
-) -> Result<String> {
+    assignments: &'a [String],
+) -> Result<EditedContent<'a>> {
     let missing =
         || format!("configuration {name} not found: create it with `quorate config publish`");
-    let mut content = config.content().with_context(missing)?.to_owned();
+    let content = config.content().with_context(missing)?.to_owned();
+    let mut edited = EditedContent { content, added: Vec::new(), changed: Vec::new() };
     let format = format_of(name, config)?;
     for (number, assignment) in (1..).zip(assignments) {
         // The argument is not quoted in the error, because it may be part of a password.
-        let (key, value) = assignment.split_once('=').with_context(|| {
+        let (key, value) = split_assignment(assignment).with_context(|| {
             format!("assignment {number} is not PATH=VALUE; quote a value that has spaces")
         })?;
-        content = lookup::set(format, &content, key.trim(), value)
+        let content = lookup::set(format, &edited.content, key, value)
             .with_context(|| format!("cannot set key {key:?} of {name}"))?;
+        if content != edited.content {
+            let had_value =
+                lookup::get(format, &edited.content, key).is_ok_and(|it| it.is_string());
+            let keys = if had_value { &mut edited.changed } else { &mut edited.added };
+            keys.push(key);
+            edited.content = content;
+        }
     }
-    Ok(content)
+    Ok(edited)
 }

@@ -93,7 +93,7 @@ impl PublishArgs {
             }
             let content = match &whole {
                 Some(content) => text_file::match_line_endings(content, current.content()),
-                None => keys::set(&name, current, assignments)?,
+                None => keys::set(&name, current, assignments)?.content,
             };
             if metadata.encrypted_data_key.is_none() {
                 current.check_keeps_data_key(&name, Some(&content))?;
@@ -121,7 +121,12 @@ impl PublishArgs {
         let content = change.content.clone();
         ctx.warn_about_content(&name, change.content_type(), &content).await?;
         if !dry_run {
-            return submit(ctx, change, &rollout).await;
+            let mut output = submit(ctx, change, &rollout).await?;
+            if whole.is_none() && output.is_success && !ctx.is_json {
+                let edited = keys::set(&name, &current, assignments)?;
+                output.text.insert_str(0, &edited.summary(rollout.is_requested()));
+            }
+            return Ok(output);
         }
         seen_namespaces::note(&name.namespace);
         let title = name.to_string();

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 
 use super::settings::ServiceUpdateFlags;
-use crate::cli::args::data::{ContextPathFlag, LimitFlag};
+use crate::cli::args::data::{ContextPathFlag, LimitFlag, split_assignment};
 use crate::cli::args::time_arg;
 use crate::cli::context::CommandContext;
 use crate::client::resource_name::ResourceName;
@@ -168,6 +168,6 @@ pub(in crate::cli) struct RegisterArgs {
 }
 
 fn parse_pair(pair: &str) -> Result<(String, String), &'static str> {
-    let pair = pair.split_once('=').filter(|(key, _)| !key.is_empty());
+    let pair = split_assignment(pair).filter(|(key, _)| !key.is_empty());
     pair.map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or("expected KEY=VALUE")
 }

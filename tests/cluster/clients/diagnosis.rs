@@ -162,3 +162,27 @@ async fn stuck_clients_are_reported_after_grace_period() {
     let all = "canary outdated, dev loginFailed, one neverConnected, dev, stable";
     expect_clients(&auth, "nacos", "", all).await;
 }
+
+#[tokio::test]
+async fn doctor_ignores_only_anonymous_denials_of_curl_and_wget() {
+    let auth = AuthCluster::start(1).await;
+    let deny = async |data_id: &str, headers: &[(&str, &str)]| {
+        let path = config_path("public", data_id);
+        assert_eq!(auth.cluster.client(0).get_with(&path, headers).await.unwrap().status, 403);
+    };
+    // The config exists in another namespace, so its denial is reported as a wrong namespace.
+    auth.expect_ok("POST", &format!("{}&content=1", config_path("dev", "moved"))).await;
+    deny("moved", &[("User-Agent", "curl/8.5.0")]).await;
+    deny("stray", &[("User-Agent", "Wget/1.21.4")]).await;
+    assert_contains(&admin_ok(&auth.cluster, &["doctor"]).await, &["No problems found"]);
+    let clients = admin_ok(&auth.cluster, &["client", "list", "--json"]).await;
+    assert_contains(&clients, &["curl/8.5.0", "wrongNamespace", "Wget/1.21.4", "denied"]);
+    assert_contains(&admin_ok(&auth.cluster, &["auth", "denials"]).await, &["stray"]);
+
+    deny("script", &[("User-Agent", "curl/8.5.0"), ("accessToken", auth.token("dev"))]).await;
+    deny("program", &[("User-Agent", "python-requests/2.32")]).await;
+    let doctor = admin_command(&auth.cluster, &["doctor"]).await;
+    assert_eq!(doctor.code, Some(1));
+    assert_contains(&doctor.stdout, &["config/script", "config/program"]);
+    assert!(!doctor.stdout.contains("config/stray"), "{doctor:?}");
+}

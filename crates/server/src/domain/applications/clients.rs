@@ -31,7 +31,7 @@ pub(crate) use self::suggest::closest_match;
 pub use super::finding::ClientFinding;
 pub(crate) use super::item::{ItemName, ItemSuggestion};
 pub use super::item::{ItemRelation, ItemStatus};
-use super::model;
+use super::{model, sdk};
 use crate::auth::{Action, Area, Caller};
 use crate::domain::ListSlice;
 use crate::domain::operation::peer_query::ClientScope;
@@ -145,7 +145,7 @@ fn applications(groups: &[ClientGroup]) -> Vec<ApplicationRow> {
 }
 
 /// Returns the problems of the clients that the viewer may see. A service that is down is left out,
-/// because it is not a problem of its callers.
+/// because it is not a problem of its callers. So are the denials of curl and wget without credentials.
 pub(crate) async fn findings(
     node: &Node,
     viewer: &Caller,
@@ -166,7 +166,7 @@ pub(crate) async fn findings(
 fn group_by_cause(groups: &[ClientGroup]) -> Vec<ClientCause> {
     let mut affected = BTreeMap::<&ClientFinding, Vec<&ClientGroup>>::new();
     for group in groups {
-        for finding in group.findings() {
+        for finding in group.findings().into_iter().filter(|it| !is_stray_denial(group, it)) {
             affected.entry(finding).or_default().push(group);
         }
     }
@@ -184,6 +184,15 @@ fn group_by_cause(groups: &[ClientGroup]) -> Vec<ClientCause> {
     let mut causes: Vec<_> = causes.collect();
     causes.sort_by_key(|cause| Reverse(cause.clients));
     causes
+}
+
+/// Returns whether a finding comes from an anonymous request of curl or wget that was denied. Such a
+/// finding can also be a wrong namespace.
+fn is_stray_denial(group: &ClientGroup, finding: &ClientFinding) -> bool {
+    let mut denied = group.items.iter().filter(|it| it.status == ItemStatus::Denied);
+    group.identity.user.is_empty()
+        && sdk::is_curl_or_wget(&group.identity.sdk)
+        && denied.any(|it| it.finding.as_deref() == Some(finding))
 }
 
 struct Surveyed<T> {

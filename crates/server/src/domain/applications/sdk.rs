@@ -37,3 +37,9 @@ pub(crate) fn may_use_grpc(agent: &str) -> bool {
 pub(crate) fn is_operator_tool(agent: &str) -> bool {
     agent.starts_with("quorate/") || agent.starts_with("Mozilla/")
 }
+
+/// Returns whether the agent is curl or wget.
+pub(crate) fn is_curl_or_wget(agent: &str) -> bool {
+    // BusyBox's wget can omit its version.
+    matches!(agent.split('/').next(), Some("curl" | "Wget"))
+}

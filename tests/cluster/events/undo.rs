@@ -140,3 +140,23 @@ async fn undo_restores_exact_bytes_and_offers_only_harmless_redelivery() {
     operator.ok(suggested(&operator.ok("rollout show 1").await, REDELIVER)).await;
     assert_eq!(app.listen("web.yaml").await, "a: 1\n\n");
 }
+
+#[tokio::test]
+async fn redelivery_is_advised_only_while_client_listens() {
+    let operator = Operator::start().await;
+    operator.as_dev("config publish dev/g/web.yaml", "a: 1").await;
+    operator.as_dev("config publish dev/g/web.yaml --rollout none --wait", "a: 2").await;
+    let reverted = operator.as_dev("rollout revert 1", "").await;
+    assert!(
+        reverted.starts_with("rollout 1 reverted: ") && !reverted.contains(REDELIVER),
+        "{reverted}"
+    );
+
+    operator.as_dev("config publish dev/g/web.yaml --rollout standard", "a: 3").await;
+    operator.expect("rollout show 2", &["step 1/3"]).await;
+    let aborted = operator.as_dev("rollout abort 2", "").await;
+    assert!(aborted.contains("rolled back") && !aborted.contains(REDELIVER), "{aborted}");
+    let mut app = DevProcess::start(&operator, ([127, 0, 9, 1], 80)).await;
+    app.listen("web.yaml").await;
+    operator.expect("rollout show 2", &[REDELIVER]).await;
+}

@@ -70,7 +70,7 @@ impl GoFleets {
         rollout.wait(TIMEOUT, |it| it["clients"]["updated"] == 7).await;
         pods[3..].iter().for_each(App::shut_down);
         let timeline = expect(&rollout, "scaled", "completed").await["timeline"].to_string();
-        assert!(timeline.contains("0 of 3 clients have started on this content"), "{timeline}");
+        assert!(timeline.contains("while running: 3; at startup: 0."), "{timeline}");
         pods
     }
 

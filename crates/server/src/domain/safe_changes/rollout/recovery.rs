@@ -130,11 +130,14 @@ async fn unhealthy_clients(
     (is_complete || !unhealthy.is_empty()).then_some(unhealthy)
 }
 
-/// Returns the redelivery that a caller can make after a rollout was rolled back or reverted.
+/// Returns the redelivery that a caller can make after a rollout was rolled back or reverted, if
+/// a client listens to its configs.
 pub(crate) async fn redelivery(node: &Node, caller: &Caller, id: u64) -> Option<RedeliveryOffer> {
     let StoredRollout { rollout, revision, phase_revision } =
         StoredRollout::find(&node.store().snapshot(), id)?;
     let is_rolled_back = rollout.progress.state == RolloutState::RolledBack;
     let undone = is_rolled_back.then_some(phase_revision).or(rollout.reverted.map(|_| revision))?;
-    redelivery::offer(node, caller, undone).await
+    let offer = redelivery::offer(node, caller, undone).await?;
+    let listeners = redelivery::listening_addresses(node, rollout.updated_keys()).await;
+    (!listeners.is_empty()).then_some(offer)
 }

@@ -275,7 +275,10 @@ impl ClientsGate {
             }
         }
         let started = clients.values().filter(|it| **it).count();
-        format!("{started} of {} clients have started on this content.", clients.len())
+        let running = clients.len() - started;
+        format!(
+            "Clients that received this content while running: {running}; at startup: {started}."
+        )
     }
 }
 

@@ -60,7 +60,7 @@ pub(super) fn status(rollout: &RolloutView) -> String {
         (Some(waiting), ..) => waiting.message.clone(),
         (_, _, Some(revision)) => {
             let reverted =
-                rollout.reverted.as_ref().map(|it| format!(", reverted {}", iso8601(it.time)));
+                rollout.reverted.as_ref().map(|it| format!(", undone {}", iso8601(it.time)));
             let note = rollout.timeline.last().map_or("", |it| &it.message);
             format!("Published at revision {revision}{}. {note}", reverted.unwrap_or_default())
         }
@@ -71,7 +71,9 @@ pub(super) fn status(rollout: &RolloutView) -> String {
         }
         (None, None, None) => step_status(rollout),
     };
-    escape_control_chars(&format!("{}: {}", state_name(rollout.state), detail.trim_end()))
+    let state =
+        if rollout.reverted.is_some() { "reverted".to_owned() } else { state_name(rollout.state) };
+    escape_control_chars(&format!("{state}: {}", detail.trim_end()))
 }
 
 fn state_name(state: RolloutState) -> String {

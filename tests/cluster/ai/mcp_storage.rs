@@ -32,6 +32,26 @@ async fn follow_index(connection: &mut GrpcClient, key: &Key) -> (Value, Value) 
 }
 
 #[tokio::test]
+async fn front_protocol_defaults_to_remote_mcp_protocol() {
+    let cluster = start_standalone().await;
+    let mut connection = McpConnection::open(&cluster, 0).await;
+    for (name, protocol, sent, stored) in [
+        ("a", "mcp-streamable", None, Some("mcp-streamable")),
+        ("b", "mcp-sse", Some(""), Some("mcp-sse")),
+        ("c", "mcp-streamable", Some("mcp-sse"), Some("mcp-sse")),
+        ("d", "http", None, None),
+    ] {
+        let mut body = release_body(name, "1", protocol, true);
+        body["serverSpecification"]["frontProtocol"] = json!(sent);
+        let id = connection.release(&body).await;
+        for key in [index_key(&id), version_key("mcp-server", &id, "1")] {
+            let document = read_json(&mut connection.0, &key).await;
+            assert_eq!(document["frontProtocol"].as_str(), stored, "{document}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn config_listener_is_pushed_complete_latest_version() {
     let cluster = start_cluster().await;
     let mut publisher = McpConnection::open(&cluster, 0).await;

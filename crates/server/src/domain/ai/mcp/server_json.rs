@@ -122,6 +122,16 @@ fn set_protocol(server: &mut JsonMap, protocol: &str) {
     }
 }
 
+/// Sets the missing `frontProtocol` of a server that clients can call directly. Higress ignores a
+/// server without one.
+pub(super) fn complete_front_protocol(server: &mut JsonMap) {
+    let front = server.get("frontProtocol").and_then(Value::as_str).unwrap_or_default();
+    let direct = [SSE, STREAMABLE].into_iter().find(|it| declared_protocol(server) == Some(it));
+    if let Some(protocol) = direct.filter(|_| front.trim().is_empty()) {
+        server.insert("frontProtocol".to_owned(), protocol.into());
+    }
+}
+
 /// Sets the missing protocol of a server whose endpoint the caller specifies. Returns a warning if
 /// the file does not determine it.
 pub fn complete_protocol(server: &mut JsonMap) -> Option<String> {

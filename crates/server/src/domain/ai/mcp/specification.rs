@@ -215,6 +215,7 @@ impl SentSpecifications {
             server.shift_remove(field);
         }
         normalize(&mut server);
+        server_json::complete_front_protocol(&mut server);
         if encode(&server).len() > MAX_SERVER_BYTES {
             let text = format!("`{SERVER}` exceeds the limit of {MAX_SERVER_BYTES} bytes");
             return Err(AiError::TooLarge(text));

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::column;
 use crate::auth::fixture::AuthCluster;
-use crate::harness::{Cluster, READY_TIMEOUT, wait_until};
+use crate::harness::{Cluster, READY_TIMEOUT, quorate_with, wait_until};
 
 #[tokio::test]
 async fn service_status_counts_what_clients_receive() {
@@ -106,6 +106,10 @@ async fn unhealthy_cause_is_reported_by_every_node() {
     call("PUT", format!("/v3/console/ns/service/cluster?groupName=g&serviceName=db&{no_check}"))
         .await;
     wait_for_reason(&cluster, "db", "set_manually").await;
+    let server = format!("http://{}", cluster.client(1).address());
+    let shown =
+        quorate_with(&["service", "get", "g/db", "-s", &server], &[], "").await.expect_success();
+    assert!(shown.contains("not checked; mark it healthy with PUT"), "{shown}");
     call("DELETE", format!("{instance}&serviceName=db&ephemeral=false")).await;
     call("DELETE", service.to_owned()).await;
     let path = "/quorate/v1/services/instances?group=g&service=db";

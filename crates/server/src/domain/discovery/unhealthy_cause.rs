@@ -28,7 +28,8 @@ enum UnhealthyReason {
     HeartbeatMissed,
     /// The client registered the instance as unhealthy.
     RegisteredUnhealthy,
-    /// An operator set the health, since the instance's cluster has no health check.
+    /// The instance's cluster has no health check, so only an operator can change the health. The
+    /// current value can be the result of an earlier check.
     SetManually,
     ConnectionRefused,
     ConnectionFailed,
@@ -90,7 +91,9 @@ impl fmt::Display for UnhealthyCause {
         f.write_str(match self.reason {
             UnhealthyReason::HeartbeatMissed => "heartbeats stopped",
             UnhealthyReason::RegisteredUnhealthy => "registered as unhealthy",
-            UnhealthyReason::SetManually => "set manually",
+            UnhealthyReason::SetManually => {
+                "not checked; mark it healthy with PUT /nacos/v1/ns/health/instance"
+            }
             UnhealthyReason::ConnectionRefused => "connection refused",
             UnhealthyReason::ConnectionFailed => "connection failed",
             UnhealthyReason::Timeout => "connection timed out",

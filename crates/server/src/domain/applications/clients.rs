@@ -31,7 +31,7 @@ pub(crate) use self::suggest::closest_match;
 pub use super::finding::ClientFinding;
 pub(crate) use super::item::{ItemName, ItemSuggestion};
 pub use super::item::{ItemRelation, ItemStatus};
-use super::model;
+use super::{model, sdk};
 use crate::auth::{Action, Area, Caller};
 use crate::domain::ListSlice;
 use crate::domain::operation::peer_query::ClientScope;
@@ -138,7 +138,8 @@ fn applications(groups: &[ClientGroup]) -> Vec<ApplicationRow> {
         sum.clients += 1;
         sum.connected += usize::from(row.is_connected);
         sum.with_problems += usize::from(row.problems > 0);
-        sum.with_own_problems += usize::from(group.findings().into_iter().any(is_own_problem));
+        let has_own_problem = group.findings().into_iter().any(|it| is_own_problem(group, it));
+        sum.with_own_problems += usize::from(has_own_problem);
         sum.crashes += row.crashes;
         let registered = group.items.iter().filter(|it| it.relation == ItemRelation::Registers);
         sum.services.extend(registered.map(|it| it.item.clone()));
@@ -148,9 +149,10 @@ fn applications(groups: &[ClientGroup]) -> Vec<ApplicationRow> {
     all
 }
 
-/// Returns false for a service that is down, which is not a problem of its callers.
-const fn is_own_problem(finding: &ClientFinding) -> bool {
-    !matches!(finding, ClientFinding::Down { .. })
+/// Returns whether a finding belongs in the list of problems. A service that is down does not,
+/// because it is not a problem of its callers.
+fn is_own_problem(group: &ClientGroup, finding: &ClientFinding) -> bool {
+    !matches!(finding, ClientFinding::Down { .. }) && !is_stray_denial(group, finding)
 }
 
 /// Returns the clients' own problems that the viewer may see.
@@ -174,11 +176,10 @@ pub(crate) async fn findings(
 fn group_by_cause(groups: &[ClientGroup]) -> Vec<ClientCause> {
     let mut affected = BTreeMap::<&ClientFinding, Vec<&ClientGroup>>::new();
     for group in groups {
-        for finding in group.findings() {
+        for finding in group.findings().into_iter().filter(|it| is_own_problem(group, it)) {
             affected.entry(finding).or_default().push(group);
         }
     }
-    affected.retain(|finding, _| is_own_problem(finding));
     let example = |group: &ClientGroup| ClientExample {
         id: group.id.clone(),
         application: group.name.clone(),
@@ -192,6 +193,15 @@ fn group_by_cause(groups: &[ClientGroup]) -> Vec<ClientCause> {
     let mut causes: Vec<_> = causes.collect();
     causes.sort_by_key(|cause| Reverse(cause.clients));
     causes
+}
+
+/// Returns whether a finding comes from an anonymous request of curl or wget that was denied. Such a
+/// finding can also be a wrong namespace.
+fn is_stray_denial(group: &ClientGroup, finding: &ClientFinding) -> bool {
+    let mut denied = group.items.iter().filter(|it| it.status == ItemStatus::Denied);
+    group.identity.user.is_empty()
+        && sdk::is_curl_or_wget(&group.identity.sdk)
+        && denied.any(|it| it.finding.as_deref() == Some(finding))
 }
 
 struct Surveyed<T> {

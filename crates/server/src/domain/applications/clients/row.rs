@@ -89,7 +89,7 @@ pub struct ApplicationRow {
     pub(super) clients: usize,
     pub(super) connected: usize,
     pub(super) with_problems: usize,
-    /// Leaves out the clients whose only problem is that a service that they call is down.
+    /// Number of clients that `doctor` reports. It ignores the outage of a called service.
     pub(super) with_own_problems: usize,
     pub(super) crashes: usize,
     /// The services that the clients register, or registered before they ended.

@@ -31,7 +31,7 @@ pub(crate) use self::suggest::closest_match;
 pub use super::finding::ClientFinding;
 pub(crate) use super::item::{ItemName, ItemSuggestion};
 pub use super::item::{ItemRelation, ItemStatus};
-use super::model;
+use super::{model, sdk};
 use crate::auth::{Action, Area, Caller};
 use crate::domain::ListSlice;
 use crate::domain::operation::peer_query::ClientScope;
@@ -129,7 +129,8 @@ async fn list_at(
 /// Sums up the clients by name, the applications with problems first.
 fn applications(groups: &[ClientGroup]) -> Vec<ApplicationRow> {
     let mut all = BTreeMap::<String, ApplicationRow>::new();
-    for row in groups.iter().map(ClientGroup::row) {
+    for group in groups {
+        let row = group.row();
         let sum = all.entry(row.application.clone()).or_default();
         (sum.name, sum.name_source) = (row.application, row.name_source.min(sum.name_source));
         sum.namespaces.extend(row.namespaces);
@@ -137,15 +138,24 @@ fn applications(groups: &[ClientGroup]) -> Vec<ApplicationRow> {
         sum.clients += 1;
         sum.connected += usize::from(row.is_connected);
         sum.with_problems += usize::from(row.problems > 0);
+        let has_own_problem = group.findings().into_iter().any(|it| is_own_problem(group, it));
+        sum.with_own_problems += usize::from(has_own_problem);
         sum.crashes += row.crashes;
+        let registered = group.items.iter().filter(|it| it.relation == ItemRelation::Registers);
+        sum.services.extend(registered.map(|it| it.item.clone()));
     }
     let mut all: Vec<_> = all.into_values().collect();
     all.sort_by_key(|it| (it.with_problems == 0, it.name.is_empty()));
     all
 }
 
-/// Returns the problems of the clients that the viewer may see. A service that is down is left out,
+/// Returns whether a finding belongs in the list of problems. A service that is down does not,
 /// because it is not a problem of its callers.
+fn is_own_problem(group: &ClientGroup, finding: &ClientFinding) -> bool {
+    !matches!(finding, ClientFinding::Down { .. }) && !is_stray_denial(group, finding)
+}
+
+/// Returns the clients' own problems that the viewer may see.
 pub(crate) async fn findings(
     node: &Node,
     viewer: &Caller,
@@ -166,11 +176,10 @@ pub(crate) async fn findings(
 fn group_by_cause(groups: &[ClientGroup]) -> Vec<ClientCause> {
     let mut affected = BTreeMap::<&ClientFinding, Vec<&ClientGroup>>::new();
     for group in groups {
-        for finding in group.findings() {
+        for finding in group.findings().into_iter().filter(|it| is_own_problem(group, it)) {
             affected.entry(finding).or_default().push(group);
         }
     }
-    affected.retain(|finding, _| !matches!(finding, ClientFinding::Down { .. }));
     let example = |group: &ClientGroup| ClientExample {
         id: group.id.clone(),
         application: group.name.clone(),
@@ -184,6 +193,15 @@ fn group_by_cause(groups: &[ClientGroup]) -> Vec<ClientCause> {
     let mut causes: Vec<_> = causes.collect();
     causes.sort_by_key(|cause| Reverse(cause.clients));
     causes
+}
+
+/// Returns whether a finding comes from an anonymous request of curl or wget that was denied. Such a
+/// finding can also be a wrong namespace.
+fn is_stray_denial(group: &ClientGroup, finding: &ClientFinding) -> bool {
+    let mut denied = group.items.iter().filter(|it| it.status == ItemStatus::Denied);
+    group.identity.user.is_empty()
+        && sdk::is_curl_or_wget(&group.identity.sdk)
+        && denied.any(|it| it.finding.as_deref() == Some(finding))
 }
 
 struct Surveyed<T> {

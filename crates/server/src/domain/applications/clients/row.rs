@@ -89,7 +89,11 @@ pub struct ApplicationRow {
     pub(super) clients: usize,
     pub(super) connected: usize,
     pub(super) with_problems: usize,
+    /// Number of clients that `doctor` reports. It ignores the outage of a called service.
+    pub(super) with_own_problems: usize,
     pub(super) crashes: usize,
+    /// The services that the clients register, or registered before they ended.
+    pub(super) services: BTreeSet<ItemName>,
 }
 
 /// A client's use of an item.

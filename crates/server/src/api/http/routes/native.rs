@@ -1,5 +1,5 @@
 //! The routes of `/quorate/v1`, and Nacos's Raft commands, which are cluster administration too.
-//! docs/contributing/add-a-route.md shows how to add one.
+//! docs/contributing/add-a-route-or-command.md shows how to add one.
 
 use super::handler_id::HandlerId;
 use super::route::{

@@ -50,7 +50,7 @@ impl AuthCluster {
     }
 
     /// Sends a request as the administrator, and expects it to succeed.
-    async fn expect_ok(&self, method: &str, path: &str) {
+    pub(crate) async fn expect_ok(&self, method: &str, path: &str) {
         let (status, text) = self.request_as("nacos", method, path).await;
         let code = serde_json::from_str::<Value>(&text).ok().and_then(|it| it["code"].as_u64());
         assert!(status == 200 && matches!(code, None | Some(0 | 200)), "{method} {path}: {text}");

@@ -54,7 +54,7 @@ impl Emergency {
 
     /// Returns the writes of the audit record and the event. They are committed together with the
     /// change, so no bypass goes unrecorded.
-    pub(super) fn record(&self, node: &Node) -> Vec<KvOp> {
+    pub(crate) fn record(&self, node: &Node) -> Vec<KvOp> {
         let Self { reason, actor, keys } = self;
         let first = keys.first().map(|key| ConfigPath(key).to_string()).unwrap_or_default();
         let resource = match keys.len().saturating_sub(1) {

@@ -136,7 +136,8 @@ pub(crate) async fn redelivery(node: &Node, caller: &Caller, id: u64) -> Option<
     let StoredRollout { rollout, revision, phase_revision } =
         StoredRollout::find(&node.store().snapshot(), id)?;
     let is_rolled_back = rollout.progress.state == RolloutState::RolledBack;
-    let undone = is_rolled_back.then_some(phase_revision).or(rollout.reverted.map(|_| revision))?;
+    let undone =
+        is_rolled_back.then_some(phase_revision).or(rollout.reverted.as_ref().map(|_| revision))?;
     let offer = redelivery::offer(node, caller, undone).await?;
     let listeners = redelivery::listening_addresses(node, rollout.updated_keys()).await;
     (!listeners.is_empty()).then_some(offer)

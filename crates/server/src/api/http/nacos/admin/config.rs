@@ -119,7 +119,7 @@ pub(super) async fn publish(request: AdminRequest) -> Result<Response, ApiError>
     app.metrics.record_publish(started.elapsed());
     let (_, delivery) = published?;
     let mut response = success(true);
-    publish_options::add_delivery_headers(response.headers_mut(), delivery);
+    publish_options::add_delivery_headers(response.headers_mut(), delivery.as_ref());
     Ok(response)
 }
 

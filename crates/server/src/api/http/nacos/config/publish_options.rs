@@ -166,9 +166,13 @@ pub(crate) fn conditions(
 }
 
 /// Adds response headers with the number of listeners and how many of them received the change.
-pub(crate) fn add_delivery_headers(headers: &mut HeaderMap, reached: Option<DeliveryReport>) {
-    if let Some(DeliveryReport {
-        total, reached, silent_nodes: unreachable_nodes, held_back, ..
+pub(crate) fn add_delivery_headers(headers: &mut HeaderMap, reached: Option<&DeliveryReport>) {
+    if let Some(&DeliveryReport {
+        total,
+        reached,
+        silent_nodes: unreachable_nodes,
+        held_back,
+        ..
     }) = reached
     {
         headers.insert(&LISTENERS, HeaderValue::from(total));

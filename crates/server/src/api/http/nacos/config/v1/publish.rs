@@ -86,7 +86,7 @@ pub(crate) async fn publish(
                 PersistLine { self_ip, key, tenant, app: requester, at_ms }.published(md5);
             }
             let mut response = done(reply.revision);
-            publish_options::add_delivery_headers(response.headers_mut(), delivery);
+            publish_options::add_delivery_headers(response.headers_mut(), delivery.as_ref());
             response
         }
     }

@@ -17,10 +17,11 @@ use tonic::codegen::http::{Request, Response, Uri};
 use tonic_prost::ProstCodec;
 
 use crate::cluster::{free_ports, node_address};
-use crate::http::{data_id, value};
+use crate::http::data_id;
 use crate::load::{Client, Fleet, KeyGenerator};
 use crate::options::EtcdConnections;
 use crate::process::Launch;
+use crate::values::value;
 
 /// The subset of etcd's protobuf messages that the benchmark uses.
 mod message {

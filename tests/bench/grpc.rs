@@ -124,7 +124,7 @@ impl Client for GrpcLoadClient {
         let key = http::data_id(key);
         match self.workload {
             Workload::Publish(size) => {
-                self.connection.publish(&key, &format!("{stamp:0size$}")).await
+                self.connection.publish(&key, &crate::values::value(stamp, size)).await
             }
             Workload::Get(size) => self.connection.get(&key, size).await.map(drop),
         }

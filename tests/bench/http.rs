@@ -1,53 +1,44 @@
 //! A minimal HTTP/1.1 client that uses little CPU, because it shares cores with the servers.
-//! Requests are byte templates that are patched in place, and responses are parsed only for status
-//! and length.
+//! Responses are parsed only for status and length.
 
 use std::net::SocketAddr;
 use std::ops::Range;
 
 use anyhow::{Context as _, bail};
 use md5::{Digest as _, Md5};
+use percent_encoding::percent_encode_byte;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
+
+use crate::values::value;
 
 /// The group of every key the benchmark writes.
 pub(crate) const GROUP: &str = "DEFAULT_GROUP";
 /// Number of digits at the end of a data ID.
 const KEY_DIGITS: usize = 8;
-/// Number of digits in the stamp, a number at the start of each published value that makes the
-/// value unique.
-pub(crate) const STAMP_DIGITS: usize = 16;
 
 /// Returns the data ID of a numbered key.
 pub(crate) fn data_id(key: u64) -> String {
     format!("bench-{key:0KEY_DIGITS$}")
 }
 
-/// Returns a value of `size` bytes that starts with `stamp`.
-pub(crate) fn value(stamp: u64, size: usize) -> String {
-    let mut text = format!("{stamp:0STAMP_DIGITS$}");
-    text.push_str(&"v".repeat(size.saturating_sub(STAMP_DIGITS)));
-    text
-}
-
-/// An encoded request in which the key number and the value's unique stamp are overwritten before
-/// each use.
+/// Builds the requests of one client.
 #[derive(Clone)]
 pub(crate) struct Template {
     bytes: Vec<u8>,
-    key: Range<usize>,
-    stamp: Range<usize>,
+    kind: TemplateKind,
+}
+
+#[derive(Clone)]
+enum TemplateKind {
+    Publish { host: SocketAddr, size: usize },
+    Get,
 }
 
 impl Template {
     /// Builds a template that publishes `size` bytes to a numbered key.
-    pub(crate) fn publish(host: SocketAddr, size: usize) -> Self {
-        let body = format!("dataId={}&group={GROUP}&content={}", data_id(0), value(0, size));
-        let bytes = post(host, "/nacos/v1/cs/configs", "", &body);
-        let at = bytes.len() - body.len();
-        let key = at + "dataId=bench-".len();
-        let stamp = at + body.len() - size.max(STAMP_DIGITS);
-        Self { bytes, key: key..key + KEY_DIGITS, stamp: stamp..stamp + STAMP_DIGITS }
+    pub(crate) const fn publish(host: SocketAddr, size: usize) -> Self {
+        Self { bytes: Vec::new(), kind: TemplateKind::Publish { host, size } }
     }
 
     /// Builds a template that reads a numbered key, with an access token unless `token` is empty.
@@ -57,14 +48,20 @@ impl Template {
             bytes.truncate(bytes.len() - 2);
             bytes.extend(format!("accessToken: {token}\r\n\r\n").bytes());
         }
-        let key = "GET /nacos/v1/cs/configs?dataId=bench-".len();
-        Self { bytes, key: key..key + KEY_DIGITS, stamp: 0..0 }
+        Self { bytes, kind: TemplateKind::Get }
     }
 
-    /// Returns the request bytes for this key and stamp.
+    /// Returns the request bytes for this key, and for a publish with the value of this stamp.
     pub(crate) fn fill(&mut self, key: u64, stamp: u64) -> &[u8] {
-        write_digits(self.bytes.get_mut(self.key.clone()), key);
-        write_digits(self.bytes.get_mut(self.stamp.clone()), stamp);
+        match self.kind {
+            TemplateKind::Publish { host, size } => {
+                self.bytes = publish(host, &data_id(key), &value(stamp, size));
+            }
+            TemplateKind::Get => {
+                let start = "GET /nacos/v1/cs/configs?dataId=bench-".len();
+                write_digits(self.bytes.get_mut(start..start + KEY_DIGITS), key);
+            }
+        }
         &self.bytes
     }
 }
@@ -73,6 +70,17 @@ fn write_digits(slot: Option<&mut [u8]>, mut number: u64) {
     for digit in slot.into_iter().flatten().rev() {
         *digit = b'0' + u8::try_from(number % 10).unwrap_or(0);
         number /= 10;
+    }
+}
+
+/// Appends text to a form, escaped as the Java SDK's `URLEncoder` does.
+fn push_form_value(form: &mut Vec<u8>, text: &str) {
+    for byte in text.bytes() {
+        match byte {
+            b' ' => form.push(b'+'),
+            b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'_' | b'.' | b'*' => form.push(byte),
+            _ => form.extend_from_slice(percent_encode_byte(byte).as_bytes()),
+        }
     }
 }
 
@@ -87,17 +95,20 @@ pub(crate) fn get(host: SocketAddr, path: &str) -> Vec<u8> {
 }
 
 /// Encodes a form POST request. Each line in `headers` must end with CRLF.
-pub(crate) fn post(host: SocketAddr, path: &str, headers: &str, body: &str) -> Vec<u8> {
+pub(crate) fn post(host: SocketAddr, path: &str, headers: &str, body: impl AsRef<[u8]>) -> Vec<u8> {
+    let body = body.as_ref();
     let length = body.len();
     let mut text = format!("POST {path} HTTP/1.1\r\nHost: {host}\r\n{headers}");
     text.push_str("Content-Type: application/x-www-form-urlencoded\r\n");
-    text.push_str(&format!("Content-Length: {length}\r\n\r\n{body}"));
-    text.into_bytes()
+    text.push_str(&format!("Content-Length: {length}\r\n\r\n"));
+    [text.as_bytes(), body].concat()
 }
 
 /// Encodes a publish request.
 pub(crate) fn publish(host: SocketAddr, data_id: &str, content: &str) -> Vec<u8> {
-    let body = format!("dataId={data_id}&group={GROUP}&content={content}");
+    let mut body = format!("dataId={data_id}&group={GROUP}&content=").into_bytes();
+    body.reserve(2 * content.len());
+    push_form_value(&mut body, content);
     post(host, "/nacos/v1/cs/configs", "", &body)
 }
 

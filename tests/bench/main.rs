@@ -29,7 +29,6 @@ mod memory;
 mod naming;
 mod nodes;
 mod options;
-mod overwrite;
 mod permission_check;
 mod poll;
 mod process;
@@ -42,6 +41,8 @@ mod rnacos;
 mod send_baseline;
 mod snapshot;
 mod start;
+mod steady_state;
+mod values;
 mod wait;
 mod waiters;
 mod writes;
@@ -76,6 +77,7 @@ fn main() -> anyhow::Result<()> {
         process::pin_to_cpus(&load)?;
         options.servers_on = Some(servers);
     }
+    values::prepare();
     report::print_environment(&options, limit);
     if scenario == Scenario::Compare {
         return compare::run(&options);
@@ -83,6 +85,9 @@ fn main() -> anyhow::Result<()> {
     let all = scenario == Scenario::All;
     if all || scenario == Scenario::Publish {
         publish::run(&options)?;
+    }
+    if all || scenario == Scenario::SteadyState {
+        steady_state::run(&options);
     }
     if all || scenario == Scenario::Memory {
         memory::run(&options);

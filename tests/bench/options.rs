@@ -17,6 +17,8 @@ pub(crate) enum Scenario {
     Compare,
     /// Writes spread over all three nodes.
     Publish,
+    /// Sustained writes to three nodes with a full history, through several snapshots.
+    SteadyState,
     /// Peak and resting memory of three nodes and of etcd, after the same number of writes.
     Memory,
     /// Reads from one node.
@@ -121,15 +123,14 @@ pub(crate) struct Options {
     /// Connection mode of the etcd clients. Every HTTP client of the other systems has its own connection.
     #[arg(long, value_enum, default_value_t = EtcdConnections::Shared)]
     pub(crate) etcd_connections: EtcdConnections,
-    /// For `publish`: overwrite 1,000 keys for this many seconds per round, and report tail latency instead.
-    #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true,
-        default_missing_value = "60")]
-    pub(crate) overwrite: Option<f64>,
+    /// For `steady-state`: the nodes' `snapshot_every_bytes`, in MiB. Three times as much is written.
+    #[arg(long, default_value_t = 256)]
+    pub(crate) snapshot_mib: u64,
     /// For `memory`: send this many writes to `--keys` keys, for each of `--sizes` and `--clients`,
     /// instead of the three standard workloads.
     #[arg(long)]
     pub(crate) writes: Option<u64>,
-    /// For `publish` and `memory`: measure a cluster with encryption at rest as `quorate`, and one without as
+    /// For `publish`, `steady-state` and `memory`: measure a cluster with encryption at rest as `quorate`, and one without as
     /// `baseline`.
     #[arg(long, conflicts_with = "baseline")]
     pub(crate) encrypted: bool,

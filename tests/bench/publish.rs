@@ -9,7 +9,6 @@ use crate::fleet::{HttpFleet, Workload};
 use crate::load::{self, Plan};
 use crate::measure::{Stats, Window, median_stats};
 use crate::options::Options;
-use crate::overwrite;
 use crate::report::{self, LOAD_HEADER, Table, load_row};
 
 /// Number of connections in open-loop mode.
@@ -66,9 +65,6 @@ impl Load {
 
 /// Starts each selected system, measures them in turn and prints one table.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    if let Some(seconds) = options.overwrite {
-        return overwrite::run(options, seconds);
-    }
     let mut clusters =
         start_systems(&[Kind::Quorate, Kind::Etcd, Kind::Rnacos, Kind::LogOnly], 3, options);
     let mut table = Table::new(&LOAD_HEADER);

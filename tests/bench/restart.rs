@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, Kind};
 use crate::measure::{mebibytes, median};
 use crate::options::Options;
 use crate::report::{self, Table};
-use crate::{http, wait, writes};
+use crate::{values, wait, writes};
 
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// Delay between attempts, which leaves the CPU to the starting nodes.
@@ -92,7 +92,7 @@ fn measure(cluster: &mut Cluster, round: usize, options: &Options) -> anyhow::Re
     })?;
     let first_write = started.elapsed().as_secs_f64();
     let last = options.configs.saturating_sub(1);
-    let expected = Some(http::value(last, options.config_bytes));
+    let expected = Some(values::value(last, options.config_bytes));
     for address in &addresses {
         retry("a correct read", cluster, |cluster| {
             cluster.read(*address, last).is_ok_and(|found| found == expected)

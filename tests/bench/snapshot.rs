@@ -16,6 +16,7 @@ use crate::load;
 use crate::measure::{Stats, Window, median, median_stats};
 use crate::options::Options;
 use crate::report::{self, LOAD_HEADER, Table, at_most, load_row};
+use crate::values::value;
 
 /// Size of each config in the large state.
 const CONTENT_BYTES: usize = 64 * 1024;
@@ -129,7 +130,7 @@ fn fill(cluster: &Cluster, count: u64, pass: u64) -> anyhow::Result<()> {
                     // Avoid the keys of the measured load.
                     let key = data_id(1_000_000 + number);
                     let request =
-                        http::publish(address, &key, &random_content(number + pass * count));
+                        http::publish(address, &key, &value(number + pass * count, CONTENT_BYTES));
                     connection.send(&request).await?;
                     let (response, body) = connection.receive().await?;
                     ensure!(body == b"true", "publish returned HTTP {}", response.status);
@@ -142,24 +143,6 @@ fn fill(cluster: &Cluster, count: u64, pass: u64) -> anyhow::Result<()> {
         }
         Ok(())
     })
-}
-
-/// Returns pseudorandom URL-safe characters from an xorshift generator.
-fn random_content(seed: u64) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let mut state = (seed + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-    let mut text = String::with_capacity(CONTENT_BYTES);
-    while text.len() < CONTENT_BYTES {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        for piece in 0..10 {
-            let character = ALPHABET.get((state >> (6 * piece) & 63) as usize);
-            text.push(char::from(*character.unwrap_or(&b'x')));
-        }
-    }
-    text.truncate(CONTENT_BYTES);
-    text
 }
 
 /// Returns the disk usage of a directory in allocated blocks, converted to bytes. Includes

@@ -8,8 +8,8 @@ use crate::http::{self, data_id};
 use crate::measure::median;
 use crate::options::Options;
 use crate::report::{self, Table, at_most};
-use crate::wait;
 use crate::writes::fill;
+use crate::{values, wait};
 
 /// Size of each config.
 const CONTENT_BYTES: usize = 100;
@@ -103,7 +103,7 @@ fn full_starts(kind: Kind, options: &Options) -> anyhow::Result<(f64, f64)> {
     let mut cluster = Cluster::start(kind, 1, options)?;
     fill(&cluster, options.configs, CONTENT_BYTES)?;
     let last = options.configs.saturating_sub(1);
-    let expected = http::value(last, CONTENT_BYTES);
+    let expected = values::value(last, CONTENT_BYTES);
     let mut times = Vec::new();
     let mut sizes = Vec::new();
     for _ in 0..options.rounds.max(1) {
@@ -124,7 +124,7 @@ fn restarted_cluster(kind: Kind, options: &Options) -> anyhow::Result<Vec<String
     let mut cluster = Cluster::start(kind, 3, options)?;
     fill(&cluster, options.configs, CONTENT_BYTES)?;
     let last = options.configs.saturating_sub(1);
-    let expected = http::value(last, CONTENT_BYTES);
+    let expected = values::value(last, CONTENT_BYTES);
     let mut reads = Vec::new();
     let mut writes = Vec::new();
     let mut sizes = Vec::new();

@@ -11,7 +11,8 @@ use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, Kind};
 use crate::etcd::Kv;
-use crate::http::{Connection, Template, data_id, value};
+use crate::http::{Connection, Template, data_id};
+use crate::values::value;
 
 /// A workload that is the same for every system: each key once, and then pseudorandom keys.
 #[derive(Clone, Copy)]
@@ -30,8 +31,13 @@ pub(crate) fn fill(cluster: &Cluster, keys: u64, size: usize) -> anyhow::Result<
 impl Writes {
     /// Sends all writes and returns the latency of the slowest. Fails if any write fails.
     pub(crate) fn send(self, cluster: &Cluster) -> anyhow::Result<Duration> {
+        self.send_from(0, cluster)
+    }
+
+    /// Like [`Self::send`], but omits the writes before number `first`.
+    pub(crate) fn send_from(self, first: u64, cluster: &Cluster) -> anyhow::Result<Duration> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let next = AtomicU64::new(0);
+        let next = AtomicU64::new(first);
         runtime.block_on(async {
             let (mut drivers, mut nodes) = (JoinSet::new(), Vec::new());
             for &address in &cluster.addresses {

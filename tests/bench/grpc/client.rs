@@ -143,10 +143,11 @@ impl GrpcClient {
         self.request("HealthCheckRequest", "{}".to_owned()).await.map(drop)
     }
 
-    /// Publishes a config. `content` must not need JSON escaping.
+    /// Publishes a config.
     pub(crate) async fn publish(&mut self, key: &str, content: &str) -> anyhow::Result<()> {
+        let content = serde_json::to_string(content)?;
         let body =
-            format!(r#"{{"dataId":"{key}","group":"{GROUP}","tenant":"","content":"{content}"}}"#);
+            format!(r#"{{"dataId":"{key}","group":"{GROUP}","tenant":"","content":{content}}}"#);
         self.request("ConfigPublishRequest", body).await.map(drop)
     }
 

@@ -248,7 +248,7 @@ impl SdkClient {
         let context = |offset| {
             let key = (self.number * self.fleet.listens + offset) as u64 % self.fleet.keys;
             let (data_id, md5) =
-                (http::data_id(key), http::hex_md5(&http::value(key, CONFIG_BYTES)));
+                (http::data_id(key), http::hex_md5(&crate::values::value(key, CONFIG_BYTES)));
             format!(r#"{{"dataId":"{data_id}","group":"{GROUP}","tenant":"","md5":"{md5}"}}"#)
         };
         let contexts: Vec<_> = (0..self.fleet.listens).map(context).collect();

@@ -1,0 +1,163 @@
+//! The `steady-state` scenario: writes to a cluster whose history is full, through several
+//! snapshots or compactions.
+//!
+//! Every round starts an empty cluster, and only one cluster runs at a time.
+
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+
+use crate::cluster::{Cluster, Kind};
+use crate::measure::{mebibytes, median};
+use crate::options::Options;
+use crate::report::{self, Table};
+use crate::writes::Writes;
+use crate::{control, wait};
+
+const MIB: u64 = 1024 * 1024;
+const VALUE_BYTES: usize = 4096;
+const KEYS: u64 = 10_000;
+const CLIENTS: usize = 64;
+/// The size at which Quorate removes the oldest history entries.
+const HISTORY_LIMIT_BYTES: u64 = 1024 * MIB;
+/// Every node must complete this many snapshots or compactions during the measured writes.
+const MIN_CYCLES: usize = 2;
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
+/// The figures of one round.
+const FIGURES: [&str; 8] = [
+    "ops/s while filling",
+    "ops/s",
+    "max ms",
+    "CPU µs/op",
+    "cycles",
+    "peak MiB",
+    "disk MiB",
+    "restart ms",
+];
+
+/// Runs the workload on the systems in turn, and prints the medians.
+pub(crate) fn run(options: &Options) {
+    let kinds = options.select(&[Kind::Quorate, Kind::Etcd]);
+    let mut systems: Vec<_> = kinds.into_iter().map(|kind| (kind, Vec::new())).collect();
+    for _ in 0..options.rounds {
+        for (kind, rounds) in &mut systems {
+            match measure(*kind, options) {
+                Ok(figures) => {
+                    report::progress(&format!("{}: {figures:.0?}", kind.name()));
+                    rounds.push(figures);
+                }
+                Err(error) => report::skip(*kind, &error),
+            }
+        }
+    }
+    let mut table = Table::new(&[["system"].as_slice(), &FIGURES].concat());
+    for (kind, rounds) in systems.iter().filter(|(_, rounds)| !rounds.is_empty()) {
+        let middle = |at: usize| median(rounds.iter().filter_map(|it| it.get(at).copied()));
+        let figures = (0..FIGURES.len()).map(|at| format!("{:.0}", middle(at)));
+        table.row(std::iter::once(kind.name().to_owned()).chain(figures).collect());
+    }
+    table.print(&format!(
+        "steady state: three nodes, {CLIENTS} clients, {KEYS} keys of {VALUE_BYTES} B; CPU of all \
+         nodes, sizes per node; cycles are snapshots or compactions"
+    ));
+}
+
+fn measure(kind: Kind, options: &Options) -> anyhow::Result<[f64; FIGURES.len()]> {
+    let mut cluster = start(kind, options)?;
+    let fill_count = KEYS + HISTORY_LIMIT_BYTES / VALUE_BYTES as u64;
+    let measured_count = 3 * options.snapshot_mib * MIB / VALUE_BYTES as u64;
+    let fill = Writes { count: fill_count, keys: KEYS, size: VALUE_BYTES, clients: CLIENTS };
+    let all = Writes { count: fill_count + measured_count, ..fill };
+
+    report::progress(&format!("steady state, {}: filling the history", kind.name()));
+    let started = Instant::now();
+    fill.send(&cluster)?;
+    let fill_rate = fill_count as f64 / started.elapsed().as_secs_f64();
+    if kind != Kind::Etcd {
+        let history = control::metric(cluster.address(0)?, "quorate_history_bytes");
+        let history = history.context("the node reports no history size")?;
+        ensure!(history > 0.9 * HISTORY_LIMIT_BYTES as f64, "the history has only {history} B");
+    }
+
+    report::progress(&format!("steady state, {}: measuring", kind.name()));
+    let cpu_before = cluster.resource_usage()?.cpu;
+    let ((slowest, elapsed), cycles) = count_cycles(&cluster, || {
+        let started = Instant::now();
+        let slowest = all.send_from(fill_count, &cluster)?;
+        Ok((slowest, started.elapsed()))
+    })?;
+    ensure!(cycles >= MIN_CYCLES, "a node completed only {cycles} snapshots or compactions");
+    let cpu = cluster.resource_usage()?.cpu.saturating_sub(cpu_before);
+    let nodes = cluster.addresses.len() as f64;
+    Ok([
+        fill_rate,
+        measured_count as f64 / elapsed.as_secs_f64(),
+        slowest.as_secs_f64() * 1e3,
+        cpu.as_secs_f64() * 1e6 / measured_count as f64,
+        cycles as f64,
+        mebibytes(cluster.peak_bytes()?.iter().sum()) / nodes,
+        mebibytes(cluster.disk_bytes()?) / nodes,
+        restart(&mut cluster)?.as_secs_f64() * 1e3,
+    ])
+}
+
+fn start(kind: Kind, options: &Options) -> anyhow::Result<Cluster> {
+    let mut cluster = Cluster::prepare(kind, 3, options)?;
+    if kind == Kind::Etcd {
+        // etcd then compacts about as often as Quorate takes a snapshot, and retains less history.
+        cluster.set_variable("ETCD_AUTO_COMPACTION_MODE", "periodic");
+        cluster.set_variable("ETCD_AUTO_COMPACTION_RETENTION", "30s");
+    } else {
+        let threshold = format!("{}MiB", options.snapshot_mib);
+        cluster.set_variable("QUORATE_SNAPSHOT_EVERY_BYTES", &threshold);
+    }
+    cluster.spawn_all()?;
+    cluster.await_writes()?;
+    Ok(cluster)
+}
+
+/// Runs `work`. Also returns the lowest number of snapshots or compactions that a node completed
+/// meanwhile.
+fn count_cycles<T>(
+    cluster: &Cluster,
+    work: impl FnOnce() -> anyhow::Result<T>,
+) -> anyhow::Result<(T, usize)> {
+    let metric = if cluster.kind == Kind::Etcd {
+        "etcd_debugging_mvcc_compact_revision"
+    } else {
+        "quorate_raft_snapshot_index"
+    };
+    let addresses = &cluster.addresses;
+    let (running, finished) = mpsc::channel::<()>();
+    std::thread::scope(|scope| {
+        let observer = scope.spawn(move || {
+            let mut seen = vec![Vec::new(); addresses.len()];
+            while finished.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                for (address, values) in addresses.iter().zip(&mut seen) {
+                    values.extend(control::metric(*address, metric));
+                    values.dedup();
+                }
+            }
+            seen.iter().map(|values| values.len().saturating_sub(1)).min().unwrap_or(0)
+        });
+        let result = work();
+        drop(running);
+        let cycles = observer.join().ok().context("the observer panicked")?;
+        Ok((result?, cycles))
+    })
+}
+
+/// Kills all nodes, and returns the time from their start until the first write.
+fn restart(cluster: &mut Cluster) -> anyhow::Result<Duration> {
+    cluster.kill_all()?;
+    let started = Instant::now();
+    cluster.spawn_all()?;
+    let address = cluster.address(0)?;
+    wait::until("the first write", RESTART_TIMEOUT, || {
+        cluster.check_alive()?;
+        Ok(cluster.write(address, KEYS, "restarted").then_some(()))
+    })?;
+    Ok(started.elapsed())
+}

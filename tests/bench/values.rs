@@ -1,0 +1,95 @@
+//! The values that every system stores: seeded text that resembles a Spring application's YAML,
+//! and compresses about as well. A repeated letter would make snapshots almost free.
+
+use std::fmt::Write as _;
+use std::sync::LazyLock;
+
+/// Number of digits in the stamp, a number at the start of each value that makes it unique.
+const STAMP_DIGITS: usize = 16;
+/// Size of the text from which values are cut. It is large, so that the values in one compressed
+/// block of 1 MiB rarely overlap.
+const TEXT_BYTES: usize = 32 * 1024 * 1024;
+/// Number of distinct sections. As in real files, a section recurs with some values changed.
+const SECTIONS: u64 = 400;
+/// The percentage of values that differ from those in the section's other occurrences.
+const CHANGED_PERCENT: u64 = 25;
+
+const WORDS: &str = "spring cloud server redis datasource pool gateway routes discovery config \
+    security oauth2 client logging level management endpoints health metrics kafka consumer \
+    producer mail storage cache session order payment user inventory search report audit tenant \
+    timeout interval size max min idle active retry attempts enabled host port url username \
+    password secret key name group namespace path prefix type mode format limit threshold window \
+    batch thread queue connect read write expire refresh token region bucket topic index";
+
+static TEXT: LazyLock<String> = LazyLock::new(generate);
+
+/// Generates the text, which would otherwise delay the first measured write.
+pub(crate) fn prepare() {
+    LazyLock::force(&TEXT);
+}
+
+/// Returns `size` bytes that start with `stamp`, and are the same for the same arguments.
+pub(crate) fn value(stamp: u64, size: usize) -> String {
+    let mut value = String::with_capacity(size);
+    let _ = write!(value, "{stamp:0STAMP_DIGITS$}");
+    let mut random = SplitMix64(stamp);
+    while value.len() < size {
+        let length = (size - value.len()).min(TEXT_BYTES / 2);
+        let start = random.index(TEXT_BYTES - length);
+        value.push_str(TEXT.get(start..start + length).unwrap_or("\n"));
+    }
+    value
+}
+
+fn generate() -> String {
+    let words: Vec<_> = WORDS.split_whitespace().collect();
+    let mut text = String::with_capacity(TEXT_BYTES + 4096);
+    let mut changes = SplitMix64(0);
+    while text.len() < TEXT_BYTES {
+        let mut layout = SplitMix64(1 + changes.below(SECTIONS));
+        let _ = writeln!(text, "{}:\n  {}:", layout.pick(&words), layout.pick(&words));
+        for _ in 0..3 + layout.below(12) {
+            let _ = write!(text, "    {}-{}: ", layout.pick(&words), layout.pick(&words));
+            let kind = layout.below(10);
+            let usual = layout.next();
+            let seed = if changes.below(100) < CHANGED_PERCENT { changes.next() } else { usual };
+            write_setting(&mut text, kind, &words, SplitMix64(seed));
+        }
+    }
+    text
+}
+
+fn write_setting(text: &mut String, kind: u64, words: &[&str], mut random: SplitMix64) {
+    let _ = match kind {
+        0 | 1 => writeln!(text, "{}", random.below(2) == 0),
+        2..=4 => writeln!(text, "{}", random.below(100) * 100),
+        5 | 6 => writeln!(text, "{}-{}", random.pick(words), random.pick(words)),
+        7 => writeln!(text, "http://10.0.{}.{}:8080/", random.below(256), random.below(256)),
+        8 => writeln!(text, "com.example.{}.{}", random.pick(words), random.pick(words)),
+        _ => writeln!(text, "{:016x}", random.next()),
+    };
+}
+
+/// A generator whose output is well mixed even for consecutive seeds.
+struct SplitMix64(u64);
+
+impl SplitMix64 {
+    const fn next(&mut self) -> u64 {
+        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
+        mixed ^ (mixed >> 31)
+    }
+
+    const fn below(&mut self, limit: u64) -> u64 {
+        self.next() % limit
+    }
+
+    fn index(&mut self, length: usize) -> usize {
+        usize::try_from(self.below(length as u64)).unwrap_or(0)
+    }
+
+    fn pick<'a>(&mut self, words: &[&'a str]) -> &'a str {
+        words.get(self.index(words.len())).copied().unwrap_or_default()
+    }
+}

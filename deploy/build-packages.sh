@@ -55,5 +55,6 @@ Description: Nacos-compatible configuration and service discovery server
  Quorate implements the Nacos APIs, so existing clients work unchanged.
  Three nodes form a highly available Raft cluster.
 CONTROL
-dpkg-deb --root-owner-group --build "$deb" "$out/quorate_${version}_$architecture.deb" >/dev/null
+# Ubuntu's dpkg-deb defaults to zstd, which dpkg cannot read before Debian 12.
+dpkg-deb -Zxz --root-owner-group --build "$deb" "$out/quorate_${version}_$architecture.deb" >/dev/null
 printf '%s\n' "$out/quorate_${version}_$architecture.deb"

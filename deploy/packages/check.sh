@@ -16,7 +16,8 @@ fail() {
   exit 1
 }
 
-deploy/build-packages.sh "$work/out" >/dev/null
+# Use Ubuntu's default compressor on every host, because releases are built there.
+DPKG_DEB_COMPRESSOR_TYPE=zstd deploy/build-packages.sh "$work/out" >/dev/null
 mkdir "$work/tar"
 tar -C "$work/tar" --strip-components 1 -xzf "$(ls "$work"/out/*64.tar.gz)"
 select_architecture "$work/tar/quorate"
@@ -38,6 +39,8 @@ if ! command -v dpkg-deb >/dev/null; then
   exit
 fi
 
+members=$(ar t "$work"/out/quorate_*.deb | xargs)
+[ "$members" = 'debian-binary control.tar.xz data.tar.xz' ] || fail "the .deb contains $members, but Debian 10 needs xz"
 root=$work/root
 dpkg-deb -x "$work"/out/quorate_*.deb "$root"
 dpkg-deb -e "$work"/out/quorate_*.deb "$work/control"

@@ -19,6 +19,7 @@ jobs:
     timeout-minutes: 5
     outputs:
       parts: ${{ steps.list.outputs.parts }}
+      compose: ${{ steps.list.outputs.compose }}
     steps:
       - uses: actions/checkout@v7
         with:
@@ -26,11 +27,12 @@ jobs:
       - id: list
         shell: bash
         run: |
-          parts=required
+          further=''
           case $GITHUB_EVENT_NAME in schedule | workflow_dispatch)
-            parts+=" $(.ci/full --list | grep -vxFf <(.ci/run --list) | cut -d ' ' -f 1 | xargs)" ;;
+            further=$(.ci/full --list | grep -vxFf <(.ci/run --list) | cut -d ' ' -f 1) ;;
           esac
-          echo "parts=[\"${parts// /\",\"}\"]" >>"$GITHUB_OUTPUT"
+          jq -nr --arg further "$further" '$further | split("\n") | map(select(startswith("compose"))) as $compose |
+            "parts=\(["required"] + . - $compose)", "compose=\($compose)"' >>"$GITHUB_OUTPUT"
 
   check:
     needs: plan
@@ -76,6 +78,29 @@ jobs:
           apt-get update -qq
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           if [ "$PART" = required ]; then .ci/run; else .ci/full "$PART"; fi
+
+  # A job container would use the host's Docker engine, but could not reach its published ports or
+  # share files with it. So these steps run on the host.
+  compose:
+    needs: plan
+    if: needs.plan.outputs.compose != '[]'
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.plan.outputs.compose) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+      # The Dockerfile's default, which a runner can pull.
+      BUILDER_IMAGE: rust:1.95-bookworm
+      PART: ${{ matrix.part }}
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: .ci/full "$PART"
 
   platforms:
     strategy:

@@ -8,6 +8,7 @@ export ZIG_GLOBAL_CACHE_DIR=$zig_directory ZIG_LOCAL_CACHE_DIR=$zig_directory
 
 # zig_wrapper NAME ARGUMENT...: writes a script that runs zig with these arguments, and prints its path.
 # zig rejects Rust's target names and archives after -Wl, and would remove the symbols with --strip-debug.
+# It also rejects the workaround for a Cortex-A53 erratum, which Rust 1.98 and later request on ARM64.
 zig_wrapper() {
   local path=$zig_directory/$1
   cat >"$path" <<EOF
@@ -15,7 +16,7 @@ zig_wrapper() {
 for argument; do
   shift
   case \$argument in
-    --target=* | -Wl,--strip-debug) ;;
+    --target=* | -Wl,--strip-debug | -Wl,--fix-cortex-a53-843419) ;;
     -Wl,*.a) set -- "\$@" "\${argument#-Wl,}" ;;
     *) set -- "\$@" "\$argument" ;;
   esac

@@ -121,3 +121,27 @@ jobs:
       # The test harness needs /proc and all of 127.0.0.0/8.
       - if: runner.os == 'macOS'
         run: cargo build --locked && .ci/smoke target/debug/quorate
+
+  # The other jobs use the oldest supported Rust. A newer one can pass a flag that zig rejects.
+  stable-rust:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    env:
+      RUSTUP_TOOLCHAIN: stable
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - name: Install zig
+        run: |
+          python3 -m venv "$RUNNER_TEMP/zig"
+          "$RUNNER_TEMP/zig/bin/pip" install ziglang==0.13.0
+          echo "$RUNNER_TEMP"/zig/lib/python3*/site-packages/ziglang >>"$GITHUB_PATH"
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
+      - name: Build and check the packages
+        run: deploy/packages/check.sh

@@ -59,6 +59,8 @@ jobs:
 
   publish:
     needs: [build, macos]
+    # The macOS archive is optional.
+    if: ${{ !cancelled() && needs.build.result == 'success' }}
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -17,6 +17,13 @@ apt_install() {
 # debian_tool COMMAND [PACKAGE]
 debian_tool() { has "$1" || exclusively apt apt_install "${2:-$1}"; }
 
+# unpack_debian_tool NAME: takes a server from its package, whose installation would start a system service.
+unpack_debian_tool() (
+  mkdir -p "$tools/debian-$1" && cd "$tools/debian-$1" && rm -f ./*.deb &&
+    { apt-get download -qq "$1" 2>/dev/null || { apt-get update -qq && apt-get download -qq "$1"; }; } &&
+    dpkg-deb -x ./*.deb . && ln -sf "$PWD/usr/bin/$1" "$tools/bin/"
+)
+
 # conda_install NAME PACKAGE...: installs conda-forge packages in `$tools/conda-NAME`.
 conda_install() {
   local prefix=$tools/conda-$1
@@ -47,12 +54,14 @@ need() {
       cargo-deny) conda_tool cargo-deny || cargo_tool cargo-deny 0.20.2 ;;
       cargo-fuzz) cargo_tool cargo-fuzz 0.13.2 ;;
       clippy) cargo clippy --version >/dev/null 2>&1 || rustup component add clippy ;;
+      crane) conda_tool crane crane=0.21 ;;
       dig) debian_tool dig bind9-dnsutils ;;
       go) conda_tool go ;;
       ip) debian_tool ip iproute2 ;;
       java) debian_tool javac default-jdk-headless && debian_tool mvn maven ;;
       node) has node || { exclusively conda conda_install node nodejs=20 && PATH=$PATH:$tools/conda-node/bin; } ;;
       python) python3 -c 'import ensurepip, pip' 2>/dev/null || exclusively apt apt_install python3-venv python3-pip ;;
+      registry) has docker-registry || exclusively apt unpack_debian_tool docker-registry ;;
       rustfmt) cargo fmt --version >/dev/null 2>&1 || rustup component add rustfmt ;;
       script) debian_tool script bsdutils ;;
       time) debian_tool /usr/bin/time time ;;

@@ -50,6 +50,9 @@ for path in $(grep -o '/[^ ]*' <<<"$libraries"); do
   done
 done
 
+# Use only the Dockerfile's last stage, so that Docker does not pull the builder image.
+sed -n '/^FROM scratch/,$p' deploy/Dockerfile | sed 's/ --from=build//' >"$stage/Dockerfile"
+
 [ -z "${QUORATE_STAGE_ONLY:-}" ] || exit 0
 
 # make_secret FILE BYTES: generates a secret. The file is world-readable so that a container can
@@ -62,7 +65,5 @@ make_secret() {
 make_secret deploy/cluster-secret 32
 make_secret deploy/first-password 12
 
-# Use only the Dockerfile's last stage, so that Docker does not pull the builder image.
-sed -n '/^FROM scratch/,$p' deploy/Dockerfile | sed 's/ --from=build//' >"$stage/Dockerfile"
 docker build --quiet ${sysroot:+--platform "linux/$architecture"} --tag "$image" "$stage" >/dev/null
 log "built $image ($(docker image inspect --format '{{.Size}}' "$image") bytes)"

@@ -1,5 +1,5 @@
 # Builds the binary, packages and container images (amd64 and arm64) for a version tag, and
-# attaches them to a draft release.
+# attaches them to a draft release. Publishes the image and the Helm chart to this repository's registry.
 name: Release
 
 on:
@@ -62,17 +62,39 @@ jobs:
     # The macOS archive is optional.
     if: ${{ !cancelled() && needs.build.result == 'success' }}
     runs-on: ubuntu-24.04
+    timeout-minutes: 20
     permissions:
       contents: write
+      packages: write
     steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
       - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
-      - name: Create the draft release
+          path: dist
+      - uses: mamba-org/setup-micromamba@v3
+        id: tools
+        with:
+          environment-name: publish
+          create-args: crane=0.21 kubernetes-helm=4.2
+          init-shell: none
+      - name: Publish the image and the chart
+        env:
+          TOOLS: ${{ steps.tools.outputs.environment-path }}
+          QUORATE_REGISTRY_USER: ${{ github.actor }}
+          QUORATE_REGISTRY_PASSWORD: ${{ github.token }}
+        run: PATH=$TOOLS/bin:$PATH deploy/publish.sh "$GITHUB_REF_NAME" "ghcr.io/$GITHUB_REPOSITORY" dist >references
+      - name: Create or complete the draft release
+        working-directory: dist
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
+          { read -r image && read -r chart; } <../references
           sha256sum quorate* >SHA256SUMS
-          gh release create "$GITHUB_REF_NAME" quorate* SHA256SUMS --draft --verify-tag \
-            --notes "See CHANGELOG.md for changes and upgrade steps."
+          gh release view "$GITHUB_REF_NAME" >/dev/null ||
+            gh release create "$GITHUB_REF_NAME" --draft --verify-tag \
+              --notes "Image: \`$image\`. Helm chart: \`$chart\`. See CHANGELOG.md for changes and upgrade steps."
+          gh release upload "$GITHUB_REF_NAME" quorate* SHA256SUMS --clobber

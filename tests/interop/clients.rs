@@ -169,6 +169,11 @@ pub(crate) async fn java_client(version: &str) -> String {
     compile(&format!("java-{version}"), "java", &defines).await
 }
 
+/// Compiles the Spring applications with Spring Boot 4, and returns their class path.
+pub(crate) async fn spring_boot_4() -> String {
+    compile("spring-boot-4", "spring", &["--file=pom-boot-4.xml"]).await
+}
+
 pub(crate) async fn go() -> PathBuf {
     install_once("go", async |directory| {
         let copy = [sources().join("go"), directory.clone()];

@@ -145,6 +145,12 @@ async fn java_3_client_passes_config_cases() {
 }
 
 #[tokio::test]
+#[ignore = "all-clients: additional client version"]
+async fn newest_java_client_passes_config_cases() {
+    check(Client::Java("3.2.1"), Suite::Config, 3).await;
+}
+
+#[tokio::test]
 #[ignore = "all-clients: downloads the client"]
 async fn python_1_client_passes_config_cases() {
     check(Client::Python("1.0.0"), Suite::Config, 3).await;
@@ -231,10 +237,11 @@ async fn check_with_authorization(suite: Suite) {
 }
 
 /// The clients that are tested with authentication.
-const AUTHENTICATING_CLIENTS: [Client; 9] = [
+const AUTHENTICATING_CLIENTS: [Client; 10] = [
     Client::Java("1.4.8"),
     Client::Java("2.5.1"),
     Client::Java("3.2.1-2026.03.30"),
+    Client::Java("3.2.1"),
     Client::Python("1.0.0"),
     Client::Python("2.0.11"),
     Client::Python("3.2.0"),

@@ -23,6 +23,12 @@ async fn java_3_client_passes_naming_cases() {
 
 #[tokio::test]
 #[ignore = "all-clients: additional client version"]
+async fn newest_java_client_passes_naming_cases() {
+    check(Client::Java("3.2.1"), Suite::Naming, 3).await;
+}
+
+#[tokio::test]
+#[ignore = "all-clients: additional client version"]
 async fn python_1_client_passes_naming_cases() {
     check(Client::Python("1.0.0"), Suite::Naming, 3).await;
 }

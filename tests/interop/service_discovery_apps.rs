@@ -1,7 +1,7 @@
 //! Service discovery with Spring Cloud and Apache Dubbo. Each application runs its providers and a
 //! consumer in one process, and a node is killed during the calls.
 
-use super::clients::{compile, java};
+use super::clients::{compile, java, spring_boot_4};
 use super::{assert_no_failure, run_client, run_with_new_cluster};
 use crate::harness::{Cluster, Key};
 
@@ -15,9 +15,8 @@ const POLICY: &str = r#"{
   "freezes": [{"until": "2999-01-01T00:00:00Z"}]
 }"#;
 
-async fn check(name: &str, program: &str) {
-    let class_path = compile(program, program, &[]).await;
-    let mut command = java(&class_path);
+async fn check(name: &str, class_path: &str) {
+    let mut command = java(class_path);
     command.arg("pair.Pair");
     let output = run_with_new_cluster(name, command, 3).await;
     assert_no_failure(name, &output);
@@ -28,13 +27,19 @@ async fn check(name: &str, program: &str) {
 #[tokio::test]
 #[ignore = "applications: builds a Java application"]
 async fn spring_cloud_consumer_discovers_providers() {
-    check("Spring Cloud", "spring").await;
+    check("Spring Cloud", &compile("spring", "spring", &[]).await).await;
+}
+
+#[tokio::test]
+#[ignore = "applications: builds a Java application"]
+async fn spring_boot_4_consumer_discovers_providers() {
+    check("Spring Cloud with Spring Boot 4", &spring_boot_4().await).await;
 }
 
 #[tokio::test]
 #[ignore = "applications: builds a Java application"]
 async fn dubbo_consumer_discovers_providers() {
-    check("Apache Dubbo", "dubbo").await;
+    check("Apache Dubbo", &compile("dubbo", "dubbo", &[]).await).await;
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Child;
 use tokio::task::JoinSet;
 
-use super::clients::{compile, java};
+use super::clients::{compile, java, spring_boot_4};
 use super::harness::{Client, Cluster, Key, Options, StagedChange, quorate, wait_until};
 
 /// Timeout for the JVM application to start on a busy machine.
@@ -130,12 +130,21 @@ async fn assert_no_warning(node: &Client) {
 #[tokio::test]
 #[ignore = "applications: builds a Java application"]
 async fn spring_boot_application_registers_and_refreshes_config() {
-    let class_path = compile("spring", "spring", &[]).await;
+    check_registration_and_refresh(&compile("spring", "spring", &[]).await).await;
+}
+
+#[tokio::test]
+#[ignore = "applications: builds a Java application"]
+async fn spring_boot_4_application_registers_and_refreshes_config() {
+    check_registration_and_refresh(&spring_boot_4().await).await;
+}
+
+async fn check_registration_and_refresh(class_path: &str) {
     let mut cluster = Cluster::start(3).await;
     let content = "greeting: hello\nlimits:\n  max: 3\n";
     cluster.client(1).publish(&key(), content).await.acknowledged();
     cluster.wait_converged().await;
-    let app = SpringApp::start(&class_path, &cluster, Ipv4Addr::LOCALHOST).await;
+    let app = SpringApp::start(class_path, &cluster, Ipv4Addr::LOCALHOST).await;
     app.wait_for_greeting("hello 3").await;
     println!("spring: properties at the start: ok");
     app.wait_for_registration(cluster.client(2)).await;
@@ -202,13 +211,22 @@ async fn check_rollback(node: &Client, content: &str) -> Value {
 #[tokio::test]
 #[ignore = "applications: builds a Java application"]
 async fn probe_flag_rolls_back_value_that_spring_boot_application_survives() {
-    let class_path = compile("spring", "spring", &[]).await;
+    check_probe_flag(&compile("spring", "spring", &[]).await).await;
+}
+
+#[tokio::test]
+#[ignore = "applications: builds a Java application"]
+async fn probe_flag_rolls_back_value_that_spring_boot_4_application_survives() {
+    check_probe_flag(&spring_boot_4().await).await;
+}
+
+async fn check_probe_flag(class_path: &str) {
     let options = Options::default().stable_leader().with("--rollout-check-interval", "1s");
     let cluster = Cluster::start_with(1, &options).await;
     cluster.wait_for_feature_level().await;
     let node = cluster.client(0);
     node.publish(&key(), "greeting: hello\nlimits:\n  max: 3\n").await.acknowledged();
-    let apps = [SpringApp::start(&class_path, &cluster, Ipv4Addr::new(127, 0, 3, 12)).await];
+    let apps = [SpringApp::start(class_path, &cluster, Ipv4Addr::new(127, 0, 3, 12)).await];
     wait_until_healthy(node, &apps, "hello 3").await;
 
     let server = format!("--server=http://{}", node.address());

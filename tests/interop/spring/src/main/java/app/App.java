@@ -2,13 +2,10 @@ package app;
 
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.SpringApplication;
-import org.springframework.boot.actuate.health.Health;
-import org.springframework.boot.actuate.health.HealthIndicator;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.cloud.context.config.annotation.RefreshScope;
-import org.springframework.context.annotation.Bean;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RestController;
 
@@ -18,12 +15,6 @@ import org.springframework.web.bind.annotation.RestController;
 public class App {
     public static void main(String[] args) {
         SpringApplication.run(App.class, args);
-    }
-
-    /** Makes /actuator/health return 503 while the limits contradict each other. */
-    @Bean
-    HealthIndicator limitsHealthIndicator(Limits limits) {
-        return () -> (limits.getMin() <= limits.getMax() ? Health.up() : Health.down()).build();
     }
 
     /** Rebound after each config change. */
@@ -46,6 +37,10 @@ public class App {
 
         public void setMax(int max) {
             this.max = max;
+        }
+
+        boolean areConsistent() {
+            return min <= max;
         }
     }
 

@@ -25,7 +25,7 @@ struct Socket {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Connection {
+enum SdkConnection {
     /// The process has not opened it, or has closed it.
     Unused,
     /// Its node has stopped, and the SDK reconnects at this time.
@@ -35,7 +35,7 @@ enum Connection {
     Active(Socket),
 }
 
-impl Connection {
+impl SdkConnection {
     fn open(process: &mut SimulatedProcess, nodes: &mut SimulatedNodes) -> Self {
         let socket = Socket { id: nodes.random.within(1..u64::MAX), node: nodes.choose() };
         let identity = &process.identity(VERSION);
@@ -95,8 +95,8 @@ impl Connection {
 #[derive(Debug)]
 pub(super) struct GrpcSdk {
     process: SimulatedProcess,
-    config: Connection,
-    naming: Connection,
+    config: SdkConnection,
+    naming: SdkConnection,
     /// The time before which it does not register on a new connection.
     redo_at: u64,
 }
@@ -105,16 +105,16 @@ impl GrpcSdk {
     /// Connects, and reads the process's configs.
     pub(super) fn start(mut process: SimulatedProcess, nodes: &mut SimulatedNodes) -> Self {
         let naming_start = uses_naming(&process).then_some(process.usage.naming_start);
-        let mut naming = Connection::Unused;
+        let mut naming = SdkConnection::Unused;
         if naming_start == Some(NamingStart::BeforeConfigs) {
-            naming = Connection::open(&mut process, nodes);
+            naming = SdkConnection::open(&mut process, nodes);
         }
-        let config = Connection::open(&mut process, nodes);
+        let config = SdkConnection::open(&mut process, nodes);
         let time_ms = process.next_request_ms(nodes);
         let record = config.record(&process, nodes).unwrap();
         process.configs.iter().for_each(|it| record.read(it, time_ms));
         if naming_start == Some(NamingStart::AfterConfigs) {
-            naming = Connection::open(&mut process, nodes);
+            naming = SdkConnection::open(&mut process, nodes);
         }
         Self { process, config, naming, redo_at: 0 }
     }
@@ -122,10 +122,10 @@ impl GrpcSdk {
     /// Subscribes and registers on the naming connection, unless it has done so already.
     fn register(&mut self, nodes: &mut SimulatedNodes) {
         let process = &mut self.process;
-        if matches!(self.naming, Connection::Unused) {
-            self.naming = Connection::open(process, nodes);
+        if matches!(self.naming, SdkConnection::Unused) {
+            self.naming = SdkConnection::open(process, nodes);
         }
-        let Connection::Idle(socket) = self.naming else { return };
+        let SdkConnection::Idle(socket) = self.naming else { return };
         let record = self.naming.record(process, nodes).unwrap();
         if process.usage.subscribes {
             record.subscribe(&items::called_service());
@@ -133,7 +133,7 @@ impl GrpcSdk {
         if let Some(service) = &process.service {
             record.register(service, process.port);
         }
-        self.naming = Connection::Active(socket);
+        self.naming = SdkConnection::Active(socket);
     }
 }
 
@@ -143,7 +143,7 @@ const fn uses_naming(process: &SimulatedProcess) -> bool {
 
 impl SimulatedSdk for GrpcSdk {
     fn is_listening(&self, nodes: &SimulatedNodes) -> bool {
-        matches!(self.config, Connection::Active(socket) if nodes.is_running(socket.node))
+        matches!(self.config, SdkConnection::Active(socket) if nodes.is_running(socket.node))
     }
 
     fn read(&mut self, md5: Md5, nodes: &mut SimulatedNodes) {
@@ -159,11 +159,11 @@ impl SimulatedSdk for GrpcSdk {
         if self.naming.repair(process, nodes) {
             self.redo_at = nodes.now + nodes.random.within(REDO_SECONDS);
         }
-        if let Connection::Idle(socket) = self.config
+        if let SdkConnection::Idle(socket) = self.config
             && process.listens(stage)
         {
             self.config.record(process, nodes).unwrap().listen(&process.configs);
-            self.config = Connection::Active(socket);
+            self.config = SdkConnection::Active(socket);
         }
         if stage == ProcessStage::Ready && uses_naming(process) && self.redo_at <= nodes.now {
             self.register(nodes);
@@ -183,7 +183,7 @@ impl SimulatedSdk for GrpcSdk {
     fn deregister(&mut self, nodes: &mut SimulatedNodes) {
         let process = &mut self.process;
         let time_ms = process.next_request_ms(nodes);
-        if matches!(self.naming, Connection::Active(_))
+        if matches!(self.naming, SdkConnection::Active(_))
             && let Some(service) = &process.service
             && let Some(record) = self.naming.record(process, nodes)
         {

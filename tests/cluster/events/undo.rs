@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use quorate_core::content::Md5;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
@@ -159,4 +160,27 @@ async fn redelivery_is_advised_only_while_client_listens() {
     let mut app = DevProcess::start(&operator, ([127, 0, 9, 1], 80)).await;
     app.listen("web.yaml").await;
     operator.expect("rollout show 2", &[REDELIVER]).await;
+}
+
+#[tokio::test]
+async fn redelivery_is_advised_while_http_client_is_between_polls() {
+    let operator = Operator::start().await;
+    let client = operator.auth.cluster.client(0);
+    let token = operator.auth.token("dev");
+    let poll = async |content: &str| {
+        let md5 = Md5::compute(content.as_bytes());
+        let path = format!("/nacos/v1/cs/configs/listener?accessToken={token}");
+        let form = format!("Listening-Configs=web.yaml%02g%02{md5}%02dev%01");
+        let headers =
+            [("Long-Pulling-Timeout", "30000"), ("Long-Pulling-Timeout-No-Hangup", "true")];
+        assert_eq!(client.post_form(&path, &headers, &form).await.unwrap().status, 200);
+    };
+    operator.as_dev("config publish dev/g/web.yaml", "a: 1").await;
+    operator.as_dev("config publish dev/g/web.yaml --rollout none --wait", "a: 2").await;
+    poll("a: 2").await;
+    assert_contains(&operator.as_dev("rollout revert 1", "").await, &[REDELIVER]);
+
+    // A client with the current content and no long poll has stopped listening.
+    poll("a: 1").await;
+    assert!(!operator.as_dev("rollout show 1", "").await.contains(REDELIVER));
 }

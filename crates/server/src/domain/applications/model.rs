@@ -50,12 +50,27 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// are all ignored.
 const MAX_NAMES: usize = 100;
 
+/// Returns the addresses that listen to any of the configs. It checks no permission.
+pub(crate) async fn listeners_of(node: &Node, keys: &[GroupKey]) -> BTreeSet<String> {
+    let configs: Vec<_> = keys.iter().map(ItemName::new).collect();
+    let processes = find(node, users_of(keys)).await.processes;
+    let select = move || {
+        let now_ms = clock::unix_ms();
+        let listens = |it: &ClientProcess| configs.iter().any(|name| it.listens_to(name, now_ms));
+        processes.into_iter().filter(listens).map(|it| it.identity.address).collect()
+    };
+    spawn_blocking(select).await.unwrap_or_default()
+}
+
+fn users_of(keys: &[GroupKey]) -> ClientScope {
+    ClientScope::UsersOf(keys.iter().map(|key| key.as_str().to_owned()).collect())
+}
+
 /// Returns the running and the recently ended clients of each config. It checks no permission.
 pub(crate) async fn clients_of(node: &Node, keys: &[GroupKey]) -> Vec<ConfigClients> {
     let configs: Vec<_> = keys.iter().map(ItemName::new).collect();
-    let scope = ClientScope::UsersOf(keys.iter().map(|key| key.as_str().to_owned()).collect());
     let ProcessSurvey { processes, silent_nodes, is_cut, observed_since_ms, .. } =
-        find(node, scope).await;
+        find(node, users_of(keys)).await;
     let describe = move |config: &ItemName| {
         let clients = |uses_names| -> Vec<_> {
             processes.iter().flat_map(|it| it.clients_of(config, uses_names)).collect()

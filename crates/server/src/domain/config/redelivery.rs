@@ -19,7 +19,7 @@ use super::stored_metadata;
 use crate::auth::{Action, Caller};
 use crate::document::format::DocumentFormat;
 use crate::document::padding::with_final_newline;
-use crate::domain::applications::model::clients_of;
+use crate::domain::applications::model::listeners_of;
 use crate::domain::operation::error::OperationError;
 use crate::domain::safe_changes::events::ring;
 use crate::domain::safe_changes::policy::stored::NamespacePolicy;
@@ -124,11 +124,9 @@ fn republish(key: &GroupKey, config: &ConfigEntry, source: &WriteSource) -> Opti
     }))
 }
 
-/// Returns the first addresses that listen to the first configs. It checks no permission.
+/// Returns up to `MAX_ADDRESSES` addresses that listen to any of the first `MAX_CONFIGS` configs. It
+/// checks no permission.
 pub(crate) async fn listening_addresses(node: &Node, mut keys: Vec<GroupKey>) -> Vec<String> {
     keys.truncate(MAX_CONFIGS);
-    let clients = clients_of(node, &keys).await.into_iter().flat_map(|it| it.clients);
-    let listening = clients.filter(|it| it.has_listened && it.end.is_none());
-    let addresses: BTreeSet<_> = listening.map(|it| it.identity.address).collect();
-    addresses.into_iter().take(MAX_ADDRESSES).collect()
+    listeners_of(node, &keys).await.into_iter().take(MAX_ADDRESSES).collect()
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use quorate_core::content::Md5;
 use quorate_core::naming::ServiceKey;
 
+use super::activity::POLL_GAP_MS;
 use super::report::{ChannelKind, ClientChannel, ItemUse, ReportedItem, short_hash};
 use crate::auth::{Action, Caller};
 use crate::domain::applications::application::Application;
@@ -145,6 +146,24 @@ impl ClientProcess {
             (None, None) => (EndKind::ConnectionLost, last?.closed_ms.filter(|_| !is_moved)?),
         };
         Some(ClientEnd { kind, time_ms })
+    }
+
+    /// Returns whether it listens to a config. A change ends a long poll, so an HTTP client also
+    /// counts while its last poll is recent and has outdated content: it is fetching the change.
+    pub(super) fn listens_to(&self, config: &ItemName, now_ms: u64) -> bool {
+        let is_outdated = |used: &ItemUse| match used.current_revision {
+            Some(current) => current != used.held.revision,
+            None => used.held.md5.is_some(),
+        };
+        let is_fetching = |channel: &ReportedChannel| {
+            let mut uses = channel.allowed().filter(|(item, ..)| *item == config);
+            channel.kind == ChannelKind::HttpRequests
+                && now_ms < channel.last_ms + POLL_GAP_MS
+                && uses.any(|(_, used, _)| used.has_listened() && is_outdated(used))
+        };
+        let clients = self.clients_of(config, false);
+        clients.iter().any(|it| it.has_listened && it.end.is_none())
+            || self.end().is_none() && self.channels.iter().any(is_fetching)
     }
 
     /// Returns a client for each connection or long poll that has used a config.

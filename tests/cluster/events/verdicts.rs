@@ -180,3 +180,26 @@ async fn deregistered_service_is_down_if_starts_fail_before_or_after() {
     };
     tokio::join!(check(true, false), check(false, false), check(false, true));
 }
+
+#[tokio::test]
+async fn restored_content_is_not_blamed_for_outage() {
+    for (change, undo) in [
+        ("config publish dev/g/web.yaml --rollout standard", "rollout abort 1"),
+        ("config gray start dev/g/web.yaml --ips 127.0.9.1", "config gray stop dev/g/web.yaml"),
+    ] {
+        let operator = Operator::start().await;
+        operator.as_dev("config publish dev/g/web.yaml", "size: 1").await;
+        let mut app = provider(&operator, 1, "web").await;
+        app.listen("web.yaml").await;
+        for (line, content) in [(change, "size: ten"), (undo, "size: 1")] {
+            operator.as_dev(line, content).await;
+            while app.listen("web.yaml").await != content {
+                app.client.next_push("ConfigChangeNotifyRequest").await.unwrap();
+            }
+        }
+        drop(app);
+        operator.expect("service events dev/g/web", &["web.yaml"]).await;
+        let report = operator.expect("doctor", &["[service_down]"]).await;
+        assert!(!report.contains("To undo the change"), "{report}");
+    }
+}

@@ -1,6 +1,7 @@
 //! A config change that preceded a failure, and the command that undoes it.
 
 use quorate_core::key::GroupKey;
+use quorate_core::model::history::Operation;
 use quorate_core::store::State;
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +43,24 @@ impl SuspectChange {
             None => format!("quorate config revert --revision {revision} -n {namespace}"),
         });
         Self { config: key.into(), revision, rollout, failed_starts, undo }
+    }
+
+    /// Returns the change that a running client received at `read_ms`. Returns `None` if the client
+    /// only got the formal version back after a rollback or a gray release. Undoing that revision
+    /// would revert an older change, or delete the config.
+    pub(crate) fn received(
+        state: &State,
+        key: &GroupKey,
+        revision: Option<u64>,
+        read_ms: u64,
+    ) -> Option<Self> {
+        let current = state.config(key).map(|it| it.modify_revision());
+        let is_restored = current.filter(|it| Some(it.0) == revision).is_some_and(|formal| {
+            let mut later = state.config_history(key).take_while(|it| it.revision > formal);
+            later.any(|it| it.operation == Operation::Delete && it.time.0 <= read_ms)
+                || ring::has_rollback(state, key, formal, read_ms)
+        });
+        (!is_restored).then(|| Self::new(state, key, revision, 0))
     }
 
     /// Describes the failed starts and their remedy, for readers who see the config's name nearby.

@@ -68,7 +68,7 @@ pub(super) async fn check(query: &ProblemQuery<'_>) -> (Vec<Problem>, Vec<GapRea
         let receipt = activity.preceding_receipt()?;
         let name = receipt.config.as_ref()?;
         let key = GroupKey::parse(&name.namespace, &name.group, &name.data_id).ok();
-        Some(SuspectChange::new(&state, &key.filter(may_read)?, receipt.revision, 0))
+        SuspectChange::received(&state, &key.filter(may_read)?, receipt.revision, receipt.time_ms)
     };
     let problems = activities.iter().filter_map(|(key, activity)| {
         let (service, outage) = (records::snapshot(node, key), outages::find(naming, key));

@@ -125,6 +125,18 @@ pub(crate) fn rolled_back_keys(state: &State, revision: Revision) -> Vec<GroupKe
     keys.iter().filter_map(|key| GroupKey::from_record(key).ok()).collect()
 }
 
+/// Returns whether a rollout of a config was rolled back after a revision, and by `until_ms`.
+pub(crate) fn has_rollback(state: &State, key: &GroupKey, after: Revision, until_ms: u64) -> bool {
+    const KIND: &str = "rollout.rolled_back";
+    let finder = memchr::memmem::Finder::new(KIND);
+    state
+        .events_after(after)
+        .filter(|entry| finder.find(&entry.value).is_some())
+        .filter_map(|entry| serde_json::from_slice::<StoredEvent>(&entry.value).ok())
+        .filter(|event| event.kind == KIND && event.time_ms <= until_ms)
+        .any(|event| event.keys.iter().any(|it| it == key.as_str()))
+}
+
 /// Returns the events of one service, oldest first. Blocks, because it scans the ring.
 pub(crate) fn service_events(state: &State, service: &ServiceKey) -> Vec<EventService> {
     // Searching for the name is much faster than parsing every event.

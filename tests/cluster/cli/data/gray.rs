@@ -127,6 +127,22 @@ async fn promote_proceeds_if_no_content_is_lost() {
 }
 
 #[tokio::test]
+async fn promote_ignores_release_that_deletion_withdrew() {
+    let cluster = Cluster::start(1).await;
+    let cli = Cli::new(&cluster);
+    let start = "config gray start a --ips 127.0.0.9";
+    cli.publish("a", "first").await;
+    cli.run(start, "withdrawn").await.expect_success();
+    cli.ok("config delete a").await;
+    cli.publish("a", "second").await;
+    cli.run(start, "gray").await.expect_success();
+    cli.ok("config gray promote a --dry-run").await;
+
+    cli.publish("a", "third").await;
+    cli.fails("config gray promote a", "--force").await;
+}
+
+#[tokio::test]
 async fn promote_warns_if_history_lacks_start() {
     let cluster = Cluster::start(1).await;
     let cli = Cli::new(&cluster);

@@ -30,10 +30,15 @@ impl FormalContent {
     /// Compares `live` with the version at the start. `entries` are ordered newest first.
     fn since_start(release: &str, entries: &[HistoryRow], live: &CurrentConfig) -> Self {
         // Replacing a release does not merge later publishes into it, so only its creation counts.
-        let is_start = |it: &HistoryRow| {
-            it.operation == HistoryOperation::Create && it.gray_name.as_deref() == Some(release)
-        };
-        let Some(start) = entries.iter().position(is_start) else { return Self::Unknown };
+        let is_own = |it: &HistoryRow| it.gray_name.as_deref() == Some(release);
+        let created =
+            entries.iter().position(|it| is_own(it) && it.operation == HistoryOperation::Create);
+        // Deleting the config withdraws the release, and its next start is recorded as an update.
+        let mut since_creation = entries.iter().take(created.unwrap_or(usize::MAX));
+        let deleted = since_creation
+            .position(|it| it.gray_name.is_none() && it.operation == HistoryOperation::Remove);
+        let restarted = deleted.and_then(|at| entries.iter().take(at).rposition(is_own));
+        let Some(start) = restarted.or(created) else { return Self::Unknown };
         let later: Vec<_> =
             entries.iter().take(start).filter(|it| it.gray_name.is_none()).collect();
         let (Some(newest), Some(oldest)) = (later.first(), later.last()) else {

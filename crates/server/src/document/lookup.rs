@@ -25,7 +25,9 @@ pub enum LookupError {
     Missing,
     #[error("the key does not exist; did you mean {0:?}?")]
     Similar(String),
-    #[error("the key does not exist; to add to a list, use `quorate config edit`")]
+    #[error(
+        "the key does not exist; select a list item by its index, such as [0].name, or use `quorate config edit` to add an item or a key in one"
+    )]
     NotInList,
     #[error("another definition overrides it; set {0:?} instead, or use `quorate config edit`")]
     Overridden(String),
@@ -268,6 +270,9 @@ fn literal(format: DocumentFormat, value: &str, old: &str) -> String {
         let inner = inner.strip_suffix(' ').map(|it| format!("{it}\\u0020")).unwrap_or(inner);
         return if value == " " { inner } else { format!("{start}{inner}") };
     }
+    if is_unportable(format, value) {
+        return quote(value);
+    }
     let is_typed = match serde_json::from_str(value) {
         // Quotes would turn a date or a number such as `1_000` into a string.
         _ if format == DocumentFormat::Toml && !old.is_empty() => true,
@@ -285,6 +290,19 @@ fn literal(format: DocumentFormat, value: &str, old: &str) -> String {
         tree.pitfalls.is_empty() && last.is_some_and(|it| it.value == value)
     });
     if is_exact { candidate } else { quote(value) }
+}
+
+/// Returns whether common parsers reject a value without quotes, although ours reads it.
+fn is_unportable(format: DocumentFormat, value: &str) -> bool {
+    if format != DocumentFormat::Toml {
+        // YAML 1.1 gives `=` a type that PyYAML cannot construct.
+        return value == "=";
+    }
+    let digits = value.trim_start_matches(['+', '-']);
+    let is_too_large =
+        digits.bytes().all(|it| it.is_ascii_digit()) && value.parse::<i64>().is_err();
+    // TOML 1.0 has no time without seconds.
+    is_too_large || value.matches(':').count() == 1
 }
 
 /// Replaces a scalar inside a list, and verifies that no other one changes.

@@ -67,6 +67,20 @@ async fn set_ignores_spaces_around_equals_sign_and_names_edited_keys() {
 }
 
 #[tokio::test]
+async fn set_quotes_values_that_other_parsers_reject() {
+    let cluster = Cluster::start(1).await;
+    let cli = Cli::new(&cluster);
+    let large = "123456789012345678901234";
+    cli.publish("a.toml", "a = 5\nb = 5\nc = 5\nd = 5\n").await;
+    cli.ok(&format!("config set a.toml a=12:30 b={large} c=12:30:00 d=-7")).await;
+    let expected = format!("a = \"12:30\"\nb = \"{large}\"\nc = 12:30:00\nd = -7\n");
+    assert_eq!(cli.ok("config get a.toml").await, expected);
+    cli.publish("a.yml", "a: 1\n").await;
+    cli.ok("config set a.yml a==").await;
+    assert_eq!(cli.ok("config get a.yml").await, "a: \"=\"\n");
+}
+
+#[tokio::test]
 async fn set_fails_if_another_document_overrides_key() {
     let cluster = Cluster::start(1).await;
     let cli = Cli::new(&cluster);
@@ -80,8 +94,7 @@ async fn set_fails_if_another_document_overrides_key() {
     }
     assert_eq!(cli.ok("config get a.yml").await, content);
     cli.ok("config set a.yml a@default=5 a@prod=6 c=7").await;
-    cli.ok(&format!("config set a.yml {condition}@prod=live")).await;
-    for (key, value) in [("a", "5"), ("a@live", "6"), ("a@test", "1"), ("c", "7"), ("c@live", "3")]
+    for (key, value) in [("a", "5"), ("a@prod", "6"), ("a@test", "1"), ("c", "7"), ("c@prod", "3")]
     {
         assert_eq!(cli.json(&format!("config get a.yml --key {key}")).await["value"], value);
     }

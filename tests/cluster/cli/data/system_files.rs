@@ -13,7 +13,14 @@ async fn system_files_are_ignored_in_every_layout() {
         for name in ["a.yaml", "my-desktop.ini"] {
             cli.save(&format!("{root}/{directory}{name}"), "a: 1\n");
         }
-        for name in ["desktop.ini", "Thumbs.db", "a.yaml:Zone.Identifier", "Icon\r", "@eaDir/a"] {
+        for name in [
+            "desktop.ini",
+            "Thumbs.db",
+            "a.yaml:Zone.Identifier",
+            "b\u{f03a}Zone.Identifier",
+            "Icon\r",
+            "@eaDir/a",
+        ] {
             for parent in ["", directory] {
                 cli.save(&format!("{root}/{parent}{name}"), "[.ShellClassInfo]\r\n");
             }

@@ -138,12 +138,15 @@ const SYSTEM_NAMES: [&str; 10] = [
 ];
 
 /// The NTFS streams that become files, named `FILE:STREAM`, when Windows copies a file into WSL.
+/// On NTFS, WSL and Cygwin write the colon as U+F03A.
 const NTFS_STREAMS: [&str; 2] = ["Zone.Identifier", "encryptable"];
 
 /// Returns whether operating systems give this name to a file or a directory that they add.
 pub fn is_system_name(name: &str) -> bool {
     SYSTEM_NAMES.iter().any(|it| name.eq_ignore_ascii_case(it))
-        || name.rsplit_once(':').is_some_and(|(_, stream)| NTFS_STREAMS.contains(&stream))
+        || name
+            .rsplit_once([':', '\u{f03a}'])
+            .is_some_and(|(_, stream)| NTFS_STREAMS.contains(&stream))
 }
 
 /// Returns whether a file is certain to come from an operating system. Most names of such files are

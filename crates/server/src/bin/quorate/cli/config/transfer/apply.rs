@@ -130,7 +130,7 @@ impl ApplyPlan {
             let exclusion = if !row.is_readable() {
                 Some("you may see it only masked")
             } else if !can_be_file(&name) {
-                Some("its name cannot be a file name")
+                Some("its name cannot be a file name, or is that of a system file")
             } else {
                 row.kind()
                     .exclusion(BulkOperation::Prune)

@@ -109,7 +109,7 @@ async fn unhealthy_cause_is_reported_by_every_node() {
     let server = format!("http://{}", cluster.client(1).address());
     let shown =
         quorate_with(&["service", "get", "g/db", "-s", &server], &[], "").await.expect_success();
-    assert!(shown.contains("not checked; mark it healthy with PUT"), "{shown}");
+    assert!(shown.contains("not checked; only PUT"), "{shown}");
     call("DELETE", format!("{instance}&serviceName=db&ephemeral=false")).await;
     call("DELETE", service.to_owned()).await;
     let path = "/quorate/v1/services/instances?group=g&service=db";

@@ -92,7 +92,7 @@ impl fmt::Display for UnhealthyCause {
             UnhealthyReason::HeartbeatMissed => "heartbeats stopped",
             UnhealthyReason::RegisteredUnhealthy => "registered as unhealthy",
             UnhealthyReason::SetManually => {
-                "not checked; mark it healthy with PUT /nacos/v1/ns/health/instance"
+                "not checked; only PUT /nacos/v1/ns/health/instance changes its health"
             }
             UnhealthyReason::ConnectionRefused => "connection refused",
             UnhealthyReason::ConnectionFailed => "connection failed",

@@ -112,7 +112,8 @@ pub(crate) fn measure(plan: &ProbePlan, outcomes: &[ProbeOutcome]) -> Measuremen
         return if plan.is_optional {
             Measurement::new(GateCode::Ok, "The first step selects no client yet.")
         } else if plan.skipped > 0 {
-            let message = "No updated client has registered an instance. Set the gate's port.";
+            let message = "No updated client has registered an instance. Set the gate's port, as in \
+                --probe :PORT/PATH.";
             Measurement::new(GateCode::NoData, message)
         } else {
             Measurement::new(GateCode::NoData, "No client has the new content yet.")

@@ -111,6 +111,10 @@ pub struct GateResult {
 }
 
 impl GateResult {
+    pub fn has_passed(&self) -> bool {
+        self.status == GateStatus::Pass
+    }
+
     pub(crate) fn new(kind: GateKind, code: GateCode, message: impl Into<String>) -> Self {
         let (status, message) = (code.status(), message.into());
         Self {

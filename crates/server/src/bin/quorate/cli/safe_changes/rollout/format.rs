@@ -57,7 +57,10 @@ pub(super) fn position(rollout: &RolloutView) -> String {
 /// Describes in one line what the rollout is doing, or why it has ended.
 pub(super) fn status(rollout: &RolloutView) -> String {
     let detail = match (&rollout.waiting, &rollout.cause, rollout.completed_revision) {
-        (Some(waiting), ..) => waiting.message.clone(),
+        (Some(waiting), ..) => {
+            let blocking = rollout.gates.iter().filter(|it| !it.has_passed());
+            blocking.fold(waiting.message.clone(), |text, gate| format!("{text} {}", gate.message))
+        }
         (_, _, Some(revision)) => {
             let reverted =
                 rollout.reverted.as_ref().map(|it| format!(", undone {}", iso8601(it.time)));

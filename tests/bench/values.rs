@@ -1,7 +1,6 @@
 //! The values that every system stores: seeded text that resembles a Spring application's YAML,
 //! and compresses about as well. A repeated letter would make snapshots almost free.
 
-use std::fmt::Write as _;
 use std::sync::LazyLock;
 
 /// Number of digits in the stamp, a number at the start of each value that makes it unique.
@@ -30,8 +29,7 @@ pub(crate) fn prepare() {
 
 /// Returns `size` bytes that start with `stamp`, and are the same for the same arguments.
 pub(crate) fn value(stamp: u64, size: usize) -> String {
-    let mut value = String::with_capacity(size);
-    let _ = write!(value, "{stamp:0STAMP_DIGITS$}");
+    let mut value = format!("{stamp:0STAMP_DIGITS$}");
     let mut random = SplitMix64(stamp);
     while value.len() < size {
         let length = (size - value.len()).min(TEXT_BYTES / 2);
@@ -47,27 +45,27 @@ fn generate() -> String {
     let mut changes = SplitMix64(0);
     while text.len() < TEXT_BYTES {
         let mut layout = SplitMix64(1 + changes.below(SECTIONS));
-        let _ = writeln!(text, "{}:\n  {}:", layout.pick(&words), layout.pick(&words));
+        text += &format!("{}:\n  {}:\n", layout.pick(&words), layout.pick(&words));
         for _ in 0..3 + layout.below(12) {
-            let _ = write!(text, "    {}-{}: ", layout.pick(&words), layout.pick(&words));
+            let key = format!("{}-{}", layout.pick(&words), layout.pick(&words));
             let kind = layout.below(10);
             let usual = layout.next();
             let seed = if changes.below(100) < CHANGED_PERCENT { changes.next() } else { usual };
-            write_setting(&mut text, kind, &words, SplitMix64(seed));
+            text += &format!("    {key}: {}\n", setting(kind, &words, SplitMix64(seed)));
         }
     }
     text
 }
 
-fn write_setting(text: &mut String, kind: u64, words: &[&str], mut random: SplitMix64) {
-    let _ = match kind {
-        0 | 1 => writeln!(text, "{}", random.below(2) == 0),
-        2..=4 => writeln!(text, "{}", random.below(100) * 100),
-        5 | 6 => writeln!(text, "{}-{}", random.pick(words), random.pick(words)),
-        7 => writeln!(text, "http://10.0.{}.{}:8080/", random.below(256), random.below(256)),
-        8 => writeln!(text, "com.example.{}.{}", random.pick(words), random.pick(words)),
-        _ => writeln!(text, "{:016x}", random.next()),
-    };
+fn setting(kind: u64, words: &[&str], mut random: SplitMix64) -> String {
+    match kind {
+        0 | 1 => format!("{}", random.below(2) == 0),
+        2..=4 => format!("{}", random.below(100) * 100),
+        5 | 6 => format!("{}-{}", random.pick(words), random.pick(words)),
+        7 => format!("http://10.0.{}.{}:8080/", random.below(256), random.below(256)),
+        8 => format!("com.example.{}.{}", random.pick(words), random.pick(words)),
+        _ => format!("{:016x}", random.next()),
+    }
 }
 
 /// A generator whose output is well mixed even for consecutive seeds.

@@ -64,7 +64,7 @@ async fn check_recovery(nodes: usize) {
     bot.wait_for("rollout 1 cannot start").await;
     operator.expect("doctor", &["cannot start [rollout_stalled]", "503"]).await;
     let waited = operator.run_as("dev", "rollout wait 1 --timeout 1s", "").await.stdout;
-    assert_contains(&waited, &["gates to pass once", "503"]);
+    assert_contains(waited.lines().last().unwrap(), &["gates to pass once", "503"]);
 
     is_healthy.store(true, Ordering::Relaxed);
     operator.expect("rollout show 1", &["25% for 5m", "may need a restart: 127.0.9.1."]).await;

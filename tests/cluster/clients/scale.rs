@@ -138,7 +138,7 @@ async fn check_crashes(cluster: &Cluster) {
 
 async fn check_rollout(cluster: &Cluster) {
     let strategy =
-        json!({"steps": [{"percent": 10, "bake": "1h"}, {"percent": 100, "bake": "0s"}]});
+        json!({"steps": [{"percent": 10, "bake": "1h"}, {"percent": 100, "bake": "1h"}]});
     let rollout =
         StagedChange::start(cluster.client(0), &Key::new("shared"), "v2", &strategy).await;
     let start = Instant::now();
@@ -147,5 +147,8 @@ async fn check_rollout(cluster: &Cluster) {
     let status = rollout.wait(4 * READY_TIMEOUT, passes).await;
     println!("gates passed after {:?}: {}", start.elapsed(), status["clients"]);
     assert_eq!(status["clients"]["total"], CLIENTS);
-    assert_eq!(status["clients"]["updated"], CLIENTS / 10);
+    assert_eq!(status["clients"]["updated"], status["clients"]["cohort"]);
+    // A cohort of this size is a range of hashes, plus clients of the applications that lack their share.
+    let cohort = usize::try_from(status["clients"]["cohort"].as_u64().unwrap()).unwrap();
+    assert!((CLIENTS / 10..CLIENTS * 15 / 100).contains(&cohort), "{cohort}");
 }

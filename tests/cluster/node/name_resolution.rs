@@ -51,7 +51,8 @@ async fn nodes_fail_over_while_name_server_denies_their_names() {
     cluster.node(leader).kill();
     let survivor = cluster.client((leader + 1) % 3);
     wait_for_write(survivor).await;
-    wait_for_problem(survivor, &format!("cannot resolve node{leader}.test: no such host")).await;
+    // The survivors still connect to the last address, so the alarm has the real cause.
+    wait_for_problem(survivor, "Connection refused").await;
 }
 
 /// Compose can give two restarted containers each other's IP address.

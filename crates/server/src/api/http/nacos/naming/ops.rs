@@ -67,7 +67,8 @@ pub(super) fn checkers(request: &NamingRequest) -> Response {
 /// Reports this node's push counts, including config pushes.
 pub(super) fn push_state(request: &NamingRequest) -> Result<Response, ApiError> {
     let metrics = &request.app.metrics;
-    let (succeed, total) = (metrics.grpc.pushes_acknowledged.get(), metrics.grpc.pushes_sent.get());
+    let succeed = metrics.grpc.pushes_acknowledged.get();
+    let total = metrics.grpc.pushes_sent.get();
     let mut state = Map::new();
     state.insert("succeed".to_owned(), succeed.into());
     state.insert("total".to_owned(), total.into());

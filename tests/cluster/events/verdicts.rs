@@ -203,3 +203,23 @@ async fn restored_content_is_not_blamed_for_outage() {
         assert!(!report.contains("To undo the change"), "{report}");
     }
 }
+
+#[tokio::test]
+async fn publish_after_rollback_is_still_blamed_for_outage() {
+    let operator = Operator::start().await;
+    operator.as_dev("config publish dev/g/web.yaml", "size: 1").await;
+    let mut app = provider(&operator, 1, "web").await;
+    app.listen("web.yaml").await;
+    for (line, content) in [
+        ("config publish dev/g/web.yaml --rollout standard", "size: 2"),
+        ("rollout abort 1", "size: 1"),
+        ("config publish dev/g/web.yaml", "size: ten"),
+    ] {
+        operator.as_dev(line, content).await;
+        while app.listen("web.yaml").await != content {
+            app.client.next_push("ConfigChangeNotifyRequest").await.unwrap();
+        }
+    }
+    drop(app);
+    operator.expect("doctor", &["[service_down]", "To undo the change"]).await;
+}

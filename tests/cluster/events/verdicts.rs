@@ -181,6 +181,17 @@ async fn deregistered_service_is_down_if_starts_fail_before_or_after() {
     tokio::join!(check(true, false), check(false, false), check(false, true));
 }
 
+/// Waits until a process has read this content of `web.yaml`.
+async fn receive(app: &mut DevProcess, content: &str) {
+    let follow = async {
+        while app.listen("web.yaml").await != content {
+            app.client.next_push("ConfigChangeNotifyRequest").await.unwrap();
+        }
+    };
+    let received = tokio::time::timeout(crate::harness::READY_TIMEOUT, follow).await;
+    assert!(received.is_ok(), "the process did not receive {content:?}");
+}
+
 #[tokio::test]
 async fn restored_content_is_not_blamed_for_outage() {
     for (change, undo) in [
@@ -193,9 +204,7 @@ async fn restored_content_is_not_blamed_for_outage() {
         app.listen("web.yaml").await;
         for (line, content) in [(change, "size: ten"), (undo, "size: 1")] {
             operator.as_dev(line, content).await;
-            while app.listen("web.yaml").await != content {
-                app.client.next_push("ConfigChangeNotifyRequest").await.unwrap();
-            }
+            receive(&mut app, content).await;
         }
         drop(app);
         operator.expect("service events dev/g/web", &["web.yaml"]).await;
@@ -216,9 +225,7 @@ async fn publish_after_rollback_is_still_blamed_for_outage() {
         ("config publish dev/g/web.yaml", "size: ten"),
     ] {
         operator.as_dev(line, content).await;
-        while app.listen("web.yaml").await != content {
-            app.client.next_push("ConfigChangeNotifyRequest").await.unwrap();
-        }
+        receive(&mut app, content).await;
     }
     drop(app);
     operator.expect("doctor", &["[service_down]", "To undo the change"]).await;

@@ -17,7 +17,7 @@ use quorate_core::encryption::Keys;
 use quorate_core::failpoint;
 use quorate_core::file_io::slow_delete::{discard, is_discarded};
 use quorate_core::store::State;
-use quorate_core::store::snapshot::{self, SnapshotFileError};
+use quorate_core::store::snapshot::{self, PreviousSnapshot, SnapshotFileError};
 
 pub use self::incoming::IncomingSnapshot;
 use crate::host::Host;
@@ -91,8 +91,9 @@ pub struct SnapshotDir {
     /// The log ID of the newest snapshot that this process has fully read or written.
     verified: Mutex<Option<LogId>>,
     failures: Mutex<BuildFailures>,
-    /// Held during a build, which continues if the request that started it is canceled.
-    building: Mutex<()>,
+    /// The file of the last successful build. Locked during a build, which continues if the request
+    /// that started it is canceled.
+    last_built: Mutex<Option<PreviousSnapshot>>,
     incoming: AtomicU64,
     /// Set to abort a build in progress.
     stopping: AtomicBool,
@@ -136,7 +137,7 @@ impl SnapshotDir {
             newest: Mutex::default(),
             verified: Mutex::default(),
             failures: Mutex::default(),
-            building: Mutex::default(),
+            last_built: Mutex::default(),
             incoming: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
         })
@@ -327,15 +328,19 @@ impl SnapshotDir {
                 "cannot take a snapshot: no log entry has been applied yet",
             ));
         };
-        let _one_at_a_time = self.building.lock();
+        let mut last_built = self.last_built.lock();
         let path = self.dir.join(file_name(id));
         let temp_path = path.with_extension("tmp");
         let cluster = self.cluster_id.get().copied().unwrap_or_default();
         let throttle = |bytes| self.throttle(host, bytes);
-        let written = snapshot::write_with_keys(state, cluster, &temp_path, &self.keys, throttle);
-        let written = written.and_then(|_| {
+        let previous = last_built.as_ref();
+        let written =
+            snapshot::write_reusing(state, cluster, &temp_path, &self.keys, previous, throttle);
+        let written = written.and_then(|(_, blocks)| {
             failpoint::point("snapshot-written");
-            snapshot::finish_rename(&temp_path, &path)
+            snapshot::finish_rename(&temp_path, &path)?;
+            *last_built = Some(PreviousSnapshot { path: path.clone(), blocks });
+            Ok(())
         });
         if let Err(error) = written {
             drop(discard(&temp_path));

@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
 
 use super::node_identity::members;
-use super::upgrade::old_binary;
+use super::upgrade::{feature_level, old_binary};
 use crate::config::long_poll::{hold_polls, poll_response};
 use crate::harness::{
     Client, Cluster, Key, ListenEntry, Node, Options, QUORATE, READY_TIMEOUT, RaftState, TestRng,
@@ -47,6 +47,19 @@ pub(crate) async fn write_until_purged(client: &Client, index: u64) -> RaftState
     wait_until(&format!("a purge beyond {index}"), READY_TIMEOUT, purged).await
 }
 
+/// Writes several blocks of history and waits for a snapshot, from which the next one copies them.
+async fn fill_history_blocks(cluster: &Cluster) {
+    let has_history = async || (feature_level(cluster, 0).await >= 3).then_some(());
+    wait_until("the feature level that adds the history", READY_TIMEOUT, has_history).await;
+    let client = cluster.client(cluster.leader().await);
+    let mut rng = TestRng::from_seed(1);
+    for _ in 0..16 {
+        let content = random_text(&mut rng, 256 * 1024);
+        client.publish(&Key::new("versions"), &content).await.acknowledged();
+    }
+    write_until_purged(client, applied_index(client).await).await;
+}
+
 async fn applied_index(client: &Client) -> u64 {
     client.state().await.unwrap().applied_index.expect("something is applied")
 }
@@ -54,6 +67,7 @@ async fn applied_index(client: &Client) -> u64 {
 #[tokio::test]
 async fn killed_node_catches_up_from_snapshot() {
     let mut cluster = Cluster::start_with(3, &Options::small_log()).await;
+    fill_history_blocks(&cluster).await;
     let removed = Key::new("removed");
     cluster.client(0).publish(&removed, "x").await.acknowledged();
     cluster.wait_converged().await;
@@ -282,6 +296,7 @@ async fn snapshot_transfer_works_with_earlier_release() {
         }
         cluster.start_all();
         cluster.wait_ready().await;
+        fill_history_blocks(&cluster).await;
         cluster.wait_converged().await;
         let last_applied = applied_index(cluster.client(2)).await;
         cluster.node(2).kill();

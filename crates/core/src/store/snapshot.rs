@@ -21,6 +21,7 @@ mod block;
 mod block_cipher;
 mod corruption;
 mod read;
+mod reuse;
 mod write;
 
 use std::io;
@@ -37,7 +38,8 @@ pub use corruption::SnapshotCorruption;
 pub use read::{
     fuzz_block, read, read_header, read_with_keys, verify, verify_checksums, verify_with_keys,
 };
-pub use write::{finish_rename, write, write_with_keys};
+pub use reuse::{HistoryBlocks, PreviousSnapshot};
+pub use write::{finish_rename, write, write_reusing, write_with_keys};
 
 const MAGIC: [u8; 8] = *b"QRTSNAP1";
 const END_MAGIC: [u8; 8] = *b"QRTSNEND";

@@ -455,6 +455,11 @@ impl State {
 
     /// Encodes all rows, ordered by type and key. Blocks, because history rows are read from disk.
     pub fn rows(&self) -> impl Iterator<Item = Result<Bytes, HistoryReadError>> {
+        self.rows_without_history().map(Ok).chain(self.all_history().map(|entry| entry.row()))
+    }
+
+    /// Encodes the rows that precede the history.
+    pub(super) fn rows_without_history(&self) -> impl Iterator<Item = Bytes> {
         let configs = self.configs.iter().map(|(key, entry)| config::row(key, entry));
         let origins = self.origins.iter().map(|(id, origin)| dedup::row(*id, origin));
         let grays = self.grays.iter().flat_map(|(key, gray_releases)| {
@@ -462,7 +467,6 @@ impl State {
         });
         let namespaces = self.namespaces.values().map(|namespace| namespace::row(namespace));
         let kv_entries = self.kv_entries.iter().map(|(key, kv_entry)| kv::row(key, kv_entry));
-        let rows = configs.chain(origins).chain(grays).chain(namespaces).chain(kv_entries);
-        rows.map(Ok).chain(self.history_index.all().map(|entry| entry.row()))
+        configs.chain(origins).chain(grays).chain(namespaces).chain(kv_entries)
     }
 }

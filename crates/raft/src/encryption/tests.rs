@@ -5,15 +5,19 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_core::command::{Command, Proposal, ProposalId};
-use quorate_core::content::Md5;
+use quorate_core::command::{
+    Cause, Command, ConfigMetadata, Presence, Proposal, ProposalId, Publish, TrimHistory,
+    WriteSource,
+};
+use quorate_core::content::{ContentType, Md5};
 use quorate_core::encryption::{
     DecryptFailure, EncryptionHeader, FileKind, KeyFingerprint, Keys, OVERHEAD_BYTES,
 };
+use quorate_core::key::GroupKey;
 use quorate_core::model::kv::{KvKey, KvOp, Mutation, OPERATIONS_LEVEL, Precondition, Table};
-use quorate_core::store::snapshot::{self, SnapshotFileError};
+use quorate_core::store::snapshot::{self, PreviousSnapshot, SnapshotFileError};
 use quorate_core::store::{State, Store, activate_key};
-use quorate_core::time::{Revision, Timestamp};
+use quorate_core::time::{LogTime, Revision, Timestamp};
 
 use super::keyring::{EncryptionKey, Keyring};
 use super::report::UnusableKey;
@@ -103,13 +107,16 @@ fn encrypted_state() -> (State, Vec<u8>) {
         Command::KvTransaction(vec![KvOp { key, precondition: Precondition::Any, mutation }]),
     ];
     let store = Store::default();
-    for (sequence, command) in (1..).zip(commands) {
-        let id = ProposalId { origin: 1, nonce: 1, sequence, floor: 0 };
-        let mut apply = store.apply();
-        apply.proposal(Revision(sequence + 1), &Proposal { id, time: Timestamp::at(1), command });
-        apply.set_applied(1, sequence, Revision(sequence + 1));
-    }
+    commands.into_iter().for_each(|command| apply(&store, command));
     (store.snapshot(), value)
+}
+
+fn apply(store: &Store, command: Command) {
+    let sequence = store.snapshot().header().applied.map_or(1, |(_, index)| index + 1);
+    let id = ProposalId { origin: 1, nonce: 1, sequence, floor: 0 };
+    let mut apply = store.apply();
+    apply.proposal(Revision(sequence + 1), &Proposal { id, time: Timestamp::at(1), command });
+    apply.set_applied(1, sequence, Revision(sequence + 1));
 }
 
 /// An encrypted snapshot file in parts, from which a file with valid checksums can be built.
@@ -146,6 +153,60 @@ impl SnapshotParts {
         let trailer = [self.rows.as_slice(), &Md5::compute(&bytes).0].concat();
         let crc = crc32c::crc32c(&trailer).to_le_bytes();
         [bytes.as_slice(), &trailer, &crc, b"QRTSNEND"].concat()
+    }
+}
+
+/// Returns a publish of incompressible content, of which ten fill a block.
+fn random_publish() -> Command {
+    let mut content = vec![0; 100_000];
+    Host::default().fill_random(&mut content).unwrap();
+    Command::Publish(Publish {
+        key: GroupKey::from_record("public\u{2}DEFAULT_GROUP\u{2}app").unwrap(),
+        md5: Md5::compute(&content),
+        content: content.into(),
+        content_type: ContentType::Text,
+        metadata: ConfigMetadata::default(),
+        source: WriteSource::default(),
+        expected: None,
+        presence: Presence::Any,
+        cause: Cause::Publish,
+    })
+}
+
+#[test]
+fn copied_snapshot_blocks_are_encrypted_with_active_key() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let keys = keyring().keys();
+    let store = Store::default();
+    apply(&store, Command::RaiseLevel { level: OPERATIONS_LEVEL });
+    (0..35).for_each(|_| apply(&store, random_publish()));
+    let kept = store.snapshot().all_history().nth(15).unwrap().read().unwrap();
+    let mut path = temp_dir.path().join("plain.snap");
+    let (_, mut blocks) =
+        snapshot::write_reusing(&store.snapshot(), 1, &path, &keys, None, |_| Ok(())).unwrap();
+    let contains_content =
+        |file: &[u8]| file.windows(16).any(|it| it == &kept.payload.content()[..16]);
+    assert!(contains_content(&fs::read(&path).unwrap()));
+
+    // Enable encryption, keep the key, and rotate it.
+    for (round, number) in [1, 1, 2].into_iter().enumerate() {
+        apply(&store, activate_key(&fingerprint(number), Precondition::Any));
+        let trim = TrimHistory { before: LogTime(u64::MAX), versions: 0, limit: 1 };
+        apply(&store, Command::TrimHistory(trim));
+        let state = store.snapshot();
+        let previous = PreviousSnapshot { path, blocks };
+        path = temp_dir.path().join(format!("{round}.snap"));
+        (_, blocks) =
+            snapshot::write_reusing(&state, 1, &path, &keys, Some(&previous), |_| Ok(())).unwrap();
+
+        let only_key = Keyring::new(vec![key(&format!("k{number}"), number)], Host::default());
+        let (loaded, _) = snapshot::read_with_keys(&path, &only_key.keys()).unwrap();
+        assert_eq!(loaded.hash(), state.hash());
+        let file = fs::read(&path).unwrap();
+        assert!(!contains_content(&file));
+        // The first block of rows has lost entries, and the copied blocks did not replace them.
+        let entries_in_first_block = SnapshotParts::parse(&file).blocks[1].1.len() / 100_000;
+        assert_eq!(entries_in_first_block, 9 - round);
     }
 }
 

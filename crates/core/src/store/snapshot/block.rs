@@ -23,34 +23,49 @@ fn block_crc(length: u32, flags: u8, data: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(crc, &[flags]), data)
 }
 
-/// Appends a block to `out`, compressed if that makes it smaller, and then encrypted.
-pub(super) fn encode(
-    data: &[u8],
-    zstd: &mut zstd::bulk::Compressor<'_>,
-    cipher: Option<&mut BlockCipher>,
-    out: &mut Vec<u8>,
-) -> io::Result<()> {
-    let compressed = zstd.compress(data)?;
-    let (flags, data) =
-        if compressed.len() < data.len() { (ZSTD, &*compressed) } else { (RAW, data) };
-    match cipher {
-        Some(cipher) => frame(flags, &cipher.encrypt(flags, data)?, out),
-        None => frame(flags, data, out),
+/// The data of a block before encryption.
+pub(super) struct CompressedBlock {
+    pub(super) flags: u8,
+    pub(super) data: Vec<u8>,
+}
+
+impl CompressedBlock {
+    /// Compresses `data`, unless that would not make it smaller.
+    pub(super) fn new(data: &[u8], zstd: &mut zstd::bulk::Compressor<'_>) -> io::Result<Self> {
+        let compressed = zstd.compress(data)?;
+        Ok(if compressed.len() < data.len() {
+            Self { flags: ZSTD, data: compressed }
+        } else {
+            Self { flags: RAW, data: data.to_vec() }
+        })
+    }
+
+    /// Appends the block to `out`, encrypted if there is a cipher.
+    pub(super) fn encode(
+        &self,
+        cipher: Option<&mut BlockCipher>,
+        out: &mut Vec<u8>,
+    ) -> io::Result<BlockHeader> {
+        match cipher {
+            Some(cipher) => frame(self.flags, &cipher.encrypt(self.flags, &self.data)?, out),
+            None => frame(self.flags, &self.data, out),
+        }
     }
 }
 
 /// Appends the block that ends the blocks of an encrypted file.
 pub(super) fn encode_last(cipher: &mut BlockCipher, out: &mut Vec<u8>) -> io::Result<()> {
-    frame(LAST, &cipher.encrypt(LAST, &[])?, out)
+    frame(LAST, &cipher.encrypt(LAST, &[])?, out).map(drop)
 }
 
-fn frame(flags: u8, data: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
+fn frame(flags: u8, data: &[u8], out: &mut Vec<u8>) -> io::Result<BlockHeader> {
     let length = u32::try_from(data.len()).map_err(io::Error::other)?;
+    let crc = block_crc(length, flags, data);
     out.extend_from_slice(&length.to_le_bytes());
-    out.extend_from_slice(&block_crc(length, flags, data).to_le_bytes());
+    out.extend_from_slice(&crc.to_le_bytes());
     out.push(flags);
     out.extend_from_slice(data);
-    Ok(())
+    Ok(BlockHeader { length: data.len(), crc, flags })
 }
 
 impl BlockHeader {

@@ -6,7 +6,8 @@ use std::path::Path;
 
 use crate::encryption::{EncryptionError, FileCipher};
 
-/// The cipher of one snapshot file. It handles the blocks in order.
+/// The cipher of one snapshot file. It counts the blocks that it has handled.
+#[derive(Debug)]
 pub(super) struct BlockCipher {
     cipher: FileCipher,
     /// The encryption header and the data of the header block.
@@ -21,15 +22,14 @@ impl BlockCipher {
         Self { cipher, headers, next_block: 0 }
     }
 
-    fn next_aad(&mut self, flags: u8) -> Vec<u8> {
-        let number = self.next_block.to_le_bytes();
-        self.next_block += 1;
-        [self.headers.as_slice(), &number, &[flags]].concat()
+    fn aad(&self, number: u64, flags: u8) -> Vec<u8> {
+        [self.headers.as_slice(), &number.to_le_bytes(), &[flags]].concat()
     }
 
     /// Encrypts the next block.
     pub(super) fn encrypt(&mut self, flags: u8, data: &[u8]) -> io::Result<Vec<u8>> {
-        let aad = self.next_aad(flags);
+        let aad = self.aad(self.next_block, flags);
+        self.next_block += 1;
         self.cipher.encrypt(&aad, data)
     }
 
@@ -40,7 +40,19 @@ impl BlockCipher {
         data: &[u8],
         path: &Path,
     ) -> Result<Vec<u8>, EncryptionError> {
-        let aad = self.next_aad(flags);
-        self.cipher.decrypt(&aad, data, path)
+        let number = self.next_block;
+        self.next_block += 1;
+        self.decrypt_block(number, flags, data, path)
+    }
+
+    /// Decrypts the block that follows `number` other blocks of rows in the file at `path`.
+    pub(super) fn decrypt_block(
+        &self,
+        number: u64,
+        flags: u8,
+        data: &[u8],
+        path: &Path,
+    ) -> Result<Vec<u8>, EncryptionError> {
+        self.cipher.decrypt(&self.aad(number, flags), data, path)
     }
 }

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use md5::{Digest, Md5};
 use prost::encoding::{encode_varint, encoded_len_varint};
 
+use super::block::{BlockHeader, CompressedBlock};
 use super::block_cipher::BlockCipher;
+use super::reuse::{BlockLocation, EntryRange, HistoryBlock, HistoryBlocks, PreviousSnapshot};
 use super::{
     BLOCK_BYTES, ENCRYPTED_VERSION, END_MAGIC, MAGIC, MAX_ROW_BYTES, SnapshotFileError,
     SnapshotFileHeader, SnapshotFileInfo, State, VERSION, block,
@@ -18,10 +20,15 @@ use crate::failpoint;
 use crate::file_io::retry_on_fd_exhaustion;
 use crate::file_io::slow_delete::discard;
 use crate::proto::{self, encode_exact};
+use crate::store::HistoryEntry;
 use crate::store::disk::directory;
 
-/// The fastest zstd level, because the writer may share two cores with the entire server.
+/// A fast zstd level, because the writer may share two cores with the entire server. On text, the
+/// negative levels save at most a quarter of the time, and write up to half as much again.
 const ZSTD_LEVEL: i32 = 1;
+/// Size below which a block of history entries is not reused. The next snapshot merges it with its
+/// neighbors if they have changed, so that removals do not leave ever more small blocks.
+const MIN_REUSED_BYTES: usize = BLOCK_BYTES / 2;
 /// Bytes written to the snapshot file between fsyncs.
 const SYNC_BYTES: usize = 1024 * 1024;
 
@@ -54,11 +61,28 @@ pub fn write_with_keys(
     keys: &Keys,
     throttle: impl FnMut(usize) -> io::Result<()>,
 ) -> Result<SnapshotFileInfo, SnapshotFileError> {
+    write_reusing(state, cluster_id, path, keys, None, throttle).map(|(info, _)| info)
+}
+
+/// Writes like [`write_with_keys`], but copies the unchanged history blocks of `previous`. They are
+/// encrypted anew, like the rest of the file. Also returns the blocks for the next call.
+///
+/// # Errors
+/// Fails like [`write_with_keys`]. A missing or corrupt `previous` file is not an error.
+pub fn write_reusing(
+    state: &State,
+    cluster_id: u64,
+    path: &Path,
+    keys: &Keys,
+    previous: Option<&PreviousSnapshot>,
+    throttle: impl FnMut(usize) -> io::Result<()>,
+) -> Result<(SnapshotFileInfo, HistoryBlocks), SnapshotFileError> {
     let cipher = keys
         .create(FileKind::Snapshot, state.active_key().as_ref())
         .map_err(SnapshotFileError::io(path, "encrypt"))?;
     let result = retry_on_fd_exhaustion(|| File::create(path))
-        .and_then(|file| SnapshotFileWriter::new(file, throttle)?.state(state, cluster_id, cipher))
+        .and_then(|file| SnapshotFileWriter::new(file, throttle))
+        .and_then(|writer| writer.state(state, cluster_id, cipher, previous))
         .map_err(SnapshotFileError::io(path, "write"));
     if result.is_err()
         && let Err(error) = discard(path)
@@ -90,6 +114,11 @@ struct SnapshotFileWriter<P> {
     /// The rows of the current block. `out` holds the encoded bytes to write.
     rows: Vec<u8>,
     out: Vec<u8>,
+    /// The entries of the current block, if it holds only whole history entries.
+    entries: Option<EntryRange>,
+    row_count: u64,
+    row_blocks: u64,
+    reusable: Vec<HistoryBlock>,
 }
 
 impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
@@ -104,6 +133,10 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
             unsynced: 0,
             rows: Vec::with_capacity(BLOCK_BYTES),
             out: Vec::new(),
+            entries: None,
+            row_count: 0,
+            row_blocks: 0,
+            reusable: Vec::new(),
         })
     }
 
@@ -112,7 +145,8 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
         state: &State,
         cluster_id: u64,
         cipher: Option<FileCipher>,
-    ) -> io::Result<SnapshotFileInfo> {
+        previous: Option<&PreviousSnapshot>,
+    ) -> io::Result<(SnapshotFileInfo, HistoryBlocks)> {
         let header = encode_exact(&proto::SnapshotHeader {
             cluster_id,
             store_header: state.header_record(),
@@ -127,22 +161,58 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
         } else {
             self.out.extend_from_slice(&VERSION.to_le_bytes());
         }
-        self.block(&header)?;
+        let compressed = CompressedBlock::new(&header, &mut self.zstd)?;
+        self.block(&compressed)?;
         self.cipher = cipher.map(|cipher| BlockCipher::new(cipher, &header));
-        let mut rows = 0;
-        for row in state.rows() {
-            rows += 1;
-            self.row(&row.map_err(io::Error::other)?)?;
+        for row in state.rows_without_history() {
+            self.row(&row)?;
         }
+        self.history(state, previous)?;
         self.finish_block()?;
         if let Some(cipher) = &mut self.cipher {
             block::encode_last(cipher, &mut self.out)?;
         }
         self.out.extend_from_slice(&0_u32.to_le_bytes());
         self.flush()?;
-        let hash = self.trailer(rows)?;
+        let hash = self.trailer()?;
         self.file.sync_all()?;
-        Ok(SnapshotFileInfo { header: file_header, rows, bytes: self.bytes, hash })
+        let info =
+            SnapshotFileInfo { header: file_header, rows: self.row_count, bytes: self.bytes, hash };
+        Ok((info, HistoryBlocks { blocks: self.reusable, cipher: self.cipher }))
+    }
+
+    fn history(&mut self, state: &State, previous: Option<&PreviousSnapshot>) -> io::Result<()> {
+        let mut last_copied_id = 0;
+        for entry in state.all_history() {
+            if entry.id <= last_copied_id {
+                continue;
+            }
+            match previous.and_then(|previous| previous.unchanged_block(entry.id, state)) {
+                Some((entries, compressed)) => {
+                    self.finish_block()?;
+                    last_copied_id = *entries.ids.end();
+                    self.row_count += entries.count;
+                    self.row_block(&compressed, Some(entries))?;
+                }
+                None => self.history_entry(entry)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a history entry. Splits it across blocks only if it is larger than one.
+    fn history_entry(&mut self, entry: &HistoryEntry) -> io::Result<()> {
+        let row = entry.row().map_err(io::Error::other)?;
+        let bytes = encoded_len_varint(row.len() as u64) + row.len();
+        if self.rows.len() + bytes > BLOCK_BYTES {
+            self.finish_block()?;
+        }
+        if let Some(entries) = &mut self.entries {
+            entries.push(entry);
+        } else if self.rows.is_empty() && bytes <= BLOCK_BYTES {
+            self.entries = Some(EntryRange::new(entry));
+        }
+        self.row(&row)
     }
 
     fn row(&mut self, row: &Bytes) -> io::Result<()> {
@@ -157,6 +227,7 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
         if self.rows.len() + encoded_len_varint(row.len() as u64) > BLOCK_BYTES {
             self.finish_block()?;
         }
+        self.row_count += 1;
         encode_varint(row.len() as u64, &mut self.rows);
         let mut rest: &[u8] = row;
         loop {
@@ -172,18 +243,33 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
 
     /// Writes the current block, unless it is empty.
     fn finish_block(&mut self) -> io::Result<()> {
-        let mut rows = std::mem::take(&mut self.rows);
-        if !rows.is_empty() {
-            self.block(&rows)?;
+        if self.rows.is_empty() {
+            return Ok(());
         }
-        rows.clear();
-        self.rows = rows;
+        let compressed = CompressedBlock::new(&self.rows, &mut self.zstd)?;
+        let entries = self.entries.take().filter(|_| self.rows.len() >= MIN_REUSED_BYTES);
+        self.rows.clear();
+        self.row_block(&compressed, entries)
+    }
+
+    /// Writes a block of rows, and records it as reusable if `entries` describes it.
+    fn row_block(
+        &mut self,
+        compressed: &CompressedBlock,
+        entries: Option<EntryRange>,
+    ) -> io::Result<()> {
+        let header = self.block(compressed)?;
+        let offset = self.bytes - header.length as u64;
+        let location = BlockLocation { number: self.row_blocks, offset, header };
+        self.row_blocks += 1;
+        self.reusable.extend(entries.map(|entries| HistoryBlock { entries, location }));
         Ok(())
     }
 
-    fn block(&mut self, data: &[u8]) -> io::Result<()> {
-        block::encode(data, &mut self.zstd, self.cipher.as_mut(), &mut self.out)?;
-        self.flush()
+    fn block(&mut self, compressed: &CompressedBlock) -> io::Result<BlockHeader> {
+        let header = compressed.encode(self.cipher.as_mut(), &mut self.out)?;
+        self.flush()?;
+        Ok(header)
     }
 
     /// Writes the encoded bytes. After every `SYNC_BYTES`, syncs the file and calls `throttle`.
@@ -200,9 +286,9 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
         Ok(())
     }
 
-    fn trailer(&mut self, rows: u64) -> io::Result<[u8; 16]> {
+    fn trailer(&mut self) -> io::Result<[u8; 16]> {
         let hash: [u8; 16] = self.hash.finalize_reset().into();
-        let body = [rows.to_le_bytes().as_slice(), &hash].concat();
+        let body = [self.row_count.to_le_bytes().as_slice(), &hash].concat();
         let crc = crc32c::crc32c(&body).to_le_bytes();
         let trailer = [body.as_slice(), &crc, &END_MAGIC].concat();
         self.file.write_all(&trailer)?;

@@ -7,5 +7,6 @@ mod long_pause;
 mod prometheus_sd;
 mod pushes;
 mod service_discovery;
+mod shared_source_port;
 mod timeline;
 mod udp_push;

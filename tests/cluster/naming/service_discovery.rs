@@ -62,7 +62,7 @@ impl NamingClient {
     }
 
     /// Polls until the service has exactly these ports.
-    async fn wait_for_ports(&mut self, service: &str, want: &[u64]) {
+    pub(super) async fn wait_for_ports(&mut self, service: &str, want: &[u64]) {
         let started = Instant::now();
         while self.ports(service).await.unwrap() != want {
             assert!(started.elapsed() < NOTIFY_TIMEOUT, "{service} never has {want:?}");

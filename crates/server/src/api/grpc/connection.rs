@@ -3,6 +3,7 @@
 
 mod auth;
 mod close_reason;
+mod id;
 mod identity;
 
 use std::collections::{BTreeMap, HashMap};
@@ -90,7 +91,7 @@ pub(super) enum SetupResult {
 /// A client connection.
 #[derive(Debug)]
 pub(super) struct Connection {
-    /// The connection ID, of the form `<creation time in Unix ms>_<client IP>_<client port>`.
+    /// The connection ID, which is unique in the cluster.
     pub(super) id: String,
     /// The ID under which the instance registry stores this connection's instances.
     pub(super) client: ClientId,
@@ -145,7 +146,8 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) fn new(app: &App, peer: SocketAddr, local_port: u16) -> Self {
         let created_ms = clock::unix_ms();
-        let id = format!("{created_ms}_{}_{}", peer.ip(), peer.port());
+        let members: Vec<_> = app.node.members().into_iter().map(|(id, _)| id).collect();
+        let id = id::new(created_ms, peer, app.node.id(), &members);
         Self {
             client: ClientId::for_connection(&id),
             id,
